@@ -23,6 +23,10 @@ const SIGNATURES: &str = "
     ) s (name, kind, result, parameters)
     ORDER BY 1, 4";
 
+/// The last bits of their results depend on PostgreSQL's C library.
+pub(crate) const INEXACT: &[&str] =
+    &["cbrt", "||/", "asinh", "acosh", "atanh", "erf", "erfc", "gamma", "lgamma"];
+
 const ELEMENTS: &[&str] = &["any", "anyelement", "anynonarray", "anycompatible"];
 const ARRAYS: &[&str] = &["anyarray", "anycompatiblearray"];
 
@@ -44,9 +48,9 @@ enum Class {
 pub(crate) struct Calls(Vec<Signature>);
 
 impl Signature {
-    /// The last bits of a cube root depend on the C library, and an outer call would spread them.
+    /// An outer call would magnify the error of an inexact function.
     fn can_nest(&self) -> bool {
-        self.class != Class::Aggregate && !matches!(&*self.name, "cbrt" | "||/")
+        self.class != Class::Aggregate && !INEXACT.contains(&&*self.name)
     }
 
     fn call(&self, arguments: &[String]) -> String {

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use quorate_sql_client::Connection;
 
+use crate::calls::INEXACT;
 use crate::server::{Outcome, Rows, Server, Statement, Success};
 
 const ROWS_SHOWN: usize = 4;
@@ -140,13 +141,14 @@ fn verdict(sql: &str, expected: &Outcome, found: &Outcome) -> Option<&'static st
     let has_many_rows = sql.starts_with("UPDATE")
         || (sql.starts_with("SAVEPOINT") && !sql.contains("WHERE id =") && !sql.contains("VALUES"))
         || (sql.starts_with("INSERT") && sql.contains("),\n("));
-    let is_cube_root = sql.starts_with("SELECT cbrt(") || sql.starts_with("SELECT (||/");
+    let mut words = sql.split([' ', '(']).filter(|word| !word.is_empty());
+    let is_inexact = words.nth(1).is_some_and(|function| INEXACT.contains(&function));
     let has = |parts: [&str; 2]| parts.iter().all(|part| sql.contains(part));
     Some(match (expected, found) {
         (Ok(a), Ok(b)) if a == b && a.rows.is_empty() => "equal, without rows",
         (Ok(a), Ok(b)) if a == b => "equal rows",
-        (Ok(a), Ok(b)) if is_cube_root && distance(a, b).is_some_and(|floats| floats <= 3) => {
-            "the last two bits of a cube root, which depend on the C library"
+        (Ok(a), Ok(b)) if is_inexact && distance(a, b).is_some_and(|floats| floats <= 3) => {
+            "the last two bits of a float, which depend on the C library"
         }
         (Ok(_), Ok(_))
             if has(["\"right\"(", "'-2147483648'"]) || has(["178000000 years", "DDD"]) =>
