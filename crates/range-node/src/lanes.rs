@@ -6,6 +6,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, TryRecvError};
 use std::thread::{self, JoinHandle, Thread};
 use std::time::{Duration, Instant};
 
+use quorate_process::allocator::Purger;
 use quorate_range_cluster::{HostError, Idle, Job, Lane, Worker};
 use quorate_range_host::{Pool, PoolTask};
 use rayon_core::{ThreadPool, ThreadPoolBuilder};
@@ -19,6 +20,9 @@ const IDLE_PAUSE: Duration = Duration::from_millis(250);
 const SLOW_WORK: Duration = Duration::from_secs(1);
 /// The lane alone joins the results of these threads, so more of them would gain little.
 const APPLY_THREADS_MAX: usize = 8;
+/// Above this part of the memory budget, freed memory goes back to the system at once. Large writes
+/// free more in a second than a small budget has room for.
+const PURGE_PERCENT: usize = 75;
 
 /// One for each core, including the lane's own.
 pub(crate) fn apply_threads() -> usize {
@@ -63,15 +67,18 @@ impl Lanes {
     pub(crate) fn start(
         workers: [Worker; 4],
         stepper: &Arc<Stepper>,
+        memory_bytes: usize,
     ) -> io::Result<(Self, Queues)> {
         let (mut lanes, mut queues) = (Self(Vec::new()), Queues::default());
         let pool = Arc::new(ApplyPool::start()?);
+        let purger = Arc::new(Purger::new(memory_bytes / 100 * PURGE_PERCENT));
         for (lane, worker) in Lane::ALL.into_iter().zip(workers) {
-            let ((jobs, queue), stepper, pool) =
-                (mpsc::channel(), Arc::clone(stepper), Arc::clone(&pool));
+            let (jobs, queue) = mpsc::channel();
+            let (stepper, pool, purger) =
+                (Arc::clone(stepper), Arc::clone(&pool), Arc::clone(&purger));
             let builder = thread::Builder::new().name(format!("{lane:?}").to_lowercase());
             let handle = builder.spawn(move || {
-                if let Err(error) = work(worker, &queue, &pool, &stepper) {
+                if let Err(error) = work(worker, &queue, &pool, &stepper, &purger) {
                     stepper.fail(error);
                 }
             })?;
@@ -138,6 +145,7 @@ fn work(
     queue: &Receiver<Vec<Job>>,
     pool: &ApplyPool,
     stepper: &Stepper,
+    purger: &Purger,
 ) -> Result<(), HostError> {
     let mut idle_due = Some(Instant::now());
     loop {
@@ -158,6 +166,7 @@ fn work(
             }
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         }
+        purger.maybe_purge();
     }
 }
 

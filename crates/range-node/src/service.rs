@@ -186,7 +186,8 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
         flags.cluster_config(file.required_level()),
         Arc::<Tasks>::clone(&tasks),
     )?;
-    let (lanes, queues) = Lanes::start(workers, &stepper).map_err(NodeError::Threads)?;
+    let (lanes, queues) =
+        Lanes::start(workers, &stepper, flags.memory()).map_err(NodeError::Threads)?;
     stepper.start(core, queues, flags.memory() / UNSENT_SHARE);
     Ok(Opened {
         roster: setup.roster.into(),
