@@ -78,7 +78,8 @@ async fn work(kind: &str, number: usize, session: &mut Connection) -> String {
             format!("BEGIN; {}", repeated(5, "DECLARE c# CURSOR FOR TABLE t; MOVE 2000 c#;"))
         }
         "prepared statements" => {
-            for place in 0..70 {
+            // At 13 kB each, those of all sessions nearly fill the memory that they may keep.
+            for place in 0..57 {
                 let query =
                     format!("SELECT {number}, {place}, s FROM t WHERE id IN ({parameters})");
                 rows(session, &format!("PREPARE p{place} AS {query}")).await;
