@@ -146,9 +146,11 @@ impl Drop for SmallDisk {
 #[tokio::test]
 #[ignore = "slow"]
 async fn without_auto_repair_a_full_disk_stops_the_member_and_loses_nothing() {
-    // Less than a segment, then one segment and a part of the next.
+    // Less than a segment.
     const TOO_SMALL: u64 = 8;
-    const ONE_SEGMENT: u64 = 24;
+    // Two segments, the store's copy of the first, and a part of a third. Without room for two, the
+    // spare segment could fill the disk before the first put.
+    const TWO_SEGMENTS: u64 = 56;
     const ROOM: u64 = 300;
     let mut cluster = Cluster::prepare(1, &[QUICK, &["--auto-repair=false"]].concat());
     let Some(disk) = SmallDisk::mount(&cluster.data_directory(0), TOO_SMALL) else {
@@ -159,7 +161,7 @@ async fn without_auto_repair_a_full_disk_stops_the_member_and_loses_nothing() {
     let words = ["data directory", &shown, "no space left", "free some space"];
     refused(cluster.command(0), FAULT, &words).await;
 
-    disk.grow(ONE_SEGMENT);
+    disk.grow(TWO_SEGMENTS);
     cluster.start_member(0);
     cluster.wait_until_it_serves(0).await;
     let value = "x".repeat(1_500_000);
