@@ -410,23 +410,22 @@ async fn no_request_takes_more_memory_than_its_size_allows() {
     bench.check_all_routes_were_measured();
 }
 
-/// A member reads so many keys in pieces.
 #[tokio::test]
 async fn an_idle_member_returns_the_memory_of_its_start() {
-    // A start reads whole segments of the log.
-    const SEGMENT_BYTES: usize = 16 * MIB;
+    // An idle debug build takes about 14 MiB. Its start also reads a whole segment of 16 MiB.
+    const IDLE_BYTES_MAX: usize = 22 * MIB;
     let cluster = Cluster::prepare(1, &[]);
     let mut command = cluster.command(0);
     // Huge pages, which some systems use by default, would count unused memory.
     let member = Process::start(command.env("MIMALLOC_ALLOW_THP", "0").stderr(Stdio::null()));
     cluster.wait_until_it_serves(0).await;
-    until("less memory than a segment", async || member.memory_bytes("RssAnon") < SEGMENT_BYTES)
-        .await;
+    until("the return of memory", async || member.memory_bytes("RssAnon") < IDLE_BYTES_MAX).await;
 }
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_long_range_has_the_keys_of_one_revision_up_to_its_limit() {
+    // A member reads so many keys in pieces.
     const KEYS: usize = 20_000;
     let cluster = Cluster::start(1).await;
     put_many(&mut cluster.kv(0), KEYS, 0).await;
