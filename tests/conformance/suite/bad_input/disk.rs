@@ -152,6 +152,7 @@ async fn without_auto_repair_a_full_disk_stops_the_member_and_loses_nothing() {
     // spare segment could fill the disk before the first put.
     const TWO_SEGMENTS: u64 = 56;
     const ROOM: u64 = 300;
+    const SEGMENT_BYTES: usize = 16 << 20;
     let mut cluster = Cluster::prepare(1, &[QUICK, &["--auto-repair=false"]].concat());
     let Some(disk) = SmallDisk::mount(&cluster.data_directory(0), TOO_SMALL) else {
         skipped("only root can make a small disk");
@@ -171,6 +172,10 @@ async fn without_auto_repair_a_full_disk_stops_the_member_and_loses_nothing() {
         match cluster.kv(0).put(put(key.clone(), value.clone())).await {
             Ok(_) => acknowledged.push(key),
             Err(error) => break error,
+        }
+        if acknowledged.len() * value.len() > SEGMENT_BYTES {
+            // The log prepares its third segment only while it is idle.
+            until("a warning", async || cluster.log(0).contains("cannot prepare the log")).await;
         }
         assert!(acknowledged.len() < 100, "more than the disk has room for");
     };
