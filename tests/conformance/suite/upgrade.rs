@@ -255,14 +255,17 @@ fn append(cluster: &Cluster, (cluster_id, member_id): (u64, u64), payload: Paylo
 #[tokio::test]
 #[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
 async fn a_released_member_stops_at_a_newer_command() {
-    let mut cluster = Cluster::start(1).await;
+    // This build would found the cluster at a format level that the release refuses.
+    let mut cluster = Cluster::prepare(1, &[]);
+    cluster.install(0, Some(&released()));
+    cluster.start_member(0);
+    cluster.wait_until_it_serves(0).await;
     cluster.put(0, "key", "value").await;
     let header = cluster.status(0).await.expect("it is up").header.expect("a header");
     let identity = (header.cluster_id, header.member_id);
     assert_eq!(cluster.stop(0).await, Some(0));
 
     append(&cluster, identity, Payload::Empty);
-    cluster.install(0, Some(&released()));
     cluster.start_member(0);
     cluster.wait_until_it_serves(0).await;
     assert_eq!(cluster.get(0, "key").await.expect("it serves"), Some(b"value".to_vec()));
