@@ -124,8 +124,8 @@ impl SmallDisk {
         disk.run(&["-t", "tmpfs", "-o", &format!("size={mebibytes}m"), "quorate"]).then_some(disk)
     }
 
-    fn grow(&self, mebibytes: u64) {
-        assert!(self.run(&["-o", &format!("remount,size={mebibytes}m")]), "it cannot grow");
+    fn resize(&self, mebibytes: u64) {
+        assert!(self.run(&["-o", &format!("remount,size={mebibytes}m")]), "the remount failed");
     }
 
     fn run(&self, arguments: &[&str]) -> bool {
@@ -146,13 +146,10 @@ impl Drop for SmallDisk {
 #[tokio::test]
 #[ignore = "slow"]
 async fn without_auto_repair_a_full_disk_stops_the_member_and_loses_nothing() {
-    // Less than a segment.
+    // Less than a segment, then one segment and a part of the next.
     const TOO_SMALL: u64 = 8;
-    // Two segments, the store's copy of the first, and a part of a third. Without room for two, the
-    // spare segment could fill the disk before the first put.
-    const TWO_SEGMENTS: u64 = 56;
+    const ONE_SEGMENT: u64 = 24;
     const ROOM: u64 = 300;
-    const SEGMENT_BYTES: usize = 16 << 20;
     let mut cluster = Cluster::prepare(1, &[QUICK, &["--auto-repair=false"]].concat());
     let Some(disk) = SmallDisk::mount(&cluster.data_directory(0), TOO_SMALL) else {
         skipped("only root can make a small disk");
@@ -162,7 +159,15 @@ async fn without_auto_repair_a_full_disk_stops_the_member_and_loses_nothing() {
     let words = ["data directory", &shown, "no space left", "free some space"];
     refused(cluster.command(0), FAULT, &words).await;
 
-    disk.grow(TWO_SEGMENTS);
+    // A new cluster flushes its format level at once. Without room, it could stop before any put.
+    disk.resize(ROOM);
+    cluster.start_member(0);
+    cluster.wait_until_it_serves(0).await;
+    assert_eq!(cluster.stop(0).await, Some(0));
+    let spare = cluster.data_directory(0).join("log/00000002.spare");
+    fs::remove_file(spare).expect("the log has begun its next segment");
+
+    disk.resize(ONE_SEGMENT);
     cluster.start_member(0);
     cluster.wait_until_it_serves(0).await;
     let value = "x".repeat(1_500_000);
@@ -172,10 +177,6 @@ async fn without_auto_repair_a_full_disk_stops_the_member_and_loses_nothing() {
         match cluster.kv(0).put(put(key.clone(), value.clone())).await {
             Ok(_) => acknowledged.push(key),
             Err(error) => break error,
-        }
-        if acknowledged.len() * value.len() > SEGMENT_BYTES {
-            // The log prepares its third segment only while it is idle.
-            until("a warning", async || cluster.log(0).contains("cannot prepare the log")).await;
         }
         assert!(acknowledged.len() < 100, "more than the disk has room for");
     };
@@ -187,7 +188,7 @@ async fn without_auto_repair_a_full_disk_stops_the_member_and_loses_nothing() {
     assert_contains(last, &["quorate server: stopped", &shown, "no space left", "free some space"]);
     assert_eq!(log.matches("cannot prepare the log").count(), 1, "{log}");
 
-    disk.grow(ROOM);
+    disk.resize(ROOM);
     cluster.start_member(0);
     cluster.wait_until_it_serves(0).await;
     until("the member to have applied its log", async || {
