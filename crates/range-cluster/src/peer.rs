@@ -68,8 +68,9 @@ pub(crate) struct Peer {
     runs: VecDeque<Run>,
     /// The latest header, and when it arrived; `None` while the peer is silent.
     heard: Option<(Header, u64)>,
-    /// A stall of this node has excused a silence. Queued frames can precede the gap that it hides.
-    was_silent: bool,
+    /// What this node had sent when its own stall excused a silence. Queued frames can precede the
+    /// gap that the stall hides, so this stays until the peer acknowledges a later frame.
+    sent_before_stall: Option<u64>,
     /// This node claims not to hear the peer, which then treats it as failed.
     is_withdrawn: bool,
     /// Since when the peer has claimed the same about this node.
@@ -166,7 +167,7 @@ impl Peer {
 
     pub(crate) fn arriving(&mut self, now: u64) {
         self.detour.heard(now, None);
-        self.was_silent |= self.is_silent(now);
+        self.notice_stall(now);
         self.heard = self.heard.map(|(header, _)| (header, now));
     }
 
@@ -216,7 +217,10 @@ impl Peer {
         if self.runs.len() > RUNS_MAX {
             self.runs.pop_front();
         }
-        self.was_silent |= self.is_silent(now);
+        self.notice_stall(now);
+        if header.to_boot == Some(self.own_boot) {
+            self.sent_before_stall.take_if(|sent| header.acknowledged > *sent);
+        }
         self.notice_withdrawal(&header, now);
         let before = self.heard.replace((header, now));
         let has_missed = is_other_run || header.position > expected;
@@ -250,7 +254,7 @@ impl Peer {
     /// The peer counts as failed until its next frame.
     pub(crate) fn lose(&mut self) {
         self.heard = None;
-        self.was_silent = false;
+        self.sent_before_stall = None;
         self.peer_withdrawn_since = None;
         self.calls.clear();
     }
@@ -265,8 +269,14 @@ impl Peer {
     /// Whether frames were lost during a long stall of this node. The peer may have given this node
     /// up meanwhile, and removed its replicas. Resting replicas only learn that if they wake.
     pub(crate) fn reveals_outage(&self, header: &Header, now: u64) -> bool {
-        (self.was_silent || self.is_silent(now))
+        (self.sent_before_stall.is_some() || self.is_silent(now))
             && self.runs.back().is_some_and(|run| header.position > run.received)
+    }
+
+    fn notice_stall(&mut self, now: u64) {
+        if self.is_silent(now) {
+            self.sent_before_stall = Some(self.sent);
+        }
     }
 
     fn is_silent(&self, now: u64) -> bool {

@@ -109,6 +109,20 @@ fn an_own_stall_is_not_silence() {
 }
 
 #[test]
+fn a_gap_counts_as_an_outage_only_until_the_frames_of_a_stall_have_arrived() {
+    for has_caught_up in [false, true] {
+        let (mut a, mut b) = connected();
+        deliver(&frames(&mut b, HEARTBEAT_MS), &mut a, 5000);
+        if has_caught_up {
+            greet(&mut a, &mut b, 5000);
+        }
+        let _lost = frames(&mut b, 5100);
+        let next = Frame::decode(&frames(&mut b, 5200)[0]).unwrap();
+        assert_eq!(a.reveals_outage(&next.header, 5200), !has_caught_up);
+    }
+}
+
+#[test]
 fn an_answer_never_reaches_a_later_run() {
     let (mut a, mut b) = connected();
     drop(call(&mut a));
