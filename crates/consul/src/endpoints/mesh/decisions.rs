@@ -68,7 +68,8 @@ pub(crate) async fn known_callers(call: &Call) -> Answer {
     let blocking = Blocking::of(call)?;
     let has_waited = tokio::select! {
         waited = blocking.wait_for_feed(call, &mut followed, |known| known.index) => waited?,
-        refusal = revocation(call), if call.rights.is_enforced() => return Err(refusal),
+        // Rights that are not enforced now can be later, as after an outage with `down_policy`.
+        refusal = revocation(call) => return Err(refusal),
     };
     if has_waited {
         require_current_right(call).await?;

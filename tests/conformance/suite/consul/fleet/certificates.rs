@@ -141,6 +141,28 @@ async fn a_wait_for_intentions_ends_with_its_token() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn a_wait_that_began_in_an_outage_ends_with_its_token() {
+    let mut server = Host::alone(DENY).await;
+    let agent = agent_of(&server, "a", r#"enabled = true, down_policy = "allow""#).await;
+    let (web, accessor) = token_with(&agent.client, "web", OWNS_WEB).await;
+    let path = "agent/connect/callers/web";
+    let index = web.index(path).await;
+    server.kill();
+    let waiting = begin(&web, &format!("GET {path}?index={index}&wait=10m"), 0).await;
+    let is_led =
+        async || web.ask("GET", path, "").await.header("x-consul-knownleader") == Some("true");
+    until("the outage", async || !is_led().await).await;
+    web.get(path).await;
+    server.restart();
+    until("the end of the outage", is_led).await;
+    server.client.call("DELETE", &format!("acl/token/{}", accessor.as_str().unwrap()), "").await;
+    // The feed's own query notices only after a minute.
+    let answer = tokio::time::timeout(std::time::Duration::from_secs(45), rest_of(waiting)).await;
+    assert!(answer.unwrap().starts_with("HTTP/1.0 403"));
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn an_outage_revives_no_deleted_token() {
     let mut server = Host::alone(DENY).await;
     let agent = agent_of(&server, "a", "enabled = true").await;
