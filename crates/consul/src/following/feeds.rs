@@ -20,6 +20,10 @@ const FEEDS_MAX: usize = quorate_link::REQUESTS_MAX as usize / 4;
 const BYTES_MAX: usize = 32 << 20;
 /// As in Consul. A service that is rarely called must still find its intentions in an outage.
 const UNUSED_MAX: Duration = Duration::from_secs(72 * 3600);
+pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// A feed has no reader between two blocking queries. If it lost its place then, its proxy would miss
+/// denials or instances. So it counts as in use for this long after a sweep or request saw a reader.
+const PROXY_GRACE_PERIOD: Duration = SWEEP_INTERVAL.saturating_add(Duration::from_secs(30));
 /// The pause after a failure doubles up to the longest, which delays a denial after an outage.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(800);
@@ -83,7 +87,7 @@ struct Entry<T> {
     /// The table's own reader.
     followed: Followed<T>,
     used_at: Instant,
-    /// It is within the table's grace period, as of the last sweep.
+    /// It is within [`PROXY_GRACE_PERIOD`], as of the last sweep.
     expects_reader: bool,
     bytes: usize,
 }
@@ -130,15 +134,22 @@ fn shrink<T>(
     }
 }
 
+/// Who uses a table.
+#[derive(PartialEq, Eq)]
+pub(super) enum Readers {
+    Proxies,
+    /// Among their feeds, proxies need only the lookups of upstreams.
+    Anyone,
+}
+
 pub(super) struct Feeds<T> {
     entries: Arc<Mutex<Entries<T>>>,
-    /// A feed counts as in use for this long after a sweep or a request last saw a reader.
-    grace_period: Duration,
+    readers: Readers,
 }
 
 impl<T> Feeds<T> {
-    pub(super) fn new(grace_period: Duration) -> Self {
-        Self { entries: Arc::default(), grace_period }
+    pub(super) fn new(readers: Readers) -> Self {
+        Self { entries: Arc::default(), readers }
     }
 
     pub(super) fn contains(&self, key: &Key) -> bool {
@@ -153,7 +164,8 @@ impl<T> Feeds<T> {
         start: impl FnOnce(Publisher<T>),
     ) -> Result<Followed<T>, Refusal> {
         let mut entries = lock(&self.entries);
-        let expects_reader = !self.grace_period.is_zero();
+        let expects_reader =
+            self.readers == Readers::Proxies || matches!(key.holder, Holder::Lookups(_));
         if let Some(entry) = entries.get_mut(&key) {
             entry.used_at = now;
             entry.expects_reader = expects_reader;
@@ -188,7 +200,7 @@ impl<T> Feeds<T> {
                 entry.used_at = now;
             }
             let unused_for = now.saturating_duration_since(entry.used_at);
-            entry.expects_reader = unused_for < self.grace_period;
+            entry.expects_reader &= unused_for < PROXY_GRACE_PERIOD;
             unused_for < UNUSED_MAX
         });
         make_room(&mut entries, None);
@@ -310,7 +322,7 @@ mod tests {
 
     #[test]
     fn a_value_outlasts_an_outage_but_not_a_refusal() {
-        let (feeds, now) = (Feeds::new(Duration::ZERO), Instant::now());
+        let (feeds, now) = (Feeds::new(Readers::Anyone), Instant::now());
         let (mut followed, mut publisher) = start(&feeds, "a", now);
         publisher.publish(1, 0);
         publisher.fail(Refusal::failed("no leader"));
@@ -330,7 +342,7 @@ mod tests {
     #[test]
     fn a_token_with_a_full_share_keeps_its_feeds_and_leaves_room_for_others() {
         for count in [1, FEEDS_MAX / 4 * 3] {
-            let (feeds, now) = (Feeds::new(Duration::ZERO), Instant::now());
+            let (feeds, now) = (Feeds::new(Readers::Anyone), Instant::now());
             let mut all =
                 Vec::from_iter((0..count).map(|n| start(&feeds, &format!("{n:04}"), now)));
             let (reader, publisher) = all.last_mut().unwrap();
@@ -344,21 +356,27 @@ mod tests {
 
     #[test]
     fn a_feed_keeps_its_place_between_two_blocking_queries() {
-        let grace_period = Duration::from_secs(90);
-        let (feeds, now) = (Feeds::new(grace_period), Instant::now());
-        let (_, mut publisher) = start(&feeds, "polled", now);
-        publisher.publish(1, BYTES_MAX / 4 * 3);
-        let join = || feeds.join(Key::new("more", Holder::token("")), now, drop).err();
-        assert_eq!(join(), Some(too_many()));
-        feeds.sweep(now + grace_period / 2);
-        assert_eq!(join(), Some(too_many()));
-        feeds.sweep(now + grace_period);
-        assert_eq!((join(), publisher.sender.is_closed()), (None, true));
+        for (readers, holder) in
+            [(Readers::Proxies, Holder::token("")), (Readers::Anyone, Holder::lookups(""))]
+        {
+            let (feeds, now) = (Feeds::new(readers), Instant::now());
+            let key = |subject| Key::new(subject, holder.clone());
+            let mut publisher = None;
+            feeds.join(key("polled"), now, |new| publisher = Some(new)).unwrap();
+            let mut publisher = publisher.unwrap();
+            publisher.publish(1, BYTES_MAX / 4 * 3);
+            let join = || feeds.join(key("more"), now, drop).err();
+            assert_eq!(join(), Some(too_many()));
+            feeds.sweep(now + SWEEP_INTERVAL);
+            assert_eq!(join(), Some(too_many()));
+            feeds.sweep(now + 2 * SWEEP_INTERVAL);
+            assert_eq!((join(), publisher.sender.is_closed()), (None, true));
+        }
     }
 
     #[test]
     fn among_the_feeds_of_one_token_only_unread_ones_make_room_or_expire() {
-        let (feeds, now) = (Feeds::new(Duration::ZERO), Instant::now());
+        let (feeds, now) = (Feeds::new(Readers::Anyone), Instant::now());
         let (_reader, mut read) = start(&feeds, "read", now);
         let (_, mut older) = start(&feeds, "older", now + UNUSED_MAX / 4);
         let (_, mut newer) = start(&feeds, "newer", now + UNUSED_MAX / 2);

@@ -9,20 +9,15 @@ mod feeds;
 mod leaves;
 mod rights;
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use quorate_consul_authority::Leaf;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 pub(crate) use self::answers::Known;
-use self::feeds::Feeds;
 pub(crate) use self::feeds::Followed;
-
-const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
-/// A feed has no reader between two blocking queries. If it lost its place then, its proxy would miss
-/// denials. This must be longer than the interval of the sweeps.
-const PROXY_GRACE_PERIOD: Duration = Duration::from_secs(90);
+use self::feeds::{Feeds, Readers, SWEEP_INTERVAL};
 
 /// All feeds of an agent.
 pub(crate) struct Following {
@@ -36,9 +31,9 @@ pub(crate) struct Following {
 impl Default for Following {
     fn default() -> Self {
         Self {
-            answers: Feeds::new(PROXY_GRACE_PERIOD),
-            cached: Feeds::new(Duration::ZERO),
-            leaves: Feeds::new(PROXY_GRACE_PERIOD),
+            answers: Feeds::new(Readers::Proxies),
+            cached: Feeds::new(Readers::Anyone),
+            leaves: Feeds::new(Readers::Proxies),
             late_rights: Semaphore::new(rights::LATE_MAX),
         }
     }
