@@ -111,6 +111,8 @@ async fn converse(
     });
     // The session reports the outcome, since a commit may still succeed.
     let ended = session.handle(request, output).await;
+    // The task holds the login's turn, which must be free before the client gets its answer.
+    watch.shutdown().await;
     match ended {
         Err(error) => output.send(Response::Error(&error)),
         Ok(()) if session.is_idle() => {}

@@ -238,6 +238,21 @@ async fn console(cluster: &Cluster, call: &str, token: &str, body: Value) -> Str
 }
 
 #[tokio::test]
+async fn the_console_accepts_a_query_right_after_an_answer() {
+    let cluster = start(1, &[]).await;
+    let converse = async |_| {
+        let login = json!({ "user": "postgres", "password": "" });
+        let login: Value = console(&cluster, "login", "", login).await.parse().unwrap();
+        for _ in 0..100 {
+            let query = json!({ "database": "postgres", "text": "SELECT 'served'" });
+            let answer = console(&cluster, "query", login["token"].as_str().unwrap(), query).await;
+            assert!(answer.contains("served"), "{answer}");
+        }
+    };
+    futures_util::future::join_all((0..8).map(converse)).await;
+}
+
+#[tokio::test]
 async fn the_console_follows_the_rules() {
     let files = Files::with("host all all all trust");
     let cluster = start(1, &[&files.flag()]).await;
