@@ -9,6 +9,7 @@ mod packages;
 mod phrases;
 mod production;
 mod text;
+mod unit_tests;
 
 use std::collections::BTreeMap;
 
@@ -37,6 +38,7 @@ pub(crate) fn run() -> Result<()> {
     arrows::check(&sources, &mut findings)?;
     files::check(&sources, &mut findings)?;
     packages::check(&sources, &mut findings);
+    unit_tests::check(&sources, &mut findings);
     text::check(&sources, &mut findings);
     markdown::check(&sources, &mut findings);
     links::check(&sources, &mut findings);
