@@ -51,6 +51,10 @@ impl Blocking {
         Ok(Self { index, deadline: Instant::now() + wait + jitter })
     }
 
+    pub(crate) fn has_index(&self) -> bool {
+        self.index > 0
+    }
+
     /// Whether a reply is not new to the client, and there is time to wait for a better one.
     pub(crate) fn holds(&self, call: &Call, origin: &Origin) -> bool {
         origin.index <= self.index

@@ -11,8 +11,9 @@ use quorate_catalog::refusal::Refusal;
 use serde::de::DeserializeOwned;
 use tokio::time::sleep_until;
 
-use super::feeds::{Feeds, Followed, Key, Publisher, Task};
+use super::feeds::{Feeds, Followed, Key, Publisher, Reader, Task};
 use crate::consul::Consul;
+use crate::exchange::Blocking;
 use crate::shares::Holder;
 
 /// A change of a token's rights wakes no query, and so reaches a feed only after this wait.
@@ -63,14 +64,14 @@ impl Consul {
         token: &str,
     ) -> Result<Followed<Known>, Refusal> {
         let key = Key::new(path, Holder::token(token));
-        join(self, &self.following.answers, key, token)?.ready().await
+        join(self, &self.following.answers, key, Reader::Proxy, token)?.ready().await
     }
 
     /// The roots are public, so all tokens share one feed.
     pub(crate) async fn follow_roots(self: &Arc<Self>) -> Result<Followed<Known>, Refusal> {
         self.settings().connect.require_enabled()?;
         let key = Key::new("connect/ca/roots", Holder::Agent);
-        join(self, &self.following.answers, key, ANONYMOUS_SECRET)?.ready().await
+        join(self, &self.following.answers, key, Reader::Proxy, ANONYMOUS_SECRET)?.ready().await
     }
 
     /// As [`Consul::follow`], for a path that a client has chosen.
@@ -78,8 +79,12 @@ impl Consul {
         self: &Arc<Self>,
         path: &str,
         token: &str,
+        blocking: &Blocking,
     ) -> Result<Followed<Known>, Refusal> {
-        join(self, &self.following.cached, cached_key(path, token), token)?.ready().await
+        // A monitor that polls many services must not reserve the places that proxies need.
+        let reader =
+            if is_lookup(path) && blocking.has_index() { Reader::Proxy } else { Reader::Other };
+        join(self, &self.following.cached, cached_key(path, token), reader, token)?.ready().await
     }
 
     pub(crate) fn has_cached(&self, path: &str, token: &str) -> bool {
@@ -87,18 +92,22 @@ impl Consul {
     }
 }
 
+fn is_lookup(path: &str) -> bool {
+    path.starts_with("health/connect/")
+}
+
 fn cached_key(path: &str, token: &str) -> Key {
-    let is_lookup = path.starts_with("health/connect/");
-    Key::new(path, if is_lookup { Holder::lookups(token) } else { Holder::token(token) })
+    Key::new(path, if is_lookup(path) { Holder::lookups(token) } else { Holder::token(token) })
 }
 
 fn join(
     consul: &Arc<Consul>,
     feeds: &Feeds<Known>,
     key: Key,
+    reader: Reader,
     token: &str,
 ) -> Result<Followed<Known>, Refusal> {
-    feeds.join(key, Instant::now(), |publisher| {
+    feeds.join(key, reader, Instant::now(), |publisher| {
         let path = publisher.subject().to_owned();
         let query = Query { consul: Arc::clone(consul), path, token: token.into() };
         publisher.spawn(consul, |publisher| query.repeat(publisher));

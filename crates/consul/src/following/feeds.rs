@@ -134,24 +134,25 @@ fn shrink<T>(
     }
 }
 
-/// Who uses a table.
-#[derive(PartialEq, Eq)]
-pub(super) enum Readers {
-    Proxies,
-    /// Among their feeds, proxies need only the lookups of upstreams.
-    Anyone,
+/// Who joins a feed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reader {
+    /// It gets [`PROXY_GRACE_PERIOD`].
+    Proxy,
+    Other,
 }
 
 pub(super) struct Feeds<T> {
     entries: Arc<Mutex<Entries<T>>>,
-    readers: Readers,
+}
+
+impl<T> Default for Feeds<T> {
+    fn default() -> Self {
+        Self { entries: Arc::default() }
+    }
 }
 
 impl<T> Feeds<T> {
-    pub(super) fn new(readers: Readers) -> Self {
-        Self { entries: Arc::default(), readers }
-    }
-
     pub(super) fn contains(&self, key: &Key) -> bool {
         lock(&self.entries).contains_key(key)
     }
@@ -160,15 +161,15 @@ impl<T> Feeds<T> {
     pub(super) fn join(
         &self,
         key: Key,
+        reader: Reader,
         now: Instant,
         start: impl FnOnce(Publisher<T>),
     ) -> Result<Followed<T>, Refusal> {
         let mut entries = lock(&self.entries);
-        let expects_reader =
-            self.readers == Readers::Proxies || matches!(key.holder, Holder::Lookups(_));
+        let expects_reader = reader == Reader::Proxy;
         if let Some(entry) = entries.get_mut(&key) {
             entry.used_at = now;
-            entry.expects_reader = expects_reader;
+            entry.expects_reader |= expects_reader;
             return Ok(entry.followed.clone());
         }
         if !make_room(&mut entries, Some(&key.holder)) {
@@ -316,13 +317,15 @@ mod tests {
     fn start(feeds: &Feeds<u8>, subject: &str, now: Instant) -> (Followed<u8>, Publisher<u8>) {
         let mut publisher = None;
         let followed =
-            feeds.join(Key::new(subject, Holder::token("")), now, |new| publisher = Some(new));
+            feeds.join(Key::new(subject, Holder::token("")), Reader::Other, now, |new| {
+                publisher = Some(new)
+            });
         (followed.unwrap(), publisher.expect("the feed is new"))
     }
 
     #[test]
     fn a_value_outlasts_an_outage_but_not_a_refusal() {
-        let (feeds, now) = (Feeds::new(Readers::Anyone), Instant::now());
+        let (feeds, now) = (Feeds::default(), Instant::now());
         let (mut followed, mut publisher) = start(&feeds, "a", now);
         publisher.publish(1, 0);
         publisher.fail(Refusal::failed("no leader"));
@@ -342,12 +345,14 @@ mod tests {
     #[test]
     fn a_token_with_a_full_share_keeps_its_feeds_and_leaves_room_for_others() {
         for count in [1, FEEDS_MAX / 4 * 3] {
-            let (feeds, now) = (Feeds::new(Readers::Anyone), Instant::now());
+            let (feeds, now) = (Feeds::default(), Instant::now());
             let mut all =
                 Vec::from_iter((0..count).map(|n| start(&feeds, &format!("{n:04}"), now)));
             let (reader, publisher) = all.last_mut().unwrap();
             publisher.publish(1, BYTES_MAX / count + 1);
-            let join = |token| feeds.join(Key::new("more", Holder::token(token)), now, drop).err();
+            let join = |token| {
+                feeds.join(Key::new("more", Holder::token(token)), Reader::Other, now, drop).err()
+            };
             assert_eq!([join(""), join("other")], [Some(too_many()), None]);
             publisher.publish(2, 0);
             assert_eq!(reader.latest(), Ok(Arc::new(2)));
@@ -356,27 +361,24 @@ mod tests {
 
     #[test]
     fn a_feed_keeps_its_place_between_two_blocking_queries() {
-        for (readers, holder) in
-            [(Readers::Proxies, Holder::token("")), (Readers::Anyone, Holder::lookups(""))]
-        {
-            let (feeds, now) = (Feeds::new(readers), Instant::now());
-            let key = |subject| Key::new(subject, holder.clone());
-            let mut publisher = None;
-            feeds.join(key("polled"), now, |new| publisher = Some(new)).unwrap();
-            let mut publisher = publisher.unwrap();
-            publisher.publish(1, BYTES_MAX / 4 * 3);
-            let join = || feeds.join(key("more"), now, drop).err();
-            assert_eq!(join(), Some(too_many()));
-            feeds.sweep(now + SWEEP_INTERVAL);
-            assert_eq!(join(), Some(too_many()));
-            feeds.sweep(now + 2 * SWEEP_INTERVAL);
-            assert_eq!((join(), publisher.sender.is_closed()), (None, true));
-        }
+        let (feeds, now) = (Feeds::default(), Instant::now());
+        let (_, mut publisher) = start(&feeds, "polled", now);
+        publisher.publish(1, BYTES_MAX / 4 * 3);
+        let join = |subject, reader| {
+            feeds.join(Key::new(subject, Holder::token("")), reader, now, drop).err()
+        };
+        assert_eq!(join("polled", Reader::Proxy), None);
+        assert_eq!(join("polled", Reader::Other), None);
+        assert_eq!(join("more", Reader::Proxy), Some(too_many()));
+        feeds.sweep(now + SWEEP_INTERVAL);
+        assert_eq!(join("more", Reader::Proxy), Some(too_many()));
+        feeds.sweep(now + 2 * SWEEP_INTERVAL);
+        assert_eq!((join("more", Reader::Proxy), publisher.sender.is_closed()), (None, true));
     }
 
     #[test]
     fn among_the_feeds_of_one_token_only_unread_ones_make_room_or_expire() {
-        let (feeds, now) = (Feeds::new(Readers::Anyone), Instant::now());
+        let (feeds, now) = (Feeds::default(), Instant::now());
         let (_reader, mut read) = start(&feeds, "read", now);
         let (_, mut older) = start(&feeds, "older", now + UNUSED_MAX / 4);
         let (_, mut newer) = start(&feeds, "newer", now + UNUSED_MAX / 2);
@@ -391,7 +393,10 @@ mod tests {
         feeds.sweep(now + 2 * UNUSED_MAX);
         assert!(newer.sender.is_closed());
         read.publish(2, BYTES_MAX + 1);
-        let refused = feeds.join(Key::new("more", Holder::token("")), now, drop).err().unwrap();
+        let refused = feeds
+            .join(Key::new("more", Holder::token("")), Reader::Other, now, drop)
+            .err()
+            .unwrap();
         assert_eq!(refused.status, StatusCode::TOO_MANY_REQUESTS);
     }
 }

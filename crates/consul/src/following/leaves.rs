@@ -13,7 +13,7 @@ use quorate_net::rate_limit::RateLimit;
 use tokio::time::sleep;
 
 use super::answers::Known;
-use super::feeds::{Followed, Key, Publisher, Task, random_part};
+use super::feeds::{Followed, Key, Publisher, Reader, Task, random_part};
 use crate::authority;
 use crate::consul::Consul;
 use crate::messages::{Message, SigningRequest};
@@ -42,7 +42,7 @@ impl Consul {
             publisher.spawn(self, |publisher| renewer.repeat(publisher));
         };
         let key = Key::new(service, Holder::token(token));
-        self.following.leaves.join(key, Instant::now(), start)?.ready().await
+        self.following.leaves.join(key, Reader::Proxy, Instant::now(), start)?.ready().await
     }
 }
 

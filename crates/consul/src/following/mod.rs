@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 pub(crate) use self::answers::Known;
 pub(crate) use self::feeds::Followed;
-use self::feeds::{Feeds, Readers, SWEEP_INTERVAL};
+use self::feeds::{Feeds, SWEEP_INTERVAL};
 
 /// All feeds of an agent.
 pub(crate) struct Following {
@@ -31,9 +31,9 @@ pub(crate) struct Following {
 impl Default for Following {
     fn default() -> Self {
         Self {
-            answers: Feeds::new(Readers::Proxies),
-            cached: Feeds::new(Readers::Anyone),
-            leaves: Feeds::new(Readers::Proxies),
+            answers: Feeds::default(),
+            cached: Feeds::default(),
+            leaves: Feeds::default(),
             late_rights: Semaphore::new(rights::LATE_MAX),
         }
     }

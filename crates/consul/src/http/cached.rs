@@ -67,7 +67,7 @@ pub(super) async fn answer(call: &Call, uri: &Uri) -> Result<Option<Reply>, Refu
         return Ok(None);
     }
     consul.known_rights(&token).await?;
-    let mut followed = match consul.follow_cached(&path, &token).await {
+    let mut followed = match consul.follow_cached(&path, &token, &blocking).await {
         Ok(followed) => followed,
         Err(_) if call.is_stale() => return Ok(None),
         // The table is full.

@@ -152,6 +152,7 @@ async fn a_wait_that_began_in_an_outage_ends_with_its_token() {
     let is_led =
         async || web.ask("GET", path, "").await.header("x-consul-knownleader") == Some("true");
     until("the outage", async || !is_led().await).await;
+    // This request takes as long to be admitted as the earlier one that waits.
     web.get(path).await;
     server.restart();
     until("the end of the outage", is_led).await;
