@@ -318,7 +318,7 @@ mod tests {
         let mut publisher = None;
         let followed =
             feeds.join(Key::new(subject, Holder::token("")), Reader::Other, now, |new| {
-                publisher = Some(new)
+                publisher = Some(new);
             });
         (followed.unwrap(), publisher.expect("the feed is new"))
     }
