@@ -13,7 +13,6 @@ use tokio::time::sleep_until;
 
 use super::feeds::{Feeds, Followed, Key, Publisher, Reader, Task};
 use crate::consul::Consul;
-use crate::exchange::Blocking;
 use crate::shares::Holder;
 
 /// A change of a token's rights wakes no query, and so reaches a feed only after this wait.
@@ -79,11 +78,8 @@ impl Consul {
         self: &Arc<Self>,
         path: &str,
         token: &str,
-        blocking: &Blocking,
+        reader: Reader,
     ) -> Result<Followed<Known>, Refusal> {
-        // A monitor that polls many services must not reserve the places that proxies need.
-        let reader =
-            if is_lookup(path) && blocking.has_index() { Reader::Proxy } else { Reader::Other };
         join(self, &self.following.cached, cached_key(path, token), reader, token)?.ready().await
     }
 
@@ -92,12 +88,9 @@ impl Consul {
     }
 }
 
-fn is_lookup(path: &str) -> bool {
-    path.starts_with("health/connect/")
-}
-
 fn cached_key(path: &str, token: &str) -> Key {
-    Key::new(path, if is_lookup(path) { Holder::lookups(token) } else { Holder::token(token) })
+    let is_lookup = path.starts_with("health/connect/");
+    Key::new(path, if is_lookup { Holder::lookups(token) } else { Holder::token(token) })
 }
 
 fn join(

@@ -87,8 +87,8 @@ struct Entry<T> {
     /// The table's own reader.
     followed: Followed<T>,
     used_at: Instant,
-    /// It is within [`PROXY_GRACE_PERIOD`], as of the last sweep.
-    expects_reader: bool,
+    /// The start of its [`PROXY_GRACE_PERIOD`], until a sweep finds that over.
+    reserved_at: Option<Instant>,
     bytes: usize,
 }
 
@@ -122,7 +122,7 @@ fn shrink<T>(
             id: key,
             holder: &key.holder,
             size: size_of(entry),
-            is_in_use: entry.has_reader() || entry.expects_reader,
+            is_in_use: entry.has_reader() || entry.reserved_at.is_some(),
             requested_at: entry.used_at,
         }));
         let leaving = match room(&claims, limit, newcomer) {
@@ -136,8 +136,8 @@ fn shrink<T>(
 
 /// Who joins a feed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reader {
-    /// It gets [`PROXY_GRACE_PERIOD`].
+pub(crate) enum Reader {
+    /// Also a service that joins the mesh without one. It gets [`PROXY_GRACE_PERIOD`].
     Proxy,
     Other,
 }
@@ -166,10 +166,10 @@ impl<T> Feeds<T> {
         start: impl FnOnce(Publisher<T>),
     ) -> Result<Followed<T>, Refusal> {
         let mut entries = lock(&self.entries);
-        let expects_reader = reader == Reader::Proxy;
+        let reserved_at = (reader == Reader::Proxy).then_some(now);
         if let Some(entry) = entries.get_mut(&key) {
             entry.used_at = now;
-            entry.expects_reader |= expects_reader;
+            entry.reserved_at = reserved_at.or(entry.reserved_at);
             return Ok(entry.followed.clone());
         }
         if !make_room(&mut entries, Some(&key.holder)) {
@@ -180,7 +180,7 @@ impl<T> Feeds<T> {
             sender: sender.clone(),
             followed: Followed(receiver.clone()),
             used_at: now,
-            expects_reader,
+            reserved_at,
             bytes: 0,
         };
         entries.insert(key.clone(), entry);
@@ -199,10 +199,10 @@ impl<T> Feeds<T> {
         entries.retain(|_, entry| {
             if entry.has_reader() {
                 entry.used_at = now;
+                entry.reserved_at = entry.reserved_at.and(Some(now));
             }
-            let unused_for = now.saturating_duration_since(entry.used_at);
-            entry.expects_reader &= unused_for < PROXY_GRACE_PERIOD;
-            unused_for < UNUSED_MAX
+            entry.reserved_at.take_if(|began| now >= *began + PROXY_GRACE_PERIOD);
+            now < entry.used_at + UNUSED_MAX
         });
         make_room(&mut entries, None);
     }
@@ -374,6 +374,21 @@ mod tests {
         assert_eq!(join("more", Reader::Proxy), Some(too_many()));
         feeds.sweep(now + 2 * SWEEP_INTERVAL);
         assert_eq!((join("more", Reader::Proxy), publisher.sender.is_closed()), (None, true));
+    }
+
+    #[test]
+    fn other_readers_do_not_prolong_the_grace_period_of_a_proxy() {
+        let (feeds, began) = (Feeds::default(), Instant::now());
+        let (_, mut publisher) = start(&feeds, "polled", began);
+        publisher.publish(1, BYTES_MAX / 4 * 3);
+        let join = |subject, reader, now| {
+            feeds.join(Key::new(subject, Holder::token("")), reader, now, drop).err()
+        };
+        assert_eq!(join("polled", Reader::Proxy, began), None);
+        let later = began + PROXY_GRACE_PERIOD;
+        assert_eq!(join("polled", Reader::Other, later), None);
+        feeds.sweep(later);
+        assert_eq!(join("more", Reader::Proxy, later), None);
     }
 
     #[test]

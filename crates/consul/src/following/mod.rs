@@ -16,8 +16,8 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 pub(crate) use self::answers::Known;
-pub(crate) use self::feeds::Followed;
 use self::feeds::{Feeds, SWEEP_INTERVAL};
+pub(crate) use self::feeds::{Followed, Reader};
 
 /// All feeds of an agent.
 pub(crate) struct Following {

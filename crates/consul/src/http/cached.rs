@@ -5,7 +5,10 @@ use quorate_catalog::refusal::Refusal;
 
 use super::routes::Route;
 use crate::exchange::{Blocking, Call, Reply};
+use crate::following::Reader;
 
+/// The route on which the mesh finds the instances of a destination.
+const LOOKUP: &str = "/v1/health/connect/";
 /// Other routes ignore the parameter.
 const CACHED: [&str; 7] = [
     "/v1/catalog/connect/",
@@ -13,7 +16,7 @@ const CACHED: [&str; 7] = [
     "/v1/config/",
     "/v1/connect/intentions/match",
     "/v1/discovery-chain/",
-    "/v1/health/connect/",
+    LOOKUP,
     "/v1/health/service/",
 ];
 /// Parameters that do not select the result.
@@ -39,12 +42,12 @@ const OF_A_COPY: [&str; 13] = [
 /// Whether the client accepts an answer of any age.
 pub(super) fn is_wanted(call: &Call, route: &Route) -> bool {
     // Go's `connect` package looks up its destination like this for each connection.
-    let is_lookup = route.path == "/v1/health/connect/" && call.has("stale");
+    let is_native_lookup = route.path == LOOKUP && call.has("stale");
     let bounds_age = || {
         let control = call.headers.get(header::CACHE_CONTROL).and_then(|value| value.to_str().ok());
         call.has("consistent") || call.has("max_stale") || control.is_some_and(forbids_copy)
     };
-    (call.is_on("cached") || (is_lookup && !call.consul.is_server()))
+    (call.is_on("cached") || (is_native_lookup && !call.consul.is_server()))
         && route.method == Method::GET
         && CACHED.contains(&route.path)
         && call.relayed.is_none()
@@ -58,7 +61,11 @@ fn forbids_copy(cache_control: &str) -> bool {
 }
 
 /// `None` if the agent has no copy and cannot get one. The request then takes its usual way.
-pub(super) async fn answer(call: &Call, uri: &Uri) -> Result<Option<Reply>, Refusal> {
+pub(super) async fn answer(
+    call: &Call,
+    route: &Route,
+    uri: &Uri,
+) -> Result<Option<Reply>, Refusal> {
     let Some(path) = followed_path(uri) else { return Ok(None) };
     let (consul, token) = (&call.consul, call.token());
     let (blocking, is_hit) = (Blocking::of(call)?, consul.has_cached(&path, &token));
@@ -67,7 +74,10 @@ pub(super) async fn answer(call: &Call, uri: &Uri) -> Result<Option<Reply>, Refu
         return Ok(None);
     }
     consul.known_rights(&token).await?;
-    let mut followed = match consul.follow_cached(&path, &token, &blocking).await {
+    // A monitor that polls many services must not reserve the places that the mesh needs.
+    let is_poll = call.is_on("cached") && !blocking.has_index();
+    let reader = if route.path == LOOKUP && !is_poll { Reader::Proxy } else { Reader::Other };
+    let mut followed = match consul.follow_cached(&path, &token, reader).await {
         Ok(followed) => followed,
         Err(_) if call.is_stale() => return Ok(None),
         // The table is full.

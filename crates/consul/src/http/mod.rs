@@ -100,7 +100,7 @@ async fn route(consul: Arc<Consul>, request: Request<Body>) -> Answer {
     call.serves_proxies = route.serves_proxies();
     parameters::check(&call, route)?;
     if cached::is_wanted(&call, route)
-        && let Some(reply) = Box::pin(cached::answer(&call, &uri)).await?
+        && let Some(reply) = Box::pin(cached::answer(&call, route, &uri)).await?
     {
         return Ok(reply);
     }
