@@ -1,6 +1,7 @@
 // Package client_test is what users of etcd's official Go client rely on, put to a running cluster by
 // that client. ENDPOINTS names its members, separated by commas. Every test stands on what etcd
-// itself answers: the suite passes against a real etcd of the same version too.
+// itself answers, so the suite passes against a real etcd of the same version too. The exception is
+// lagging_test.go, which asks more of a follower than etcd promises.
 package client_test
 
 import (

@@ -5,8 +5,10 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
-use quorate_service::{Callers, CertificateName, ServiceError};
+use quorate_service::{Callers, CertificateName, Consistency, Gate, ServiceError};
+use tokio::time::timeout;
 use tonic::Request;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
@@ -20,6 +22,8 @@ use quorate_service::TokenInUse;
 
 /// The methods whose clients send further requests with the same token.
 const STREAMS: [&str; 2] = ["/etcdserverpb.Lease/LeaseKeepAlive", "/etcdserverpb.Watch/Watch"];
+/// How long a refusal waits for this member to catch up. After that, the rights that it knows decide.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The author of a request, or why it has none.
 #[derive(Clone, Debug)]
@@ -55,14 +59,21 @@ pub(super) async fn admit<B>(
     if migration::is_closed(callers.gate(), request.uri().path(), request.headers()) {
         callers.gate().wait_for_switch(migration::SWITCH_PATIENCE).await?;
     }
-    let author = if accounts.is_enabled() {
-        let name = request.extensions().get::<CertificateName>().cloned();
-        callers.author(accounts, request.headers(), name).await
-    } else {
-        Ok(Author::Anonymous)
+    let (headers, name) = (request.headers(), request.extensions().get::<CertificateName>());
+    let find_author = move || async move {
+        if accounts.is_enabled() {
+            callers.author(accounts, headers, name.cloned()).await
+        } else {
+            Ok(Author::Anonymous)
+        }
     };
-    if access.is_checked_first() {
-        access.check(&accounts.auth(), author.as_ref().map_err(|error| *error)?.requester())?;
+    let check = |author: &Author| access.check(&accounts.auth(), author.requester());
+    let mut author = find_author().await;
+    if access.is_checked_first() && check(author.as_ref().map_err(|error| *error)?).is_err() {
+        // Another member may have acknowledged the missing right. Boxed, because this is rare.
+        Box::pin(catch_up(callers.gate())).await;
+        author = find_author().await;
+        check(author.as_ref().map_err(|error| *error)?)?;
     }
     if STREAMS.contains(&request.uri().path())
         && let Some(token) = TokenInUse::of(accounts, request.headers())
@@ -71,6 +82,13 @@ pub(super) async fn admit<B>(
     }
     request.extensions_mut().insert(Caller(author));
     Ok(())
+}
+
+async fn catch_up(gate: &Gate) {
+    if gate.handle().role().leader.is_some() {
+        // A client must learn of its missing rights in an outage too.
+        let _ = timeout(CATCH_UP_TIMEOUT, gate.revision(Consistency::Linearizable)).await;
+    }
 }
 
 /// A service that gets only requests of callers who may call the method.

@@ -1,6 +1,7 @@
 //! The Lease service. Grants and revocations go through the log. The leader knows how much time a
 //! lease has left, and renews it ([`crate::lease`]).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -234,8 +235,7 @@ impl LeaseService {
         }))
     }
 
-    /// As in etcd, lists the leases that this member has applied; on the leader, the first to
-    /// expire comes first.
+    /// On the leader, the first lease to expire comes first, as in etcd.
     async fn lease_leases(
         &self,
         request: Request<wire::LeaseLeasesRequest>,
@@ -251,14 +251,14 @@ impl LeaseService {
             }
             Ok::<_, AuthError>((kv.revision(), leases))
         };
-        let (revision, leases) = self
+        let (revision, mut leases) = self
             .gate
-            .read(Consistency::Stale, read)
+            .read(Consistency::Linearizable, read)
             .await
             .map_err(to_status)?
             .map_err(to_status)?;
-        let counted = self.lessor.by_deadline();
-        let leases = if counted.is_empty() { leases } else { counted };
+        let ranks = BTreeMap::from_iter(self.lessor.by_deadline().into_iter().zip(0..));
+        leases.sort_by_cached_key(|lease| ranks.get(lease).copied().unwrap_or(usize::MAX));
         let leases = leases.into_iter().map(|lease| wire::LeaseStatus { id: lease.0 }).collect();
         Ok(Response::new(wire::LeaseLeasesResponse { header: self.gate.header(revision), leases }))
     }
