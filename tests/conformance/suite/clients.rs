@@ -1,5 +1,6 @@
 //! Published clients in other languages, against three members. Users of etcd should only have to
 //! change the address. The test suites are in `tools`, and also pass against etcd.
+//! Only Go's tests of a lagging follower ask more than etcd promises.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
