@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -77,6 +78,9 @@ func (c *cluster) restart(t *testing.T, member int) {
 	_ = client.Close()
 }
 
+// givenAddresses has the results of free. The kernel can offer a closed port again at once.
+var givenAddresses sync.Map
+
 func free(t *testing.T) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -84,6 +88,9 @@ func free(t *testing.T) string {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+	if _, wasGiven := givenAddresses.LoadOrStore(listener.Addr().String(), true); wasGiven {
+		return free(t)
+	}
 	return "http://" + listener.Addr().String()
 }
 
