@@ -300,6 +300,26 @@ async fn passwords_and_tokens_are_not_written_anywhere() {
     assert!(everything.contains("$2b$04$") && !log.contains("$2b$"), "{log}");
 }
 
+/// A member tries to catch up before it refuses, but must not wait for a leader that is gone.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_refusal_comes_before_a_member_gives_up_its_silent_leader() {
+    let mut cluster = Cluster::start_with(3, &[QUICK_HASHES, "--election-timeout=5000"]).await;
+    let (_, alice) = set_up(&cluster).await;
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    let mut client = auth(&cluster, follower);
+    let mut list_users =
+        async || client.user_list(with(&alice, wire::AuthUserListRequest {})).await;
+    let role_changes = |cluster: &Cluster| cluster.log(follower).matches("role changed").count();
+    check_denied(list_users().await);
+    let changes_before = role_changes(&cluster);
+    assert!(changes_before > 0);
+    cluster.process(leader).pause();
+    check_denied(list_users().await);
+    assert_eq!(role_changes(&cluster), changes_before, "the refusal waited for an election");
+}
+
 /// Start scripts add `root` as soon as the first members answer.
 #[tokio::test]
 #[ignore = "slow"]

@@ -48,7 +48,7 @@ async fn time_to_live(cluster: &Cluster, index: usize, id: i64) -> wire::LeaseTi
     answer.unwrap_or_else(|error| panic!("time to live of {id}: {error}")).into_inner()
 }
 
-async fn leases(cluster: &Cluster, index: usize) -> Vec<i64> {
+pub(crate) async fn leases(cluster: &Cluster, index: usize) -> Vec<i64> {
     let answer = cluster.lease(index).lease_leases(wire::LeaseLeasesRequest {}).await;
     let leases = answer.expect("the member serves").into_inner().leases;
     leases.into_iter().map(|lease| lease.id).collect()

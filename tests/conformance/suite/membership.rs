@@ -15,6 +15,7 @@ use testkit::process::{free_port, until};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
+use crate::lease;
 use crate::load::{Record, load, longest_silence, verify};
 
 const QUICK: &[&str] = &[HEARTBEAT, ELECTION];
@@ -85,6 +86,8 @@ async fn a_learner_joins_is_promoted_and_replaces_another_member() {
     cluster.wait_until_it_serves(joining).await;
     assert_eq!(cluster.id(joining).await, id);
     assert!(cluster.status(joining).await.expect("it is up").is_learner);
+    lease::grant(&cluster, 0, 7, 600).await;
+    assert_eq!(lease::leases(&cluster, joining).await, [7]);
     promote(&cluster, 1, id).await;
     cluster.wait_until_caught_up(joining).await;
     assert_eq!(cluster.everything(joining, "key").await.len(), 50);
@@ -291,6 +294,10 @@ async fn a_member_that_lost_its_data_is_recognised_from_the_log() {
         cluster.log(wiped).contains("could vote twice in one term")
     })
     .await;
+    // One member suffices to reject it, so the other may still be starting.
+    for index in [0, 2] {
+        cluster.wait_until_it_serves(index).await;
+    }
     cluster.put(0, "after", "value").await;
     assert_eq!(cluster.get(2, "kept").await.expect("served"), Some(b"value".to_vec()));
     // Once it is replaced, it is a full member again.

@@ -3,10 +3,11 @@
 
 use testkit::cluster::proto::etcdserverpb::compare::{CompareResult, CompareTarget};
 use testkit::cluster::proto::etcdserverpb::kv_client::KvClient;
+use testkit::cluster::proto::etcdserverpb::lease_client::LeaseClient;
 use testkit::cluster::proto::etcdserverpb::request_op::Request;
 use testkit::cluster::proto::etcdserverpb::{
-    CompactionRequest, Compare, DeleteRangeRequest, MemberAddRequest, PutRequest, RangeRequest,
-    RequestOp, TxnRequest,
+    CompactionRequest, Compare, DeleteRangeRequest, LeaseLeasesRequest, MemberAddRequest,
+    PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use testkit::cluster::{Cluster, put};
 use testkit::process::{PATIENCE, until};
@@ -222,11 +223,14 @@ async fn requests_without_a_quorum_time_out() {
     let leader = cluster.leader().await;
     let others: Vec<usize> = (0..3).filter(|&index| index != leader).collect();
     let channel = without_timeout(&cluster, leader).await;
+    let mut leases = LeaseClient::new(channel.clone());
     let (mut writer, mut reader) = (KvClient::new(channel.clone()), KvClient::new(channel));
     others.iter().for_each(|&other| cluster.process(other).pause());
     let write = writer.put(put("key".to_owned(), "other".to_owned()));
     let read = reader.range(RangeRequest { key: "key".into(), ..RangeRequest::default() });
-    let (written, read) = tokio::join!(write, read);
+    let list = leases.lease_leases(LeaseLeasesRequest {});
+    let (written, read, listed) = tokio::join!(write, read, list);
+    is(listed, Code::Unavailable, "etcdserver: request timed out");
     is(written, Code::Unavailable, "etcdserver: request timed out");
     is(read, Code::Unavailable, "etcdserver: request timed out");
     let log = cluster.log(leader);
