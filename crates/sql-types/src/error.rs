@@ -114,6 +114,7 @@ impl SqlError {
     }
 
     pub(crate) fn invalid_text(ty: Type, text: &str) -> Self {
+        crate::work::read(text.len());
         let message = format!("invalid input syntax for type {ty}: \"{text}\"");
         Self::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
     }

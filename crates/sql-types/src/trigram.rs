@@ -98,8 +98,7 @@ pub fn each_word(text: &str, locale: Collation, mut visit: impl FnMut(&[Trigram]
 pub fn set_of(text: &str, locale: Collation) -> Vec<Trigram> {
     let mut trigrams = Vec::new();
     each_word(text, locale, |word| trigrams.extend_from_slice(word));
-    work::spend(trigrams.len());
-    trigrams.sort_unstable();
+    work::sort(&mut trigrams);
     trigrams.dedup();
     trigrams
 }

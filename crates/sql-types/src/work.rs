@@ -25,6 +25,10 @@ use crate::{Result, SqlError};
 pub const BYTES_PER_STEP: usize = 32;
 /// About 0.2 ms. A read or write by key takes fewer steps, and so meets no checkpoint.
 const STEPS_PER_CHECKPOINT: usize = 4096;
+/// So an item of a long sort costs about one step, as in a short one.
+const COMPARISONS_PER_STEP: usize = 16;
+/// A library, which has no checkpoints, may read this much in one call.
+pub const PIECE_BYTES: usize = STEPS_PER_CHECKPOINT * BYTES_PER_STEP;
 
 /// Decides whether the work of a thread continues.
 pub trait Supervisor: Send + Sync {
@@ -77,6 +81,34 @@ pub fn read(bytes: usize) {
 #[inline]
 pub fn stepping<I: IntoIterator>(items: I) -> Inspect<I::IntoIter, impl FnMut(&I::Item) + Clone> {
     items.into_iter().inspect(|_| spend(1))
+}
+
+/// Divides a slow pass over bytes, so that it has checkpoints.
+pub fn pieces(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    bytes.chunks(PIECE_BYTES).inspect(|piece| read(piece.len()))
+}
+
+/// Builds a set or map item by item. `FromIterator` would sort all items without a checkpoint.
+pub fn collect<C: Default + Extend<I::Item>, I: IntoIterator>(items: I) -> C {
+    let mut collection = C::default();
+    collection.extend(stepping(items));
+    collection
+}
+
+/// Sorts items whose comparison counts no steps. Equal items may change places.
+pub fn sort<T: Ord>(items: &mut [T]) {
+    if size_of_val(items) <= PIECE_BYTES {
+        // Counting each comparison would slow down the usual case.
+        spend(items.len());
+        items.sort_unstable();
+    } else {
+        let mut comparisons = 0_usize;
+        items.sort_unstable_by(|left, right| {
+            comparisons += 1;
+            spend(comparisons.is_multiple_of(COMPARISONS_PER_STEP).into());
+            left.cmp(right)
+        });
+    }
 }
 
 /// Announces a new value that can be far larger than the arguments from which it is made.

@@ -7,7 +7,7 @@ mod regression;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{
     Array, FormatContext, Numeric, Result, Spread, SqlError, SqlState, Type, Value, check_size,
-    text,
+    text, work,
 };
 
 use crate::CollationUse;
@@ -280,7 +280,11 @@ impl AggregateState {
                 transcendental::sqrt_at(&variance, variance.scale())?.into()
             }
             (Memory::Bytes(bytes), _) if self.result == Type::BYTEA => bytes[..].into(),
-            (Memory::Bytes(bytes), _) => text::from_utf8(bytes)?.into(),
+            (Memory::Bytes(bytes), _) => {
+                let text = text::from_utf8(bytes)?;
+                work::read(text.len());
+                text.into()
+            }
             (Memory::Json(builder), _) => builder.finish()?,
             (Memory::Moments(moments), Kind::Regression(statistic)) => moments.result(statistic),
             (Memory::Moments(_) | Memory::Standing(_), _) => return Err(mismatch()),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_sql_types::json::clauses::Container;
 use quorate_sql_types::json::quote;
 use quorate_sql_types::{Dimension, FormatContext, FormatSettings, Result, SqlError, SqlState};
-use quorate_sql_types::{Timestamp, Type, Value, check_size, datetime, text};
+use quorate_sql_types::{Timestamp, Type, Value, check_size, datetime, text, work};
 
 use super::typed;
 use crate::call::Call;
@@ -103,7 +103,11 @@ impl Builder {
             let is_nested = matches!(item, [Value::Array(_) | Value::Record(_)]);
             self.items.push_str(if is_nested && self.recipe.is_aggregate { ", \n " } else { ", " });
         }
-        self.items.extend(key.map(|key| key + " : "));
+        if let Some(key) = key {
+            work::read(key.len());
+            self.items.push_str(&key);
+            self.items.push_str(" : ");
+        }
         Writer { context, out: &mut self.items }.value(value, self.value_type, ",")
     }
 
@@ -139,6 +143,7 @@ impl Builder {
             Recipe { is_aggregate: false, .. } => ["{", "}"],
             _ => ["{ ", " }"],
         };
+        work::read(self.items.len());
         typed([open, &self.items, close].concat(), self.result)
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_sql_types::json::{self, Draft, Escapes, Kind, Node, Parsed};
-use quorate_sql_types::{Result, SqlError, SqlState, Value, check_size};
+use quorate_sql_types::{Result, SqlError, SqlState, Value, check_size, work};
 
 use super::{Document, finished, place, subscript};
 use crate::call::Call;
@@ -28,7 +28,7 @@ fn flat<'a>(call: &Call<'a>) -> Result<&'a [Value]> {
 
 pub(super) fn delete(call: &mut Call<'_>) -> Result<Value> {
     let keys = if matches!(call.from(1), [Value::Array(_)]) { flat(call)? } else { call.from(1) };
-    let keys = BTreeSet::from_iter(keys.iter().filter_map(Value::as_str));
+    let keys: BTreeSet<_> = work::collect(keys.iter().filter_map(Value::as_str));
     let (whole, index) = (call.jsonb(0)?, call.optional_int(1));
     let what = match Draft::opened(whole) {
         Draft::Array(_) => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_sql_types::json::{Kind, Node};
-use quorate_sql_types::{Result, Value};
+use quorate_sql_types::{Result, Value, work};
 
 use crate::call::Call;
 use crate::work::Work;
@@ -44,6 +44,7 @@ fn covers(whole: Node<'_>, part: Node<'_>, work: &mut Work) -> Result<bool> {
 
 /// For each text of the second argument, whether `?` finds it in the first.
 pub(super) fn found_names<'a>(call: &Call<'a>) -> Result<impl Iterator<Item = bool> + use<'a>> {
-    let names = BTreeSet::from_iter(call.jsonb(0)?.names());
-    Ok(call.array(1)?.elements().iter().filter_map(Value::as_str).map(move |it| names.contains(it)))
+    let names: BTreeSet<_> = work::collect(call.jsonb(0)?.names());
+    let wanted = work::stepping(call.array(1)?.elements()).filter_map(Value::as_str);
+    Ok(wanted.map(move |name| names.contains(name)))
 }

@@ -10,7 +10,7 @@ pub(crate) mod standard;
 
 use quorate_sql_types::inverted::Operator;
 use quorate_sql_types::json::{Draft, Escapes, Node, Parsed};
-use quorate_sql_types::{Jsonb, Result, SqlError, Type, Value};
+use quorate_sql_types::{Jsonb, Result, SqlError, Type, Value, work};
 
 use crate::CollationUse::Pattern;
 use crate::aggregate::Kind;
@@ -149,6 +149,7 @@ fn finished(draft: Draft<'_>) -> Result<Value> {
 
 /// Makes a `json` or a `jsonb` of a valid text.
 fn typed(text: String, ty: Type) -> Result<Value> {
+    work::read(text.len());
     if ty == Type::JSONB {
         Jsonb::parse(&text).map(Value::from)
     } else {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_sql_types::json::{Escapes, Kind, Parsed};
 use quorate_sql_types::{Array, Dimension, FormatContext, Record, Result, SqlError, SqlState};
-use quorate_sql_types::{CastContext, Type, Typmod, Value, attributes_of, text};
+use quorate_sql_types::{CastContext, Type, Typmod, Value, attributes_of, text, work};
 
 use super::read::require;
 use super::standard::{SqlJson, blames_value};
@@ -87,7 +87,7 @@ pub(super) fn whole(
 
 /// Replaces the fields for which the object has a member.
 fn fill(mut record: Record, object: &Parsed<'_>, context: &dyn FormatContext) -> Result<Value> {
-    let members = BTreeMap::from_iter(object.members());
+    let members: BTreeMap<_, _> = work::collect(object.members());
     let parts =
         Vec::from_iter(record.names(context)?.iter().map(|name| members.get(&**name).copied()));
     for ((value, ty), part) in record.values.iter_mut().zip(record.types.iter()).zip(parts) {

@@ -83,11 +83,11 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         let [Value::Array(array), Value::Text(separator), null @ ..] = c.arguments else {
             return Ok(Value::Null);
         };
-        let mut values = array
+        let values = array
             .elements()
             .iter()
             .map(|value| null.first().filter(|_| value.is_null()).unwrap_or(value));
-        format::join(c, &mut values, c.function.types[0].element().unwrap_or(Type::TEXT), separator)
+        format::join(c, values, c.function.types[0].element().unwrap_or(Type::TEXT), separator)
     }),
     scalar("string_to_array", split).uses(Search),
     scalar("array_fill", fill),

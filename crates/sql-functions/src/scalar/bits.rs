@@ -1,7 +1,7 @@
 //! Functions of bit strings. Positions count from the left.
 
 use quorate_sql_types::{
-    Bits, CastContext, Result, SqlError, SqlState, Type, Typmod, Value, check_size,
+    Bits, CastContext, Result, SqlError, SqlState, Type, Typmod, Value, check_size, text,
 };
 
 use super::string::{overlay_range, substring_range};
@@ -121,7 +121,7 @@ fn set_bit(call: &mut Call<'_>) -> Result<Value> {
 /// Unlike an empty text, an empty bit string does not contain itself.
 fn position(call: &mut Call<'_>) -> Result<Value> {
     let whole = call.bits(0)?;
-    let found = whole.find(call.bits(1)?).filter(|_| !whole.is_empty());
+    let found = text::find(whole, call.bits(1)?).filter(|_| !whole.is_empty());
     Ok(count(found.map_or(0, |place| place + 1)))
 }
 

@@ -3,8 +3,9 @@
 use base64::Engine;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
 use md5::Md5;
-use quorate_sql_types::work::stepping;
+use quorate_sql_types::work::{self, stepping};
 use quorate_sql_types::{Encoding, Result, SqlError, SqlState, Timestamp, Value, text};
+use sha2::digest::Output;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
 use super::string::{length, overlay_range, substring_range};
@@ -38,7 +39,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     }),
     scalar("position(bytea, ..)", |c| {
         let (whole, part) = (as_latin1(c.bytes(0)?), as_latin1(c.bytes(1)?));
-        Ok(whole.split_once(&part).map_or(0, |(before, _)| length(before) + 1).into())
+        Ok(text::find(&whole, &part).map_or(0, |start| length(&whole[..start]) + 1).into())
     }),
     scalar("btrim(bytea, bytea)", |c| Ok(trim_end(c, trim_start(c, c.bytes(0)?)?)?.into())),
     scalar("ltrim(bytea, bytea)", |c| Ok(trim_start(c, c.bytes(0)?)?.into())),
@@ -54,11 +55,11 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         Ok(bytes.into())
     }),
     scalar("set_bit(bytea, ..)", set_bit),
-    scalar("md5", |c| hex(&Md5::digest(c.bytes(0)?))),
-    scalar("sha224", |c| Ok(Sha224::digest(c.bytes(0)?)[..].into())),
-    scalar("sha256", |c| Ok(Sha256::digest(c.bytes(0)?)[..].into())),
-    scalar("sha384", |c| Ok(Sha384::digest(c.bytes(0)?)[..].into())),
-    scalar("sha512", |c| Ok(Sha512::digest(c.bytes(0)?)[..].into())),
+    scalar("md5", |c| hex(&digest::<Md5>(c.bytes(0)?))),
+    scalar("sha224", |c| Ok(digest::<Sha224>(c.bytes(0)?)[..].into())),
+    scalar("sha256", |c| Ok(digest::<Sha256>(c.bytes(0)?)[..].into())),
+    scalar("sha384", |c| Ok(digest::<Sha384>(c.bytes(0)?)[..].into())),
+    scalar("sha512", |c| Ok(digest::<Sha512>(c.bytes(0)?)[..].into())),
     scalar("encode", encode),
     scalar("decode", decode),
     scalar("convert_from", |c| Ok(Value::text(encoding(c, 1)?.decode(c.bytes(0)?)?))),
@@ -78,7 +79,13 @@ fn split(bytes: &[u8], count: i64) -> (&[u8], &[u8]) {
 
 /// One character for each byte, so that the searches of strings apply.
 pub(super) fn as_latin1(bytes: &[u8]) -> String {
-    bytes.iter().copied().map(char::from).collect()
+    let mut text = String::with_capacity(bytes.len());
+    text.extend(work::pieces(bytes).flatten().copied().map(char::from));
+    text
+}
+
+pub(crate) fn digest<Hash: Digest>(bytes: &[u8]) -> Output<Hash> {
+    work::pieces(bytes).fold(Hash::new(), Hash::chain_update).finalize()
 }
 
 fn encoding(call: &Call<'_>, place: usize) -> Result<Encoding> {

@@ -8,9 +8,9 @@ use crate::call::Call;
 use crate::registry::{Definition, scalar};
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
-    scalar("concat", |c| join(c, &mut c.arguments.iter(), Type::TEXT, "")),
+    scalar("concat", |c| join(c, c.arguments.iter(), Type::TEXT, "")),
     scalar("concat_ws", |c| match c.optional_text(0) {
-        Some(separator) => join(c, &mut c.arguments[1..].iter(), Type::TEXT, separator),
+        Some(separator) => join(c, c.arguments[1..].iter(), Type::TEXT, separator),
         None => Ok(Value::Null),
     }),
     scalar("format", format).spreads_null(),
@@ -59,14 +59,18 @@ fn concatenate(call: &mut Call<'_>) -> Result<Value> {
 }
 
 /// Joins the text forms of the values that are not NULL.
-pub(super) fn join(
+pub(super) fn join<'a>(
     call: &Call<'_>,
-    values: &mut dyn Iterator<Item = &Value>,
+    values: impl Iterator<Item = &'a Value> + Clone,
     ty: Type,
     separator: &str,
 ) -> Result<Value> {
+    let values = values.filter(|value| !value.is_null());
+    // A long separator between many values is refused before it has filled the memory.
+    let separator_bytes = values.clone().skip(1).count().saturating_mul(separator.len());
+    check_size(separator_bytes)?;
     let mut out = Vec::new();
-    for (place, value) in values.filter(|value| !value.is_null()).enumerate() {
+    for (place, value) in values.enumerate() {
         if place > 0 {
             out.extend_from_slice(separator.as_bytes());
         }

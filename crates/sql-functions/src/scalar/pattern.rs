@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use quorate_sql_types::inverted::Operator;
-use quorate_sql_types::{Collation, Result, SqlError, SqlState, Value, check_size};
+use quorate_sql_types::{Collation, Result, SqlError, SqlState, Value, check_size, work};
 
 use super::bytes::as_latin1;
 use super::string;
@@ -18,7 +18,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("like_escape(bytea, bytea)", |c| {
         let pattern =
             like_escape(&as_latin1(c.bytes(0)?), only_character(&as_latin1(c.bytes(1)?))?);
-        Ok(Vec::from_iter(pattern.chars().map(|character| character as u8)).into())
+        Ok(Vec::from_iter(work::stepping(pattern.chars()).map(|character| character as u8)).into())
     })
     .since_level(2),
     scalar("similar_to_escape", |c| Ok(similar_to_regex(c.text(0)?, escape(c, 1)?)?.into())),
@@ -75,7 +75,7 @@ fn only_character(escape: &str) -> Result<Option<char>> {
 }
 
 fn like_escape(pattern: &str, escape: Option<char>) -> String {
-    let (mut chars, mut out) = (pattern.chars(), String::new());
+    let (mut chars, mut out) = (work::stepping(pattern.chars()), String::new());
     while let Some(c) = chars.next() {
         match c {
             _ if Some(c) == escape => out.extend(std::iter::once('\\').chain(chars.next())),
@@ -87,7 +87,7 @@ fn like_escape(pattern: &str, escape: Option<char>) -> String {
 }
 
 fn similar_to_regex(pattern: &str, escape: Option<char>) -> Result<String> {
-    let (mut chars, mut out) = (pattern.chars(), String::from("^(?:"));
+    let (mut chars, mut out) = (work::stepping(pattern.chars()), String::from("^(?:"));
     // Two escaped quotes enclose the part that `substring` returns.
     let mut separators = ["){1,1}?(", "){1,1}(?:"].into_iter();
     let (mut brackets, mut members) = (0, 0);

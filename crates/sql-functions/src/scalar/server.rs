@@ -70,7 +70,7 @@ fn unavailable(message: &str) -> SqlError {
 
 fn progress(call: &mut Call<'_>) -> Result<Rows> {
     let command = call.text(0)?;
-    match &*command.to_uppercase() {
+    match &*command.to_ascii_uppercase() {
         // These have no work to do here.
         "BASEBACKUP" | "CLUSTER" | "VACUUM" => Ok(Box::new(std::iter::empty())),
         "ANALYZE" | "COPY" | "CREATE INDEX" => {

@@ -92,7 +92,12 @@ pub(super) fn length(text: &str) -> i64 {
 
 /// Splits after so many characters, or at the nearer end.
 pub(super) fn split(text: &str, count: i64) -> (&str, &str) {
-    text.split_at(text.char_indices().nth(count.max(0) as usize).map_or(text.len(), |(at, _)| at))
+    // Unlike `char_indices`, this skips characters without decoding them.
+    let mut rest = text.chars();
+    if count > 0 {
+        rest.nth(count as usize - 1);
+    }
+    text.split_at(text.len() - rest.as_str().len())
 }
 
 fn slice(text: &str, range: Range<i64>) -> &str {
@@ -120,8 +125,7 @@ pub(super) fn overlay_range(call: &Call<'_>, new_length: i64) -> Result<Range<i6
 }
 
 fn trimmed(call: &Call<'_>) -> impl Fn(char) -> bool + use<> {
-    let mut set = BTreeSet::new();
-    set.extend(stepping(call.optional_text(1).unwrap_or(" ").chars()));
+    let set: BTreeSet<_> = work::collect(call.optional_text(1).unwrap_or(" ").chars());
     move |c| {
         work::spend(1);
         set.contains(&c)

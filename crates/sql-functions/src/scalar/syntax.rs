@@ -60,7 +60,7 @@ fn size_bytes(call: &mut Call<'_>) -> Result<Value> {
             .position(|it| *it == unit)
             .ok_or_else(invalid)?,
     };
-    if number.contains(|c| !"0123456789+-.eE".contains(c) && !is_space(c)) {
+    if work::stepping(number.chars()).any(|c| !"0123456789+-.eE".contains(c) && !is_space(c)) {
         return Err(invalid());
     }
     let bytes =

@@ -1,6 +1,7 @@
 //! A cancel takes effect at the next checkpoint, so no function may compute for long without one.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -17,6 +18,8 @@ const DIVISOR: usize = 32;
 const BYTES: usize = VALUE_BYTES_MAX / DIVISOR;
 /// A linear pass of this length takes 3.2 s for the largest value.
 const GAP_MAX: Duration = Duration::from_millis(3200 / DIVISOR as u64);
+/// New memory, or a busy neighbour on the same core, can double the processor time of one call.
+const ATTEMPTS: usize = 4;
 /// Calls that have passed checkpoints for this long are cancelled.
 const CALL_MAX: Duration = Duration::from_millis(150);
 
@@ -36,7 +39,7 @@ const OPTIONS: &[(&str, &[&str])] = &[
     ("regexp_matches", &["g"]),
 ];
 
-/// Unlike a clock, this ignores other load on the machine.
+/// Unlike a clock, this stands still while the thread waits for a processor.
 fn processor_time() -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the call only writes `time`.
@@ -195,11 +198,12 @@ fn describe(arguments: &[Value]) -> String {
 fn every_function_and_cast_reaches_checkpoints_with_large_arguments() {
     let (large, mut faults, mut tested) = (large_values(), BTreeMap::new(), 0);
     let mut measure = |subject: &str, arguments: &[Value], work: &dyn Fn()| {
-        // The first call can be slow because its memory is new.
-        if longest_gap(work) > GAP_MAX
-            && let gap = longest_gap(work)
-            && gap > GAP_MAX
-        {
+        let mut gap = Duration::ZERO;
+        let is_always_too_long = (0..ATTEMPTS).all(|_| {
+            gap = longest_gap(work);
+            gap > GAP_MAX
+        });
+        if is_always_too_long {
             faults.insert(subject.to_owned(), format!("{gap:?} for {}", describe(arguments)));
         }
     };
@@ -227,4 +231,47 @@ fn every_function_and_cast_reaches_checkpoints_with_large_arguments() {
     }
     assert!(faults.is_empty(), "{faults:#?}");
     assert!(tested > 1000, "only {tested} signatures have an implementation");
+}
+
+/// Cancels after this many checkpoints.
+struct Countdown(AtomicUsize);
+
+impl Supervisor for Countdown {
+    fn check(&self, _: Upcoming) -> Result<()> {
+        match self.0.fetch_sub(1, Ordering::Relaxed) {
+            0 => Err(SqlError::new(SqlState::QUERY_CANCELED, "cancelled")),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Needs no clock: each call has a checkpoint at its start, and these must have several more.
+#[test]
+fn slow_passes_can_be_cancelled_halfway() {
+    let (text, bytea) = (Type::TEXT, Type::BYTEA);
+    let digits = "9".repeat(8 * work::PIECE_BYTES);
+    let numbers = format!("[{}]", [&digits[..100_000]; 8].join(","));
+    let names = format!("{{{}a}}", "a,".repeat(30_000));
+    let calls: &[(&str, &[(Type, &str)])] = &[
+        ("strpos", &[(text, &digits), (text, "a")]),
+        ("strpos", &[(text, &digits), (text, &digits)]),
+        ("position", &[(bytea, &digits), (bytea, "a")]),
+        ("like", &[(bytea, &digits), (bytea, "a")]),
+        ("like_escape", &[(text, &digits), (text, "a")]),
+        ("similar_to_escape", &[(text, &digits)]),
+        ("md5", &[(text, &digits)]),
+        ("sha256", &[(bytea, &digits)]),
+        ("pg_size_bytes", &[(text, &digits)]),
+        ("jsonb_pretty", &[(Type::JSONB, &numbers)]),
+        ("json_array_length", &[(Type::JSON, &numbers)]),
+        ("jsonb_exists_all", &[(Type::JSONB, r#"["a"]"#), (Type::TEXT_ARRAY, &names)]),
+    ];
+    let runs_to_its_end = |name: &str, inputs: &[(Type, &str)]| {
+        let types = Vec::from_iter(inputs.iter().map(|(ty, _)| *ty));
+        let function = resolve_function(name, &types).expect(name).function;
+        let arguments = Vec::from_iter(inputs.iter().map(|(ty, text)| parse(text, *ty).unwrap()));
+        work::supervise(Arc::new(Countdown(3.into())), || call(function, &arguments)).is_ok()
+    };
+    let faults = calls.iter().filter(|(name, inputs)| runs_to_its_end(name, inputs));
+    assert_eq!(Vec::from_iter(faults.map(|(name, _)| *name)), [""; 0]);
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::Collation;
-use crate::work;
+use crate::{text, work};
 
 impl Collation {
     /// The lengths of the beginnings of `text` that equal `wanted`, in ascending order.
@@ -25,7 +25,7 @@ impl Collation {
     /// one place, the longest wins, so that a letter keeps its accents.
     pub fn find(self, text: &str, wanted: &str) -> Option<Range<usize>> {
         if self.is_deterministic() {
-            return text.find(wanted).map(|start| start..start + wanted.len());
+            return text::find(text, wanted).map(|start| start..start + wanted.len());
         }
         text.char_indices().find_map(|(start, _)| {
             let length = self.equal_prefixes(&text[start..], wanted).last()?;

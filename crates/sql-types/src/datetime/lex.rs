@@ -2,7 +2,7 @@
 
 use super::{HOUR, MINUTE, MONTHS, SECOND, WEEKDAYS};
 use crate::text::{is_digits, is_space};
-use crate::{SqlError, SqlState, Type};
+use crate::{SqlError, SqlState, Type, work};
 
 const TOKENS_MAX: usize = 25;
 
@@ -52,6 +52,7 @@ impl Fault {
             ),
             Self::Other(error) => return error,
         };
+        work::read(text.len());
         SqlError::new(code, format!("{problem}: \"{text}\""))
     }
 }
@@ -71,7 +72,9 @@ pub(super) fn tokens(mut text: &str) -> Parsed<Vec<Token<'_>>> {
             return Ok(tokens);
         }
         require(tokens.len() < TOKENS_MAX, Fault::Syntax)?;
+        let length_before = text.len();
         tokens.push(token(&mut text)?);
+        work::read(length_before - text.len());
     }
 }
 

@@ -183,8 +183,7 @@ impl TermClass {
     /// The terms of a stored value, sorted and distinct.
     pub fn terms(self, value: &Value) -> Vec<Term> {
         let mut terms = self.with_module(|class| class.terms(value));
-        crate::work::spend(terms.len());
-        terms.sort_unstable();
+        crate::work::sort(&mut terms);
         terms.dedup();
         terms
     }

@@ -47,6 +47,7 @@ impl<'a> Draft<'a> {
     pub fn finish(self) -> Result<Jsonb> {
         let mut bytes = Vec::new();
         self.write(&mut bytes)?;
+        work::read(bytes.len());
         Jsonb::from_bytes(&bytes)
     }
 
@@ -100,6 +101,7 @@ impl<'a> Draft<'a> {
 }
 
 fn put_scalar(kind: Kind, text: &str, out: &mut Vec<u8>) {
+    work::read(text.len());
     put_varint((text.len() as u64) << 3 | kind as u64, out);
     out.extend_from_slice(text.as_bytes());
 }

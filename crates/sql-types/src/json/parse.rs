@@ -108,8 +108,9 @@ impl<'a> Parser<'a> {
     fn value(&mut self, depth: usize) -> Result<Parsed<'a>> {
         let start = self.skip_space();
         self.nodes += 1;
-        work::spend(1);
-        let items = match self.token()? {
+        let token = self.token()?;
+        work::read(token.len());
+        let items = match token {
             _ if self.nodes > NODES_MAX => return Err(too_many_nodes()),
             "[" | "{" if depth == DEPTH_MAX => return Err(too_deep()),
             "[" => self.items("]", depth + 1)?,

@@ -18,6 +18,9 @@ pub fn quote(mut text: &str, out: &mut String) {
         }
         text = &text[at + 1..];
     }
+    work::read(text.len());
+    // Otherwise the closing quote can move a long string once more.
+    out.reserve(text.len() + 1);
     out.push_str(text);
     out.push('"');
 }
@@ -53,7 +56,10 @@ impl Node<'_> {
     fn print(self, level: Option<usize>, out: &mut String) -> Result<()> {
         match self.scalar_text() {
             Some(text) if self.kind() == Kind::String => quote(text, out),
-            Some(text) => out.push_str(text),
+            Some(text) => {
+                work::read(text.len());
+                out.push_str(text);
+            }
             None => {
                 let (is_object, inner) = (self.kind() == Kind::Object, level.map(|it| it + 1));
                 out.push(if is_object { '{' } else { '[' });

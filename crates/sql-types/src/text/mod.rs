@@ -1,5 +1,6 @@
 //! The text forms of literals, parameters, results and COPY.
 
+mod find;
 pub(crate) mod number;
 
 use std::fmt;
@@ -10,6 +11,7 @@ pub use crate::base::bytea::{parse_escaped, parse_hex, write_hex};
 use crate::user_types::form_of;
 use crate::{CastContext, Category, FormatContext, Result, SqlError, SqlState};
 use crate::{Type, Typmod, Value, work};
+pub use find::find;
 pub(crate) use number::{split_radix, split_sign, without_underscores};
 
 /// Reads a value, and applies `typmod` as an assignment does. The modifier of an interval also

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::{is_space, put};
-use crate::{FormatSettings, Result, SqlError, SqlState, Type, Value};
+use crate::{FormatSettings, Result, SqlError, SqlState, Type, Value, work};
 
 pub(crate) fn split_sign(text: &str) -> (i32, &str) {
     match text.strip_prefix('-') {
@@ -22,14 +22,17 @@ pub(crate) fn split_radix(text: &str) -> (u32, &str) {
     (radix, text[2..].strip_prefix('_').unwrap_or(&text[2..]))
 }
 
+fn has_only_digits(text: &str, radix: u32) -> bool {
+    work::pieces(text.as_bytes()).flatten().all(|byte| char::from(*byte).is_digit(radix))
+}
+
 /// `None` unless the text has only digits, with single underscores between them.
 pub(crate) fn without_underscores(text: &str, radix: u32) -> Option<Cow<'_, str>> {
-    let digits = |text: &str| text.chars().all(|c| c.is_digit(radix));
-    if digits(text) {
+    if has_only_digits(text, radix) {
         return Some(text.into());
     }
     text.split('_')
-        .all(|group| !group.is_empty() && digits(group))
+        .all(|group| !group.is_empty() && has_only_digits(group, radix))
         .then(|| text.replace('_', "").into())
 }
 
@@ -66,7 +69,7 @@ pub(crate) fn parse_oid(text: &str, ty: Type) -> Result<Value> {
         [b'0', ..] => (8, body),
         _ => (10, body),
     };
-    if digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)) {
+    if digits.is_empty() || !has_only_digits(digits, radix) {
         return Err(SqlError::invalid_text(ty, text));
     }
     match u32::from_str_radix(digits, radix) {

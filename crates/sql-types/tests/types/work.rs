@@ -51,3 +51,17 @@ fn limited_work_has_its_own_steps_and_ignores_the_supervisor() {
 fn a_panic_stays_a_panic() {
     let _ = work::supervise(Arc::new(Cancels), || panic!("a bug"));
 }
+
+#[test]
+fn a_long_sort_can_stop_halfway_and_costs_about_a_step_for_each_item() {
+    let count = work::PIECE_BYTES / size_of::<usize>() + 1;
+    let shuffled = Vec::from_iter((0..count).map(|number| number * 7919 % count));
+    let sorted_within = |mut steps| {
+        let mut numbers = shuffled.clone();
+        work::within_steps(&mut steps, || work::sort(&mut numbers));
+        numbers
+    };
+    let halfway = sorted_within(count / 2);
+    assert!(halfway != shuffled && !halfway.is_sorted());
+    assert!(sorted_within(2 * count).into_iter().eq(0..count));
+}

@@ -3,11 +3,12 @@
 mod crypt;
 
 use hmac::{EagerHash, Hmac, KeyInit, Mac};
-use quorate_sql_types::{Result, SqlError, SqlState};
+use quorate_sql_types::{Result, SqlError, SqlState, work};
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
 use super::Extension;
 use crate::registry::scalar;
+use crate::scalar::bytes::digest;
 use crate::scalar::random::random_bytes;
 
 const RANDOM_BYTES_MAX: i64 = 1024;
@@ -92,12 +93,13 @@ impl Algorithm {
     }
 
     fn of<Hash: Digest + EagerHash>() -> Self {
-        Self {
-            digest: |bytes| Hash::digest(bytes).to_vec(),
-            hmac: |message, key| {
-                let keyed = Hmac::<Hash>::new_from_slice(key).expect("HMAC takes keys of any length");
-                keyed.chain_update(message).finalize().into_bytes().to_vec()
-            },
-        }
+        Self { digest: |bytes| digest::<Hash>(bytes).to_vec(), hmac: hmac::<Hash> }
     }
+}
+
+fn hmac<Hash: Digest + EagerHash>(message: &[u8], key: &[u8]) -> Vec<u8> {
+    // HMAC replaces a long key with its hash. The library would do that without a checkpoint.
+    let key = if key.len() > work::PIECE_BYTES { &digest::<Hash>(key)[..] } else { key };
+    let keyed = Hmac::<Hash>::new_from_slice(key).expect("HMAC takes keys of any length");
+    work::pieces(message).fold(keyed, Mac::chain_update).finalize().into_bytes().to_vec()
 }
