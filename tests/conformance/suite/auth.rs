@@ -305,8 +305,8 @@ async fn passwords_and_tokens_are_not_written_anywhere() {
 #[ignore = "slow"]
 async fn a_refusal_comes_before_a_member_gives_up_its_silent_leader() {
     let mut cluster = Cluster::start_with(3, &[QUICK_HASHES, "--election-timeout=5000"]).await;
-    let (_, alice) = set_up(&cluster).await;
     let leader = cluster.leader().await;
+    let (_, alice) = set_up(&cluster).await;
     let follower = (leader + 1) % 3;
     let mut client = auth(&cluster, follower);
     let mut list_users =
