@@ -25,7 +25,14 @@ struct RealFile {
 
 /// The kernel releases the lock when the file is closed, even if the process is killed.
 struct RealLock {
-    _file: fs::File,
+    file: fs::File,
+}
+
+impl Drop for RealLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that any thread spawns shares the file until its `exec`.
+        let _ = self.file.unlock();
+    }
 }
 
 fn open(path: &Path, options: OpenOptions) -> io::Result<fs::File> {
@@ -91,7 +98,7 @@ impl Disk for RealDisk {
         let failed = |e| DiskError::from_io(Operation::Lock, path, e);
         let file = open(path, OpenOptions::Create).map_err(failed)?;
         match file.try_lock() {
-            Ok(()) => Ok(Box::new(RealLock { _file: file })),
+            Ok(()) => Ok(Box::new(RealLock { file })),
             Err(fs::TryLockError::WouldBlock) => {
                 Err(DiskError::Locked { path: path.to_path_buf() })
             }
@@ -226,6 +233,18 @@ mod durable_write {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lock_ends_although_its_descriptor_has_a_copy() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("lock");
+        let lock = RealLock { file: open(&path, OpenOptions::Create).unwrap() };
+        lock.file.try_lock().unwrap();
+        let _as_in_a_child = lock.file.try_clone().unwrap();
+        assert!(matches!(RealDisk.lock(&path), Err(DiskError::Locked { .. })));
+        drop(lock);
+        assert!(RealDisk.lock(&path).is_ok());
+    }
 
     #[test]
     fn a_durable_write_is_read_back_and_lengthens_the_file() {

@@ -1,8 +1,10 @@
 //! Starts the threads of a member: binds its port, opens or creates its data, and connects to its
 //! peers. Damage does not fail the start if peers could repair it.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_disk::{Disk as _, RealDisk};
 use quorate_net::description::Description;
@@ -40,6 +42,9 @@ const HEARTBEATS_PER_ELECTION: u64 = 10;
 pub(crate) const LEADER_WAIT_MS: u64 = 250;
 /// How long a member with data waits for a later list of members.
 const ASKING_ONCE_MS: u64 = 300;
+/// Together, how long a start waits for an address that is in use.
+const BIND_RETRIES_MAX: usize = 20;
+const BIND_PAUSE: Duration = Duration::from_millis(50);
 /// How many times more log stays for a member that is known to need it.
 const KEPT_FOR_LAGGING: u64 = 8;
 /// Few commands cause a snapshot too, after this time.
@@ -110,12 +115,12 @@ impl<M: StateMachine> Opener<M> {
         let url = &self.listen;
         let failed = |error| StartError::Listen { address: address_of(url), error };
         if url.bind_address().is_some() || url.socket_path().is_some() {
-            return Listener::bind(url).await.map_err(failed);
+            return bind_with_retries(url).await.map_err(failed);
         }
         let mut resolved =
             tokio::net::lookup_host((url.host(), url.port())).await.map_err(failed)?;
         let local = |address: SocketAddr| Url::new(address.ip().to_string(), address.port());
-        Listener::bind(&resolved.next().map_or_else(|| url.clone(), local)).await.map_err(failed)
+        bind_with_retries(&resolved.next().map_or_else(|| url.clone(), local)).await.map_err(failed)
     }
 
     /// The identity in the log. `None` if the member has no data.
@@ -224,6 +229,19 @@ impl<M: StateMachine> Opener<M> {
     }
 }
 
+/// After a restart, a child that the program is spawning can hold the old socket until its `exec`.
+async fn bind_with_retries(url: &Url) -> io::Result<Listener> {
+    for _ in 0..BIND_RETRIES_MAX {
+        match Listener::bind(url).await {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                tokio::time::sleep(BIND_PAUSE).await;
+            }
+            bound => return bound,
+        }
+    }
+    Listener::bind(url).await
+}
+
 fn replica_config(config: &Config, member: NodeId) -> ReplicaConfig {
     let election_ms = config.election_timeout.as_millis() as u64;
     let request_ms = config.request_timeout.as_millis() as u64;
@@ -253,5 +271,23 @@ fn replica_config(config: &Config, member: NodeId) -> ReplicaConfig {
         leader_wait_ms: LEADER_WAIT_MS,
         flush: Some(flush),
         ..ReplicaConfig::new(raft, random_u64())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_start_waits_for_a_port_that_is_closing() {
+        let address = testkit_core::free_address();
+        let old = std::net::TcpListener::bind(address).unwrap();
+        let url = Url::new("127.0.0.1".to_owned(), old.local_addr().unwrap().port());
+        let closing = async {
+            tokio::time::sleep(BIND_PAUSE).await;
+            drop(old);
+        };
+        let (bound, ()) = tokio::join!(bind_with_retries(&url), closing);
+        assert!(bound.is_ok());
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::Partition;
 use crate::blocking::Member;
 use crate::snapshots::Initial;
-use crate::{Config, Role, StateMachine};
+use crate::{Config, Error, Role, StateMachine};
 
 /// How long a method waits for the members, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -65,10 +65,12 @@ impl<M: StateMachine> Cluster<M> {
         for index in 0..count {
             cluster.members.push(cluster.start_member(index));
         }
-        for member in &cluster.members {
-            member
-                .wait_for(PATIENCE, |group| group.leader.is_some())
-                .expect("the group has a leader");
+        for (index, member) in cluster.members.iter().enumerate() {
+            match member.wait_for(PATIENCE, |group| group.leader.is_some()) {
+                Ok(_) => {}
+                Err(Error::Stopped) => panic!("member {index} has stopped: {}", member.stopped()),
+                Err(error) => panic!("member {index} finds no leader: {error}"),
+            }
         }
         cluster
     }
