@@ -10,7 +10,8 @@ pub fn find(text: &str, wanted: &str) -> Option<usize> {
     // The library analyses all of `wanted` before it searches, and cannot stop in between.
     if wanted.len() > PIECE_BYTES {
         let candidate = find_equal_hash(text.as_bytes(), wanted.as_bytes())?;
-        // A constructed text can collide everywhere. Trying each place would take quadratic time.
+        // A constructed text can collide everywhere. Trying each place would take quadratic time,
+        // so such a text gets one search without checkpoints.
         let is_match = text.as_bytes()[candidate..].starts_with(wanted.as_bytes());
         return if is_match { Some(candidate) } else { text.find(wanted) };
     }
