@@ -144,10 +144,12 @@ impl Extractor for Headers<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
     use std::time::{Duration, Instant};
 
     use opentelemetry::trace::{FutureExt, SpanId, TraceId};
-    use opentelemetry_sdk::trace::{InMemorySpanExporter, SpanData};
+    use opentelemetry_sdk::error::OTelSdkResult;
+    use opentelemetry_sdk::trace::{SpanData, SpanExporter};
     use quorate_service::stages::add_stages;
 
     use super::*;
@@ -155,9 +157,20 @@ mod tests {
     /// The header of a sampled request, from the W3C's recommendation.
     const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
+    /// The SDK's own exporter for tests needs features that the program does not have.
+    #[derive(Debug)]
+    struct ToChannel(mpsc::Sender<Vec<SpanData>>);
+
+    impl SpanExporter for ToChannel {
+        async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
+            self.0.send(batch).expect("the test still listens");
+            Ok(())
+        }
+    }
+
     async fn spans_of(status: Option<Status>) -> Vec<SpanData> {
-        let exporter = InMemorySpanExporter::default();
-        let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
+        let (sender, batches) = mpsc::channel();
+        let provider = SdkTracerProvider::builder().with_simple_exporter(ToChannel(sender)).build();
         let address = Address::Unix(std::path::Path::new("socket").into());
         let request = Request::builder().uri("/etcdserverpb.KV/Put").header("traceparent", PARENT);
         let request = request.extension(ServedAt(Some(address))).body(Body::empty());
@@ -172,7 +185,7 @@ mod tests {
         drop(span);
         // Outside a request, there is no span for stages.
         add_stages(began, &stages);
-        exporter.get_finished_spans().expect("it is open")
+        batches.try_iter().flatten().collect()
     }
 
     #[tokio::test]

@@ -35,7 +35,7 @@ use super::connections::{
     ClientConnection, ConnectionInfo, ConnectionLimit, PingIntervals, Port, Security,
 };
 use crate::config::{ConnectionOptions, ServerConfig};
-use crate::{COMMIT, Run, console};
+use crate::{Run, console};
 
 /// Maximum size of a request's headers, as in gRPC's library in Go. They may contain long tokens.
 const HEADER_BYTES_MAX: u32 = 16 << 20;
@@ -100,7 +100,7 @@ impl ClientServices {
         tracer: Option<RequestTracer>,
     ) -> Self {
         let probe = Probe::new(handle.clone(), Arc::clone(info));
-        let site = Site { probe, metrics: Arc::clone(metrics), commit: COMMIT };
+        let site = Site { probe, metrics: Arc::clone(metrics), commit: quorate_version::commit() };
         let console = console::pages(config, direct.backend(), site.clone(), damage.clone());
         let router = routes.into_axum_router();
         let router = router.fallback(async || {

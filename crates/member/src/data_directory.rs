@@ -31,7 +31,6 @@ use thiserror::Error;
 
 use super::joining::Joined;
 use super::reachability::any_leads_to_same;
-use crate::COMMIT;
 use crate::config::{Directories, ServerConfig, Url};
 
 pub(super) const STORE_DIRECTORY: &str = "store";
@@ -183,7 +182,14 @@ pub(super) fn log_opened_store(
     began: Instant,
 ) {
     // Begins the log. Not earlier, because a member that cannot start prints only the error.
-    tracing::info!(version = env!("CARGO_PKG_VERSION"), commit = COMMIT, "starting quorate");
+    tracing::info!(
+        version = quorate_version::VERSION,
+        commit = quorate_version::commit(),
+        "starting quorate"
+    );
+    if let Some(warning) = quorate_version::UNOPTIMISED_WARNING {
+        tracing::warn!("{warning}");
+    }
     for warning in warnings {
         tracing::warn!(
             %warning,

@@ -6,12 +6,11 @@ use quorate_api::metrics::{DiskSpace, FlagPath, Host};
 use quorate_disk::Space;
 use quorate_node::tls::certificate_expires;
 
-use crate::COMMIT;
 use crate::config::{Directories, ServerConfig};
 
 impl Host for ServerConfig {
     fn build(&self) -> (&str, &str) {
-        (env!("CARGO_PKG_VERSION"), COMMIT)
+        (quorate_version::VERSION, quorate_version::commit())
     }
 
     fn quota_bytes(&self) -> Option<u64> {

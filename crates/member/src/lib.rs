@@ -4,7 +4,6 @@ mod authentication;
 mod authority;
 mod backups;
 mod clients;
-mod commit;
 pub mod config;
 pub mod connections;
 mod console;
@@ -68,7 +67,6 @@ use tokio::task::JoinSet;
 
 use crate::config::{InitialState, LeaseMode, MemberConfig, ServerConfig};
 use authentication::authentication;
-pub use commit::COMMIT;
 use consul::{ConsulApi, Doors};
 pub use consul_agent::{discard_removed_member, find_cluster, run_agent};
 pub use data_directory::{DataDirectory, DataDirectoryError};

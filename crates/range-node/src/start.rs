@@ -40,6 +40,14 @@ pub(crate) async fn run(flags: StartFlags, guest: Arc<dyn Guest>) -> Result<(), 
     let premises = Premises::of(Arc::clone(&flags));
     Arc::clone(&guest).listen(premises).await.map_err(|error| error.0)?;
     let state = Mutex::new(identify(&flags, &directory, founders)?);
+    tracing::info!(
+        version = quorate_version::VERSION,
+        commit = quorate_version::commit(),
+        "starting quorate"
+    );
+    if let Some(warning) = quorate_version::UNOPTIMISED_WARNING {
+        tracing::warn!("{warning}");
+    }
     tracing::info!(peers = %flags.peer_address, http = %flags.http_address, "listening");
 
     let (metrics, news) = (Metrics::new(), Notify::new());

@@ -74,7 +74,7 @@ impl Release {
     /// This program, on data that every release can open.
     pub fn current() -> Self {
         Self {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: quorate_version::VERSION.to_owned(),
             known: FormatLevel::LATEST,
             offered: FormatLevel::LATEST,
             required: FormatLevel::ONE,

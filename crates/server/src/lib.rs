@@ -33,6 +33,9 @@ mod logging;
 mod printing;
 mod raft_node;
 
+/// The commit that this program was built from, or "unknown".
+const COMMIT: &str = env!("QUORATE_COMMIT");
+
 /// The client behind the command line.
 pub mod client {
     pub use quorate_client::{
@@ -69,6 +72,7 @@ pub mod member {
     pub fn run(
         config: &crate::config::ServerConfig,
     ) -> Result<crate::runtime::StopReason, StartError> {
+        quorate_version::set_commit(crate::COMMIT);
         quorate_member::run(config.clone().into())
     }
 }

@@ -82,7 +82,7 @@ async fn debug_vars(State(site): State<Site>) -> Response {
     let command: Vec<String> = std::env::args().collect();
     let vars = serde_json::json!({
         "cmdline": command,
-        "quorate.build": { "version": env!("CARGO_PKG_VERSION"), "commit": site.commit },
+        "quorate.build": { "version": quorate_version::VERSION, "commit": site.commit },
         "raft.status": {
             "id": format!("{:x}", status.id.0),
             "term": status.role.term.0,

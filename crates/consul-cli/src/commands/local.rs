@@ -93,7 +93,7 @@ fn version(line: &Line) -> Outcome {
         build_date: "1970-01-01T00:00:01Z",
         fips: "",
         rpc: Protocols { default: 2, min: 2, max: 3 },
-        quorate: env!("CARGO_PKG_VERSION"),
+        quorate: quorate_version::VERSION,
     };
     match line.format().unwrap_or(Format::Pretty) {
         Format::Json => output::json(&version, "   "),

@@ -51,7 +51,7 @@ const EXIT_FAULT: u8 = 3;
 
 /// The first line is for scripts, and must not change.
 static VERSION: LazyLock<String> =
-    LazyLock::new(|| format!("{}\ncommit {}", env!("CARGO_PKG_VERSION"), quorate_member::COMMIT));
+    LazyLock::new(|| format!("{}\ncommit {}", quorate_version::VERSION, crate::COMMIT));
 
 const EXAMPLES: &str = "\
 Examples:
@@ -182,6 +182,7 @@ enum Command {
 
 /// Runs the command of this process's arguments.
 pub fn run() -> ExitCode {
+    quorate_version::set_commit(crate::COMMIT);
     let mut words = std::env::args_os();
     let program = words.next().map(PathBuf::from).unwrap_or_default();
     // Arguments that are not UTF-8 match no flag; the error shows them in readable form.
@@ -257,7 +258,7 @@ fn finish(command: &str, result: Result<(), impl Display>) -> u8 {
 }
 
 /// Prints an error or a warning to standard error. A closed standard error is ignored.
-fn complain(command: &str, error: impl Display) {
+pub(crate) fn complain(command: &str, error: impl Display) {
     let _ = writeln!(stderr(), "quorate {command}: {error}");
 }
 
@@ -296,7 +297,7 @@ mod tests {
     fn the_version_names_the_commit_on_a_line_of_its_own() {
         let version = Arguments::command().render_version();
         let (first, second) = version.trim_end().split_once('\n').expect("two lines");
-        assert_eq!(first, concat!("quorate ", env!("CARGO_PKG_VERSION")));
+        assert_eq!(first, concat!("quorate ", quorate_version::version!()));
         let commit = second.strip_prefix("commit ").expect("the commit");
         let is_hash = commit.len() >= 12 && commit.chars().all(|digit| digit.is_ascii_hexdigit());
         assert!(is_hash || commit == "unknown", "{commit}");

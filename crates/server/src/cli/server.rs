@@ -157,7 +157,7 @@ fn refuse(error: &ConfigError) -> u8 {
 fn version(emulated: &str) -> String {
     format!(
         "etcd Version: {emulated}\nGit SHA: quorate {}\nGo Version: none\nGo OS/Arch: {}/{}\n",
-        env!("CARGO_PKG_VERSION"),
+        quorate_version::VERSION,
         std::env::consts::OS,
         std::env::consts::ARCH,
     )

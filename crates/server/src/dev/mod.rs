@@ -191,6 +191,10 @@ pub(crate) fn run(options: &DevOptions) -> Result<(), DevError> {
     if options.demo.is_some() {
         demo::claim(&directory)?;
     }
+    // Each server logs this too, but into a file. Scripts read standard output.
+    if let Some(warning) = quorate_version::UNOPTIMISED_WARNING {
+        crate::cli::complain("dev", warning);
+    }
     // The system stops the members when the thread that started them ends, so this must be the main
     // thread.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

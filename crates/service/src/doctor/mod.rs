@@ -156,7 +156,7 @@ fn progress(member: &MemberFacts, cluster: &ClusterFacts) -> Option<Finding> {
 
 /// Members that run another program than the others, or an older one than this.
 fn builds(cluster: &ClusterFacts) -> Option<Finding> {
-    const OWN: &str = env!("CARGO_PKG_VERSION");
+    const OWN: &str = quorate_version::VERSION;
     let numbers = |version: &str| -> Vec<u64> {
         version.split(['.', '-']).map_while(|number| number.parse().ok()).collect()
     };

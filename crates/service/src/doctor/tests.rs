@@ -16,10 +16,7 @@ fn member(id: u64) -> MemberFacts {
         is_learner: false,
         urls: vec![format!("http://m{id}:2379")],
         status: Ok(StatusFacts { version, leader: 1, applied: 100_000, errors }),
-        page: Some(Page {
-            clock_offset_seconds: Some(0),
-            ..built(env!("CARGO_PKG_VERSION"), "aa")
-        }),
+        page: Some(Page { clock_offset_seconds: Some(0), ..built(quorate_version::VERSION, "aa") }),
     }
 }
 
@@ -149,7 +146,7 @@ fn only_an_enforced_quota_is_reported() {
 /// All programs report the same version of etcd.
 #[test]
 fn old_and_mixed_programs_are_found() {
-    let found = problems(|cluster| *page(cluster) = built(env!("CARGO_PKG_VERSION"), "bb"));
+    let found = problems(|cluster| *page(cluster) = built(quorate_version::VERSION, "bb"));
     assert!(found[0].contains("(commit aa) on m1, m3; "), "{found:?}");
     let all = |page: Page| {
         problems(|cluster| {
@@ -239,7 +236,7 @@ fn the_newest_backup_that_any_member_sees_counts() {
                     "quorate_build_info{{version=\"{}\",commit=\"aa\"}} 1\n\
                      quorate_backup_interval_seconds {interval}\nquorate_backup_age_seconds {age}\n\
                      quorate_backup_failing {failing}\n",
-                    env!("CARGO_PKG_VERSION")
+                    quorate_version::VERSION
                 )));
             }
         })

@@ -11,7 +11,7 @@ use super::planning::DISABLED_RULES;
 use super::postgres;
 use super::units::{BYTES, MEMORY, SECONDS, TIME, Units, real_with_unit, with_unit};
 
-pub(crate) const SERVER_VERSION: &str = concat!("18.0 (Quorate ", env!("CARGO_PKG_VERSION"), ")");
+pub(crate) const SERVER_VERSION: &str = concat!("18.0 (Quorate ", quorate_version::version!(), ")");
 
 pub(crate) const MAX_STALENESS: &str = "quorate.max_staleness";
 pub(crate) const REPLICATION_ROLE: &str = "session_replication_role";

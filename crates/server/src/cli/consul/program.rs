@@ -13,7 +13,7 @@ use crate::logging;
 
 pub(super) const PROGRAM: Program = Program {
     consul_version: EMULATED_VERSION,
-    commit: quorate_member::COMMIT,
+    commit: crate::COMMIT,
     start_logging,
     validate,
     read_services,
