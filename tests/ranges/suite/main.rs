@@ -11,11 +11,14 @@ mod situations;
 #[cfg(target_os = "linux")]
 mod sizes;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// The node of this build, or the one in `QUORATE_PROGRAM`, such as a broken variant.
 fn program() -> &'static Path {
-    static PATH: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("QUORATE_PROGRAM").ok());
-    Path::new(PATH.as_deref().unwrap_or(env!("CARGO_BIN_EXE_quorate-range-tested")))
+    static PATH: LazyLock<PathBuf> = LazyLock::new(|| match std::env::var_os("QUORATE_PROGRAM") {
+        Some(path) => path.into(),
+        None => testkit::built_program("quorate-range-tested"),
+    });
+    &PATH
 }

@@ -43,9 +43,12 @@ use testkit::database::Program;
 
 /// This build, or the program in `QUORATE_PROGRAM`.
 fn program() -> Program {
-    let program = std::env::var("QUORATE_PROGRAM");
-    let program = program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_quorate-sql-tested"));
-    Program::sql(Path::new(program))
+    let given = std::env::var_os("QUORATE_PROGRAM");
+    given.map_or_else(built_program, |path| Program::sql(Path::new(&path)))
+}
+
+fn built_program() -> Program {
+    Program::sql(&testkit::built_program("quorate-sql-tested"))
 }
 
 fn waiting(count: usize, flags: &[&str]) -> Cluster {

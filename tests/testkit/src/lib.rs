@@ -42,6 +42,12 @@ pub fn program_path() -> &'static Path {
     &PATH
 }
 
+/// A program of the calling test's own package.
+pub fn built_program(name: &str) -> PathBuf {
+    // Tests are in `deps`, and programs beside that folder.
+    own_directory().with_file_name(name)
+}
+
 /// A directory for programs, in that of this build's profile.
 fn programs_directory() -> PathBuf {
     let mut directory = own_directory();

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 #[test]
 #[ignore = "slow"]
 fn a_closed_pipe_is_not_an_error() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-simulate"));
+    let mut command = simulator();
     command.args(["--seed", "70", "--trace"]).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("it was built with this test");
     drop(child.stdout.take());
@@ -19,7 +19,7 @@ fn a_closed_pipe_is_not_an_error() {
 #[test]
 fn a_saved_trace_has_the_printed_events_and_the_logs() {
     let simulate = |file: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-simulate"));
+        let mut command = simulator();
         command.args(["--seed=70", "--seconds-min=2", "--operations-min=10", "--trace"]);
         command.args(file).output().expect("it was built with this test")
     };
@@ -41,7 +41,7 @@ fn a_saved_trace_has_the_printed_events_and_the_logs() {
 #[test]
 fn an_exploration_reports_whether_it_is_complete() {
     let explore = |bounds: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-simulate"));
+        let mut command = simulator();
         let output = command.arg("explore").args(bounds).output().expect("it was built with this");
         (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
@@ -59,8 +59,14 @@ fn an_exploration_reports_whether_it_is_complete() {
 #[test]
 #[ignore = "slow"]
 fn damage_at_every_sector_is_repaired_or_harmless() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-simulate"));
+    let mut command = simulator();
     let ended =
         command.args(["--seed", "1", "--focus", "every-sector"]).output().expect("it was built");
     assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stdout));
+}
+
+fn simulator() -> Command {
+    // Tests are in `deps`, and programs beside that folder.
+    let test = std::env::current_exe().unwrap();
+    Command::new(test.parent().unwrap().with_file_name("quorate-simulate"))
 }
