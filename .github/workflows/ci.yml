@@ -40,4 +40,4 @@ jobs:
           path: ~/.cache/quorate-tests
           key: tools-${{ runner.os }}-${{ runner.arch }}-${{ github.event_name }}-${{ hashFiles('.ci/install', 'xtask/src/released.rs') }}
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--full' || '' }}
+      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--all' || '' }}

@@ -1,41 +1,61 @@
 //! The quick checks for the time while one works: they start no server, and need only Rust.
 
-use anyhow::{Context, Result};
-use serde_json::Value;
+use std::sync::Mutex;
+use std::thread;
+
+use anyhow::{Context, Result, ensure};
 
 use crate::family::Family;
+use crate::linted_build::{self, TestProgram};
 use crate::mutants::{self, Finder};
-use crate::run::{self, root};
-use crate::{gate, tidy, tools};
+use crate::workspace::{self, Package};
+use crate::{gate, run, tidy, tools};
 
 /// The integration tests below `crates` that start servers.
 const WITH_SERVERS: [&str; 2] = ["library", "own_host"];
+/// The packages below `tests` that start none.
+const WITHOUT_SERVERS: [&str; 2] = ["tests/sql-crates/", "tests/store-crates/"];
+/// Each program has several threads. A second program fills the cores while the first waits for its
+/// last test.
+const PROGRAMS_AT_ONCE: usize = 2;
 
-/// Runs [`lints`] and then the tests, for one family or for all.
+/// Runs the lints and then the tests, for one family or for all.
 pub(crate) fn run(family: Option<Family>) -> Result<()> {
-    lints(family)?;
-    let packages = selection(family)?;
-    let tests = Vec::from_iter(crates(family)?.into_iter().flat_map(|found| found.tests));
-    let starts_servers = |test: &String| WITH_SERVERS.contains(&test.as_str());
-    let mut cargo = run::cargo_command(&format!("test --quiet --no-fail-fast {packages}"));
-    if tests.iter().any(starts_servers) {
-        let others = tests.iter().filter(|test| !starts_servers(test));
-        cargo.args(["--lib", "--bins"]).args(others.flat_map(|test| ["--test", test]));
-    } else {
-        // Unlike `--lib`, this builds no test program for a library with `test = false`.
-        cargo.arg("--tests");
-    }
-    run::run_command(&mut cargo)
+    let mut packages = workspace::packages()?;
+    packages
+        .retain(|package| is_checked(package) && (family.is_none() || package.family() == family));
+    let selection = match family {
+        Some(_) => workspace::select(packages.iter().map(|package| package.name.as_str())),
+        None => "--workspace".to_owned(),
+    };
+    let mut programs = lints(&selection)?;
+    programs.retain(|program| {
+        packages.iter().any(|package| program.directory.ends_with(&package.folder))
+            && !WITH_SERVERS.contains(&program.name.as_str())
+    });
+    ensure!(!programs.is_empty(), "cargo has reported no test program");
+    run_tests(programs)
 }
 
-pub(crate) fn lints(family: Option<Family>) -> Result<()> {
-    run::all([style(), clippy(family)])
+fn is_checked(package: &Package) -> bool {
+    package.folder.starts_with("crates/") || WITHOUT_SERVERS.contains(&package.folder.as_str())
+}
+
+/// Checks the style of all files, and meanwhile builds and lints these packages.
+pub(crate) fn lints(packages: &str) -> Result<Vec<TestProgram>> {
+    thread::scope(|scope| {
+        let style = scope.spawn(style);
+        let mut programs = Vec::new();
+        let built = linted_build::with_lints(packages).map(|built| programs = built);
+        run::all([style.join().expect("the checks do not panic"), built])?;
+        Ok(programs)
+    })
 }
 
 /// Checks formatting and the repository's own rules.
 pub(crate) fn style() -> Result<()> {
     tools::require(&["rustfmt"])?;
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         let formatting = scope.spawn(|| run::cargo("fmt --all --check"));
         let patches = run::all(Finder::ALL.map(mutants::check));
         let rules = run::all([patches, tidy::run(), gate::check_reasons()]);
@@ -43,45 +63,33 @@ pub(crate) fn style() -> Result<()> {
     })
 }
 
-pub(crate) fn clippy(family: Option<Family>) -> Result<()> {
+/// Lints the code behind features that no ordinary build has.
+pub(crate) fn all_features() -> Result<()> {
     tools::require(&["clippy"])?;
-    let packages = selection(family)?;
-    run::cargo(&format!(
-        "clippy {packages} --all-targets --all-features --keep-going -- -D warnings"
-    ))
+    run::cargo("clippy --workspace --all-targets --all-features --keep-going -- -D warnings")
 }
 
-/// Cargo's options for the packages of a family.
-fn selection(family: Option<Family>) -> Result<String> {
-    if family.is_none() {
-        return Ok("--workspace".to_owned());
+fn run_tests(programs: Vec<TestProgram>) -> Result<()> {
+    let waiting = Mutex::new(programs);
+    let next = || waiting.lock().expect("taking a program does not panic").pop();
+    let work = || run::all(std::iter::from_fn(next).map(|program| run_test(&program)));
+    thread::scope(|scope| {
+        let workers = [(); PROGRAMS_AT_ONCE].map(|()| scope.spawn(work));
+        run::all(workers.map(|worker| worker.join().expect("running a program does not panic")))
+    })
+}
+
+/// Prints one line for a program that passes, and all output of any other.
+fn run_test(TestProgram { name, path, directory }: &TestProgram) -> Result<()> {
+    let mut program = run::command(&path.to_string_lossy(), &["--quiet"]);
+    program.current_dir(directory).env("CARGO_MANIFEST_DIR", directory);
+    let ended = program.output().with_context(|| format!("cannot run {}", path.display()))?;
+    let output = String::from_utf8_lossy(&ended.stdout);
+    if ended.status.success() {
+        println!("{name}: {}", output.trim_end().lines().last().unwrap_or_default());
+    } else {
+        println!("{name}:{output}{}", String::from_utf8_lossy(&ended.stderr));
     }
-    let options = crates(family)?.into_iter().map(|found| format!("-p {}", found.name));
-    Ok(Vec::from_iter(options).join(" "))
-}
-
-struct Crate {
-    name: String,
-    /// The names of its integration tests.
-    tests: Vec<String>,
-}
-
-/// The packages below `crates`.
-fn crates(family: Option<Family>) -> Result<Vec<Crate>> {
-    let metadata = run::output("cargo", &["metadata", "--no-deps", "--format-version=1"])?;
-    let metadata: Value = serde_json::from_str(&metadata)?;
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let mut crates = Vec::new();
-    for package in metadata["packages"].as_array().context("cargo lists no packages")? {
-        let manifest = std::path::PathBuf::from(text(&package["manifest_path"]));
-        let manifest = manifest.strip_prefix(root())?.to_string_lossy();
-        if manifest.starts_with("crates/") && (family.is_none() || Family::of(&manifest) == family)
-        {
-            let targets = package["targets"].as_array().into_iter().flatten();
-            let tests = targets.filter(|target| target["kind"][0] == "test");
-            let tests = tests.map(|target| text(&target["name"])).collect();
-            crates.push(Crate { name: text(&package["name"]), tests });
-        }
-    }
-    Ok(crates)
+    ensure!(ended.status.success(), "the tests `{name}` in {} have failed", directory.display());
+    Ok(())
 }

@@ -12,6 +12,8 @@ pub(crate) enum Family {
 }
 
 impl Family {
+    pub(crate) const ALL: &[Self] = &[Self::Raft, Self::Store, Self::Sql];
+
     pub(crate) fn parse(name: &str) -> Option<Self> {
         match name {
             "raft" => Some(Self::Raft),
@@ -26,8 +28,9 @@ impl Family {
         let inner = path.strip_prefix("crates/").or_else(|| path.strip_prefix("tests/"))?;
         Some(match inner.split('/').next()? {
             "codec" | "disk" | "founding" | "net" | "process" | "quorate" | "raft"
-            | "raft-node" | "replica" | "runtime" | "simulator" | "wal" => Self::Raft,
-            "engine" => Self::Sql,
+            | "raft-node" | "replica" | "runtime" | "simulator" | "version" | "wal" => Self::Raft,
+            "engine" | "format-samples" => Self::Sql,
+            "benchmarks" | "costs" | "features" => return None,
             folder if folder.starts_with("sql") || folder.starts_with("range") => Self::Sql,
             _ => Self::Store,
         })

@@ -53,12 +53,11 @@ impl<'a> Program<'a> {
 
 /// Builds a program of the workspace, and returns its path.
 pub(crate) fn build(profile: Profile, name: &str) -> Result<PathBuf> {
-    let (options, folder) = match profile {
-        // With any test, the dependencies get the features of `cargo test`, and are not built twice.
-        Profile::Debug => ("--test interaction", "debug"),
-        Profile::Release => ("--release", "release"),
+    run::cargo(&format!("build --quiet --profile {} --bin {name}", profile.name()))?;
+    let folder = match profile {
+        Profile::Debug => "debug",
+        Profile::Release => "release",
     };
-    run::cargo(&format!("build --quiet --workspace {options} --bin {name}"))?;
     Ok(target_directory().join(folder).join(name))
 }
 

@@ -3,8 +3,8 @@
 use anyhow::Result;
 
 use crate::program;
-use crate::run::{self, cargo_command, run_command};
-use crate::suites::Profile;
+use crate::run::{self, run_command};
+use crate::suites::{Profile, test_command};
 
 /// The workloads of the store's simulator, each with its number of seeds in one round.
 const WORKLOADS: [(&str, u32); 7] = [
@@ -42,12 +42,10 @@ pub(crate) fn ranges(profile: Profile, count: u32) -> Result<()> {
 }
 
 pub(crate) fn sql(profile: Profile, count: &str) -> Result<()> {
-    let packages = match profile {
-        Profile::Debug => "--workspace --tests",
-        Profile::Release => "--release --package quorate-sql-simulator --lib",
-    };
-    let test = format!("test --quiet {packages} -- --ignored ::seeds::seeds_pass");
-    run_command(cargo_command(&test).env("SEEDS", format!("0..{count}")))
+    let mut cargo = test_command(profile, "quorate-sql-simulator");
+    // `--lib` would also build the package `features`, and so the whole program.
+    cargo.args(["--tests", "--", "--ignored", "::seeds::seeds_pass"]);
+    run_command(cargo.env("SEEDS", format!("0..{count}")))
 }
 
 fn simulate(profile: Profile, simulator: &str, runs: &[String]) -> Result<()> {

@@ -1,11 +1,13 @@
 //! Runs suites with real processes that take too long for `cargo test`, or depend on the machine's
 //! load.
 
+use std::process::Command;
+
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::released::{self, Release};
 use crate::run::{self, cargo_command, command, exists, run_command};
-use crate::{program, tools};
+use crate::{program, tools, workspace};
 
 /// The build profile of the tested program.
 #[derive(Clone, Copy)]
@@ -16,14 +18,25 @@ pub(crate) enum Profile {
     Release,
 }
 
+impl Profile {
+    /// Its name in `Cargo.toml`.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Debug => "dev",
+            Self::Release => "release",
+        }
+    }
+}
+
+/// Prepares `cargo test` for one package, on the same build of its dependencies as all other commands.
+pub(crate) fn test_command(profile: Profile, package: &str) -> Command {
+    let packages = workspace::select([package]);
+    cargo_command(&format!("test --quiet --profile {} {packages}", profile.name()))
+}
+
 /// Runs tests of the conformance suite, including tests that `cargo test` ignores.
 fn conformance(profile: Profile, arguments: &[&str], variables: &[(&str, &str)]) -> Result<()> {
-    let mut cargo = command("cargo", &["test", "--quiet"]);
-    match profile {
-        // The same packages as in `cargo test` get the same features, and are not built again.
-        Profile::Debug => cargo.arg("--workspace"),
-        Profile::Release => cargo.args(["--release", "--package", "conformance"]),
-    };
+    let mut cargo = test_command(profile, "conformance");
     cargo.args(["--test", "conformance", "--"]);
     cargo
         .args(["--include-ignored", "--nocapture"])
@@ -71,7 +84,8 @@ pub(crate) fn kill_all(profile: Profile, rounds: &str) -> Result<()> {
 pub(crate) fn mesh(profile: Profile) -> Result<()> {
     tools::require(&["envoy", "traefik"])?;
     tools::require(&["go"])?;
-    run::cargo("test --quiet --workspace --lib -- --ignored go_accepts_every_valid_leaf")?;
+    let mut authority = test_command(profile, "quorate-consul-authority");
+    run_command(authority.args(["--", "--ignored", "go_accepts_every_valid_leaf"]))?;
     let tests = ["consul::mesh::foreign", "consul::mesh::envoy"];
     conformance(profile, &tests, &[("QUORATE_TEST_ENVOY", "envoy")])
 }
@@ -179,9 +193,15 @@ pub(crate) fn checkpoints() -> Result<()> {
 
 /// Sends a state of 1 GB to a new member of the library.
 pub(crate) fn large_state() -> Result<()> {
-    run::cargo(
-        "test --quiet --release -p quorate --test library -- --ignored --nocapture large_state::",
-    )
+    let mut cargo = test_command(Profile::Release, "quorate");
+    run_command(cargo.args([
+        "--test",
+        "library",
+        "--",
+        "--ignored",
+        "--nocapture",
+        "large_state::",
+    ]))
 }
 
 /// Compares the core's speed with two other libraries, which are built only for this.

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::run::{self, command, root, run_command};
+use crate::run::{command, root, run_command};
 use crate::suites::Profile;
 use crate::{program, tools};
 
@@ -31,7 +31,7 @@ pub(crate) fn test() -> Result<()> {
 pub(crate) fn screenshots() -> Result<()> {
     install()?;
     if std::env::var_os(PROGRAMS).is_none() {
-        run::run("cargo", &["build", "--release", "--package", "quorate-server"])?;
+        program::build(Profile::Release, "quorate")?;
     }
     npm(&["run", "screenshots"], "release")
 }

@@ -1,9 +1,12 @@
-//! The gate, which `.ci/run` starts. It changes no source file.
+//! The gate, which `.ci/run` starts. It changes no source file, but `--full` records what has passed.
 //!
 //! Each step runs in a process of its own, with a time limit. A failure does not stop later steps:
 //! the summary lists all failures, each with the command that repeats it.
 
 mod ignored;
+mod progress;
+mod record;
+mod sources;
 mod steps;
 mod transcript;
 
@@ -17,19 +20,19 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::family::Family;
 use crate::processes;
+use crate::program::target_directory;
 use crate::run::command;
 pub(crate) use ignored::check_reasons;
-use steps::{Lane, STEPS, Step};
+use progress::Progress;
+use steps::{Lane, STAGES, STEPS, Step};
 use transcript::Transcript;
 
 /// Several times what the slowest step takes, with its build.
 const STEP_LIMIT: Duration = Duration::from_secs(60 * 60);
 /// How often a silent step is checked for its end.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Cargo locks its directory while it builds, but not while tests run. If clippy takes the lock
-/// first, the tests wait for it, and the gate takes longer.
-const HEAD_START: Duration = Duration::from_secs(5);
-const USAGE: &str = "usage: .ci/run [--full [raft|store|sql] | --only STEP... | --list]";
+const USAGE: &str =
+    "usage: .ci/run [--full [raft|store|sql] | --all | --only STEP... | --outdated | --list]";
 
 /// What a step has done.
 struct Outcome {
@@ -47,10 +50,16 @@ pub(crate) fn run(options: &[&str]) -> Result<()> {
         }
         // This is how the gate starts the process of a step.
         ["--step", name] => (find(name)?.run)(),
+        ["--outdated"] => progress::report_outdated(),
         _ => {
             let began = Instant::now();
-            let outcomes = run_steps(&select(options)?)?;
-            summarize(&outcomes, began.elapsed())
+            let mut steps = select(options)?;
+            let mut progress = Progress::OfSlowSteps;
+            if let ["--full", ..] = options {
+                progress = Progress::OfAllSteps;
+                steps = progress::skip_passed(steps)?;
+            }
+            summarize(&run_steps(&steps, progress)?, began.elapsed())
         }
     }
 }
@@ -58,7 +67,7 @@ pub(crate) fn run(options: &[&str]) -> Result<()> {
 fn select(options: &[&str]) -> Result<Vec<&'static Step>> {
     Ok(match options {
         [] => STEPS.iter().filter(|step| step.scope.is_in_gate()).collect(),
-        ["--full"] => STEPS.iter().collect(),
+        ["--full" | "--all"] => STEPS.iter().collect(),
         ["--full", family] => {
             let family = Family::parse(family).context(USAGE)?;
             STEPS.iter().filter(|step| step.scope.covers(family)).collect()
@@ -75,36 +84,42 @@ fn find(name: &str) -> Result<&'static Step> {
     found.with_context(|| format!("there is no step `{name}`: see `.ci/run --list`"))
 }
 
-fn run_steps(steps: &[&'static Step]) -> Result<Vec<Outcome>> {
-    let program = std::env::current_exe()?.to_string_lossy().into_owned();
-    let run_lane = |lane: Lane| -> Vec<Outcome> {
+fn run_steps(steps: &[&'static Step], progress: Progress) -> Result<Vec<Outcome>> {
+    // The steps run from a copy of this program, because the build deletes or replaces it.
+    std::fs::create_dir_all(target_directory())?;
+    let folder = tempfile::tempdir_in(target_directory())?;
+    let program = folder.path().join("xtask");
+    std::fs::copy(std::env::current_exe()?, &program).context("cannot copy this program")?;
+
+    let run_lane = &|lane: Lane| -> Vec<Outcome> {
         let steps = steps.iter().filter(|step| step.lane == lane);
-        steps.map(|step| run_step(&program, step)).collect()
+        steps
+            .map(|step| progress.track(step, || run_step(&program.to_string_lossy(), step)))
+            .collect()
     };
-    let mut outcomes = run_lane(Lane::First);
-    thread::scope(|scope| {
-        let background = scope.spawn(|| {
-            if steps.len() > 1 {
-                thread::sleep(HEAD_START);
+    let mut outcomes = Vec::new();
+    for lanes in STAGES {
+        thread::scope(|scope| {
+            let running =
+                Vec::from_iter(lanes.iter().map(|&lane| scope.spawn(move || run_lane(lane))));
+            for lane in running {
+                outcomes.extend(lane.join().expect("running a step does not panic"));
             }
-            run_lane(Lane::Background)
         });
-        outcomes.extend(run_lane(Lane::Foreground));
-        outcomes.extend(background.join().expect("running a step does not panic"));
-    });
+    }
     Ok(outcomes)
 }
 
 fn run_step(program: &str, step: &'static Step) -> Outcome {
     let began = Instant::now();
     let mut transcript = Transcript::default();
-    let is_background = step.lane == Lane::Background;
-    let niceness = if is_background { "19" } else { "0" };
-    // Output from the background is printed in one piece, so that the two lanes do not mix.
+    let niceness = if step.lane == Lane::Background { "19" } else { "0" };
+    // The other lanes print each step in one piece, so that their lines do not mix.
+    let is_held_back = STAGES.iter().all(|lanes| lanes[0] != step.lane);
     let mut held_back = String::new();
     let mut show = |line: &str| {
         transcript.read(line);
-        if is_background {
+        if is_held_back {
             held_back.extend([line, "\n"]);
         } else {
             println!("{line}");

@@ -12,27 +12,27 @@ use crate::family::Family::{self, Raft, Sql, Store};
 use crate::program::Program;
 use crate::suites::Profile::{Debug, Release};
 use crate::{
-    check, deny, deploy, reference, released, run, seeds, sql, suites, tools, tutorials, web,
+    check, deny, deploy, linted_build, reference, released, run, seeds, sql, suites, tools,
+    tutorials, web, workspace,
 };
 
 pub(super) const STEPS: &[Step] = &[
-    gate("style", check::style).in_lane(Lane::First),
-    gate("build", || run::cargo("test --workspace --no-run")).in_lane(Lane::First),
-    gate("clippy", || check::clippy(None)).in_lane(Lane::Background),
+    gate("build", || linted_build::with_lints("--workspace").map(drop)).in_lane(Lane::Build),
+    gate("style", check::style).in_lane(Lane::BesideBuild),
+    gate("web-lints", web::lints).in_lane(Lane::BesideBuild),
     gate("tests", tests),
     gate("sql-compare", || sql::compare(Debug, &["--count", "250", "--plans", "20"])),
     gate("sql-tools", || sql::tools(Debug)),
     gate("sql-import", || sql::import("a_database_moves")),
     gate("kill-leader", || suites::kill_leader(Debug, "3")),
     gate("reference", || reference::run(reference::Options::parse(&["--check"]).expect("valid"))),
-    gate("web-lints", web::lints),
     gate("sql-seeds", || seeds::sql(Debug, "2")).in_lane(Lane::Background),
     gate("range-seeds", || seeds::ranges(Debug, 2)).in_lane(Lane::Background),
     gate("store-seeds", || seeds::store(Debug, 1)).in_lane(Lane::Background),
     full(&[Raft], "raft-slow", || run_slow(Raft)),
     full(&[Raft], "large-state", suites::large_state),
     full(&[Raft], "explorer", seeds::explore),
-    full(&[Raft], "raft-node", raft_node),
+    full(&[Raft, Store], "raft-node", raft_node),
     full(&[Raft, Store], "more-store-seeds", || seeds::store(Release, 50)),
     full(&[Raft, Store], "chaos", || suites::chaos(Debug, &["--faults", FAULTS])),
     full(&[Raft, Store], "upgrade", || suites::upgrade_once(Debug, &released::ALL)),
@@ -45,7 +45,7 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Store], "clients", || suites::clients(Debug)),
     full(&[Store], "mesh", || suites::mesh(Debug)),
     full(&[Store], "restored", || suites::restored(Debug)),
-    full(&[Raft, Store, Sql], "tutorials", || tutorials::run(Program::Built)),
+    full(Family::ALL, "tutorials", || tutorials::run(Program::Built)).with_prose(),
     full(&[Store, Sql], "web", web::test),
     full(&[Store, Sql], "s3-backups", suites::s3_backups),
     full(&[Store, Sql], "deploy", deploy::run),
@@ -62,24 +62,21 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Sql], "sql-checkpoints", suites::checkpoints),
     full(&[Sql], "ranges", || suites::ranges("20")),
     full(&[Sql], "sql-scale", sql::scale),
-    full(&[Raft, Store, Sql], "examples", || run::cargo("test --workspace --doc --no-fail-fast")),
-    full(&[Raft, Store, Sql], "rustdoc", rustdoc),
-    full(&[Raft, Store, Sql], "packages", || run::cargo(PACKAGE)),
-    full(&[Raft, Store, Sql], "deny", deny::run),
+    full(Family::ALL, "examples", || run::cargo("test --workspace --doc --no-fail-fast"))
+        .with_prose(),
+    full(Family::ALL, "clippy", check::all_features).with_prose(),
+    full(Family::ALL, "rustdoc", rustdoc).with_prose(),
+    full(Family::ALL, "packages", packages).with_prose(),
+    full(Family::ALL, "deny", deny::run),
 ];
 
 const FAULTS: &str = "kill,partition,link-lose,data-wipe,data-old";
-
-/// Creates the packages as for publication, without building them again.
-const PACKAGE: &str = "package --workspace --no-verify --exclude-lockfile --allow-dirty --quiet \
-    --exclude benchmarks --exclude conformance --exclude ranges --exclude released \
-    --exclude sql-cases --exclude sql-programs --exclude sql-tests --exclude testkit \
-    --exclude xtask";
 
 pub(super) struct Step {
     pub(super) name: &'static str,
     pub(super) scope: Scope,
     pub(super) lane: Lane,
+    pub(super) reads: Reads,
     pub(super) run: fn() -> Result<()>,
 }
 
@@ -87,14 +84,26 @@ impl Step {
     const fn in_lane(self, lane: Lane) -> Self {
         Self { lane, ..self }
     }
+
+    const fn with_prose(self) -> Self {
+        Self { reads: Reads::CodeAndProse, ..self }
+    }
 }
 
 const fn gate(name: &'static str, run: fn() -> Result<()>) -> Step {
-    Step { name, scope: Scope::Gate, lane: Lane::Foreground, run }
+    Step { name, scope: Scope::Gate, lane: Lane::Foreground, reads: Reads::CodeAndProse, run }
 }
 
 const fn full(families: &'static [Family], name: &'static str, run: fn() -> Result<()>) -> Step {
-    Step { name, scope: Scope::Full(families), lane: Lane::Foreground, run }
+    Step { name, scope: Scope::Full(families), lane: Lane::Slow, reads: Reads::Code, run }
+}
+
+/// What a step depends on, within its families.
+#[derive(Clone, Copy)]
+pub(super) enum Reads {
+    Code,
+    /// Also comments and the manual.
+    CodeAndProse,
 }
 
 /// Which runs include a step.
@@ -129,13 +138,20 @@ impl fmt::Display for Scope {
 /// The steps of a lane run one after the other.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lane {
-    /// Before the other lanes.
-    First,
+    Build,
+    /// Steps that need no build.
+    BesideBuild,
     /// Tests with processes, which mostly wait.
     Foreground,
     /// Steps that only compute. They get the processor time that the foreground leaves.
     Background,
+    /// The steps of `--full`. Some of them measure, so they have the machine to themselves.
+    Slow,
 }
+
+/// The lanes of a stage run at the same time. The first one shows its output as it comes.
+pub(super) const STAGES: [&[Lane]; 3] =
+    [&[Lane::Build, Lane::BesideBuild], &[Lane::Foreground, Lane::Background], &[Lane::Slow]];
 
 fn tests() -> Result<()> {
     // Two tests skip a part without these.
@@ -143,8 +159,16 @@ fn tests() -> Result<()> {
     run::all([installed, run::cargo("test --workspace --no-fail-fast")])
 }
 
+/// Creates the packages as for publication, without building them again.
+fn packages() -> Result<()> {
+    let mut cargo =
+        run::cargo_command("package --no-verify --exclude-lockfile --allow-dirty --quiet");
+    let packages = workspace::packages()?;
+    let published = packages.iter().filter(|package| package.folder.starts_with("crates/"));
+    run::run_command(cargo.args(published.flat_map(|package| ["-p", &package.name])))
+}
+
 fn rustdoc() -> Result<()> {
-    // With an example, the dependencies get the features that clippy has checked them with.
     let mut cargo = run::cargo_command(
         "doc --workspace --no-deps --quiet --lib --example simulate_your_machine --bin measure \
          --bin quorate-simulate --bin xtask",

@@ -1,0 +1,163 @@
+//! Builds and lints in one pass, with `.cargo/rustc-wrapper`.
+//!
+//! Clippy is the compiler with further checks. A separate `cargo clippy` would repeat most of the
+//! compiler's work, and check every dependency again.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use crate::program::target_directory;
+use crate::{run, tools};
+
+/// While this file is in `target/debug`, the wrapper compiles with clippy.
+const LINT_MARKER: &str = ".lint";
+/// Each of these would replace the wrapper, and the lints would silently not run.
+const OTHER_WRAPPERS: [&str; 2] =
+    ["RUSTC_WORKSPACE_WRAPPER", "CARGO_BUILD_RUSTC_WORKSPACE_WRAPPER"];
+
+/// The executable of a package's unit tests, or of one integration test.
+pub(crate) struct TestProgram {
+    /// The name of its target.
+    pub(crate) name: String,
+    pub(crate) path: PathBuf,
+    /// The folder of its package, in which it runs.
+    pub(crate) directory: PathBuf,
+}
+
+/// What Cargo has reported about a build. It repeats the warnings of crates that were up to date.
+#[derive(Default)]
+struct Report {
+    /// A library and its unit tests give the same ones.
+    diagnostics: BTreeSet<String>,
+    tests: Vec<TestProgram>,
+}
+
+impl Report {
+    fn read(&mut self, message: &Value) {
+        if let Some(text) = message["message"]["rendered"].as_str()
+            && self.diagnostics.insert(text.to_owned())
+        {
+            eprint!("{text}");
+        }
+        if message["profile"]["test"] == true
+            && let Some(path) = message["executable"].as_str()
+            && let Some(name) = message["target"]["name"].as_str()
+            && let Some(manifest) = message["manifest_path"].as_str()
+        {
+            let directory = PathBuf::from(manifest).with_file_name("");
+            self.tests.push(TestProgram { name: name.to_owned(), path: path.into(), directory });
+        }
+    }
+}
+
+/// Builds the programs, examples and tests of the packages that these options of Cargo select.
+///
+/// # Errors
+/// The compiler or clippy has reported an error or a warning, now or in an earlier build.
+pub(crate) fn with_lints(packages: &str) -> Result<Vec<TestProgram>> {
+    enable_lints()?;
+    let mut cargo = run::cargo_command(&format!(
+        "build {packages} --bins --examples --tests --keep-going --message-format json"
+    ));
+    let mut cargo = cargo.stdout(Stdio::piped()).spawn().context("cannot run cargo")?;
+    let mut report = Report::default();
+    for line in BufReader::new(cargo.stdout.take().expect("it is piped")).lines() {
+        // A procedural macro may print other text.
+        if let Ok(message) = serde_json::from_str(&line?) {
+            report.read(&message);
+        }
+    }
+    ensure!(cargo.wait()?.success(), "the build has failed");
+    ensure!(report.diagnostics.is_empty(), "the build has warnings");
+    Ok(report.tests)
+}
+
+/// Makes all later builds of the profile `dev` lint. The first call deletes this program's file.
+fn enable_lints() -> Result<()> {
+    for name in OTHER_WRAPPERS {
+        ensure!(std::env::var_os(name).is_none(), "unset {name}: it keeps the lints from running");
+    }
+    tools::require(&["clippy"])?;
+    let metadata = run::output("cargo", &["metadata", "--no-deps", "--format-version=1"])?;
+    let metadata: Value = serde_json::from_str(&metadata)?;
+    // A user's configuration can move the compiler's output.
+    let directory =
+        metadata["build_directory"].as_str().map_or_else(target_directory, PathBuf::from);
+    let marker = directory.join("debug").join(LINT_MARKER);
+    if !marker.exists() {
+        // Cargo would take the crates that rustc has compiled as up to date. Dependencies stay.
+        run::cargo("clean --quiet --workspace --profile dev")?;
+        fs::write(&marker, "").with_context(|| format!("cannot write {}", marker.display()))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+    use std::path::Path;
+    use std::process::Command;
+
+    use serde_json::json;
+
+    use super::*;
+
+    /// Runs the wrapper with compilers that print their command line, and returns that.
+    fn compile(target: &Path, profile: &str) -> String {
+        let output = target.join(profile).join("deps");
+        fs::create_dir_all(&output).unwrap();
+        let mut wrapper = Command::new(run::root().join(".cargo/rustc-wrapper"));
+        wrapper.args(["echo", "--crate-name", "a", "-C", "extra-filename=-1", "--out-dir"]);
+        wrapper.arg(&output).arg("-L").arg(format!("dependency={}", output.display()));
+        wrapper.env("PATH", format!("{}:{}", target.display(), std::env::var("PATH").unwrap()));
+        let ended = wrapper.env_remove("CARGO_INCREMENTAL").output().unwrap();
+        assert!(ended.status.success(), "{ended:?}");
+        String::from_utf8(ended.stdout).unwrap()
+    }
+
+    #[test]
+    fn only_dev_is_linted_and_from_the_second_time_incremental() {
+        let target = tempfile::Builder::new().prefix("a space").tempdir().unwrap();
+        let target = target.path();
+        let clippy = target.join("clippy-driver");
+        fs::write(&clippy, "#!/bin/sh\necho linted \"$@\"\n").unwrap();
+        fs::set_permissions(&clippy, fs::Permissions::from_mode(0o755)).unwrap();
+
+        for profile in ["debug", "release"] {
+            let first = compile(target, profile);
+            assert!(!first.contains("linted") && !first.contains("incremental="), "{first}");
+
+            fs::write(target.join(profile).join(LINT_MARKER), "").unwrap();
+            let inputs = "a: a.rs Cargo.toml a/Cargo.toml\n";
+            fs::write(target.join(profile).join("deps/a-1.d"), inputs).unwrap();
+            let second = compile(target, profile);
+            assert_eq!(second.contains("linted"), profile == "debug", "{second}");
+            assert_eq!(second.contains("incremental="), profile == "debug", "{second}");
+        }
+        let inputs = fs::read_to_string(target.join("debug/deps/a-1.d")).unwrap();
+        assert_eq!(inputs, "a: a.rs a/Cargo.toml\n");
+    }
+
+    #[test]
+    fn a_report_has_each_warning_once_and_only_test_programs() {
+        let mut report = Report::default();
+        for is_test in [false, true] {
+            report.read(&json!({"message": {"rendered": "warning: unused"}}));
+            report.read(&json!({
+                "profile": {"test": is_test},
+                "executable": "/target/a",
+                "target": {"name": "a"},
+                "manifest_path": "/crates/a/Cargo.toml",
+            }));
+        }
+        assert_eq!(report.diagnostics.len(), 1);
+        let directories = Vec::from_iter(report.tests.iter().map(|test| &test.directory));
+        assert_eq!(directories, [Path::new("/crates/a")]);
+    }
+}

@@ -1,0 +1,69 @@
+//! The packages of the workspace, and how to select some without building their dependencies again.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+
+use crate::family::Family;
+use crate::run::{self, root};
+
+pub(crate) struct Package {
+    pub(crate) name: String,
+    /// Its path in the repository, with a final slash.
+    pub(crate) folder: String,
+    /// The names of its dependencies, also those of its tests, but not the optional ones.
+    pub(crate) dependencies: Vec<String>,
+}
+
+impl Package {
+    pub(crate) fn family(&self) -> Option<Family> {
+        Family::of(&self.folder)
+    }
+
+    fn parse(package: &Value) -> Option<Self> {
+        let name_of = |value: &Value| value["name"].as_str().map(str::to_owned);
+        let manifest = Path::new(package["manifest_path"].as_str()?);
+        let dependencies = package["dependencies"].as_array()?.iter();
+        let required = dependencies.filter(|dependency| dependency["optional"] == false);
+        Some(Self {
+            name: name_of(package)?,
+            folder: format!("{}/", manifest.parent()?.strip_prefix(root()).ok()?.display()),
+            dependencies: required.map(name_of).collect::<Option<_>>()?,
+        })
+    }
+}
+
+pub(crate) fn packages() -> Result<Vec<Package>> {
+    let metadata = run::output("cargo", &["metadata", "--no-deps", "--format-version=1"])?;
+    let metadata: Value = serde_json::from_str(&metadata)?;
+    let packages = metadata["packages"].as_array().context("cargo lists no packages")?;
+    let parsed: Option<_> = packages.iter().map(Package::parse).collect();
+    parsed.context("cannot read the output of `cargo metadata`")
+}
+
+/// The names of the packages of these families, and of all that they depend on.
+///
+/// Optional dependencies do not count. They are how the program and `testkit` join the two
+/// families that otherwise do not know each other.
+pub(crate) fn used_by<'a>(packages: &'a [Package], families: &[Family]) -> BTreeSet<&'a str> {
+    let is_member =
+        |package: &&Package| package.family().is_some_and(|own| families.contains(&own));
+    let mut unvisited = Vec::from_iter(packages.iter().filter(is_member));
+    let mut used = BTreeSet::new();
+    while let Some(package) = unvisited.pop() {
+        if used.insert(package.name.as_str()) {
+            unvisited
+                .extend(packages.iter().filter(|other| package.dependencies.contains(&other.name)));
+        }
+    }
+    used
+}
+
+/// Cargo's options for these packages. With the package `features` among them, all dependencies get
+/// the features that they have in a build of the whole workspace.
+pub(crate) fn select<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let names = ["features"].into_iter().chain(names);
+    Vec::from_iter(names.map(|name| format!("-p {name}"))).join(" ")
+}
