@@ -5,6 +5,8 @@ pub mod frame;
 
 pub use commands::{overview, run};
 
-#[cfg(test)]
-#[global_allocator]
-static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;
+/// Self-contained parts, public for their tests. Unit tests would compile this crate a second time.
+pub mod parts {
+    pub use crate::frame::child::stop_within;
+    pub use crate::frame::flag::{Arguments, FlagError, Placement, Setting};
+}

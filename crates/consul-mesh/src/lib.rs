@@ -16,8 +16,6 @@ mod import;
 pub mod intentions;
 mod salvage;
 pub mod stored;
-#[cfg(test)]
-mod tests;
 
 pub use callers::{Action, Callers, Decision, DefaultPolicy};
 pub use change::Change;
@@ -26,7 +24,3 @@ pub use entry::{Entry, Kind};
 pub use import::MeshImport;
 pub use quorate_catalog::authorship::MESH_COLLECTION as COLLECTION;
 pub use salvage::{Salvage, Salvaged};
-
-#[cfg(test)]
-#[global_allocator]
-static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

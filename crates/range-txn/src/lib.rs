@@ -42,3 +42,9 @@ pub use quorate_range_mvcc::{
 };
 pub use transactions::{Stats, Transactions};
 pub use witnesses::Witnesses;
+
+/// Self-contained parts, public for their tests. Unit tests would compile this crate a second time.
+pub mod parts {
+    pub use crate::coordinator::pace::Pace;
+    pub use crate::leader::dead_spans::{DeadSpans, Shortcut, Tenure};
+}

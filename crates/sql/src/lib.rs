@@ -48,6 +48,10 @@ pub use runner::CHANGED_RESULT_TYPE;
 pub use service::{Counters, Limits, Password, Platform, Service};
 pub use session::{Deadline, Login, Session};
 
-#[cfg(test)]
-#[global_allocator]
-static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;
+/// Self-contained parts, public for their tests. Unit tests would compile this crate a second time.
+pub mod parts {
+    pub use crate::copy::dialect::{Dialect, Forced, Syntax};
+    pub use crate::copy::reader::Reader;
+    pub use crate::logging::secrets::{concealed, may_have_secret};
+    pub use crate::planning::choice::Choice;
+}

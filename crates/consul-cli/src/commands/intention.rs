@@ -7,16 +7,13 @@ use quorate_catalog::formats::json;
 use quorate_consul_client::Request;
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use time::UtcDateTime;
-use time::format_description::well_known::Rfc3339;
 
+use crate::frame::times::{NO_TIME, rfc_850};
 use crate::frame::{
     Agent, Command, Context as _, Failure, Flag, HTTP, Line, Outcome, SERVER, input, output,
 };
 
 const ROUTE: &str = "connect/intentions";
-/// Go's zero time, which Consul prints for an intention from a configuration entry.
-const NO_TIME: &str = "Monday, 01-Jan-01 00:00:00 UTC";
 
 const CREATE: &[Flag] = &[
     Flag::switch("allow", "allow the calls, which is the default"),
@@ -235,14 +232,6 @@ fn get(line: &Line) -> Outcome {
     output::table(&rows)
 }
 
-fn rfc_850(rfc_3339: &str) -> Option<String> {
-    let time = UtcDateTime::parse(rfc_3339, &Rfc3339).ok()?;
-    let date =
-        format!("{:02}-{:.3}-{:02}", time.day(), time.month().to_string(), time.year() % 100);
-    let (hour, minute, second) = time.as_hms();
-    Some(format!("{}, {date} {hour:02}:{minute:02}:{second:02} UTC", time.weekday()))
-}
-
 fn list(line: &Line) -> Outcome {
     let intentions: Vec<Intention> = line
         .agent()?
@@ -276,18 +265,4 @@ fn delete(line: &Line) -> Outcome {
     let request = select(Request::delete(ROUTE), line)?;
     line.agent()?.send(request).context("Error deleting the intention")?;
     output::line("Intention deleted.")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_are_printed_in_utc() {
-        assert_eq!(
-            rfc_850("2030-02-01T00:04:05.6+01:00").unwrap(),
-            "Thursday, 31-Jan-30 23:04:05 UTC"
-        );
-        assert_eq!(rfc_850("0001-01-01T00:00:00Z").unwrap(), NO_TIME);
-    }
 }

@@ -71,7 +71,8 @@ pub(crate) async fn stop(child: &mut Child) {
     stop_within(child, GRACE).await;
 }
 
-async fn stop_within(child: &mut Child, grace: Duration) {
+/// Asks the child and its descendants to end, and kills those that outlast the grace period.
+pub async fn stop_within(child: &mut Child, grace: Duration) {
     let mut family = Family { child, running: BTreeSet::new() };
     family.refresh();
     family.signal(libc::SIGTERM);
@@ -168,26 +169,4 @@ fn running_processes() -> Vec<Process> {
         })
     };
     std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(read).collect()
-}
-
-#[cfg(all(test, target_os = "linux"))]
-mod tests {
-    use std::process::Stdio;
-
-    use tokio::io::{AsyncBufReadExt as _, BufReader};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_grandchild_that_ignores_the_request_is_killed() {
-        let script = r#"sh -c 'trap "" TERM; echo $$; exec sleep 60'; true"#;
-        let mut child =
-            Command::new("sh").args(["-c", script]).stdout(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let grandchild: pid_t = lines.next_line().await.unwrap().unwrap().parse().unwrap();
-        let is_running = || running_processes().iter().any(|process| process.id == grandchild);
-        assert!(is_running());
-        stop_within(&mut child, Duration::ZERO).await;
-        assert!(!is_running());
-    }
 }

@@ -49,40 +49,57 @@ pub(super) fn asks_for_help(word: &str) -> bool {
 
 /// Where flags may stand.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Placement {
+pub enum Placement {
     /// As in Go, so that a value or a child's argument can begin with a hyphen.
     BeforeOperands,
+    /// Also between and after the operands.
     Anywhere,
 }
 
+/// Why the words do not lead to a run of the command.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum FlagError {
+pub enum FlagError {
+    /// The user wants the help instead.
     #[error("help requested")]
     Help,
+    /// The command has no flag of this name.
     #[error("flag provided but not defined: -{0}")]
     Unknown(String),
+    /// The last word is a flag that needs a value.
     #[error("flag needs an argument: -{0}")]
     NoValue(&'static str),
+    /// A switch has a value that is not boolean.
     #[error("invalid boolean value {value:?} for -{flag}")]
-    Switch { flag: &'static str, value: String },
+    Switch {
+        /// The name, without hyphens.
+        flag: &'static str,
+        /// The text after `=`.
+        value: String,
+    },
 }
 
+/// One use of a flag.
 #[derive(Debug)]
-pub(super) struct Setting {
-    pub(super) flag: &'static str,
-    pub(super) value: String,
+pub struct Setting {
+    /// The name, without hyphens.
+    pub flag: &'static str,
+    /// `true` for a switch without a value.
+    pub value: String,
     pub(super) operands_before: usize,
 }
 
 /// The words after the name of a command.
 #[derive(Debug, Default)]
-pub(super) struct Arguments {
-    pub(super) settings: Vec<Setting>,
-    pub(super) operands: Vec<String>,
+pub struct Arguments {
+    /// The flags, in the order of their use.
+    pub settings: Vec<Setting>,
+    /// All other words.
+    pub operands: Vec<String>,
 }
 
 impl Arguments {
-    pub(super) fn parse(
+    /// Separates flags from operands.
+    pub fn parse(
         flags: &[Flag],
         placement: Placement,
         words: &[String],
@@ -127,45 +144,5 @@ impl Arguments {
         }
         arguments.operands.extend(words.cloned());
         Ok(arguments)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn parse(line: &str) -> Result<String, FlagError> {
-        let flags = [Flag::switch("on", ""), Flag::value("name", "NAME", "")];
-        let words = Vec::from_iter(line.split(' ').map(str::to_owned));
-        let Arguments { settings, operands } =
-            Arguments::parse(&flags, Placement::BeforeOperands, &words)?;
-        assert!(words.ends_with(&operands));
-        let settings =
-            settings.iter().map(|Setting { flag, value, .. }| format!("{flag}:{value} "));
-        Ok(format!("{}| {}", String::from_iter(settings), operands.join(" ")))
-    }
-
-    const LINES: [(&str, &str); 4] = [
-        ("-on false", "on:true | false"),
-        ("--name=a=b -name -h -on=0 -", "name:a=b name:-h on:0 | -"),
-        ("key -1 -h -- -on", "| key -1 -h -- -on"),
-        ("-name= -- -on", "name: | -on"),
-    ];
-
-    #[test]
-    fn flags_end_at_the_first_operand() {
-        for (line, expected) in LINES {
-            assert_eq!(parse(line).unwrap(), expected);
-        }
-        assert_eq!(parse("-on -h"), Err(FlagError::Help));
-        assert_eq!(parse("-name"), Err(FlagError::NoValue("name")));
-        assert_eq!(parse("-tokn=secret"), Err(FlagError::Unknown("tokn".to_owned())));
-        assert!(matches!(parse("-on=yes"), Err(FlagError::Switch { .. })));
-    }
-
-    #[test]
-    fn fuzz_flags_of_consul() {
-        let samples = LINES.map(|(line, _)| line);
-        quorate_fuzz::fuzz(2, &samples, |bytes| parse(&String::from_utf8_lossy(bytes)).is_ok());
     }
 }

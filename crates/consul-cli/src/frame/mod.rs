@@ -5,12 +5,13 @@ pub(crate) mod child;
 mod common_flags;
 mod dispatch;
 mod failure;
-mod flag;
+pub(crate) mod flag;
 mod help;
 pub mod input;
 mod line;
 pub mod output;
 pub(crate) mod signals;
+pub mod times;
 
 pub use agent::{Agent, HTTP, SERVER};
 pub(crate) use common_flags::{FORMAT, Format};

@@ -2,8 +2,8 @@
 
 mod levels;
 mod planner;
-
 mod recovery;
+mod timeline;
 
 use std::error::Error;
 use std::path::Path;

@@ -10,7 +10,7 @@ mod load;
 mod lock_ahead;
 mod lock_all;
 mod lone;
-mod pace;
+pub(crate) mod pace;
 mod read;
 mod read_ahead;
 mod registry;

@@ -22,8 +22,9 @@ const RECENT_WRITES_MAX: usize = 4096;
 /// earlier, or from twice as many.
 const LAYER_MS: u64 = 1000;
 
+/// The runs of deleted keys that scans can skip.
 #[derive(Default)]
-pub(crate) struct DeadSpans {
+pub struct DeadSpans {
     /// The current spans, and then the earlier copies.
     layers: [Layer; 3],
     copied_ms: u64,
@@ -34,10 +35,13 @@ pub(crate) struct DeadSpans {
 
 /// A range in one term and generation. Keys can split off, change elsewhere, and merge back.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Tenure {
-    pub(super) range: RangeId,
-    pub(super) term: u64,
-    pub(super) generation: u64,
+pub struct Tenure {
+    /// The range that was scanned.
+    pub range: RangeId,
+    /// The Raft term of its leader.
+    pub term: u64,
+    /// Splits and merges raise it.
+    pub generation: u64,
 }
 
 /// Disjoint spans, by their starts.
@@ -52,16 +56,17 @@ struct Known {
 }
 
 /// How to run a query on a view of the same moment.
-pub(super) struct Shortcut {
+pub struct Shortcut {
     /// The query without the dead keys. `None` if it has none.
-    pub(super) query: Option<Query>,
+    pub query: Option<Query>,
     /// Its spans that lie between two dead ones.
     pub(super) gaps: Vec<Span>,
     write_count: u64,
 }
 
 impl DeadSpans {
-    pub(super) fn shortcut(&self, tenure: Tenure, query: &Query) -> Shortcut {
+    /// Removes the known dead keys from a query.
+    pub fn shortcut(&self, tenure: Tenure, query: &Query) -> Shortcut {
         let at = match query.selection {
             Selection::Rows(_) => query.at.unwrap_or(Timestamp::MAX),
             Selection::ChangedAfter(snapshot) => snapshot,
@@ -96,13 +101,7 @@ impl DeadSpans {
     }
 
     /// Adds what a scan has found, except for the keys that were written since its view.
-    pub(super) fn learn(
-        &mut self,
-        tenure: Tenure,
-        scan: &Shortcut,
-        found: Vec<DeadSpan>,
-        now_ms: u64,
-    ) {
+    pub fn learn(&mut self, tenure: Tenure, scan: &Shortcut, found: Vec<DeadSpan>, now_ms: u64) {
         let missed = (self.write_count - scan.write_count) as usize;
         let Some(first_missed) = self.recent.len().checked_sub(missed) else { return };
         if now_ms >= self.copied_ms + LAYER_MS {
@@ -118,7 +117,7 @@ impl DeadSpans {
     }
 
     /// Call it once views show the write, and before its mark ends or its coordinator gets an answer.
-    pub(super) fn note_writes(&mut self, keys: &[Bytes]) {
+    pub fn note_writes(&mut self, keys: &[Bytes]) {
         self.layers.iter_mut().for_each(|layer| layer.cut_all(keys));
         for key in keys {
             if self.recent.len() == RECENT_WRITES_MAX {
@@ -238,34 +237,6 @@ impl Layer {
             let mut all = Vec::from_iter(std::mem::take(&mut self.0));
             all.sort_by_key(|(_, known)| Reverse(known.dead.keys));
             self.0.extend(all.into_iter().take(SPANS_MAX / 2));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_write_cuts_all_its_keys_in_any_order() {
-        let key = |byte: u8| Bytes::from(vec![byte]);
-        let tenure = Tenure { range: RangeId(1), term: 1, generation: 1 };
-        let mut whole = Layer::default();
-        for span in [Span::new(key(1), key(3)), Span::new(key(5), key(7))] {
-            let dead = DeadSpan { span, since: Timestamp::MAX, keys: 2 };
-            whole.add(Known { dead, tenure, follows_write: false });
-        }
-        let has = |layer: &Layer, key: &Bytes| {
-            layer.0.values().any(|known| known.dead.span.contains(key))
-        };
-        for digits in 0..0o1000_u16 {
-            let written = [0, 3, 6].map(|shift| key((digits >> shift) as u8 % 8));
-            let mut layer = whole.clone();
-            layer.cut_all(&written);
-            for key in (0..8).map(key) {
-                let stays = has(&whole, &key) && !written.contains(&key);
-                assert_eq!(has(&layer, &key), stays, "{key:?} after {written:?}");
-            }
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The side of a range's leader: it grants locks, serves reads, and proposes commands.
 
 mod acquire;
-mod dead_spans;
+pub(crate) mod dead_spans;
 mod handover;
 mod load;
 mod lock_table;

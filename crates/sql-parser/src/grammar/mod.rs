@@ -9,8 +9,6 @@ mod json_query;
 mod operand;
 mod operator;
 mod query;
-#[cfg(test)]
-mod tests;
 mod type_name;
 mod window;
 mod with;

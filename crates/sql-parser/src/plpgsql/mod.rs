@@ -12,8 +12,6 @@ mod cursor;
 mod fragment;
 mod report;
 mod statement;
-#[cfg(test)]
-mod tests;
 
 use std::ops::{Deref, DerefMut};
 

@@ -14,10 +14,14 @@ pub(super) const SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
 pub(super) const ESCAPES: [(u8, u8); 6] =
     [(8, b'b'), (12, b'f'), (b'\n', b'n'), (b'\r', b'r'), (b'\t', b't'), (11, b'v')];
 
+/// The option FORMAT of a COPY.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Syntax {
+pub enum Syntax {
+    /// Delimited fields, with backslash escapes.
     Text,
+    /// Delimited fields, with quotes.
     Csv,
+    /// Each field follows its length.
     Binary,
 }
 
@@ -37,18 +41,20 @@ pub(super) enum Direction {
 
 /// The options of CSV for one column.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Forced {
+pub struct Forced {
     pub(super) quote: bool,
     pub(super) not_null: bool,
     pub(super) null: bool,
 }
 
-pub(super) struct Dialect {
+/// The checked options of a COPY.
+pub struct Dialect {
     pub(super) syntax: Syntax,
     pub(super) header: Header,
     pub(super) delimiter: u8,
     pub(super) quote: u8,
-    pub(super) escape: u8,
+    /// Precedes a quote within a quoted field of CSV.
+    pub escape: u8,
     pub(super) null: Vec<u8>,
     /// The text that stands for a column's default.
     pub(super) default: Option<Vec<u8>>,
@@ -91,7 +97,8 @@ impl Dialect {
         dialect.check_default().map(|()| dialect)
     }
 
-    pub(super) fn plain(syntax: Syntax, columns: usize) -> Self {
+    /// The format's default options.
+    pub fn plain(syntax: Syntax, columns: usize) -> Self {
         let (delimiter, null) = if syntax == Syntax::Csv { (b',', "") } else { (b'\t', "\\N") };
         let (header, forced) = (Header::Absent, vec![Forced::default(); columns]);
         Self {

@@ -1,8 +1,8 @@
 //! COPY streams rows between the client and one statement.
 
 mod decoder;
-mod dialect;
-mod reader;
+pub(crate) mod dialect;
+pub(crate) mod reader;
 mod table;
 mod tolerance;
 mod writer;

@@ -7,7 +7,8 @@ use quorate_sql_types::{Result, SENT_BYTES_MAX, SqlError, SqlState};
 
 use super::dialect::{Dialect, ESCAPES, SIGNATURE, Syntax};
 
-pub(super) struct Reader<'a> {
+/// Splits the data of COPY FROM into rows and fields.
+pub struct Reader<'a> {
     dialect: &'a Dialect,
     input: BytesMut,
     has_all_input: bool,
@@ -30,7 +31,8 @@ pub(super) fn malformed(message: impl Into<String>) -> SqlError {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(dialect: &'a Dialect) -> Self {
+    /// Starts without input.
+    pub fn new(dialect: &'a Dialect) -> Self {
         Self {
             dialect,
             input: BytesMut::new(),
@@ -47,7 +49,7 @@ impl<'a> Reader<'a> {
     }
 
     /// `None` ends the input.
-    pub(super) fn push(&mut self, data: Option<&[u8]>) {
+    pub fn push(&mut self, data: Option<&[u8]>) {
         self.has_all_input = data.is_none();
         self.input.extend_from_slice(data.unwrap_or_default());
     }
@@ -58,7 +60,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the next row. Returns false if the input holds no further whole row.
-    pub(super) fn advance(&mut self) -> Result<bool> {
+    pub fn advance(&mut self) -> Result<bool> {
         self.row.clear();
         self.fields.clear();
         self.default_marks.clear();
@@ -75,7 +77,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The fields of the row, but at most one too many. `None` is NULL.
-    pub(super) fn fields(&self) -> impl ExactSizeIterator<Item = Option<&[u8]>> {
+    pub fn fields(&self) -> impl ExactSizeIterator<Item = Option<&[u8]>> {
         self.fields.iter().map(|field| field.clone().map(|field| &self.row[field]))
     }
 
@@ -273,56 +275,4 @@ impl<'a> Reader<'a> {
 fn coded_byte(text: &[u8], radix: u32, digits_max: usize) -> (u8, &[u8]) {
     let digits = text.iter().take(digits_max).map_while(|&byte| char::from(byte).to_digit(radix));
     (digits.clone().fold(0, |number, digit| number * radix + digit) as u8, &text[digits.count()..])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::dialect::Forced;
-    use super::*;
-
-    type Rows = Vec<Vec<Option<Vec<u8>>>>;
-
-    fn read(dialect: &Dialect, data: &[u8], piece_bytes: usize) -> Option<Rows> {
-        let (mut reader, mut rows) = (Reader::new(dialect), Vec::new());
-        for piece in data.chunks(piece_bytes).map(Some).chain([None]) {
-            reader.push(piece);
-            while reader.advance().ok()? {
-                rows.push(reader.fields().map(|field| field.map(<[u8]>::to_vec)).collect());
-            }
-        }
-        Some(rows)
-    }
-
-    #[test]
-    fn fuzz_data_that_is_cut_anywhere() {
-        let binary = [SIGNATURE, b"\0\0\0\0\0\0\0\x01x\0\x02\0\0\0\x02hi\xff\xff\xff\xff\xff\xff"];
-        for (syntax, sample) in [
-            (Syntax::Text, &b"a\\tb\\101\\x41\t\\N\r\n\\\\\t\\\n\r\n\\.\r\n"[..]),
-            (Syntax::Csv, b"\"a,\"\"\n\",\n\"\",b\"c\"d"),
-            (Syntax::Binary, &binary.concat()),
-        ] {
-            let dialect = Dialect::plain(syntax, 2);
-            quorate_fuzz::fuzz(4, &[sample], |data| {
-                let whole = read(&dialect, data, usize::MAX);
-                assert_eq!(read(&dialect, data, 1), whole);
-                whole.is_some()
-            });
-        }
-    }
-
-    #[test]
-    fn fuzz_written_fields() {
-        let backslashed = Dialect { escape: b'\\', ..Dialect::plain(Syntax::Csv, 1) };
-        for dialect in
-            [Dialect::plain(Syntax::Text, 1), Dialect::plain(Syntax::Csv, 1), backslashed]
-        {
-            quorate_fuzz::fuzz(4, &["", "\\N", "\\.", "a,\"\t\r\n\\"], |field| {
-                let mut line = Vec::new();
-                dialect.write_field(field, Forced::default(), &mut line);
-                line.push(b'\n');
-                assert_eq!(read(&dialect, &line, 3).unwrap(), [[Some(field.to_vec())]]);
-                true
-            });
-        }
-    }
 }

@@ -4,7 +4,7 @@ use super::dialect::{Dialect, ESCAPES, Forced, Syntax};
 
 impl Dialect {
     /// Appends a field that is not NULL.
-    pub(super) fn write_field(&self, field: &[u8], forced: Forced, line: &mut Vec<u8>) {
+    pub fn write_field(&self, field: &[u8], forced: Forced, line: &mut Vec<u8>) {
         if self.syntax == Syntax::Text {
             return self.write_escaped(field, line);
         }

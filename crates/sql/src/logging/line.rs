@@ -49,7 +49,8 @@ impl LogLine {
         self.plain("code", error.code).text("message", &secrets::refusal_message(error))
     }
 
-    pub(super) fn statement(self, text: &str) -> Self {
+    /// Adds a statement that has no secret.
+    pub fn statement(self, text: &str) -> Self {
         self.quoted("statement", text.trim(), STATEMENT_BYTES_MAX)
     }
 
@@ -78,8 +79,9 @@ impl LogLine {
         self
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        self.0.len()
+    /// The fields, each after a space.
+    pub fn as_str(&self) -> &str {
+        &self.0
     }
 
     pub(super) fn write(&self, level: LogLevel, event: &str) {
@@ -93,21 +95,4 @@ impl LogLine {
 /// Includes Unicode's line separators, and its changes of direction.
 fn moves_text(character: char) -> bool {
     character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_text_leaves_neither_its_field_nor_its_line() {
-        let line = LogLine::default().text("a", "é\\\" b=\"\n\x1b[2J\u{85}\u{2028}");
-        assert_eq!(line.0, r#" a="é\\\" b=\"\n\u001b[2J\u0085\u2028""#);
-    }
-
-    #[test]
-    fn the_limit_counts_escaped_bytes() {
-        let line = LogLine::default().statement(&"\x01".repeat(2000));
-        assert!(line.0.ends_with("\\u0001... (976 more bytes)\""), "{}", line.0);
-    }
 }

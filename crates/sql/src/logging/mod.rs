@@ -6,7 +6,7 @@
 
 mod line;
 mod reports;
-mod secrets;
+pub(crate) mod secrets;
 mod settings;
 mod statements;
 mod subject;

@@ -41,7 +41,8 @@ const CODES_WITHOUT_VALUES: [&str; 13] = [
     "08", "22012", "23", "25", "2B", "40", "42501", "42710", "42P01", "42P07", "53", "55P03", "57",
 ];
 
-pub(super) fn may_have_secret(text: &str) -> bool {
+/// Whether the text must be [`concealed`] before it is logged.
+pub fn may_have_secret(text: &str) -> bool {
     if text.len() > SEARCHED_BYTES_MAX {
         return true;
     }
@@ -90,7 +91,7 @@ fn defines_role(folded: &str) -> bool {
 }
 
 /// As much of a statement with a secret as is safe to show.
-pub(super) fn concealed(text: &str) -> String {
+pub fn concealed(text: &str) -> String {
     // After a stray quote, a part of the secret looks like a name.
     if text.len() > PARSED_BYTES_MAX || parse(text).is_err() {
         return opening(text);
@@ -189,47 +190,4 @@ pub(super) fn refusal_message(error: &SqlError) -> Cow<'_, str> {
 fn before_values(message: &str) -> String {
     let start = message.split_once('"').map_or("", |(start, _)| start);
     format!("{}{HIDDEN}", if has_connection_string(start) { "" } else { start })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SHOWN: [[&str; 2]; 12] = [
-        ["create USER a PassWord 'xyz' -- xyz", "create USER a PassWord $1"],
-        ["ALTER ROLE a PASSWORD E'x\\'yz'\n'xyz' LOGIN", "ALTER ROLE a PASSWORD $1 LOGIN"],
-        ["ALTER ROLE a PASSWORD 'it's xyz'", "ALTER ROLE a (hidden)"],
-        ["ALTER ROLE a PASSWORD xyz", "ALTER ROLE a (hidden)"],
-        ["ALTER /**/ USER a PSSWORD \"xyz\"", "ALTER (hidden)"],
-        ["PASSWORD xyz", "(hidden)"],
-        ["DO $$BEGIN EXECUTE 'ALTER ROLE a PASS' || 'WORD ''xyz'''; END$$", "DO $1"],
-        ["SET app.secret_key TO xyz", "SET app.secret_key TO (hidden)"],
-        ["UPDATE t SET \"password\"=\"xyz\"", "UPDATE t SET \"password\"=(hidden)"],
-        ["SELECT f('s3://key:x/yz@host')", "SELECT f($1)"],
-        ["SET a.b = \"https://xyz@host\"", "SET a.b (hidden)"],
-        ["SELECT create_user('a', 'xyz')", "SELECT create_user($1, $2)"],
-    ];
-
-    #[test]
-    fn a_secret_is_hidden_in_any_spelling() {
-        for [text, shown] in SHOWN {
-            assert!(may_have_secret(text), "{text}");
-            assert_eq!(concealed(text), shown);
-        }
-    }
-
-    #[test]
-    fn ordinary_statements_keep_their_values() {
-        assert!(!may_have_secret("CREATE TABLE users (role text DEFAULT 'user')"));
-        assert!(!may_have_secret("INSERT INTO t VALUES ('https://example.com', 'a@example.com')"));
-    }
-
-    #[test]
-    fn fuzz_statements() {
-        quorate_fuzz::fuzz(1, &SHOWN.map(|[text, _]| text), |bytes| {
-            let text = String::from_utf8_lossy(bytes);
-            assert!([masked(&text), opening(&text)].contains(&concealed(&text)));
-            may_have_secret(&text)
-        });
-    }
 }

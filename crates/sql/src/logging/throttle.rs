@@ -60,7 +60,8 @@ impl LogThrottle {
         }
         let line = line();
         line.write(level, event);
-        let cost = Duration::from_secs((HEAD_BYTES + line.bytes()) as u64) / BYTES_PER_SECOND;
+        let cost =
+            Duration::from_secs((HEAD_BYTES + line.as_str().len()) as u64) / BYTES_PER_SECOND;
         self.with_allowance(source, |allowance| {
             allowance.spent_until = allowance.spent_until.max(now) + cost;
         });
@@ -83,30 +84,13 @@ impl LogThrottle {
         });
     }
 
+    /// How many allowances are in memory.
+    pub fn source_count(&self) -> usize {
+        lock(&self.sources).len()
+    }
+
     /// The omitted lines since the start.
     pub fn omitted(&self) -> u64 {
         self.omitted.load(Relaxed)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_flood_costs_only_its_source_and_only_for_a_time() {
-        let throttle = LogThrottle::by("user");
-        let passes = |source: &str, now| {
-            let (before, line) =
-                (throttle.omitted(), || LogLine::default().text("a", &"a".repeat(969)));
-            throttle.write(source, now, LogLevel::Info, "", line);
-            throttle.omitted() == before
-        };
-        assert_eq!((0..2000).filter(|_| passes("loud", Duration::ZERO)).count(), 1025);
-        assert!((0..2 * SOURCES_MAX).all(|other| passes(&other.to_string(), Duration::ZERO)));
-        assert_eq!(lock(&throttle.sources).len(), SOURCES_MAX + 1);
-        throttle.report_omitted(BURST / 2);
-        assert_eq!(lock(&throttle.sources).len(), 1);
-        assert_eq!((0..2000).filter(|_| passes("loud", BURST / 2)).count(), 512);
     }
 }

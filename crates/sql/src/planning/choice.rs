@@ -24,8 +24,8 @@ const EXPENSIVE: f64 = 100.0;
 const SKEW: f64 = 8.0;
 const OUTLIERS_MAX: usize = 128;
 
-/// Sessions share it. A lost update only shifts a trial.
-pub(super) struct Choice {
+/// One statement's choice of plan. Sessions share it. A lost update only shifts a trial.
+pub struct Choice {
     trials_left: AtomicU32,
     runs: AtomicU32,
     /// Ascending, and from any column of the statement's tables. They always get a custom plan.
@@ -33,7 +33,8 @@ pub(super) struct Choice {
 }
 
 impl Choice {
-    pub(super) fn new<'a>(samples: impl Iterator<Item = &'a Sample>) -> Self {
+    /// Takes the statistics of the statement's tables.
+    pub fn new<'a>(samples: impl Iterator<Item = &'a Sample>) -> Self {
         let mut skewed = Vec::new();
         for distribution in samples.flat_map(Sample::distributions) {
             let average = (1.0 - distribution.null_fraction) / distribution.distinct;
@@ -49,14 +50,15 @@ impl Choice {
         Self { trials_left: AtomicU32::new(FIRST_TRIALS), runs: AtomicU32::new(1), outliers }
     }
 
-    pub(super) fn wants_custom(&self, values: &[Value]) -> bool {
+    /// Whether a run with these parameters should get a custom plan.
+    pub fn wants_custom(&self, values: &[Value]) -> bool {
         self.trials_left.load(Relaxed) > 0
             || self.has_outlier(values)
             || self.runs.fetch_add(1, Relaxed).is_multiple_of(RECHECK_RUNS)
     }
 
     /// Learns from a custom plan.
-    pub(super) fn compare(&self, generic: &Plan, custom: &Plan, values: &[Value]) {
+    pub fn compare(&self, generic: &Plan, custom: &Plan, values: &[Value]) {
         if self.has_outlier(values) {
             return;
         }
@@ -100,48 +102,4 @@ fn is_same_method(left: &Kind, right: &Kind) -> bool {
     let parts = |range: &KeyRange| [range.prefix.len(), range.bounds.len(), range.searches.len()];
     (left.table.oid, &left.alias, left.index) == (right.table.oid, &right.alias, right.index)
         && left.ranges.iter().map(parts).eq(right.ranges.iter().map(parts))
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_sql_plan::Tree;
-    use quorate_sql_schema::{CommonValue, Distribution};
-
-    use super::*;
-
-    fn plan(kind: Kind, cost: f64) -> Plan {
-        let main = Tree { root: Node::new(kind, Vec::new()), outputs: Vec::new() };
-        Plan { main, cost, node_count: 1, ..Plan::default() }
-    }
-
-    /// How many of 100 runs with this value get this custom plan.
-    fn custom_runs(choice: &Choice, value: i64, custom: &Plan) -> usize {
-        let (values, generic) = ([Value::Int(value)], plan(Kind::Unit, 500.0));
-        let runs = (0..100).filter(|_| choice.wants_custom(&values));
-        runs.inspect(|_| choice.compare(&generic, custom, &values)).count()
-    }
-
-    #[test]
-    fn a_recheck_ends_a_generic_plan_that_other_values_have_earned() {
-        let choice = Choice::new([].into_iter());
-        assert_eq!(custom_runs(&choice, 1, &plan(Kind::Unit, 50.0)), 8);
-        assert!(custom_runs(&choice, 2, &plan(Kind::Append, 900.0)) >= 70);
-        assert_eq!(custom_runs(&choice, 1, &plan(Kind::Unit, 50.0)), 100);
-    }
-
-    #[test]
-    fn an_outlier_gets_its_own_plan_and_leaves_the_others_theirs() {
-        let common = vec![CommonValue { value: Value::Int(7), fraction: 0.5 }];
-        let column = Distribution { distinct: 100.0, common, ..Distribution::default() };
-        let sample = Sample { columns: [(1, column)].into(), ..Sample::default() };
-        let choice = Choice::new([&sample].into_iter());
-        assert_eq!(custom_runs(&choice, 1, &plan(Kind::Unit, 50.0)), 8);
-        assert_eq!(custom_runs(&choice, 7, &plan(Kind::Append, 900.0)), 100);
-        assert_eq!(custom_runs(&choice, 1, &plan(Kind::Unit, 50.0)), 3);
-    }
-
-    #[test]
-    fn an_expensive_statement_is_always_planned() {
-        assert_eq!(custom_runs(&Choice::new([].into_iter()), 1, &plan(Kind::Unit, 1e6)), 100);
-    }
 }

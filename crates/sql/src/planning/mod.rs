@@ -1,6 +1,6 @@
 //! Finds the plan for a statement: a cached one, a new one, or one for the values of its parameters.
 
-mod choice;
+pub(crate) mod choice;
 mod facts;
 
 use std::sync::Arc;

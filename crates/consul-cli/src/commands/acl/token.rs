@@ -11,6 +11,7 @@ use super::grants::{GRANTS, Grants};
 use super::object::{self, DESCRIPTION, Object, set_unless_empty};
 use super::page::{Indexes, OUTPUT, Page, Printer};
 use super::templated_policy::{self, CHANGED_TEMPLATES, NEW_TEMPLATES};
+use crate::frame::times::go_time;
 use crate::frame::{
     Agent, Command, Context as _, Failure, Flag, HTTP, Line, Outcome, SERVER, output,
 };
@@ -173,15 +174,6 @@ impl Token {
     }
 }
 
-/// Rewrites RFC 3339 as Go prints a time.
-fn go_time(time: &str) -> String {
-    let Some((date, time)) = time.split_once('T') else { return time.to_owned() };
-    match time.split_at(time.find(['Z', '+', '-']).unwrap_or(time.len())) {
-        (clock, "Z") => format!("{date} {clock} +0000 UTC"),
-        (clock, offset) => format!("{date} {clock} {0} {0}", offset.replace(':', "")),
-    }
-}
-
 fn accessor(agent: &Agent, line: &Line) -> Result<String, Failure> {
     let prefix = line.required("accessor-id").or_else(|missing| line.value("id").ok_or(missing))?;
     Token::complete_id(agent, prefix)
@@ -289,15 +281,4 @@ fn drop_identities<T>(identities: &mut Vec<T>, line: &Line, kind: &str) -> Outco
         identities.clear();
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_are_printed_as_in_go() {
-        assert_eq!(go_time("2030-01-31T12:00:00.5Z"), "2030-01-31 12:00:00.5 +0000 UTC");
-        assert_eq!(go_time("2030-01-31T12:00:00-03:30"), "2030-01-31 12:00:00 -0330 -0330");
-    }
 }

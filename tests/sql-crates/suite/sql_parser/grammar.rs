@@ -1,11 +1,7 @@
 //! The files in `tests/sql/logic` compare the rest of the grammar with PostgreSQL.
 
+use quorate_sql_parser::{DEPTH_MAX, parse, parse_expression};
 use quorate_sql_types::SqlState;
-
-use crate::{DEPTH_MAX, parse, parse_expression};
-
-#[global_allocator]
-static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;
 
 /// Sessions have stacks of this size.
 fn on_large_stack(test: fn()) {

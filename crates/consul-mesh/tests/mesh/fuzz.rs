@@ -2,11 +2,11 @@
 
 use quorate_catalog::formats::hcl;
 use quorate_catalog::import::import;
+use quorate_consul_mesh::{Entry, MeshImport, Salvage};
 use quorate_fuzz::fuzz;
 use serde_json::{Value, json};
 
 use super::snapshots::{state_of_consul_1_8, state_with_entries};
-use crate::{Entry, MeshImport, Salvage};
 
 #[test]
 fn fuzz_configuration_entries() {

@@ -1,8 +1,7 @@
 //! The files in `tests/sql/logic/routines` compare the rest of the grammar with PostgreSQL.
 
+use quorate_sql_parser::plpgsql::{NESTING_MAX, SqlErrors, parse};
 use quorate_sql_types::SqlState;
-
-use super::{NESTING_MAX, SqlErrors, parse};
 
 #[test]
 fn statements_nest_up_to_a_limit() {

@@ -1,11 +1,10 @@
 //! Imports of Consul's snapshots.
 
 use quorate_catalog::import::{Imported, import};
+use quorate_consul_mesh::intentions::load;
+use quorate_consul_mesh::{Action, Callers, DefaultPolicy, MeshImport, stored};
 use rmpv::Value as Packed;
 use serde_json::{Value, json};
-
-use crate::intentions::load;
-use crate::{Action, Callers, DefaultPolicy, MeshImport, stored};
 
 const ID: &str = "11111111-2222-3333-4444-555555555555";
 

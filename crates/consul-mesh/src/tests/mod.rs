@@ -1,4 +1,0 @@
-//! Tests of imports, and of changed input.
-
-mod fuzz;
-mod snapshots;
