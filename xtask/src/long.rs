@@ -53,6 +53,12 @@ const RUNS: [Run; 3] = [
             "sql-client",
             "sql-import",
             "sql-node",
+            "sql-backup",
+            "sql-replication",
+            "sql-crates",
+            "store-crates",
+            "archive",
+            "process",
             "registry",
             "database",
             "net",
@@ -124,7 +130,9 @@ impl Run {
                 &*format!("--from {first} --count {SEEDS_PER_BATCH} --threads 1 {mixture}"),
             ),
             "fuzz" => (
-                "test --profile checked --lib --test types --test functions --test plan --test exec",
+                "test --profile checked --lib --test types --test functions --test plan \
+                 --test exec --test scram --test fuzz --test mesh --test sql_crates \
+                 --test store_crates",
                 "--nocapture --include-ignored fuzz_",
             ),
             _ => ("test --profile checked --test *", "--nocapture --ignored crash_images_of"),
@@ -208,7 +216,7 @@ impl Drop for Batch {
 }
 
 /// Omits lines that are comments, so that rewording one does not discard hours of runs.
-fn code_lines(source: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn code_lines(source: &str) -> impl Iterator<Item = &str> {
     source.split_inclusive('\n').filter(|line| !line.trim_start().starts_with("//"))
 }
 
