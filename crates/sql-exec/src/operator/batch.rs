@@ -49,8 +49,11 @@ impl Batch {
         run: &mut Run<'_>,
     ) -> Result<bool> {
         self.rows_max = demand.batch_rows().max(GROWTH * self.rows_max).min(BATCH_ROWS_MAX);
-        let demand =
-            if let Demand::Likely(_) = demand { Demand::Likely(self.rows_max) } else { demand };
+        let demand = match demand {
+            Demand::Likely(_) => Demand::Likely(self.rows_max),
+            Demand::Capped { at_most, .. } => Demand::capped(Some(self.rows_max), at_most),
+            Demand::All | Demand::AtMost(_) => demand,
+        };
         self.read(input, &input.output, demand, run).await
     }
 
@@ -71,10 +74,10 @@ impl Batch {
                 self.suspended = run.state.row.save(overwritten);
                 break;
             }
-            let rest = match demand {
-                Demand::AtMost(rows) => Demand::AtMost(rows - self.rows.len()),
-                _ => demand.less(self.rows.len()),
-            };
+            let mut rest = demand.less(self.rows.len());
+            if let Some(rows) = demand.at_most() {
+                rest = Demand::capped(rest.likely(), rows - self.rows.len());
+            }
             self.is_last = !run.pull(input, &mut self.input, rest).await?;
             if !self.is_last {
                 let row = run.state.row.save(&input.output);

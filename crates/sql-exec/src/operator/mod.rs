@@ -70,15 +70,38 @@ pub(crate) enum Demand {
     Likely(usize),
     /// A promise: the operator may discard further rows.
     AtMost(usize),
+    /// The same promise, from a consumer that is likely to stop much earlier.
+    Capped {
+        likely: u32,
+        at_most: usize,
+    },
 }
 
 impl Demand {
     fn likely(self) -> Option<usize> {
-        if let Self::Likely(rows) | Self::AtMost(rows) = self { Some(rows) } else { None }
+        match self {
+            Self::All => None,
+            Self::Likely(rows) | Self::AtMost(rows) => Some(rows),
+            Self::Capped { likely, .. } => Some(likely as usize),
+        }
     }
 
     fn at_most(self) -> Option<usize> {
-        if let Self::AtMost(rows) = self { Some(rows) } else { None }
+        match self {
+            Self::All | Self::Likely(_) => None,
+            Self::AtMost(at_most) | Self::Capped { at_most, .. } => Some(at_most),
+        }
+    }
+
+    /// Adds the promise of a limit to the rows that are likely wanted.
+    fn capped(likely: Option<usize>, at_most: usize) -> Self {
+        // Reading a few needless rows is cheaper than risking another round trip.
+        const SAVED_ROWS_MIN: usize = 100;
+        let likely = likely.filter(|&rows| at_most.saturating_sub(rows) >= SAVED_ROWS_MIN);
+        match likely.and_then(|rows| u32::try_from(rows).ok()) {
+            Some(likely) => Self::Capped { likely, at_most },
+            None => Self::AtMost(at_most),
+        }
     }
 
     /// The demand of an operator that may drop rows.

@@ -144,7 +144,11 @@ impl Limiting {
         }
         loop {
             let demand = match self.remaining.map(|rows| rows.saturating_add(self.to_skip)) {
-                Some(rows) if limit.ties.is_empty() => Demand::AtMost(rows),
+                Some(rows) if limit.ties.is_empty() => {
+                    let likely =
+                        pull.demand.likely().map(|wanted| wanted.saturating_add(self.to_skip));
+                    Demand::capped(likely, rows)
+                }
                 Some(rows) => Demand::Likely(rows),
                 None => pull.demand.loose(),
             };
