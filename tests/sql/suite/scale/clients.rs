@@ -13,6 +13,11 @@ use crate::{code, send, start};
 
 const SESSIONS: usize = 128;
 const MEMORY_MIB: usize = 256;
+/// How many times longer a request may take than on an idle node. Waiting for a few time slices
+/// is expected, and one slice lasts as long as dozens of reads. Waiting for a statement is not.
+const MEDIAN_RATIO_MAX: u32 = 30;
+const P99_RATIO_MAX: u32 = 200;
+const CANCEL_RATIO_MAX: u32 = 500;
 
 /// Each runs for minutes: without a yield, with yields, at ranges, and in the planner.
 fn endless_statements() -> Vec<(&'static str, String)> {
@@ -39,8 +44,28 @@ async fn reads_and_cancels_are_quick_beside_endless_statements() {
     rows(reader, "INSERT INTO t SELECT g, md5(g::text) FROM generate_series(1, 100000) g").await;
     let count = 2 * std::thread::available_parallelism().unwrap().get();
     for (name, sql) in endless_statements() {
+        // Measured anew each time, because the machine's other load can change.
+        let idle = Delays::beside("SELECT pg_sleep(600)", count, &cluster, reader).await;
+        let busy = Delays::beside(&sql, count, &cluster, reader).await;
+        println!("{count} times {name}: {busy:.1?}; idle: {idle:.1?}");
+        assert!(busy.median_read <= MEDIAN_RATIO_MAX * idle.median_read, "reads beside {name}");
+        assert!(busy.p99_read <= P99_RATIO_MAX * idle.p99_read, "slow reads beside {name}");
+        assert!(busy.slowest_cancel <= CANCEL_RATIO_MAX * idle.slowest_cancel, "cancels of {name}");
+    }
+}
+
+#[derive(Debug)]
+struct Delays {
+    median_read: Duration,
+    p99_read: Duration,
+    slowest_cancel: Duration,
+}
+
+impl Delays {
+    /// Reads while `count` sessions run the statement, and then cancels them.
+    async fn beside(sql: &str, count: usize, cluster: &Cluster, reader: &mut Connection) -> Self {
         let mut sessions = join_all((0..count).map(|_| cluster.connect(0))).await;
-        join_all(sessions.iter_mut().map(|session| send(session, &sql))).await;
+        join_all(sessions.iter_mut().map(|session| send(session, sql))).await;
         let (began, mut times) = (Instant::now(), Vec::new());
         while began.elapsed() < Duration::from_secs(3) {
             let asked = Instant::now();
@@ -53,11 +78,11 @@ async fn reads_and_cancels_are_quick_beside_endless_statements() {
         for session in &mut sessions {
             let asked = Instant::now();
             session.canceller().unwrap().cancel().await.unwrap();
-            assert_eq!(code(session.answer().await), "57014", "{name}");
+            assert_eq!(code(session.answer().await), "57014", "{sql:.60}");
             slowest_cancel = slowest_cancel.max(asked.elapsed());
         }
-        let p99 = times[times.len() * 99 / 100];
-        println!("{count} times {name}: p99 of a read {p99:.1?}, a cancel {slowest_cancel:.1?}");
+        let percentile = |percent: usize| times[times.len() * percent / 100];
+        Self { median_read: percentile(50), p99_read: percentile(99), slowest_cancel }
     }
 }
 

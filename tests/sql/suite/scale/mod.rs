@@ -1,5 +1,5 @@
-//! Measures growth, the loss of a zone, feeds and idle ranges. The tests print times and sizes, and fail
-//! only for wrong data or without progress. See `docs/internals/benchmarks.md`.
+//! Measures growth, the loss of a zone, feeds and idle ranges. The tests print times and sizes. Most
+//! fail only for wrong data or without progress. See `docs/internals/benchmarks.md`.
 
 mod backup;
 mod clients;
