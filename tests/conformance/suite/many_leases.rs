@@ -188,6 +188,7 @@ async fn each_lasts_as_long_as_it_must_and_hardly_longer() {
     let all = shares.iter().flat_map(|share| share.renewed.iter());
     let first = all.filter(|&(&id, _)| is_kept(id)).map(|(_, &at)| at).min().expect("some");
     let ttl = Duration::from_secs(TTL_S.unsigned_abs());
+    // Sleep (timer): the leases must age.
     sleep_until(first + ttl - ttl / 4).await;
     let (shares, _) = renew_all(&cluster, shares, is_kept).await;
     let ends = watcher.await.expect("it saw all of them");

@@ -288,7 +288,7 @@ pub(crate) async fn during_a_repair<T>(
     cluster.start_member_with(0, flags);
     until("the damage", async || cluster.log(0).contains(FOUND)).await;
     let resume = async {
-        // Lets the client connect and send.
+        // Sleep (fault): the peers stay paused while the client connects and sends.
         sleep(Duration::from_millis(200)).await;
         (1..3).for_each(|peer| cluster.process(peer).resume());
     };

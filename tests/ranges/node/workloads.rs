@@ -120,6 +120,7 @@ async fn run_step(transaction: &mut Transaction, step: Step) -> Result<Vec<Row>,
             }
         }
         Step::Flush => transaction.flush().await?,
+        // Sleep (pace): the workload keeps its transaction open.
         Step::Sleep(ms) => tokio::time::sleep(Duration::from_millis(ms)).await,
         Step::Load { prefix, rows, value_bytes, is_sorted } => {
             // Each value has memory of its own, as a client's would.

@@ -84,6 +84,7 @@ async fn run(Plan { rounds, ranges, pace }: Plan) {
         let key = format!("{:02}/list/{}", random.below(SLOTS), random.below(1000));
         let splitter = cluster.client(random.below(NODES)).await;
         tokio::spawn(async move { splitter.ask(Request::Split(key)).await });
+        // Sleep (pace): the fault meets the split at a random stage.
         sleep(Duration::from_millis(random.below(20) as u64)).await;
         resumptions.extend(suffer(&mut cluster, fault, &mut random).await);
         cluster.until_all_serve().await;
@@ -114,7 +115,7 @@ async fn suffer(cluster: &mut Cluster, fault: Fault, random: &mut Random) -> Opt
         }
         Fault::KillAll => (0..NODES).for_each(|index| cluster.kill(index)),
     }
-    // Around the times after which nodes and leaders count as failed.
+    // Sleep (fault): around the times after which nodes and leaders count as failed.
     sleep(Duration::from_millis(200 + random.below(1400) as u64)).await;
     if let Fault::Isolate = fault {
         let client = cluster.client(victim).await;

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use ranges::cluster::{Cluster, Network};
 use ranges::protocol::{Request, Step};
+use testkit::process::until_within;
 
 use crate::program;
 
@@ -64,10 +65,8 @@ async fn data_of_ten_times_the_budget_stays_within_it() {
     println!("loaded after {:.0?}", began.elapsed());
     cluster.start_node(2);
     let (third, returned) = (cluster.client(2).await, Instant::now());
-    while third.figures().await.applied != first.figures().await.applied {
-        assert!(returned.elapsed() < Duration::from_secs(600), "the node does not catch up");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    let has_caught_up = async || third.figures().await.applied == first.figures().await.applied;
+    until_within(Duration::from_secs(600), "the node to catch up", has_caught_up).await;
     let figures = third.figures().await;
     println!("caught up after {:.0?}: {figures:?}", returned.elapsed());
     assert!(figures.snapshots > 0);

@@ -59,6 +59,7 @@ impl Network {
         });
         thread::spawn(move || {
             for chunk in in_flight {
+                // Sleep (fault): the network has a latency.
                 thread::sleep(chunk.due.saturating_duration_since(Instant::now()));
                 if to.write_all(&chunk.bytes).is_err() {
                     break;

@@ -36,7 +36,7 @@ async fn other_nodes_import_a_snapshot_and_the_last_node_still_reads() {
     (cluster.nodes[0].process, cluster.nodes[1].process) = (None, None);
     let stale = &mut Connection::open(&target).await.unwrap();
     assert_eq!(rows(stale, "SELECT n >= 3 FROM t").await, ["t"]);
-    // From then on, even the newest data is older than the bound of 1 ms.
+    // Sleep (timer): even the newest data must be older than the bound of 1 ms.
     tokio::time::sleep(std::time::Duration::from_millis(2)).await;
     assert_eq!(code(stale.query("SET quorate.max_staleness = 1; TABLE t").await), "58000");
 }

@@ -195,6 +195,7 @@ async fn disturb(cluster: &mut Cluster, victim: usize, range_kib: u64) {
     rows(&mut cluster.connect(victim).await, &setting).await;
     eventually("pgbench to work", async || statements().await > before + 20).await;
     cluster.nodes[victim].kill();
+    // Sleep (fault): the node stays down under load.
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     cluster.start_node(victim);
 }

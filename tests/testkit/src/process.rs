@@ -135,8 +135,13 @@ pub async fn run_with_input(command: Command, input: &[u8]) -> Ended {
 }
 
 /// Waits until the condition holds.
-pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let waited = timeout(PATIENCE, async {
+pub async fn until(what: &str, holds: impl AsyncFnMut() -> bool) {
+    until_within(PATIENCE, what, holds).await;
+}
+
+/// Waits for a condition that may take longer than [`PATIENCE`].
+pub async fn until_within(limit: Duration, what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let waited = timeout(limit, async {
         let began = Instant::now();
         while !holds().await {
             sleep((began.elapsed() / 10).clamp(POLL_MIN, POLL_MAX)).await;

@@ -2,12 +2,14 @@
 //! between crates, lengths of files, banned words and paths, links, and what packages need.
 
 mod arrows;
+mod features;
 mod files;
 mod links;
 mod markdown;
 mod packages;
 mod phrases;
 mod production;
+mod sleeps;
 mod text;
 mod unit_tests;
 
@@ -36,10 +38,12 @@ pub(crate) fn run() -> Result<()> {
     let sources = tracked_files()?;
     let mut findings = Vec::new();
     arrows::check(&sources, &mut findings)?;
+    features::check(&mut findings)?;
     files::check(&sources, &mut findings)?;
     packages::check(&sources, &mut findings);
     unit_tests::check(&sources, &mut findings);
     text::check(&sources, &mut findings);
+    sleeps::check(&sources, &mut findings);
     markdown::check(&sources, &mut findings);
     links::check(&sources, &mut findings);
     phrases::check(&sources, &mut findings);

@@ -47,6 +47,12 @@ const BANS: &[Ban] = &[
         applies: anywhere,
         instead: "the host of a registry is the user's choice",
     },
+    Ban {
+        text: concat!("CARGO_BIN_", "EXE_quorate-"),
+        applies: rust,
+        instead: "`testkit::built_program`: some shells drop variables with a hyphen in their name, \
+                  and .cargo/rustc-wrapper is a shell script",
+    },
     Ban { text: concat!("FIX", "ME"), applies: rust, instead: "fix it, or write an issue" },
     Ban { text: concat!("TO", "DO"), applies: rust, instead: "do it, or write an issue" },
     Ban {
@@ -58,16 +64,6 @@ const BANS: &[Ban] = &[
         text: concat!("Box<dyn std::error::", "Error"),
         applies: library,
         instead: "an error enum of the crate",
-    },
-    Ban {
-        text: concat!("thread::", "sleep"),
-        applies: tests_and_pure_crates,
-        instead: "wait for the event itself, because a sleep may be too short",
-    },
-    Ban {
-        text: concat!("time::", "sleep("),
-        applies: tests_and_pure_crates,
-        instead: "wait for the event itself, because a sleep may be too short",
     },
     Ban {
         text: concat!("print", "ln!("),
@@ -88,7 +84,7 @@ fn library(path: &str) -> bool {
     rust(path) && path.starts_with("crates/") && path.contains("/src/")
 }
 
-fn pure_crates(path: &str) -> bool {
+pub(super) fn pure_crates(path: &str) -> bool {
     const PURE: [&str; 8] =
         ["raft", "disk", "wal", "kv", "store", "replica", "database", "etcd-file"];
     let name = path.strip_prefix("crates/").and_then(|rest| rest.split('/').next());
@@ -97,12 +93,6 @@ fn pure_crates(path: &str) -> bool {
 
 fn pure_production(path: &str) -> bool {
     pure_crates(path) && path.contains("/src/")
-}
-
-fn tests_and_pure_crates(path: &str) -> bool {
-    // There, a sleep is the length of a fault.
-    let has_faults = path.ends_with("/chaos/mod.rs");
-    pure_crates(path) || (rust(path) && path.contains("/tests/") && !has_faults)
 }
 
 pub(crate) fn check(sources: &[Source], findings: &mut Vec<Finding>) {
@@ -138,14 +128,14 @@ mod tests {
     fn banned_text_is_found_where_it_is_banned() {
         let source = |path: &str| Source {
             path: path.into(),
-            text: concat!("fn f() { std::thread::", "sleep(d) }").into(),
+            text: concat!("fn f() { print", "ln!() }").into(),
         };
         let mut findings = Vec::new();
         let sources =
             ["crates/raft/src/a.rs", "crates/server/tests/a.rs", "crates/server/src/a.rs"];
         check(&sources.map(source), &mut findings);
         let places: Vec<_> = findings.iter().map(|finding| finding.place.as_str()).collect();
-        assert_eq!(places, ["crates/raft/src/a.rs:1", "crates/server/tests/a.rs:1"]);
+        assert_eq!(places, ["crates/raft/src/a.rs:1"]);
     }
 
     #[test]

@@ -138,5 +138,6 @@ async fn empty_store(cluster: &Cluster) -> i64 {
 
 /// Lets a fault last. No result depends on this time.
 async fn hold(duration: Duration) {
+    // Sleep (fault): the caller ends it afterwards.
     tokio::time::sleep(duration).await;
 }

@@ -119,6 +119,7 @@ pub(crate) async fn play(scenario: Scenario) -> (&'static str, Result<(), String
     let name = scenario.name;
     let mut cluster = Cluster::start(&scenario).await;
     let settled = Instant::now() + SETTLING;
+    // Sleep (pace): a scenario starts a fixed time after its nodes.
     sleep_until(settled).await;
     (name, decide(&mut cluster, scenario).await)
 }
@@ -131,6 +132,7 @@ async fn decide(cluster: &mut Cluster, scenario: Scenario) -> Result<(), String>
     let began = Instant::now();
     let mut answers = JoinSet::new();
     for (at_ms, step) in scenario.steps {
+        // Sleep (pace): the scenario gives each step a time.
         sleep_until(began + Duration::from_millis(at_ms)).await;
         perform(cluster, step, &mut answers).await?;
     }

@@ -52,6 +52,7 @@ impl Proxy {
         match fate {
             Fate::Pass => {}
             Fate::Drop => std::future::pending().await,
+            // Sleep (fault): the message is late.
             Fate::Delay(time) => tokio::time::sleep_until(Instant::now() + time).await,
         }
     }

@@ -90,6 +90,7 @@ impl Shared {
     async fn run_client(self: Arc<Self>, address: String, mut random: Random, pace: Duration) {
         let mut connection: Option<Client> = None;
         while !self.is_over.load(SeqCst) {
+            // Sleep (pace): this limits the length of the history.
             tokio::time::sleep(pace).await;
             let Some(client) = connection.as_ref().filter(|client| !client.is_closed()) else {
                 connection = Client::connect(&address).await;

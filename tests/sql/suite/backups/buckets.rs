@@ -137,6 +137,7 @@ async fn an_encrypted_backup_outlasts_an_outage_of_seaweedfs_and_the_kill_of_a_n
     let session = &mut cluster.connect((victim + 1) % 3).await;
     set(session, "backup_rate", "1GB").await;
     cluster.nodes[victim].kill();
+    // Sleep (fault): the bucket refuses connections.
     tokio::time::sleep(Duration::from_secs(60)).await;
     weed.spawn();
 

@@ -53,6 +53,7 @@ async fn under_writes(port: u16, sql: &str, work: impl Future<Output = ()>) {
         let mut committed = 0;
         while !is_done.get() {
             committed += u32::from(session.query(&sql).await.is_ok());
+            // Sleep (pace): a light load suffices.
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
         assert!(committed > 0);

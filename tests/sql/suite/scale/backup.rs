@@ -1,17 +1,18 @@
 //! Three nodes are backed up under pgbench at a fixed rate, and restored on another number of nodes.
 
+use std::cell::Cell;
 use std::time::Instant;
 
 use quorate_fuzz::number;
 use quorate_sql_client::Connection;
 use sql_tests::cluster::{Cluster, rows};
 use sql_tests::programs::output;
+use testkit::process::until;
 
 use super::growth::{load, percentile_ms, pgbench};
 use crate::backups::command;
 use crate::tools::BALANCES;
 
-const LEAD_MS: u64 = 1000;
 /// A row of ballast that compresses only to about half.
 const NOISE: &str = "encode(gen_random_bytes(1024) || gen_random_bytes(1024), 'hex')";
 const TABLES: [&str; 5] =
@@ -30,17 +31,24 @@ async fn a_backup_under_load_equals_the_source_at_its_timestamp() {
     report("before", &source, pgbench(port).await);
     let mut position = String::new();
     for kind in ["full", "incremental"] {
-        let (backup, began, mut latencies) =
-            (output(command(&source, &format!("backup {to}"))), Instant::now(), Vec::new());
-        let backup = tokio::spawn(async move {
+        let statements = || source.nodes[0].metric("statements_total");
+        let before = statements().await;
+        let is_finished = Cell::new(false);
+        let backup = async {
             // The load must run at the backup's timestamp.
-            super::pause_ms(LEAD_MS).await;
-            (backup.await, began.elapsed().as_secs_f64() - LEAD_MS as f64 / 1000.0)
-        });
-        while !backup.is_finished() {
-            latencies.extend(pgbench(port).await);
-        }
-        let (text, seconds) = backup.await.unwrap();
+            until("pgbench to work", async || statements().await > before + 200).await;
+            let began = Instant::now();
+            let text = output(command(&source, &format!("backup {to}"))).await;
+            is_finished.set(true);
+            (text, began.elapsed().as_secs_f64())
+        };
+        let mut latencies = Vec::new();
+        let writes = async {
+            while !is_finished.get() {
+                latencies.extend(pgbench(port).await);
+            }
+        };
+        let ((text, seconds), ()) = tokio::join!(backup, writes);
         println!("{text}== the {kind} backup took {seconds:.1} s");
         assert!(text.contains(&format!("the {kind} backup")));
         report(kind, &source, latencies);

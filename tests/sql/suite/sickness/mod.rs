@@ -97,6 +97,7 @@ impl FaultyCluster {
                 let sent = Instant::now();
                 rows(&mut session, sql).await;
                 pauses.extend(Some(sent.elapsed()).filter(|&took| took > USUAL_MAX));
+                // Sleep (pace): a light load shows the pauses.
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
             println!("{fault}: {sql}: {pauses:?}");

@@ -96,6 +96,7 @@ async fn trouble_among_the_servers_fails_no_host() {
     agent.client.put("agent/service/register", json!({"Name": "new"})).await;
     while began.elapsed() < Duration::from_secs(8) {
         assert_eq!(agent.instances("web").await, 1);
+        // Sleep (pace): the reads spread over the outage.
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     assert!(agent.client.ask("GET", "kv/k", "").await.body.starts_with("No known Consul servers"));

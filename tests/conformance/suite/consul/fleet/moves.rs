@@ -182,6 +182,7 @@ async fn a_server_refuses_the_directory_of_another() {
     const FLUSH_WAIT: Duration = Duration::from_secs(4);
     until("a refusal", async || {
         let mut servers = three_servers("").await;
+        // Sleep (timer): no event shows the flush. If it is late, the test tries again.
         tokio::time::sleep(FLUSH_WAIT).await;
         servers.iter_mut().for_each(Host::kill);
         let mut mistaken = copy_of(&servers[0], servers[1].server.name()).await;

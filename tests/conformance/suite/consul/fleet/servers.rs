@@ -36,7 +36,7 @@ async fn a_server_returns_after_leaving_moving_or_losing_its_disk() {
 async fn autopilot_removes_a_dead_server_only_for_its_replacement() {
     let [first, second, mut lost] = three_servers("").await;
     lost.kill();
-    // No event shows that a server counts as dead, after 10 s. A late wake-up does no harm.
+    // Sleep (timer): no event shows that a server counts as dead, after 10 s.
     tokio::time::sleep(std::time::Duration::from_secs(12)).await;
     first.until_voters(&[&first, &second, &lost]).await;
 

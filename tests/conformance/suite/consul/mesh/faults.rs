@@ -32,6 +32,7 @@ pub(super) async fn without_a_failed_call(
             afterwards += usize::from(is_over.get());
             app.call().await.unwrap_or_else(|error| panic!("call {count} during {name}: {error}"));
             old.exchange().await.unwrap_or_else(|error| panic!("the old call in {name}: {error}"));
+            // Sleep (pace): the calls leave processor time for the recovery.
             tokio::time::sleep(CALL_PAUSE).await;
         }
         println!("{name}: {count} calls passed");
@@ -91,6 +92,7 @@ pub(super) async fn fail_no_call(pairing: Pairing, outage: Duration) {
 
     without_a_failed_call(&pair.app, "an outage of all servers", async {
         servers.iter_mut().for_each(Host::kill);
+        // Sleep (fault): the servers stay down.
         tokio::time::sleep(outage).await;
         for agent in [&near, &far] {
             assert_eq!(agent.client.status("PUT", "kv/probe", "").await, 500);
