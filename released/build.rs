@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-const RELEASES: [&str; 3] = ["a857804", "9dd7da5", "46c79a4"];
+const RELEASES: [&str; 4] = ["a857804", "9dd7da5", "46c79a4", "8c0af90"];
 const ENTRY_POINT: &str = "
 pub(crate) fn released_main() -> ::std::process::ExitCode {
     ::std::process::Termination::report(main())

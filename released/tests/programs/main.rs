@@ -2,6 +2,7 @@
 //! This test compiles and runs each: a change that breaks one of them breaks embedders.
 #![warn(clippy::all, deprecated, unused)]
 
+mod frozen_samples;
 mod library_counter;
 /// A program under test, with what it prints.
 mod program;
@@ -129,8 +130,9 @@ fn a_binary_around_the_server() {
 /// A change that breaks one of them fails its build.
 #[test]
 fn every_released_item_exists() {
-    assert!(run("9dd7da5-surface", &[]).success);
-    assert!(run("46c79a4-surface", &[]).success);
+    for program in ["9dd7da5-surface", "46c79a4-surface", "8c0af90-surface"] {
+        assert!(run(program, &[]).success, "{program}");
+    }
 }
 
 fn text(path: &Path) -> String {

@@ -20,8 +20,8 @@ use sampler::Sampler;
 use serde::{Deserialize, Serialize};
 pub use sources::types_without_samples;
 
-/// One for each format level. Only the last one may change.
-const FILES: [&str; 2] = ["level-1.txt", "level-2.txt"];
+/// One for each format level. Only the last one may change: the others are released.
+const FILES: [&str; 3] = ["level-1.txt", "level-2.txt", "level-3.txt"];
 
 /// The samples of this program's types.
 #[derive(Default)]

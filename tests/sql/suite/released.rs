@@ -1,22 +1,41 @@
-//! The database nodes and the backups of an earlier build (`released/46c79a4/database`). This build
+//! The database nodes and the backups of earlier builds (`released/*/database`). This build
 //! must give the same answers from them, and accept writes.
 
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use flate2::read::GzDecoder;
 use quorate_sql_client::{Answer, Connection, Target};
 use testkit::database::sql::rows;
-use testkit::database::{Cluster, Node, Program};
+use testkit::database::{Cluster, Node};
 
 use crate::{code, start};
 
-const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../released/46c79a4/database");
+const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../released");
 const NODES: usize = 3;
 
-fn unpack(name: &str, directory: &Path) {
-    let archive = File::open(format!("{SAMPLE}/{name}.tar.gz")).unwrap();
-    tar::Archive::new(GzDecoder::new(archive)).unpack(directory).unwrap();
+#[derive(Clone, Copy)]
+struct Release {
+    commit: &'static str,
+    /// The position of the full backup, which is part of its files' names.
+    full_backup: &'static str,
+}
+
+impl Release {
+    fn folder(self) -> PathBuf {
+        Path::new(RELEASED).join(self.commit).join("database")
+    }
+
+    /// Unpacks each archive whose name has this prefix, because a large sample has several.
+    fn unpack(self, prefix: &str, directory: &Path) {
+        let mut archives = Vec::from_iter(fs::read_dir(self.folder()).unwrap().map(Result::unwrap));
+        archives.retain(|archive| archive.file_name().to_string_lossy().starts_with(prefix));
+        assert!(!archives.is_empty(), "{} has no sample {prefix}", self.commit);
+        for archive in archives {
+            let file = File::open(archive.path()).unwrap();
+            tar::Archive::new(GzDecoder::new(file)).unpack(directory).unwrap();
+        }
+    }
 }
 
 fn shop(node: &Node, login: &str) -> Target {
@@ -42,8 +61,8 @@ fn unaligned(answer: &Answer) -> String {
     format!("{}\n({count} {})\n", lines.join("\n"), if count == 1 { "row" } else { "rows" })
 }
 
-async fn check_answers(node: &Node) {
-    let read = |name| fs::read_to_string(Path::new(SAMPLE).join(name)).unwrap();
+async fn check_answers(release: Release, node: &Node) {
+    let read = |name| fs::read_to_string(release.folder().join(name)).unwrap();
     let mut session = open_shop(node).await;
     rows(&mut session, "set time zone 'UTC'").await;
     let mut output = String::new();
@@ -101,16 +120,15 @@ async fn start_nodes(cluster: &mut Cluster) {
 }
 
 /// The nodes move to free ports, and find each other through `--join`.
-#[tokio::test]
-async fn three_nodes_that_were_killed_go_on() {
-    let program = Program::sql(Path::new(env!("CARGO_BIN_EXE_quorate-sql-tested")));
+async fn three_nodes_that_were_killed_go_on(release: Release) {
+    let program = crate::built_program();
     let mut cluster = Cluster::prepare(program, NODES, &[]);
     for node in &cluster.nodes {
-        unpack(&format!("{}-killed", node.name()), node.directory());
+        release.unpack(&format!("{}-killed", node.name()), node.directory());
     }
     start_nodes(&mut cluster).await;
     check_open_transaction_is_gone(&cluster.nodes[1]).await;
-    check_answers(&cluster.nodes[0]).await;
+    check_answers(release, &cluster.nodes[0]).await;
     check_user(&cluster.nodes[1]).await;
     check_slot(&cluster.nodes[2]).await;
     write(&cluster.nodes[2]).await;
@@ -132,30 +150,54 @@ async fn three_nodes_that_were_killed_go_on() {
 }
 
 /// Restores the backups into a new node, with these further arguments of `quorate.restore`.
-async fn restore(arguments: &str) -> Cluster {
+async fn restore(release: Release, arguments: &str) -> Cluster {
     let cluster = start(1, &[]).await;
     let directory = cluster.nodes[0].directory();
-    unpack("backups", directory);
+    release.unpack("backups", directory);
     let restore = format!("select quorate.restore('{}/backups'{arguments})", directory.display());
     rows(&mut cluster.connect(0).await, &restore).await;
     cluster
 }
 
-#[tokio::test]
-async fn the_incremental_backup_is_restored() {
-    let cluster = restore("").await;
+async fn the_incremental_backup_is_restored(release: Release) {
+    let cluster = restore(release, "").await;
     let node = &cluster.nodes[0];
-    check_answers(node).await;
+    check_answers(release, node).await;
     check_user(node).await;
     write(node).await;
     check_written(node).await;
 }
 
-/// It has the orders as `fill.sql` inserted them. Its position is part of its files' names.
-#[tokio::test]
-async fn the_full_backup_is_restored() {
-    let cluster = restore(", at => '471490935113646080'").await;
+/// It has the orders as `fill.sql` inserted them.
+async fn the_full_backup_is_restored(release: Release) {
+    let cluster = restore(release, &format!(", at => '{}'", release.full_backup)).await;
     let orders = "select count(*), bool_and(customer = 1 + id % 6 and state = 'new' \
                   and total = round(id / 7.0, 2) and note = repeat('n', 400)) from orders";
     assert_eq!(rows(&mut open_shop(&cluster.nodes[0]).await, orders).await, ["6000|t"]);
 }
+
+macro_rules! test_release {
+    ($module:ident, $release:expr) => {
+        mod $module {
+            use super::Release;
+
+            #[tokio::test]
+            async fn three_nodes_that_were_killed_go_on() {
+                super::three_nodes_that_were_killed_go_on($release).await;
+            }
+
+            #[tokio::test]
+            async fn the_incremental_backup_is_restored() {
+                super::the_incremental_backup_is_restored($release).await;
+            }
+
+            #[tokio::test]
+            async fn the_full_backup_is_restored() {
+                super::the_full_backup_is_restored($release).await;
+            }
+        }
+    };
+}
+
+test_release!(of_46c79a4, Release { commit: "46c79a4", full_backup: "471490935113646080" });
+test_release!(of_8c0af90, Release { commit: "8c0af90", full_backup: "471563171366174720" });

@@ -94,28 +94,53 @@ async fn check_etcd(release: &str, member: u16) {
     assert_eq!(call(&app, "kv/range", all("0")).await["message"], "etcdserver: permission denied");
 }
 
+async fn get_consul(member: u16, path: &str) -> Value {
+    let address = address(CONSUL_PORT, member);
+    object(&ask(&address, "GET", &format!("/v1/{path}"), &[MANAGEMENT], "").await)
+}
+
+/// These fields of each item in a list.
+async fn consul_rows(member: u16, path: &str, fields: &[&str]) -> Value {
+    let answer = get_consul(member, path).await;
+    let items = answer.as_array().expect("a list").iter();
+    let row = |item: &Value| Value::from_iter(fields.iter().map(|field| item[field].clone()));
+    // The answers omit this policy, which every member adds.
+    items.filter(|item| item["Name"] != "builtin/global-read-only").map(row).collect()
+}
+
+/// The ID of the active root. Its stored key must still sign.
+async fn working_root(member: u16) -> Value {
+    let leaf = get_consul(member, "agent/connect/ca/leaf/web").await;
+    assert!(leaf["CertPEM"].is_string(), "{leaf}");
+    get_consul(member, "connect/ca/roots").await["ActiveRootID"].take()
+}
+
+/// Checks every recorded answer. Later releases have more of them.
 async fn check_consul(release: &str, member: u16) {
-    let (address, expected) = (address(CONSUL_PORT, member), &answers(release)["consul"]);
-    for (name, path, fields) in [
-        ("keys", "kv/?recurse", &["Key", "Value", "Flags", "Session", "LockIndex"][..]),
-        ("sessions", "session/list", &["ID", "Name"]),
-        (
-            "service",
-            "catalog/service/billing",
-            &["Node", "ServiceID", "ServicePort", "ServiceTags"],
-        ),
-        ("policies", "acl/policies", &["ID", "Name"]),
-    ] {
-        let answer = object(&ask(&address, "GET", &format!("/v1/{path}"), &[MANAGEMENT], "").await);
-        let row = |item: &Value| Value::from_iter(fields.iter().map(|field| item[field].clone()));
-        // The answers omit this policy, which every member adds.
-        let stored = answer
-            .as_array()
-            .expect("a list")
-            .iter()
-            .filter(|item| item["Name"] != "builtin/global-read-only");
-        let rows = Value::from_iter(stored.map(row));
-        assert_eq!(rows, expected[name], "{name}");
+    let rows = async |path: &str, fields: &[&str]| consul_rows(member, path, fields).await;
+    for (name, expected) in answers(release)["consul"].as_object().expect("named answers") {
+        let found = match name.as_str() {
+            "keys" => rows("kv/?recurse", &["Key", "Value", "Flags", "Session", "LockIndex"]).await,
+            "sessions" => rows("session/list", &["ID", "Name"]).await,
+            "service" => {
+                let fields = ["Node", "ServiceID", "ServicePort", "ServiceTags"];
+                rows("catalog/service/billing", &fields).await
+            }
+            "policies" => rows("acl/policies", &["ID", "Name"]).await,
+            "intentions" => {
+                let fields = ["SourceName", "DestinationName", "Action"];
+                let mut intentions = rows("connect/intentions", &fields).await;
+                // The recorded rows are sorted by name, and the API sorts by precedence.
+                intentions.as_array_mut().expect("a list").sort_by_key(Value::to_string);
+                intentions
+            }
+            "defaults" => rows("config/service-defaults", &["Name", "Protocol"]).await,
+            "methods" => rows("acl/auth-methods", &["Name", "Type"]).await,
+            "rules" => rows("acl/binding-rules", &["AuthMethod", "BindName"]).await,
+            "root" => working_root(member).await,
+            _ => panic!("no request checks the answer {name}"),
+        };
+        assert_eq!(&found, expected, "{name}");
     }
 }
 
@@ -200,3 +225,4 @@ macro_rules! test_release {
 
 test_release!(of_9dd7da5, "9dd7da5");
 test_release!(of_46c79a4, "46c79a4");
+test_release!(of_8c0af90, "8c0af90");
