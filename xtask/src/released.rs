@@ -11,14 +11,18 @@ use crate::tools;
 #[derive(Clone, Copy)]
 pub(crate) struct Release {
     pub(crate) commit: &'static str,
-    /// The latest format level that it supports.
+    /// The latest format level of the store that it supports.
     pub(crate) format_level: &'static str,
+    /// The same for the database, if the release has one.
+    pub(crate) database_level: Option<&'static str>,
 }
 
-const FIRST: Release = Release { commit: "a857804", format_level: "0" };
-const SECOND: Release = Release { commit: "9dd7da5", format_level: "3" };
-pub(crate) const LATEST: Release = Release { commit: "46c79a4", format_level: "4" };
-pub(crate) const ALL: [Release; 3] = [FIRST, SECOND, LATEST];
+const FIRST: Release = Release { commit: "a857804", format_level: "0", database_level: None };
+const SECOND: Release = Release { commit: "9dd7da5", format_level: "3", database_level: None };
+const THIRD: Release = Release { commit: "46c79a4", format_level: "4", database_level: Some("1") };
+pub(crate) const LATEST: Release =
+    Release { commit: "8c0af90", format_level: "5", database_level: Some("2") };
+pub(crate) const ALL: [Release; 4] = [FIRST, SECOND, THIRD, LATEST];
 
 /// Whether the history contains the release. A shallow clone may lack it.
 pub(crate) fn is_in_history(Release { commit, .. }: Release) -> bool {

@@ -1,4 +1,6 @@
-//! Auth methods and the mesh wait until no server of the release remains.
+//! Auth methods and the mesh wait until every server knows them, and then work across releases.
+
+use std::path::Path;
 
 use serde_json::json;
 use testkit::process::until;
@@ -10,20 +12,31 @@ use super::{Agents, Client, DENY};
 use crate::number;
 use crate::upgrade::{format_level, released};
 
-/// Restarts a member with this build.
-async fn upgrade(agents: &mut Agents, member: usize) {
+/// The format level that adds auth methods and the mesh.
+const MESH_LEVEL: usize = 5;
+
+fn released_level() -> usize {
+    number("QUORATE_RELEASED_LEVEL", 0)
+}
+
+/// Restarts a member with this program; `None` for this build.
+async fn restart(agents: &mut Agents, member: usize, program: Option<&Path>) {
     assert_eq!(agents.cluster.stop(member).await, Some(0));
-    agents.cluster.install(member, None);
+    agents.cluster.install(member, program);
     agents.start_member(member);
     agents.until_registered(member).await;
 }
 
-/// Servers of the release, of which the first `upgraded` then get this build. `None` unless the
-/// release has the level before that of the mesh.
-async fn released_cluster(count: usize, upgraded: usize) -> Option<Agents> {
-    if number("QUORATE_RELEASED_LEVEL", 0) != 4 {
+/// `None` unless the release has the level before that of the mesh.
+async fn cluster_before_mesh(count: usize, upgraded: usize) -> Option<Agents> {
+    if released_level() != MESH_LEVEL - 1 {
         return None;
     }
+    Some(released_cluster(count, upgraded).await)
+}
+
+/// Servers of the release, of which the first `upgraded` then get this build.
+async fn released_cluster(count: usize, upgraded: usize) -> Agents {
     let entries = r#"config_entries { bootstrap {
         kind = "service-intentions" name = "vault" sources { name = "*" action = "deny" }
     } }"#;
@@ -36,9 +49,9 @@ async fn released_cluster(count: usize, upgraded: usize) -> Option<Agents> {
         agents.until_registered(member).await;
     }
     for member in 0..upgraded {
-        upgrade(&mut agents, member).await;
+        restart(&mut agents, member, None).await;
     }
-    Some(agents)
+    agents
 }
 
 /// A snapshot of a new cluster with the auth method `m`.
@@ -62,7 +75,7 @@ async fn assert_needs_upgrade(client: Client, request: &str, body: Vec<u8>) {
 #[tokio::test]
 #[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
 async fn logins_and_the_mesh_wait_for_the_last_server() {
-    let Some(mut agents) = released_cluster(3, 2).await else { return };
+    let Some(mut agents) = cluster_before_mesh(3, 2).await else { return };
     let root = agents.clients[0].with("root");
     root.put("kv/kept", "").await;
     let writes = [
@@ -82,7 +95,7 @@ async fn logins_and_the_mesh_wait_for_the_last_server() {
     agents.clients[2].with("root").get("kv/kept").await;
     assert_eq!(format_level(&agents.cluster, 0).await, Some(4));
 
-    upgrade(&mut agents, 2).await;
+    restart(&mut agents, 2, None).await;
     for (request, body) in writes {
         until(request, async || root.exchange(request, &body).await.0 == 200).await;
     }
@@ -93,8 +106,42 @@ async fn logins_and_the_mesh_wait_for_the_last_server() {
 
 #[tokio::test]
 #[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn servers_of_two_releases_share_logins_and_the_mesh() {
+    if released_level() < MESH_LEVEL {
+        return;
+    }
+    let mut agents = released_cluster(3, 1).await;
+    let names = ["by-new", "by-released"];
+    for (client, name) in agents.clients.iter().zip(names) {
+        let root = client.with("root");
+        root.put("acl/auth-method", Key(1).method(name)).await;
+        root.put("acl/binding-rule", rule(name, "service")).await;
+        root.put(&intention_to(name), json!({"Action": "allow"})).await;
+        root.get("agent/connect/ca/leaf/web").await;
+    }
+    let roots = agents.clients[0].get("connect/ca/roots").await;
+    // Each program takes over the other's directory.
+    restart(&mut agents, 0, Some(&released())).await;
+    restart(&mut agents, 1, None).await;
+    for client in &agents.clients {
+        let root = client.with("root");
+        for name in names {
+            log_in(client, &Key(1), name).await;
+            assert_eq!(root.get(&intention_to(name)).await["Action"], "allow");
+        }
+        assert!(root.get("agent/connect/ca/leaf/db").await["CertPEM"].is_string());
+        assert_eq!(root.get("connect/ca/roots").await["ActiveRootID"], roots["ActiveRootID"]);
+    }
+}
+
+fn intention_to(destination: &str) -> String {
+    format!("connect/intentions/exact?source=web&destination={destination}")
+}
+
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
 async fn only_new_data_raises_the_level() {
-    let Some(agents) = released_cluster(1, 1).await else { return };
+    let Some(agents) = cluster_before_mesh(1, 1).await else { return };
     let (guest, root) = (&agents.clients[0], agents.clients[0].with("root"));
     let method = Key(1).method("m").to_string();
     assert_eq!(guest.status("PUT", "acl/auth-method", &method).await, 403);
@@ -126,7 +173,7 @@ async fn only_new_data_raises_the_level() {
 #[tokio::test]
 #[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
 async fn the_first_intention_displaces_no_denial_of_the_settings() {
-    let Some(agents) = released_cluster(1, 1).await else { return };
+    let Some(agents) = cluster_before_mesh(1, 1).await else { return };
     let root = agents.clients[0].with("root");
     // Another feature raises the level.
     root.put("acl/auth-method", Key(1).method("m")).await;
@@ -138,7 +185,7 @@ async fn the_first_intention_displaces_no_denial_of_the_settings() {
 #[tokio::test]
 #[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
 async fn the_release_refuses_a_server_that_was_killed_right_after_the_rise() {
-    let Some(mut agents) = released_cluster(1, 1).await else { return };
+    let Some(mut agents) = cluster_before_mesh(1, 1).await else { return };
     agents.clients[0].with("root").put("acl/auth-method", Key(1).method("m")).await;
     agents.cluster.kill(0);
     agents.cluster.install(0, Some(&released()));
@@ -149,7 +196,7 @@ async fn the_release_refuses_a_server_that_was_killed_right_after_the_rise() {
 #[tokio::test]
 #[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
 async fn services_with_sidecars_register_through_a_server_of_the_release() {
-    if number("QUORATE_RELEASED_LEVEL", 0) != 4 {
+    if released_level() < MESH_LEVEL - 1 {
         return;
     }
     let settings = format!("server = true, bootstrap = true\n{DENY}");
@@ -159,12 +206,14 @@ async fn services_with_sidecars_register_through_a_server_of_the_release() {
     let agent = Host::start("a", &(server.join() + acl));
     agent.until_healthy("a").await;
     let web = json!({"Name": "web", "Connect": {"SidecarService": {"Check": {"TTL": "1h"}}}});
-    // The release gives an identity no right for its sidecar.
     let identity = json!({"ServiceIdentities": [{"ServiceName": "web"}]});
     let token = server.client.put("acl/token", identity).await;
     let owner = agent.client.with(token["SecretID"].as_str().unwrap());
     owner.put("agent/service/register", &web).await;
-    server.client.until("catalog/services", "", json!({"consul": [], "web": []})).await;
-    agent.client.put("agent/service/register", &web).await;
+    if released_level() < MESH_LEVEL {
+        // Such a release gives an identity no right for its sidecar.
+        server.client.until("catalog/services", "", json!({"consul": [], "web": []})).await;
+        agent.client.put("agent/service/register", &web).await;
+    }
     server.client.until("health/connect/web", "/0/Service/ID", "web-sidecar-proxy").await;
 }

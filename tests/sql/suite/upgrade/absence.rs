@@ -2,6 +2,8 @@
 
 use super::*;
 
+const SECOND_CLUSTER: &str = "has met a second cluster";
+
 /// Five nodes with five replicas. The last is down while the others are upgraded, and then returns.
 async fn with_one_old_node() -> Cluster {
     let mut cluster = released_cluster(5).await;
@@ -19,7 +21,8 @@ async fn with_one_old_node() -> Cluster {
     assert_eq!(rows(&mut cluster.connect(4).await, "SELECT count(*) FROM later").await, ["1000"]);
     check_level_stays(&cluster, "upgrade node 5").await;
     let known = "SELECT known_level FROM quorate.nodes ORDER BY id";
-    eventually(known, async || query(&cluster, known).await == ["2", "2", "2", "2", "1"]).await;
+    let levels = [LEVEL, LEVEL, LEVEL, LEVEL, released_level()].map(|level| level.to_string());
+    eventually(known, async || query(&cluster, known).await == levels).await;
     check_replicas_agree(&cluster).await;
     cluster
 }
@@ -50,11 +53,17 @@ async fn the_level_waits_for_the_decommission_of_an_absent_node() {
     assert_eq!(ended.status, Some(0), "{}{}", ended.stdout, ended.stderr);
     check_rise(&cluster).await;
 
-    // The old program cannot join again.
+    // The old program can join again only if it knows the level.
     std::fs::remove_dir_all(cluster.nodes[4].data_directory()).unwrap();
     cluster.start_node(4);
-    cluster.nodes[4].until_logged("has protocol version 2.1").await;
-    assert_eq!(query(&cluster, "SELECT count(*) FROM quorate.nodes").await, ["4"]);
+    if upgrade_raises_level() {
+        cluster.nodes[4].until_logged(&format!("has protocol version {LEVEL}.1")).await;
+        assert_eq!(query(&cluster, "SELECT count(*) FROM quorate.nodes").await, ["4"]);
+    } else {
+        cluster.until_ready().await;
+        until_true(&cluster, "SELECT count(*) = 5 FROM quorate.nodes").await;
+        assert_eq!(rows(&mut cluster.connect(4).await, "SELECT count(*) FROM t").await, ["1000"]);
+    }
 }
 
 #[tokio::test]
@@ -63,7 +72,7 @@ async fn snapshots_splits_and_merges_work_between_releases() {
     for [founder, joiner] in [[released(), program()], [program(), released()]] {
         let mut cluster = Cluster::prepare(joiner, 1, &[]);
         if founder.prefix.is_empty() {
-            cluster.nodes[0].flags.push(HOLD.into());
+            cluster.nodes[0].flags.push(hold_released_level());
         }
         replace_program(&mut cluster, 0, founder).await;
         let mut cluster = cluster.init().await;
@@ -91,15 +100,25 @@ async fn a_second_cluster_of_the_old_program_is_noticed() {
     start_old_program_alone(&mut cluster.nodes[0]);
     cluster.until_ready().await;
     cluster.start_node(1);
-    until_diagnosed(&cluster.nodes[1], "has met a second cluster").await;
-    assert_eq!(cluster.nodes[0].ended().await, Some(4));
+    until_diagnosed(&cluster.nodes[1], SECOND_CLUSTER).await;
+    // Release 0.3.0 stops at the first call. Later ones need calls from most voters.
+    let reaction = if released_level() == 1 {
+        assert_eq!(cluster.nodes[0].ended().await, Some(4));
+        "a separate cluster of one"
+    } else {
+        until_diagnosed(&cluster.nodes[0], SECOND_CLUSTER).await;
+        cluster.nodes[0].kill();
+        SECOND_CLUSTER
+    };
 
     // While a peer runs, its calls reach the empty node.
     start_old_program_alone(&mut cluster.nodes[0]);
-    cluster.nodes[1].until_logged("does not know this cluster's formats").await;
-    eventually("a recall, or a stop if the call came late", async || {
+    if upgrade_raises_level() {
+        cluster.nodes[1].until_logged("does not know this cluster's formats").await;
+    }
+    eventually("a recall, or the same reaction if the call came late", async || {
         let log = cluster.nodes[0].latest_log();
-        log.contains("joining it as a new node") || log.contains("a separate cluster of one")
+        log.contains("joining it as a new node") || log.contains(reaction)
     })
     .await;
 }
@@ -124,7 +143,9 @@ async fn lost_nodes_of_the_old_program_stop_when_they_return_after_the_rise() {
         run(cluster.nodes[0].admin("recover 2 3 --accept-data-loss")).await.status == Some(0)
     })
     .await;
-    cluster.nodes[0].until_logged("has risen to format level 2").await;
+    if upgrade_raises_level() {
+        cluster.nodes[0].until_logged(&format!("has risen to format level {LEVEL}")).await;
+    }
     cluster.start_node(1);
     cluster.start_node(2);
     for lost in &mut cluster.nodes[1..] {

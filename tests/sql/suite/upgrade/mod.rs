@@ -1,4 +1,5 @@
-//! Upgrades from the released program in `QUORATE_RELEASED`, node by node.
+//! Upgrades from the released program in `QUORATE_RELEASED`, node by node. `QUORATE_RELEASED_LEVEL`
+//! is its format level. If this build has the same level, nothing rises and the way back stays open.
 
 mod absence;
 mod damage;
@@ -14,8 +15,8 @@ use testkit::process::run;
 use crate::program;
 
 const HOLD: &str = "--hold-format-level=1";
-/// What a node logs when it gives up going back.
-const GIVES_UP: &str = "now requires format level 2";
+/// The highest format level that this build knows.
+const LEVEL: u64 = 2;
 /// Several of the rounds in which nodes look for a higher level.
 const ROUNDS: Duration = Duration::from_secs(2);
 const FILL: &str = "CREATE TABLE t (id int PRIMARY KEY, note text); \
@@ -24,6 +25,30 @@ const FILL: &str = "CREATE TABLE t (id int PRIMARY KEY, note text); \
 fn released() -> Program {
     let path = std::env::var("QUORATE_RELEASED").expect("QUORATE_RELEASED names a program");
     Program { prefix: &["sql"], ..Program::sql(Path::new(&path)) }
+}
+
+fn released_level() -> u64 {
+    let level = std::env::var("QUORATE_RELEASED_LEVEL").ok().and_then(|text| text.parse().ok());
+    level.expect("QUORATE_RELEASED_LEVEL is the format level of the released database")
+}
+
+fn upgrade_raises_level() -> bool {
+    released_level() < LEVEL
+}
+
+fn hold_released_level() -> String {
+    format!("--hold-format-level={}", released_level())
+}
+
+/// What a node logs when it gives up going back below this level.
+fn requirement(level: u64) -> String {
+    format!("now requires format level {level}")
+}
+
+fn check_all_can_go_back(cluster: &Cluster) {
+    for level in released_level() + 1..=LEVEL {
+        assert!(!cluster.nodes.iter().any(|node| node.log().contains(&requirement(level))));
+    }
 }
 
 /// Nodes of the released program, which compare their replicas all the time.
@@ -65,17 +90,24 @@ async fn until_diagnosed(node: &Node, text: &str) {
     eventually(text, async || run(node.admin("doctor")).await.stdout.contains(text)).await;
 }
 
-/// Every node can still go back, and the first node's doctor has this remedy.
+/// Every node can still go back. If a rise is pending, the first node's doctor has this remedy.
 async fn check_level_stays(cluster: &Cluster, remedy: &str) {
+    // Sleep (timer): no event shows a round that leaves the level as it is.
     tokio::time::sleep(ROUNDS).await;
-    until_diagnosed(&cluster.nodes[0], remedy).await;
-    assert_eq!(cluster.nodes[0].metric("format_level").await, 1);
-    assert!(!cluster.nodes.iter().any(|node| node.log().contains(GIVES_UP)));
+    if upgrade_raises_level() {
+        until_diagnosed(&cluster.nodes[0], remedy).await;
+    } else {
+        let report = run(cluster.nodes[0].admin("doctor")).await.stdout;
+        assert!(report.contains(&format!("format level {LEVEL}")), "{report}");
+        assert!(!report.contains("the upgrade from format level"), "{report}");
+    }
+    assert_eq!(cluster.nodes[0].metric("format_level").await, released_level());
+    check_all_can_go_back(cluster);
 }
 
 pub(crate) async fn until_risen(node: &Node) {
-    eventually("format level 2", async || {
-        node.metric("format_level").await == 2
+    eventually("the latest format level", async || {
+        node.metric("format_level").await == LEVEL
             && node.metric("format_level_pending_replicas").await == 0
     })
     .await;

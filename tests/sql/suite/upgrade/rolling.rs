@@ -62,6 +62,11 @@ impl Bench {
         self.under_load(index, async |cluster| restart(cluster, index, program).await).await;
     }
 
+    async fn check_restore(&self, empty: Cluster, backups: &str) {
+        query(&empty, &format!("SELECT quorate.restore('{backups}')")).await;
+        self.check_contents(&empty.nodes[0]).await;
+    }
+
     async fn check_contents(&self, node: &Node) {
         let session = &mut connect(node.port).await;
         assert_eq!(rows(session, BALANCES).await, [format!("{}|t", self.history_rows)]);
@@ -89,6 +94,7 @@ async fn change_schema(port: u16, tables: &mut u64, is_over: &Cell<bool>) {
             "ok" => *tables += 1,
             error => assert_eq!(error, "40001"),
         }
+        // Sleep (pace): the schema changes leave time for the other work.
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
 }
@@ -115,7 +121,8 @@ async fn check_old_program_refuses(node: &mut Node) {
     let before = files(&node.data_directory());
     node.program = released();
     let ended = run(node.command()).await;
-    assert!(ended.status == Some(1) && ended.stderr.contains("has format 2"), "{}", ended.stderr);
+    let refusal = format!("has format {LEVEL}");
+    assert!(ended.status == Some(1) && ended.stderr.contains(&refusal), "{}", ended.stderr);
     assert!(files(&node.data_directory()) == before, "the old program has changed the directory");
 }
 
@@ -123,13 +130,23 @@ async fn check_old_program_refuses(node: &mut Node) {
 async fn rise_with_a_kill(cluster: &mut Cluster) {
     cluster.nodes[0].flags.clear();
     replace_program(cluster, 0, program()).await;
-    cluster.nodes[0].until_logged(GIVES_UP).await;
+    cluster.nodes[0].until_logged(&requirement(LEVEL)).await;
     cluster.nodes[0].kill();
     check_old_program_refuses(&mut cluster.nodes[0]).await;
     restart(cluster, 0, program()).await;
     for node in &cluster.nodes {
         until_risen(node).await;
     }
+}
+
+/// Ends the hold, which changes nothing at the same level: the old program takes over after a kill.
+async fn go_back_after_a_kill(cluster: &mut Cluster) {
+    cluster.nodes[0].flags.clear();
+    restart(cluster, 0, program()).await;
+    // Sleep (timer): no event shows a round that leaves the level as it is.
+    tokio::time::sleep(ROUNDS).await;
+    cluster.nodes[0].kill();
+    restart(cluster, 0, released()).await;
 }
 
 #[tokio::test]
@@ -142,7 +159,7 @@ async fn three_busy_nodes_are_upgraded_one_by_one() {
     check_level_stays(&bench.cluster, "upgrade node 2").await;
     bench.restart(0, released()).await;
 
-    bench.cluster.nodes[0].flags.push(HOLD.into());
+    bench.cluster.nodes[0].flags.push(hold_released_level());
     for index in 0..3 {
         bench.restart(index, program()).await;
     }
@@ -150,7 +167,12 @@ async fn three_busy_nodes_are_upgraded_one_by_one() {
     // The old program reads what a cluster of only new programs has written.
     bench.restart(1, released()).await;
     bench.restart(1, program()).await;
-    bench.under_load(0, rise_with_a_kill).await;
+    if upgrade_raises_level() {
+        bench.under_load(0, rise_with_a_kill).await;
+    } else {
+        bench.under_load(0, go_back_after_a_kill).await;
+        bench.restart(0, program()).await;
+    }
     bench.restart(2, program()).await;
 
     let cluster = &mut bench.cluster;
@@ -165,10 +187,11 @@ async fn three_busy_nodes_are_upgraded_one_by_one() {
         ["1"]
     );
     cluster.nodes.iter_mut().for_each(|node| node.kill());
-    check_old_program_refuses(&mut cluster.nodes[1]).await;
-
-    let restored = crate::start(1, &[]).await;
-    query(&restored, &format!("SELECT quorate.restore('{backups}')")).await;
-    bench.check_contents(&restored.nodes[0]).await;
+    if upgrade_raises_level() {
+        check_old_program_refuses(&mut cluster.nodes[1]).await;
+    } else {
+        bench.check_restore(released_cluster(1).await, backups).await;
+    }
+    bench.check_restore(crate::start(1, &[]).await, backups).await;
     println!("{} transactions, {} new tables", bench.history_rows, bench.tables);
 }
