@@ -1,0 +1,28 @@
+//! Builds and runs the ratchet on cost, which is in `tests/costs`.
+
+use anyhow::Result;
+
+use crate::suites::Profile;
+use crate::{program, run, tools};
+
+/// The gate's part: all counts but instructions, on the build of the tests.
+pub(crate) fn unoptimised() -> Result<()> {
+    run(&["--dev"])
+}
+
+/// Builds what these options need, and passes them on.
+pub(crate) fn run(options: &[&str]) -> Result<()> {
+    let has = |flag| options.iter().any(|option| option.split('=').next() == Some(flag));
+    let driver = program::build(Profile::Debug, "costs")?;
+    run::cargo("build --quiet --example costs_preload")?;
+    if has("--dev") {
+        program::build(Profile::Debug, "costs-counted")?;
+    } else if !has("--help") && !has("-h") {
+        tools::require(&["valgrind"])?;
+        if !has("--program") {
+            program::build(Profile::Release, "quorate")?;
+            program::build(Profile::Release, "costs-member")?;
+        }
+    }
+    run::run(&driver.to_string_lossy(), options)
+}
