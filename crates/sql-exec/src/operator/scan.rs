@@ -132,8 +132,7 @@ impl Scanning {
             with_handles: pull.node.output.contains(&scan.vars.last()),
             derives_handles: scan.derives_handles || needs_only_handles,
             offset: scan.offset,
-            // A scan with a limit reads all those rows at once.
-            limit: pull.demand.at_most().filter(|&rows| pull.demand.likely() == Some(rows)),
+            limit: pull.demand.at_most(),
             expected: pull.demand.likely(),
             pushed: pushed.as_ref(),
             reads: if is_only { Reads::Only } else { Reads::Several },

@@ -309,7 +309,9 @@ impl SqlTransaction {
         // The range can apply a limit only if every stored row counts.
         let limit = scan.limit.filter(|_| returns_all && !skips);
         let limit = limit.map(|rows| rows.saturating_add(scan.offset));
-        let expected = scan.expected.or(scan.limit).filter(|_| limit.is_none() && !is_point);
+        // Such a limit is read at once, unless the caller expects to stop before it.
+        let grows_pages = |&rows: &usize| !is_point && (limit.is_none() || Some(rows) < scan.limit);
+        let expected = scan.expected.or(scan.limit).filter(grows_pages);
         let fetches = matches!(access, Access::Fetch(_));
         let snapshot = match scan.reads {
             _ if self.statement.is_ddl || self.statement.is_enforcing => Snapshot::Newest,
