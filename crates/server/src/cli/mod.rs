@@ -49,7 +49,7 @@ const EXIT_USAGE: u8 = 2;
 /// A member stopped because of a fault of its disk, its log or the program.
 const EXIT_FAULT: u8 = 3;
 
-/// The first line is for scripts, and must not change.
+/// The first line is for scripts, and must keep its form.
 static VERSION: LazyLock<String> =
     LazyLock::new(|| format!("{}\ncommit {}", quorate_version::VERSION, crate::COMMIT));
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_node::random_u64;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::sql::{self, Database, Model, Session};
@@ -136,7 +137,7 @@ async fn run_load(database: Arc<Database>) {
         let url = database.read(Model::url);
         tokio::select! {
             () = database.until(|model| model.url() != url) => {}
-            Err(error) = serve_customers(&url) => {
+            Err(error) = serve_customers(&url, &database.load_turn) => {
                 if error != last_error {
                     database.change(|model| model.note(format!("the shop's load failed: {error}")));
                 }
@@ -148,7 +149,8 @@ async fn run_load(database: Arc<Database>) {
 }
 
 /// Returns at the first error.
-async fn serve_customers(url: &str) -> Result<(), String> {
+async fn serve_customers(url: &str, turns: &Mutex<()>) -> Result<(), String> {
+    let mut turn = turns.lock().await;
     let mut session = Session::open(url).await?;
     loop {
         place_order(&mut session).await?;
@@ -156,7 +158,9 @@ async fn serve_customers(url: &str) -> Result<(), String> {
             let (began, product) = (Instant::now(), one_of(PRODUCTS));
             session.run(LATEST_ORDERS).await?;
             session.run(&format!("SELECT name, price FROM products WHERE id = {product}")).await?;
+            drop(turn);
             sleep((began.elapsed() * REST_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            turn = turns.lock().await;
         }
     }
 }

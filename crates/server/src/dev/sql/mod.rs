@@ -33,6 +33,8 @@ pub(super) use survey::{Range, Survey};
 pub(super) const DIRECTORY: &str = "sql-nodes";
 pub(super) const NODES_MAX: usize = 9;
 const PROBE_PAUSE: Duration = Duration::from_millis(200);
+/// How long a stop waits for the demo's load. Without a quorum, a statement does not end.
+const LOAD_WAIT_MAX: Duration = Duration::from_secs(3);
 
 pub(super) struct Settings {
     pub(super) program: PathBuf,
@@ -53,6 +55,8 @@ pub(super) struct Database {
     tasks: Mutex<JoinSet<()>>,
     /// A survey that overtook another would show moves that never happened.
     survey_turn: tokio::sync::Mutex<()>,
+    /// The demo's load holds this while it has work on a node.
+    pub(super) load_turn: tokio::sync::Mutex<()>,
 }
 
 impl Database {
@@ -61,8 +65,8 @@ impl Database {
         let directory = &settings.directory;
         fs::create_dir_all(directory).map_err(|error| io_error(directory, error))?;
         let reserved = ports::reserve_all(directory, settings.first_port)?;
-        let (model, tasks, survey_turn) = Default::default();
-        let database = Arc::new(Self { settings, model, tasks, survey_turn });
+        let (model, tasks, survey_turn, load_turn) = Default::default();
+        let database = Arc::new(Self { settings, model, tasks, survey_turn, load_turn });
         for (position, ports) in reserved.into_iter().enumerate() {
             database.launch(ports, database.settings.zones.get(position).unwrap_or(&""));
         }
@@ -113,6 +117,8 @@ impl Database {
 
     /// Stops the nodes, and waits for them.
     pub(super) async fn stop(&self) {
+        // A node with a running statement would outlive the others, and log the loss of its quorum.
+        let _no_load = tokio::time::timeout(LOAD_WAIT_MAX, self.load_turn.lock()).await;
         self.change(|model| model.is_stopping = true);
         self.until(|model| model.nodes.iter().all(|node| node.process.is_none())).await;
         let mut tasks = std::mem::take(&mut *self.tasks());
