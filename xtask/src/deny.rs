@@ -15,10 +15,19 @@ const ADVISORIES: &str = "https://github.com/RustSec/advisory-db";
 /// Some firewalls drop packets instead of refusing the connection.
 const PROBE_LIMIT: Duration = Duration::from_secs(20);
 
-/// Checks licences, duplicates and sources, and advisories if their database is reachable.
 pub(crate) fn run() -> Result<()> {
+    run::all([rules(), advisories()])
+}
+
+/// Checks licences, duplicates and sources.
+pub(crate) fn rules() -> Result<()> {
     tools::require(&["cargo-deny"])?;
-    run::run("cargo-deny", &["--locked", "check", "licenses", "bans", "sources"])?;
+    run::run("cargo-deny", &["--locked", "check", "licenses", "bans", "sources"])
+}
+
+/// Checks for known vulnerabilities, if their database is reachable.
+pub(crate) fn advisories() -> Result<()> {
+    tools::require(&["cargo-deny"])?;
     // `cargo deny fetch` would not do as a probe: it also fails for a database that it cannot
     // parse, and that must not pass for a missing network.
     match probe(ADVISORIES) {

@@ -17,9 +17,8 @@ use crate::{run, tools};
 
 /// While this file is in `target/debug`, the wrapper compiles with clippy.
 const LINT_MARKER: &str = ".lint";
-/// Each of these would replace the wrapper, and the lints would silently not run.
-const OTHER_WRAPPERS: [&str; 2] =
-    ["RUSTC_WORKSPACE_WRAPPER", "CARGO_BUILD_RUSTC_WORKSPACE_WRAPPER"];
+/// Clippy, unlike rustc, names this variable among the inputs of a crate.
+const CLIPPY_INPUT: &str = "env-dep:CLIPPY_ARGS";
 
 /// The executable of a package's unit tests, or of one integration test.
 pub(crate) struct TestProgram {
@@ -62,8 +61,10 @@ impl Report {
 /// The compiler or clippy has reported an error or a warning, now or in an earlier build.
 pub(crate) fn with_lints(packages: &str) -> Result<Vec<TestProgram>> {
     enable_lints()?;
+    // `--lib` adds the libraries that nothing uses yet. With `-p features` it would build all crates.
+    let libraries = if packages == "--workspace" { "--lib" } else { "" };
     let mut cargo = run::cargo_command(&format!(
-        "build {packages} --bins --examples --tests --keep-going --message-format json"
+        "build {packages} {libraries} --bins --examples --tests --keep-going --message-format json"
     ));
     let mut cargo = cargo.stdout(Stdio::piped()).spawn().context("cannot run cargo")?;
     let mut report = Report::default();
@@ -75,27 +76,38 @@ pub(crate) fn with_lints(packages: &str) -> Result<Vec<TestProgram>> {
     }
     ensure!(cargo.wait()?.success(), "the build has failed");
     ensure!(report.diagnostics.is_empty(), "the build has warnings");
+    report.tests.iter().try_for_each(ensure_was_linted)?;
     Ok(report.tests)
 }
 
-/// Makes all later builds of the profile `dev` lint. The first call deletes this program's file.
-fn enable_lints() -> Result<()> {
-    for name in OTHER_WRAPPERS {
-        ensure!(std::env::var_os(name).is_none(), "unset {name}: it keeps the lints from running");
-    }
-    tools::require(&["clippy"])?;
-    let metadata = run::output("cargo", &["metadata", "--no-deps", "--format-version=1"])?;
-    let metadata: Value = serde_json::from_str(&metadata)?;
-    // A user's configuration can move the compiler's output.
-    let directory =
-        metadata["build_directory"].as_str().map_or_else(target_directory, PathBuf::from);
-    let marker = directory.join("debug").join(LINT_MARKER);
-    if !marker.exists() {
-        // Cargo would take the crates that rustc has compiled as up to date. Dependencies stay.
-        run::cargo("clean --quiet --workspace --profile dev")?;
-        fs::write(&marker, "").with_context(|| format!("cannot write {}", marker.display()))?;
-    }
+/// Another wrapper or another layout of `target` would switch the lints off without an error.
+fn ensure_was_linted(test: &TestProgram) -> Result<()> {
+    let inputs = fs::read_to_string(test.path.with_extension("d")).unwrap_or_default();
+    ensure!(
+        inputs.contains(CLIPPY_INPUT),
+        "clippy has not seen {}: remove your settings of rustc-workspace-wrapper, target-dir and \
+         build-dir, and delete target/debug/{LINT_MARKER}",
+        test.path.display()
+    );
     Ok(())
+}
+
+/// Makes all later builds of the profile `dev` lint. This can delete the file of this program.
+pub(crate) fn enable_lints() -> Result<()> {
+    tools::require(&["clippy"])?;
+    // Cargo would not notice that these change the lints: the version of Rust, and a new clippy.toml.
+    let list = ["ls-files", "--cached", "--others", "--exclude-standard", "*clippy.toml"];
+    let files = run::output("git", &list)?;
+    let settings = BTreeSet::from_iter(files.lines().chain([env!("CARGO_PKG_RUST_VERSION")]));
+    let settings = Vec::from_iter(settings).join("\n");
+
+    let marker = target_directory().join("debug").join(LINT_MARKER);
+    if fs::read_to_string(&marker).is_ok_and(|linted_with| linted_with == settings) {
+        return Ok(());
+    }
+    println!("deleting our crates and programs from target/debug, to compile them with lints");
+    run::cargo("clean --quiet --workspace --profile dev")?;
+    fs::write(&marker, settings).with_context(|| format!("cannot write {}", marker.display()))
 }
 
 #[cfg(test)]

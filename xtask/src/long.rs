@@ -160,7 +160,12 @@ impl Run {
             (String::new(), command("git", &["ls-files", "--cached", "--others"]));
         for line in String::from_utf8_lossy(&tree.stdout).lines() {
             let words: Vec<&str> = line.split(' ').take(2).collect();
-            list.args(words[0].strip_prefix("quorate-").map(|name| format!("crates/{name}/src")));
+            if let Some(name) = words[0].strip_prefix("quorate-") {
+                list.arg(format!("crates/{name}/src"));
+                if self.name == "fuzz" {
+                    list.args([format!("crates/{name}/tests"), "tests/*-crates/*".to_owned()]);
+                }
+            }
             text.extend(words);
         }
         let files = String::from_utf8(list.output()?.stdout)?;

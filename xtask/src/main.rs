@@ -2,11 +2,13 @@
 //! hand and in CI.
 
 mod check;
+mod costs;
 mod deny;
 mod deploy;
 mod dist;
 mod family;
 mod gate;
+mod linted_build;
 mod long;
 mod measure;
 mod mutants;
@@ -24,6 +26,7 @@ mod tools;
 mod tutorials;
 mod versus_hashicorp;
 mod web;
+mod workspace;
 
 use std::process::ExitCode;
 
@@ -88,6 +91,7 @@ Usage: cargo xtask COMMAND
                              and the dashboards
   every-byte                 damage each byte of a store's files in turn
   large-state                send a state of 1 GB to a new member of the library
+  costs [--help]             count what one operation costs, and fail if a count has risen
   versus-postgres [--help]   measure three nodes beside PostgreSQL with two standbys
   restored                   test membership, repair and users on restored and imported clusters
   replace-members            replace three members under load, one after the other
@@ -155,13 +159,14 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("tidy", []) => tidy::run(),
         ("lines", []) => tidy::lines(),
         ("check", []) => check::run(None),
-        ("check", ["--no-tests"]) => check::lints(None),
+        ("check", ["--no-tests"]) => check::lints("--workspace").map(drop),
         ("check", [family]) => check::run(Some(Family::parse(family)?)),
         ("ci", _) => gate::run(options),
         ("compile-mutants", [commit]) => mutants::compile_changed(commit),
         ("web", ["build"]) => web::build(),
         ("web", ["test"]) => web::test(),
         ("web", ["screenshots"]) => web::screenshots(),
+        ("costs", _) => costs::run(options),
         ("deny", []) => deny::run(),
         ("dist", _) => dist::run(Program::from_options(options)?),
         ("reference", _) => reference::run(reference::Options::parse(options)?),

@@ -54,12 +54,13 @@ pub(crate) fn run(options: &[&str]) -> Result<()> {
         _ => {
             let began = Instant::now();
             let mut steps = select(options)?;
-            let mut progress = Progress::OfSlowSteps;
+            // The gate's steps alone change no file.
+            let has_slow_step = steps.iter().any(|step| !step.scope.is_in_gate());
+            let progress = if has_slow_step { Progress::begin()? } else { None };
             if let ["--full", ..] = options {
-                progress = Progress::OfAllSteps;
                 steps = progress::skip_passed(steps)?;
             }
-            summarize(&run_steps(&steps, progress)?, began.elapsed())
+            summarize(&run_steps(&steps, progress.as_ref())?, began.elapsed())
         }
     }
 }
@@ -84,21 +85,32 @@ fn find(name: &str) -> Result<&'static Step> {
     found.with_context(|| format!("there is no step `{name}`: see `.ci/run --list`"))
 }
 
-fn run_steps(steps: &[&'static Step], progress: Progress) -> Result<Vec<Outcome>> {
+fn run_steps(steps: &[&'static Step], progress: Option<&Progress>) -> Result<Vec<Outcome>> {
     // The steps run from a copy of this program, because the build deletes or replaces it.
     std::fs::create_dir_all(target_directory())?;
     let folder = tempfile::tempdir_in(target_directory())?;
     let program = folder.path().join("xtask");
     std::fs::copy(std::env::current_exe()?, &program).context("cannot copy this program")?;
 
-    let run_lane = &|lane: Lane| -> Vec<Outcome> {
-        let steps = steps.iter().filter(|step| step.lane == lane);
-        steps
-            .map(|step| progress.track(step, || run_step(&program.to_string_lossy(), step)))
-            .collect()
+    let run_and_record = |&step| {
+        let mut outcome = run_step(&program.to_string_lossy(), step);
+        if let Some(Err(error)) = progress.map(|progress| progress.record(&outcome)) {
+            outcome.transcript.warnings.push(format!("not recorded: {error:#}"));
+        }
+        outcome
     };
+    let run_lane = &|lane: Lane| -> Vec<Outcome> {
+        steps.iter().filter(|step| step.lane == lane).map(run_and_record).collect()
+    };
+    let is_failed_build =
+        |outcome: &Outcome| outcome.step.lane == Lane::Build && outcome.result.is_err();
     let mut outcomes = Vec::new();
     for lanes in STAGES {
+        // They could all fail for that one reason, and lose their records.
+        if lanes.contains(&Lane::Slow) && outcomes.iter().any(is_failed_build) {
+            println!("no slow step runs, because the build has failed");
+            break;
+        }
         thread::scope(|scope| {
             let running =
                 Vec::from_iter(lanes.iter().map(|&lane| scope.spawn(move || run_lane(lane))));

@@ -6,51 +6,61 @@ use anyhow::{Result, ensure};
 use super::Outcome;
 use super::record::{Pass, Record};
 use super::sources::Sources;
-use super::steps::{STEPS, Step};
+use super::steps::{Reads, STEPS, Step};
 
-/// Which results a run records. The gate alone has no slow step, and so changes no file.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Progress {
-    OfSlowSteps,
-    OfAllSteps,
+/// Variables with these prefixes can choose other programs, lints or cases, or make tests accept any answer.
+const OVERRIDES: [&str; 11] = [
+    "CARGO_ENCODED_RUSTFLAGS",
+    "CARGO_PROFILE_",
+    "CASE",
+    "CLIPPY_",
+    "PROPTEST_",
+    "QUORATE_",
+    "RECORD",
+    "RUSTFLAGS",
+    "SEEDS",
+    "TRANSCRIPT_CLIENT",
+    "UPDATE_GOLDENFILES",
+];
+const HARMLESS: [&str; 2] = ["QUORATE_CACHE", "QUORATE_TEST_CONSUL"];
+
+/// Records the results of a run.
+pub(super) struct Progress {
+    /// The steps run the code of `xtask` from this moment, so later sources must not get their pass.
+    at_start: Sources,
 }
 
 impl Progress {
-    /// Runs a step, and records its result at once, so that an interrupted run keeps it.
-    pub(super) fn track(self, step: &Step, run: impl FnOnce() -> Outcome) -> Outcome {
-        if self == Self::OfSlowSteps && step.scope.is_in_gate() {
-            return run();
+    /// Returns `None` if the environment makes the results unfit for the record.
+    pub(super) fn begin() -> Result<Option<Self>> {
+        for (name, _) in std::env::vars_os() {
+            let name = name.to_string_lossy();
+            if OVERRIDES.iter().any(|prefix| name.starts_with(prefix))
+                && !HARMLESS.contains(&&*name)
+            {
+                println!(
+                    "this run records nothing, because {name} is set and may change the tests"
+                );
+                return Ok(None);
+            }
         }
-        let hash_before = Sources::read().map(|sources| sources.hash(step));
-        let mut outcome = run();
-        if let Err(error) = hash_before.and_then(|hash| record(&outcome, hash)) {
-            outcome.transcript.warnings.push(format!("not recorded: {error:#}"));
+        Ok(Some(Self { at_start: Sources::read()? }))
+    }
+
+    /// Call it after each step, so that an interrupted run keeps its results.
+    pub(super) fn record(&self, outcome: &Outcome) -> Result<()> {
+        let Outcome { step, duration, result, transcript } = outcome;
+        if step.reads == Reads::Internet {
+            return Ok(());
         }
-        outcome
-    }
-}
-
-fn record(outcome: &Outcome, hash: String) -> Result<()> {
-    let Outcome { step, duration, result, transcript } = outcome;
-    if result.is_err() {
-        // A rare failure outweighs an earlier pass on the same sources.
-        return Record::of_repository().set(step.name, None);
-    }
-    for (name, _) in std::env::vars_os() {
-        let name = name.to_string_lossy();
-        ensure!(!changes_tests(&name), "{name} may have changed what the step tests");
-    }
-    ensure!(transcript.warnings.is_empty(), "a part of the step did not run");
-    ensure!(Sources::read()?.hash(step) == hash, "the sources changed while the step ran");
-    Record::of_repository().set(step.name, Some(Pass { hash, seconds: duration.as_secs() }))
-}
-
-/// Whether a variable can choose another program or fewer cases, or makes tests accept any answer.
-fn changes_tests(variable: &str) -> bool {
-    match variable {
-        "QUORATE_CACHE" | "QUORATE_TEST_CONSUL" => false,
-        "CASE" | "RECORD" | "SEEDS" | "UPDATE_GOLDENFILES" => true,
-        _ => variable.starts_with("QUORATE_"),
+        if result.is_err() {
+            // A rare failure outweighs an earlier pass on the same sources.
+            return Record::of_repository().set(step.name, None);
+        }
+        let hash = self.at_start.hash(step);
+        ensure!(transcript.warnings.is_empty(), "a part of the step did not run");
+        ensure!(Sources::read()?.hash(step) == hash, "its sources have changed during this run");
+        Record::of_repository().set(step.name, Some(Pass { hash, seconds: duration.as_secs() }))
     }
 }
 
@@ -67,7 +77,8 @@ pub(super) fn skip_passed(mut steps: Vec<&'static Step>) -> Result<Vec<&'static 
 /// Lists the outdated steps, and fails if there is one.
 pub(super) fn report_outdated() -> Result<()> {
     let passes = Record::of_repository().read()?;
-    let outdated = skip_passed(STEPS.iter().collect())?;
+    let outdated =
+        skip_passed(STEPS.iter().filter(|step| step.reads != Reads::Internet).collect())?;
     for Step { name, .. } in &outdated {
         match passes.get(*name) {
             Some(pass) => println!("{name:<18} took {} s on other sources", pass.seconds),

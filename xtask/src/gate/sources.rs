@@ -1,7 +1,6 @@
 //! Hashes the files that a step depends on.
 //!
-//! A file counts unless a rule here shows that the step cannot depend on it. A missing rule thus
-//! repeats a step, but never skips one.
+//! Every file counts, except the packages of other families, and prose that the step does not read.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -79,7 +78,7 @@ impl Sources {
         let mut hash = Sha256::new_with_prefix(&self.compiler);
         for file in files {
             let content = match step.reads {
-                Reads::CodeAndProse => &file.whole,
+                Reads::CodeAndProse | Reads::Internet => &file.whole,
                 Reads::Code if file.is_prose() && !is_read(file) => continue,
                 Reads::Code => &file.code,
             };

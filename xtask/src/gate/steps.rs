@@ -12,7 +12,7 @@ use crate::family::Family::{self, Raft, Sql, Store};
 use crate::program::Program;
 use crate::suites::Profile::{Debug, Release};
 use crate::{
-    check, deny, deploy, linted_build, reference, released, run, seeds, sql, suites, tools,
+    check, costs, deny, deploy, linted_build, reference, released, run, seeds, sql, suites, tools,
     tutorials, web, workspace,
 };
 
@@ -20,14 +20,15 @@ pub(super) const STEPS: &[Step] = &[
     gate("build", || linted_build::with_lints("--workspace").map(drop)).in_lane(Lane::Build),
     gate("style", check::style).in_lane(Lane::BesideBuild),
     gate("web-lints", web::lints).in_lane(Lane::BesideBuild),
-    gate("tests", tests),
+    gate("tests", tests).in_lane(Lane::Tests),
     gate("sql-compare", || sql::compare(Debug, &["--count", "250", "--plans", "20"])),
     gate("sql-tools", || sql::tools(Debug)),
     gate("sql-import", || sql::import("a_database_moves")),
     gate("kill-leader", || suites::kill_leader(Debug, "3")),
     gate("reference", || reference::run(reference::Options::parse(&["--check"]).expect("valid"))),
-    gate("sql-seeds", || seeds::sql(Debug, "2")).in_lane(Lane::Background),
-    gate("range-seeds", || seeds::ranges(Debug, 2)).in_lane(Lane::Background),
+    gate("costs", costs::unoptimised),
+    gate("sql-seeds", || seeds::sql(Debug, "5")).in_lane(Lane::Background),
+    gate("range-seeds", || seeds::ranges(Debug, 8)).in_lane(Lane::Background),
     gate("store-seeds", || seeds::store(Debug, 1)).in_lane(Lane::Background),
     full(&[Raft], "raft-slow", || run_slow(Raft)),
     full(&[Raft], "large-state", suites::large_state),
@@ -46,7 +47,7 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Store], "mesh", || suites::mesh(Debug)),
     full(&[Store], "restored", || suites::restored(Debug)),
     full(Family::ALL, "tutorials", || tutorials::run(Program::Built)).with_prose(),
-    full(&[Store, Sql], "web", web::test),
+    full(Family::ALL, "web", web::test),
     full(&[Store, Sql], "s3-backups", suites::s3_backups),
     full(&[Store, Sql], "deploy", deploy::run),
     full(&[Sql], "sql-slow", || run_slow(Sql)),
@@ -62,12 +63,14 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Sql], "sql-checkpoints", suites::checkpoints),
     full(&[Sql], "ranges", || suites::ranges("20")),
     full(&[Sql], "sql-scale", sql::scale),
+    full(Family::ALL, "more-costs", || costs::run(&[])),
     full(Family::ALL, "examples", || run::cargo("test --workspace --doc --no-fail-fast"))
         .with_prose(),
     full(Family::ALL, "clippy", check::all_features).with_prose(),
     full(Family::ALL, "rustdoc", rustdoc).with_prose(),
     full(Family::ALL, "packages", packages).with_prose(),
-    full(Family::ALL, "deny", deny::run),
+    full(Family::ALL, "deny", deny::rules),
+    Step { reads: Reads::Internet, ..full(Family::ALL, "advisories", deny::advisories) },
 ];
 
 const FAULTS: &str = "kill,partition,link-lose,data-wipe,data-old";
@@ -91,7 +94,7 @@ impl Step {
 }
 
 const fn gate(name: &'static str, run: fn() -> Result<()>) -> Step {
-    Step { name, scope: Scope::Gate, lane: Lane::Foreground, reads: Reads::CodeAndProse, run }
+    Step { name, scope: Scope::Gate, lane: Lane::Suites, reads: Reads::CodeAndProse, run }
 }
 
 const fn full(families: &'static [Family], name: &'static str, run: fn() -> Result<()>) -> Step {
@@ -99,18 +102,21 @@ const fn full(families: &'static [Family], name: &'static str, run: fn() -> Resu
 }
 
 /// What a step depends on, within its families.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reads {
     Code,
     /// Also comments and the manual.
     CodeAndProse,
+    /// Data that changes by itself. Such a step always runs, and has no record.
+    Internet,
 }
 
 /// Which runs include a step.
 #[derive(Clone, Copy)]
 pub(super) enum Scope {
     Gate,
-    /// `--full` alone, or with one of these families.
+    /// `--full` alone, or with one of these families. List each family whose programs the step runs:
+    /// changes to the others do not outdate it.
     Full(&'static [Family]),
 }
 
@@ -141,17 +147,22 @@ pub(super) enum Lane {
     Build,
     /// Steps that need no build.
     BesideBuild,
-    /// Tests with processes, which mostly wait.
-    Foreground,
-    /// Steps that only compute. They get the processor time that the foreground leaves.
+    /// The test command. It runs one program at a time, and so leaves gaps for the next two lanes.
+    Tests,
+    /// Further tests with processes, which mostly wait.
+    Suites,
+    /// Steps that only compute. They get the processor time that the others leave.
     Background,
     /// The steps of `--full`. Some of them measure, so they have the machine to themselves.
     Slow,
 }
 
 /// The lanes of a stage run at the same time. The first one shows its output as it comes.
-pub(super) const STAGES: [&[Lane]; 3] =
-    [&[Lane::Build, Lane::BesideBuild], &[Lane::Foreground, Lane::Background], &[Lane::Slow]];
+pub(super) const STAGES: [&[Lane]; 3] = [
+    &[Lane::Build, Lane::BesideBuild],
+    &[Lane::Tests, Lane::Suites, Lane::Background],
+    &[Lane::Slow],
+];
 
 fn tests() -> Result<()> {
     // Two tests skip a part without these.
