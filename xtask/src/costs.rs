@@ -3,16 +3,24 @@
 use anyhow::Result;
 
 use crate::suites::Profile;
-use crate::{program, run, tools};
+use crate::{linted_build, program, run, tools};
 
 /// The gate's part: all counts but instructions, on the build of the tests.
 pub(crate) fn unoptimised() -> Result<()> {
+    if !cfg!(target_os = "linux") {
+        println!("==> NOT CHECKED: counting costs needs Linux");
+        return Ok(());
+    }
     run(&["--dev"])
 }
 
 /// Builds what these options need, and passes them on.
 pub(crate) fn run(options: &[&str]) -> Result<()> {
     let has = |flag| options.iter().any(|option| option.split('=').next() == Some(flag));
+    if has("--dev") {
+        // Code from clippy can allocate more than code from rustc, and the gate builds with clippy.
+        linted_build::enable_lints()?;
+    }
     let driver = program::build(Profile::Debug, "costs")?;
     run::cargo("build --quiet --example costs_preload")?;
     if has("--dev") {

@@ -19,6 +19,8 @@ pub(crate) struct Board {
     pub(crate) allocations: AtomicU64,
     /// Messages between members of the store or the library, which have no metric for them.
     pub(crate) member_messages: AtomicU64,
+    /// Calls that would have waited until a file is durable.
+    pub(crate) syncs: AtomicU64,
     pub(crate) timers: [Timer; TIMERS_MAX],
 }
 

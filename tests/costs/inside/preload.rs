@@ -156,29 +156,58 @@ unsafe extern "C" fn syscall(
 
 #[unsafe(no_mangle)]
 extern "C" fn fsync(_file: c_int) -> c_int {
+    count_sync();
     0
 }
 
 #[unsafe(no_mangle)]
 extern "C" fn fdatasync(_file: c_int) -> c_int {
+    count_sync();
     0
 }
 
+/// This only starts the writing, so it is no sync.
 #[unsafe(no_mangle)]
 extern "C" fn sync_file_range(_file: c_int, _offset: i64, _length: i64, _flags: c_uint) -> c_int {
     0
 }
 
-/// The flags would ask for a sync.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pwritev2(
     file: c_int,
     parts: *const iovec,
     count: c_int,
     offset: i64,
-    _flags: c_int,
+    flags: c_int,
 ) -> isize {
+    if flags & (libc::RWF_DSYNC | libc::RWF_SYNC) != 0 || syncs_each_write(file) {
+        count_sync();
+    }
     unsafe { libc::pwritev(file, parts, count, offset) }
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn pwrite64(file: c_int, data: *mut c_void, length: usize, offset: i64) -> isize {
+    unsafe { pwritev2(file, &iovec { iov_base: data, iov_len: length }, 1, offset, 0) }
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn write(file: c_int, data: *mut c_void, length: usize) -> isize {
+    if syncs_each_write(file) {
+        count_sync();
+    }
+    unsafe { libc::writev(file, &iovec { iov_base: data, iov_len: length }, 1) }
+}
+
+/// Whether the file was opened with `O_DSYNC`, or with `O_SYNC`, which includes it.
+fn syncs_each_write(file: c_int) -> bool {
+    // SAFETY: the call has no memory effects.
+    let flags = unsafe { libc::fcntl(file, libc::F_GETFL) };
+    flags >= 0 && flags & libc::O_DSYNC != 0
+}
+
+fn count_sync() {
+    loaded().board.syncs.fetch_add(1, SeqCst);
 }
 
 #[unsafe(no_mangle)]

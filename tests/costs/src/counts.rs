@@ -16,7 +16,7 @@ pub(crate) enum Unit {
     Messages,
     /// Of Raft's log. An entry counts once for all replicas.
     Entries,
-    /// Of Raft's log, on each server.
+    /// Of any file, on each server.
     Syncs,
 }
 

@@ -105,8 +105,12 @@ fn platform() -> Result<String> {
 fn conclude(counts: &[Measured], record: &Record, options: &Options) -> Result<()> {
     let verdicts = Vec::from_iter(counts.iter().map(|count| count.verdict(record)));
     let update = format!("cargo xtask costs {}--update", if options.dev { "--dev " } else { "" });
-    if verdicts.contains(&Verdict::Fell) || verdicts.contains(&Verdict::Unrecorded) {
-        println!("To record new and fallen counts, run `{update}`.");
+    if verdicts.contains(&Verdict::Fell) {
+        // The gate's summary repeats lines with this mark.
+        println!("==> NOT CHECKED: a fallen count can rise again unnoticed; run `{update}`");
+    }
+    if verdicts.contains(&Verdict::Unrecorded) {
+        println!("To record the new counts, run `{update}`.");
     }
     if verdicts.contains(&Verdict::Rose) {
         println!("If the rise is worth its price, run `{update} --reason TEXT`.");

@@ -122,6 +122,7 @@ async fn take_sample(client: &mut impl Client, rig: &Rig<'_>, case: Case) -> Res
         ]),
         None => Counts::from([(Unit::Allocations, rig.allocations() as f64)]),
     };
+    counts.insert(Unit::Syncs, rig.syncs() as f64);
     let after = client.counters(rig).await?;
     counts.extend(after.into_iter().map(|(unit, count)| (unit, count - before[&unit])));
     Ok(Totals { counts, profile })

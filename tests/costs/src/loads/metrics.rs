@@ -1,4 +1,4 @@
-//! Reads messages, entries and syncs from the servers' metrics.
+//! Reads messages and entries from the servers' metrics.
 
 use anyhow::{Context, Result};
 use testkit::http_client::try_ask;
@@ -22,7 +22,6 @@ impl Pages {
         Ok(Counts::from([
             (Unit::Messages, self.sum("quorate_sql_peer_sent_messages_total")?),
             (Unit::Entries, self.sum("quorate_sql_proposals_total")?),
-            (Unit::Syncs, self.sum("quorate_sql_log_batches_total")?),
         ]))
     }
 
@@ -30,7 +29,6 @@ impl Pages {
         Ok(Counts::from([
             (Unit::Messages, rig.member_messages() as f64),
             (Unit::Entries, self.values("etcd_server_proposals_committed_total")?[self.leader()?]),
-            (Unit::Syncs, self.sum("etcd_disk_wal_fsync_duration_seconds_count")?),
         ]))
     }
 

@@ -33,7 +33,7 @@ pub(crate) trait Client {
     /// Completes one operation.
     async fn operate(&mut self, rig: &Rig<'_>, case: Case) -> Result<()>;
 
-    /// The messages, entries and syncs of all servers since their start.
+    /// The messages and entries of all servers since their start.
     async fn counters(&mut self, rig: &Rig<'_>) -> Result<Counts>;
 }
 

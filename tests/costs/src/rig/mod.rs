@@ -214,10 +214,11 @@ impl<'a> Rig<'a> {
         self.processes.iter().map(|process| kernel::processor_time(process.id)).sum()
     }
 
-    /// Sets the allocations and the profile to zero.
+    /// Sets the allocations, the syncs and the profile to zero.
     pub(crate) async fn begin_sample(&self) -> Result<()> {
         self.tell_callgrind(&["instrumentation", "on", "-c", "zero"]).await?;
         self.board.allocations.store(0, SeqCst);
+        self.board.syncs.store(0, SeqCst);
         Ok(())
     }
 
@@ -254,6 +255,11 @@ impl<'a> Rig<'a> {
     /// The allocations that the servers themselves have counted in this sample.
     pub(crate) fn allocations(&self) -> u64 {
         self.board.allocations.load(SeqCst)
+    }
+
+    /// The syncs in this sample.
+    pub(crate) fn syncs(&self) -> u64 {
+        self.board.syncs.load(SeqCst)
     }
 
     /// All messages between members of the store or the library.
