@@ -11,16 +11,21 @@ pub(crate) fn unoptimised() -> Result<()> {
         println!("==> NOT CHECKED: counting costs needs Linux");
         return Ok(());
     }
-    run(&["--dev"])
+    build_and_run(&["--dev"])
+}
+
+pub(crate) fn run(options: &[&str]) -> Result<()> {
+    // Code from clippy can allocate more than code from rustc, and the gate builds with clippy. A step
+    // must not make this switch, because it would delete the programs of the other lanes.
+    if options.contains(&"--dev") {
+        linted_build::enable_lints()?;
+    }
+    build_and_run(options)
 }
 
 /// Builds what these options need, and passes them on.
-pub(crate) fn run(options: &[&str]) -> Result<()> {
+fn build_and_run(options: &[&str]) -> Result<()> {
     let has = |flag| options.iter().any(|option| option.split('=').next() == Some(flag));
-    if has("--dev") {
-        // Code from clippy can allocate more than code from rustc, and the gate builds with clippy.
-        linted_build::enable_lints()?;
-    }
     let driver = program::build(Profile::Debug, "costs")?;
     run::cargo("build --quiet --example costs_preload")?;
     if has("--dev") {

@@ -106,8 +106,9 @@ fn run_steps(steps: &[&'static Step], progress: Option<&Progress>) -> Result<Vec
         |outcome: &Outcome| outcome.step.lane == Lane::Build && outcome.result.is_err();
     let mut outcomes = Vec::new();
     for lanes in STAGES {
-        // They could all fail for that one reason, and lose their records.
-        if lanes.contains(&Lane::Slow) && outcomes.iter().any(is_failed_build) {
+        // The slow steps could all fail for that one reason, and lose their records.
+        let is_slow = |step: &&Step| step.lane == Lane::Slow && lanes.contains(&step.lane);
+        if steps.iter().any(is_slow) && outcomes.iter().any(is_failed_build) {
             println!("no slow step runs, because the build has failed");
             break;
         }
