@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_raft::{Load, LogIndex, Persist};
 use quorate_replica::{Event, StateMachine};
-use quorate_wal::{Prepared, WalError};
+use quorate_wal::{InheritedEntries, Prepared, WalError};
 
 use super::error::StopReason;
 use super::input::{Input, LogItem};
@@ -26,10 +26,12 @@ pub(super) fn run_writer<M: StateMachine>(
     // When to prepare the log further. Without such work the thread waits for items.
     let mut prepare_at = Some(Instant::now());
     let mut warned = false;
+    let mut inherited =
+        shared.repairer.as_ref().map(|repairer| InheritedEntries::of(repairer.parts.log.clone()));
     loop {
         let taken = shared.writes.take(&mut items, prepare_at);
         if !items.is_empty() {
-            write(shared, log, &mut items)?;
+            write(shared, log, &mut inherited, &mut items)?;
             prepare_at = prepare_at.or_else(|| Some(Instant::now()));
         } else if prepare_at.is_some_and(|at| at <= Instant::now()) {
             prepare_at = prepare(log, &mut warned);
@@ -65,6 +67,7 @@ fn prepare(log: &mut impl LogWriter, warned: &mut bool) -> Option<Instant> {
 fn write<M: StateMachine>(
     shared: &Shared<M>,
     log: &mut impl LogWriter,
+    inherited: &mut Option<InheritedEntries>,
     items: &mut Vec<LogItem>,
 ) -> Result<(), LogError> {
     let (mut batch, mut committed) = (Vec::new(), LogIndex(0));
@@ -75,26 +78,30 @@ fn write<M: StateMachine>(
                 committed = commit;
             }
             LogItem::Commit(commit) => {
-                append(shared, log, &mut batch, commit)?;
+                append(shared, log, inherited, &mut batch, commit)?;
                 log.append_with_commit(&[], commit)?;
             }
             LogItem::Compact(snapshot) => {
-                append(shared, log, &mut batch, committed)?;
+                append(shared, log, inherited, &mut batch, committed)?;
                 log.compact(&snapshot)?;
                 tracing::debug!(index = snapshot.last.index.0, "compacted the log");
             }
         }
     }
-    append(shared, log, &mut batch, committed)
+    append(shared, log, inherited, &mut batch, committed)
 }
 
 fn append<M: StateMachine>(
     shared: &Shared<M>,
     log: &mut impl LogWriter,
+    inherited: &mut Option<InheritedEntries>,
     batch: &mut Vec<Persist>,
     commit: LogIndex,
 ) -> Result<(), LogError> {
     if let Some(last) = batch.last().map(|persist| persist.write) {
+        if let Some(inherited) = inherited {
+            save_replaced(inherited, batch, log.commit());
+        }
         let began = Instant::now();
         log.append_with_commit(batch, commit)?;
         shared.metrics.log_appends.observe(began.elapsed().as_secs_f64());
@@ -102,6 +109,17 @@ fn append<M: StateMachine>(
         batch.clear();
     }
     Ok(())
+}
+
+fn save_replaced(inherited: &mut InheritedEntries, batch: &[Persist], commit: LogIndex) {
+    match inherited.save_replaced(batch, commit) {
+        Ok(None) => {}
+        Ok(Some(file)) => tracing::info!(
+            file = %file.display(),
+            "saved the entries from before this start that the leader replaces"
+        ),
+        Err(error) => tracing::warn!(%error, "cannot save the entries that the leader replaces"),
+    }
 }
 
 /// The log reader's thread.

@@ -94,6 +94,7 @@ mod file_names;
 mod format;
 mod history;
 mod index;
+mod inherited;
 mod marks;
 mod mending;
 mod pending;
@@ -117,6 +118,8 @@ pub use config::{Identity, WalConfig};
 pub use decode::DecodeError;
 pub use error::{Damage, Repair, WalError};
 pub use format::FORMAT_VERSION;
+#[doc(hidden)]
+pub use inherited::InheritedEntries;
 pub use mending::Inspection;
 pub use promises::Promises;
 pub use reader::WalReader;

@@ -28,6 +28,8 @@ use crate::record::{RecordKind, decode_entry, record_checksum};
 const NAME: &str = "remains";
 const NEW_NAME: &str = "remains.new";
 pub(crate) const KEPT_PREFIX: &str = "remains-";
+/// Kept files with entries that a leader has replaced. They have their own limit.
+pub(crate) const REPLACED_PREFIX: &str = "remains-replaced-";
 const MAGIC: [u8; 12] = *b"QRTREMNS\x01\0\0\0";
 const SUMMARIES_BYTES: usize = 2 * BLOCK_BYTES;
 /// Terms that a summary names. Earlier entries count as unknown.
@@ -209,7 +211,7 @@ pub(crate) fn remove(disk: &dyn Disk, directory: &Path) -> Result<(), DiskError>
 /// Durably copies the file to a name that later starts ignore. Returns that name.
 pub(crate) fn keep(disk: &dyn Disk, directory: &Path, last: EntryId) -> Result<PathBuf, DiskError> {
     let mut kept = disk.list(directory)?;
-    kept.retain(|name| name.starts_with(KEPT_PREFIX));
+    kept.retain(|name| name.starts_with(KEPT_PREFIX) && !name.starts_with(REPLACED_PREFIX));
     for name in kept.iter().rev().skip(KEPT_MAX - 1) {
         disk.remove(&directory.join(name))?;
     }

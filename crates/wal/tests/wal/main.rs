@@ -8,6 +8,8 @@ mod crash_images;
 mod damage;
 /// Failing and full disks, and directories with other files.
 mod faults;
+/// Entries of an earlier run that a leader replaces.
+mod inherited;
 /// A simple log in memory that can be broken in many ways.
 mod journal;
 /// Damage that is found and mended while the log is in use.
