@@ -21,8 +21,26 @@ fn no_fields() -> Value {
     json!({"value": {}, "list": {}})
 }
 
-pub(crate) fn parse_selector(text: &str) -> Result<Filter, FilterError> {
-    Filter::parse(text, &no_fields())
+pub(crate) fn parse_selector(text: &str) -> Result<Filter, RuleError> {
+    let selector = Filter::parse(text, &no_fields())?;
+    check_types(&selector).map(|()| selector)
+}
+
+/// Refuses a test that no claim can affect. Its negation would admit every login.
+fn check_types(selector: &Filter) -> Result<(), RuleError> {
+    let (path, test) = match selector {
+        Filter::All(parts) | Filter::Any(parts) => return parts.iter().try_for_each(check_types),
+        Filter::Not(inner) => return check_types(inner),
+        Filter::Field(path, test) => (path, test),
+    };
+    match Vec::from_iter(path.iter().map(String::as_str))[..] {
+        ["value", _] => Ok(()),
+        ["value" | "list"] | ["list", _] => match test {
+            Test::Contains(_) | Test::IsEmpty => Ok(()),
+            Test::Equals(_) | Test::Matches(_) => Err(RuleError::NoText(path.join("."))),
+        },
+        _ => Err(FilterError::Selector(path.join(".")).into()),
+    }
 }
 
 impl<'a> Identity<'a> {

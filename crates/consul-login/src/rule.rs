@@ -29,6 +29,10 @@ const TEMPLATED_POLICY: &str = "templated-policy";
 pub(crate) enum RuleError {
     #[error("the Selector is invalid: {0}")]
     Selector(#[from] FilterError),
+    #[error(
+        "the Selector is invalid: {0} has several values, so test it with `in`, `not in` or `is empty`"
+    )]
+    NoText(String),
     #[error("unknown BindType {0:?}: use service, node, role, policy or templated-policy")]
     Type(String),
     #[error("only the BindType templated-policy takes BindVars")]
@@ -99,7 +103,7 @@ impl BindingRule {
     pub fn check(&self, config: &Config) -> Result<(), Refusal> {
         check_count("bytes in a binding rule", json::encoded_bytes(self), RULE_BYTES_MAX)?;
         let invalid = |error: RuleError| Refusal::failed(format!("Invalid Binding Rule: {error}"));
-        parse_selector(&self.selector).map_err(|error| invalid(error.into()))?;
+        parse_selector(&self.selector).map_err(invalid)?;
         self.grant(&Identity::example(config)).map(drop).map_err(invalid)
     }
 
@@ -129,13 +133,19 @@ impl BindingRule {
         document(Verb::Set, COLLECTION, id, self)
     }
 
-    /// `None` if the selector does not match.
+    /// `None` if the selector does not match, or is invalid: 0.4.0 stored selectors with wrong types.
     pub(crate) fn apply(
         &self,
         identity: &Identity<'_>,
         work: &Work,
     ) -> Result<Option<Grant>, RuleError> {
-        let selector = parse_selector(&self.selector)?;
+        let selector = match parse_selector(&self.selector) {
+            Ok(selector) => selector,
+            Err(error) => {
+                tracing::warn!(rule = self.id, %error, "this binding rule matches no login: update it");
+                return Ok(None);
+            }
+        };
         identity.matches(&selector, work).then(|| self.grant(identity)).transpose()
     }
 

@@ -143,3 +143,22 @@ fn a_claim_that_is_no_plain_name_grants_nothing() {
     let refused = Identity::of(&mapping_config(), &json!({"sub": ["a"]})).err();
     assert_eq!(refused, Some(JwtError::ClaimType("sub".to_owned())));
 }
+
+#[test]
+fn a_selector_with_wrong_types_is_refused_and_matches_no_login_if_stored() {
+    for selector in [
+        "list.groups != guests",
+        "list.groups not matches guests",
+        "value.name == web or not (list.groups == guests)",
+        "value != guests",
+        "list not matches guests",
+        "list.groups.0 != guests",
+        "guests not in value.name.first",
+        "Kind != guests",
+    ] {
+        let rule: BindingRule = changed(RULE, "Selector", selector.into());
+        let refusal = rule.check(&mapping_config()).expect_err(selector);
+        assert!(refusal.text.contains("Selector is invalid"), "{refusal}");
+        assert_eq!(apply(selector, &json!({"sub": "web", "groups": ["guests"]})).unwrap(), None);
+    }
+}
