@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use quorate_catalog::definitions::{Scripts, ServiceDefinition, Sidecar};
+use quorate_catalog::definitions::{Scripts, ServiceDefinition, Sidecar, sidecar_of};
 use quorate_catalog::refusal::Refusal;
 
 use crate::registrations::{Registrations, check_local_script};
@@ -66,6 +66,16 @@ impl Registrations {
         Ok(checks)
     }
 
+    /// For a service whose new sidecar is skipped: removes the earlier one, unless it still leads to
+    /// the service. Another program may listen at its target now.
+    pub fn remove_outdated_sidecar(&mut self, parent: &ServiceDefinition, datacenter: &str) {
+        let id = sidecar_of(parent.id_or_name());
+        let earlier = self.services.get(&id).filter(|earlier| earlier.is_sidecar);
+        if earlier.is_some_and(|earlier| !parent.is_served_by(earlier, datacenter)) {
+            self.remove_service(&id);
+        }
+    }
+
     /// The port of each sidecar, by its ID.
     pub(crate) fn sidecar_ports(&self) -> BTreeMap<String, u16> {
         let sidecars = self.services.values().filter(|service| service.is_sidecar);
@@ -82,14 +92,17 @@ impl Registrations {
         settings: &SidecarSettings,
     ) -> Vec<String> {
         let mut warnings = Vec::new();
-        let mut skip = |parent: &str, error: Refusal| {
+        let mut skip = |all: &mut Self, parent: &ServiceDefinition, error: Refusal| {
+            // A client may have registered one.
+            all.remove_outdated_sidecar(parent, &settings.datacenter);
+            let parent = parent.id_or_name();
             warnings.push(format!("skipped the sidecar_service of {parent:?}: {error}"));
         };
         let mut wanted = Vec::new();
         for parent in parents {
             match parent.sidecar(&settings.datacenter) {
-                Ok(sidecar) => wanted.extend(sidecar.map(|sidecar| (parent.id_or_name(), sidecar))),
-                Err(error) => skip(parent.id_or_name(), error),
+                Ok(sidecar) => wanted.extend(sidecar.map(|sidecar| (parent, sidecar))),
+                Err(error) => skip(self, parent, error),
             }
         }
         // A new sidecar chooses last, so that it takes no port that another has asked for or had.
@@ -101,7 +114,7 @@ impl Registrations {
             let added =
                 port.and_then(|port| self.configure_sidecar(sidecar.on_port(port), scripts));
             if let Err(error) = added {
-                skip(parent, error);
+                skip(self, parent, error);
             }
         }
         self.remove_orphans();

@@ -228,3 +228,33 @@ async fn defaults_fill_the_gaps_of_a_registration_and_wake_its_readers() {
         assert_eq!(client.get(&merging).await.pointer(pointer).unwrap()["note"], path);
     }
 }
+
+#[tokio::test]
+async fn a_skipped_sidecar_removes_an_earlier_one_that_leads_elsewhere() {
+    let agents = Agents::start(1, &[], DENY).await;
+    let root = agents.clients[0].with("root");
+    let (only_web, _) = token_with(&root, "web", r#"service "web" { policy = "write" }"#).await;
+    for (client, port, sidecar, stays) in [
+        (&root, 80, json!({"ID": "own"}), true),
+        (&root, 81, json!({"ID": "own"}), false),
+        (&root, 80, json!({"ID": "own", "proxy": {"local_service_port": 81}}), false),
+        (&root, 81, json!({"ID": "own", "Proxy": {"LocalServicePort": 80}}), true),
+        (&only_web, 80, json!({}), true),
+        (&only_web, 81, json!({}), false),
+    ] {
+        root.put(REGISTER, with_sidecar("web", json!({}))).await;
+        let mut web = with_sidecar("web", sidecar);
+        web["Port"] = port.into();
+        assert_skips_sidecar(client, &web.to_string(), "skipped").await;
+        let ports = ports(&root).await;
+        assert_eq!(ports["web"], port);
+        assert_eq!(ports.get("web-sidecar-proxy").is_some(), stays, "{web}");
+    }
+    root.put(REGISTER, with_sidecar("web", json!({}))).await;
+    let moved =
+        r#"service { name = "web", port = 81, connect { sidecar_service { id = "own" } } }"#;
+    std::fs::write(agents.cluster.directory().join("consul.hcl"), format!("{DENY}\n{moved}"))
+        .unwrap();
+    root.put("agent/reload", "").await;
+    assert_eq!(ports(&root).await, json!({"web": 81}));
+}

@@ -23,19 +23,21 @@ pub(super) fn check_change(call: &Call, change: &Proposed<'_>) -> Result<(), Ref
     let Proposed { all, before, after } = *change;
     let bytes_max = call.consul.item_bytes_max();
     // The right to remove a service includes its sidecar.
-    let leaves_with_parent = |id: &str| {
+    let is_removed_by_parent = |id: &str| {
         let parent = before.services.get(id).and_then(|service| service.parent_id());
-        let is_removed =
-            |id: &str| before.services.contains_key(id) && !after.services.contains_key(id);
-        is_removed(id) && parent.is_some_and(is_removed)
+        let parent = parent.and_then(|parent| before.services.get(parent));
+        !after.services.contains_key(id)
+            && parent.is_some_and(|parent| {
+                call.rights.require(Resource::Service, &parent.name, Level::Write).is_ok()
+            })
     };
     let mut owners = BTreeSet::new();
     for (one, other) in [(after, before), (before, after)] {
         let services =
-            one.services_beyond(other).filter(|service| !leaves_with_parent(&service.id));
+            one.services_beyond(other).filter(|service| !is_removed_by_parent(&service.id));
         owners.extend(services.map(|service| Some(service.name.as_str())));
         let checks =
-            one.checks_beyond(other).filter(|check| !leaves_with_parent(&check.service_id));
+            one.checks_beyond(other).filter(|check| !is_removed_by_parent(&check.service_id));
         owners.extend(checks.map(|check| one.owner_of(check)));
     }
     let node = call.consul.node_name();

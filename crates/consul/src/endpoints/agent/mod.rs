@@ -147,29 +147,36 @@ pub(crate) async fn register_service(call: &Call) -> Answer {
         service.token = call.token();
     }
     let refusal = match service.sidecar(&call.settings.datacenter) {
-        Ok(None) => return register(call, service, None).await,
-        Ok(sidecar) => match register(call, service.clone(), sidecar).await {
-            Err(refusal) if matches!(refusal.status.as_u16(), 400 | 403 | 413) => refusal,
-            // After a passing failure, the client must try again with its sidecar.
-            answer => return answer,
-        },
+        Ok(None) => return register(call, service, NewSidecar::Absent).await,
+        Ok(Some(sidecar)) => {
+            match register(call, service.clone(), NewSidecar::Valid(sidecar.into())).await {
+                Err(refusal) if matches!(refusal.status.as_u16(), 400 | 403 | 413) => refusal,
+                // After a passing failure, the client must try again with its sidecar.
+                answer => return answer,
+            }
+        }
         Err(refusal) => refusal,
     };
     // Earlier releases skipped every sidecar, so none may cost a service its registration.
     let warning = format!("skipped the sidecar_service of {:?}: {refusal}", service.id_or_name());
     let printable = |letter: char| if letter.is_ascii_graphic() { letter } else { ' ' };
     let warning = String::from_iter(warning.chars().take(WARNING_BYTES_MAX).map(printable));
-    let reply = register(call, service, None).await?;
+    let reply = register(call, service, NewSidecar::Skipped).await?;
     tracing::warn!("{warning}");
     Ok(reply.header("x-quorate-warning", warning))
 }
 
+/// The sidecar in a registration.
+enum NewSidecar {
+    Absent,
+    Valid(Box<Sidecar>),
+    Skipped,
+}
+
 /// Registers both, or neither.
-async fn register(
-    call: &Call,
-    mut service: ServiceDefinition,
-    mut sidecar: Option<Sidecar>,
-) -> Answer {
+async fn register(call: &Call, mut service: ServiceDefinition, sidecar: NewSidecar) -> Answer {
+    let is_skipped = matches!(sidecar, NewSidecar::Skipped);
+    let mut sidecar = if let NewSidecar::Valid(sidecar) = sidecar { Some(sidecar) } else { None };
     let settings = call.settings.sidecars();
     let mut count = service.checks.len() + usize::from(service.check != CheckDefinition::default());
     if let Some(sidecar) = &mut sidecar {
@@ -186,6 +193,9 @@ async fn register(
     let replaces = call.is_on("replace-existing-checks");
     let (scripts, agent) = (call.settings.scripts_of_clients(), Arc::clone(&call.consul.agent));
     edit(call, subject, move |part| {
+        if is_skipped {
+            part.remove_outdated_sidecar(&service, &settings.datacenter);
+        }
         let mut owners = vec![service.id_or_name().to_owned()];
         let mut added = part.add_service(service, scripts)?;
         if let Some(sidecar) = sidecar {
