@@ -183,3 +183,17 @@ async fn a_watch_outlasts_the_repair_of_a_header() {
     cluster.put(0, "key", "after").await;
     assert_eq!(values(&mut watch, 2).await, ["before", "after"]);
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn stalled_backups_give_way_to_a_new_one() {
+    let cluster = Cluster::start(1).await;
+    enlarge(&cluster).await;
+    let mut unread = Vec::new();
+    until("a third backup", async || {
+        unread.extend(cluster.maintenance(0).snapshot(wire::SnapshotRequest {}).await);
+        unread.len() == 3
+    })
+    .await;
+    assert!(cluster.log(0).contains("another backup took its place"));
+}

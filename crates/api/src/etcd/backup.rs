@@ -8,7 +8,7 @@ use quorate_database::backup::{Backup, BackupError, ClusterInfo, Member};
 use quorate_service::members::Members;
 use quorate_service::{Consistency, Gate, ServiceError};
 use quorate_store::Store;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_stream::StreamExt as _;
@@ -17,6 +17,7 @@ use tonic::Status;
 use tonic::codegen::BoxStream;
 
 use super::access::Access;
+use super::backup_slots::Slots;
 use super::cluster::members_to_wire;
 use super::error::{ApiError, to_status};
 use super::gate::EtcdGate;
@@ -26,10 +27,8 @@ use crate::proto::etcdserverpb as wire;
 
 /// Bytes of a message. etcd's have 32 KiB, but each one wakes two threads and the client.
 const MESSAGE_BYTES: usize = 256 << 10;
-/// Messages that wait for a slow client.
-const WAITING_MAX: usize = 8;
-/// Backups in progress at a time. Each delays the reuse of space in the store.
-const BACKUPS_MAX: usize = 2;
+/// Messages that wait for a slow client, besides two in the relay.
+const WAITING_MAX: usize = 6;
 /// The store is written at least every two seconds.
 const POLL: Duration = Duration::from_millis(50);
 const CHECKSUM_BYTES: u64 = 32;
@@ -37,13 +36,8 @@ const CHECKSUM_BYTES: u64 = 32;
 type Answer = Result<wire::SnapshotResponse, Status>;
 
 /// Starts backups.
-pub(super) struct Backups(Arc<Semaphore>);
-
-impl Default for Backups {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(BACKUPS_MAX)))
-    }
-}
+#[derive(Default)]
+pub(super) struct Backups(Arc<Slots>);
 
 impl Backups {
     /// Starts a backup of everything that was acknowledged until now. Without a leader, it has what
@@ -64,15 +58,18 @@ impl Backups {
     }
 
     async fn begin(&self, gate: &Gate) -> Result<mpsc::Receiver<Answer>, ApiError> {
-        let permit = Arc::clone(&self.0).try_acquire_owned();
-        let permit = permit.map_err(|_| ServiceError::TooManyRequests)?;
+        let permit = self.0.take().await.ok_or(ServiceError::TooManyRequests)?;
         let source = source(gate).await?;
-        let (sender, receiver) = mpsc::channel(WAITING_MAX);
+        let ((client, receiver), slots) = (mpsc::channel(1), Arc::clone(&self.0));
         tokio::spawn(async move {
-            let _permit = permit;
-            if let Err(status) = send(source, sender.clone()).await {
+            let (sender, messages) = mpsc::channel(WAITING_MAX);
+            let (relayed, sent) =
+                tokio::join!(slots.relay(messages, &client), send(source, sender));
+            // A stalled client does not read its error either.
+            drop(permit);
+            if let Err(status) = relayed.and(sent) {
                 // The client may have gone.
-                let _ = sender.send(Err(status)).await;
+                let _ = client.send(Err(status)).await;
             }
         });
         Ok(receiver)
@@ -125,7 +122,7 @@ async fn send(from: Source, messages: mpsc::Sender<Answer>) -> Result<(), Status
     let write = move || {
         let version = from.cluster.version.clone();
         let backup = Backup::new(&from.store, from.cluster)?;
-        let layout = backup.measure()?;
+        let layout = backup.measure_while(&|| !messages.is_closed())?;
         let (messages, remaining) = (&messages, layout.bytes());
         backup.write(&layout, &mut Messages { messages, version, remaining, message: Vec::new() })
     };

@@ -8,6 +8,7 @@ mod access;
 mod auth;
 mod auto_compaction;
 mod backup;
+mod backup_slots;
 mod callers;
 mod cluster;
 mod convert;

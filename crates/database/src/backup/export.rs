@@ -1,6 +1,6 @@
 //! Writes the content of a database as a snapshot file of etcd.
 
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::sync::Arc;
 
 use quorate_etcd_file as etcd;
@@ -72,7 +72,13 @@ impl Backup {
     /// # Errors
     /// The store cannot be read.
     pub fn measure(&self) -> Result<etcd::Layout, BackupError> {
-        etcd::Layout::measure(|writer| self.fill(writer))
+        self.measure_while(&|| true)
+    }
+
+    /// Internal: as `measure`, but fails as soon as the backup is no longer wanted.
+    #[doc(hidden)]
+    pub fn measure_while(&self, is_wanted: &dyn Fn() -> bool) -> Result<etcd::Layout, BackupError> {
+        etcd::Layout::measure(|writer| self.fill(writer, is_wanted))
     }
 
     /// Writes the snapshot file, with its checksum at the end.
@@ -80,11 +86,18 @@ impl Backup {
     /// # Errors
     /// The store cannot be read, or `out` fails.
     pub fn write(&self, layout: &etcd::Layout, out: &mut dyn Write) -> Result<(), BackupError> {
-        layout.write_snapshot(out, |writer| self.fill(writer))
+        layout.write_snapshot(out, |writer| self.fill(writer, &|| true))
     }
 
-    fn fill(&self, writer: &mut etcd::Writer<'_>) -> Result<(), BackupError> {
+    fn fill(
+        &self,
+        writer: &mut etcd::Writer<'_>,
+        is_wanted: &dyn Fn() -> bool,
+    ) -> Result<(), BackupError> {
         let records = self.content.records().map(|record| {
+            if !is_wanted() {
+                return Err(etcd::Error::Write(ErrorKind::BrokenPipe.into()).into());
+            }
             let (id, event) = record?;
             Ok::<_, BackupError>(key_record(id, event))
         });
