@@ -8,6 +8,7 @@
 //!   accept new leaves, also after several rotations.
 
 use rcgen::KeyPair;
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::Seconds;
@@ -183,6 +184,27 @@ impl Authority {
         self.retired.drain(..(self.retired.len() + 1).saturating_sub(RETIRED_MAX));
         let next = self.generate_next(now)?;
         self.succeeded_by(next, Handover::CrossSigned, now)
+    }
+
+    /// Identifies the keys of all trusted roots, from the oldest to the active one. Unlike a root's ID,
+    /// this stays the same for a new certificate.
+    pub(crate) fn key_digests(&self) -> Result<Vec<String>, AuthorityError> {
+        let of_root = |root: Root| colon_hex(&digest(&SHA256, &root.public_key).as_ref()[..16]);
+        self.certificates().map(|certificate| Root::parse(certificate).map(of_root)).collect()
+    }
+
+    /// Without so many of the oldest roots, and with a new one if none is left.
+    pub(crate) fn without_oldest(
+        mut self,
+        count: usize,
+        now: Seconds,
+    ) -> Result<Self, AuthorityError> {
+        if count > self.retired.len() {
+            self.lifetimes.check()?;
+            return self.rotated(Handover::DropOldRoots, now);
+        }
+        self.retired.drain(..count);
+        Ok(self)
     }
 
     fn check_room(&self, handover: Handover) -> Result<(), AuthorityError> {

@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use quorate_catalog::acl::{Level, Resource};
 use quorate_catalog::authorship::AUTHORITY;
-use quorate_catalog::formats::{GoDuration, now, random_uuid};
+use quorate_catalog::formats::{GoDuration, json, now, random_uuid};
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::store::document;
 use quorate_catalog::work::Steps;
-use quorate_consul_authority::{Authority, AuthorityError, KeyKind, Seconds, Signed};
-use quorate_registry::{Document, Registry, Scope, Stored, Verb};
+use quorate_consul_authority::{
+    Authority, AuthorityError, FormerKeys, Handover, KeyKind, Seconds, Signed,
+};
+use quorate_registry::{Document, Operation, Registry, Scope, Stored, Verb};
 use quorate_service::{BackendError, Consistency};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -23,7 +25,9 @@ use crate::consul::Consul;
 use crate::messages::SigningRequest;
 use crate::settings::AuthorityOptions;
 
-const DOCUMENT: &str = "state";
+pub(crate) const DOCUMENT: &str = "state";
+/// Its name has its version. It is apart, because servers of 0.4.0 drop unknown fields of the state.
+pub(crate) const FORMER_KEYS: &str = "former-keys-1";
 /// Attempts to change the authority while other servers do.
 const ATTEMPTS_MAX: usize = 8;
 /// Interval at which roots are pruned and renewed.
@@ -75,34 +79,54 @@ pub(crate) fn find(registry: &Registry) -> Option<Stored<Document>> {
     registry.document(AUTHORITY, DOCUMENT).cloned()
 }
 
+pub(crate) fn find_with_former_keys(registry: &Registry) -> (Option<Stored<Document>>, FormerKeys) {
+    let former = registry.document(AUTHORITY, FORMER_KEYS).map(|stored| json::stored(&stored.body));
+    (find(registry), former.unwrap_or_default())
+}
+
 /// Creates the authority from this server's settings, unless another server is faster.
 pub(crate) async fn create(consul: &Consul) -> Result<(), Refusal> {
     let options = consul.settings().connect.authority.clone()?;
     let record = Record::first(&options, now().unix_timestamp())
         .map_err(|error| Refusal::failed(format!("Invalid setting connect.ca_config: {error}")))?;
-    write(consul, Verb::Ensure, &record).await.map(drop)
+    // The settings may still have a key that was dropped before a restore.
+    let (_, former) = consul.store().read(find_with_former_keys).await?;
+    let record = record.changed(|authority| former.purge(authority, now().unix_timestamp()))?;
+    write(consul, vec![document(Verb::Ensure, AUTHORITY, DOCUMENT.to_owned(), &record)])
+        .await
+        .map(drop)
 }
 
-/// Returns whether the condition of the verb has held.
-async fn write(consul: &Consul, verb: Verb, record: &Record) -> Result<bool, Refusal> {
+/// Returns whether the conditions of the operations have held.
+async fn write(consul: &Consul, operations: Vec<Operation>) -> Result<bool, Refusal> {
     consul.start_mesh("the certificate authority").await?;
-    let operation = document(verb, AUTHORITY, DOCUMENT.to_owned(), record);
-    Ok(consul.store().write(vec![operation]).await?.is_ok())
+    Ok(consul.store().write(operations).await?.is_ok())
 }
 
 /// Stores what `plan` derives from the document and the time, unless that is `None` or the same.
 /// Returns the result of the plan.
-pub(crate) async fn update<P>(consul: &Consul, plan: P) -> Result<Option<Record>, Refusal>
+pub(crate) async fn update<P>(
+    consul: &Consul,
+    handover: Handover,
+    plan: P,
+) -> Result<Option<Record>, Refusal>
 where
     P: Fn(Option<&Stored<Document>>, Seconds) -> Result<Option<Record>, Refusal>,
 {
     for _ in 0..ATTEMPTS_MAX {
-        let stored = consul.store().read(find).await?;
+        let (stored, known) = consul.store().read(find_with_former_keys).await?;
         let Some(new) = plan(stored.as_ref(), now().unix_timestamp())? else { return Ok(None) };
-        if stored.as_ref().is_some_and(|old| Record::decode(old).as_ref() == Ok(&new)) {
+        let old = stored.as_ref().and_then(|old| Record::decode(old).ok());
+        let mut former = known.clone();
+        former.note(old.as_ref().map(|old| &old.authority), Some(&new.authority), handover);
+        let verb = Verb::SetAt(stored.map_or(0, |old| old.modify_index));
+        let mut operations = vec![document(verb, AUTHORITY, DOCUMENT.to_owned(), &new)];
+        if former != known {
+            operations.push(document(Verb::Set, AUTHORITY, FORMER_KEYS.to_owned(), &former));
+        } else if old.as_ref() == Some(&new) {
             return Ok(Some(new));
         }
-        if write(consul, Verb::SetAt(stored.map_or(0, |old| old.modify_index)), &new).await? {
+        if write(consul, operations).await? {
             let roots = new.authority.roots().map_err(Refusal::failed)?;
             let (active_root, trusted_roots) = (roots.active_root_id, roots.roots.len());
             tracing::info!(active_root, trusted_roots, "changed the certificate authority");
@@ -114,7 +138,7 @@ where
 
 /// Prunes and renews the roots, if that is due. `None` without an authority.
 async fn maintain(consul: &Consul) -> Result<Option<Record>, Refusal> {
-    update(consul, |stored, now| {
+    update(consul, Handover::CrossSigned, |stored, now| {
         let Some(stored) = stored else { return Ok(None) };
         Record::decode(stored)?.changed(|authority| authority.maintained(now)).map(Some)
     })

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use quorate_catalog::refusal::Refusal;
 use quorate_consul_mesh::{Salvage, stored};
-use quorate_registry::{Command, Registry, Row, Snapshot};
+use quorate_registry::{Command, Operation, Registry, Row, Snapshot};
 
 use crate::consul::{Consul, lock};
 use crate::settings::Settings;
@@ -60,24 +60,14 @@ impl MissingEntries {
     pub(crate) fn of(settings: &Settings, row_bytes_max: usize) -> Self {
         let mut missing = Self { rows: BTreeMap::new() };
         for entry in Salvage::of_settings(&settings.config_entries).entries {
-            // Only the registry knows the form of its rows.
-            let mut registry = Registry::default();
-            _ = registry.apply(0, Command::Transaction(vec![stored::bootstrap(&entry)]));
-            if let Err(error) = missing.add(&registry.snapshot(), row_bytes_max) {
-                tracing::error!(%error, name = entry.name(), "cannot store an entry of config_entries");
+            match rows_of(vec![stored::bootstrap(&entry)], row_bytes_max) {
+                Ok(rows) => missing.rows.extend(rows),
+                Err(error) => {
+                    tracing::error!(%error, name = entry.name(), "cannot store an entry of config_entries");
+                }
             }
         }
         missing
-    }
-
-    fn add(&mut self, snapshot: &Snapshot, row_bytes_max: usize) -> io::Result<()> {
-        Snapshot::read_commands(&snapshot.encode()[..], "", row_bytes_max, |command| {
-            if let Command::Stage { rows, .. } = command {
-                self.rows
-                    .extend(rows.into_iter().filter(|(_, row)| matches!(row, Row::Document(_))));
-            }
-            Ok(())
-        })
     }
 
     /// Drops the entries that this step of the restore brings.
@@ -88,4 +78,21 @@ impl MissingEntries {
             }
         }
     }
+}
+
+/// The documents that these operations write, as rows of a restore.
+pub(crate) fn rows_of(
+    operations: Vec<Operation>,
+    row_bytes_max: usize,
+) -> io::Result<Vec<(String, Row)>> {
+    // Only the registry knows the form of its rows.
+    let (mut registry, mut documents) = (Registry::default(), Vec::new());
+    _ = registry.apply(0, Command::Transaction(operations));
+    Snapshot::read_commands(&registry.snapshot().encode()[..], "", row_bytes_max, |command| {
+        if let Command::Stage { rows, .. } = command {
+            documents.extend(rows.into_iter().filter(|(_, row)| matches!(row, Row::Document(_))));
+        }
+        Ok(())
+    })?;
+    Ok(documents)
 }

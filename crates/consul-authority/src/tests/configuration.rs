@@ -127,3 +127,14 @@ fn the_forms_of_level_5_stay_readable() {
         sent
     );
 }
+
+#[test]
+fn version_1_of_the_former_keys_keeps_its_form() {
+    let authority = Authority::new(CLUSTER, &supplying(EC_KEY, EC_ROOT), NOW).unwrap();
+    let mut former = crate::FormerKeys::default();
+    former.note(Some(&authority), None, crate::Handover::DropOldRoots);
+    assert_eq!(
+        json!(former),
+        json!({"ended": [], "dropped": ["1c:f7:c6:f5:9e:9d:c9:73:39:a7:c4:d5:0b:0f:f0:11"]})
+    );
+}

@@ -5,7 +5,7 @@ use std::process::Command;
 use quorate_fuzz::{Random, number};
 
 use super::*;
-use crate::{AuthorityError, CLOCK_SKEW_MAX, Handover, Lifetimes};
+use crate::{AuthorityError, CLOCK_SKEW_MAX, FormerKeys, Handover, Lifetimes};
 
 const MINUTE: Seconds = 60;
 const STEPS: usize = 60;
@@ -167,4 +167,20 @@ fn rotations_stop_before_a_chain_is_too_long() {
     assert!(!accepts(&alone, &fifth) && !accepts(&fifth, &alone));
     let forced = first.clone().rotated(Handover::WithoutCrossSigning, NOW).unwrap();
     assert!(accepts(&forced, &first) && !accepts(&first, &forced));
+}
+
+#[test]
+fn a_drop_covers_a_root_that_had_already_ended() {
+    let (first, mut former) = (generated(), FormerKeys::default());
+    let both = first.clone().rotated(Handover::CrossSigned, NOW).unwrap();
+    let second = both.clone().maintained(NOW + 100 * 60 * MINUTE).unwrap();
+    former.note(Some(&both), Some(&second), Handover::CrossSigned);
+    assert_eq!(former.purge(both.clone(), NOW).unwrap(), both);
+
+    former.note(Some(&second), Some(&second), Handover::DropOldRoots);
+    assert_eq!(former.purge(both, NOW).unwrap(), second);
+    assert!(!accepts(&former.purge(first.clone(), NOW).unwrap(), &first));
+
+    former.note(Some(&second), Some(&first), Handover::CrossSigned);
+    assert_eq!(former.purge(first.clone(), NOW).unwrap(), first);
 }

@@ -155,7 +155,7 @@ pub(crate) async fn configure(call: &Call) -> Answer {
         Handover::CrossSigned if body.force_without_cross_signing => Handover::WithoutCrossSigning,
         handover => handover,
     };
-    let result = authority::update(&call.consul, |stored, now| match stored {
+    let result = authority::update(&call.consul, handover, |stored, now| match stored {
         _ if expected.is_some_and(|index| index != stored.map_or(0, |old| old.modify_index)) => {
             Ok(None)
         }
@@ -190,7 +190,7 @@ fn reconfigure(
 /// Without an authority, the new root is the first.
 pub(crate) async fn rotate(call: &Call) -> Answer {
     require_operator(call)?;
-    let rotated = authority::update(&call.consul, |stored, now| {
+    let rotated = authority::update(&call.consul, handover(call), |stored, now| {
         let Some(stored) = stored else { return Ok(None) };
         let record = Record::decode(stored)?;
         record.changed(|authority| authority.rotated(handover(call), now)).map(Some)

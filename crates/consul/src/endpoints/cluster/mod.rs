@@ -2,5 +2,6 @@
 
 pub(crate) mod members;
 pub(crate) mod operator;
+mod restored_roots;
 pub(crate) mod snapshot;
 pub(crate) mod usage;

@@ -17,6 +17,7 @@ use serde_json::json;
 use tokio::sync::{SemaphorePermit, mpsc};
 use tokio::task::spawn_blocking;
 
+use super::restored_roots::RestoredRoots;
 use crate::configured_entries::MissingEntries;
 use crate::exchange::{Answer, Call, Reply, with_leader_headers};
 
@@ -70,8 +71,10 @@ pub(crate) async fn restore(call: &Call) -> Answer {
         unpack(&archive, row_bytes_max, emit)
     });
     let mut missing = MissingEntries::of(&call.settings, request_bytes_max);
+    let mut roots = RestoredRoots::default();
     while let Some(mut command) = commands.recv().await {
         missing.note(&command);
+        roots.note(&command);
         if let Command::Restore { restore, rows: count } = &mut command {
             // Below that level, the entries of the settings wait for the first use of the mesh.
             if call.store().has_mesh_level().await? {
@@ -80,6 +83,11 @@ pub(crate) async fn restore(call: &Call) -> Answer {
                         .await?;
                     *count += 1;
                 }
+            }
+            let (rows, added) = roots.corrections(call.store(), row_bytes_max).await?;
+            if !rows.is_empty() {
+                write_step(call, Command::Stage { restore: restore.clone(), rows }).await?;
+                *count += added;
             }
             // The parts can take minutes.
             call.current_rights().await?.require(Resource::Acl, "", Level::Write)?;

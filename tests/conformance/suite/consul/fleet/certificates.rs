@@ -283,7 +283,7 @@ async fn only_a_snapshot_has_the_key_and_a_restore_brings_it_back() {
     let refused = root.ask("PUT", CONFIGURATION, &options(&json!({"RootCert": key}))).await;
     assert!(refused.status == 400 && !refused.body.contains(secret));
 
-    root.put("connect/ca/rotate?drop-old-roots", "").await;
+    root.put("connect/ca/rotate", "").await;
     let second = leaf_after(root, &first).await;
     assert_eq!(root.exchange("PUT snapshot", &archive).await.0, 200);
     let third = leaf_after(root, &second).await;
@@ -315,4 +315,33 @@ async fn a_leaf_is_renewed_and_never_served_after_its_end() {
     assert_eq!(agent.client.status("GET", &next, "").await, 500);
     server.restart();
     agent.client.until(LEAF, "/Service", "web").await;
+}
+
+#[tokio::test]
+async fn no_restore_trusts_a_dropped_root_again() {
+    let key = KeyPair::generate().unwrap().serialize_pem();
+    let server = Host::alone(&format!("connect {{ ca_config {{ private_key = {key:?} }} }}")).await;
+    let client = &server.client;
+    let save = async || client.exchange("GET snapshot", b"").await.1;
+    let unused = save().await;
+    let leaked = client.get("connect/ca/roots").await["Roots"][0]["SigningKeyID"].clone();
+    let while_active = save().await;
+    let successor = client.put("connect/ca/rotate", "").await["ActiveRootID"].clone();
+    let while_retired = save().await;
+    client.put(&format!("{CONFIGURATION}?drop-old-roots"), client.get(CONFIGURATION).await).await;
+    let after_drop = save().await;
+    for (archive, has_successor) in [
+        (&while_retired, true),
+        (&while_active, false),
+        (&unused, false),
+        (&while_active, false),
+        (&after_drop, true),
+    ] {
+        assert_eq!(client.exchange("PUT snapshot", archive).await.0, 200);
+        let roots = client.get("connect/ca/roots").await;
+        assert_eq!(roots["Roots"].as_array().unwrap().len(), 1);
+        assert_ne!(roots["Roots"][0]["SigningKeyID"], leaked);
+        assert_eq!(roots["ActiveRootID"] == successor, has_successor);
+    }
+    assert_eq!(chain_length(&client.get(LEAF).await), 1);
 }
