@@ -152,6 +152,9 @@ impl Backend {
         if self.format_level().await? >= needed {
             return Ok(());
         }
+        // An alarm would refuse the write for which the level rises.
+        let check = |machine: &KvMachine| machine.alarms().check_change(true);
+        self.gate().read(Consistency::Linearizable, check).await?.map_err(ServiceError::Kv)?;
         let missing = use_format(self.gate(), needed).await?;
         missing.map_or(Ok(()), |names| Err(BackendError::NotUpgraded(names)))
     }

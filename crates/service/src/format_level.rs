@@ -1,12 +1,15 @@
 //! Makes the cluster use the latest format when a client first needs it. Until then, its members can
 //! return to an earlier version of the program.
+//!
+//! A member asks by publishing its level, and the others answer with theirs. A request that not all
+//! answer is withdrawn, so that it does not raise the level when the last member returns.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_node::runtime::Handle;
 use quorate_raft::NodeId;
-use tokio::time::{Instant, interval, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::error::ServiceError;
 use crate::gate::{Consistency, Gate};
@@ -19,9 +22,9 @@ const PATIENCE_MS: u64 = 4000;
 const POLL_MS: u64 = 50;
 /// Interval at which a member looks whether another one needs the latest format, in milliseconds.
 const FOLLOW_MS: u64 = 1000;
-/// Looks after which a member repeats its unanswered request for the latest format. The others need
-/// up to two to answer.
-const ASK_AGAIN_LOOKS: u32 = 5;
+/// Looks after which a member withdraws a request whose client or member has gone. They take longer
+/// than [`PATIENCE_MS`].
+const ABANDONED_LOOKS: u32 = 6;
 
 /// Which members have published that they support the latest format.
 #[derive(Debug, Default)]
@@ -70,6 +73,13 @@ async fn support(gate: &Gate, consistency: Consistency) -> Result<Support, Servi
     gate.read(consistency, move |machine: &KvMachine| Support::of(machine, own)).await
 }
 
+/// Clears the levels that all members have published.
+async fn withdraw(gate: &Gate, attributes: MemberAttributes) -> Result<(), ServiceError> {
+    gate.propose(&Publication { attributes, format_level: 0, asks_for_levels: true })
+        .await
+        .map(drop)
+}
+
 /// Publishes that this member supports the latest format, asks the others for the same, and waits
 /// until the cluster uses at least the `needed` level. If it does not in time, returns the names of
 /// the members that run an earlier version, or are down.
@@ -80,7 +90,7 @@ pub async fn use_format(gate: &Gate, needed: u8) -> Result<Option<String>, Servi
     // A repeated request makes all members look missing for a moment.
     let mut fewest_missing = Vec::new();
     loop {
-        let Support { used, unpublished, missing, .. } =
+        let Support { used, unpublished, published, missing, .. } =
             support(gate, Consistency::Linearizable).await?;
         if used >= needed {
             return Ok(None);
@@ -89,7 +99,12 @@ pub async fn use_format(gate: &Gate, needed: u8) -> Result<Option<String>, Servi
             fewest_missing = missing;
         }
         if Instant::now() >= deadline {
-            return Ok(Some(fewest_missing.join(", ")));
+            if let Some(attributes) = published.or(unpublished) {
+                withdraw(gate, attributes).await?;
+            }
+            // The last answer may have come first.
+            let used = support(gate, Consistency::Linearizable).await?.used;
+            return Ok((used < needed).then(|| fewest_missing.join(", ")));
         }
         if let Some(attributes) = unpublished {
             let format_level = FORMAT_LEVEL;
@@ -107,30 +122,36 @@ pub async fn use_format(gate: &Gate, needed: u8) -> Result<Option<String>, Servi
 pub async fn support_latest_format(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) {
     let gate = Gate::new(handle, info);
     let mut pace = interval(Duration::from_millis(FOLLOW_MS));
+    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut was_unused, mut has_asked, mut unanswered) = (false, false, 0);
     loop {
         pace.tick().await;
-        let due = match support(&gate, Consistency::Stale).await {
+        let mut seen = support(&gate, Consistency::Stale).await;
+        if let Ok(Support {
+            used: ..FORMAT_LEVEL, is_asked_for: true, unpublished: Some(_), ..
+        }) = seen
+        {
+            // A member that catches up passes requests that were withdrawn since.
+            seen = support(&gate, Consistency::Linearizable).await;
+        }
+        let is_waiting = matches!(seen, Ok(Support { published: Some(_), .. }));
+        unanswered = if is_waiting { unanswered + 1 } else { 0 };
+        // If a proposal fails, a later look repeats it.
+        match seen {
             Ok(Support { used: FORMAT_LEVEL.., .. }) => break,
             // An earlier program on this member may have dropped some levels. So its first answer
             // asks again: all members must count the same publications.
             Ok(Support { is_asked_for: true, unpublished: Some(attributes), .. }) => {
-                Some((attributes, !has_asked))
+                let (format_level, asks_for_levels) = (FORMAT_LEVEL, !has_asked);
+                let publication = Publication { attributes, format_level, asks_for_levels };
+                has_asked |= gate.propose(&publication).await.is_ok();
             }
-            // A member that was upgraded after the request knows nothing of it.
-            Ok(Support { published: Some(attributes), .. }) => {
-                unanswered += 1;
-                (unanswered >= ASK_AGAIN_LOOKS).then_some((attributes, true))
+            Ok(Support { published: Some(attributes), .. }) if unanswered >= ABANDONED_LOOKS => {
+                _ = withdraw(&gate, attributes).await;
+                unanswered = 0;
             }
             Err(ServiceError::Stopped) => return,
-            Ok(_) | Err(_) => None,
-        };
-        if let Some((attributes, asks_for_levels)) = due {
-            let format_level = FORMAT_LEVEL;
-            let publication = Publication { attributes, format_level, asks_for_levels };
-            // If this fails, a later look repeats it.
-            has_asked |= gate.propose(&publication).await.is_ok();
-            unanswered = 0;
+            Ok(_) | Err(_) => {}
         }
         was_unused = true;
     }
@@ -140,5 +161,55 @@ pub async fn support_latest_format(handle: Handle<KvMachine>, info: Arc<ClusterI
             "the cluster now uses the latest format: members can no longer be downgraded to an \
              earlier version"
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use testkit_core::PATIENCE;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::test_member::{OTHER, OWN, cluster_info, start_member};
+
+    async fn publish(gate: &Gate, member_id: u64, format_level: u8) {
+        let attributes = MemberAttributes { member_id, ..MemberAttributes::default() };
+        let publication = Publication { attributes, format_level, asks_for_levels: false };
+        gate.propose(&publication).await.expect("it leads");
+    }
+
+    async fn upgraded(handle: &Handle<KvMachine>) -> Gate {
+        let gate = Gate::new(handle.clone(), cluster_info());
+        publish(&gate, OWN, 0).await;
+        publish(&gate, OTHER, 0).await;
+        gate
+    }
+
+    async fn current(gate: &Gate) -> Support {
+        support(gate, Consistency::Linearizable).await.expect("it leads")
+    }
+
+    #[tokio::test]
+    async fn a_refused_request_raises_no_level_when_the_last_member_is_ready() {
+        let running = start_member();
+        let gate = upgraded(running.handle()).await;
+        assert!(use_format(&gate, FORMAT_LEVEL).await.expect("it leads").is_some());
+        publish(&gate, OTHER, FORMAT_LEVEL).await;
+        assert_eq!(current(&gate).await.used, 0);
+    }
+
+    #[tokio::test]
+    async fn an_abandoned_request_is_withdrawn() {
+        let running = start_member();
+        let gate = upgraded(running.handle()).await;
+        publish(&gate, OWN, FORMAT_LEVEL).await;
+        tokio::spawn(support_latest_format(running.handle().clone(), cluster_info()));
+        let withdrawn = async {
+            let mut pace = interval(Duration::from_millis(POLL_MS));
+            while current(&gate).await.published.is_some() {
+                pace.tick().await;
+            }
+        };
+        timeout(PATIENCE, withdrawn).await.expect("in time");
     }
 }

@@ -417,3 +417,17 @@ async fn a_revoked_lease_and_a_return_to_etcd_are_reported() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_cluster_that_cannot_follow_keeps_its_format_level() {
+    let mut cluster = Cluster::prepare(1, QUICK);
+    let sample = flate2::read::GzDecoder::new(&include_bytes!("consul/level-3.tar.gz")[..]);
+    tar::Archive::new(sample).unpack(cluster.directory()).expect("an archive");
+    cluster.start_member(0);
+    cluster.wait_until_it_serves(0).await;
+    let step = Step { source: 1, action: Some(Action::Begin(())) }.encode_to_vec().into();
+    let request = FollowRequest { step, lists_leases: false };
+    let answer = MigrationClient::new(cluster.channel(0)).follow(request).await;
+    assert_eq!(answer.expect("its state").into_inner().source, 0);
+    assert_eq!(crate::upgrade::format_level(&cluster, 0).await, Some(3));
+}

@@ -210,7 +210,7 @@ async fn members_of_two_versions_share_users_and_the_registry() {
     }
 }
 
-/// A program of level 0 drops the request for a later format, so the member must repeat it.
+/// A program of level 0 drops the request for a later format, so the next one must ask anew.
 #[tokio::test]
 #[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
 async fn a_request_during_the_upgrade_succeeds_after_it() {

@@ -58,6 +58,23 @@ impl Proposable for StepCommand {
 }
 
 impl MigrationService {
+    /// Whether the step has an effect on a cluster that has never followed. No other may raise its level.
+    async fn would_begin(&self, author: Author, step: &[u8]) -> Result<bool, Status> {
+        let action = follow::Step::decode(step).ok().and_then(|step| step.action);
+        let begins = action == Some(follow::Action::Begin(()));
+        let check = move |machine: &KvMachine| {
+            // This member may only have lagged behind the rise.
+            let has_effect =
+                machine.format_level() >= FOLLOW_LEVEL || (begins && machine.is_unused());
+            machine.auth().check_root(author.requester()).map(|()| has_effect)
+        };
+        self.gate
+            .read(Consistency::Linearizable, check)
+            .await
+            .map_err(to_status)?
+            .map_err(to_status)
+    }
+
     async fn propose(&self, author: &Author, step: &[u8]) -> Result<(), Status> {
         if step.len() > self.gate.info().limits.request_bytes_max {
             return Err(to_status(ServiceError::RequestTooLarge));
@@ -69,6 +86,9 @@ impl MigrationService {
         let command = StepCommand(follow::command(author, step).into());
         let mut applied = self.gate.propose(&command).await;
         if applied == Err(ServiceError::NotCapable) {
+            if !self.would_begin(author.clone(), step).await? {
+                return Ok(());
+            }
             if let Some(missing) = use_format(&self.gate, FOLLOW_LEVEL).await.map_err(to_status)? {
                 return Err(Status::failed_precondition(format!(
                     "quorate: following etcd needs this version of quorate on all members: start or \

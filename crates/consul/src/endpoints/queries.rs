@@ -87,10 +87,7 @@ async fn write(call: &Call, id: String) -> Result<(), Refusal> {
         .workers
         .run(Steps::Long, move |_| query.check().map(|()| query.clone()))
         .await?;
-    if query.service.connect {
-        // An earlier server would answer with the service's own instances.
-        call.store().require_mesh_level("prepared queries with Connect").await?;
-    }
+    let uses_mesh = query.service.connect;
     let plan = move |registry: &Registry| {
         let all = registry.documents(COLLECTION, BY_ID);
         let mut outdated =
@@ -115,8 +112,14 @@ async fn write(call: &Call, id: String) -> Result<(), Refusal> {
         }
         query.check_name(registry)?;
         let removals = outdated.iter().flat_map(|it| json::stored::<Query>(&it.body).removal());
-        Ok(removals.chain(query.operations(Verb::Set)).collect())
+        Ok(Vec::from_iter(removals.chain(query.operations(Verb::Set))))
     };
+    if uses_mesh {
+        // A rise is final, so a query that would be refused must not cause it.
+        Refusal::check_names(&call.store().read(plan.clone()).await??)?;
+        // An earlier server would answer with the service's own instances.
+        call.store().require_mesh_level("prepared queries with Connect").await?;
+    }
     call.store().update(COLLECTION, plan).await.map(drop)
 }
 

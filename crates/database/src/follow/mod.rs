@@ -81,7 +81,8 @@ impl<H: Hooks> Database<H> {
     }
 
     /// Whether clients have never written a key, and have no lease.
-    fn is_unused(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_unused(&self) -> bool {
         self.following().source == 0
             && self.kv().revision() == Revision(1)
             && self.kv().lease_count() == 0

@@ -114,3 +114,33 @@ async fn the_data_of_format_level_3_opens() {
     assert_eq!(client.get("acl/policy/name/app").await["Rules"], "operator = \"read\"");
     assert_eq!(agents.cluster.get(0, "c/stored").await.unwrap(), Some(b"1".to_vec()));
 }
+
+#[tokio::test]
+async fn a_refused_request_keeps_the_format_level() {
+    let mut agents = Agents::prepare(1, &[], "acl { enabled = true }");
+    let sample = flate2::read::GzDecoder::new(&include_bytes!("level-3.tar.gz")[..]);
+    tar::Archive::new(sample).unpack(agents.cluster.directory()).unwrap();
+    agents.start_member(0);
+    let client = agents.clients[0].with("root");
+    client.until("kv/stored", "/0/Flags", 7).await;
+    let level = async || crate::upgrade::format_level(&agents.cluster, 0).await;
+    let query = json!({"Name": "q", "Service": {"Service": "web", "Connect": true}}).to_string();
+    let unknown = "query/11111111-2222-3333-4444-555555555555";
+    assert!(client.ask("PUT", unknown, &query).await.body.contains("non-existent"));
+    assert_eq!(level().await, Some(3));
+
+    let alarm = async |action: &str| {
+        let body = json!({"action": action, "memberID": 9, "alarm": "NOSPACE"}).to_string();
+        let address = agents.cluster.client_address(0);
+        let answer =
+            testkit::http_client::ask(&address, "POST", "/v3/maintenance/alarm", &[], &body);
+        assert_eq!(answer.await.status, 200);
+    };
+    alarm("ACTIVATE").await;
+    assert_ne!(client.status("POST", "query", &query).await, 200);
+    assert_ne!(client.status("GET", "agent/connect/ca/leaf/web", "").await, 200);
+    alarm("DEACTIVATE").await;
+    assert_eq!(level().await, Some(3));
+    client.until("agent/connect/ca/leaf/web", "/Service", "web").await;
+    assert!(level().await > Some(3));
+}

@@ -73,8 +73,9 @@ pub(crate) async fn write(call: &Call) -> Answer {
         method.kind = AuthMethod::decode(&old).kind;
     }
     method.check()?.check_issuer().await?;
+    // That check and the rise of the level can each take seconds.
+    call.current_rights().await?.require(Resource::Acl, "", Level::Write)?;
     call.store().require_mesh_level("auth methods").await?;
-    // Both steps can take seconds.
     call.current_rights().await?.require(Resource::Acl, "", Level::Write)?;
     let plan = move |registry: &Registry| method.plan_write(registry);
     let stored = written(call.store().update(COLLECTION, plan).await?);

@@ -58,6 +58,7 @@ async fn apply(call: &Call, change: Change, expected_index: Option<u64>) -> Resu
         if operations.is_empty() {
             return Ok(true);
         }
+        Refusal::check_names(&operations)?;
         call.consul.start_mesh("intentions and configuration entries").await?;
         if call.store().write(operations).await?.is_ok() {
             return Ok(true);
