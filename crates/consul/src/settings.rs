@@ -6,6 +6,7 @@ mod grpc;
 mod mesh;
 mod names;
 mod network;
+pub(crate) mod rejoin_age;
 mod security;
 mod sources;
 
@@ -124,7 +125,7 @@ pub struct Settings {
     /// The names of the settings that have no effect.
     #[serde(skip)]
     pub ignored: Vec<String>,
-    /// A line for each name that no version of Consul knows, and for each mistake about the mesh.
+    /// A line for each name that no version of Consul knows, and for each mistake that stops no start.
     #[serde(skip)]
     unknown: Vec<String>,
     /// A line for each sidecar that cannot be registered.
@@ -133,6 +134,8 @@ pub struct Settings {
     /// From `ports`, with any type: earlier releases started with every value.
     sidecar_min_port: serde_json::Value,
     sidecar_max_port: serde_json::Value,
+    /// With any type, for the same reason.
+    server_rejoin_age_max: serde_json::Value,
     pub(crate) domain: String,
     pub(crate) node_id: String,
     pub(crate) node_meta: BTreeMap<String, String>,
@@ -232,6 +235,11 @@ impl Settings {
         settings.unknown = unknown;
         settings.unknown.extend(settings.connect.authority.as_ref().err().map(ToString::to_string));
         settings.unknown.extend(settings.warnings_of_mesh());
+        let (_, mistakes) = settings.addresses_to_join();
+        settings
+            .unknown
+            .extend(mistakes.iter().map(|mistake| format!("skipped an entry of {mistake}")));
+        settings.unknown.extend(settings.warning_of_rejoin_age());
         settings.fill_in();
         settings.check()?;
         settings.skipped_sidecars = settings.configure(&mut Registrations::default())?;

@@ -9,6 +9,7 @@ use quorate_agent::files::{self, StateError};
 use quorate_agent::probes::Descriptors;
 use quorate_agent::{self as agent, Agent, Options};
 use quorate_catalog::definitions::member_of;
+use quorate_catalog::formats::now;
 use quorate_catalog::formats::{is_uuid, json, random_uuid};
 use quorate_catalog::refusal::Refusal;
 use quorate_catalog::store::Store;
@@ -75,6 +76,7 @@ impl Prepared {
         let mut settings = Settings::load(sources)?;
         settings.expand_templates()?;
         settings.warn();
+        settings.check_rejoin_age(data_directory, now().unix_timestamp())?;
         let mut registrations = agent::load(data_directory)?;
         settings.add_to(&mut registrations)?;
         if !settings.server {

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use quorate_agent::synchronize;
 use quorate_catalog::acl::tokens;
+use quorate_catalog::formats::now;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -20,7 +21,7 @@ use crate::authority;
 use crate::consul::{Consul, Role, Server};
 use crate::endpoints::catalog::proxies;
 use crate::remote::catalog::RemoteCatalog;
-use crate::settings::texts;
+use crate::settings::{rejoin_age, texts};
 
 /// Interval at which expired tokens are removed.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
@@ -79,8 +80,20 @@ impl Consul {
             authority::keep_up(self),
             entries::run(self),
             self.expire_tokens(),
+            self.record_last_seen(),
             with_links
         );
+    }
+
+    async fn record_last_seen(&self) {
+        loop {
+            let (settings, directory) = (self.settings(), self.memory.path.with_file_name(""));
+            let record = move || settings.record_last_seen(&directory, now().unix_timestamp());
+            if let Ok(Err(error)) = spawn_blocking(record).await {
+                tracing::warn!(%error, "cannot record the time for server_rejoin_age_max");
+            }
+            sleep(rejoin_age::RECORD_INTERVAL).await;
+        }
     }
 
     async fn expire_tokens(&self) {

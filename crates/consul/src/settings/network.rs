@@ -132,19 +132,38 @@ impl Settings {
                 .ok_or_else(|| invalid("addresses.dns", "DNS needs an IP address"))?,
             seeds: Vec::new(),
         };
+        let (addresses, mistakes) = self.addresses_to_join();
+        network.seeds =
+            addresses.iter().filter_map(|word| network.entrances(word)).flatten().collect();
+        match mistakes.into_iter().next() {
+            Some(mistake) if addresses.is_empty() => Err(mistake),
+            _ => Ok(network),
+        }
+    }
+
+    /// The usable addresses of `retry_join`, and why the others are skipped.
+    pub(super) fn addresses_to_join(&self) -> (Vec<String>, Vec<SettingsError>) {
+        let (mut addresses, mut mistakes) = (Vec::new(), Vec::new());
         for text in &self.retry_join {
-            if let Some(provider) = text.split_whitespace().find(|it| it.starts_with("provider=")) {
+            // The other words can be secrets.
+            if let Some(provider) =
+                text.split_whitespace().find(|word| word.starts_with("provider="))
+            {
                 let problem = "joining through a cloud provider's API is not supported: list the servers, or a name that resolves to them";
-                return Err(invalid("retry_join", format!("{provider}: {problem}")));
+                mistakes.push(invalid("retry_join", format!("{provider}: {problem}")));
+                continue;
             }
-            for word in words("retry_join", text)? {
-                let refuse = || {
-                    invalid("retry_join", format!("{word:?} is not a host with an optional port"))
-                };
-                network.seeds.extend(network.entrances(&word).ok_or_else(refuse)?);
+            let expanded = words("retry_join", text).map_err(|mistake| mistakes.push(mistake));
+            for word in expanded.unwrap_or_default() {
+                if host_and_port(&word).is_some() {
+                    addresses.push(word);
+                } else {
+                    let problem = format!("{word:?} is not a host with an optional port");
+                    mistakes.push(invalid("retry_join", problem));
+                }
             }
         }
-        Ok(network)
+        (addresses, mistakes)
     }
 
     pub(super) fn urls(
@@ -262,5 +281,17 @@ mod tests {
             refused.starts_with("retry_join: provider=aws: ") && !refused.contains("=b"),
             "{refused}"
         );
+    }
+
+    #[test]
+    fn a_bad_address_to_join_is_skipped_unless_no_other_is_left() {
+        for bad in ["a:", "a:99999", "{{ Unknown }}", "provider=aws secret_access_key=hidden"] {
+            let text = format!(r#"retry_join = ["{bad}", "b:9"]"#);
+            assert_eq!(seeds(&text).unwrap(), "b:9");
+            let warning =
+                String::from_iter(Settings::load(&[Source::Text(text)]).unwrap().warnings());
+            assert!(warning.contains("retry_join") && !warning.contains("hidden"), "{warning}");
+            assert!(seeds(&format!(r#"retry_join = ["{bad}"]"#)).is_err(), "{bad}");
+        }
     }
 }
