@@ -67,6 +67,8 @@ impl Node {
         self.log.truncations = 0;
         self.log.configuration_epoch = 1;
         self.reported_configuration = 1;
+        // The explorer tries the answers of all members anyway.
+        self.doubt.iter_mut().for_each(|doubt| doubt.caller = None);
         self.durability.canonicalise(clock);
         match &mut self.role {
             RoleState::Follower { leader: Some((_, heard_at)) } => {
@@ -96,6 +98,12 @@ impl Node {
             envelope.to = name(envelope.to);
         }
         self.durability.order_candidacy();
+        if let Some(doubt) = &mut self.doubt {
+            doubt.caller = doubt.caller.map(&name);
+            for peers in [&mut doubt.reached, &mut doubt.answered] {
+                *peers = peers.iter().copied().map(&name).collect();
+            }
+        }
         match &mut self.role {
             RoleState::Follower { leader } => {
                 *leader = leader.map(|(leader, heard_at)| (name(leader), heard_at));

@@ -7,7 +7,8 @@
 //! - to a candidate of an earlier term (`Node::answer_stale`);
 //! - if it has voted for another candidate in this term or knows its leader, or if the candidate's
 //!   log is behind its own ([`Node::handle_vote_request`]);
-//! - after it lost its disk ([`quarantine`](crate::quarantine)).
+//! - after it lost its disk ([`quarantine`](crate::quarantine)), or while that may be a copy
+//!   ([`doubt`](crate::doubt)).
 
 use alloc::collections::BTreeMap;
 use core::cmp::Reverse;
@@ -43,7 +44,8 @@ impl Node {
 
     fn may_campaign(&self) -> bool {
         let leads = matches!(self.role, RoleState::Leader(_));
-        let may = self.is_electable() && !self.config.quarantined && self.owed().is_none();
+        let remembers = !self.config.quarantined && self.owed().is_none() && !self.is_doubtful();
+        let may = self.is_electable() && remembers;
         may && !leads && self.fault.is_none() && !self.disk_is_stalled() && !self.keeps_promise()
     }
 

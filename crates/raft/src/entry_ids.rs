@@ -98,6 +98,11 @@ impl EntryIds {
         (self.contains(common) && other.contains(common)).then_some(common)
     }
 
+    /// The last entry of an earlier term than this one.
+    pub fn last_before(&self, term: Term) -> Option<EntryId> {
+        self.last_of(self.runs.iter().rfind(|run| run.term < term)?.term)
+    }
+
     fn last_of(&self, term: Term) -> Option<EntryId> {
         let run = self.runs.iter().position(|run| run.term == term)?;
         let next = self.runs.get(run + 1);

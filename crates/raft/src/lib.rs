@@ -116,6 +116,7 @@ mod canonical;
 mod config;
 mod configuration;
 mod configuration_change;
+pub mod doubt;
 mod durability;
 mod election;
 mod entry_ids;

@@ -6,6 +6,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::config::{Config, ElectionTimeout, Replication};
+use crate::doubt::Doubt;
 use crate::durability::Durability;
 use crate::fault::Fault;
 use crate::leader::Leader;
@@ -60,6 +61,8 @@ pub struct Node {
     pub(crate) reborn: BTreeSet<NodeId>,
     /// `None` unless the member started with a damaged log.
     pub(crate) loss: Option<Loss>,
+    /// `None` unless its disk may be an outdated copy.
+    pub(crate) doubt: Option<Box<Doubt>>,
     hand_out_allowed: HandOut,
     /// Refuses proposals, forwarded ones included.
     pub(crate) overloaded: bool,
@@ -139,6 +142,7 @@ impl Node {
             loads: Loads::default(),
             reborn: BTreeSet::new(),
             loss: None,
+            doubt: None,
             hand_out_allowed: HandOut::default(),
             overloaded: false,
             ready: Ready::default(),
@@ -212,6 +216,10 @@ impl Node {
         let Envelope { group, from, to, term, message } = envelope;
         let ours = group == self.config.group && to == self.config.id && from != self.config.id;
         if self.fault.is_some() || !ours || self.abstains_from(&message) {
+            return;
+        }
+        if let Some(doubt) = &mut self.doubt {
+            doubt.caller = Some(from);
             return;
         }
         self.notice_resignation(from, &message);

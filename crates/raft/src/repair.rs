@@ -81,12 +81,15 @@ pub(crate) struct Loss {
     owed: Option<EntryId>,
     /// The last entry that a leader was told of since the start.
     acknowledged: LogIndex,
+    /// The end of the log when the debt ended.
+    paid_at: LogIndex,
 }
 
 impl Node {
     /// Reports that the log once ended with `last`, and has lost that end. Call it before any input.
     pub fn owe(&mut self, last: EntryId) {
-        self.loss = Some(Loss { owed: Some(last), acknowledged: LogIndex(0) });
+        self.loss =
+            Some(Loss { owed: Some(last), acknowledged: LogIndex(0), paid_at: LogIndex(0) });
         self.settle_debt();
     }
 
@@ -116,7 +119,7 @@ impl Node {
     /// continue its log, or if they would replace entries that are committed or that a leader was
     /// told of since the start.
     pub fn restore_entries(&mut self, term: Term, previous: EntryId, entries: Vec<Entry>) -> bool {
-        let Some(Loss { owed: Some(_), acknowledged }) = self.loss else { return false };
+        let Some(Loss { owed: Some(_), acknowledged, .. }) = self.loss else { return false };
         let is_fixed = previous.index < acknowledged.max(self.log.commit());
         if self.fault.is_some() || is_fixed || !self.log.contains(previous) {
             return false;
@@ -166,6 +169,10 @@ impl Node {
         Adoption::Accepted
     }
 
+    pub(crate) fn paid_at(&self) -> LogIndex {
+        self.loss.map_or(LogIndex(0), |loss| loss.paid_at)
+    }
+
     fn learn_term(&mut self, term: Term) {
         if term > self.term() {
             self.become_follower(term, None);
@@ -190,6 +197,9 @@ impl Node {
         let last = self.log.last_id();
         let Some(loss) = &mut self.loss else { return };
         let is_settled = loss.owed.take_if(|owed| *owed <= last).is_some();
+        if is_settled {
+            loss.paid_at = last.index;
+        }
         let follows = matches!(self.role, RoleState::Follower { .. });
         if is_settled && follows && self.log.configuration().is_sole_voter(self.config.id) {
             self.election_due = self.now;

@@ -9,6 +9,8 @@
 mod arguments;
 /// The members, their disks and their clock: the smallest possible host of a `Node`.
 mod cluster;
+/// Prepared and copied disks, and the questions of doubtful members.
+mod disks;
 /// The limits that a script can set.
 mod limits;
 /// A member with its disk.
@@ -117,6 +119,11 @@ fn restart() {
 #[test]
 fn quarantine() {
     run_scripts("quarantine");
+}
+
+#[test]
+fn doubt() {
+    run_scripts("doubt");
 }
 
 #[test]

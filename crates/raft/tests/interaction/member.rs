@@ -9,7 +9,7 @@ use quorate_raft::{
 };
 
 /// The data that survives a crash.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
     pub(crate) hard_state: HardState,
     pub(crate) snapshot: SnapshotMeta,
@@ -32,6 +32,8 @@ pub(crate) struct Member {
     /// The number of its starts.
     pub(crate) life: u64,
     pub(crate) disk: Disk,
+    /// An earlier copy of the disk.
+    pub(crate) image: Option<Disk>,
     /// Whether it has ever lost a disk.
     pub(crate) has_lost_a_disk: bool,
     /// Writes that are not acknowledged, oldest first.
@@ -130,6 +132,7 @@ impl Member {
             node: None,
             life: 0,
             disk,
+            image: None,
             has_lost_a_disk: false,
             writes: VecDeque::new(),
             loads: VecDeque::new(),

@@ -5,12 +5,13 @@ use std::error::Error;
 
 use goldenscript::Context;
 use quorate_raft::{
-    Config, ConfigurationChange, ElectionTimeout, Entry, EntryId, Envelope, GroupId, HandOut,
-    HardState, LeaseReads, LogIndex, Message, NodeId, Payload, Term,
+    Config, ConfigurationChange, ElectionTimeout, Entry, Envelope, GroupId, HandOut, LeaseReads,
+    LogIndex, Message, NodeId, Payload, Term,
 };
 
 use crate::arguments::{By, Id, Lease, Priorities, Step, Switch};
 use crate::cluster::{Cluster, Manual};
+use crate::disks::write_disk;
 use crate::limits::set_limit;
 use crate::network::Filter;
 use crate::print;
@@ -157,6 +158,14 @@ pub(crate) enum Verb {
     Rejoin { node: u64 },
     /// Reinstates a quarantined member by an entry, if the leader may do that now.
     Reinstate { leader: u64, node: u64 },
+    /// Copies a member's disk.
+    Image { node: u64 },
+    /// Starts a member from that copy, as a doubtful member.
+    Restore { node: u64 },
+    /// Lets a doubtful member ask these peers, in this order.
+    Ask { node: u64, peers: Vec<u64> },
+    /// Lets a doubtful member give up the peers that have not answered.
+    Vouch { node: u64 },
 
     /// Delivers the messages that are under way now.
     Deliver {
@@ -407,6 +416,12 @@ impl Script {
             Verb::Wipe { node } => cluster.member(NodeId(*node)).lose_disk(),
             Verb::Rejoin { node } => cluster.rejoin(NodeId(*node)),
             Verb::Reinstate { leader, node } => cluster.reinstate(NodeId(*leader), NodeId(*node)),
+            Verb::Image { node } => cluster.copy_disk(NodeId(*node)),
+            Verb::Restore { node } => cluster.restore(NodeId(*node)),
+            Verb::Ask { node, peers } => {
+                peers.iter().for_each(|peer| cluster.ask(NodeId(*node), NodeId(*peer)));
+            }
+            Verb::Vouch { node } => cluster.vouch(NodeId(*node)),
             other => self.run_network(other)?,
         }
         Ok(())
@@ -525,31 +540,6 @@ impl Script {
 
 fn set_manual(manual: &mut bool, by: Option<By>) {
     *manual = by.map_or(*manual, |by| by == By::Script);
-}
-
-fn write_disk(
-    cluster: &mut Cluster,
-    id: NodeId,
-    term: u64,
-    vote: Option<u64>,
-    log: &str,
-    snapshot: Option<Id>,
-) -> Result<(), Box<dyn Error>> {
-    cluster.crash(id);
-    let disk = &mut cluster.member(id).disk;
-    disk.hard_state = HardState { term: Term(term), vote: vote.map(NodeId) };
-    disk.entries.clear();
-    if let Some(snapshot) = snapshot {
-        disk.snapshot.last = snapshot.0;
-    }
-    for (at, term) in log.split('/').filter(|term| !term.is_empty()).enumerate() {
-        let index = disk.snapshot.last.index.0 + at as u64 + 1;
-        let id = EntryId::new(term.parse()?, index);
-        disk.entries.push(Entry { id, payload: Payload::Empty });
-    }
-    cluster.restart(id);
-    cluster.output.clear();
-    Ok(())
 }
 
 fn parse_entries(text: &str) -> Result<Vec<Entry>, Box<dyn Error>> {

@@ -21,6 +21,12 @@ impl<P, R, S> Host<P, R, S> {
         self.repair.owe(&mut self.replica, remains);
     }
 
+    /// Reports that the disk [may be an outdated copy](quorate_raft::doubt). Call it before any event,
+    /// at each start until [`Report::Trusted`](crate::repair::Report::Trusted).
+    pub fn doubt(&mut self) {
+        self.repair.doubt(&mut self.replica);
+    }
+
     /// Reports that the state machine is an empty stand-in, with `Recovered::applied` at the log's
     /// snapshot. The member votes and appends. It applies and serves nothing until it has
     /// [adopted](Self::adopt) a state, or received a snapshot. Call it before any event.

@@ -77,6 +77,12 @@ impl Debt {
         }
     }
 
+    /// Restores this log from now on, which is at least as up to date as the old one. The own log
+    /// may name none of its members.
+    pub(super) fn seek(&mut self, ids: EntryIds, configuration: Configuration) {
+        (self.ids, self.configuration) = (ids, configuration);
+    }
+
     pub(super) fn wanted_state(&self) -> Option<&Wanted> {
         self.wanted_state.as_ref()
     }

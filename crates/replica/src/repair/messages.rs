@@ -52,9 +52,10 @@ pub struct LogAnswer {
     pub commit: LogIndex,
     /// The entry before its log, and all entries in it, durable or not.
     pub ids: EntryIds,
-    /// Its latest configuration.
+    /// Its latest configuration, with all [possible members](quorate_raft::Node::possible_members).
     pub configuration: Configuration,
-    /// Whether it owes entries, and may still find copies of some.
+    /// Whether it owes entries, and may still find copies of some; or
+    /// [may have an original](quorate_raft::Node::may_have_original) that knows more.
     pub is_searching: bool,
     /// Copies of some of the requested entries, in any order.
     pub entries: Vec<Entry>,
@@ -95,6 +96,8 @@ pub enum RepairEvent {
     StateWorked(Mending),
     /// A [`RepairAction::FetchState`] brought no state.
     FetchFailed,
+    /// An operator lets a doubtful member continue without the members that do not answer.
+    Vouched,
 }
 
 /// Work for the host.
@@ -144,6 +147,8 @@ pub enum Report {
     StateWaits,
     /// The state is intact again.
     StateMended,
+    /// A doubtful member durably remembers its promises again. The next start needs no doubt.
+    Trusted,
 }
 
 /// The damage that a member knows of.
@@ -158,6 +163,10 @@ pub struct RepairStatus {
     pub damaged_entries: Vec<EntryId>,
     /// The condition of its state machine.
     pub state: Condition,
+    /// Whether its disk may be a copy, until [`Report::Trusted`].
+    pub is_doubtful: bool,
+    /// The members whose answers it needs before it takes part in its group.
+    pub unheard: BTreeSet<NodeId>,
 }
 
 /// The condition of a state machine.

@@ -30,6 +30,9 @@
 //!
 //! In every state the member votes, and appends what its leader sends. No step needs a leader.
 //!
+//! A member whose disk [may be a copy](crate::Host::doubt) does not know where its log ended. It first
+//! asks all peers, and only then votes, and owes what it lacks.
+//!
 //! # The host's duties
 //!
 //! - Before any event, pass the log's remains to [`Host::owe`](crate::Host::owe), and call
@@ -42,6 +45,7 @@
 //!   readable entries, and a [`Question::State`] with [`Mender::lend`].
 
 mod debt;
+mod doubt;
 mod fetch;
 mod holes;
 mod inquiry;
@@ -55,6 +59,7 @@ use quorate_raft::repair::Remains;
 use quorate_raft::{LogIndex, Millis, NodeId, Role};
 
 use self::debt::Debt;
+use self::doubt::Doubt;
 use self::fetch::Fetch;
 use self::holes::Holes;
 pub use self::mender::{Mender, Mending, OnDamage};
@@ -72,6 +77,8 @@ const HAND_OVER_MS: u64 = 3000;
 /// The repairs of one member.
 #[derive(Debug, Default)]
 pub(crate) struct Repair {
+    /// Until the member remembers all its promises again.
+    doubt: Option<Box<Doubt>>,
     debt: Option<Debt>,
     holes: Holes,
     state: State,
@@ -119,11 +126,22 @@ impl Repair {
         self.debt = Some(Debt::new(remains));
     }
 
+    pub(crate) fn doubt(&mut self, replica: &mut Replica) {
+        replica.node_mut().doubt();
+        self.doubt = Some(Box::default());
+    }
+
     pub(crate) fn handle(&mut self, now: Millis, replica: &mut Replica, event: RepairEvent) {
         let context = &mut Context { now, replica, outbox: &mut self.outbox };
         match event {
             RepairEvent::Answered { peer, round, answer } => {
-                self.debt.iter_mut().for_each(|debt| debt.answered(context, peer, round, &answer));
+                match self.doubt.as_mut().filter(|doubt| !doubt.is_settled) {
+                    Some(doubt) => doubt.answered(context, peer, round, &answer),
+                    None => self
+                        .debt
+                        .iter_mut()
+                        .for_each(|debt| debt.answered(context, peer, round, &answer)),
+                }
                 self.holes.answered(context, peer, round, &answer);
                 self.state.answered(peer, round, answer);
             }
@@ -132,6 +150,9 @@ impl Repair {
             RepairEvent::EntryMended(entry) => self.holes.mended(context, entry),
             RepairEvent::StateDamaged => self.state.damaged(),
             RepairEvent::StateWorked(mending) => self.state.worked(context, mending),
+            RepairEvent::Vouched => {
+                self.doubt.iter_mut().for_each(|doubt| doubt.is_vouched_for = true);
+            }
             RepairEvent::FetchFailed => self.fetch.failed(now),
         }
     }
@@ -148,8 +169,12 @@ impl Repair {
         if self.is_idle() {
             return;
         }
+        self.step_doubt(now, replica);
         let context = &mut Context { now, replica, outbox: &mut self.outbox };
-        self.debt.take_if(|debt| debt.step(context).is_break());
+        // A debt relies on the member's term, which a copy may have forgotten.
+        if !context.replica.node().is_doubtful() {
+            self.debt.take_if(|debt| debt.step(context).is_break());
+        }
         self.holes.step(context);
         self.state.step(context);
         let of_debt = self.debt.as_ref().and_then(Debt::wanted_state);
@@ -164,16 +189,40 @@ impl Repair {
         }
     }
 
+    fn step_doubt(&mut self, now: Millis, replica: &mut Replica) {
+        let Some(doubt) = &mut self.doubt else { return };
+        let context = &mut Context { now, replica, outbox: &mut self.outbox };
+        doubt.step(context);
+        let node = context.replica.node();
+        if doubt.is_settled
+            && let Some((best, configuration)) = doubt.best.take()
+            && node.owed() == Some(best.last())
+        {
+            self.debt
+                .get_or_insert_with(|| Debt::new(Remains::new(best.clone())))
+                .seek(best, configuration);
+        }
+        if node.remembers_promises() {
+            self.doubt = None;
+            context.report(Report::Trusted);
+        }
+    }
+
     fn is_idle(&self) -> bool {
-        self.debt.is_none() && self.holes.is_idle() && self.state.is_idle() && self.fetch.is_idle()
+        self.doubt.is_none()
+            && self.debt.is_none()
+            && self.holes.is_idle()
+            && self.state.is_idle()
+            && self.fetch.is_idle()
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
         if self.is_idle() {
             return None;
         }
-        let of_debt = self.debt.as_ref().and_then(Debt::next_deadline);
-        let all = [of_debt, self.holes.next_deadline(), self.state.next_deadline()];
+        let of_doubt = self.doubt.as_deref().and_then(Doubt::next_deadline);
+        let of_log = of_doubt.or_else(|| self.debt.as_ref()?.next_deadline());
+        let all = [of_log, self.holes.next_deadline(), self.state.next_deadline()];
         all.into_iter().flatten().chain(self.fetch.next_deadline()).min()
     }
 
@@ -192,7 +241,8 @@ impl Repair {
         let mut answer = LogAnswer::new(status.role.term, node.entry_ids());
         answer.leads = status.role.role == Role::Leader;
         answer.commit = status.commit;
-        answer.configuration = node.configuration().clone();
+        answer.configuration = node.possible_members();
+        answer.is_searching = node.may_have_original();
         if let Some(debt) = self.debt.as_ref().filter(|_| node.owed().is_some()) {
             debt.describe(from, to, &mut answer);
         }
@@ -204,6 +254,8 @@ impl Repair {
         let debt = self.debt.as_ref().filter(|_| owed.is_some());
         RepairStatus {
             owed,
+            is_doubtful: self.doubt.is_some(),
+            unheard: replica.node().unheard_members(),
             waits_for: debt.map(Debt::waits_for).unwrap_or_default(),
             damaged_entries: self.holes.entries(),
             state: match replica.lacks_state() {

@@ -1,6 +1,8 @@
 //! Each path in the diagram of `quorate_replica::repair`. The test plays the disk and the peers of
 //! member 1.
 
+mod doubt;
+
 use std::sync::Arc;
 
 use quorate_raft::repair::Remains;

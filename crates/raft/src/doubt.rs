@@ -1,0 +1,234 @@
+//! A member whose disk may be an outdated copy, such as a restored snapshot.
+//!
+//! Such a member may have forgotten its latest votes and acknowledgements. It is *doubtful*
+//! ([`Node::doubt`]): it ignores all messages, and does not campaign. To its group it looks as if it
+//! were down. Its host meanwhile asks every other member for its term and its last entry.
+//!
+//! - A forgotten vote went to a candidate, which had stored its term before it asked. So the member
+//!   takes the highest term of all, and gives no vote in it.
+//! - A forgotten acknowledgement matters only if the entry is on another disk too. So the member
+//!   [owes](crate::repair) the most up-to-date of all logs, and votes as if it had that log.
+//!
+//! It then keeps every promise of its original, and is an ordinary member again. Doubtful members
+//! answer too, so a whole group can move: the one with the most up-to-date log owes nothing, and wins
+//! the election. An entry is lost only if no member has it any more.
+//!
+//! # Whom it asks
+//!
+//! It asks the members that the most up-to-date log names, because its own list may be outdated. That
+//! includes learners: the original may have promoted one, and no other voter may know. So a host
+//! must add each voter as a learner first. It also includes a member whose removal may not be
+//! committed, which can still have won the original's vote ([`Node::possible_members`]).
+//!
+//! # Why it asks twice
+//!
+//! The answers are from different moments. With five voters, n2 could miss its own vote:
+//!
+//! ```text
+//!   n1 campaigns in term 2. n2 votes for it, and is rolled back. n3, n4 and n5 tell n2 of term 1.
+//!   n3 votes for n1, which wins, and is rolled back as well. It tells n2 of term 1.
+//! ```
+//!
+//! The second pass begins after n1's answer, and so finds term 2 at n3.
+//!
+//! That argument needs n1's answer to be its last word. If n1 is a copy too, its original may still
+//! run, and use n2's promises later. So a copy's answer counts only once that copy has reached all
+//! members, which then no longer hear its original ([`Node::may_have_original`]).
+//!
+//! # The host's duties
+//!
+//! - Store the doubt, and repeat it at each start, until [`Node::remembers_promises`].
+//! - Before a member answers a doubtful peer, it must stop hearing that peer's original for good.
+//! - After [`Heard::NewPass`], drop the answers to earlier questions.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+
+use crate::configuration::Configuration;
+use crate::node::Node;
+use crate::quorum::is_quorum;
+use crate::types::{EntryId, HardState, NodeId, Term};
+
+/// What follows from a peer's answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Heard {
+    /// Further members must answer.
+    Waiting,
+    /// All members must be asked again.
+    NewPass,
+    /// The member is not doubtful any more. It may [owe](Node::owed) entries.
+    Settled,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Pass {
+    First,
+    Second,
+}
+
+/// What a doubtful member has learned.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Doubt {
+    pass: Pass,
+    /// The peers that have answered at all, and so no longer hear the original.
+    pub(crate) reached: BTreeSet<NodeId>,
+    /// The peers whose answers count for this pass.
+    pub(crate) answered: BTreeSet<NodeId>,
+    /// The highest of all.
+    term: Term,
+    /// The end of the most up-to-date log, and its possible members.
+    last: EntryId,
+    configuration: Configuration,
+    /// The sender of the latest message. All members that the log names may have been replaced.
+    pub(crate) caller: Option<NodeId>,
+}
+
+impl Doubt {
+    fn peers(&self, own: NodeId) -> BTreeSet<NodeId> {
+        let mut peers = self.configuration.replicas();
+        peers.remove(&own);
+        peers
+    }
+
+    fn begin(&mut self, pass: Pass) -> Heard {
+        self.pass = pass;
+        self.answered.clear();
+        Heard::NewPass
+    }
+}
+
+impl Node {
+    /// Reports that this member's disk may be an outdated copy. Call it before any input.
+    pub fn doubt(&mut self) {
+        let configuration = self.possible_members();
+        if configuration.replicas().iter().eq([&self.config.id]) {
+            // No other member could know more.
+            return;
+        }
+        self.doubt = Some(Box::new(Doubt {
+            pass: Pass::First,
+            reached: BTreeSet::new(),
+            answered: BTreeSet::new(),
+            term: self.term(),
+            last: self.log.last_id(),
+            configuration,
+            caller: None,
+        }));
+    }
+
+    /// Whether this member still waits for answers.
+    pub fn is_doubtful(&self) -> bool {
+        self.doubt.is_some()
+    }
+
+    /// The latest configuration, for the answer to a doubtful peer. Until it is known to be committed,
+    /// the members that it removes are listed as learners.
+    pub fn possible_members(&self) -> Configuration {
+        let mut possible = self.log.configuration().clone();
+        // A leader appends a configuration only when the one before is committed.
+        let open = || self.log.configurations_since(self.log.commit());
+        let before = open().zip(open().skip(1)).last().map(|(before, _)| before);
+        for (&id, member) in before.into_iter().flat_map(|before| &before.members) {
+            possible.members.entry(id).or_insert_with(|| {
+                possible.learners.insert(id);
+                member.clone()
+            });
+        }
+        possible
+    }
+
+    /// Whether this member is doubtful, and some peer may still hear its original.
+    pub fn may_have_original(&self) -> bool {
+        self.doubt.as_ref().is_some_and(|doubt| !doubt.peers(self.id()).is_subset(&doubt.reached))
+    }
+
+    /// The peers that a doubtful member should ask repeatedly. A peer that has answered may later
+    /// report that a silent member was removed.
+    pub fn members_to_ask(&self) -> BTreeSet<NodeId> {
+        let Some(doubt) = &self.doubt else { return BTreeSet::new() };
+        doubt.peers(self.id()).into_iter().chain(doubt.caller).collect()
+    }
+
+    /// The peers for which a doubtful member waits. If some have never answered, only those.
+    pub fn unheard_members(&self) -> BTreeSet<NodeId> {
+        let Some(doubt) = &self.doubt else { return BTreeSet::new() };
+        let heard = if self.may_have_original() { &doubt.reached } else { &doubt.answered };
+        &doubt.peers(self.id()) - heard
+    }
+
+    /// Takes a peer's answer: its term, the last entry of its log, and its
+    /// [possible members](Self::possible_members).
+    pub fn hear_member(
+        &mut self,
+        peer: NodeId,
+        term: Term,
+        last: EntryId,
+        configuration: &Configuration,
+    ) -> Heard {
+        let heard = self.reach_member(peer, term, last, configuration);
+        let (Heard::Waiting, Some(doubt)) = (heard, &mut self.doubt) else { return heard };
+        doubt.answered.insert(peer);
+        let have_all_answered = !doubt.configuration.voters.is_empty()
+            && doubt.peers(self.config.id).is_subset(&doubt.answered);
+        match doubt.pass {
+            _ if !have_all_answered => Heard::Waiting,
+            Pass::First => doubt.begin(Pass::Second),
+            Pass::Second => self.settle_doubt(),
+        }
+    }
+
+    /// Takes an answer that counts for no pass, such as that of a peer that
+    /// [may have an original](Self::may_have_original).
+    pub fn reach_member(
+        &mut self,
+        peer: NodeId,
+        term: Term,
+        last: EntryId,
+        configuration: &Configuration,
+    ) -> Heard {
+        let Some(doubt) = &mut self.doubt else { return Heard::Settled };
+        let (members, theirs) = (doubt.configuration.replicas(), configuration.replicas());
+        doubt.reached.insert(peer);
+        doubt.term = doubt.term.max(term);
+        let knows_removal = last == doubt.last && !theirs.is_empty() && theirs.is_subset(&members);
+        if last > doubt.last || knows_removal {
+            (doubt.last, doubt.configuration) = (last, configuration.clone());
+            if !theirs.is_subset(&members) {
+                return doubt.begin(Pass::First);
+            }
+        }
+        Heard::Waiting
+    }
+
+    /// Stops waiting for the unheard members, if the others are a quorum with this one. Entries that
+    /// only the unheard have can then be lost, so an operator must decide it.
+    pub fn give_up_unheard(&mut self) -> Heard {
+        let Some(doubt) = &self.doubt else { return Heard::Settled };
+        let is_heard = |id| id == self.config.id || doubt.reached.contains(&id);
+        if is_quorum(&doubt.configuration, is_heard) { self.settle_doubt() } else { Heard::Waiting }
+    }
+
+    /// Whether the disk has all that this member may have promised, so that a start needs no doubt.
+    pub fn remembers_promises(&self) -> bool {
+        self.doubt.is_none()
+            && self.owed().is_none()
+            && self.durability.hard_state_is_durable()
+            && self.durable_index() >= self.paid_at().min(self.log.last())
+    }
+
+    fn settle_doubt(&mut self) -> Heard {
+        let doubt = self.doubt.take().expect("only a doubtful member settles");
+        // A vote for itself refuses every candidate of this term.
+        let vote = Some(self.config.id);
+        if doubt.term > self.term() {
+            self.raise_term(doubt.term, vote);
+        } else if self.hard_state.vote.is_none() {
+            self.set_hard_state(HardState { term: self.term(), vote });
+        }
+        self.owe(self.owed().unwrap_or_default().max(doubt.last));
+        // The original may have held or renewed a lease until the last answer.
+        self.promise_anew();
+        Heard::Settled
+    }
+}
