@@ -5,7 +5,7 @@
 //! history has on record. It gives way only to a caller whose cluster has a quorum, so one forgotten
 //! member stops nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_raft::NodeId;
 
@@ -195,6 +195,23 @@ impl Meeting<'_> {
                 caller.knows_other_disk_of(receiver) && receiver.names.contains_key(&caller.member);
             (caller.cluster == receiver.cluster && !learns_by_itself).then_some(GivesWay::Member)
         }
+    }
+
+    /// Whether this is a member of the caller's history, to which the receiver would give way too.
+    pub fn is_witness(&self, other: &Introduction) -> bool {
+        let with_caller = Meeting { caller: self.caller, expected: other.member, receiver: other };
+        other.member != self.expected
+            && self.caller.recorded.contains_key(&other.member)
+            && with_caller.is_one_history()
+            && Meeting { caller: other, ..*self }.gives_way(Quorum::Confirmed).is_some()
+    }
+
+    /// Whether these members make up for a caller that cannot prove who it is. Each must have shown
+    /// another certificate. The caller writes its own list, so one witness is never enough.
+    pub fn is_proved_by<'a>(&self, others: impl Iterator<Item = &'a Introduction>) -> bool {
+        let witnesses = others.filter(|other| self.is_witness(other)).map(|other| other.member);
+        let count = BTreeSet::from_iter(witnesses).len();
+        count >= 2 && 2 * count > self.caller.recorded.len()
     }
 
     /// Whether the receiver's member list binds a caller of another history. A caller that the list
