@@ -7,7 +7,7 @@ use crate::run::{self, run_command};
 use crate::suites::{Profile, test_command};
 
 /// The workloads of the store's simulator, each with its number of seeds in one round.
-const WORKLOADS: [(&str, u32); 7] = [
+const WORKLOADS: [(&str, u32); 8] = [
     ("--from 1", 12),
     ("--from 601 --watch --leases", 6),
     ("--from 901 --leases --users", 1),
@@ -15,15 +15,21 @@ const WORKLOADS: [(&str, u32); 7] = [
     ("--registry", 1),
     ("--pilot", 4),
     ("--founding --from 41", 20),
+    ("--copies --from 11", 10),
 ];
 
 /// Bounds that the explorer covers completely within seconds.
-const EXPLORED: [&str; 5] = [
+const EXPLORED: [&str; 10] = [
     "--terms 1 --commands 1 --crashes 0",
     "--terms 1 --commands 0 --crashes 1",
     "--terms 3 --commands 0 --crashes 0 --fast-disks --start led",
     "--terms 2 --commands 0 --crashes 0 --fast-disks --start led --change -3",
     "--terms 2 --commands 0 --crashes 0 --fast-disks --start led --safeguards",
+    "--copies 1 --terms 1 --commands 1 --crashes 1 --voters 2",
+    "--copies 2 --terms 1 --commands 0 --crashes 0 --fast-disks",
+    "--copies 1 --terms 2 --commands 0 --crashes 0 --fast-disks --start led --change -1",
+    "--copies 1 --terms 2 --commands 0 --crashes 0 --fast-disks --start led --change -3",
+    "--copies 1 --terms 1 --commands 0 --crashes 0 --fast-disks --start led --voters 2 --change L3 --change P3",
 ];
 
 pub(crate) fn store(profile: Profile, rounds: u32) -> Result<()> {

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use lexopt::{Arg, Parser, ValueExt};
-use quorate_simulator::{Checker, Focus, Length};
+use quorate_simulator::{Checker, CopyRule, Focus, Length};
 use thiserror::Error;
 
 pub(crate) const HELP: &str = "\
@@ -24,6 +24,9 @@ Usage: quorate-simulate [OPTIONS]
                        agents; runs one seed at a time, without client operations
   --founding           simulate first starts in any order, with lost disks, late founders and new
                        addresses; runs one seed at a time
+  --copies             simulate copied and rolled-back disks; runs one seed at a time
+  --without RULE       leave out a rule of --copies, to see what it prevents: probes, doubt,
+                       stored-doubt, epochs, receiver-epochs, elections, confirmation, or all
   --focus SITUATION    make a rare situation frequent: heartbeats, late-messages, lost-majorities,
                        repairs, every-sector, early-peers
   --twice              run each seed twice and compare the traces
@@ -49,6 +52,8 @@ pub(crate) struct Arguments {
     pub(crate) registry: bool,
     pub(crate) pilot: bool,
     pub(crate) founding: bool,
+    pub(crate) copies: bool,
+    pub(crate) without: Vec<(&'static str, CopyRule)>,
     pub(crate) twice: bool,
     pub(crate) watch: bool,
     pub(crate) leases: bool,
@@ -72,6 +77,10 @@ impl Arguments {
         if self.founding {
             command.push_str(" --founding");
         }
+        if self.copies {
+            command.push_str(" --copies");
+        }
+        command.extend(self.without.iter().map(|(name, _)| format!(" --without {name}")));
         if self.pilot {
             command.push_str(" --pilot");
         }
@@ -112,6 +121,10 @@ pub(crate) enum ArgumentError {
     PilotWithWorkload,
     #[error("--founding cannot be combined with another workload, or with --focus")]
     FoundingWithWorkload,
+    #[error("--copies cannot be combined with another workload, or with --focus")]
+    CopiesWithWorkload,
+    #[error("--without needs --copies, and the name of a rule")]
+    Rule,
 }
 
 fn names() -> String {
@@ -123,6 +136,13 @@ fn range(text: &str) -> Result<Range<u64>, ArgumentError> {
     let (from, to) = text.split_once("..").ok_or(ArgumentError::Range)?;
     let number = |text: &str| text.parse().map_err(|_| ArgumentError::Range);
     Ok(number(from)?..number(to)?)
+}
+
+fn rules(name: &str) -> Result<Vec<(&'static str, CopyRule)>, ArgumentError> {
+    let named = CopyRule::ALL.iter().filter(|(known, _)| [*known, "all"].contains(&name));
+    Some(Vec::from_iter(named.copied()))
+        .filter(|rules| !rules.is_empty())
+        .ok_or(ArgumentError::Rule)
 }
 
 /// Parses the command line. Returns `None` for a request for help.
@@ -151,6 +171,8 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
             Arg::Long("registry") => arguments.registry = true,
             Arg::Long("founding") => arguments.founding = true,
             Arg::Long("pilot") => arguments.pilot = true,
+            Arg::Long("copies") => arguments.copies = true,
+            Arg::Long("without") => arguments.without.extend(rules(&parser.value()?.string()?)?),
             Arg::Long("twice") => arguments.twice = true,
             Arg::Long("watch") => arguments.watch = true,
             Arg::Long("leases") => arguments.leases = true,
@@ -175,10 +197,15 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
         (None, None, count) => from..from.saturating_add(count.unwrap_or(20)),
         _ => return Err(ArgumentError::SeveralSelections),
     };
+    check_combination(&arguments)?;
+    Ok(Some(arguments))
+}
+
+fn check_combination(arguments: &Arguments) -> Result<(), ArgumentError> {
     if arguments.trace && !arguments.single {
         return Err(ArgumentError::TraceOfMany);
     }
-    let Arguments { watch, leases, users, focus, .. } = arguments;
+    let Arguments { watch, leases, users, focus, .. } = *arguments;
     let has_keys = watch || leases || users || focus.is_some();
     if arguments.registry && has_keys {
         return Err(ArgumentError::TwoWorkloads);
@@ -189,10 +216,17 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
     if arguments.pilot && (arguments.registry || has_keys) {
         return Err(ArgumentError::PilotWithWorkload);
     }
+    if arguments.copies && (arguments.founding || arguments.pilot || arguments.registry || has_keys)
+    {
+        return Err(ArgumentError::CopiesWithWorkload);
+    }
+    if !arguments.copies && !arguments.without.is_empty() {
+        return Err(ArgumentError::Rule);
+    }
     if arguments.threads == 0 {
         return Err(ArgumentError::NoThreads);
     }
-    Ok(Some(arguments))
+    Ok(())
 }
 
 #[cfg(test)]
@@ -244,6 +278,9 @@ mod tests {
             "--threads 0",
             "--pilot --registry",
             "--founding --pilot",
+            "--copies --founding",
+            "--copies --without nothing",
+            "--without doubt",
             "--unknown",
             "stray",
         ] {

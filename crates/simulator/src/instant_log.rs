@@ -4,7 +4,7 @@ use quorate_raft::{
     Configuration, Entry, HardState, Load, LogIndex, Payload, Persist, Recovered, WriteId,
 };
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct InstantLog {
     /// The configuration before the first entry.
     pub(crate) first: Configuration,

@@ -35,6 +35,7 @@ mod beside;
 mod checkers;
 mod clients;
 mod compat;
+mod copies;
 mod counters;
 mod damage;
 mod ending;
@@ -70,8 +71,9 @@ mod violation;
 mod workload;
 
 pub use compat::*;
+pub use copies::{CopyRule, run_copies_seed};
 pub use counters::{Counter, CounterKind, Counters};
-pub use explore::{Bounds, BoundsError, Change, Exploration, MEMBERS_MAX, Start, explore};
+pub use explore::{Bounds, BoundsError, Change, Exploration, MEMBERS_MAX, Scope, Start, explore};
 pub use focus::Focus;
 pub use founding::run_founding_seed;
 pub use in_memory::{Answer, Answering, Asked, Commands, InMemory};

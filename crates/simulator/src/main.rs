@@ -70,7 +70,7 @@ fn execute<A>(
 
 /// Runs the selected seeds. Returns whether the result is as expected.
 fn run(arguments: &Arguments) -> bool {
-    if arguments.pilot || arguments.founding {
+    if arguments.pilot || arguments.founding || arguments.copies {
         pilot_command::run(arguments)
     } else if arguments.registry {
         run_workload(arguments, RegistryWorkload::default)

@@ -1,9 +1,11 @@
-//! Runs `quorate-simulate --pilot` and `--founding`.
+//! Runs `quorate-simulate --pilot`, `--founding` and `--copies`.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use quorate_simulator::{PilotReport, TraceMode, run_founding_seed, run_pilot_seed};
+use quorate_simulator::{
+    PilotReport, TraceMode, run_copies_seed, run_founding_seed, run_pilot_seed,
+};
 
 use crate::arguments::Arguments;
 use crate::{Totals, save_trace, say, trace_mode};
@@ -38,6 +40,10 @@ pub(crate) fn run(arguments: &Arguments) -> bool {
 }
 
 fn run_seed(seed: u64, arguments: &Arguments, trace: TraceMode) -> PilotReport {
+    if arguments.copies {
+        let without = Vec::from_iter(arguments.without.iter().map(|&(_, rule)| rule));
+        return run_copies_seed(seed, arguments.length, trace, &without);
+    }
     let run = if arguments.founding { run_founding_seed } else { run_pilot_seed };
     run(seed, arguments.length, trace)
 }

@@ -40,6 +40,12 @@ pub(crate) fn described(
         }
         What::TimeOut => format!("{name} stands for election"),
         What::Doubt => format!("{name} has not heard of its leader for long"),
+        What::Copy => format!("the disk of {name} is copied"),
+        What::Restore => format!("{name} starts from its copy"),
+        What::Hear(number) => {
+            let answer = graph.network.answers.get(number);
+            format!("{name} asks {}, and hears T{} log ..{}", answer.from, answer.term, answer.last)
+        }
         What::Beat => format!("{name} sends heartbeats"),
         What::Propose(number) => format!("{name} is asked for command {number}"),
         What::Change(number) => {

@@ -28,6 +28,8 @@ pub(crate) struct Facts {
     pub(crate) outgoing: Members,
     pub(crate) writes: bool,
     pub(crate) crashes_left: u8,
+    /// Whether its disk may lack entries that it has acknowledged.
+    pub(crate) is_doubtful: bool,
 }
 
 fn prefixes(entries: &[Entry]) -> Vec<(u8, Prefix)> {
@@ -52,6 +54,8 @@ impl Facts {
         let Configuration { voters, outgoing, .. } = member.node.configuration();
         let durable_term = member.disk.hard_state.term;
         let term_min = if member.crashes_left == 0 { status.role.term } else { durable_term };
+        let image = member.copies.image.as_ref();
+        let term_min = image.map_or(term_min, |image| image.hard_state.term);
         Self {
             place: place(status.id),
             term: small(status.role.term),
@@ -64,6 +68,7 @@ impl Facts {
             outgoing: members(outgoing),
             writes: !member.writes.is_empty(),
             crashes_left: member.crashes_left,
+            is_doubtful: member.copies.is_doubtful,
         }
     }
 

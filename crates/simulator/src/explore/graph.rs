@@ -4,12 +4,13 @@
 
 use quorate_raft::{Message, Role};
 
+use super::copies::Answer;
 use super::facts::{Facts, Members};
 use super::history::{self, History};
 use super::index::{Distinct, Index};
 use super::member::{Member, What, id, place};
 use super::network::Network;
-use super::options::{Bounds, MEMBERS_MAX};
+use super::options::{Bounds, MEMBERS_MAX, Scope};
 use crate::checkers::Verdict;
 use crate::violation::Violation;
 
@@ -25,6 +26,8 @@ pub(crate) struct Situation {
     pub(crate) changes: u8,
     /// The number of requested leadership transfers.
     pub(crate) transfers: u8,
+    /// The number of copied disks.
+    pub(crate) copies: u8,
 }
 
 /// A state of the group.
@@ -55,10 +58,12 @@ struct Transition {
 #[derive(Debug)]
 pub(crate) struct Graph {
     pub(crate) bounds: Bounds,
+    copies_max: u8,
     pub(crate) network: Network,
     /// The number of members.
     pub(crate) group: usize,
-    members: Distinct<(Facts, Box<Member>)>,
+    /// Each with the number of its answer to a doubtful peer.
+    members: Distinct<(Facts, Box<Member>, u32)>,
     histories: Distinct<History>,
     /// The computed steps: a member and an event.
     steps: Index<(u32, What)>,
@@ -68,10 +73,11 @@ pub(crate) struct Graph {
 
 impl Graph {
     /// Returns the graph with its first state.
-    pub(crate) fn new(bounds: Bounds) -> (Self, World) {
+    pub(crate) fn new(Scope { bounds, copies }: Scope) -> (Self, World) {
         let group = bounds.members();
         let mut graph = Self {
             bounds,
+            copies_max: copies,
             network: Network::new(),
             group,
             members: Distinct::new(),
@@ -101,8 +107,15 @@ impl Graph {
         &self.members.get(number).0
     }
 
+    pub(crate) fn answer_of(&self, member: u32) -> u32 {
+        self.members.get(member).2
+    }
+
     fn member_number(&mut self, member: Member) -> u32 {
-        self.members.number(member, |member| (Facts::of(&member), Box::new(member)))
+        self.members.number(member, |member| {
+            let answer = self.network.answers.number(Answer::of(&member.node), |answer| answer);
+            (Facts::of(&member), Box::new(member), answer)
+        })
     }
 
     /// Returns the same member after a renaming.
@@ -145,6 +158,9 @@ impl Graph {
                 add(leads && is_allowed, What::Transfer(to));
             }
         }
+        if self.copies_max > 0 {
+            self.add_actions_of_copies(world, actions);
+        }
         for &number in &world.messages {
             let wire = self.network.wire(number);
             let receiver = self.facts(situation.members[wire.to]);
@@ -153,6 +169,43 @@ impl Graph {
                 actions.push(Action { place: wire.to, what: What::Deliver(number) });
             }
         }
+    }
+
+    fn add_actions_of_copies(&self, world: &World, actions: &mut Vec<Action>) {
+        let numbers = &world.situation.members[..self.group];
+        let doubtful = self.group_facts(world).filter(|facts| facts.is_doubtful);
+        let doubtful: Members = doubtful.fold(0, |set, facts| set | 1 << facts.place);
+        let may_ask = doubtful != 0 && !self.has_removed_candidate(world);
+        for (place, &number) in numbers.iter().enumerate() {
+            let Member { node, copies, .. } = self.member(number);
+            let mut add = |what| actions.push(Action { place, what });
+            // No rule can save what a whole quorum has forgotten.
+            let loses_quorum = |facts: &Facts| facts.is_quorum(doubtful | 1 << place);
+            match copies.image {
+                None if world.situation.copies < self.copies_max => add(What::Copy),
+                Some(_) if !self.group_facts(world).any(loses_quorum) => add(What::Restore),
+                _ => {}
+            }
+            for &peer in
+                numbers.iter().filter(|&&peer| may_ask && node.is_doubtful() && peer != number)
+            {
+                add(What::Hear(self.answer_of(peer)));
+            }
+        }
+    }
+
+    /// A copy does not ask such a member, whose candidacy must end first (`docs/internals/copies.md`).
+    fn has_removed_candidate(&self, world: &World) -> bool {
+        let is_unlisted = |id| {
+            let numbers = world.situation.members[..self.group].iter();
+            let mut answers =
+                numbers.map(|&number| self.network.answers.get(self.answer_of(number)));
+            answers.any(|answer| !answer.members.members.contains_key(&id))
+        };
+        let candidates = self.group_facts(world).filter(|facts| facts.role == Role::Candidate);
+        candidates
+            .map(|facts| id(facts.place))
+            .any(|id| self.bounds.may_remove(id) && is_unlisted(id))
     }
 
     /// Returns the position of an event's effect on a member in `transitions`.
@@ -189,6 +242,14 @@ impl Graph {
             What::Propose(_) => after.situation.commands += 1,
             What::Change(which) => after.situation.changes |= 1 << which,
             What::Transfer(_) => after.situation.transfers += 1,
+            What::Copy => after.situation.copies += 1,
+            What::Hear(answer) => {
+                let link = (id(place), self.network.answers.get(answer).from);
+                after.messages.retain(|&message| {
+                    let envelope = &self.network.wire(message).envelope;
+                    (envelope.from, envelope.to) != link
+                });
+            }
             _ => {}
         }
         if given_up != 0 {
@@ -306,6 +367,9 @@ impl Graph {
         let mut history = known.clone();
         if now.role == Role::Leader && (before.role, before.term) != (now.role, now.term) {
             history.led(now)?;
+        }
+        if now.term < before.term && now.is_doubtful {
+            history.forget_candidacies(place);
         }
         for &sent in &self.transitions[transition].sent {
             history.sent(self.network.wire(sent))?;

@@ -83,6 +83,12 @@ impl History {
         renamed
     }
 
+    /// Forgets a member's votes for itself. Its copy may vote again in a term that no peer has seen.
+    pub(crate) fn forget_candidacies(&mut self, place: usize) {
+        let own = self.votes.iter_mut().map(|votes| &mut votes[place]);
+        own.filter(|vote| **vote == noted(place)).for_each(|vote| *vote = 0);
+    }
+
     /// Forgets terms to which no member can return.
     pub(crate) fn forget_before(&mut self, term: u8) {
         let term = usize::from(term);
@@ -106,11 +112,14 @@ impl History {
     }
 }
 
-/// Checks that a leader's committed entries are on the disks of a quorum of its configuration.
+/// Checks that a leader's committed entries are on the disks of a quorum of its configuration. A
+/// doubtful member counts, because it gives no vote without them.
 pub(crate) fn check_durable<'a>(leader: &Facts, group: impl Iterator<Item = &'a Facts>) -> Verdict {
     let wanted = leader.prefix(leader.commit);
-    let has =
-        |member: &&Facts| member.durable >= leader.commit && member.prefix(leader.commit) == wanted;
+    let has = |member: &&Facts| {
+        member.is_doubtful
+            || (member.durable >= leader.commit && member.prefix(leader.commit) == wanted)
+    };
     let holders: Members = group.filter(has).fold(0, |set, member| set | 1 << member.place);
     Checker::DurableCommit.require(leader.is_quorum(holders), || {
         let holders = (0..MEMBERS_MAX).filter(|place| holders >> place & 1 == 1);
@@ -161,6 +170,7 @@ mod tests {
             outgoing: 0,
             writes: false,
             crashes_left: 0,
+            is_doubtful: false,
         }
     }
 

@@ -13,6 +13,7 @@ use quorate_raft::{
     RequestId, Role, SnapshotMeta, Term, WriteId,
 };
 
+use super::copies::Copies;
 use super::network::Network;
 use super::options::Bounds;
 use crate::checkers::Verdict;
@@ -44,6 +45,12 @@ pub(crate) enum What {
     Change(u8),
     /// It receives a request to transfer leadership to the member at this place.
     Transfer(u8),
+    /// Its disk is copied.
+    Copy,
+    /// It restarts from that copy, as a doubtful member.
+    Restore,
+    /// It asks a peer, and gets the answer of this number.
+    Hear(u32),
 }
 
 /// The durable state of a member.
@@ -62,6 +69,7 @@ pub(crate) struct Member {
     /// The log after all writes.
     pub(crate) log: Vec<Entry>,
     pub(crate) crashes_left: u8,
+    pub(crate) copies: Copies,
     /// The peers to which it has sent a probe.
     probed: Vec<NodeId>,
 }
@@ -78,8 +86,8 @@ pub(crate) struct Stepped {
 impl Hash for Member {
     fn hash<H: Hasher>(&self, state: &mut H) {
         // The other fields follow from these.
-        let Self { node, disk, writes, crashes_left, .. } = self;
-        (node, disk, writes, crashes_left).hash(state);
+        let Self { node, disk, writes, crashes_left, copies, .. } = self;
+        (node, disk, writes, crashes_left, copies).hash(state);
     }
 }
 
@@ -145,6 +153,7 @@ impl Member {
             writes: VecDeque::new(),
             log: Vec::new(),
             crashes_left: bounds.crashes_of(id),
+            copies: Copies::default(),
             probed: Vec::new(),
         };
         member.restart(bounds);
@@ -160,6 +169,9 @@ impl Member {
         let configuration = Configuration::of_voters((1..=voters).map(NodeId));
         let snapshot = SnapshotMeta { last: EntryId::default(), configuration };
         self.node = Node::new(config(id, bounds), self.disk.recovered(snapshot), CANONICAL_NOW);
+        if self.copies.is_doubtful {
+            self.node.doubt();
+        }
         self.writes.clear();
         self.log.clone_from(&self.disk.entries);
     }
@@ -169,7 +181,8 @@ impl Member {
         let mut renamed = self.clone();
         renamed.node.rename(&name);
         let hard_states = renamed.writes.iter_mut().filter_map(|write| write.hard_state.as_mut());
-        for hard_state in hard_states.chain([&mut renamed.disk.hard_state]) {
+        let disks = renamed.copies.image.iter_mut().chain([&mut renamed.disk]);
+        for hard_state in hard_states.chain(disks.map(|disk| &mut disk.hard_state)) {
             hard_state.vote = hard_state.vote.map(&name);
         }
         renamed.probed.iter_mut().for_each(|id| *id = name(*id));
@@ -189,7 +202,8 @@ impl Member {
             let mut sent = Vec::new();
             member.take(what, network, bounds);
             member.serve(bounds, &mut sent)?;
-            self.check_follows(&member, what == What::Crash)?;
+            member.copies.is_doubtful &= !member.node.remembers_promises();
+            self.check_follows(&member, matches!(what, What::Crash | What::Restore))?;
             let given_up = self.renumber(&mut member, &mut sent);
             Ok(Stepped { member, sent, given_up })
         }));
@@ -206,6 +220,13 @@ impl Member {
                 self.crashes_left -= 1;
                 self.restart(bounds);
             }
+            What::Copy => self.copies.image = Some(self.disk.clone()),
+            What::Restore => {
+                self.disk = self.copies.image.take().expect("its disk was copied");
+                self.copies.is_doubtful = true;
+                self.restart(bounds);
+            }
+            What::Hear(number) => network.answers.get(number).give_to(&mut self.node),
             What::TimeOut if bounds.safeguards => {
                 self.node.advance(CANONICAL_NOW.after(ELECTION_TIMEOUT_MS));
             }

@@ -11,9 +11,10 @@
 //!
 //! # Caveats
 //!
-//! Time passes only when the explorer chooses a timeout. Snapshots, reads, forwarded proposals,
-//! learners and lost disks are left to the simulator.
+//! Time passes only when the explorer chooses a timeout. Snapshots, reads, forwarded proposals
+//! and lost disks are left to the simulator.
 
+mod copies;
 mod describe;
 mod facts;
 mod graph;
@@ -26,5 +27,5 @@ mod search;
 mod store;
 mod symmetry;
 
-pub use options::{Bounds, BoundsError, Change, MEMBERS_MAX, Start};
+pub use options::{Bounds, BoundsError, Change, MEMBERS_MAX, Scope, Start};
 pub use search::{Exploration, explore};

@@ -8,6 +8,7 @@
 
 use quorate_raft::{AppendResult, EntryId, Envelope, LogIndex, Message, Role, Term};
 
+use super::copies::Answer;
 use super::facts::Facts;
 use super::index::Distinct;
 use super::member::{id, place, small};
@@ -25,24 +26,27 @@ pub(crate) struct Wire {
 
 /// All messages that were ever seen, by number.
 #[derive(Debug)]
-pub(crate) struct Network(Distinct<Wire>);
+pub(crate) struct Network {
+    wires: Distinct<Wire>,
+    pub(crate) answers: Distinct<Answer>,
+}
 
 impl Network {
     pub(crate) fn new() -> Self {
-        Self(Distinct::new())
+        Self { wires: Distinct::new(), answers: Distinct::new() }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.wires.len()
     }
 
     pub(crate) fn wire(&self, number: u32) -> &Wire {
-        self.0.get(number)
+        self.wires.get(number)
     }
 
     /// Returns the message's number.
     pub(crate) fn number(&mut self, envelope: Envelope) -> u32 {
-        self.0.number(envelope, |envelope| {
+        self.wires.number(envelope, |envelope| {
             let (from, to) = (place(envelope.from), place(envelope.to));
             let probe = match &envelope.message {
                 Message::AppendRequest { sequence: 1, .. } => Some((from, to)),

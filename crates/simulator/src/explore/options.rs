@@ -17,7 +17,8 @@ pub enum Start {
     Led,
 }
 
-/// A change of the members, requested at most once: `+4`, `-1`, or several steps, `-1,+4`.
+/// A change of the members, requested at most once: `+4`, `-1`, or several steps, `-1,+4`. `L4` adds
+/// a learner, and `P4` promotes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     text: String,
@@ -73,6 +74,22 @@ pub struct Bounds {
     pub depth_max: u32,
 }
 
+/// Everything that an exploration tries. Unlike [`Bounds`], it can get further fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Scope {
+    /// The group, and its ordinary events.
+    pub bounds: Bounds,
+    /// Copies of disks in total. A member may later start from its copy.
+    pub copies: u8,
+}
+
+impl From<Bounds> for Scope {
+    fn from(bounds: Bounds) -> Self {
+        Self { bounds, copies: 0 }
+    }
+}
+
 impl Default for Bounds {
     fn default() -> Self {
         Self {
@@ -97,6 +114,10 @@ impl Bounds {
     /// The members that changes name.
     fn named(&self) -> impl Iterator<Item = NodeId> {
         self.changes.iter().flat_map(|change| &change.change.steps).map(MemberChange::member)
+    }
+
+    pub(crate) fn may_remove(&self, id: NodeId) -> bool {
+        self.changes.iter().any(|change| change.change.steps.contains(&MemberChange::Remove { id }))
     }
 
     /// The highest ID of a member.
@@ -154,6 +175,8 @@ impl FromStr for Change {
             let id = NodeId(number.parse().ok().filter(|number| *number > 0)?);
             match sign {
                 "+" => Some(MemberChange::AddVoter { id, member: Default::default() }),
+                "L" => Some(MemberChange::AddLearner { id, member: Default::default() }),
+                "P" => Some(MemberChange::Promote { id }),
                 "-" => Some(MemberChange::Remove { id }),
                 _ => None,
             }

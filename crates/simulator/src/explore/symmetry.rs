@@ -122,8 +122,8 @@ mod tests {
     use super::*;
     use crate::Rng;
     use crate::explore::graph::Action;
-    use crate::explore::member::What;
-    use crate::explore::options::Bounds;
+    use crate::explore::member::{What, place};
+    use crate::explore::options::{Bounds, Scope};
 
     #[test]
     fn every_order_once_and_the_given_one_first() {
@@ -139,7 +139,7 @@ mod tests {
         let bounds = Bounds { terms: 7, commands: 9, crashes: 9, ..Bounds::default() };
         let mut symmetry = Symmetry::new(&bounds.alike());
         assert_eq!(symmetry.renamings.len(), 6);
-        let (mut graph, start) = Graph::new(bounds);
+        let (mut graph, start) = Graph::new(Scope { bounds, copies: 3 });
         let mut rng = Rng::new(7);
         let (mut actions, mut after, mut mirrored) =
             (Vec::new(), World::default(), World::default());
@@ -153,6 +153,10 @@ mod tests {
                 let mut same = Action { place: renaming.places[action.place], ..action };
                 if let What::Deliver(message) = action.what {
                     same.what = What::Deliver(graph.network.renamed(message, &renaming.places));
+                }
+                if let What::Hear(answer) = action.what {
+                    let peer = renaming.places[place(graph.network.answers.get(answer).from)];
+                    same.what = What::Hear(graph.answer_of(mirror.situation.members[peer]));
                 }
                 let changed = graph.apply(&world, action, &mut after).unwrap();
                 assert_eq!(graph.apply(&mirror, same, &mut mirrored), Ok(changed));

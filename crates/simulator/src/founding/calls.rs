@@ -102,7 +102,9 @@ fn call(world: &mut World, from: usize, expected: NodeId) {
         }
         Outcome::ReceiverGivesWay { who, earlier } => {
             world.oracle.has_split = true;
-            give_way(world, to, who, &earlier);
+            if is_proved(world, from, expected, to) {
+                give_way(world, to, who, &earlier);
+            }
         }
         Outcome::CallerForgotten => {
             let machine = &mut world.machines[from];
@@ -114,6 +116,26 @@ fn call(world: &mut World, from: usize, expected: NodeId) {
             world.note("a member learns that it has lost its disk", id_of(from));
         }
     }
+}
+
+/// Whether the caller's certificate proves its history, or enough members of its list do.
+fn is_proved(world: &mut World, from: usize, expected: NodeId, to: usize) -> bool {
+    let [caller, receiver] =
+        [from, to].map(|place| world.machines[place].member().expect("both run"));
+    if !world.verifies_peers || receiver.members().members.contains_key(&caller.data.id) {
+        return true;
+    }
+    let listed = caller.members().members.keys().map(|&id| place_of(id));
+    let reached = listed.filter(|&place| world.reaches(to, place));
+    let others = Vec::from_iter(
+        reached.filter_map(|place| world.machines[place].member()).map(Member::introduction),
+    );
+    let meeting =
+        Meeting { caller: &caller.introduction(), expected, receiver: &receiver.introduction() };
+    let is_proved = meeting.is_proved_by(others.iter());
+    let event = if is_proved { "witnesses prove a caller" } else { "a caller lacks witnesses" };
+    world.note(event, format_args!("{} calls {}", id_of(from), id_of(to)));
+    is_proved
 }
 
 enum Outcome {

@@ -46,6 +46,8 @@ struct World {
     machines: Vec<Machine>,
     founders: usize,
     needed: Founders,
+    /// Whether a certificate proves only a caller that the receiver lists.
+    verifies_peers: bool,
     /// The pairs of machines that cannot reach each other, the lower first.
     cuts: BTreeSet<[usize; 2]>,
     under_way: Vec<Parcel>,
@@ -82,6 +84,7 @@ impl World {
             machines,
             founders,
             needed,
+            verifies_peers: seed % 2 == 1,
             cuts: BTreeSet::new(),
             under_way: Vec::new(),
             oracle: Oracle::default(),

@@ -80,7 +80,9 @@ pub(super) fn conclude(world: &World) -> Result<(), Violation> {
     Checker::Invariant.require(may_split || !has_split, || "founders have split".to_owned())?;
 
     // After several losses, the records may not show which history came first.
-    let is_reported = *disks_lost > 1 && serving.iter().any(|member| member.has_alarm);
+    // A small cluster may also have too few witnesses.
+    let may_stay_split = *disks_lost > 1 || (world.verifies_peers && !tolerates_loss);
+    let is_reported = may_stay_split && serving.iter().any(|member| member.has_alarm);
     Checker::Invariant
         .require(leaders.len() <= 1 || is_reported, || "two clusters serve".to_owned())?;
 

@@ -17,6 +17,7 @@ fn foundings_never_mix_and_splits_end() {
         "fault: a machine moves",
         "a founder waits",
         "two histories meet",
+        "witnesses prove a caller",
         "a member with writes stays stopped",
         "a member without writes sets its data aside",
     ] {

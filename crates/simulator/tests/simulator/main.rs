@@ -3,8 +3,11 @@
 /// Seeds that once broke a promise.
 mod regression_seeds;
 
-/// Leases.
+/// Copied and rolled-back disks.
+mod copies;
+/// First starts.
 mod founding;
+/// Leases.
 mod leasing;
 /// A state machine other than the key-value store.
 mod own_state_machine;

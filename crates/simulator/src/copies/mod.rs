@@ -1,0 +1,242 @@
+//! Copies disks at any moment, and starts the copies in place of their originals or beside them.
+//! `docs/internals/copies.md` has the rules.
+//!
+//! Hosts, repairs and marks run as shipped. `process` mirrors how the runtime connects them, and
+//! `calls` mirrors the handshakes. A write to a log is instant, and so is a handshake.
+
+mod calls;
+mod directory;
+mod faults;
+mod oracle;
+mod parcels;
+mod process;
+mod stories;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::{self, Display};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use quorate_founding::mark::Doubting;
+use quorate_raft::{Configuration, NodeId};
+
+use crate::checkers::Verdict;
+use crate::options::Length;
+use crate::pilot::PilotReport;
+use crate::rng::Rng;
+use crate::trace::{Trace, TraceMode};
+use crate::violation::Violation;
+use directory::{Address, Directory};
+use oracle::Oracle;
+use parcels::Parcel;
+use process::Process;
+
+const STEP_MS: u64 = 25;
+
+/// A protection against copied disks, which the simulated hosts can leave out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CopyRule {
+    /// A receiver asks the recorded address before it admits another process.
+    Probes,
+    /// A copy asks all members before it votes.
+    Doubt,
+    /// The doubt survives a restart.
+    StoredDoubt,
+    /// Peers refuse a directory that a copy has replaced.
+    Epochs,
+    /// A replaced directory takes no messages that are meant for its copy.
+    ReceiverEpochs,
+    /// Leaders record their elections, which reveal forks.
+    Elections,
+    /// A clone of a whole cluster stays unconfirmed.
+    Confirmation,
+}
+
+impl CopyRule {
+    /// All rules, with their names on the command line.
+    pub const ALL: &'static [(&'static str, Self)] = &[
+        ("probes", Self::Probes),
+        ("doubt", Self::Doubt),
+        ("stored-doubt", Self::StoredDoubt),
+        ("epochs", Self::Epochs),
+        ("receiver-epochs", Self::ReceiverEpochs),
+        ("elections", Self::Elections),
+        ("confirmation", Self::Confirmation),
+    ];
+}
+
+/// Runs one seed with copied disks, `without` some rules. Only the duration of `length` applies.
+pub fn run_copies_seed(
+    seed: u64,
+    length: Length,
+    trace: TraceMode,
+    without: &[CopyRule],
+) -> PilotReport {
+    let mut world = World::draw(seed, trace, without);
+    let run = || stories::run(&mut world, seed, length.duration_ms_min);
+    let verdict = catch_unwind(AssertUnwindSafe(run))
+        .unwrap_or_else(|panic| Err(Violation::of_panic(&*panic)));
+    PilotReport::new(seed, verdict, world.trace, world.events)
+}
+
+struct World {
+    now_ms: u64,
+    rng: Rng,
+    without: Vec<CopyRule>,
+    doubting: Doubting,
+    /// Each copy gets a new machine. The last one with an address receives its calls.
+    machines: Vec<Machine>,
+    /// The pairs of machines that cannot reach each other, the lower first.
+    cuts: BTreeSet<[usize; 2]>,
+    /// The machines that cannot open connections. Their open ones still work.
+    muted: BTreeSet<usize>,
+    under_way: Vec<Parcel>,
+    oracle: Oracle,
+    serial_last: u64,
+    trace: Trace,
+    events: BTreeMap<&'static str, u64>,
+}
+
+struct Machine {
+    address: Address,
+    directory: Directory,
+    power: Power,
+    purpose: Purpose,
+}
+
+enum Power {
+    On(Box<Process>),
+    OffUntil(u64),
+    Retired,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Production,
+    /// Its writes are no part of the cluster's history.
+    Staging,
+}
+
+impl Machine {
+    fn process(&self) -> Option<&Process> {
+        if let Power::On(process) = &self.power { Some(process) } else { None }
+    }
+
+    fn running(&mut self) -> Option<(&mut Process, &mut Directory)> {
+        let Power::On(process) = &mut self.power else { return None };
+        Some((process, &mut self.directory))
+    }
+
+    fn is_retired(&self) -> bool {
+        matches!(self.power, Power::Retired)
+    }
+}
+
+impl Display for Machine {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Directory { id, log, commit, mark, .. } = &self.directory;
+        let (term, last) = (log.hard_state.term, log.entries.last().map(|entry| entry.id));
+        let (address, epoch, last) = (self.address, mark.epoch.0, last.unwrap_or_default());
+        write!(formatter, "{id} at {address}, epoch {epoch:x}, T{term} ..{last} commit {commit}")
+    }
+}
+
+impl World {
+    fn draw(seed: u64, trace: TraceMode, without: &[CopyRule]) -> Self {
+        let mut world = Self {
+            now_ms: 0,
+            rng: Rng::new(seed),
+            without: without.to_vec(),
+            doubting: Doubting::OnEvidence,
+            machines: Vec::new(),
+            cuts: BTreeSet::new(),
+            muted: BTreeSet::new(),
+            under_way: Vec::new(),
+            oracle: Oracle::default(),
+            serial_last: 0,
+            trace: Trace::new(trace),
+            events: BTreeMap::new(),
+        };
+        let voters = world.rng.pick(&[3, 3, 5]);
+        let mut first = Configuration::of_voters((0..voters).map(|_| NodeId(world.serial())));
+        first.members.iter_mut().for_each(|(id, member)| *member = directory::record(id.0));
+        for &id in &first.voters {
+            world.add(Directory::new(id, first.clone()), id.0, Purpose::Production);
+        }
+        world.oracle.members = first;
+        world
+    }
+
+    /// Adds a machine, which starts in the next step. Returns its place.
+    fn add(&mut self, directory: Directory, address: Address, purpose: Purpose) -> usize {
+        self.machines.push(Machine { address, directory, power: Power::OffUntil(0), purpose });
+        self.machines.len() - 1
+    }
+
+    fn wait(&mut self, duration_ms: u64) -> Verdict {
+        (0..=duration_ms / STEP_MS).try_for_each(|_| self.step())
+    }
+
+    fn wait_up_to(&mut self, duration_ms_max: u64) -> Verdict {
+        let duration_ms = self.rng.below(duration_ms_max);
+        self.wait(duration_ms)
+    }
+
+    fn step(&mut self) -> Verdict {
+        self.now_ms += STEP_MS;
+        self.trace.now_ms = self.now_ms;
+        for place in 0..self.machines.len() {
+            match self.machines[place].power {
+                Power::OffUntil(at_ms) if at_ms <= self.now_ms => process::start(self, place),
+                Power::On(_) => process::tick(self, place),
+                _ => {}
+            }
+        }
+        parcels::deliver(self)?;
+        for place in 0..self.machines.len() {
+            calls::reconnect(self, place)?;
+            process::act(self, place)?;
+        }
+        Ok(())
+    }
+
+    /// The machines of the cluster that run, or will run again.
+    fn production(&self) -> impl Iterator<Item = (usize, &Machine)> {
+        let all = self.machines.iter().enumerate();
+        all.filter(|(_, machine)| machine.purpose == Purpose::Production && !machine.is_retired())
+    }
+
+    fn places(&self) -> Vec<usize> {
+        self.production().map(|(place, _)| place).collect()
+    }
+
+    /// Whether its member has another machine.
+    fn has_twin(&self, place: usize) -> bool {
+        let id = self.machines[place].directory.id;
+        self.production().any(|(other, machine)| other != place && machine.directory.id == id)
+    }
+
+    fn follows(&self, rule: CopyRule) -> bool {
+        !self.without.contains(&rule)
+    }
+
+    fn reaches(&self, from: usize, to: usize) -> bool {
+        from != to && !self.cuts.contains(&[from.min(to), from.max(to)])
+    }
+
+    /// Counts an event, and adds it to the trace.
+    fn note(&mut self, event: &'static str, details: impl Display) {
+        *self.events.entry(event).or_default() += 1;
+        self.trace.line(format_args!("{event}: {details}"));
+    }
+
+    fn note_at(&mut self, event: &'static str, place: usize) {
+        self.note(event, format!("machine {place}, {}", self.machines[place]));
+    }
+
+    /// A number that is higher than that of every earlier call.
+    fn serial(&mut self) -> u64 {
+        self.serial_last += 1;
+        self.serial_last
+    }
+}

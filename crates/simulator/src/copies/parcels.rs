@@ -1,0 +1,174 @@
+//! Carries messages, states, and the questions of repairs.
+
+use quorate_founding::mark::Claim;
+use quorate_raft::{Entry, Envelope, GroupId, LogIndex, Message, NodeId, SnapshotMeta, Term};
+use quorate_replica::Event;
+use quorate_replica::repair::{Answer, Question, RepairEvent, Round};
+
+use super::calls::{self, Call};
+use super::{CopyRule, Machine, World, process};
+use crate::checkers::Verdict;
+use crate::violation::Violation;
+
+const DELAY_MS_MAX: u64 = 50;
+/// A few parcels take long enough for a restart to overtake them.
+const LATE_MS_MAX: u64 = 500;
+const LATE_PERMILLE: u64 = 10;
+
+/// An event for one process.
+pub(super) struct Parcel {
+    due_ms: u64,
+    place: usize,
+    process: u64,
+    content: Content,
+}
+
+pub(super) enum Content {
+    /// A peer's message arrives. Only a snapshot has a state.
+    Message {
+        connection: u64,
+        claim: Option<Claim>,
+        envelope: Box<Envelope>,
+        state: Vec<Entry>,
+    },
+    /// Its own question reaches a peer.
+    Question {
+        peer: NodeId,
+        round: Round,
+        question: Question,
+    },
+    Answer(RepairEvent),
+    /// Its own request for a state reaches a peer.
+    Fetch {
+        peer: NodeId,
+        at_least: LogIndex,
+    },
+}
+
+fn draw_arrival(world: &mut World) -> u64 {
+    let delay_ms_max = if world.rng.chance(LATE_PERMILLE) { LATE_MS_MAX } else { DELAY_MS_MAX };
+    world.now_ms + world.rng.between(1, delay_ms_max)
+}
+
+pub(super) fn schedule(world: &mut World, place: usize, content: Content) {
+    let due_ms = draw_arrival(world);
+    schedule_at(world, due_ms, place, content);
+}
+
+fn schedule_at(world: &mut World, due_ms: u64, place: usize, content: Content) {
+    if let Some(process) = world.machines[place].process() {
+        world.under_way.push(Parcel { due_ms, place, process: process.number, content });
+    }
+}
+
+pub(super) fn send(world: &mut World, from: usize, envelope: Envelope, state: Vec<Entry>) {
+    let arrival_ms = draw_arrival(world);
+    let named = if world.follows(CopyRule::ReceiverEpochs) { envelope.to } else { NodeId(0) };
+    if calls::is_connected(world, from, envelope.to)
+        && let Some((sender, _)) = world.machines[from].running()
+        && let Some(open) =
+            sender.peers.get_mut(&envelope.to).and_then(|peer| peer.outbound.as_mut())
+    {
+        open.busy_until_ms = open.busy_until_ms.max(arrival_ms);
+        let is_news = open.claimed.replace(sender.mark_changes) != Some(sender.mark_changes);
+        let calls::Outbound { connection, to, busy_until_ms, .. } = *open;
+        let (claim, envelope) = (is_news.then(|| sender.claim(named)), Box::new(envelope));
+        schedule_at(
+            world,
+            busy_until_ms,
+            to,
+            Content::Message { connection, claim, envelope, state },
+        );
+    }
+}
+
+fn state_of(machine: &Machine) -> (Term, SnapshotMeta, Vec<Entry>) {
+    let directory = &machine.directory;
+    let state = directory.up_to(directory.snapshot.last.index).to_vec();
+    (directory.log.hard_state.term, directory.snapshot.clone(), state)
+}
+
+pub(super) fn send_snapshot(world: &mut World, place: usize, to: NodeId) {
+    let (term, snapshot, state) = state_of(&world.machines[place]);
+    let (from, message) =
+        (world.machines[place].directory.id, Message::InstallSnapshot { snapshot });
+    send(world, place, Envelope { group: GroupId(0), from, to, term, message }, state);
+    let delivered = calls::is_connected(world, place, to);
+    if let Some((sender, _)) = world.machines[place].running() {
+        sender.input().event(Event::SnapshotSent { to, delivered });
+    }
+}
+
+pub(super) fn deliver(world: &mut World) -> Verdict {
+    let due =
+        Vec::from_iter(world.under_way.extract_if(.., |parcel| parcel.due_ms <= world.now_ms));
+    for Parcel { place, process: number, content, .. } in due {
+        let running = world.machines[place].running();
+        let Some((process, _)) = running.filter(|(process, _)| process.number == number) else {
+            continue;
+        };
+        match content {
+            Content::Message { connection, claim, envelope, state } => {
+                if !process.listens_to(envelope.from, connection) {
+                    continue;
+                }
+                if claim.is_some_and(|claim| process.admit(envelope.from, &claim).is_err()) {
+                    // Only the refusals of its own calls tell it which side it is on.
+                    process.inbound.remove(&envelope.from);
+                    process.peers.values_mut().for_each(|peer| peer.outbound = None);
+                } else if state.is_empty() {
+                    process.input().event(Event::Peer(*envelope));
+                } else {
+                    process.staged = state;
+                    process.input().stage(*envelope, ());
+                }
+            }
+            Content::Question { peer, round, question } => {
+                let answer = ask(world, place, peer, &question)?;
+                schedule(
+                    world,
+                    place,
+                    Content::Answer(RepairEvent::Answered { peer, round, answer }),
+                );
+            }
+            Content::Answer(event) => process.input().repair_event(event),
+            Content::Fetch { peer, at_least } => fetch(world, place, peer, at_least)?,
+        }
+        process::act(world, place)?;
+    }
+    Ok(())
+}
+
+fn ask(
+    world: &mut World,
+    from: usize,
+    peer: NodeId,
+    question: &Question,
+) -> Result<Answer, Violation> {
+    let (Call::AcceptedAt(place), &Question::Log { from, to }) =
+        (calls::dial(world, from, peer)?, question)
+    else {
+        return Ok(Answer::None);
+    };
+    let (process, directory) = world.machines[place].running().expect("it has answered");
+    let mut answer = process.host.describe_log(from, to);
+    answer.entries.extend(directory.read(from, to));
+    Ok(Answer::Log(Box::new(answer)))
+}
+
+fn fetch(world: &mut World, from: usize, peer: NodeId, at_least: LogIndex) -> Verdict {
+    let found = match calls::dial(world, from, peer)? {
+        Call::AcceptedAt(place) => Some(state_of(&world.machines[place])),
+        Call::Refused(_) | Call::Unanswered => None,
+    };
+    let (process, _) = world.machines[from].running().expect("it has called");
+    match found.filter(|(_, snapshot, _)| snapshot.last.index >= at_least) {
+        Some((term, snapshot, state)) => {
+            process.staged = state;
+            process.input().adopt(term, snapshot, ());
+            world.note_at("a copy fetches a state", from);
+        }
+        None => process.input().repair_event(RepairEvent::FetchFailed),
+    }
+    Ok(())
+}
