@@ -53,6 +53,7 @@ const PHRASES: &[Phrase] = &[
     Phrase { server: "--peer-cert-file", library: "the TLS certificate" },
     Phrase { server: "--peer-key-file", library: "the TLS key" },
     Phrase { server: "--peer-trusted-ca-file", library: "the TLS authority" },
+    Phrase { server: "docs/operating/copies.md", library: "docs/embedding/operating.md" },
     Phrase { server: "docs/operating/two-clusters.md", library: "docs/embedding/operating.md" },
 ];
 

@@ -107,6 +107,23 @@ impl Incarnation {
         if self.is_first() { Disk::First(self.0) } else { Disk::Later(self.reinstated().0) }
     }
 
+    /// The incarnation in the log of a member for which the configuration records this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_log(self) -> Self {
+        Self::of_disk(self.disk())
+    }
+
+    /// The incarnation in the log on this disk.
+    pub(crate) fn of_disk(disk: Disk) -> Self {
+        match disk {
+            Disk::First(number) => Self(number),
+            Disk::Later(number) => {
+                Self((Self::REBORN << Self::RANDOM_BITS) + number % (1 << Self::RANDOM_BITS))
+            }
+        }
+    }
+
     /// Whether both name one directory, before or after its member regained its vote.
     pub(crate) fn is_same_directory(self, other: Self) -> bool {
         self.disk() == other.disk()

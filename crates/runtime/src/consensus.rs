@@ -27,6 +27,7 @@ use super::config::HostedMachine;
 use super::error::{ProposeError, ReadError, StopReason};
 use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Waiter};
 use super::mailbox::{Mailbox, Taken};
+use super::marking::note_position;
 use super::shared::Shared;
 use super::snapshots::Outgoing;
 use super::watchdog::{Steps, Watchdog};
@@ -83,6 +84,9 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
             is_replaced_by: |own, other| Incarnation(own).is_replaced_by(Incarnation(other)),
         });
         remains.into_iter().for_each(|remains| host.owe(remains));
+        if shared.mark().is_some_and(|own| own.read(|mark| mark.is_doubtful)) {
+            host.doubt();
+        }
         if shared.mender().is_some_and(|mender| mender.lacks_state()) {
             host.lack_state();
         }
@@ -249,12 +253,7 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
                     waiting.into_iter().for_each(|read| read.fail(ReadError::Failed(failure)));
                 }
                 Action::ChangeRole { change, stepped_down } => {
-                    stepped_down
-                        .into_iter()
-                        .for_each(|why| log_step_down(why, self.shared.disk_name));
-                    log_role(self.member, &change);
-                    // They announce an earlier term, so every receiver would ignore them.
-                    self.transport.stop_snapshots();
+                    self.change_role(change, stepped_down);
                 }
                 Action::Configure(configuration) => {
                     log_configuration(&configuration);
@@ -274,6 +273,18 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
             Some(StopCause::Fault(fault)) => Err(StopReason::Fault(fault)),
             Some(StopCause::Removed) => Err(StopReason::Removed),
             Some(StopCause::Disowned) => Err(StopReason::Disowned),
+        }
+    }
+
+    fn change_role(&self, change: RoleStatus, stepped_down: Option<StepDown>) {
+        stepped_down.into_iter().for_each(|why| log_step_down(why, self.shared.disk_name));
+        log_role(self.member, &change);
+        // They announce an earlier term, so every receiver would ignore them.
+        self.transport.stop_snapshots();
+        if let Some(mark) = self.shared.mark().filter(|_| change.role == Role::Leader)
+            && let Some(base) = self.host.replica().node().entry_ids().last_before(change.term)
+        {
+            mark.elected(change.term, base);
         }
     }
 
@@ -318,6 +329,9 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
             let leader = status.role.leader;
             if leader.is_some() && leader != held.role.leader {
                 self.shared.metrics.leader_changes.inc();
+            }
+            if let Some(mark) = self.shared.mark().filter(|_| held.commit != status.commit) {
+                note_position(mark, replica.node());
             }
             let changed = *held != status;
             *held = status;

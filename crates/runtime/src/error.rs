@@ -4,6 +4,7 @@ use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
 
+use quorate_net::mark::Verdict;
 use quorate_raft::{DropReason, Fault, LogIndex, ReadFailure};
 use thiserror::Error;
 
@@ -77,6 +78,9 @@ pub enum StopReason {
     /// The member lost its data without knowing it.
     #[error("the other members know this member with a different data directory")]
     Forgotten,
+    /// The peers refuse this member because of a copied or rolled-back disk.
+    #[error("{0}")]
+    Copy(Verdict),
     /// A thread panicked. The panic message is on standard error.
     #[error("the {thread} thread panicked: standard error has the details")]
     #[expect(missing_docs, reason = "the text describes the field")]

@@ -53,6 +53,7 @@ mod lender;
 mod log;
 mod log_threads;
 mod mailbox;
+mod marking;
 mod memory_log;
 mod metrics;
 mod old_data;

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate_net::mark::OwnMark;
 use quorate_net::transport::{CopiesRequest, Transport};
 use quorate_raft::{NodeId, Term};
 use quorate_replica::repair::{
-    Answer, Mender, Mending, Question, RepairAction, RepairEvent, RepairStatus, Round,
+    Answer, Mender, Mending, Question, RepairAction, RepairEvent, RepairStatus, Report, Round,
 };
 use quorate_wal::Inspection;
 
@@ -27,6 +28,10 @@ const COPY_WAIT_MAX: Duration = Duration::from_secs(3);
 const COPY_POLL: Duration = Duration::from_millis(1);
 
 impl<M: HostedMachine> Shared<M> {
+    pub(super) fn mark(&self) -> Option<&Arc<OwnMark>> {
+        self.repairer.as_ref()?.parts.mark.as_ref()
+    }
+
     /// Connects the mender with the repair.
     pub(super) fn watch_mender(self: &Arc<Self>) {
         let Some(mender) = self.mender() else { return };
@@ -69,7 +74,12 @@ impl<M: HostedMachine> Shared<M> {
             RepairAction::Restart(entry) => {
                 return Err(LogError::Missing { index: entry.index }.into());
             }
-            RepairAction::Report(report) => (parts.tell)(RepairNews::Report(&report)),
+            RepairAction::Report(report) => {
+                if let (Report::Trusted, Some(own)) = (&report, &parts.mark) {
+                    own.edit(|mark| mark.is_doubtful = false);
+                }
+                (parts.tell)(RepairNews::Report(&report));
+            }
             other => unreachable!("this host knows every action of its replica: {other:?}"),
         }
         Ok(())
@@ -92,6 +102,11 @@ impl<M: HostedMachine> Shared<M> {
 }
 
 impl<M: HostedMachine> Handle<M> {
+    /// The mark of this member's directory.
+    pub fn mark(&self) -> Option<Arc<OwnMark>> {
+        self.shared.mark().cloned()
+    }
+
     /// The damage that this member knows of.
     pub fn repair_status(&self) -> RepairStatus {
         let repairer = self.shared.repairer.as_ref();

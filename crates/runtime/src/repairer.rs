@@ -1,11 +1,13 @@
 //! What a member keeps for its repair, and what it tells its host about it.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use quorate_net::mark::OwnMark;
 use quorate_raft::repair::Remains;
-use quorate_raft::{Entry, EntryId};
+use quorate_raft::{Entry, EntryId, NodeId};
 use quorate_replica::StateMachine;
 use quorate_replica::repair::{Mender, RepairStatus, Report};
 use quorate_wal::WalReader;
@@ -21,6 +23,9 @@ pub struct Repairs {
     pub log: WalReader,
     /// What the log has lost (`quorate_wal::StartedLog::remains`).
     pub remains: Option<Remains>,
+    /// Internal: tells whether the directory may be a copy.
+    #[doc(hidden)]
+    pub mark: Option<Arc<OwnMark>>,
     /// Whether a damaged entry is mended. Otherwise it stops the member.
     pub mends_entries: bool,
     /// Tells the operator. It is called on the member's threads, and must not wait.
@@ -36,6 +41,9 @@ pub enum RepairNews<'a> {
     /// No member has the entries after `kept` up to `owed`.
     #[expect(missing_docs, reason = "the variant describes its fields")]
     Dropped { kept: EntryId, owed: EntryId, remains: &'a Path },
+    /// The directory may be a copy, and these members have not answered for a while.
+    #[expect(missing_docs, reason = "the variant describes its fields")]
+    Doubtful { unheard: &'a BTreeSet<NodeId>, directory: &'a Path },
     /// Progress, or the lack of it.
     Report(&'a Report),
 }
@@ -43,7 +51,7 @@ pub enum RepairNews<'a> {
 impl Repairs {
     /// For an intact log. It mends entries, and reports nothing.
     pub fn new(log: WalReader) -> Self {
-        Self { log, remains: None, mends_entries: true, tell: Box::new(|_| {}) }
+        Self { log, remains: None, mark: None, mends_entries: true, tell: Box::new(|_| {}) }
     }
 }
 

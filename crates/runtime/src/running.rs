@@ -21,7 +21,7 @@ use super::log::{LogReader, LogWriter};
 use super::log_threads::{run_reader, run_writer};
 use super::repairer::{Repairer, Repairs};
 use super::shared::{DISK_NAME, Shared};
-use super::{history, repair, store};
+use super::{history, marking, repair, store};
 
 /// The optional parts of a member.
 pub struct Options<M: StateMachine> {
@@ -82,6 +82,10 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader, T: Transport>(
         ..Shared::new(config, metrics, runtime.handle.clone(), &replica, earlier)
     });
     shared.watch_mender();
+    if let Some(mark) = shared.mark() {
+        marking::note_position(mark, replica.node());
+        runtime.handle.spawn(marking::maintain(Arc::clone(&shared)));
+    }
     let handle = Handle { shared: Arc::clone(&shared) };
     let transport = transport(&handle);
     let _ = shared.transport.set(Arc::downgrade(&transport) as Weak<dyn Transport>);
@@ -169,6 +173,11 @@ impl<M: HostedMachine> Running<M> {
         for thread in self.threads.drain(..) {
             // A panic has been reported as the reason.
             let _ = thread.join();
+        }
+        if let Some(own) = self.handle.shared.mark() {
+            own.edit(|mark| mark.is_running = false);
+            // Without this record, the next start takes the stop for a crash.
+            let _ = own.store();
         }
         self.handle.shared.retire();
         self.handle.shared.stopped.borrow().clone().unwrap_or(StopReason::Asked)

@@ -78,7 +78,7 @@ pub enum ServerNames {
 }
 
 /// A certificate that outlasts its connection.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerCertificate(pub(super) CertificateDer<'static>);
 
 impl PeerCertificate {

@@ -43,6 +43,10 @@ impl Addresses {
         self.answering = Some(url);
     }
 
+    pub(super) fn is_recorded(&self, url: &Url) -> bool {
+        self.recorded.contains(url)
+    }
+
     /// In the order to try: the last URL that worked, the recorded ones, the reported one.
     pub(super) fn all(&self) -> Vec<Url> {
         let mut urls = Vec::from_iter(self.recorded.iter().chain(&self.reported).cloned());

@@ -12,10 +12,12 @@ mod tests;
 
 use bytes::Bytes;
 use prost::Message as _;
+use quorate_founding::mark::Claim;
 use quorate_raft::{Envelope, GroupId, NodeId, Term};
 use thiserror::Error;
 
 use super::notice::{Notice, NoticeKind};
+use crate::mark::{decode_claim, encode_claim};
 use crate::proto as wire;
 pub(super) use entry::{
     configuration_from_wire, configuration_to_wire, entry_from_wire, entry_to_wire,
@@ -46,6 +48,7 @@ pub enum CodecError {
 pub(super) enum Received {
     Raft(Envelope),
     Notice { from: NodeId, to: NodeId, notice: Notice },
+    Claim(Claim),
 }
 
 /// Encodes a Raft message.
@@ -65,6 +68,9 @@ pub(super) fn decode(bytes: Bytes, items_max: usize) -> Result<Received, CodecEr
     let notice = match envelope.message.take() {
         Some(WireMessage::RequestNotice(body)) => Notice { kind: NoticeKind::Request, body },
         Some(WireMessage::AnswerNotice(body)) => Notice { kind: NoticeKind::Answer, body },
+        Some(WireMessage::Claim(body)) => {
+            return required(decode_claim(&body), "valid claim").map(Received::Claim);
+        }
         message => {
             let envelope = wire::Envelope { message, ..envelope };
             return Ok(Received::Raft(envelope_from_wire(envelope)?));
@@ -80,6 +86,11 @@ pub(super) fn notice_to_wire(from: NodeId, to: NodeId, notice: Notice) -> wire::
         NoticeKind::Answer => WireMessage::AnswerNotice(notice.body),
     });
     wire::Envelope { from: from.0, to: to.0, message, ..Default::default() }
+}
+
+pub(super) fn claim_to_wire(claim: &Claim) -> wire::Envelope {
+    let message = Some(WireMessage::Claim(encode_claim(claim).into()));
+    wire::Envelope { message, ..Default::default() }
 }
 
 /// Converts a Raft message. Commands are shared, not copied, until they are written out.

@@ -17,6 +17,8 @@ use super::handshake::{
 };
 use super::history::{Greeting, MergeError, OwnHistory};
 use super::known::Standing;
+use crate::identity::Incarnation;
+use crate::mark::OwnMark;
 use crate::socket::Socket;
 use crate::tls::{Stream, explain};
 use crate::url::Url;
@@ -83,17 +85,64 @@ pub(super) enum DialError {
 }
 
 impl Dialer {
+    /// For a caller that may not know its own ID yet, nor the other member's.
+    pub(super) fn anonymous(config: &TransportConfig, links: &Links, address: &Url) -> Self {
+        let unknown = NodeId(0);
+        Self {
+            config: config.clone(),
+            links: links.clone(),
+            identity: PeerIdentity {
+                cluster: 0,
+                member: unknown,
+                incarnation: Incarnation::default(),
+            },
+            peer: unknown,
+            addresses: Arc::new(Mutex::new(Addresses::new(vec![address.clone()]))),
+            standing: Arc::default(),
+            history: None,
+        }
+    }
+
     /// Returns an accepted connection, and what the peer answered.
     pub(super) async fn dial(&self, purpose: Purpose) -> Result<(Stream, Accepted), DialError> {
         let mut result = Err(DialError::Late);
         for address in self.addresses() {
             result = self.dial_at(&address, purpose).await;
+            if let Err(DialError::Refused(refusal)) = &mut result
+                && !self.believes(*refusal, &address)
+            {
+                *refusal = Refusal::OtherCopy;
+            }
             if is_from_peer(&result) {
                 self.lock_addresses().answered_at(address);
                 break;
             }
         }
         result
+    }
+
+    /// A member of a clone can report its address too. It must not stop a member that serves.
+    fn believes(&self, refusal: Refusal, from: &Url) -> bool {
+        !matches!(refusal, Refusal::Fork { .. } | Refusal::Duplicate | Refusal::Outdated { .. })
+            || self.lock_addresses().is_recorded(from)
+            || self.mark().is_some_and(|own| own.read(|mark| mark.is_doubtful))
+    }
+
+    pub(super) fn mark(&self) -> Option<&OwnMark> {
+        self.history.as_ref()?.mark.as_deref()
+    }
+
+    /// Reads the greeting at this address, without a timeout.
+    pub(super) async fn probe(&self, url: &Url) -> Option<(Stream, Greeting)> {
+        let mut stream = self.secure(url, Socket::connect(url).await.ok()?).await.ok()?;
+        stream
+            .write_all(&Hello { greets: true, ..self.hello(Purpose::Probe) }.encode())
+            .await
+            .ok()?;
+        stream.flush().await.ok()?;
+        read_answer(&mut stream).await.ok().filter(|answer| *answer == greeting_follows())?;
+        let greeting = Greeting::receive(&mut stream).await.ok()?;
+        Some((stream, greeting))
     }
 
     /// As `dial`, but begins further attempts while none has ended: an attempt whose bytes were lost
@@ -144,8 +193,8 @@ impl Dialer {
         Ok((stream, accepted))
     }
 
-    async fn greet(&self, stream: &mut Stream, purpose: Purpose) -> Result<Accepted, DialError> {
-        let hello = Hello {
+    fn hello(&self, purpose: Purpose) -> Hello {
+        Hello {
             version: VERSION,
             purpose,
             cluster: self.identity.cluster,
@@ -154,9 +203,12 @@ impl Dialer {
             receiver: self.peer,
             configuration: self.standing.latest(),
             greets: self.history.is_some(),
-        };
+        }
+    }
+
+    async fn greet(&self, stream: &mut Stream, purpose: Purpose) -> Result<Accepted, DialError> {
         let began = Instant::now();
-        stream.write_all(&hello.encode()).await?;
+        stream.write_all(&self.hello(purpose).encode()).await?;
         stream.flush().await?;
         let answer = read_answer(stream).await?;
         let round_trip = began.elapsed();
@@ -164,7 +216,9 @@ impl Dialer {
             Some(history) if answer == greeting_follows() => {
                 let theirs = Greeting::receive(stream).await?;
                 history.greeting_for(self.peer, &theirs).await.send(stream).await?;
-                let accepted = decode_answer(&read_answer(stream).await?)??;
+                let verdict = decode_answer(&read_answer(stream).await?)?;
+                let accepted =
+                    verdict.inspect_err(|refusal| history.report_refusal(*refusal, &theirs))?;
                 // The receiver of a member list has not checked that the sender is a member.
                 if purpose != Purpose::Tell {
                     history.merge(&theirs).await?;
@@ -220,7 +274,10 @@ fn is_from_peer<T>(result: &Result<T, DialError>) -> bool {
         Ok(_) => true,
         Err(DialError::Refused(refusal)) => !matches!(
             refusal,
-            Refusal::WrongCluster { .. } | Refusal::WrongMember { .. } | Refusal::OtherFounding
+            Refusal::WrongCluster { .. }
+                | Refusal::WrongMember { .. }
+                | Refusal::OtherFounding
+                | Refusal::OtherCopy
         ),
         Err(_) => false,
     }

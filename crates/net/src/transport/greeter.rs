@@ -18,7 +18,7 @@ use super::history::{Greeting, OwnHistory};
 use super::inbound::{Inbound, InboundError};
 use super::known::recoveries;
 use super::restores::is_restored;
-use super::roster;
+use super::{probe, roster};
 use crate::description::Description;
 use crate::identity::hex;
 use crate::tls::{Stream, TlsServer};
@@ -28,6 +28,13 @@ use crate::url::Url;
 const REPORTED_MAX: usize = 256;
 
 type Verdict = Result<(), Refusal>;
+
+/// A caller that was accepted.
+pub(super) struct Admitted {
+    pub(super) hello: Hello,
+    /// From its claim, if both sides make claims.
+    pub(super) process: Option<u64>,
+}
 
 pub(super) struct Greeter<'a> {
     pub(super) inbound: &'a Inbound,
@@ -39,20 +46,28 @@ impl Greeter<'_> {
         &self,
         stream: &mut Stream,
         tls: Option<&TlsServer>,
-    ) -> Result<Hello, InboundError> {
+    ) -> Result<Admitted, InboundError> {
         let deadline = Duration::from_millis(self.inbound.config.handshake_timeout_ms);
         let hello =
             timeout(deadline, read_hello(stream)).await.map_err(|_| InboundError::Late)??;
         let verifies_identity = tls.is_some_and(|tls| tls.needs_identity_of(stream));
         let certificate = self.admit_certificate(hello.sender, verifies_identity.then_some(stream));
+        let mut process = None;
         let mut verdict = match &self.inbound.history {
             Some(history) if hello.greets && hello.purpose != Purpose::Roster => {
-                self.compare(stream, &hello, certificate, history).await?
+                let own = history.greeting_to(hello.incarnation);
+                let theirs = self.exchange(stream, &own).await?;
+                process = own.claim.as_ref().and(theirs.claim.as_ref()).map(|claim| claim.process);
+                self.compare(&hello, &own, &theirs, certificate, history).await?
             }
             _ => self.check(&hello, certificate).await,
         };
         if verdict.is_ok() && is_from_member(&hello) {
             verdict = self.admit_incarnation(&hello);
+            if process.is_none() {
+                // The peer may have returned to an earlier release.
+                self.inbound.lock().admit_process(hello.sender, None);
+            }
         }
         if let (Ok(()), Purpose::Unknown(number)) = (verdict, hello.purpose) {
             return Err(HandshakeError::UnknownPurpose(number).into());
@@ -63,18 +78,14 @@ impl Greeter<'_> {
         stream.flush().await?;
         self.report(&hello, verdict);
         verdict.map_err(InboundError::Refused)?;
-        Ok(hello)
+        Ok(Admitted { hello, process })
     }
 
-    /// Exchanges greetings with a caller, and then does the usual checks.
-    async fn compare(
+    async fn exchange(
         &self,
         stream: &mut Stream,
-        hello: &Hello,
-        certificate: Verdict,
-        history: &Arc<OwnHistory>,
-    ) -> Result<Verdict, InboundError> {
-        let own = history.greeting();
+        own: &Greeting,
+    ) -> Result<Greeting, InboundError> {
         let exchange = async {
             stream.write_all(&greeting_follows()).await?;
             own.send(stream).await?;
@@ -83,22 +94,44 @@ impl Greeter<'_> {
         // Only the exchange has a deadline. If the caller gives up later, its next attempt finds it admitted.
         let deadline = Duration::from_millis(self.inbound.config.handshake_timeout_ms);
         let theirs = timeout(deadline, exchange).await.map_err(|_| InboundError::Late)?;
-        let theirs = theirs.map_err(InboundError::NoGreeting)?;
+        theirs.map_err(InboundError::NoGreeting)
+    }
+
+    /// Compares the greetings, and does the usual checks.
+    async fn compare(
+        &self,
+        hello: &Hello,
+        own: &Greeting,
+        theirs: &Greeting,
+        certificate: Verdict,
+        history: &Arc<OwnHistory>,
+    ) -> Result<Verdict, InboundError> {
         let meeting = Meeting {
             caller: &theirs.introduction,
             expected: hello.receiver,
             receiver: &own.introduction,
         };
         if meeting.is_one_history() {
-            let verdict = self.check(hello, certificate).await;
-            if verdict.is_ok() && is_from_member(hello) {
-                history.merge(&theirs).await?;
+            let mut verdict = self.check(hello, certificate).await;
+            if let (Ok(()), Some(claims), Some(claim)) =
+                (verdict, &self.inbound.claims, &theirs.claim)
+            {
+                verdict = claims.admit(self.inbound, hello, claim).await?;
+            }
+            match verdict {
+                Ok(()) if is_from_member(hello) => history.merge(theirs).await?,
+                Ok(()) => {}
+                Err(refusal) => history.report_refusal(refusal, theirs),
             }
             return Ok(verdict);
         }
-        // A caller that cannot prove who it is raises the alarm, but stops nothing.
-        let quorum = if certificate.is_ok() { theirs.quorum } else { Quorum::Unconfirmed };
-        history.called_by_other(meeting, &theirs, quorum).await?;
+        // A caller that cannot prove who it is raises the alarm, but needs witnesses to stop anything.
+        let proved = match certificate {
+            Ok(()) => Some(theirs.member_urls.clone()),
+            Err(_) if meeting.gives_way(theirs.quorum).is_none() => None,
+            Err(_) => probe::witnesses(self.inbound, meeting, &theirs.member_urls).await,
+        };
+        history.called_by_other(meeting, theirs, proved).await?;
         Ok(Err(self.refuse_other_history(hello, meeting, certificate, history).await))
     }
 

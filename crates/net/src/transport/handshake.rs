@@ -26,6 +26,7 @@
 //! with [`greeting_follows`] and its greeting. The sender returns its own, and gets the verdict.
 
 use bytes::{Buf, BufMut};
+use quorate_founding::mark::Epoch;
 use quorate_raft::NodeId;
 use thiserror::Error;
 
@@ -71,13 +72,15 @@ pub(super) enum Purpose {
     Copies,
     /// One question of an operator's console.
     Console,
+    /// The sender only reads the receiver's greeting. A peer that supports this also reads claims.
+    Probe,
     /// A purpose of a later version.
     Unknown(u32),
 }
 
 impl Purpose {
     /// The number of purposes that this version supports.
-    pub(super) const COUNT: u32 = 11;
+    pub(super) const COUNT: u32 = 12;
 
     fn number(self) -> u32 {
         match self {
@@ -92,6 +95,7 @@ impl Purpose {
             Self::Records => 8,
             Self::Copies => 9,
             Self::Console => 10,
+            Self::Probe => 11,
             Self::Unknown(number) => number,
         }
     }
@@ -112,6 +116,10 @@ pub(super) struct Hello {
     /// Whether the sender can compare histories.
     pub(super) greets: bool,
 }
+
+const FORK: &str = "the peer belongs to a fork of this cluster (docs/operating/copies.md)";
+const OTHER_COPY: &str =
+    "the peer and this member know different copies of a data directory (docs/operating/copies.md)";
 
 /// Why a connection was refused. The texts address the refused member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -178,6 +186,15 @@ pub(super) enum Refusal {
         "the peer belongs to another founding of this cluster (docs/operating/two-clusters.md)"
     )]
     OtherFounding,
+    /// Like the next three, only for a sender with a claim: see `quorate_founding::mark::Objection`.
+    #[error("{FORK}")]
+    Fork { known: Epoch },
+    #[error("another process already runs as this member (docs/operating/copies.md)")]
+    Duplicate,
+    #[error("the peer has met a later copy of this member's data directory")]
+    Outdated { known: Epoch },
+    #[error("{OTHER_COPY}")]
+    OtherCopy,
 }
 
 impl Refusal {
@@ -216,6 +233,10 @@ impl Refusal {
             Self::OtherFounding => {
                 "the peer belongs to another founding of this cluster (docs/operating/two-clusters.md)"
             }
+            Self::Fork { .. } => FORK,
+            Self::Duplicate => "the peer is a copy of a running member (docs/operating/copies.md)",
+            Self::Outdated { .. } => "a later copy of the peer's data directory has run",
+            Self::OtherCopy => OTHER_COPY,
             Self::TooManyReborn => {
                 "too many voters have lost their data, so the peer cannot rejoin without its own: \
                  restore its old data directory"
@@ -285,6 +306,7 @@ impl Hello {
                 8 => Purpose::Records,
                 9 => Purpose::Copies,
                 10 => Purpose::Console,
+                11 => Purpose::Probe,
                 number => Purpose::Unknown(number),
             },
             cluster: from.get_u64_le(),
@@ -355,6 +377,10 @@ pub(super) fn encode_answer(verdict: Result<Accepted, Refusal>) -> [u8; ANSWER_B
         Err(Refusal::WrongCertificate) => (9, 0),
         Err(Refusal::OtherHistory) => (10, 0),
         Err(Refusal::OtherFounding) => (11, 0),
+        Err(Refusal::Fork { known }) => (13, known.0),
+        Err(Refusal::Duplicate) => (14, 0),
+        Err(Refusal::Outdated { known }) => (15, known.0),
+        Err(Refusal::OtherCopy) => (16, 0),
     };
     answer(number, purposes, detail)
 }
@@ -395,6 +421,10 @@ pub(super) fn decode_answer(
         9 => Refusal::WrongCertificate,
         10 => Refusal::OtherHistory,
         11 => Refusal::OtherFounding,
+        13 => Refusal::Fork { known: Epoch(theirs) },
+        14 => Refusal::Duplicate,
+        15 => Refusal::Outdated { known: Epoch(theirs) },
+        16 => Refusal::OtherCopy,
         unknown => return Err(HandshakeError::UnknownVerdict(unknown)),
     }))
 }
@@ -473,6 +503,10 @@ mod tests {
             Err(Refusal::WrongCertificate),
             Err(Refusal::OtherHistory),
             Err(Refusal::OtherFounding),
+            Err(Refusal::Fork { known: Epoch(1) }),
+            Err(Refusal::Duplicate),
+            Err(Refusal::Outdated { known: Epoch(2) }),
+            Err(Refusal::OtherCopy),
         ];
         for verdict in verdicts {
             assert_eq!(decode_answer(&encode_answer(verdict)), Ok(verdict));

@@ -7,16 +7,18 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use quorate_founding::history::Disk;
+use quorate_founding::mark::Claim;
 use quorate_raft::{Configuration, Message, NodeId};
 use thiserror::Error;
 use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use super::claims::Claims;
 use super::codec::{CodecError, Received, decode};
 use super::config::{Links, PeerIdentity, PeerListener, TransportConfig};
 use super::frame::{FrameError, Overrun, Unchecked, read_unchecked};
-use super::greeter::Greeter;
+use super::greeter::{Admitted, Greeter};
 use super::handshake::{HandshakeError, Hello, Purpose, Refusal};
 use super::history::{MergeError, OwnHistory};
 use super::inbox::Inbox;
@@ -48,6 +50,9 @@ pub(super) struct Inbound {
     pub(super) inbox: Arc<dyn Inbox>,
     pub(super) restores: Restores,
     pub(super) history: Option<Arc<OwnHistory>>,
+    pub(super) claims: Option<Claims>,
+    /// Lets one unproven caller at a time make this member dial.
+    pub(super) proofs: Semaphore,
     /// Limits the log lines that strangers can cause.
     pub(super) rejections: RateLimit,
     connections: Semaphore,
@@ -100,14 +105,17 @@ impl Inbound {
         members: &Configuration,
         inbox: Arc<dyn Inbox>,
     ) -> Arc<Self> {
+        let history = inbox
+            .history_host()
+            .map(|host| OwnHistory::new(identity, host, members, &links.metrics));
         Arc::new(Self {
             connections: Semaphore::new(config.inbound_connections_max),
             repairs: Semaphore::new(REPAIRS_MAX),
             record_questions: Semaphore::new(RECORD_QUESTIONS_MAX),
             snapshots: SnapshotReceiver::new(&config, identity.member, Arc::clone(&inbox)),
-            history: inbox
-                .history_host()
-                .map(|host| OwnHistory::new(identity, host, members, &links.metrics)),
+            claims: history.as_ref().and_then(|history| history.mark.clone()).map(Claims::new),
+            history,
+            proofs: Semaphore::new(1),
             config,
             links,
             identity,
@@ -144,6 +152,7 @@ impl Inbound {
         let mut senders = self.lock();
         if !senders.admitted.members.contains_key(&peer) {
             senders.incarnations.remove(&peer);
+            senders.admit_process(peer, None);
             senders.disconnect(peer);
         }
     }
@@ -228,12 +237,15 @@ impl Inbound {
             }
         };
         let greeter = Greeter { inbound: self };
-        let hello = match greeter.greet(&mut stream, tls.as_ref()).await {
-            Ok(hello) => hello,
+        let Admitted { hello, process } = match greeter.greet(&mut stream, tls.as_ref()).await {
+            Ok(admitted) => admitted,
             // Already reported by `greet`.
             Err(InboundError::Refused(_)) => return,
             // A caller drops its other attempts when one succeeds.
             Err(error @ InboundError::NoGreeting(_)) => {
+                return tracing::debug!(%remote, %error, "closed connection from peer");
+            }
+            Err(InboundError::Socket(error)) if is_closed(&error) => {
                 return tracing::debug!(%remote, %error, "closed connection from peer");
             }
             Err(error) => {
@@ -264,8 +276,9 @@ impl Inbound {
             Purpose::Console => self.answer(stream, RequestKind::Console, hello.sender).await,
             Purpose::Copies => self.serve_copies(stream, hello.sender).await,
             Purpose::Status => peer_status::answer(stream, &*self.inbox).await,
+            Purpose::Probe => {}
             Purpose::Messages | Purpose::LargeMessages | Purpose::Unknown(_) => {
-                self.serve_messages(stream, &hello, &remote).await;
+                self.serve_messages(stream, &hello, process, &remote).await;
             }
         }
     }
@@ -307,8 +320,13 @@ impl Inbound {
         self: &Arc<Self>,
         stream: Stream,
         &Hello { sender, incarnation, purpose, .. }: &Hello,
+        process: Option<u64>,
         remote: &Address,
     ) {
+        // Another process may have been admitted during the handshake. A later one ends the task below.
+        if self.lock().process(sender) != process {
+            return;
+        }
         // A task of its own, so that the peer's next connection can end this one.
         let inbound = Arc::clone(self);
         let receiving =
@@ -359,6 +377,7 @@ impl Inbound {
                 match received {
                     Received::Raft(envelope) => self.inbox.deliver(envelope),
                     Received::Notice { notice, .. } => self.inbox.deliver_notice(sender, notice)?,
+                    Received::Claim(claim) => self.renew(incarnation, &claim)?,
                 }
             }
             if !buffer.is_empty() && overrun.is_evident(&buffer, Instant::now()) {
@@ -375,10 +394,22 @@ impl Inbound {
         }
     }
 
+    fn renew(&self, peer: Incarnation, claim: &Claim) -> Result<(), InboundError> {
+        let Some((claims, history)) = self.claims.as_ref().zip(self.history.as_ref()) else {
+            return Ok(());
+        };
+        claims.renew(peer, claim).map_err(|refusal| {
+            // Only the refusals of its own calls tell this member which side it is on.
+            history.greet_again();
+            InboundError::Refused(refusal)
+        })
+    }
+
     fn check(&self, received: &Received, sender: NodeId) -> Result<(), InboundError> {
         let (from, to) = match received {
             Received::Raft(envelope) => (envelope.from, envelope.to),
             Received::Notice { from, to, .. } => (*from, *to),
+            Received::Claim(_) => return Ok(()),
         };
         if from != sender || to != self.identity.member {
             return Err(InboundError::Address { sender: sender.0, from: from.0, to: to.0 });

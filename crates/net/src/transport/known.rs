@@ -64,6 +64,10 @@ impl Known {
         if self.log_has_latest() {
             return logged.clone();
         }
+        if logged.recoveries() < received.recoveries() {
+            // Those members were given up, or belong to the cluster that this one was copied from.
+            return received.clone();
+        }
         // While the log catches up, all members of its configurations may be gone; the received
         // ones are there. Where the addresses of a member differ, both are tried.
         let mut known = received.clone();

@@ -23,7 +23,8 @@
 //! The members are those of the configuration in force. A new member that does not know them
 //! requests the list (`roster`). A member that missed changes receives it (`known`). A restored
 //! cluster keeps the members of its predecessor out (`restores`). A member that has moved is also
-//! sought where it says that it is (`addresses`).
+//! sought where it says that it is (`addresses`). Of several copies of a member's directory, only one is
+//! admitted (`claims`).
 //!
 //! A state machine talks to its peers in bytes that this crate does not interpret. A [`Notice`] is
 //! short, travels between the heartbeats, and may be lost. A [`Request`] has a connection of its own.
@@ -33,6 +34,7 @@
 //! the certificate must also be valid for one of that peer's URLs.
 
 mod addresses;
+mod claims;
 mod codec;
 mod compat;
 mod config;
@@ -55,6 +57,7 @@ mod outbox;
 mod peer_status;
 mod peer_transport;
 mod peers;
+mod probe;
 mod queue;
 mod request;
 mod restores;

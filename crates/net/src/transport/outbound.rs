@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::codec::{envelope_to_wire, notice_to_wire};
+use super::codec::{claim_to_wire, envelope_to_wire, notice_to_wire};
 use super::dial::{DialError, Dialed, Dialer};
 use super::frame::write_message;
 use super::handshake::{Accepted, Purpose, Refusal};
@@ -85,7 +85,9 @@ impl Outbound {
         let mut pause_ms = self.dialer.config.reconnect_ms_min;
         loop {
             let shown = self.dialer.history_growth();
-            match self.dialer.dial_repeatedly(Purpose::Messages, self.handshake).await {
+            let dialed = self.dialer.dial_repeatedly(Purpose::Messages, self.handshake).await;
+            self.stop_if_copy(dialed.as_ref().err());
+            match dialed {
                 Ok(Dialed { stream, accepted, took }) => {
                     self.handshake = took;
                     pause_ms = self.dialer.config.reconnect_ms_min;
@@ -118,6 +120,16 @@ impl Outbound {
             let jitter_ms = random_u64() % (pause_ms / 2 + 1);
             tokio::time::sleep(Duration::from_millis(pause_ms + jitter_ms)).await;
             pause_ms = (pause_ms * 2).min(self.dialer.config.reconnect_ms_max);
+        }
+    }
+
+    fn stop_if_copy(&self, error: Option<&DialError>) {
+        let refusal =
+            if let Some(DialError::Refused(refusal)) = error { Some(*refusal) } else { None };
+        if let Inbound { claims: Some(claims), history: Some(history), .. } = &*self.inbound
+            && let Some(verdict) = claims.called(&self.inbound, self.dialer.peer, refusal)
+        {
+            history.host.stop(verdict);
         }
     }
 
@@ -204,8 +216,13 @@ impl Outbound {
     /// Sends until a connection breaks, and closes the other one.
     async fn send(&self, stream: Stream, accepted: Accepted, shown: u64) -> OutboundError {
         let shown = accepted.supports(Purpose::Status).then_some(shown);
-        let sending =
-            || Sending { dialer: self.dialer.clone(), queue: Arc::clone(&self.queue), shown };
+        let sending = || Sending {
+            dialer: self.dialer.clone(),
+            queue: Arc::clone(&self.queue),
+            shown,
+            reads_claims: accepted.supports(Purpose::Probe),
+            claimed: None,
+        };
         if !accepted.supports(Purpose::LargeMessages) {
             return sending().run(stream, Lane::Both).await;
         }
@@ -259,6 +276,9 @@ struct Sending {
     queue: Arc<SendQueue>,
     /// How often the history had grown when the peer last saw it. `None` if the peer is too old to look.
     shown: Option<u64>,
+    reads_claims: bool,
+    /// How often the mark had changed at the last claim on this connection.
+    claimed: Option<u64>,
 }
 
 impl Sending {
@@ -284,6 +304,7 @@ impl Sending {
                 }
                 self.shown = Some(growth);
             }
+            self.write_claim(&mut buffer);
             buffer = match self.encode(batch, buffer).await {
                 Ok(buffer) => buffer,
                 Err(error) => return error.into(),
@@ -300,6 +321,17 @@ impl Sending {
             if buffer.capacity() > BUFFER_BYTES_KEPT {
                 buffer = BytesMut::new();
             }
+        }
+    }
+
+    /// The next messages may follow an election that the peer does not know yet.
+    fn write_claim(&mut self, buffer: &mut BytesMut) {
+        let Some(mark) = self.dialer.mark().filter(|_| self.reads_claims) else { return };
+        let changes = mark.changes();
+        if self.claimed.replace(changes) != Some(changes) {
+            // The handshake has compared the peer's epoch, so this claim names none.
+            let claim = claim_to_wire(&mark.claim(0));
+            write_message(&claim, usize::MAX, buffer).expect("a claim is short");
         }
     }
 

@@ -3,23 +3,21 @@
 //! program that reaches the peer port may request it. A peer that missed changes receives it
 //! without a request.
 
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::BytesMut;
 use prost::Message as _;
-use quorate_raft::{Configuration, NodeId};
+use quorate_raft::Configuration;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::addresses::Addresses;
 use super::codec::{configuration_from_wire, configuration_to_wire};
-use super::config::{Links, PeerIdentity, TransportConfig};
+use super::config::{Links, TransportConfig};
 use super::dial::{DialError, Dialer};
 use super::frame::{FrameError, read, write};
 use super::handshake::Purpose;
-use crate::identity::{ClusterId, Incarnation};
+use crate::identity::ClusterId;
 use crate::proto as wire;
 use crate::tls::Stream;
 use crate::url::Url;
@@ -78,17 +76,7 @@ pub async fn ask_roster(
     links: &Links,
     address: &Url,
 ) -> Result<Roster, RosterError> {
-    // The caller may not know its own ID yet, nor the other member's.
-    let unknown = NodeId(0);
-    let dialer = Dialer {
-        config: config.clone(),
-        links: links.clone(),
-        identity: PeerIdentity { cluster: 0, member: unknown, incarnation: Incarnation::default() },
-        peer: unknown,
-        addresses: Arc::new(Mutex::new(Addresses::new(vec![address.clone()]))),
-        standing: Arc::default(),
-        history: None,
-    };
+    let dialer = Dialer::anonymous(config, links, address);
     let (mut stream, _) =
         dialer.dial(Purpose::Roster).await.map_err(|error| match error.into() {
             RosterError::Dial(text) => RosterError::Dial(links.reword(&text)),

@@ -22,6 +22,8 @@ pub(super) struct Senders {
     pub(super) logged: u64,
     /// The incarnation with which each peer connected last, since this process started.
     pub(super) incarnations: BTreeMap<NodeId, Incarnation>,
+    /// The process with which each peer connected last. Earlier releases name none.
+    processes: BTreeMap<NodeId, u64>,
     /// The connections of each peer. A new one replaces the old one for the same purpose, which the
     /// peer has given up.
     pub(super) connected: BTreeMap<(NodeId, Purpose), AbortHandle>,
@@ -64,6 +66,25 @@ impl Senders {
         let is_doubtful = is_restored(self.latest.version) && hello.configuration != 0 && is_new;
         let member = self.admitted.members.get(&hello.sender).filter(|_| is_doubtful)?;
         Some(Description::of(member).peer_urls)
+    }
+
+    /// The process of this peer that is admitted.
+    pub(super) fn process(&self, peer: NodeId) -> Option<u64> {
+        self.processes.get(&peer).copied()
+    }
+
+    /// The same, if it is connected; 0 for an earlier release.
+    pub(super) fn connected_process(&self, peer: NodeId) -> Option<u64> {
+        let task = self.connected.get(&(peer, Purpose::Messages))?;
+        (!task.is_finished()).then(|| self.process(peer).unwrap_or_default())
+    }
+
+    /// Hears only this process of the peer from now on.
+    pub(super) fn admit_process(&mut self, peer: NodeId, process: Option<u64>) {
+        if self.processes.remove(&peer) != process {
+            self.disconnect(peer);
+        }
+        self.processes.extend(process.map(|process| (peer, process)));
     }
 
     /// Ends the connections of this peer.

@@ -71,6 +71,12 @@ macro_rules! group_methods {
 }
 
 impl<M: HostedMachine> Handle<M> {
+    /// Internal: see [`quorate_runtime::Handle::mark`].
+    #[doc(hidden)]
+    pub fn mark(&self) -> Option<Arc<quorate_net::mark::OwnMark>> {
+        self.run.group.mark()
+    }
+
     /// Internal: see [`quorate_runtime::Handle::keep_history`].
     #[doc(hidden)]
     pub fn keep_history(&self, file: quorate_runtime::upkeep::HistoryFile) {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_database::MachineError;
+use quorate_net::mark::Verdict;
 use quorate_raft::{Fault, LogIndex};
 use quorate_replica::StateMachine;
 use quorate_runtime::{Failure, LogError};
@@ -68,6 +69,10 @@ pub enum StopReason {
     /// Most voters agree on other data.
     #[error("the keys or values of this member differ from those of most voters")]
     Differs,
+    /// The peers refuse this member because of a copied or rolled-back disk.
+    #[error("{0}")]
+    #[doc(hidden)]
+    Copy(Verdict),
     /// A thread panicked. The panic message is on standard error.
     #[error(
         "the {thread} thread panicked: this is a bug in quorate, and standard error has the details"
@@ -99,6 +104,7 @@ impl StopReason {
             Reason::Disowned => Self::Disowned,
             Reason::Fenced => Self::Fenced,
             Reason::Forgotten => Self::Forgotten,
+            Reason::Copy(verdict) => Self::Copy(verdict),
             Reason::Panicked { thread } => Self::Panicked { thread },
         }
     }

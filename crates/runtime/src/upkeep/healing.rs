@@ -2,6 +2,7 @@
 //! nothing: the running member repairs it (`quorate_replica::repair`).
 
 use quorate_disk::{DiskError, RealDisk};
+use quorate_net::mark::Verdict;
 use quorate_raft::{EntryId, Fault};
 use quorate_wal::{Promises, WalError};
 
@@ -29,6 +30,8 @@ pub enum Problem {
     StateBeyondLog,
     /// The leader lacks this committed entry.
     RolledBack(EntryId),
+    /// Another copy of the directory has run, so the next start is doubtful.
+    OutdatedCopy,
     /// The others know another data directory.
     Forgotten,
     /// A write found no room.
@@ -72,6 +75,15 @@ impl Problem {
         }
     }
 
+    /// The problem of a member that its peers refuse.
+    pub fn of_copy(verdict: Verdict) -> Option<Self> {
+        match verdict {
+            Verdict::Outdated => Some(Self::OutdatedCopy),
+            Verdict::LostWrites(entry) => Some(Self::RolledBack(entry)),
+            Verdict::Duplicate | Verdict::OtherHistory => None,
+        }
+    }
+
     /// The problem behind a failed check of the replica.
     pub fn of_fault(fault: &Fault) -> Option<Self> {
         match fault {
@@ -89,14 +101,15 @@ impl Healer {
             return None;
         }
         self.restarts += 1;
-        self.damage_restarts += u64::from(problem != Problem::DiskFull);
+        self.damage_restarts +=
+            u64::from(!matches!(problem, Problem::DiskFull | Problem::OutdatedCopy));
         if self.damage_restarts > DAMAGE_RESTARTS_MAX {
             tracing::error!("the data is damaged again; replace the disk");
             return None;
         }
         Some(match problem {
             Problem::DiskFull => Remedy::WaitForRoom,
-            Problem::DamagedLog | Problem::DamagedState => Remedy::Restart,
+            Problem::DamagedLog | Problem::DamagedState | Problem::OutdatedCopy => Remedy::Restart,
             // The member created this log while the others were down.
             Problem::ShortLog | Problem::Forgotten if is_log_empty(paths) => {
                 Remedy::Rejoin(OldData::Remove)

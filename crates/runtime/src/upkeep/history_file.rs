@@ -3,16 +3,19 @@
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use quorate_disk::{DiskError, Operation};
 use quorate_founding::history::History;
 use quorate_founding::meeting::Quorum;
 use quorate_net::identity::Incarnation;
+use quorate_net::mark::{OwnMark, Verdict};
 use quorate_net::transport::{HistoryFormatError, HistoryHost, StoredHistory};
 
 use super::paths::{DataPaths, replace_file};
 use super::split::SplitError;
 use crate::config::HostedMachine;
+use crate::error::StopReason;
 use crate::handle::Handle;
 
 /// The name of the file.
@@ -80,6 +83,14 @@ impl<M: HostedMachine> HistoryHost for HistoryKeeper<M> {
 
     fn store(&self, history: &StoredHistory) -> io::Result<()> {
         self.file.replace(history).map_err(io::Error::other)
+    }
+
+    fn mark(&self) -> Option<Arc<OwnMark>> {
+        self.handle.mark()
+    }
+
+    fn stop(&self, verdict: Verdict) {
+        self.handle.shared.stop(StopReason::Copy(verdict));
     }
 
     fn has_entries(&self) -> bool {

@@ -7,6 +7,7 @@
 //! | while it runs | a [`Scrubber`] looks for damage, and a [`RepairLog`] reports it |
 //! | after a stop | a [`Healer`] chooses the [`Remedy`], such as a [`Rejoin`] |
 //! | after a second founding | a [`Superseded`] member joins the first, or waits for an operator |
+//! | after a clone | a [`Separation`] makes a cluster of its own from the copies |
 //! | after the loss of a majority | an operator makes one [`Survivor`] the only member |
 
 mod dry_disk;
@@ -20,6 +21,7 @@ mod recovery;
 mod rejoin;
 mod repair_news;
 mod scrub;
+mod separation;
 mod space;
 mod split;
 mod wording;
@@ -38,6 +40,7 @@ pub use recovery::{Answer, KnownMember, Refusal, Survivor, Up, replay};
 pub use rejoin::Rejoin;
 pub use repair_news::RepairLog;
 pub use scrub::{Interrupted, Scrubbed, Scrubber, not_now, rest};
+pub use separation::Separation;
 pub use space::{ROOM_WAIT_DEFAULT, wait_for_room};
 pub use split::{SplitError, Superseded};
 pub use wording::Wording;

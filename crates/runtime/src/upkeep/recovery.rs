@@ -6,15 +6,19 @@
 //! [`DryDisk`](super::DryDisk) and applying the log.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_disk::RealDisk;
 use quorate_net::description::Description;
 use quorate_net::identity::{ClusterId, Incarnation};
+use quorate_net::socket::Socket;
 use quorate_net::transport::{Links, RosterError, TransportConfig, ask_roster};
 use quorate_net::url::Url;
 use quorate_raft::{Configuration, Entry, EntryId, LogIndex, NodeId, Payload, Persist, Recovered};
 use quorate_replica::StateMachine;
 use quorate_wal::{Identity, Wal, WalConfig, WalError};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
 
 use super::fresh_log;
 use super::history_file::HistoryFile;
@@ -57,7 +61,8 @@ pub enum Answer {
     None,
     /// Accepts connections but does not answer.
     Silence,
-    /// Running.
+    /// Running. A member that accepts connections, but cannot be asked for lack of the right
+    /// certificates, counts as running with all its data.
     Up(Up),
 }
 
@@ -251,10 +256,31 @@ async fn ask(member: NodeId, addresses: Vec<Url>, cluster: ClusterId, links: Lin
                 return Answer::Up(Up { recoveries, can_elect: !lost });
             }
             Err(RosterError::Late) => answer = Answer::Silence,
-            Ok(_) | Err(_) => {}
+            Ok(_) | Err(RosterError::Unknown) => {}
+            Err(_) => {
+                if answer == Answer::None && listens_with_tls(&address).await {
+                    answer = Answer::Up(Up { recoveries: 0, can_elect: true });
+                }
+            }
         }
     }
     answer
+}
+
+/// Whether a request to this address may have failed only for lack of the right certificates.
+async fn listens_with_tls(address: &Url) -> bool {
+    /// The first byte of a TLS server's answer to plain text.
+    const TLS_ALERT: u8 = 21;
+    let probe = async {
+        let mut socket = Socket::connect(address).await.ok()?;
+        if address.is_secure() {
+            return Some(true);
+        }
+        // The others may have turned on TLS since this member stopped.
+        socket.write_all(&[0; 64]).await.ok()?;
+        Some(socket.read_u8().await.ok()? == TLS_ALERT)
+    };
+    timeout(Duration::from_millis(ASKING_MS_MAX), probe).await == Ok(Some(true))
 }
 
 #[cfg(test)]

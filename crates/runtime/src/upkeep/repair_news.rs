@@ -91,6 +91,14 @@ impl Reporter {
                 "dropped entries of which no member has an intact copy. After a power failure, they \
                  were never acknowledged; after damage to the disk, they may have been"
             ),
+            RepairNews::Doubtful { unheard, directory } => tracing::error!(
+                members = self.list(unheard),
+                "this data directory may be an outdated copy, so this member serves only after these \
+                 members have answered: start them. To continue without them, at the risk of losing \
+                 writes that only they have, {} {}",
+                self.log.wording.vouch,
+                directory.display()
+            ),
             RepairNews::Report(report) => self.report(report),
         }
     }
@@ -121,6 +129,9 @@ impl Reporter {
                 "no member has an intact copy of this committed entry, so the cluster cannot \
                  continue; keep all data directories, and {after_lost_entry}"
             ),
+            Report::Trusted => {
+                tracing::info!("this data directory is up to date, and no longer doubtful");
+            }
             Report::StateWaits => tracing::error!("{state_waits}"),
             _ => {}
         }

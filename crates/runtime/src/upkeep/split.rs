@@ -27,6 +27,9 @@ pub enum SplitError {
     /// There is nothing to choose.
     #[error("{} has no member that has stopped for another cluster, or its log is in another directory", .0.display())]
     NotSuperseded(PathBuf),
+    /// There is nothing to separate.
+    #[error("{} has no data of a member, or its log is in another directory", .0.display())]
+    NoData(PathBuf),
     /// The file is of a later release.
     #[error("{}: {error}", path.display())]
     #[expect(missing_docs, reason = "the text describes the fields")]

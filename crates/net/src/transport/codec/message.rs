@@ -123,7 +123,9 @@ pub(super) fn from_wire(message: Option<WireMessage>) -> Result<Message, CodecEr
         WireMessage::ForwardChange(m) => change::forward_from_wire(m)?,
         WireMessage::ForwardRefused(m) => refusal::from_wire(m)?,
         WireMessage::TimeoutNow(wire::TimeoutNow {}) => Message::TimeoutNow,
-        WireMessage::RequestNotice(_) | WireMessage::AnswerNotice(_) => return Err(unsupported),
+        WireMessage::RequestNotice(_) | WireMessage::AnswerNotice(_) | WireMessage::Claim(_) => {
+            return Err(unsupported);
+        }
     })
 }
 

@@ -139,7 +139,7 @@ const ITEMS_MAX: usize = 100;
 fn decode(bytes: Bytes) -> Result<Envelope, CodecError> {
     match super::decode(bytes, ITEMS_MAX)? {
         Received::Raft(envelope) => Ok(envelope),
-        Received::Notice { .. } => panic!("no notice was sent"),
+        other => panic!("not sent: {other:?}"),
     }
 }
 

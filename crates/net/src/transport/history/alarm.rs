@@ -43,10 +43,7 @@ impl Alarm {
     }
 
     pub(super) fn raise(&self, peer: NodeId, own: &Introduction, order: Order, theirs: &Greeting) {
-        self.meetings.inc();
-        let mut peers = self.lock();
-        let is_new = peers.remove(&peer).inspect(AbortHandle::abort).is_none();
-        if self.lines.report().is_some() || (is_new && peers.len() < PEERS_MAX) {
+        if self.note(peer) {
             let this_cluster = match order {
                 _ if own.is_rebuilt => "restored, imported or recovered",
                 _ if own.history.is_kept => "told to continue",
@@ -62,6 +59,27 @@ impl Alarm {
                 "met a second cluster, which has other data: keep all data directories, and see {page}"
             );
         }
+    }
+
+    pub(super) fn raise_fork(&self, theirs: &Greeting) {
+        let peer = theirs.introduction.member;
+        if self.note(peer) {
+            let page = self.audience.reword("docs/operating/copies.md");
+            tracing::error!(
+                peer = %hex(peer),
+                other_members = Url::list(&theirs.member_urls),
+                "met a fork of this cluster, made by a copied or rolled-back disk: keep all data \
+                 directories, and see {page}"
+            );
+        }
+    }
+
+    /// Counts a meeting, and returns whether to log it.
+    fn note(&self, peer: NodeId) -> bool {
+        self.meetings.inc();
+        let mut peers = self.lock();
+        let is_new = peers.remove(&peer).inspect(AbortHandle::abort).is_none();
+        let is_news = self.lines.report().is_some() || (is_new && peers.len() < PEERS_MAX);
         if peers.len() < PEERS_MAX {
             let alarm = self.clone();
             let ending = tokio::spawn(async move {
@@ -71,6 +89,7 @@ impl Alarm {
             peers.insert(peer, ending.abort_handle());
         }
         self.publish(peers.len());
+        is_news
     }
 
     pub(super) fn clear(&self, peer: NodeId) {

@@ -1,25 +1,21 @@
 //! A history in a handshake, and in its file.
-//!
-//! ```text
-//!   version u8 | protobuf: quorate.peer.StoredHistory | crc32c of all before, 4
-//! ```
 
 use std::io;
 
-use prost::Message as _;
 use quorate_founding::history::{Disk, Disks, History};
+use quorate_founding::mark::Claim;
 use quorate_founding::meeting::{Introduction, Quorum};
 use quorate_raft::{Configuration, Member, NodeId};
-use thiserror::Error;
 
 use crate::description::Description;
 use crate::identity::Incarnation;
+use crate::mark::{decode_claim, encode_claim};
 use crate::proto as wire;
+use crate::sealed::{self, FormatError};
 use crate::tls::Stream;
 use crate::transport::exchange;
 use crate::url::Url;
 
-const FILE_VERSION: u8 = 1;
 /// A caller sends its greeting before it is admitted. With the limits below, it has room for 64
 /// members and for all founders.
 const GREETING_BYTES_MAX: usize = 64 << 10;
@@ -38,24 +34,15 @@ pub struct StoredHistory {
     pub superseded_by: Vec<Url>,
 }
 
-/// Why bytes are not a [`StoredHistory`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum HistoryFormatError {
-    /// The checksum or the content is wrong.
-    #[error("the file is damaged")]
-    Damaged,
-    /// A later release wrote them.
-    #[error("the file has version {0}, and this program reads only {FILE_VERSION}: upgrade it")]
-    Newer(u8),
-}
-
 /// What each side of a handshake says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::transport) struct Greeting {
     pub(in crate::transport) introduction: Introduction,
     /// Confirmed only by a caller to which the receiver would give way.
     pub(in crate::transport) quorum: Quorum,
-    pub(super) member_urls: Vec<Url>,
+    /// `None` from an earlier release.
+    pub(in crate::transport) claim: Option<Claim>,
+    pub(in crate::transport) member_urls: Vec<Url>,
     /// The members of the cluster to which this whole history gives way; empty if it does not.
     pub(super) superseded_by: Vec<Url>,
 }
@@ -68,28 +55,15 @@ impl StoredHistory {
             history: Some(history_to_wire(&self.history)),
             superseded_by: urls_to_wire(&self.superseded_by),
         };
-        let mut bytes = [vec![FILE_VERSION], content.encode_to_vec()].concat();
-        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
-        bytes
+        sealed::encode(&content)
     }
 
     /// Reads the content of the file.
     ///
     /// # Errors
     /// It is damaged, or of a later version.
-    pub fn decode(bytes: &[u8]) -> Result<Self, HistoryFormatError> {
-        let intact = bytes
-            .split_last_chunk()
-            .filter(|(content, checksum)| crc32c::crc32c(content).to_le_bytes() == **checksum);
-        let content = match intact.and_then(|(content, _)| content.split_first()) {
-            Some((&FILE_VERSION, content)) => content,
-            Some((&version, _)) if version > FILE_VERSION => {
-                return Err(HistoryFormatError::Newer(version));
-            }
-            _ => return Err(HistoryFormatError::Damaged),
-        };
-        let stored =
-            wire::StoredHistory::decode(content).map_err(|_| HistoryFormatError::Damaged)?;
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        let stored: wire::StoredHistory = sealed::decode(bytes)?;
         Ok(Self {
             owner: Incarnation(stored.owner),
             history: history_from_wire(stored.history),
@@ -120,6 +94,7 @@ impl Greeting {
             has_entries: own.has_entries,
             is_rebuilt: own.is_rebuilt,
             has_quorum: self.quorum == Quorum::Confirmed,
+            claim: self.claim.as_ref().map(encode_claim).unwrap_or_default().into(),
             member_urls: urls_to_wire(&self.member_urls),
             superseded_by: urls_to_wire(&self.superseded_by),
         }
@@ -139,6 +114,7 @@ impl Greeting {
                 is_rebuilt: greeting.is_rebuilt,
             },
             quorum: if greeting.has_quorum { Quorum::Confirmed } else { Quorum::Unconfirmed },
+            claim: decode_claim(&greeting.claim),
             member_urls: urls_from_wire(&greeting.member_urls),
             superseded_by: urls_from_wire(&greeting.superseded_by),
         }

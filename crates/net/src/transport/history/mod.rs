@@ -21,12 +21,15 @@ use tokio::task::spawn_blocking;
 
 use self::alarm::Alarm;
 pub(super) use self::format::Greeting;
-pub use self::format::{HistoryFormatError, StoredHistory};
+pub use self::format::StoredHistory;
 use self::format::{first_urls, short_name};
 use super::config::PeerIdentity;
+use super::handshake::Refusal;
 use super::restores::is_restored;
 use crate::identity::Incarnation;
+use crate::mark::{OwnMark, Verdict};
 use crate::metrics::PeerMetrics;
+pub use crate::sealed::FormatError as HistoryFormatError;
 use crate::url::Url;
 
 /// Well below the timeout of a handshake, which waits for it.
@@ -48,6 +51,14 @@ pub trait HistoryHost: Send + Sync + 'static {
 
     /// Asks a quorum to confirm a read.
     fn confirm_quorum(&self) -> Pin<Box<dyn Future<Output = Quorum> + Send + '_>>;
+
+    /// The mark of the member's directory. Without one, handshakes do not look for copies.
+    fn mark(&self) -> Option<Arc<OwnMark>> {
+        None
+    }
+
+    /// Stops the member because of a copy.
+    fn stop(&self, _verdict: Verdict) {}
 }
 
 /// Why a peer's history was not merged.
@@ -62,7 +73,8 @@ pub(super) enum MergeError {
 /// The history of this member.
 pub(super) struct OwnHistory {
     identity: PeerIdentity,
-    host: Arc<dyn HistoryHost>,
+    pub(super) host: Arc<dyn HistoryHost>,
+    pub(super) mark: Option<Arc<OwnMark>>,
     state: Mutex<State>,
     /// What is on the disk. Locked during a change, so `state` need not wait for the disk.
     written: Mutex<Option<StoredHistory>>,
@@ -104,6 +116,7 @@ impl OwnHistory {
         });
         Arc::new(Self {
             identity,
+            mark: host.mark(),
             host,
             state: Mutex::new(State {
                 current,
@@ -149,12 +162,30 @@ impl OwnHistory {
         Greeting {
             introduction,
             quorum: Quorum::Unconfirmed,
+            claim: None,
             member_urls: first_urls(members),
             superseded_by: match is_whole_history_superseded {
                 true => current.superseded_by.clone(),
                 false => Vec::new(),
             },
         }
+    }
+
+    /// The greeting with this member's claim for the peer of this incarnation.
+    pub(super) fn greeting_to(&self, peer: Incarnation) -> Greeting {
+        Greeting { claim: self.mark.as_ref().map(|mark| mark.claim(peer.0)), ..self.greeting() }
+    }
+
+    /// Raises the alarm if a handshake with this peer has shown a fork.
+    pub(super) fn report_refusal(&self, refusal: Refusal, peer: &Greeting) {
+        if matches!(refusal, Refusal::Fork { .. }) {
+            self.alarm.raise_fork(peer);
+        }
+    }
+
+    /// Makes every connection repeat its handshake before its next message.
+    pub(super) fn greet_again(&self) {
+        self.growth.fetch_add(1, Ordering::SeqCst);
     }
 
     pub(super) async fn confirm_quorum(&self) -> Quorum {
@@ -164,7 +195,7 @@ impl OwnHistory {
 
     /// The greeting for a receiver that has sent its own.
     pub(super) async fn greeting_for(&self, expected: NodeId, receiver: &Greeting) -> Greeting {
-        let mut own = self.greeting();
+        let mut own = self.greeting_to(Incarnation::of_disk(receiver.introduction.disk));
         let meeting =
             Meeting { caller: &own.introduction, expected, receiver: &receiver.introduction };
         if meeting.is_split() {
@@ -181,12 +212,13 @@ impl OwnHistory {
         own
     }
 
-    /// Handles the call of a member of another history. `quorum` is the caller's.
+    /// Handles the call of a member of another history. `proved` has the URLs of that history's
+    /// members, unless the caller's word does not count.
     pub(super) async fn called_by_other(
         self: &Arc<Self>,
         meeting: Meeting<'_>,
         caller: &Greeting,
-        quorum: Quorum,
+        proved: Option<Vec<Url>>,
     ) -> Result<(), MergeError> {
         if meeting.is_split() {
             self.alarm.raise(
@@ -196,8 +228,8 @@ impl OwnHistory {
                 caller,
             );
         }
-        match meeting.gives_way(quorum) {
-            Some(who) => self.give_way(who, caller.member_urls.clone()).await,
+        match meeting.gives_way(caller.quorum).zip(proved) {
+            Some((who, earlier)) => self.give_way(who, earlier).await,
             None => Ok(()),
         }
     }

@@ -1,0 +1,222 @@
+//! The mark of a running process, for members and database nodes alike. `quorate_founding::mark`
+//! decides. This module keeps the mark in memory, and in a file beside the log.
+
+mod decision;
+mod file;
+mod format;
+mod identity;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_founding::elections::{Election, Position};
+use quorate_founding::mark::{Claim, Epoch, Files, Mark, Objection, Start};
+pub use quorate_founding::mark::{Doubting, Verdict};
+use quorate_raft::{EntryId, Term};
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+pub use self::decision::{Decision, DecisionError};
+pub use self::file::{FoundMark, MARK_FILE, MarkError};
+pub use self::format::{decode_claim, encode_claim};
+use crate::random_u64;
+use crate::rate_limit::RateLimit;
+
+/// How often a process looks for a decision that it awaits, or repeats a failed write.
+const POLL: Duration = Duration::from_millis(500);
+
+/// The facts of a start.
+#[derive(Clone, Copy, Debug)]
+pub struct Opening<'a> {
+    /// Contains the directory `log`, which this process has locked.
+    pub directory: &'a Path,
+    /// The incarnation of that log.
+    pub owner: u64,
+    /// Where peers reach this process; empty if its settings do not say.
+    pub address: &'a str,
+    /// From its settings.
+    pub doubting: Doubting,
+    /// The term in its log.
+    pub term: Term,
+}
+
+/// The mark of this process's directory.
+#[derive(Debug)]
+pub struct OwnMark {
+    directory: PathBuf,
+    owner: u64,
+    process: u64,
+    /// The epoch of this run. The mark may already have that of the next.
+    epoch: Epoch,
+    current: Mutex<Mark>,
+    position: Mutex<Position>,
+    /// What the file has.
+    stored: Mutex<Mark>,
+    /// Held during a write, so that no other lock waits for the disk.
+    writing: Mutex<()>,
+    changes: AtomicU64,
+    changed: Notify,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl OwnMark {
+    /// Reads the mark, and records this start. Blocks.
+    ///
+    /// # Errors
+    /// The file is of a later release, or of another user.
+    pub fn open(opening: Opening<'_>) -> Result<Arc<Self>, MarkError> {
+        let Opening { directory, owner, address, term, .. } = opening;
+        let found = FoundMark::read(directory)?.filter(|found| found.owner == owner);
+        // A log that was just created has no copies.
+        let is_new = found.is_none() && term == Term(0);
+        let doubting = if is_new { Doubting::OnEvidence } else { opening.doubting };
+        let (stored, files) =
+            found.map_or((Mark::default(), Files::Same), |found| (found.mark, found.files));
+        let mut mark = stored.clone();
+        if let Some(evidence) =
+            mark.start(Start { files, address, doubting, term, random: random_u64() })
+        {
+            tracing::info!("this data directory may be an outdated copy, because {evidence}");
+        }
+        let own = Self {
+            directory: directory.to_owned(),
+            owner,
+            process: random_u64(),
+            epoch: mark.epoch,
+            current: Mutex::new(mark),
+            position: Mutex::new(Position { term, ..Position::default() }),
+            stored: Mutex::new(stored),
+            writing: Mutex::default(),
+            changes: AtomicU64::new(0),
+            changed: Notify::new(),
+        };
+        // A full disk must not prevent the start. The evidence then stays, and `maintain` tries again.
+        let _ = own.store();
+        Ok(Arc::new(own))
+    }
+
+    /// The directory that has the file.
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Looks at the current mark.
+    pub fn read<T>(&self, look: impl FnOnce(&Mark) -> T) -> T {
+        look(&lock(&self.current))
+    }
+
+    /// Changes the mark in memory. [`maintain`](Self::maintain) stores it soon.
+    pub fn edit<T>(&self, change: impl FnOnce(&mut Mark) -> T) -> T {
+        let mut mark = lock(&self.current);
+        let before = mark.clone();
+        let result = change(&mut mark);
+        if *mark != before {
+            self.changes.fetch_add(1, Ordering::SeqCst);
+            self.changed.notify_one();
+        }
+        result
+    }
+
+    /// Grows whenever peers need a new claim before they get a further message.
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Ordering::SeqCst)
+    }
+
+    /// How far the member is.
+    pub fn position(&self) -> Position {
+        *lock(&self.position)
+    }
+
+    /// Follows the member's term and commit index.
+    pub fn set_position(&self, position: Position) {
+        *lock(&self.position) = position;
+    }
+
+    /// Records that this member has won an election. Call it before it sends anything as the leader.
+    pub fn elected(&self, term: Term, base: EntryId) {
+        self.edit(|mark| mark.elections.insert(term, Election { number: random_u64(), base }));
+    }
+
+    /// What this process tells the peer with this incarnation.
+    pub fn claim(&self, peer: u64) -> Claim {
+        let position = self.position();
+        Claim { epoch: self.epoch, ..self.read(|mark| mark.claim(self.process, position, peer)) }
+    }
+
+    /// See [`Mark::admit`]. In a handshake, [`store_epoch_of`](Self::store_epoch_of) must follow.
+    ///
+    /// # Errors
+    /// The two must exchange nothing.
+    pub fn admit(&self, peer: u64, claim: &Claim) -> Result<(), Objection> {
+        let position = self.position();
+        self.edit(|mark| mark.admit(position, peer, claim))
+    }
+
+    /// Makes a peer's epoch durable. Waits for the disk only if the epoch is new.
+    ///
+    /// # Errors
+    /// The disk failed, so the peer must get no answer.
+    pub async fn store_epoch_of(self: &Arc<Self>, peer: u64) -> io::Result<()> {
+        let (epoch, own) = (self.read(|mark| mark.epoch_of(peer)), Arc::clone(self));
+        if lock(&self.stored).epoch_of(peer) == epoch {
+            return Ok(());
+        }
+        spawn_blocking(move || own.store()).await?
+    }
+
+    /// Writes the mark if it has changed. Blocks.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn store(&self) -> io::Result<()> {
+        let _writing = lock(&self.writing);
+        let mark = self.read(Mark::clone);
+        if *lock(&self.stored) != mark {
+            file::write(&self.directory, self.owner, &mark)?;
+            *lock(&self.stored) = mark;
+        }
+        Ok(())
+    }
+
+    /// Stores each change, and follows an operator's decisions. Calls `on_vouch` repeatedly after
+    /// [`Decision::Vouch`], until the doubt has ended. Never returns.
+    pub async fn maintain(self: Arc<Self>, on_vouch: impl Fn()) {
+        const DECISIONS: [Decision; 2] = [Decision::Vouch, Decision::Confirm];
+        let failures = RateLimit::default();
+        loop {
+            let own = Arc::clone(&self);
+            let work = spawn_blocking(move || {
+                let result = own.store();
+                let stored = lock(&own.stored).clone();
+                let is_of_this_run = stored.epoch == own.epoch;
+                let is_made =
+                    |decision: Decision| is_of_this_run && decision.look(&own.directory, &stored);
+                (result, DECISIONS.map(is_made))
+            });
+            let Ok((result, [is_vouched, is_confirmed])) = work.await else { return };
+            if is_vouched {
+                on_vouch();
+            }
+            self.edit(|mark| mark.is_unconfirmed &= !is_confirmed);
+            if let Err(error) = &result
+                && failures.report().is_some()
+            {
+                tracing::warn!(%error, "cannot write the file `{MARK_FILE}`");
+            }
+            if result.is_err() || self.read(|mark| mark.is_doubtful || mark.is_unconfirmed) {
+                let _ = timeout(POLL, self.changed.notified()).await;
+            } else {
+                self.changed.notified().await;
+            }
+        }
+    }
+}

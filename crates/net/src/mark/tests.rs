@@ -1,0 +1,141 @@
+use std::fs;
+
+use tempfile::TempDir;
+
+use super::*;
+use crate::proto::{FileIdentity, StoredMark};
+use crate::sealed;
+
+fn opening(directory: &Path) -> Opening<'_> {
+    Opening { directory, owner: 7, address: "a", doubting: Doubting::OnEvidence, term: Term(3) }
+}
+
+fn is_doubtful(opening: Opening<'_>) -> bool {
+    OwnMark::open(opening).unwrap().read(|mark| mark.is_doubtful)
+}
+
+/// A directory whose member has run, and has crashed.
+fn used() -> TempDir {
+    let directory = TempDir::new().unwrap();
+    fs::create_dir(directory.path().join("log")).unwrap();
+    assert!(!is_doubtful(opening(directory.path())), "a directory without a mark");
+    directory
+}
+
+fn copy_of(original: &TempDir) -> TempDir {
+    let copy = TempDir::new().unwrap();
+    for file in fs::read_dir(original).unwrap().flatten().filter(|file| file.path().is_file()) {
+        fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
+    }
+    copy
+}
+
+#[test]
+fn a_copy_stays_doubtful_but_a_renamed_directory_is_none() {
+    let (original, parent) = (used(), TempDir::new().unwrap());
+    let (copy, renamed) = (copy_of(&original), parent.path().join("renamed"));
+    fs::rename(&original, &renamed).unwrap();
+    for _start in 0..2 {
+        assert!(is_doubtful(opening(copy.path())));
+        assert!(!is_doubtful(opening(&renamed)));
+    }
+}
+
+#[test]
+fn a_replaced_log_is_a_copy_unless_it_has_another_owner() {
+    for (owner, expected) in [(7, true), (8, false)] {
+        let directory = used();
+        fs::rename(directory.path().join("log"), directory.path().join("old")).unwrap();
+        fs::create_dir(directory.path().join("log")).unwrap();
+        assert_eq!(is_doubtful(Opening { owner, ..opening(directory.path()) }), expected);
+    }
+}
+
+#[test]
+fn only_known_parts_of_an_identity_are_evidence() {
+    let whole = FileIdentity { inode: Some(1), birth_ns: Some(2) };
+    assert!(!whole.differs_from(&FileIdentity::default()));
+    assert!(!whole.differs_from(&FileIdentity { inode: None, ..whole }));
+    assert!(whole.differs_from(&FileIdentity { birth_ns: Some(3), ..whole }));
+    assert!(whole.differs_from(&FileIdentity { inode: Some(3), birth_ns: None }));
+}
+
+#[test]
+fn the_setting_spares_only_a_new_log() {
+    let directory = TempDir::new().unwrap();
+    let always = Opening { doubting: Doubting::Always, term: Term(0), ..opening(directory.path()) };
+    assert!(!is_doubtful(always));
+    assert!(is_doubtful(always));
+}
+
+#[test]
+fn a_damaged_file_is_replaced_and_a_newer_one_refused() {
+    let directory = used();
+    let path = directory.path().join(MARK_FILE);
+    fs::write(&path, b"damaged").unwrap();
+    assert!(!is_doubtful(opening(directory.path())));
+    assert!(FoundMark::read(directory.path()).unwrap().is_some());
+    fs::write(&path, [&[2][..], &crc32c::crc32c(&[2]).to_le_bytes()].concat()).unwrap();
+    let error = OwnMark::open(opening(directory.path())).unwrap_err().to_string();
+    assert!(error.contains("has version 2"), "{error}");
+}
+
+#[test]
+fn a_decision_holds_for_one_copy_that_awaits_it() {
+    let vouch = |directory: &TempDir| Decision::Vouch.make(directory.path());
+    let is_vouched = |directory: &TempDir| {
+        let own = OwnMark::open(opening(directory.path())).unwrap();
+        own.read(|mark| Decision::Vouch.look(directory.path(), mark))
+    };
+    assert!(matches!(vouch(&TempDir::new().unwrap()), Err(DecisionError::NoMark(_))));
+    assert!(matches!(vouch(&used()), Err(DecisionError::NotNeeded)));
+    let copy = copy_of(&used());
+    assert!(matches!(vouch(&copy), Err(DecisionError::NotStarted)));
+    assert!(!is_vouched(&copy));
+    vouch(&copy).unwrap();
+    assert!(is_vouched(&copy));
+    assert!(!is_vouched(&copy_of(&copy)));
+}
+
+fn sample() -> Mark {
+    let mut mark = Mark {
+        address: "a".to_owned(),
+        is_running: true,
+        epoch: Epoch(2),
+        is_doubtful: true,
+        is_unconfirmed: true,
+        peers: vec![(3, Epoch(4))],
+        ..Mark::default()
+    };
+    mark.elections.insert(Term(5), Election { number: 6, base: EntryId::new(4, 7) });
+    mark
+}
+
+const FILE: &[u8] =
+    b"\x01\x08\x07\x12\x04\x08\x01\x10\x02\x1a\x04\x08\x01\x10\x02\x22\x01a\x28\x01\x30\x02\
+    \x38\x01\x40\x01\x4a\x04\x08\x03\x10\x04\x52\x08\x08\x05\x10\x06\x18\x04\x20\x07";
+const CLAIM: &[u8] = b"\x08\x01\x10\x02\x18\x04\x20\x01\x28\x06\x30\x05\x38\x08\
+    \x42\x08\x08\x05\x10\x06\x18\x04\x20\x07";
+
+fn with_checksum(content: &[u8]) -> Vec<u8> {
+    [content, &crc32c::crc32c(content).to_le_bytes()].concat()
+}
+
+#[test]
+fn the_samples_of_file_and_claim_keep_their_bytes() {
+    let file = Some(FileIdentity { inode: Some(1), birth_ns: Some(2) });
+    let stored = StoredMark { owner: 7, file, log: file, ..(&sample()).into() };
+    assert_eq!(sealed::encode(&stored), with_checksum(FILE));
+    assert_eq!(sealed::decode::<StoredMark>(&with_checksum(FILE)).map(Mark::from), Ok(sample()));
+    let claim = sample().claim(1, Position { term: Term(6), committed: EntryId::new(5, 8) }, 3);
+    assert_eq!(encode_claim(&claim), CLAIM);
+    assert_eq!(decode_claim(CLAIM), Some(claim));
+}
+
+#[test]
+fn fuzz_marks() {
+    quorate_fuzz::fuzz(5, &[FILE, CLAIM], |input| {
+        let admitted = decode_claim(input).map(|claim| sample().admit(claim.position, 3, &claim));
+        admitted.is_some() | sealed::decode::<StoredMark>(&with_checksum(input)).is_ok()
+    });
+}
