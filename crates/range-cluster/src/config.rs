@@ -17,6 +17,10 @@ pub trait Runtime: Send + Sync + 'static {
     fn maybe_run_aside(&self, work: &mut dyn FnMut()) {
         work();
     }
+    /// Whether the whole cluster may be a clone, which must leave its original's backups alone.
+    fn may_be_clone(&self) -> bool {
+        false
+    }
     /// Requests a [`Core::step`](crate::Core::step) that begins after this call.
     fn wake(&self);
 }

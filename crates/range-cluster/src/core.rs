@@ -4,13 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
-use quorate_range_host::{Done, Duty, Host, HostError, Job, Notice, Pressure, Setup, Worker};
+use quorate_founding::elections::Position;
+use quorate_founding::mark::Epoch;
+use quorate_range_host::{
+    Done, Duty, Host, HostError, Job, Notice, Pressure, Setup, SystemNews, Worker,
+};
 use quorate_range_placement::{NodeNumber, Process, Redirect, Roster};
 use quorate_range_txn::Transactions;
 
 use crate::calls::{Answer, Call};
 use crate::config::{Config, Runtime};
 use crate::deliveries::{Deliveries, Delivery};
+use crate::doubt::{Doubt, boot_in};
 use crate::environment::NodeEnvironment;
 use crate::frame::{Arrival, Condition, Encoded, Item};
 use crate::health::Health;
@@ -30,6 +35,8 @@ pub enum Input {
     Arriving(NodeNumber),
     /// The connection to this node closed. That spares the wait for its silence.
     Disconnected(NodeNumber),
+    /// Only the copy of its directory with this epoch speaks for this node.
+    Admitted(NodeNumber, Epoch),
     /// A worker has results.
     Done(Done),
     /// The room on the disk was measured.
@@ -54,6 +61,8 @@ pub enum Space {
 
 /// What the driver must do after a step.
 pub struct Outputs {
+    /// Peers must learn of an election before they get the frames.
+    pub system: Option<SystemNews>,
     /// Send these, in order for each node.
     pub frames: Vec<(NodeNumber, Vec<u8>)>,
     /// Pass these to their lanes, in order.
@@ -82,6 +91,7 @@ pub struct Started {
 pub struct Core {
     host: Host,
     peers: BTreeMap<NodeNumber, Peer>,
+    epochs: BTreeMap<NodeNumber, Epoch>,
     /// The roster that `peers` follows.
     roster: Arc<Roster>,
     is_roster_new: bool,
@@ -128,9 +138,14 @@ pub fn start(
     shared.spawn(Shared::raise_levels);
     shared.spawn(Shared::watch_clocks);
     shared.spawn(Shared::follow_timeline);
+    if host.is_doubtful() {
+        shared.learn().doubt = Some(Doubt::default());
+        shared.spawn(Shared::resolve_doubt);
+    }
     let mut core = Core {
         host,
         peers: BTreeMap::new(),
+        epochs: BTreeMap::new(),
         roster: shared.roster(),
         is_roster_new: false,
         shared: Arc::clone(&shared),
@@ -150,6 +165,11 @@ pub fn start(
 }
 
 impl Core {
+    /// How far this node's replica of the system range is.
+    pub fn system_position(&self) -> Option<Position> {
+        self.host.system_position()
+    }
+
     /// Handles these inputs, the orders of the node's tasks, and the timers that are due.
     ///
     /// # Errors
@@ -190,6 +210,7 @@ impl Core {
         let deadline_ms =
             deadlines.fold(self.host.next_deadline().min(self.condition_due), u64::min);
         Ok(Outputs {
+            system: outputs.system,
             frames,
             jobs: outputs.jobs,
             deliveries: Deliveries {
@@ -206,6 +227,7 @@ impl Core {
         match input {
             Input::Frame(from, arrival) => self.receive(from, None, arrival),
             Input::Disconnected(node) => drop(self.with_peer(node, Peer::disconnected)),
+            Input::Admitted(node, epoch) => drop(self.epochs.insert(node, epoch)),
             Input::Arriving(node) => {
                 let now = self.now;
                 self.with_peer(node, |peer| peer.arriving(now));
@@ -235,6 +257,9 @@ impl Core {
             Err(error) => return self.reports.push(Report::BadFrame(node, error)),
         };
         let (from, now) = (Process { node, boot: frame.header.boot }, self.now);
+        if via.is_some() && !self.accepts_relayed(from) {
+            return;
+        }
         self.shared.timestamps.observe(frame.header.condition.timestamp, now);
         if self.peers[&node].reveals_outage(&frame.header, now) {
             self.with_peer(node, Peer::lose);
@@ -270,6 +295,12 @@ impl Core {
                 Item::Roster(roster) => self.learn_roster(&roster),
             }
         }
+    }
+
+    /// A doubtful node relies on its peers to hear its original no more. Only a handshake ensures that.
+    fn accepts_relayed(&self, from: Process) -> bool {
+        let epoch = self.epochs.get(&from.node).copied().unwrap_or_default();
+        !self.host.is_doubtful() && boot_in(epoch, from.boot) == from.boot
     }
 
     fn answer_without_task(&self, call: &Call) -> Option<Answer> {
@@ -480,6 +511,10 @@ impl Core {
         let mut frames = Vec::new();
         for (&node, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.needs_detour()) {
             frames.extend(peer.take_frames(self.now, self.condition).map(|frame| (node, frame)));
+        }
+        if self.host.is_doubtful() {
+            // The receiver may still talk to the original of this node.
+            return frames;
         }
         let now = self.now;
         for (node, frame) in &frames {

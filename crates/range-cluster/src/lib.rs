@@ -17,6 +17,8 @@
 //!   receiver must know their true sender. Every loss fails the calls that are under way.
 //! - Store each new [roster](Outputs::roster), and connect to its members. Exchange rosters when a
 //!   connection opens, because the core ignores the frames of nodes that it does not know.
+//! - Connect to one process of each node, and report its [epoch](Input::Admitted) before its frames.
+//! - If the data may be a copy, say so in its [`Origin`] at each start until [`Report::Trusted`].
 //! - Stop for good if the roster excludes this node. Open the node again if it shows a new recovery.
 //! - Watch [`Node::level_to_store`]. Lock older programs out durably, then call [`Node::level_stored`].
 //! - Look at the operations of the disk several times a second, and report their [`Pulse`].
@@ -33,6 +35,7 @@ mod core;
 mod deliveries;
 mod detour;
 mod directory;
+mod doubt;
 mod environment;
 mod frame;
 mod health;
@@ -61,13 +64,16 @@ mod timestamps;
 mod unnested;
 mod watchdog;
 
-pub use quorate_range_host::{Done, HostError, Idle, Job, Lane, News, Setup, Worker, found};
+pub use quorate_range_host::{
+    Done, HostError, Idle, Job, Lane, News, Origin, Setup, SystemNews, Worker, found,
+};
 pub use quorate_range_placement::LevelTooLow;
 
 pub use self::clock::{Agreement, CLOCKS_APART_MS_MAX};
 pub use self::config::{Config, Runtime};
 pub use self::core::{Core, Input, Outputs, Space, Started, start};
 pub use self::deliveries::Deliveries;
+pub use self::doubt::{Doubt, boot_in};
 pub use self::frame::{Arrival, FRAME_BYTES_MAX, FrameError, PROTOCOL_VERSION, describe_frame};
 pub use self::node::{AdminError, Node, Status};
 pub use self::peer::PeerStatus;

@@ -35,9 +35,9 @@ const CLOCK_MARGIN_MS: u64 = 60_000;
 /// A page of a node's inventory, with all else that the system range may have lost.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Holdings {
-    inventory: Inventory,
+    pub(crate) inventory: Inventory,
     next: Option<RangeId>,
-    roster: Arc<Roster>,
+    pub(crate) roster: Arc<Roster>,
     /// The peers that answer.
     peers: Vec<NodeNumber>,
     /// The latest that its clock or its data shows.
@@ -175,7 +175,10 @@ impl Shared {
         Ok(level)
     }
 
-    async fn all_holdings(self: &Arc<Self>, node: NodeNumber) -> Result<Holdings, AdminError> {
+    pub(crate) async fn all_holdings(
+        self: &Arc<Self>,
+        node: NodeNumber,
+    ) -> Result<Holdings, AdminError> {
         let (mut inventory, mut from) = (Inventory::default(), RangeId::SYSTEM);
         loop {
             let Some(Reply::Holdings(mut page)) =
@@ -245,6 +248,7 @@ impl Shared {
     pub(crate) async fn treat(self: &Arc<Self>, treatment: Treatment) -> Option<()> {
         self.order(Order::Host(match treatment {
             Treatment::Force { range, version, recovery } => {
+                self.learn().doubt.iter_mut().for_each(|doubt| doubt.lost.extend(&recovery.lost));
                 Request::Force { range, version, recovery }
             }
             Treatment::Create { descriptor, recovery } => Request::Create { descriptor, recovery },

@@ -27,6 +27,8 @@ pub enum Report {
     BadFrame(NodeNumber, FrameError),
     /// The cluster has reached this format level.
     LevelRose(FormatLevel),
+    /// This node has all that its original may have promised. Its next start needs no doubt.
+    Trusted,
     /// This node is sick, or well again.
     Health(Option<Sickness>),
     /// The comparison of clocks has a new result.
@@ -49,7 +51,11 @@ impl Report {
             Self::Host(news) => news.is_warning(),
             Self::Health(sickness) => sickness.is_some(),
             Self::Clocks(agreement) => *agreement != Agreement::Whole,
-            Self::Reachable(_) | Self::Direct(_) | Self::LevelRose(_) | Self::Step(..) => false,
+            Self::Reachable(_)
+            | Self::Direct(_)
+            | Self::LevelRose(_)
+            | Self::Step(..)
+            | Self::Trusted => false,
             Self::Unreachable(_)
             | Self::Relayed(_)
             | Self::BadFrame(..)
@@ -71,6 +77,7 @@ impl fmt::Display for Report {
             Self::Direct(node) => write!(f, "node {node} answers directly again"),
             Self::LevelRose(level) => write!(f, "the cluster has risen to format level {level}"),
             Self::Health(Some(sickness)) => write!(f, "this node {sickness}"),
+            Self::Trusted => write!(f, "this data directory is up to date, and trusted again"),
             Self::Health(None) => write!(f, "this node is well again"),
             Self::Clocks(Agreement::Whole) => write!(f, "this node {} again", Agreement::Whole),
             Self::Clocks(other) => write!(f, "this node {other}: synchronise the clocks (NTP)"),

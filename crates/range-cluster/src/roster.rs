@@ -35,10 +35,10 @@ impl Shared {
         }
     }
 
-    /// The system range's rows do not say where it is.
+    /// The system range's rows do not say where it is. In a separated copy, they name the original.
     pub(crate) fn learn_stored_roster(&self, stored: &Roster) {
         let system = Arc::clone(&self.known().directory.system.descriptor);
-        self.learn_roster(&Roster { system, ..stored.clone() });
+        self.learn_roster(&Roster { system, cluster: self.roster().cluster, ..stored.clone() });
     }
 
     pub(crate) async fn change_nodes(

@@ -20,6 +20,7 @@ use crate::checks::Checkpoints;
 use crate::clock::Clock;
 use crate::config::{Config, Runtime};
 use crate::directory::Directory;
+use crate::doubt::Doubt;
 use crate::frame::Encoded;
 use crate::load::Loads;
 use crate::own_calls::OwnCalls;
@@ -86,6 +87,7 @@ pub(crate) struct Knowledge {
     pub(crate) silent_since: BTreeMap<NodeNumber, u64>,
     pub(crate) room_bytes: Option<u64>,
     pub(crate) is_stopping: bool,
+    pub(crate) doubt: Option<Doubt>,
     pub(crate) sickness: Option<Sickness>,
     /// The steps that this node is carrying out.
     pub(crate) steps: Vec<Step>,
@@ -192,6 +194,7 @@ impl Shared {
             silent_since: BTreeMap::new(),
             room_bytes: None,
             is_stopping: false,
+            doubt: None,
             sickness: None,
             steps: Vec::new(),
             placement: PlacementCounts::default(),
@@ -322,7 +325,7 @@ impl Shared {
 
     pub(crate) fn witness(&self, range: RangeId) -> Option<Witness> {
         let known = self.known();
-        let status = known.replicas.get(&range)?;
+        let status = known.replicas.get(&range).filter(|status| !status.is_doubtful)?;
         Some(Witness {
             range,
             replica: status.descriptor.replica_on(self.process.node)?,

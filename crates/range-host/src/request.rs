@@ -15,6 +15,7 @@ use quorate_replica::repair::Report;
 
 use crate::checkpoint::Checkpoint;
 use crate::command::{Outcome, Proposal};
+use crate::host::DoubtedReplica;
 use crate::tombstone::Proof;
 
 /// Takes the result of a request. It is dropped without one if the node stops.
@@ -49,6 +50,14 @@ pub enum Request {
     Force { range: RangeId, version: u64, recovery: Recovery },
     /// Creates an empty range. **It replaces any other range with these keys.**
     Create { descriptor: Descriptor, recovery: Recovery },
+    /// Lists the replicas that may be outdated copies.
+    Doubts(Reply<Vec<DoubtedReplica>>),
+    /// Lets them continue without the answers of these members, which have nothing to tell.
+    Waive(Vec<(RangeId, ReplicaId)>),
+    /// Lets them continue with the answers of a quorum. **Acknowledged writes may be lost.**
+    Vouch,
+    /// Trusts all later replicas. Answers false, and does nothing, while any is doubted.
+    EndDoubt(Reply<bool>),
 }
 
 /// A change of the replicas of a range.
@@ -100,6 +109,8 @@ pub struct RangeStatus {
     pub is_suspended: bool,
     /// Whether it has lost rows to damage, and only votes and appends until a snapshot replaces them.
     pub is_fenced: bool,
+    /// Whether it may have forgotten a later term.
+    pub is_doubtful: bool,
 }
 
 impl RangeStatus {

@@ -36,6 +36,17 @@ pub struct Setup {
     pub process: Process,
     /// Its limits.
     pub config: Config,
+    /// Whether the data was copied.
+    pub origin: Origin,
+}
+
+/// Where a node's data comes from. By default, the node has written it in place.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Origin {
+    /// Whether it may be an outdated copy.
+    pub is_doubtful: bool,
+    /// The cluster that its log names, if it was separated from that one.
+    pub log_cluster: Option<u64>,
 }
 
 /// The parts of a node that has opened its data.
@@ -51,7 +62,8 @@ pub struct Started {
 impl Setup {
     fn identity(&self) -> Identity {
         let node = self.roster.node(self.process.node).expect("the cluster names this node");
-        let (cluster, member) = (self.roster.cluster, node.number.0.into());
+        let (cluster, member) =
+            (self.origin.log_cluster.unwrap_or(self.roster.cluster), node.number.0.into());
         Identity { cluster, member, incarnation: node.incarnation }
     }
 }
@@ -64,7 +76,7 @@ impl Setup {
 /// # Errors
 /// If the disk fails.
 pub fn found(setup: &Setup) -> Result<(), HostError> {
-    let Setup { disk, directory, roster, process, config } = setup;
+    let Setup { disk, directory, roster, process, config, .. } = setup;
     let (log, data) = (directory.join("log"), directory.join("data"));
     for directory in [&log, &data] {
         disk.create_directory(directory)?;
@@ -136,6 +148,10 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
     }
 
     let mut host = Host::new(config.clone(), *process, logs, opened.log.bytes(), now_ms());
+    if setup.origin.is_doubtful {
+        applier.is_doubtful = true;
+        host.begin_doubt();
+    }
     applier.records().for_each(|record| host.start_flushed(record));
     applier.fence_damaged_replicas().into_iter().for_each(|range| host.fence(range));
     if applier.buffered_bytes() > 0 {

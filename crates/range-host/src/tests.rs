@@ -116,6 +116,7 @@ fn assert_lost_log_is_refused(level: FormatLevel, work: impl FnOnce(&mut Started
         state: NodeState::Active,
     };
     let setup = Setup {
+        origin: crate::Origin::default(),
         disk: disk.clone(),
         directory: "node".into(),
         roster: Roster { level, ..Roster::of_founders(1, vec![record]) },

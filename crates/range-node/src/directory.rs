@@ -90,6 +90,12 @@ impl Directory {
     }
 
     fn read_one(&self, name: &str) -> Result<Option<NodeFile>, DirectoryError> {
+        let bytes = self.read_bytes(name)?;
+        bytes.map(|bytes| NodeFile::decode(&bytes, &self.path.join(name))).transpose()
+    }
+
+    /// Reads a small file, if it exists.
+    pub(crate) fn read_bytes(&self, name: &str) -> Result<Option<Vec<u8>>, DirectoryError> {
         let path = self.path.join(name);
         let file = match self.disk.open(&path, OpenOptions::ReadOnly) {
             Err(DiskError::NotFound { .. }) => return Ok(None),
@@ -97,12 +103,13 @@ impl Directory {
         };
         let mut bytes = vec![0; FILE_BYTES_MAX];
         let length = file.read_at(0, &mut bytes)?;
-        NodeFile::decode(&bytes[..length], &path).map(Some)
+        bytes.truncate(length);
+        Ok(Some(bytes))
     }
 
     /// One copy is enough to start, for example on a full disk.
     fn restore(&self, name: &str, content: NodeFile) -> NodeFile {
-        match self.write_one(name, &content) {
+        match self.write_bytes(name, &content.encode()) {
             Ok(()) => tracing::warn!("restored {} from its copy", self.path.join(name).display()),
             Err(error) => tracing::warn!("cannot restore the file {name}: {error}"),
         }
@@ -112,18 +119,19 @@ impl Directory {
     /// Replaces the file atomically and durably. The copy comes first, so it is never behind: an
     /// outdated stage would erase replicas that have served.
     pub(crate) fn write(&self, content: &NodeFile) -> Result<(), DirectoryError> {
-        self.write_one(NODE_COPY, content)?;
-        Ok(self.write_one(NODE, content)?)
+        self.write_bytes(NODE_COPY, &content.encode())?;
+        self.write_bytes(NODE, &content.encode())
     }
 
-    fn write_one(&self, name: &str, content: &NodeFile) -> Result<(), DiskError> {
+    /// Replaces a small file atomically and durably.
+    pub(crate) fn write_bytes(&self, name: &str, content: &[u8]) -> Result<(), DirectoryError> {
         let new = self.path.join(NODE_NEW);
         let file = self.disk.open(&new, OpenOptions::Create)?;
         file.set_length(0)?;
-        file.write_at(0, &content.encode())?;
+        file.write_at(0, content)?;
         file.sync()?;
         self.disk.rename(&new, &self.path.join(name))?;
-        self.disk.sync_directory(&self.path)
+        Ok(self.disk.sync_directory(&self.path)?)
     }
 
     /// Changes the existing file, and returns it.

@@ -16,6 +16,7 @@ use quorate_range_placement::NodeNumber;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, sleep_until};
 
+use crate::copies::admission::warn_of_second_process;
 use crate::link::Link;
 use crate::shared::Shared;
 use crate::stepper::{News, Stepper};
@@ -83,6 +84,9 @@ impl Driver {
                     tick_due += TICK;
                 }
                 self.tick();
+                self.show_live_runs(shared);
+            } else if self.have_links_changed {
+                self.show_live_runs(shared);
             }
             self.publish_links();
             let Some((news, due)) = self.stepper.drive(&mut self.inputs, tick_due) else {
@@ -119,7 +123,17 @@ impl Driver {
             self.publish_links();
             shared.learn(&roster);
         }
+        if news.reports.iter().any(|report| matches!(report, Report::Trusted)) {
+            shared.mark().edit(|mark| mark.is_doubtful = false);
+        }
         news.reports.iter().for_each(|report| self.report(report));
+    }
+
+    fn show_live_runs(&self, shared: &Shared) {
+        let live = self.links.iter().filter(|(_, link)| link.silent_ticks <= LIVE_TICKS_MAX);
+        let runs = &mut shared.state().copies.live_runs;
+        runs.clear();
+        runs.extend(live.map(|(&node, link)| (node, link.run)));
     }
 
     fn publish_links(&mut self) {
@@ -188,13 +202,13 @@ impl Driver {
     fn add_link(&mut self, node: NodeNumber, link: Box<Link>) {
         let old = self.links.get(&node);
         if old.is_some_and(|old| old.run != link.run && old.silent_ticks <= LIVE_TICKS_MAX) {
-            if self.warnings.report().is_some() {
-                tracing::warn!(
-                    "refused a second process of node {node}: if this repeats, stop the process \
-                     that runs on a copy of its directory"
-                );
+            return warn_of_second_process(node);
+        }
+        if let Some(claims) = &link.wire.claims {
+            if claims.is_replaced() {
+                return;
             }
-            return;
+            self.inputs.push(Input::Admitted(node, claims.epoch));
         }
         self.have_links_changed = true;
         if self.links.insert(node, link).is_some() {

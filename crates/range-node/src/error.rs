@@ -2,9 +2,10 @@
 
 use std::fmt::Display;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorate_disk::DiskError;
+use quorate_net::mark::MarkError;
 use quorate_net::tls::TlsError;
 use quorate_range_cluster::HostError;
 
@@ -55,8 +56,20 @@ pub(crate) enum NodeError {
     JoinMissing,
     #[error("{0} needs a higher format level than --hold-format-level permits: remove one of them")]
     HeldBack(&'static str),
-    #[error("this node already runs at {0}, on a copy of this directory: never start a copy")]
-    Copy(Address),
+    #[error(
+        "this node already runs at {0}, on a copy of this directory. To make a cluster of its own from \
+         a copy, run `quorate sql separate` (docs/sql/copies.md)"
+    )]
+    Copy(String),
+    #[error(transparent)]
+    Mark(#[from] MarkError),
+    #[error("{0} holds no data of a database node: check --data-dir")]
+    NoNode(PathBuf),
+    #[error(
+        "the file `separated` is damaged, or of a later release: copy it from another node that was \
+         separated with this one"
+    )]
+    BadSeparation,
     #[error(
         "{0}. The node has stopped to protect its data. Keep its directory, check the disk, and \
          see docs/sql/failures.md"
@@ -89,9 +102,14 @@ pub(crate) enum NodeError {
 }
 
 impl NodeError {
+    pub(crate) fn in_directory(data_directory: &Path, error: io::Error) -> Self {
+        Self::File { flag: "--data-dir", path: data_directory.to_owned(), error }
+    }
+
     pub(crate) fn is_no_space(&self) -> bool {
         match self {
             Self::Host(error) => error.is_no_space(),
+            Self::File { error, .. } => error.kind() == io::ErrorKind::StorageFull,
             _ => matches!(self, Self::Directory(DirectoryError::Disk(DiskError::NoSpace { .. }))),
         }
     }

@@ -12,7 +12,7 @@ use quorate_range_placement::{FormatLevel, Release};
 
 use crate::address::Address;
 use crate::error::NodeError;
-use crate::hello::Dialer;
+use crate::hello::{Dialer, Protection};
 use crate::tasks::THREADS_MAX;
 
 /// The default of `--peer-address`.
@@ -70,6 +70,9 @@ pub struct StartFlags {
     /// Format level above which the cluster must not rise, so that nodes can return to an older release.
     #[arg(long, value_name = "LEVEL", value_parser = format_level)]
     pub(crate) hold_format_level: Option<FormatLevel>,
+    /// Ask all other nodes before voting, at each start. Protects against disks that are rolled back in place.
+    #[arg(long)]
+    pub(crate) doubt_every_start: bool,
     #[command(flatten)]
     pub(crate) security: Security,
     /// Certificate of the SQL and HTTP ports: NAME.pem of `quorate cert member`.
@@ -137,11 +140,12 @@ impl Security {
 
     /// Fails at once if it could not dial one of these addresses.
     pub(crate) fn dialer(&self, addresses: &[Address]) -> Result<Dialer, NodeError> {
-        Ok(match self.peer_tls(addresses)? {
-            Some(options) => Dialer::Tls(TlsClient::open(&options)?),
-            None if self.insecure => Dialer::Insecure,
-            None => Dialer::Loopback,
-        })
+        let protection = match self.peer_tls(addresses)? {
+            Some(options) => Protection::Tls(TlsClient::open(&options)?),
+            None if self.insecure => Protection::Insecure,
+            None => Protection::Loopback,
+        };
+        Ok(Dialer { protection, barred: Vec::new() })
     }
 
     fn permit_plain(&self, address: &Address, flags: &'static str) -> Result<(), NodeError> {

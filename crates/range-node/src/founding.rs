@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
 use crate::admin::Refusal;
+use crate::copies::claims::Postscript;
 use crate::hello::HelloError;
 use crate::node_file::member_with;
 
@@ -39,6 +40,9 @@ pub(crate) struct Profile {
     /// Only the answer of a handshake carries it. A caller counts as level 1.
     #[serde(skip)]
     pub(crate) release: Release,
+    /// A handshake carries it after its message.
+    #[serde(skip)]
+    pub(crate) postscript: Postscript,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

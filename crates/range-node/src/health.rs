@@ -22,6 +22,11 @@ pub(crate) fn reasons(state: &State, guest: &dyn Guest) -> Vec<String> {
     if let Some(node) = state.serving_node() {
         let status = node.status();
         reasons.extend(sickness(node, &status));
+        if node.doubt().is_some_and(|doubt| doubt.replicas > 0 || doubt.silent.is_empty()) {
+            reasons.push(
+                "the data directory may be an outdated copy: see `quorate sql doctor`".into(),
+            );
+        }
         reasons.extend(summarize(&status.without_quorum));
         if reasons.is_empty() && lacks_timestamps(&status) {
             reasons.push("the system range has no leader".into());

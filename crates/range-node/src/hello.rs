@@ -18,6 +18,7 @@ use tokio::time::timeout;
 
 use crate::address::Address;
 use crate::admin::Order;
+use crate::copies::claims::Postscript;
 use crate::founding::Profile;
 use crate::frame;
 
@@ -46,11 +47,25 @@ pub(crate) enum Request {
 }
 
 impl Request {
+    /// The profile of a node that calls its peer.
+    pub(crate) fn caller(&self) -> Option<&Profile> {
+        match self {
+            Self::Link { from, .. } | Self::Knock(from) => Some(from),
+            Self::Survey | Self::Init | Self::Order { .. } => None,
+        }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        match self.caller() {
+            Some(from) => encode_at(self.level(), &(self, &from.postscript)),
+            None => encode_at(self.level(), self),
+        }
+    }
+
     fn level(&self) -> FormatLevel {
         match self {
-            Self::Link { from, .. }
-            | Self::Knock(from)
-            | Self::Order { order: Order::Admit(from), .. } => from.level(),
+            Self::Link { from, .. } | Self::Knock(from) => from.level(),
+            Self::Order { order: Order::Admit(from), .. } => from.level(),
             Self::Survey | Self::Init | Self::Order { .. } => FormatLevel::ONE,
         }
     }
@@ -76,6 +91,8 @@ pub(crate) enum HelloError {
     OneSidedTls,
     #[error("addresses other than loopback need --peer-cert-file, or --insecure")]
     Unprotected,
+    #[error("that address belongs to the cluster from which this one was separated")]
+    Barred,
     #[error(
         "the other side has protocol version {}.{}, and this program {}.{}: run the same release \
          on all nodes", .0[0], .0[1], VERSIONS[0], VERSIONS[1]
@@ -90,7 +107,7 @@ impl HelloError {
     pub(crate) fn is_absence(&self) -> bool {
         match self {
             Self::Io(error) => error.kind() != io::ErrorKind::InvalidData,
-            Self::Timeout(_) => true,
+            Self::Timeout(_) | Self::Barred => true,
             Self::Foreign
             | Self::OneSidedTls
             | Self::Unprotected
@@ -117,7 +134,8 @@ impl Connection {
 
     pub(crate) async fn welcome(&mut self, profile: Profile) -> io::Result<()> {
         let (level, release) = (profile.level(), profile.release.clone());
-        self.send_encoded(&encode_at(level, &Welcome { profile, release })).await
+        let postscript = profile.postscript.clone();
+        self.send_encoded(&encode_at(level, &(Welcome { profile, release }, postscript))).await
     }
 
     pub(crate) async fn send_encoded(&mut self, message: &[u8]) -> io::Result<()> {
@@ -125,19 +143,27 @@ impl Connection {
         self.stream.flush().await
     }
 
-    pub(crate) async fn receive<T: DeserializeOwned>(&mut self) -> Result<T, HelloError> {
-        self.receive_up_to(MESSAGE_BYTES_MAX).await
+    pub(crate) async fn receive_request(&mut self) -> Result<Request, HelloError> {
+        let (mut request, postscript) = self.receive().await?;
+        if let Request::Link { from, .. } | Request::Knock(from) = &mut request {
+            from.postscript = postscript;
+        }
+        Ok(request)
+    }
+
+    async fn receive<T: DeserializeOwned>(&mut self) -> Result<(T, Postscript), HelloError> {
+        let body = self.receive_body(MESSAGE_BYTES_MAX).await?;
+        match decode(&body)? {
+            (message, []) => Ok((message, Postscript::default())),
+            (message, rest) => Ok((message, decode(rest)?.0)),
+        }
     }
 
     pub(crate) async fn receive_up_to<T: DeserializeOwned>(
         &mut self,
         bytes_max: usize,
     ) -> Result<T, HelloError> {
-        match &self.receive_body(bytes_max).await?[..] {
-            // The answer to a request that the other side cannot read.
-            [] => Err(HelloError::Older),
-            body => postcard::from_bytes(body).map_err(|_| HelloError::Foreign),
-        }
+        Ok(decode(&self.receive_body(bytes_max).await?)?.0)
     }
 
     async fn receive_body(&mut self, bytes_max: usize) -> Result<Bytes, HelloError> {
@@ -168,6 +194,15 @@ impl Connection {
     }
 }
 
+/// Also returns the bytes after the message.
+fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<(T, &[u8]), HelloError> {
+    match body {
+        // The answer to a request that the other side cannot read.
+        [] => Err(HelloError::Older),
+        body => postcard::take_from_bytes(body).map_err(|_| HelloError::Foreign),
+    }
+}
+
 pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
     encode_at(FormatLevel::ONE, message)
 }
@@ -186,7 +221,13 @@ pub(crate) fn appended<'a, D: Deserializer<'a>, T: Deserialize<'a> + Default>(
 }
 
 /// How a process connects to peer ports. Rosters bring addresses that no flag has named.
-pub(crate) enum Dialer {
+pub(crate) struct Dialer {
+    pub(crate) protection: Protection,
+    /// It never calls these.
+    pub(crate) barred: Vec<Address>,
+}
+
+pub(crate) enum Protection {
     Tls(TlsClient),
     /// Without protection, and only within this machine.
     Loopback,
@@ -201,18 +242,21 @@ impl Dialer {
         address: &Address,
         request: &Request,
     ) -> Result<(Profile, Connection), HelloError> {
-        if matches!(self, Self::Loopback) && !address.is_loopback() {
+        if self.barred.contains(address) {
+            return Err(HelloError::Barred);
+        }
+        if matches!(self.protection, Protection::Loopback) && !address.is_loopback() {
             return Err(HelloError::Unprotected);
         }
         let exchange = async {
             let socket = Socket::connect(address.url()).await?;
-            let mut connection = Connection::new(match self {
-                Self::Tls(tls) => tls.connect(address.url().host(), socket).await?,
-                Self::Loopback | Self::Insecure => Stream::Plain(socket),
+            let mut connection = Connection::new(match &self.protection {
+                Protection::Tls(tls) => tls.connect(address.url().host(), socket).await?,
+                Protection::Loopback | Protection::Insecure => Stream::Plain(socket),
             });
-            connection.send_encoded(&encode_at(request.level(), request)).await?;
-            let Welcome { profile, release } = connection.receive().await?;
-            Ok((Profile { release, ..profile }, connection))
+            connection.send_encoded(&request.encode()).await?;
+            let (Welcome { profile, release }, postscript) = connection.receive().await?;
+            Ok((Profile { release, postscript, ..profile }, connection))
         };
         timeout(TIMEOUT, exchange).await?
     }

@@ -109,7 +109,8 @@ pub(crate) async fn apply(
     // One sponsor may be cut off from the quorum.
     let first = random_u64() as usize % sponsors.len();
     sponsors.rotate_left(first);
-    let (order, mut obstacle) = (Order::Admit(Profile { incarnation, ..shared.profile() }), None);
+    let (order, mut obstacle) =
+        (Order::Admit(Profile { incarnation, ..shared.profile() }.into()), None);
     let cluster = shared.profile().roster().map(|roster| roster.cluster);
     for address in &sponsors {
         let reply = admin::ask::<Arc<Roster>>(&shared.dialer, address, cluster, &order).await;

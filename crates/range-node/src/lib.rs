@@ -19,6 +19,7 @@
 mod address;
 mod admin;
 mod bell;
+mod copies;
 mod directory;
 mod driver;
 mod error;
@@ -62,6 +63,7 @@ pub use crate::admin::flags::{
     AdminCommand, ClusterFlags, DecommissionFlags, DoctorFlags, RecoverFlags,
 };
 pub use crate::admin::roll_call::{Attendance, cluster_at, roll_call};
+pub use crate::copies::separation::SeparateFlags;
 use crate::error::{EXIT_FAULT, NodeError};
 pub use crate::flags::{InitFlags, PEER_ADDRESS, StartFlags, local_address};
 pub use crate::guest::{Guest, GuestError, Premises, SpanName, Warning, contain_panic};
@@ -90,6 +92,11 @@ pub fn start(flags: StartFlags, guest: Arc<dyn Guest>) -> ExitCode {
 /// Founds a cluster, and prints the result.
 pub fn init(flags: &InitFlags) -> ExitCode {
     finish("init", block_on(init::run(flags)))
+}
+
+/// Makes a copied directory part of a new cluster, and prints the result.
+pub fn separate(flags: &SeparateFlags) -> ExitCode {
+    finish("separate", copies::separation::run(flags))
 }
 
 /// Runs a command against a cluster, and prints the result.

@@ -16,6 +16,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWrite as _};
 use tokio::sync::oneshot;
 
 use crate::bell::Bell;
+use crate::copies::claims::Claims;
 use crate::frame;
 use crate::hello::Connection;
 use crate::stepper::lock;
@@ -51,6 +52,7 @@ pub(crate) struct Wire {
     unsent_bytes: AtomicUsize,
     /// Asks the driver to poll the link.
     bell: Bell,
+    pub(crate) claims: Option<Claims>,
 }
 
 struct Socket {
@@ -59,13 +61,14 @@ struct Socket {
 }
 
 impl Link {
-    pub(crate) fn new(connection: Connection, run: u64) -> (Self, Closed) {
+    pub(crate) fn new(connection: Connection, run: u64, claims: Option<Claims>) -> (Self, Closed) {
         let (Connection { stream, received }, (sender, closed)) = (connection, oneshot::channel());
         let wire = Arc::new(Wire {
             queued: Mutex::default(),
             socket: Mutex::new(Socket { stream, unsent: VecDeque::new() }),
             unsent_bytes: AtomicUsize::new(0),
             bell: Bell::new(),
+            claims,
         });
         wire.bell.ring();
         (Self { wire, received, run, silent_ticks: 0, _closed: sender }, closed)
@@ -93,7 +96,12 @@ impl Link {
                 // A rare large frame must not leave a large buffer behind.
                 self.received = BytesMut::from(&self.received[..]);
             }
-            deliver(&body);
+            match self.wire.claims.as_ref().and_then(|claims| claims.judge(&body)) {
+                None => deliver(&body),
+                Some(true) => {}
+                // The next handshake tells both sides why.
+                Some(false) => return Err(io::ErrorKind::ConnectionAborted.into()),
+            }
         }
         exchanged
     }
@@ -123,8 +131,10 @@ impl Wire {
     /// Drops the frame if `unsent_bytes_max` already wait. The cores notice every loss.
     pub(crate) fn queue(&self, body: Vec<u8>, unsent_bytes_max: usize) {
         if self.unsent_bytes.load(Relaxed) < unsent_bytes_max {
-            self.unsent_bytes.fetch_add(frame::HEADER_BYTES + body.len(), Relaxed);
-            lock(&self.queued).push(body);
+            for body in self.claims.as_ref().and_then(Claims::take_due).into_iter().chain([body]) {
+                self.unsent_bytes.fetch_add(frame::HEADER_BYTES + body.len(), Relaxed);
+                lock(&self.queued).push(body);
+            }
         }
     }
 
@@ -174,7 +184,7 @@ mod tests {
 
     fn linked() -> [Link; 2] {
         <[_; 2]>::from(UnixStream::pair().unwrap())
-            .map(|socket| Link::new(Connection::new(Stream::Plain(socket.into())), 0).0)
+            .map(|socket| Link::new(Connection::new(Stream::Plain(socket.into())), 0, None).0)
     }
 
     #[tokio::test]

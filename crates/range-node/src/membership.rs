@@ -15,6 +15,7 @@ use crate::shared::{Shared, State};
 /// Lets the command that has finished a recovery receive its answer.
 const RECOVERY_PAUSE: Duration = Duration::from_millis(500);
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const DOUBT_INTERVAL: Duration = Duration::from_millis(100);
 const LEVEL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Stores each roster after this one. Never returns.
@@ -62,6 +63,9 @@ pub(crate) async fn store_levels(shared: Arc<Shared>, node: Node) {
 /// Fails if the node must stop for good.
 pub(crate) fn check(state: &State) -> Result<(), NodeError> {
     state.file.check()?;
+    if let Some(record) = state.file.record().filter(|_| state.copies.is_duplicate) {
+        return Err(NodeError::Copy(record.address.clone()));
+    }
     match state.other_clusters.yields_to.clone() {
         Some(meeting) => {
             Err(NodeError::Stray { cluster: meeting.cluster, caller: meeting.address })
@@ -82,6 +86,7 @@ pub(crate) async fn ended(shared: &Shared, opened: &Roster) {
     };
     tokio::select! {
         _ = shared.until(|state| check(state).err()) => {}
+        _ = shared.until(|state| state.copies.outdated_by) => {}
         () = recovered => {}
     }
 }
@@ -89,6 +94,10 @@ pub(crate) async fn ended(shared: &Shared, opened: &Roster) {
 /// Enters the address and zone of the flags into the roster, if they are new.
 pub(crate) async fn announce(shared: Arc<Shared>, node: Node) {
     let (own, reports) = (shared.profile().applicant(), RateLimit::default());
+    // A new address stops the original for good. So no peer may still be talking to that.
+    while node.doubt().is_some() {
+        sleep(DOUBT_INTERVAL).await;
+    }
     loop {
         let roster = shared.roster();
         let obstacle = match roster.members().find(|it| it.address == own.address) {

@@ -18,6 +18,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::address::{Address, AddressError};
 use crate::admin;
+use crate::copies::admission;
+use crate::copies::claims::{Claims, MOVED_MAX, Rejection};
 use crate::driver::Event;
 use crate::founding::{Profile, other_clusters};
 use crate::hello::{self, Connection, HelloError, Request};
@@ -41,6 +43,8 @@ enum LinkError {
     Hello(#[from] HelloError),
     #[error(transparent)]
     Address(#[from] AddressError),
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
     #[error("the node at {0} is no longer part of this cluster")]
     Excluded(Address),
     #[error(
@@ -60,7 +64,7 @@ impl LinkError {
         match self {
             Self::Hello(error) => !error.is_absence(),
             // An excluded node stops by itself.
-            Self::NotOpen | Self::Excluded(_) => false,
+            Self::NotOpen | Self::Excluded(_) | Self::Rejected(Rejection::Later) => false,
             _ => true,
         }
     }
@@ -80,7 +84,7 @@ pub(crate) async fn welcome(shared: Arc<Shared>, visitor: Visitor) {
         Ok(Ok((Request::Order { cluster, order }, connection))) => {
             return admin::serve(shared, cluster, order, connection).await;
         }
-        Ok(Err(error)) => Some(error.into()),
+        Ok(Err(error)) => Some(error),
         Ok(Ok((Request::Survey | Request::Init, _))) | Err(_) => None,
     };
     if let Some(error) = error.filter(|error| error.is_mistake() && REFUSALS.report().is_some()) {
@@ -88,26 +92,31 @@ pub(crate) async fn welcome(shared: Arc<Shared>, visitor: Visitor) {
     }
 }
 
-async fn answer(shared: &Shared, visitor: Visitor) -> Result<(Request, Connection), HelloError> {
-    let mut connection = Connection::new(visitor.into_stream().await?);
-    let request = connection.receive().await;
+async fn answer(shared: &Shared, visitor: Visitor) -> Result<(Request, Connection), LinkError> {
+    let mut connection = Connection::new(visitor.into_stream().await.map_err(HelloError::Io)?);
+    let request = connection.receive_request().await;
     match request {
         Ok(Request::Init) => shared.state().last_init = Some(Instant::now()),
         Ok(_) => {}
         Err(error) => {
             // Shows the caller our protocol and versions.
             let _ = connection.send(&()).await;
-            return Err(error);
+            return Err(error.into());
         }
     }
-    let (request, own) = (request?, shared.profile());
-    let shown = match &request {
-        Request::Link { from, .. } | Request::Knock(from) if is_older_outsider(&own, from) => {
-            own.for_outsiders()
-        }
-        _ => own,
+    let request = request?;
+    let caller = request.caller();
+    let verdict = match caller {
+        Some(from) => admission::admit(shared, from).await,
+        None => Ok(()),
     };
-    connection.welcome(shown).await?;
+    let mut own = shared.profile_for(caller.map_or(0, |from| from.incarnation));
+    own.postscript.rejection = verdict.err();
+    if caller.is_some_and(|from| is_older_outsider(&own, from)) {
+        own = own.for_outsiders();
+    }
+    connection.welcome(own).await.map_err(HelloError::Io)?;
+    verdict?;
     Ok((request, connection))
 }
 
@@ -157,11 +166,23 @@ async fn search(shared: Arc<Shared>, node: Node) {
     loop {
         sleep(SEARCH_INTERVAL).await;
         let roster = shared.roster();
-        if roster.members().any(|peer| node.peer(peer.number).is_none()) {
-            let others = shared.flags.join.iter().filter(|it| *it != shared.flags.advertised());
-            join_all(Vec::from_iter(others.map(|address| knock(&shared, address)))).await;
+        if node.doubt().is_some_and(|doubt| !doubt.silent.is_empty()) {
+            // Doubtful nodes need each other before they can enter their addresses into the roster.
+            let answers = knock_at(&shared, contacts(&shared)).await;
+            let moved =
+                BTreeSet::from_iter(answers.into_iter().flat_map(|other| other.postscript.moved));
+            knock_at(&shared, moved.into_iter().take(MOVED_MAX).collect()).await;
+        } else if roster.members().any(|peer| node.peer(peer.number).is_none()) {
+            knock_at(&shared, shared.flags.join.clone()).await;
         }
     }
+}
+
+/// Returns the members that answer.
+async fn knock_at(shared: &Shared, mut addresses: Vec<Address>) -> Vec<Profile> {
+    addresses.retain(|address| address != shared.flags.advertised());
+    let knocks = Vec::from_iter(addresses.iter().map(|address| knock(shared, address)));
+    join_all(knocks).await.into_iter().flatten().collect()
 }
 
 /// Ends when the peer leaves the cluster.
@@ -207,7 +228,8 @@ async fn contact(
     if is_dialled {
         return knock(shared, &address).await.map(|_| None);
     }
-    let request = Request::Link { from: shared.profile(), to: peer.incarnation };
+    let request =
+        Request::Link { from: shared.profile_for(peer.incarnation), to: peer.incarnation };
     let (other, connection) = call(shared, &address, &request).await?;
     if meet(shared, &other)? != peer.number {
         return Err(LinkError::OtherNode);
@@ -215,8 +237,12 @@ async fn contact(
     link(shared, peer.number, &other, connection).map(Some)
 }
 
-async fn knock(shared: &Shared, address: &Address) -> Result<NodeNumber, LinkError> {
-    meet(shared, &call(shared, address, &Request::Knock(shared.profile())).await?.0)
+async fn knock(shared: &Shared, address: &Address) -> Result<Profile, LinkError> {
+    // The claim depends on who answers there.
+    let (found, _) = shared.dialer.call(address, &Request::Survey).await?;
+    let request = Request::Knock(shared.profile_for(found.incarnation));
+    let (other, _) = call(shared, address, &request).await?;
+    meet(shared, &other).map(|_| other)
 }
 
 /// If an older release cannot read the call, knocks in its format. An empty node would otherwise
@@ -225,7 +251,7 @@ async fn call(
     shared: &Shared,
     address: &Address,
     request: &Request,
-) -> Result<(Profile, Connection), HelloError> {
+) -> Result<(Profile, Connection), LinkError> {
     let answer = shared.dialer.call(address, request).await;
     if matches!(answer, Err(HelloError::Older)) {
         let (other, _) = shared.dialer.call(address, &Request::Survey).await?;
@@ -236,25 +262,27 @@ async fn call(
             let _ = shared.dialer.call(address, &Request::Knock(own.for_outsiders())).await;
         }
     }
-    answer
+    let (other, connection) = answer?;
+    admission::heed(shared, request.caller().expect("a node calls its peer"), &other).await?;
+    Ok((other, connection))
 }
 
-/// Learns what another node knows, and returns its number if it is a member. Both sides do that.
+/// Learns what an admitted node knows, and returns its number if it is a member. Both sides do that.
 fn meet(shared: &Shared, other: &Profile) -> Result<NodeNumber, LinkError> {
     let (own, theirs) = (shared.profile(), other.roster().ok_or(LinkError::NotOpen)?);
-    let Some(ours) = own.roster().filter(|ours| ours.cluster == theirs.cluster) else {
+    if own.roster().is_none_or(|ours| ours.cluster != theirs.cluster) {
         meet_stranger(shared, &own, other, theirs);
         let ours = own.roster().ok_or(LinkError::NotOpen)?.cluster;
         return Err(LinkError::OtherCluster { ours, theirs: theirs.cluster });
-    };
-    if !is_rival(ours, theirs) {
-        shared.learn(theirs);
     }
+    learn_unless_rival(shared, theirs);
     let roster = shared.roster();
     let record = member_with(&roster, other.incarnation);
     let record = record.ok_or_else(|| LinkError::Excluded(other.address.clone()))?;
     if record.address != other.address.to_string() {
         shared.state().moved.insert(record.number, other.address.clone());
+    } else {
+        shared.state().moved.remove(&record.number);
     }
     Ok(record.number)
 }
@@ -270,6 +298,12 @@ fn meet_stranger(shared: &Shared, own: &Profile, other: &Profile, theirs: &Roste
         tracing::error!("this node {}: {}", meeting.describe(), other_clusters::REMEDY);
     }
     shared.news.notify_waiters();
+}
+
+pub(crate) fn learn_unless_rival(shared: &Shared, theirs: &Roster) {
+    if !is_rival(&shared.roster(), theirs) {
+        shared.learn(theirs);
+    }
 }
 
 /// Whether their roster brings an excluded node back, which only a further recovery may do. If both
@@ -290,7 +324,8 @@ fn link(
     let (Data::Open { events, .. }, Ok(())) = (&state.data, state.file.check()) else {
         return Err(LinkError::NotOpen);
     };
-    let (link, closed) = Link::new(connection, other.run);
+    let claims = Claims::with(Arc::clone(&state.copies.mark), other);
+    let (link, closed) = Link::new(connection, other.run, claims);
     events.send(Event::Linked(node, Box::new(link)));
     Ok(closed)
 }

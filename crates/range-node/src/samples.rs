@@ -1,6 +1,8 @@
 //! The roots of all that this crate stores or sends.
 
 use crate::admin::{decommission, doctor, recover};
+use crate::copies::claims::Postscript;
+use crate::copies::separation::Separation;
 use crate::hello::{Request, Welcome};
 use crate::node_file::NodeFile;
 
@@ -10,6 +12,8 @@ fn stored_and_sent_types_match_their_samples() {
     samples.add::<NodeFile>();
     samples.add::<Request>();
     samples.add::<Welcome>();
+    samples.add::<Postscript>();
+    samples.add::<Separation>();
     samples.add::<decommission::Progress>();
     samples.add::<doctor::Diagnosis>();
     samples.add::<doctor::Description>();

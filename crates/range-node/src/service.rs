@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use quorate_disk::{Disk, RealDisk};
 use quorate_net::random_u64;
-use quorate_range_cluster::{Input, Node, Setup, Started};
+use quorate_range_cluster::{Input, Node, Origin, Setup, Started, boot_in};
 use quorate_range_placement::{Process, Roster};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
@@ -24,7 +24,7 @@ use crate::shared::{Data, Shared};
 use crate::stepper::Stepper;
 use crate::tasks::{self, Tasks, in_pool, unix_ms};
 use crate::watched_disk::{DiskWatch, Watched};
-use crate::{healing, health, membership, peers, space};
+use crate::{copies, healing, health, membership, peers, space};
 
 /// Repairs in a row after which the data counts as damaged.
 const REPAIRS_MAX: u32 = 3;
@@ -101,6 +101,7 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
         stored => stored?,
     }
     membership::check(&shared.state())?;
+    copies::renew(shared).await?;
     let file = shared.state().file.clone();
     let opener = Arc::clone(shared);
     let Opened { roster, node, driver, lanes, tasks, mut threads } =
@@ -112,7 +113,13 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
     // A handshake may have brought news while the data was opened.
     events.send(Event::Input(Input::Roster(shared.roster())));
 
+    for peer in shared.roster().members() {
+        let epoch = shared.mark().read(|mark| mark.epoch_of(peer.incarnation));
+        events.send(Event::Input(Input::Admitted(peer.number, epoch)));
+    }
+
     let mut helpers = JoinSet::new();
+    helpers.spawn(copies::maintain(Arc::clone(shared), node.clone()).boxed());
     helpers.spawn(space::watch(Arc::clone(shared), events.clone()).boxed());
     helpers.spawn(peers::follow_roster(Arc::clone(shared), node.clone()).boxed());
     helpers.spawn(membership::keep_stored(Arc::clone(shared), Arc::clone(&roster)).boxed());
@@ -133,6 +140,7 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
     };
 
     shared.state().data = Data::Closed;
+    shared.state().copies.live_runs.clear();
     drop((helpers, node));
     if result
         .as_ref()
@@ -155,10 +163,12 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
 pub(crate) fn setup(shared: &Shared, file: &NodeFile, disk: Arc<dyn Disk>) -> Setup {
     let flags = &shared.flags;
     let Seat { number, roster } = file.seat().expect("the node has entered its cluster");
+    let (epoch, is_doubtful) = shared.mark().read(|mark| (mark.epoch, mark.is_doubtful));
     Setup {
         disk,
+        origin: Origin { is_doubtful, log_cluster: shared.log_cluster },
         directory: flags.data_dir.join(RANGES),
-        process: Process { node: *number, boot: random_u64() },
+        process: Process { node: *number, boot: boot_in(epoch, random_u64()) },
         roster: Roster::clone(roster),
         config: quorate_range_host::Config {
             apply_threads: apply_threads(),
@@ -175,12 +185,15 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     let disk = Watched { inner: RealDisk, watch: watch.clone(), written_bytes, sync_seconds };
     let setup = setup(shared, file, Arc::new(disk));
     directory.furnish(file, &setup)?;
+    let mark = shared.mark();
+    mark.edit(|mark| mark.address = flags.advertised().to_string());
 
     let thread_count = flags.client_threads.try_into().ok();
     let runtime = tasks::start_threads(thread_count).map_err(NodeError::Threads)?;
     let (sender, receiver) = mpsc::unbounded_channel();
     let stepper = Arc::new(Stepper::new(Events(sender)));
-    let tasks = Arc::new(Tasks::new(runtime.handle().clone(), Arc::clone(&stepper)));
+    let tasks =
+        Arc::new(Tasks::new(runtime.handle().clone(), Arc::clone(&stepper), Arc::clone(&mark)));
     let Started { core, workers, node } = quorate_range_cluster::start(
         &setup,
         flags.cluster_config(file.required_level()),
@@ -188,7 +201,11 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     )?;
     let (lanes, queues) =
         Lanes::start(workers, &stepper, flags.memory()).map_err(NodeError::Threads)?;
-    stepper.start(core, queues, flags.memory() / UNSENT_SHARE);
+    if let Some(position) = core.system_position() {
+        mark.set_position(position);
+    }
+    let on_system = Box::new(move |news| copies::follow_system(&mark, news));
+    stepper.start(core, queues, flags.memory() / UNSENT_SHARE, on_system);
     Ok(Opened {
         roster: setup.roster.into(),
         node,

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use quorate_net::mark::OwnMark;
 use quorate_range_cluster::{Input, Node, Sickness};
-use quorate_range_placement::{NodeNumber, Roster};
+use quorate_range_placement::{NodeNumber, NodeRecord, Roster};
 use tokio::sync::Notify;
 
 use crate::address::Address;
+use crate::copies::Copies;
 use crate::directory::Directory;
 use crate::driver::{Event, Events};
 use crate::error::NodeError;
@@ -31,6 +33,8 @@ pub(crate) struct Shared {
     pub(crate) guest: Arc<dyn Guest>,
     pub(crate) directory: Directory,
     pub(crate) dialer: Dialer,
+    /// The cluster that the log names, if this directory was separated from it.
+    pub(crate) log_cluster: Option<u64>,
     pub(crate) metrics: Metrics,
     pub(crate) state: Mutex<State>,
     /// Signals a new roster, a node of another cluster, and opened data.
@@ -48,6 +52,7 @@ pub(crate) struct State {
     /// Members that have shown another address than the roster's. The change of the roster needs a
     /// quorum, which may need them.
     pub(crate) moved: BTreeMap<NodeNumber, Address>,
+    pub(crate) copies: Copies,
     pub(crate) data: Data,
     pub(crate) is_stopping: bool,
     pub(crate) reopenings: u64,
@@ -71,7 +76,7 @@ pub(crate) enum Data {
 }
 
 impl State {
-    pub(crate) fn new(profile: Profile, file: NodeFile) -> Self {
+    pub(crate) fn new(profile: Profile, file: NodeFile, copies: Copies) -> Self {
         let (last_init, recall, other_clusters, moved, is_stopping, reopenings) =
             Default::default();
         let data = Data::Closed;
@@ -82,6 +87,7 @@ impl State {
             recall,
             other_clusters,
             moved,
+            copies,
             data,
             is_stopping,
             reopenings,
@@ -117,6 +123,10 @@ impl Shared {
         self.state.lock().expect("a panic ends the process")
     }
 
+    pub(crate) fn mark(&self) -> Arc<OwnMark> {
+        Arc::clone(&self.state().copies.mark)
+    }
+
     pub(crate) fn profile(&self) -> Profile {
         let state = self.state();
         let mut profile = state.profile.clone();
@@ -129,6 +139,15 @@ impl Shared {
     /// The latest roster of a node that has entered its cluster.
     pub(crate) fn roster(&self) -> Arc<Roster> {
         Arc::clone(self.state().profile.roster().expect("the node has a cluster"))
+    }
+
+    /// Where a member was last seen. The roster learns of a move later.
+    pub(crate) fn address_of(&self, node: &NodeRecord) -> Option<Address> {
+        let state = self.state();
+        if node.incarnation == state.file.incarnation {
+            return Some(state.profile.address.clone());
+        }
+        state.moved.get(&node.number).cloned().or_else(|| node.address.parse().ok())
     }
 
     /// Takes over the later parts of a roster, and passes them to the core.

@@ -12,6 +12,9 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::address::Address;
+use crate::copies::claims::Postscript;
+use crate::copies::separation::Separation;
+use crate::copies::{self, Copies};
 use crate::directory::Directory;
 use crate::error::NodeError;
 use crate::flags::StartFlags;
@@ -32,8 +35,15 @@ pub(crate) async fn run(flags: StartFlags, guest: Arc<dyn Guest>) -> Result<(), 
     let founders = flags.founders()?;
     let peer_tls = flags.peer_tls()?;
     let http_tls = flags.client_tls(&flags.http_address)?;
-    let dialer = flags.security.dialer(&founders)?;
+    let mut dialer = flags.security.dialer(&founders)?;
     let directory = Directory::lock(Arc::new(RealDisk), &flags.data_dir)?;
+    let separation = Separation::read(&directory)?;
+    let log_cluster = separation.as_ref().map(|separation| separation.log_cluster);
+    if let Some(separation) = separation {
+        separation.complete(&directory)?;
+        dialer.barred = separation.barred;
+        dialer.barred.retain(|address| address != flags.advertised());
+    }
     // A new directory must not record an address that cannot be used.
     let peer_port = Port::bind("--peer-address", &flags.peer_address, peer_tls.as_ref()).await?;
     let http_port = Port::bind("--http-address", &flags.http_address, http_tls.as_ref()).await?;
@@ -51,15 +61,18 @@ pub(crate) async fn run(flags: StartFlags, guest: Arc<dyn Guest>) -> Result<(), 
     tracing::info!(peers = %flags.peer_address, http = %flags.http_address, "listening");
 
     let (metrics, news) = (Metrics::new(), Notify::new());
-    let shared = Arc::new(Shared { flags, directory, dialer, guest, metrics, state, news });
+    let shared =
+        Arc::new(Shared { flags, directory, dialer, log_cluster, guest, metrics, state, news });
     tokio::spawn(peer_port.serve(Arc::clone(&shared), peers::welcome));
     tokio::spawn(http_port.serve(Arc::clone(&shared), http::serve));
     // Everything that was acknowledged is durable, so the exit need not wait for the disk.
     let stopped = tokio::spawn(hand_over_after(signal, Arc::clone(&shared)));
     tokio::select! {
-        Err(error) = live(&shared) => Err(error),
-        _ = stopped => Ok(()),
+        Err(error) = live(&shared) => return Err(error),
+        _ = stopped => {}
     }
+    copies::record_stop(&shared).await;
+    Ok(())
 }
 
 async fn hand_over_after(signal: impl Future<Output = &'static str>, shared: Arc<Shared>) {
@@ -109,10 +122,12 @@ fn identify(
         zone: flags.zone.clone().or_else(|| Some(file.record()?.zone.clone())).unwrap_or_default(),
         incarnation: file.incarnation,
         run: random_u64(),
+        postscript: Postscript::default(),
         release: flags.release(file.required_level()),
         standing: Standing::Waiting { founders, has_init: false, obstacles: Vec::new() },
     };
-    Ok(State::new(profile, file))
+    let copies = Copies::open(flags, &file)?;
+    Ok(State::new(profile, file, copies))
 }
 
 async fn live(shared: &Arc<Shared>) -> Result<Infallible, NodeError> {
@@ -142,7 +157,7 @@ async fn refuse_copy(shared: &Shared) -> Result<(), NodeError> {
     let address = listed.unwrap_or(own.address);
     match timeout(COPY_TIMEOUT, shared.dialer.call(&address, &Request::Survey)).await {
         Ok(Ok((other, _))) if other.incarnation == own.incarnation && other.run != own.run => {
-            Err(NodeError::Copy(address))
+            Err(NodeError::Copy(address.to_string()))
         }
         _ => Ok(()),
     }

@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::Thread;
 use std::time::Duration;
 
-use quorate_range_cluster::{Core, Deliveries, Done, HostError, Input, Lane, Report};
+use quorate_range_cluster::{Core, Deliveries, Done, HostError, Input, Lane, Report, SystemNews};
 use quorate_range_placement::{NodeNumber, Roster};
 use tokio::time::Instant;
 
@@ -54,8 +54,12 @@ pub(crate) struct Stepper {
     bell: Bell,
 }
 
+/// Runs within a step, before its frames are queued.
+type OnSystem = Box<dyn Fn(SystemNews) + Send>;
+
 struct Running {
     core: Core,
+    on_system: OnSystem,
     queues: Queues,
     wires: BTreeMap<NodeNumber, Arc<Wire>>,
     /// For each link.
@@ -106,10 +110,17 @@ impl Stepper {
         }
     }
 
-    pub(crate) fn start(&self, core: Core, queues: Queues, unsent_bytes_max: usize) {
+    pub(crate) fn start(
+        &self,
+        core: Core,
+        queues: Queues,
+        unsent_bytes_max: usize,
+        on_system: OnSystem,
+    ) {
         let (wires, driver_due, news) = Default::default();
         *lock(&self.running) = Some(Running {
             core,
+            on_system,
             queues,
             wires,
             unsent_bytes_max,
@@ -266,6 +277,7 @@ impl Running {
         began: Instant,
     ) -> Result<Effects, HostError> {
         let outputs = self.core.step(inputs.drain(..))?;
+        outputs.system.into_iter().for_each(&self.on_system);
         let mut wires = Vec::new();
         for (node, frame) in outputs.frames {
             if let Some(wire) = self.wires.get(&node) {

@@ -6,6 +6,7 @@ use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use quorate_net::mark::OwnMark;
 use quorate_range_txn::Task;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
@@ -29,15 +30,16 @@ const LONG_PROGRAMS_MIN: usize = 4;
 pub(crate) struct Tasks {
     pub(crate) handle: Handle,
     pub(crate) stepper: Arc<Stepper>,
+    mark: Arc<OwnMark>,
     /// One permit for each call of `maybe_run_aside` that may begin.
     long_programs: Semaphore,
 }
 
 impl Tasks {
-    pub(crate) fn new(handle: Handle, stepper: Arc<Stepper>) -> Self {
+    pub(crate) fn new(handle: Handle, stepper: Arc<Stepper>, mark: Arc<OwnMark>) -> Self {
         let long_programs = Semaphore::new(handle.metrics().num_workers().max(LONG_PROGRAMS_MIN));
         handle.spawn(Arc::clone(&stepper).step_for_orders());
-        Self { handle, stepper, long_programs }
+        Self { handle, stepper, mark, long_programs }
     }
 }
 
@@ -85,6 +87,10 @@ impl quorate_range_cluster::Runtime for Tasks {
 
     fn spawn(&self, task: Task<()>) {
         self.handle.spawn(task);
+    }
+
+    fn may_be_clone(&self) -> bool {
+        self.mark.read(|mark| mark.is_unconfirmed)
     }
 
     fn maybe_run_aside(&self, work: &mut dyn FnMut()) {

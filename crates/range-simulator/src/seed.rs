@@ -9,6 +9,7 @@ use quorate_range_placement::{NodeNumber, NodeState};
 use crate::checks::{Checked, Checker, Violation};
 use crate::clients::Workload;
 use crate::journal::{Counters, Detail};
+use crate::nemesis::copies::Copier;
 use crate::nemesis::sickness::sicken_one_node;
 use crate::nemesis::{Membership, Nemesis, advance_upgrade};
 use crate::rng::Rng;
@@ -22,6 +23,8 @@ const RECOVERY_ONE_IN: u64 = 4;
 const SICKNESS_ONE_IN: u64 = 2;
 /// One of this many seeds begins with the old program, and upgrades it.
 const UPGRADE_ONE_IN: u64 = 3;
+/// One of this many seeds without an upgrade starts copies of disks.
+const COPIES_ONE_IN: u64 = 5;
 
 /// The result of a seed.
 #[derive(Debug, PartialEq, Eq)]
@@ -69,14 +72,26 @@ pub(crate) fn report(mut world: World, run: impl FnOnce(&mut World) -> Checked) 
 fn run(world: &mut World, seed: u64, mut rng: Rng) -> Checked {
     let (mut workload, mut nemesis) =
         (Workload::new(rng.split()), Nemesis::new(rng.split(), world, Membership::Changing));
+    let (mut copier, mut copy_due) = (Copier::default(), Micros::MAX);
+    if seed.is_multiple_of(COPIES_ONE_IN)
+        && !seed.is_multiple_of(UPGRADE_ONE_IN)
+        && world.nodes().len() > 1
+    {
+        nemesis.spare_disks();
+        copy_due = rng.below(500 * MS);
+    }
     world.settings.salvages = nemesis.salvages;
     let (mut client_due, mut fault_due) = (0, rng.below(1000 * MS));
     let mut change_due = 100 * MS;
     let mut upgrade_due =
         if seed.is_multiple_of(UPGRADE_ONE_IN) { rng.below(LENGTH / 2) } else { Micros::MAX };
     while world.now() < LENGTH {
-        world.run_for(client_due.min(fault_due).min(change_due).min(upgrade_due) - world.now())?;
-        if upgrade_due == world.now() {
+        world.run_for(
+            client_due.min(fault_due).min(change_due).min(upgrade_due).min(copy_due) - world.now(),
+        )?;
+        if copy_due == world.now() {
+            copy_due += copier.act(world, &mut rng);
+        } else if upgrade_due == world.now() {
             upgrade_due += advance_upgrade(world, &mut rng);
             if world.is_rising() && rng.chance(300) {
                 world.journal.count("levels: faults aimed at the rise", 1);
@@ -101,8 +116,18 @@ fn run(world: &mut World, seed: u64, mut rng: Rng) -> Checked {
             fault_due += nemesis.strike(world, |_| workload.key());
         }
     }
+    drop(copier);
     let has_disaster = seed.is_multiple_of(RECOVERY_ONE_IN) && !nemesis.needs_all_disks();
-    let mut lost = if has_disaster { doomed_nodes(world, &mut rng) } else { None };
+    let lost = if has_disaster { doomed_nodes(world, &mut rng) } else { None };
+    end(world, &workload, lost, rng)
+}
+
+fn end(
+    world: &mut World,
+    workload: &Workload,
+    mut lost: Option<Vec<NodeNumber>>,
+    mut rng: Rng,
+) -> Checked {
     if lost.is_none() {
         world.heal()?;
         lost = world.is_blocked_by_torn_write()?.then(Vec::new);

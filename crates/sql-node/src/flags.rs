@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use quorate_range_node::{
-    Address, AdminCommand, ClusterFlags, InitFlags, StartFlags, local_address,
+    Address, AdminCommand, ClusterFlags, InitFlags, SeparateFlags, StartFlags, local_address,
 };
 
 use crate::table::{Format, Style};
@@ -76,6 +76,12 @@ pub enum SqlCommand {
     /// written to PostgreSQL after the switch.
     #[command(verbatim_doc_comment)]
     Import(Box<crate::ImportFlags>),
+    /// Make a cluster of its own from copies of the nodes' directories
+    ///
+    /// Run it on each copy before its start, with the same --name. The new cluster never calls the
+    /// original, and leaves its backups alone. The directory cannot return to the original.
+    #[command(verbatim_doc_comment)]
+    Separate(SeparateFlags),
     /// The commands for the peer port.
     #[command(flatten)]
     Admin(AdminCommand),

@@ -51,6 +51,7 @@ pub fn run(command: SqlCommand) -> ExitCode {
         SqlCommand::Backups(flags) => backups::list(flags),
         SqlCommand::Restore(flags) => backups::restore(&flags),
         SqlCommand::Import(flags) => import::run(&flags),
+        SqlCommand::Separate(flags) => quorate_range_node::separate(&flags),
         SqlCommand::Admin(command) => peers::administer(command),
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use clap::Parser;
 use quorate_range_cluster::Node;
-use quorate_range_node::{AdminCommand, Guest, InitFlags, StartFlags};
+use quorate_range_node::{AdminCommand, Guest, InitFlags, SeparateFlags, StartFlags};
 use quorate_range_txn::Task;
 use ranges::protocol::{ADDRESS_VARIABLE, write_lines};
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -20,6 +20,7 @@ use self::workloads::Session;
 enum Command {
     Start(Box<StartFlags>),
     Init(Box<InitFlags>),
+    Separate(SeparateFlags),
     #[command(flatten)]
     Admin(AdminCommand),
 }
@@ -41,6 +42,7 @@ fn main() -> ExitCode {
     match Command::parse() {
         Command::Start(flags) => quorate_range_node::start(*flags, Arc::new(Workloads)),
         Command::Init(flags) => quorate_range_node::init(&flags),
+        Command::Separate(flags) => quorate_range_node::separate(&flags),
         Command::Admin(command) => quorate_range_node::administer(&command),
     }
 }

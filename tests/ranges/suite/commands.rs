@@ -107,7 +107,7 @@ async fn a_panic_in_a_task_stops_the_node() {
 }
 
 /// Does what `quorate cert authority` and `quorate cert member` do.
-fn certificates() -> TempDir {
+pub(crate) fn certificates() -> TempDir {
     let (path, lifetime) = (tempfile::tempdir().unwrap(), Duration::from_hours(1));
     let directory = quorate_certificates::Directory::new(path.path().to_owned());
     directory.create_authorities(lifetime).unwrap();
@@ -117,7 +117,7 @@ fn certificates() -> TempDir {
     path
 }
 
-fn file_flag(flag: &str, directory: &Path, name: &str) -> String {
+pub(crate) fn file_flag(flag: &str, directory: &Path, name: &str) -> String {
     format!("--{flag}={}", directory.join(name).display())
 }
 

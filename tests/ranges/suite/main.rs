@@ -3,6 +3,7 @@
 #[cfg(target_os = "linux")]
 mod chaos;
 mod commands;
+mod copies;
 mod damage;
 mod growth;
 mod history;

@@ -41,6 +41,8 @@ impl Host {
             self.groups.set_timer(range);
             actions.into_iter().try_for_each(|action| self.carry_out(range, action))?;
             repairs.into_iter().try_for_each(|action| self.carry_out_repair(range, action))?;
+            self.review_doubt(range);
+            self.watch_system(range);
             self.rest_if_idle(range);
         }
         Ok(())

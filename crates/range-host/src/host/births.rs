@@ -27,6 +27,7 @@ impl Host {
         let log = self.dormant.remove(&record.id()).expect("a flushed range has a log");
         let group = Group::new(&self.config, self.process, record, log, self.now);
         self.groups.insert(group).flushed = record.applied.last.index;
+        self.doubt(record.id());
         self.groups.rest(record.id());
         self.wakes.queue.insert(record.id());
     }
@@ -50,11 +51,15 @@ impl Host {
         let parent = self.groups.running(left.id);
         parent.descriptor = Arc::clone(&left);
         let leader = parent.node().leader().map(node_of);
+        let is_replayed = self.is_doubted(left.id);
         self.outputs.notices.push(Notice::Split { left, right: Arc::clone(&right.descriptor) });
 
+        self.groups.insert(Group::new(&self.config, self.process, right, log, self.now));
+        if is_replayed {
+            self.doubt(right.id());
+        }
         // The left half's leader has the locks of the right half's keys, so it should lead both.
-        let group =
-            self.groups.insert(Group::new(&self.config, self.process, right, log, self.now));
+        let group = self.groups.running(right.id());
         if leader == Some(self.process.node) {
             group.raft.event(Event::Campaign);
         } else if leader.is_some() {

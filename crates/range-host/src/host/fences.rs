@@ -13,6 +13,7 @@ use quorate_replica::repair::{Mending, RepairEvent};
 use super::Host;
 use crate::record::Record;
 use crate::request::News;
+use crate::states::Applied;
 use crate::workers::ApplyJob;
 
 impl Host {
@@ -22,6 +23,16 @@ impl Host {
         group.is_fenced = true;
         group.raft.lack_state();
         self.report(News::Fenced(range));
+    }
+
+    /// Fences an outdated copy that has reached a merge without the final rows of the right half.
+    pub(super) fn strand(&mut self, left: Applied) {
+        let group = self.groups.wake(left.descriptor.id).expect("the replica runs");
+        if group.after_installation.is_none() {
+            group.applied(left);
+            group.is_fenced = true;
+            group.raft.lack_state();
+        }
     }
 
     /// Tells the repair whether the replica still needs a snapshot. It asks twice a second.

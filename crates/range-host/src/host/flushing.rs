@@ -201,6 +201,7 @@ impl Host {
                 self.flush_within(1);
                 self.start_right_half(left.descriptor, left.last.index, &right);
             }
+            Lifecycle::Stranded(left) => self.strand(left),
             Lifecycle::Removed(tombstone) => self.removed(&tombstone),
             Lifecycle::Checked(checkpoint) => {
                 self.outputs.notices.push(Notice::Checked(checkpoint));

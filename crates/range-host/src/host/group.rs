@@ -56,6 +56,8 @@ pub(super) struct Group {
     pub(super) damage: Option<Damage>,
     /// Whether it has lost rows, and applies nothing until a snapshot has replaced them.
     pub(super) is_fenced: bool,
+    /// An outdated copy also asks members that its descriptor lacks.
+    pub(super) asked_in_doubt: BTreeSet<NodeId>,
     unapplied: Option<Unapplied>,
     /// The status that the node's tasks know.
     reported: Option<RangeStatus>,
@@ -100,6 +102,7 @@ impl Group {
             barriers: Barriers::default(),
             damage: None,
             is_fenced: false,
+            asked_in_doubt: BTreeSet::new(),
             unapplied: None,
             reported: None,
         }
@@ -177,6 +180,7 @@ impl Group {
             merge: self.merge.clone(),
             is_suspended: self.is_suspended,
             is_fenced: self.is_fenced,
+            is_doubtful: self.node().is_doubtful(),
         };
         if self.reported.as_ref() == Some(&status) {
             return;

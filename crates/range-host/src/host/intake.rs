@@ -323,6 +323,10 @@ impl Host {
             let is_blocked = group.is_fenced || (wanted.is_repair && group.damage.is_some());
             needed = if is_blocked { entry.index.min(handed_out) } else { entry.index };
         }
+        if group.is_fenced {
+            // A stranded replica has not applied all that it has handed out.
+            needed = needed.min(group.node().status().applied);
+        }
         let is_flushed = group.flushed >= needed;
         if !is_flushed {
             self.flush_soon();
@@ -337,6 +341,10 @@ impl Host {
             Some(MergeRole::Absorbing(right)) => Some(right.id),
             _ => None,
         };
+        // Only an outdated copy has a right half that has missed its freezing.
+        let absorbed = absorbed.filter(|&right| {
+            self.groups.get(right).is_some_and(|group| group.merge == Some(MergeRole::Frozen))
+        });
         let is_in_the_way = |local: &Descriptor| match local.id == new.id {
             true => local.replica_on(self.process.node) != new.replica_on(self.process.node),
             false => local.span.overlaps(&new.span) && Some(local.id) != absorbed,

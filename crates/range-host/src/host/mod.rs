@@ -3,9 +3,11 @@
 mod actions;
 mod barriers;
 mod births;
+mod doubts;
 mod exports;
 mod fences;
 mod flushing;
+mod forks;
 mod group;
 mod groups;
 mod intake;
@@ -21,14 +23,17 @@ mod truncation;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 
-use quorate_raft::{Envelope, Load, LogIndex, Millis, NodeId};
+use quorate_raft::{Envelope, Load, LogIndex, Millis, NodeId, Term};
 use quorate_range_placement::{NodeNumber, Process, RangeId, ReplicaId, Settings};
 use quorate_replica::Event;
 use quorate_wal::shared::{GroupLog, GroupWrite};
 
 use self::births::EarlyMessages;
+pub use self::doubts::DoubtedReplica;
+use self::doubts::Doubts;
 use self::exports::Lent;
 use self::flushing::Pipeline;
+pub use self::forks::SystemNews;
 use self::group::Group;
 use self::groups::Groups;
 use self::intake::Intake;
@@ -59,6 +64,8 @@ pub struct Outputs {
     /// Tasks must be able to see these before any of the following takes effect. A witness must
     /// never name a term that its replica has left by a vote.
     pub notices: Vec<Notice>,
+    /// Peers must learn of an election before they get the messages.
+    pub system: Option<SystemNews>,
     /// Answer these proposals.
     pub refusals: Vec<(Reply<Outcome>, Refusal)>,
     /// Send these, in order for each node.
@@ -129,6 +136,9 @@ pub struct Host {
     removals: Removals,
     races: Races,
     wakes: Wakes,
+    doubts: Option<Doubts>,
+    /// The latest election that was reported.
+    system_term_won: Term,
     /// A range that a recovery has created, until it is flushed.
     creating: Option<Record>,
     /// The peers that answer.
@@ -172,6 +182,8 @@ impl Host {
             removals: Removals::default(),
             races: Races::default(),
             wakes: Wakes::default(),
+            doubts: None,
+            system_term_won: Term(0),
             creating: None,
             reachable: BTreeSet::from([process.node]),
             healthy: BTreeSet::new(),
@@ -217,7 +229,8 @@ impl Host {
 
     /// Figures for metrics.
     pub fn stats(&self) -> Stats {
-        let is_catching_up = self.now.since(self.lagged_at) < CAUGHT_UP_MS;
+        let is_catching_up =
+            self.now.since(self.lagged_at) < CAUGHT_UP_MS || self.has_doubted_replicas();
         Stats { is_catching_up, resting: self.groups.resting_count, ..self.stats }
     }
 
@@ -242,6 +255,10 @@ impl Host {
             Request::Inventory(reply) => drop(reply.send(Ok(self.inventory()))),
             Request::Force { range, version, recovery } => self.force(range, version, recovery),
             Request::Create { descriptor, recovery } => self.create(descriptor, recovery),
+            Request::Doubts(reply) => drop(reply.send(Ok(self.doubted_replicas()))),
+            Request::Waive(members) => self.waive(members),
+            Request::Vouch => self.vouch(),
+            Request::EndDoubt(reply) => drop(reply.send(Ok(self.end_doubt()))),
         }
     }
 

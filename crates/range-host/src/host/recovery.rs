@@ -28,6 +28,8 @@ impl Host {
                 group.electorates().map(|it| it.iter().map(|id| id.0.into()).collect());
             let repair = group.raft.repair_status();
             let log = match repair.owed {
+                _ if self.awaits_silent_nodes(group) => LogState::Blocked,
+                _ if group.node().is_doubtful() => LogState::Repairing,
                 None => LogState::Whole,
                 Some(_) if repair.waits_for.is_empty() => LogState::Repairing,
                 Some(_) => LogState::Blocked,
@@ -52,7 +54,7 @@ impl Host {
     /// before the replica serves. The second makes it the only voter.
     pub(super) fn force(&mut self, range: RangeId, version: u64, recovery: Recovery) {
         let Some(group) = self.groups.wake(range) else { return };
-        if group.node().configuration().version >= version {
+        if group.node().configuration().version >= version || group.node().is_doubtful() {
             return;
         }
         let (own, previous) = (group.node().id(), group.node().status().last);
@@ -90,7 +92,11 @@ impl Host {
         {
             return;
         }
-        let record = Record::new(descriptor, RangeState::default());
+        let mut record = Record::new(descriptor, RangeState::default());
+        if record.id() == RangeId::SYSTEM {
+            // Nodes remember the elections of the lost range, and would take a repeated term for a fork.
+            record.applied.last.term = Term(record.descriptor.configuration);
+        }
         // An interrupted attempt may have left a log.
         self.write_later(GroupWrite::Drop { group: GroupId(record.id().0) });
         self.write_later(record.create_log());

@@ -75,6 +75,8 @@ impl Host {
         self.dormant.remove(&range);
         self.loads.retain(|(of, _)| *of != range);
         let Some(group) = self.groups.remove(range) else { return };
+        self.review_doubt(range);
+        self.watch_system(range);
         if tombstone.remains.is_some() {
             self.stats.removals += 1;
             group.report_end(&mut self.outputs.notices);

@@ -45,7 +45,13 @@ impl Host {
     ) -> Result<(), HostError> {
         match action {
             RepairAction::Ask { peer, round, question: Question::Log { from, to } } => {
-                if self.reachable.contains(&node_of(peer)) {
+                if self.is_doubted(range) {
+                    self.groups.running(range).asked_in_doubt.insert(peer);
+                }
+                if self.is_waived(range, peer) && self.groups.running(range).node().is_doubtful() {
+                    let answer = Answer::Unsupported;
+                    self.repair_event(range, RepairEvent::Answered { peer, round, answer });
+                } else if self.reachable.contains(&node_of(peer)) {
                     self.send(node_of(peer), Message::AskLog { range, round: round.0, from, to });
                 } else {
                     self.repair_event(
@@ -68,6 +74,9 @@ impl Host {
             RepairAction::MendState { .. } => self.review_fence(range),
             // It comes when the installation begins. The host reports its end.
             RepairAction::Report(Report::StateMended) => {}
+            // The node reports the end of its doubt once, and not for each range.
+            RepairAction::Report(Report::Trusted | Report::LogRestored)
+                if self.is_doubted(range) => {}
             RepairAction::Restart(entry) => return Err(HostError::EntryLost { range, entry }),
             RepairAction::Report(report) => self.report(News::Repair { range, report }),
             other => unreachable!("a range borrows no parts of a state: {other:?}"),
@@ -127,9 +136,11 @@ impl Host {
         round: u64,
         log: LogDescription,
     ) {
-        let peer = self.groups.get(range).and_then(|group| group.replica_on(from));
-        if let Some((peer, answer)) = peer.zip(log.into_answer()) {
-            let (round, answer) = (Round(round), Answer::Log(Box::new(answer)));
+        let Some((group, answer)) = self.groups.get(range).zip(log.into_answer()) else { return };
+        let peers = group.asked_on(from);
+        self.hear_configuration(range, answer.configuration.version);
+        for peer in peers {
+            let (round, answer) = (Round(round), Answer::Log(Box::new(answer.clone())));
             self.repair_event(range, RepairEvent::Answered { peer, round, answer });
         }
     }

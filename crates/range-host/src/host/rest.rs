@@ -98,7 +98,9 @@ impl Host {
         let group = self.groups.get(range).expect("the replica runs");
         if group.node().leader().is_none() {
             // Campaigns are useless until a node returns.
-            if !group.reaches_quorum(&self.reachable) && group.may_rest() {
+            if !group.reaches_quorum(&self.reachable) && group.may_rest()
+                || self.awaits_silent_nodes(group)
+            {
                 self.rest(range);
             }
         } else if idle_ms.is_some_and(|ms| group.leads() && self.has_settled(group, ms))

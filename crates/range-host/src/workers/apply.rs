@@ -93,9 +93,14 @@ pub(crate) enum ApplyDone {
 
 /// Something that happened in the course of a job.
 pub(crate) enum Lifecycle {
-    Split { left: Applied, right: Box<Record> },
+    Split {
+        left: Applied,
+        right: Box<Record>,
+    },
     Removed(Tombstone),
     Checked(Checkpoint),
+    /// It cannot apply its next entry, and ignores all entries until it has a snapshot.
+    Stranded(Applied),
 }
 
 /// What a flush stores about a range.
@@ -127,6 +132,10 @@ pub(crate) struct Applier {
     unpublished: BTreeSet<RangeId>,
     /// Ranges whose records or tombstones the next seal must store.
     unsealed: BTreeSet<RangeId>,
+    /// Whether the disk may be an outdated copy.
+    pub(crate) is_doubtful: bool,
+    /// See [`Lifecycle::Stranded`].
+    stranded: BTreeSet<RangeId>,
     states: States,
     snapshots: SnapshotFiles,
     installation: Option<Installation>,
@@ -157,6 +166,8 @@ impl Applier {
             records,
             unpublished: BTreeSet::new(),
             unsealed: BTreeSet::new(),
+            is_doubtful: false,
+            stranded: BTreeSet::new(),
             states,
             snapshots,
             installation: None,
@@ -175,6 +186,10 @@ impl Applier {
 
     pub(crate) fn tombstones(&self) -> impl Iterator<Item = &Tombstone> {
         self.tombstones.values()
+    }
+
+    fn applying(&self, range: RangeId) -> Option<&Record> {
+        self.record(range).filter(|_| !self.stranded.contains(&range))
     }
 
     fn running(&mut self, range: RangeId) -> &mut Record {
@@ -200,14 +215,14 @@ impl Applier {
                 ApplyJob::Entries { range, entries, bytes } => {
                     for (entry, reply) in entries {
                         // Entries were already on their way when the replica was removed.
-                        if !self.records.contains_key(&range) {
+                        if self.applying(range).is_none() || self.strands_at(range, &entry)? {
                             break;
                         }
                         self.unpublished.insert(range);
                         let outcome = self.apply(range, &entry)?;
                         answers.extend(reply.map(|reply| (reply, outcome)));
                     }
-                    ApplyDone::Applied { replica: self.record(range).map(Record::summary), bytes }
+                    ApplyDone::Applied { replica: self.applying(range).map(Record::summary), bytes }
                 }
                 ApplyJob::Install(name, replica) if self.has_removed(name.range, replica) => {
                     ApplyDone::Copied(Copying::Complete)
@@ -224,6 +239,9 @@ impl Applier {
                 ApplyJob::Create(record, recovery) => {
                     self.create(*record, recovery)?;
                     ApplyDone::Copied(Copying::Complete)
+                }
+                ApplyJob::Unfence(range) if self.stranded.contains(&range) => {
+                    return Err(HostError::Mismatch(range));
                 }
                 ApplyJob::Unfence(range) => {
                     let replica = self.record(range).map(Record::summary);

@@ -66,6 +66,6 @@ impl Client {
 }
 
 /// Prints a line. A closed pipe does not stop the command.
-pub(super) fn say(line: impl Display) {
+pub(crate) fn say(line: impl Display) {
     let _ = writeln!(io::stdout(), "{line}");
 }

@@ -3,13 +3,13 @@
 //! The caller sends an [`Order`] in its handshake. After its profile, the node sends one more
 //! message: a [`Refusal`], or the result that the order names.
 
-mod client;
+pub(crate) mod client;
 pub(crate) mod decommission;
 pub(crate) mod doctor;
 pub(crate) mod flags;
 pub(crate) mod recover;
 pub(crate) mod roll_call;
-mod words;
+pub(crate) mod words;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +36,7 @@ const REOPENING_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Order {
     /// Makes the caller a node. Returns the [`Roster`].
-    Admit(Profile),
+    Admit(Box<Profile>),
     /// Returns a [`decommission::Progress`].
     Decommission(decommission::Action, Vec<NodeNumber>),
     /// Returns a [`recover::Cost`].
@@ -143,7 +143,7 @@ async fn carry_out(shared: &Shared, node: &Node, order: Order) -> Vec<u8> {
     let guest = &*shared.guest;
     match order {
         Order::Admit(applicant) => {
-            let result = admit(shared, node, applicant).await;
+            let result = admit(shared, node, *applicant).await;
             hello::encode_at(node.format_level(), &result)
         }
         Order::Decommission(action, nodes) => {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use quorate_range_cluster::{AdminError, Node};
 use quorate_range_placement::recovery::Loss;
-use quorate_range_placement::{NodeNumber, RangeId, Roster};
+use quorate_range_placement::{NodeNumber, NodeRecord, RangeId, Roster};
 use serde::{Deserialize, Serialize};
 
 use super::client::{Client, say};
@@ -15,7 +15,7 @@ use super::words::{abridged, listed};
 use super::{Order, Refusal, check_numbers, doctor};
 use crate::error::{NodeError, join};
 use crate::guest::SpanName;
-use crate::hello;
+use crate::hello::{self, HelloError};
 use crate::printable;
 use crate::shared::Shared;
 
@@ -73,6 +73,9 @@ pub(super) async fn serve(
         _ if lost.is_empty() => Vec::new(),
         Action::Plan => node.plan_recovery(&lost).await?,
         Action::Apply => {
+            let members = roster.members().filter(|member| lost.contains(&member.number));
+            try_join_all(Vec::from_iter(members.map(|member| check_is_down(shared, member))))
+                .await?;
             tracing::warn!("`quorate sql recover` gives up {}", listed("node", &lost));
             apply(node, &lost).await?
         }
@@ -100,6 +103,28 @@ pub(super) async fn serve(
     });
     let is_interrupted = roster.recovered < roster.version.recoveries;
     Ok(Cost { report: Report { is_interrupted, lost, losses: losses.collect() }, damaged })
+}
+
+/// A node without a link may still serve, with another certificate or another history.
+async fn check_is_down(shared: &Shared, node: &NodeRecord) -> Result<(), Refusal> {
+    let Some(address) = shared.address_of(node) else { return Ok(()) };
+    let cluster = Some(shared.roster().cluster);
+    match super::ask(&shared.dialer, &address, cluster, &Order::Describe).await {
+        Ok(reply)
+            if reply.from.incarnation == node.incarnation
+                && reply.result.as_ref().is_ok_and(doctor::Description::is_open) =>
+        {
+            Err(AdminError::NotLost(node.number).into())
+        }
+        Err(error) if !error.is_absence() && !matches!(error, HelloError::Foreign) => {
+            Err(Refusal::Failed(format!(
+                "node {} may still run, because a process answers at {address} ({error}). Correct \
+                 the settings, or stop that process",
+                node.number
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 async fn fenced_replicas(

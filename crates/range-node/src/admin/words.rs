@@ -14,12 +14,12 @@ use crate::printable;
 const LISTED_MAX: usize = 8;
 
 /// `1 range`, or `2 ranges`.
-pub(super) fn counted(count: usize, noun: &str) -> String {
+pub(crate) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// `node 1`, or `nodes 1, 2`.
-pub(super) fn listed(noun: &str, items: &[impl Display]) -> String {
+pub(crate) fn listed(noun: &str, items: &[impl Display]) -> String {
     match items {
         [] => format!("no {noun}"),
         [item] => format!("{noun} {item}"),

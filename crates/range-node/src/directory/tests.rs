@@ -21,6 +21,7 @@ fn lock(disk: &MemoryDisk) -> Directory {
 
 fn setup(directory: &Directory, seat: &Seat) -> Setup {
     Setup {
+        origin: quorate_range_host::Origin::default(),
         disk: Arc::clone(&directory.disk),
         directory: directory.path.join(RANGES),
         roster: Roster::clone(&seat.roster),

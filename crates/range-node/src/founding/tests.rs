@@ -18,6 +18,7 @@ pub(crate) fn waiting(node: usize, list: &[usize]) -> Profile {
         run: 9,
         standing,
         release: Release::default(),
+        postscript: Postscript::default(),
     }
 }
 

@@ -32,6 +32,7 @@ impl Runtime for Hung {
 /// A stepper that has had a busy tick. No timer of its core is due during the test.
 fn busy_stepper() -> (Arc<Stepper>, UnboundedReceiver<Event>) {
     let setup = Setup {
+        origin: quorate_range_host::Origin::default(),
         disk: Arc::new(MemoryDisk::new(0)),
         directory: "ranges".into(),
         roster: Roster::clone(&cluster()),
@@ -43,7 +44,7 @@ fn busy_stepper() -> (Arc<Stepper>, UnboundedReceiver<Event>) {
     let (sender, mut events) = unbounded_channel();
     let mut stepper = Stepper::new(Events(sender));
     stepper.epoch += PATIENCE;
-    stepper.start(started.core, Queues::default(), 0);
+    stepper.start(started.core, Queues::default(), 0, Box::new(drop));
     (0..BUSY_ORDERS_MIN).for_each(|_| stepper.ordered());
     assert!(matches!(events.try_recv(), Ok(Event::Wake)));
     stepper.begin_tick();

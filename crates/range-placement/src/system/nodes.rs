@@ -111,6 +111,8 @@ impl Roster {
     }
 
     pub(super) fn begin_recovery(&mut self, recovery: &Recovery) {
+        // In a separated copy, this row still has the ID of the original.
+        self.cluster = recovery.roster.cluster;
         if let Some(later) = self.updated_by(&recovery.roster) {
             *self = later;
         }

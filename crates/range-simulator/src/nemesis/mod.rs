@@ -1,6 +1,7 @@
 //! Chooses the faults of a seed. Each seed has its own subset, because one fault often hides another.
 
 mod changes;
+pub(crate) mod copies;
 pub(crate) mod sickness;
 mod upgrade;
 
@@ -144,6 +145,13 @@ impl Nemesis {
             victim: rotting,
             ailing: Vec::new(),
         }
+    }
+
+    /// Ends all other losses of data. Together with a rollback, they could take both copies of a write.
+    pub(crate) fn spare_disks(&mut self) {
+        self.faults.retain(|fault| !matches!(fault, Fault::LogRot | Fault::EngineRot));
+        self.changes.kinds.retain(|kind| !Change::LOSSES.contains(kind));
+        (self.changes.voters_min, self.salvages) = (SAFE_VOTERS, false);
     }
 
     /// Whether a node may have lost entries or rows, so that the cluster needs all its disks.

@@ -41,6 +41,7 @@ impl Alone {
             state: NodeState::Active,
         };
         let setup = Setup {
+            origin: quorate_range_host::Origin::default(),
             disk: Arc::new(MemoryDisk::new(0)),
             directory: "node".into(),
             roster: Roster::of_founders(1, vec![node]),

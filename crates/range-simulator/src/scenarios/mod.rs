@@ -4,6 +4,7 @@ mod availability;
 mod changes;
 mod checkers;
 mod clocks;
+mod copies;
 mod costs;
 mod crashes;
 mod damage;

@@ -186,6 +186,7 @@ impl World {
         let is_current = roster.version == self.roster().version && !roster.excludes(number);
         ensure!(is_current, Liveness, "n{number} runs with {roster:?}");
         ensure!(node.sickness().is_none(), Liveness, "n{number} stays {:?}", node.sickness());
+        ensure!(node.doubt().is_none(), Liveness, "n{number} keeps its {:?}", node.doubt());
         let stats = node.transactions().stats();
         ensure!(stats.running + stats.locked_keys == 0, Liveness, "n{number} keeps {stats:?}");
         for replica in node.status().replicas {

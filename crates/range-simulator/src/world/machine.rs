@@ -3,7 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use quorate_range_cluster::{Access, Config, HostError, Input, Lane, Node, Setup, Space};
+use quorate_founding::mark::Mark;
+use quorate_range_cluster::{
+    Access, Config, HostError, Input, Lane, Node, Origin, Setup, Space, boot_in,
+};
 use quorate_range_placement::{self as placement, NodeNumber, RangeId, Release, Roster};
 
 use super::executor::{Executor, MS, Micros, NEVER};
@@ -36,6 +39,8 @@ pub(super) struct Machine {
     pub(super) release: Release,
     /// It has not joined yet, or was destroyed or removed.
     pub(super) is_gone: bool,
+    /// It knows peers by their numbers.
+    pub(super) mark: Mark,
     pub(super) removals: Removals,
     pub(super) storage: Storage,
     space: Space,
@@ -51,6 +56,7 @@ impl Machine {
             roster,
             release: Release::default(),
             is_gone: true,
+            mark: Mark::default(),
             removals: Removals::default(),
             storage: Storage::new(seed),
             space: Space::Enough,
@@ -78,11 +84,13 @@ impl World {
     }
 
     pub(super) fn setup(&mut self, node: NodeNumber) -> Setup {
+        let Mark { epoch, is_doubtful, .. } = self.machines[position(node)].mark;
         Setup {
+            origin: Origin { is_doubtful, log_cluster: None },
             disk: Arc::new(self.storage(node).disk.clone()),
             directory: DIRECTORY.into(),
             roster: Roster::clone(&self.machines[position(node)].roster),
-            process: placement::Process { node, boot: self.rng.number() },
+            process: placement::Process { node, boot: boot_in(epoch, self.rng.number()) },
             config: self.settings.host.clone(),
         }
     }
@@ -107,6 +115,10 @@ impl World {
                 let process = machine.process.insert(process);
                 (self.on_start)(&process.node);
                 process.input(Input::Space(machine.space), self.clock.now());
+                for &(peer, epoch) in &machine.mark.peers {
+                    process
+                        .input(Input::Admitted(NodeNumber(peer as u32), epoch), self.clock.now());
+                }
                 self.replicas.check_applied(&process.node, &mut self.history.borrow_mut())
             }
             Err(error) => self.fail(node, &error),
@@ -135,7 +147,8 @@ impl World {
             self.storage(node).disk.crash();
         } else {
             for to in self.nodes().into_iter().filter(|&to| to != node) {
-                self.network.send(Packet { from: node, to, frame: None }, self.clock.now());
+                let epochs = self.epochs(node, to);
+                self.network.send(Packet { from: node, to, epochs, frame: None }, self.clock.now());
             }
         }
         // The disk goes first, so that no destructor can tidy it.

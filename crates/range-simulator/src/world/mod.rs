@@ -1,5 +1,6 @@
 //! A cluster on one thread. Seeds and directed tests use the same world and the same checks.
 
+mod copies;
 mod ending;
 mod executor;
 mod machine;
@@ -16,11 +17,13 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use quorate_founding::elections::Elections;
 use quorate_range_cluster::{
     Arrival, Input, News, Node, Outputs, Report, Sickness, describe_frame,
 };
 use quorate_range_placement::{NodeNumber, NodeRecord, NodeState, Policy, RangeId, Roster};
 
+pub(crate) use self::copies::{Image, Twin};
 pub(crate) use self::executor::{Clock, Handle};
 pub use self::executor::{MS, Micros};
 pub(crate) use self::machine::Crash;
@@ -110,6 +113,8 @@ pub(crate) struct World {
     joiners: Vec<Joiner>,
     /// The ranges whose logs have reported a repair.
     repaired: BTreeSet<RangeId>,
+    /// Those of the system range.
+    elections: Elections,
     upkeep_due: Micros,
     rng: Rng,
     steps_this_second: u64,
@@ -136,6 +141,7 @@ impl World {
             machines: Vec::new(),
             joiners: Vec::new(),
             repaired: BTreeSet::new(),
+            elections: Elections::default(),
             upkeep_due: UPKEEP,
             on_start: Box::new(|_| {}),
             steps_this_second: 0,
@@ -263,7 +269,10 @@ impl World {
     }
 
     fn deliver(&mut self) {
-        let Packet { from, to, frame } = self.network.take_next();
+        let Packet { from, to, epochs, frame } = self.network.take_next();
+        if !self.admits(from, to, epochs) {
+            return;
+        }
         if self.journal.detail == Detail::Messages {
             for item in frame.iter().flat_map(|frame| describe_frame(frame)).flatten() {
                 self.journal.note(format_args!("n{from} -> n{to} {item}"));
@@ -289,8 +298,11 @@ impl World {
     }
 
     fn carry_out(&mut self, from: NodeNumber, outputs: Outputs) -> Checked {
+        outputs.system.into_iter().try_for_each(|news| self.check_for_fork(from, news))?;
         for (to, frame) in outputs.frames {
-            self.network.send(Packet { from, to, frame: Some(frame.into()) }, self.clock.now());
+            let epochs = self.epochs(from, to);
+            self.network
+                .send(Packet { from, to, epochs, frame: Some(frame.into()) }, self.clock.now());
         }
         for report in outputs.reports {
             self.journal.note(format_args!("n{from} logs: {report}"));
@@ -304,6 +316,10 @@ impl World {
                 }
                 Report::Host(News::Dropped { .. }) => "log: torn ends dropped",
                 Report::Host(News::Healed { .. }) => "salvages: replicas replaced",
+                Report::Trusted => {
+                    self.machines[position(from)].mark.is_doubtful = false;
+                    "copies: trusted"
+                }
                 Report::LevelRose(_) => "levels: nodes that saw the rise",
                 Report::Health(Some(Sickness::Stalled(_))) => "watchdog: stalls",
                 Report::Health(Some(Sickness::Withdrawn(_))) => "watchdog: withdrawals",

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_range_placement::NodeNumber;
 
+use super::copies::Epochs;
 use super::executor::{MS, Micros, NEVER};
 use super::process::Pace;
 use crate::rng::Rng;
@@ -36,6 +37,7 @@ pub(crate) struct Link {
 pub(super) struct Packet {
     pub(super) from: NodeNumber,
     pub(super) to: NodeNumber,
+    pub(super) epochs: Epochs,
     /// `None` closes the connection.
     pub(super) frame: Option<Bytes>,
 }

@@ -30,6 +30,7 @@ impl Applier {
         let (range, (mut record, file)) = (name.range, self.snapshots.read(name)?);
         record.upgrade_engine(&self.writer);
         self.unpublished.insert(range);
+        self.stranded.remove(&range);
         let old = self.records.get(&range);
         // The rows are the same, and the left neighbour may take them at any moment.
         if let Some(old) = old
@@ -42,7 +43,9 @@ impl Applier {
         // The old span is wider if the snapshot skips splits, and narrower if it skips a merge.
         let old = old.unwrap_or(&record);
         let mut replaced = old.replacing.as_ref().unwrap_or(&old.descriptor.span).clone();
-        if let Some(right) = old.absorbs().filter(|_| replaced.end < record.descriptor.span.end) {
+        // An outdated copy may have removed its right half already.
+        let right = old.absorbs().filter(|right| self.records.contains_key(right));
+        if let Some(right) = right.filter(|_| replaced.end < record.descriptor.span.end) {
             replaced.end = self.bury(right, Rows::Inherited).descriptor.span.end.clone();
         }
         record.replacing = Some(replaced);

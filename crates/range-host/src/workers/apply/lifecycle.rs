@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_engine::Read as _;
+use quorate_raft::{Entry, Payload};
 use quorate_range_placement::system::{self, Recovery};
 use quorate_range_placement::{Descriptor, MergeRole, RangeId, ReplicaId, Span};
 
 use super::{Applier, Lifecycle};
-use crate::command::MergeStep;
+use crate::command::{Command, Guarded, MergeStep};
 use crate::error::HostError;
 use crate::record::{Record, read_rows, stored_spans};
 use crate::tombstone::Tombstone;
@@ -74,6 +75,22 @@ impl Applier {
         Ok(true)
     }
 
+    /// Stops a replica before a merge whose right half this node lacks. Its original has frozen that
+    /// half, but no peer has those entries any more.
+    pub(super) fn strands_at(&mut self, range: RangeId, entry: &Entry) -> Result<bool, HostError> {
+        if self.is_doubtful
+            && let Some(MergeRole::Absorbing(right)) = &self.records[&range].merge
+            && !self.record(right.id).is_some_and(|half| half.is_frozen_in(right.generation + 1))
+            && let Payload::Command { data, .. } = &entry.payload
+            && let Command::Merge(MergeStep::Commit { .. }) = Guarded::decode(data)?.command
+        {
+            self.stranded.insert(range);
+            self.report(Lifecycle::Stranded(self.records[&range].summary()));
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
     fn absorb(&mut self, range: RangeId, right: &Descriptor) -> Result<(), HostError> {
         // This node has reported that state as flushed, or the merge would not have been proposed.
         if !self.records.get(&right.id).is_some_and(|it| it.is_frozen_in(right.generation + 1)) {
@@ -106,6 +123,7 @@ impl Applier {
     pub(super) fn bury(&mut self, range: RangeId, rows: Rows) -> Record {
         let record = self.records.remove(&range).expect("the replica has a record");
         record.delete(&mut self.writer);
+        self.stranded.remove(&range);
         let earlier = self.tombstones.get(&range).map(|tombstone| tombstone.replica);
         let replica = earlier.into_iter().fold(record.replica_on(self.node), Ord::max);
         let remains = (rows == Rows::Erased).then(|| record.descriptor.span.clone());

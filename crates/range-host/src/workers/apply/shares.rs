@@ -114,7 +114,7 @@ impl Applier {
     fn work_bytes(&self, job: &ApplyJob) -> Option<usize> {
         let ApplyJob::Entries { range, entries, bytes } = job else { return None };
         // During a bulk load, a small entry may resolve a whole slice of intents.
-        let is_loading = self.records.get(range)?.state.has_batches();
+        let is_loading = self.applying(*range)?.state.has_batches();
         let least = if is_loading { self.config.slice_bytes / 2 } else { 0 };
         Some(least.max(bytes + entries.len() * ENTRY_WORK_BYTES))
     }

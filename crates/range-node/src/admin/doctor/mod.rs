@@ -18,6 +18,7 @@ use super::client::{Client, say};
 use super::flags::{DoctorFlags, Format};
 use super::words::{counted, listed, size};
 use super::{Order, Refusal, check_numbers};
+use crate::copies::advice;
 use crate::error::NodeError;
 use crate::founding::other_clusters;
 use crate::guest::Guest;
@@ -90,12 +91,12 @@ pub(crate) struct Diagnosis {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Finding {
+pub(crate) struct Finding {
     /// Whether something does not work now. Otherwise it may fail later.
     #[serde(rename = "failure")]
-    is_failure: bool,
-    problem: String,
-    remedy: String,
+    pub(crate) is_failure: bool,
+    pub(crate) problem: String,
+    pub(crate) remedy: String,
 }
 
 impl Facts<'_> {
@@ -117,16 +118,20 @@ impl Facts<'_> {
 }
 
 impl Finding {
-    fn failure(problem: String, remedy: impl Into<String>) -> Self {
+    pub(crate) fn failure(problem: String, remedy: impl Into<String>) -> Self {
         Self { is_failure: true, problem, remedy: remedy.into() }
     }
 
-    fn warning(problem: String, remedy: impl Into<String>) -> Self {
+    pub(crate) fn warning(problem: String, remedy: impl Into<String>) -> Self {
         Self { is_failure: false, problem, remedy: remedy.into() }
     }
 }
 
 impl Description {
+    pub(super) fn is_open(&self) -> bool {
+        self.report.closed.is_empty()
+    }
+
     pub(super) fn of(shared: &Shared) -> Self {
         let others = shared.state().other_clusters.clone();
         let now = Instant::now();
@@ -140,6 +145,7 @@ impl Description {
         findings.extend(node.iter().filter_map(own_sickness));
         findings.extend(node.iter().flat_map(own_time));
         findings.extend(salvages(shared));
+        findings.extend(advice::findings(shared));
         let warnings = shared.guest.own_warnings().into_iter();
         findings.extend(warnings.map(|warning| Finding::warning(warning.problem, warning.remedy)));
         let replicas = node.iter().flat_map(|node| node.status().replicas);
@@ -235,7 +241,7 @@ pub(super) async fn fenced_on(
 }
 
 async fn visit(shared: &Shared, cluster: u64, node: &NodeRecord) -> Result<Visit, Refusal> {
-    let address = node.address.parse().map_err(|_| Refusal::UnknownNode(node.number))?;
+    let address = shared.address_of(node).ok_or(Refusal::UnknownNode(node.number))?;
     let sent = unix_ms();
     let reply = super::ask(&shared.dialer, &address, Some(cluster), &Order::Describe).await;
     let Description { report, findings, fenced, .. } =

@@ -1,0 +1,200 @@
+//! Ends the doubt of a node whose disk may be an outdated copy.
+//!
+//! Each replica asks its own peers. Two questions need a *census* of all nodes instead:
+//!
+//! - Has this node forgotten a replica, or its tombstone? Until no other replica names such a one, a
+//!   snapshot could create it again without its votes.
+//! - Does a replica wait for a member that has no data, and so never answers?
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use quorate_founding::mark::Epoch;
+use quorate_range_host::{DoubtedReplica, RangeStatus, Request};
+use quorate_range_placement::recovery::Survivor;
+use quorate_range_placement::{Descriptor, NodeNumber, RangeId, ReplicaId};
+
+use crate::node::Node;
+use crate::report::Report;
+use crate::shared::{Order, Shared};
+
+/// Milliseconds between two looks at the replicas. They double while none makes progress.
+const PAUSE_MS_MIN: u64 = 100;
+const PAUSE_MS_MAX: u64 = 2000;
+/// The bits of a boot that come from the epoch of its directory.
+const EPOCH_MASK: u64 = (1 << 20) - 1;
+
+/// What a node waits for while its disk may be an outdated copy.
+#[derive(Clone, Debug, Default)]
+pub struct Doubt {
+    /// Its replicas that have yet to hear their peers, or to catch up.
+    pub replicas: usize,
+    /// The nodes that it needs, and that do not answer.
+    pub silent: Vec<NodeNumber>,
+    is_vouched_for: bool,
+    /// The nodes that a recovery gives up. The roster may need this node's vote to exclude them.
+    pub(crate) lost: BTreeSet<NodeNumber>,
+}
+
+/// The boot of a process whose directory has this epoch. A relayed frame has passed no handshake of
+/// its receiver, so its boot must show which copy of the directory has sent it.
+pub fn boot_in(epoch: Epoch, random: u64) -> u64 {
+    if epoch == Epoch::default() { random } else { random & !EPOCH_MASK | epoch.0 & EPOCH_MASK }
+}
+
+impl Node {
+    /// `None` unless its disk may be an outdated copy.
+    pub fn doubt(&self) -> Option<Doubt> {
+        self.shared.known().doubt.clone()
+    }
+
+    /// Stops waiting for the nodes that are down. **Writes that only they have may be lost.**
+    pub fn vouch(&self) {
+        let vouch = |doubt: &mut Doubt| !mem::replace(&mut doubt.is_vouched_for, true);
+        let is_news = self.shared.learn().doubt.as_mut().is_some_and(vouch);
+        if is_news {
+            self.shared.order(Order::Host(Request::Vouch));
+        }
+    }
+}
+
+/// The replicas of one other node.
+struct Holder {
+    replicas: BTreeMap<RangeId, Survivor>,
+    /// By their first keys.
+    spans: BTreeMap<Bytes, Arc<Descriptor>>,
+}
+
+struct Census {
+    holders: BTreeMap<NodeNumber, Holder>,
+    /// The members that were left out on the operator's word.
+    skipped: Vec<NodeNumber>,
+}
+
+impl Holder {
+    fn new(replicas: Vec<Survivor>) -> Self {
+        let ranges = replicas.iter().map(|replica| Arc::clone(&replica.descriptor));
+        let with_keys = ranges.filter(|range| range.id != RangeId::SYSTEM);
+        Self {
+            spans: with_keys.map(|range| (range.span.start.clone(), range)).collect(),
+            replicas: replicas
+                .into_iter()
+                .map(|replica| (replica.descriptor.id, replica))
+                .collect(),
+        }
+    }
+
+    /// Its range with the first key of this one.
+    fn at_start_of(&self, range: &Descriptor) -> Option<&Arc<Descriptor>> {
+        let (_, found) = self.spans.range(..=range.span.start.clone()).next_back()?;
+        (range.id != RangeId::SYSTEM && found.span.contains(&range.span.start)).then_some(found)
+    }
+
+    /// Whether it has the range, or may get it from a split whose votes are in its log already.
+    fn may_know(&self, range: &Descriptor) -> bool {
+        self.replicas.contains_key(&range.id) || self.at_start_of(range).is_some()
+    }
+
+    fn is_ahead_of(&self, doubted: &DoubtedReplica) -> bool {
+        let range = &doubted.descriptor;
+        self.replicas.get(&range.id).is_some_and(|held| held.configuration > doubted.configuration)
+            || self.at_start_of(range).is_some_and(|other| other.has_absorbed(range))
+    }
+}
+
+impl Census {
+    /// The awaited members without data. They may have passed it on, so no node must know more.
+    fn empty_members(&self, doubted: &DoubtedReplica) -> Vec<(RangeId, ReplicaId)> {
+        if self.holders.values().any(|holder| holder.is_ahead_of(doubted)) {
+            return Vec::new();
+        }
+        let range = &doubted.descriptor;
+        let is_empty = |member: &&ReplicaId| match self.holders.get(&member.node) {
+            Some(holder) => !holder.may_know(range),
+            None => !self.skipped.contains(&member.node),
+        };
+        doubted.unheard.iter().filter(is_empty).map(|&member| (range.id, member)).collect()
+    }
+
+    /// Whether the node has each replica that another expects of it. A replica of another generation
+    /// may stand for further ones, by its splits.
+    fn is_matched_by(&self, own: NodeNumber, local: &BTreeMap<RangeId, RangeStatus>) -> bool {
+        self.holders.values().flat_map(|holder| holder.replicas.values()).all(|other| {
+            let range = &other.descriptor;
+            let held = local.get(&range.id).map(|status| &status.descriptor);
+            let held = held.filter(|held| held.generation == range.generation);
+            let named = range.replicas.iter().chain(other.electorates.iter().flatten());
+            named
+                .filter(|id| id.node == own)
+                .all(|id| held.is_some_and(|held| held.replicas.contains(id)))
+        })
+    }
+}
+
+impl Shared {
+    pub(crate) async fn resolve_doubt(self: Arc<Self>) {
+        let (mut pause_ms, mut remaining) = (PAUSE_MS_MIN, usize::MAX);
+        loop {
+            self.runtime.sleep(pause_ms).await;
+            let Ok(doubted) = self.request(Request::Doubts).await else { return };
+            let has_progressed = doubted.len() < mem::replace(&mut remaining, doubted.len());
+            self.show_doubt(doubted.len());
+            pause_ms = if has_progressed { PAUSE_MS_MIN } else { PAUSE_MS_MAX.min(2 * pause_ms) };
+            if doubted.is_empty() {
+                if self.try_to_end_doubt().await == Some(true) {
+                    self.learn().doubt = None;
+                    return self.order(Order::Report(Report::Trusted));
+                }
+            } else if !has_progressed
+                && doubted.iter().any(|replica| !replica.unheard.is_empty())
+                && let Some(census) = self.census().await
+            {
+                let empty = doubted.iter().flat_map(|replica| census.empty_members(replica));
+                self.order(Order::Host(Request::Waive(empty.collect())));
+            }
+        }
+    }
+
+    fn show_doubt(&self, replicas: usize) {
+        let mut known = self.learn();
+        let members = known.roster.members().map(|node| node.number);
+        let mut silent = Vec::from_iter(members.filter(|&node| !known.reaches(node)));
+        if let Some(doubt) = &mut known.doubt {
+            silent.retain(|node| !doubt.lost.contains(node));
+            (doubt.replicas, doubt.silent) = (replicas, silent);
+        }
+    }
+
+    async fn try_to_end_doubt(self: &Arc<Self>) -> Option<bool> {
+        // Nodes answer at different moments, so one census can miss a range that is moving.
+        for _ in 0..2 {
+            let census = self.census().await?;
+            let local = self.known().replicas.clone();
+            census.is_matched_by(self.process.node, &local).then_some(())?;
+        }
+        // A crash must not bring back a replica that was removed while it was doubted.
+        self.request(Request::Flush).await.ok()?;
+        self.request(Request::EndDoubt).await.ok()
+    }
+
+    /// `None` if a needed node does not answer.
+    async fn census(self: &Arc<Self>) -> Option<Census> {
+        let Doubt { silent, is_vouched_for, lost, .. } = self.known().doubt.clone()?;
+        if !silent.is_empty() && !is_vouched_for {
+            return None;
+        }
+        let roster = self.roster();
+        let mut nodes = Vec::from_iter(roster.members().map(|node| node.number));
+        nodes.retain(|node| {
+            *node != self.process.node && !silent.contains(node) && !lost.contains(node)
+        });
+        let all = try_join_all(nodes.iter().map(|&node| self.all_holdings(node))).await.ok()?;
+        // The roster of a copy may lack nodes.
+        all.iter().all(|holdings| holdings.roster.version <= roster.version).then_some(())?;
+        let holders = all.into_iter().map(|holdings| Holder::new(holdings.inventory.replicas));
+        Some(Census { holders: nodes.into_iter().zip(holders).collect(), skipped: silent })
+    }
+}

@@ -1,0 +1,162 @@
+//! The replicas of a node whose disk may be an outdated copy (`quorate_raft::doubt`).
+//!
+//! Such a node may have forgotten whole replicas, and create them again under their old IDs. So the
+//! doubt covers each replica that arrives by a snapshot, and passes to the right half of each split
+//! that a doubted replica replays. It lasts until [`Request::EndDoubt`](crate::Request::EndDoubt).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use quorate_raft::{LogIndex, NodeId};
+use quorate_range_placement::{Descriptor, NodeNumber, RangeId, ReplicaId};
+use quorate_replica::repair::RepairEvent;
+
+use super::group::Group;
+use super::{Host, node_of};
+
+/// A replica that may still lack some of what its original had.
+#[derive(Clone, Debug)]
+pub struct DoubtedReplica {
+    /// As of its last applied entry.
+    pub descriptor: Arc<Descriptor>,
+    /// The version of the latest configuration that it has heard of.
+    pub configuration: u64,
+    /// The replicas whose answers it awaits.
+    pub unheard: Vec<ReplicaId>,
+}
+
+/// Exists as long as the node is doubtful.
+#[derive(Default)]
+pub(super) struct Doubts {
+    is_vouched_for: bool,
+    replicas: BTreeMap<RangeId, Progress>,
+}
+
+#[derive(Default)]
+struct Progress {
+    heard_configuration: u64,
+    /// Members that have nothing to tell, and cannot answer.
+    waived: BTreeSet<NodeId>,
+    /// The end of the log when it was complete again. The original has applied no later split.
+    replays_until: Option<LogIndex>,
+}
+
+impl Host {
+    /// Call it before the first replica starts.
+    pub(crate) fn begin_doubt(&mut self) {
+        self.doubts = Some(Doubts::default());
+    }
+
+    /// Whether the node's disk may still be an outdated copy.
+    pub fn is_doubtful(&self) -> bool {
+        self.doubts.is_some()
+    }
+
+    /// Call it before the replica's first event. Does nothing unless the node is doubtful.
+    pub(super) fn doubt(&mut self, range: RangeId) {
+        let Some(doubts) = &mut self.doubts else { return };
+        doubts.replicas.insert(range, Progress::default());
+        let group = self.groups.running(range);
+        group.raft.doubt();
+        if doubts.is_vouched_for {
+            group.raft.repair_event(RepairEvent::Vouched);
+        }
+    }
+
+    pub(super) fn is_doubted(&self, range: RangeId) -> bool {
+        self.doubts.as_ref().is_some_and(|doubts| doubts.replicas.contains_key(&range))
+    }
+
+    pub(super) fn has_doubted_replicas(&self) -> bool {
+        self.doubts.as_ref().is_some_and(|doubts| !doubts.replicas.is_empty())
+    }
+
+    pub(super) fn is_waived(&self, range: RangeId, member: NodeId) -> bool {
+        let progress = self.doubts.as_ref().and_then(|doubts| doubts.replicas.get(&range));
+        progress.is_some_and(|progress| progress.waived.contains(&member))
+    }
+
+    fn progress(&mut self, range: RangeId) -> Option<&mut Progress> {
+        self.doubts.as_mut()?.replicas.get_mut(&range)
+    }
+
+    pub(super) fn hear_configuration(&mut self, range: RangeId, version: u64) {
+        if let Some(progress) = self.progress(range) {
+            progress.heard_configuration = progress.heard_configuration.max(version);
+        }
+    }
+
+    /// Forgets a replica that has applied all that its original may have had, or that is gone.
+    pub(super) fn review_doubt(&mut self, range: RangeId) {
+        let Some(doubts) = &mut self.doubts else { return };
+        let Some(progress) = doubts.replicas.get_mut(&range) else { return };
+        let has_replayed = |group: &Group| {
+            let status = group.node().status();
+            let last = status.last.index;
+            !group.raft.repair_status().is_doubtful
+                && status.applied >= last.min(*progress.replays_until.get_or_insert(last))
+        };
+        if self.groups.get(range).is_none_or(has_replayed) {
+            doubts.replicas.remove(&range);
+        }
+    }
+
+    /// Whether only the return of a node can end this replica's wait for answers.
+    pub(super) fn awaits_silent_nodes(&self, group: &Group) -> bool {
+        let Some(doubts) = &self.doubts else { return false };
+        let is_silent = |member: &NodeId| {
+            !self.reachable.contains(&node_of(*member))
+                && !self.is_waived(group.descriptor.id, *member)
+        };
+        let unheard = group.node().unheard_members();
+        !doubts.is_vouched_for && !unheard.is_empty() && unheard.iter().all(is_silent)
+    }
+
+    pub(super) fn doubted_replicas(&self) -> Vec<DoubtedReplica> {
+        let describe = |(&range, progress): (_, &Progress)| {
+            let group = self.groups.get(range)?;
+            let node = group.node();
+            Some(DoubtedReplica {
+                descriptor: Arc::clone(&group.descriptor),
+                configuration: progress.heard_configuration.max(node.configuration().version),
+                unheard: node.unheard_members().iter().map(|member| member.0.into()).collect(),
+            })
+        };
+        self.doubts.iter().flat_map(|doubts| &doubts.replicas).filter_map(describe).collect()
+    }
+
+    pub(super) fn waive(&mut self, members: Vec<(RangeId, ReplicaId)>) {
+        for (range, member) in members {
+            if let Some(progress) = self.progress(range) {
+                progress.waived.insert(NodeId(member.into()));
+                self.wakes.queue.insert(range);
+            }
+        }
+    }
+
+    pub(super) fn vouch(&mut self) {
+        let Some(doubts) = &mut self.doubts else { return };
+        doubts.is_vouched_for = true;
+        for &range in doubts.replicas.keys() {
+            let group = self.groups.touch(range).expect("a doubted replica runs");
+            group.raft.repair_event(RepairEvent::Vouched);
+            self.wakes.queue.insert(range);
+        }
+    }
+
+    /// Returns false if a replica is still doubted.
+    pub(super) fn end_doubt(&mut self) -> bool {
+        self.doubts.take_if(|doubts| doubts.replicas.is_empty());
+        self.doubts.is_none()
+    }
+}
+
+impl Group {
+    /// The members for which an answer of this node counts.
+    pub(super) fn asked_on(&self, node: NodeNumber) -> BTreeSet<NodeId> {
+        let mut members = self.asked_in_doubt.clone();
+        members.retain(|&member| node_of(member) == node);
+        members.extend(self.replica_on(node));
+        members
+    }
+}

@@ -1,0 +1,121 @@
+//! Protects a cluster from copied and rolled-back directories. `docs/internals/range-copies.md` has
+//! the rules. This file keeps the node's mark (`quorate_net::mark`).
+
+pub(crate) mod admission;
+pub(crate) mod advice;
+pub(crate) mod claims;
+pub(crate) mod separation;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_founding::elections::Position;
+use quorate_founding::mark::{Doubting, Epoch};
+use quorate_net::mark::{MarkError, Opening, OwnMark};
+use quorate_net::random_u64;
+use quorate_raft::{EntryId, Term};
+use quorate_range_cluster::{Node, SystemNews};
+use quorate_range_placement::NodeNumber;
+use tokio::time::timeout;
+
+use crate::error::NodeError;
+use crate::flags::StartFlags;
+use crate::node_file::{NodeFile, Stage};
+use crate::shared::Shared;
+use crate::tasks::in_pool;
+
+/// How long a hung disk may delay the exit.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+/// No election is compared with this term, and none is forgotten for it.
+const UNKNOWN_TERM: Term = Term(u64::MAX);
+
+/// What a process knows about the copies of its own directory, and of its peers'.
+#[derive(Clone)]
+pub(crate) struct Copies {
+    pub(crate) mark: Arc<OwnMark>,
+    /// The incarnation to which the mark belongs.
+    owner: u64,
+    /// A peer has admitted this later copy of the directory.
+    pub(crate) outdated_by: Option<Epoch>,
+    /// A peer has found another process of this node.
+    pub(crate) is_duplicate: bool,
+    /// The nodes whose latest answers showed another history.
+    forks: BTreeSet<NodeNumber>,
+    /// The process behind each link that has carried frames lately.
+    pub(crate) live_runs: Vec<(NodeNumber, u64)>,
+}
+
+impl Copies {
+    /// Records a start. Blocks.
+    pub(crate) fn open(flags: &StartFlags, file: &NodeFile) -> Result<Self, MarkError> {
+        // A node that still waits for its cluster may correct its address.
+        let has_served = matches!(file.stage, Stage::Serving(_));
+        let address = if has_served { flags.advertised().to_string() } else { String::new() };
+        let mark = OwnMark::open(Opening {
+            directory: &flags.data_dir,
+            owner: file.incarnation,
+            address: &address,
+            doubting: match has_served && flags.doubt_every_start {
+                true => Doubting::Always,
+                false => Doubting::OnEvidence,
+            },
+            term: UNKNOWN_TERM,
+        })?;
+        if has_served {
+            set_position(&mark, None);
+        }
+        let (outdated_by, is_duplicate, forks, live_runs) = Default::default();
+        Ok(Self { mark, owner: file.incarnation, outdated_by, is_duplicate, forks, live_runs })
+    }
+}
+
+/// A node without an open replica of the system range can lose none of its entries. But unlike a
+/// newcomer, it knows whether its cluster is confirmed.
+fn set_position(mark: &OwnMark, position: Option<Position>) {
+    let unknown = Position { term: UNKNOWN_TERM, committed: EntryId::new(0, 1) };
+    mark.set_position(position.unwrap_or(unknown));
+}
+
+/// Call it before the frames of the same step are queued.
+pub(crate) fn follow_system(mark: &OwnMark, news: SystemNews) {
+    set_position(mark, news.position);
+    if let Some((term, base)) = news.won {
+        mark.elected(term, base);
+    }
+}
+
+/// Starts anew as a doubtful node if another copy has run, and gives a successor its own mark. The
+/// data must be closed.
+pub(crate) async fn renew(shared: &Arc<Shared>) -> Result<(), NodeError> {
+    let Copies { mark, owner, outdated_by, .. } = shared.state().copies.clone();
+    let (file, flags) = (shared.state().file.clone(), Arc::clone(&shared.flags));
+    if outdated_by.is_none() && owner == file.incarnation {
+        return Ok(());
+    }
+    let renewed = in_pool(move || {
+        if let Some(known) = outdated_by {
+            tracing::warn!(
+                "another copy of this data directory has run: asking all peers what it did"
+            );
+            mark.edit(|mark| mark.overtake(known, random_u64()));
+            mark.store().map_err(|error| NodeError::in_directory(&flags.data_dir, error))?;
+        }
+        Ok::<_, NodeError>(Copies::open(&flags, &file)?)
+    })
+    .await?;
+    shared.state().copies = renewed;
+    Ok(())
+}
+
+/// Stores the mark, follows the operator's decisions, and logs what needs one. Never returns.
+pub(crate) async fn maintain(shared: Arc<Shared>, node: Node) {
+    tokio::join!(shared.mark().maintain(|| node.vouch()), advice::keep_logging(&shared));
+}
+
+/// Lets the next start take another address without doubt. The core must have stopped.
+pub(crate) async fn record_stop(shared: &Shared) {
+    let mark = shared.mark();
+    mark.edit(|mark| mark.is_running = false);
+    let _ = timeout(STOP_TIMEOUT, in_pool(move || mark.store())).await;
+}

@@ -1,0 +1,199 @@
+//! Nodes that start from copies of their disks.
+
+use quorate_founding::mark::Files;
+use quorate_range_cluster::Lane;
+
+use super::*;
+use crate::checks::Checker;
+use crate::world::Image;
+
+/// Enough for several elections.
+const WHILE: Micros = 4000 * MS;
+
+impl Scene {
+    fn restore(&mut self, image: Image) {
+        self.start_copy(image, Files::Copied);
+    }
+
+    fn await_trust(&mut self) -> Checked {
+        self.run_until("all doubts end", 20, |world| !world.has_doubts())
+    }
+
+    /// Only nodes 1 and 2 get a write. Then node 1 is down, and node 2 has forgotten the write.
+    fn with_forgotten_write(files: Files) -> Checked<Self> {
+        let mut scene = Self::new(3)?;
+        scene.put(N1, &["a"])?;
+        let image = scene.copy_disk(N2);
+        scene.kill(N3);
+        scene.put(N1, &["a"])?;
+        scene.kill(N1);
+        scene.start_copy(image, files);
+        scene.start(N3)?;
+        Ok(scene)
+    }
+
+    /// The right half is on nodes 2, 3 and 4, and only 2 and 4 get a write. Then node 4 is down, and
+    /// node 2 returns from this copy. Its other ranges have all their members.
+    fn expect_wait_for_n4(&mut self, right: RangeId, image: Image) -> Checked {
+        self.lead(right, N4)?;
+        self.run_for(600 * MS)?;
+        self.kill(N3);
+        self.insist(N1, &Script::put(["x"]))?;
+        self.kill(N4);
+        self.restore(image);
+        self.start(N3)?;
+        self.run_for(WHILE)?;
+        assert!(self.replica(N2, right).is_some());
+        assert_eq!(self.leader(right), None);
+        self.finish()
+    }
+}
+
+#[test]
+fn an_outdated_copy_elects_no_node_that_lacks_a_write() -> Checked {
+    let mut scene = Scene::with_forgotten_write(Files::Copied)?;
+    scene.run_for(WHILE)?;
+    assert_eq!(scene.leader(FIRST), None);
+    assert_eq!(scene.node(N2).unwrap().doubt().unwrap().silent, [N1]);
+    scene.finish()
+}
+
+#[test]
+fn an_unnoticed_rollback_loses_the_write() -> Checked {
+    let mut scene = Scene::with_forgotten_write(Files::Same)?;
+    // Otherwise the comparison of replicas would find the loss before a client does.
+    scene.replicas.ignored.extend([N2, N3]);
+    scene.insist(N3, &get("a"))?;
+    let violation = scene.history.borrow().check(&scene.journal).unwrap_err();
+    assert_eq!(violation.checker, Checker::Reads, "{violation}");
+    Ok(())
+}
+
+#[test]
+fn the_right_half_of_a_replayed_split_is_doubtful() -> Checked {
+    let mut scene = Scene::new(4)?;
+    let image = scene.copy_disk(N2);
+    let right = scene.split("m")?;
+    scene.lead(right, N3)?;
+    scene.execute(right, swap(N1, N4))?;
+    scene.expect_wait_for_n4(right, image)
+}
+
+#[test]
+fn a_forgotten_replica_that_returns_by_a_snapshot_is_doubtful() -> Checked {
+    let (mut scene, right) = Scene::halves(large_log(4), 0)?;
+    scene.execute(right, swap(N2, N4))?;
+    scene.run_for(WHILE)?;
+    let image = scene.copy_disk(N2);
+    scene.lead(right, N3)?;
+    scene.execute(right, swap(N1, N2))?;
+    scene.expect_wait_for_n4(right, image)
+}
+
+#[test]
+fn the_doubt_lasts_until_a_forgotten_replica_is_back() -> Checked {
+    let mut scene = Scene::new(4)?;
+    let image = scene.copy_disk(N4);
+    scene.execute(FIRST, swap(N3, N4))?;
+    scene.restore(image);
+    scene.start(N4)?;
+    scene.stall(N4, Lane::Files, 2000 * MS);
+    scene.await_trust()?;
+    assert!(scene.replica(N4, FIRST).is_some());
+    scene.finish()
+}
+
+#[test]
+fn a_copy_from_before_a_merge_catches_up() -> Checked {
+    let (mut scene, right) = Scene::halves(large_log(3), 0)?;
+    let image = scene.copy_disk(N2);
+    scene.put(N1, &["x"])?;
+    scene.merge(right)?;
+    scene.split("t")?;
+    scene.restore(image);
+    scene.finish()
+}
+
+#[test]
+fn a_copy_finds_ranges_that_have_left_it_or_all_its_peers() -> Checked {
+    let (mut scene, right) = Scene::halves(large_log(5), 0)?;
+    let image = scene.copy_disk(N1);
+    scene.execute(right, swap(N2, N4))?;
+    scene.execute(right, swap(N3, N5))?;
+    scene.lead(FIRST, N2)?;
+    scene.execute(FIRST, swap(N1, N4))?;
+    scene.run_for(WHILE)?;
+    scene.restore(image);
+    scene.finish()
+}
+
+#[test]
+fn all_nodes_move_at_any_moment_of_a_change_of_replicas() -> Checked {
+    for moment in [1, 2, 4, 16] {
+        let mut scene = Scene::new(4)?;
+        scene.put(N1, &["a"])?;
+        scene.begin(FIRST, swap(N3, N4));
+        scene.run_for(moment * MS)?;
+        for node in scene.nodes() {
+            let image = scene.copy_disk(node);
+            scene.restore(image);
+        }
+        scene.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn an_original_that_returns_beside_its_copy_is_outdated() -> Checked {
+    let mut scene = Scene::new(3)?;
+    let image = scene.copy_disk(N1);
+    let mut original = scene.start_copy(image, Files::Copied);
+    scene.await_trust()?;
+    scene.kill(N3);
+    scene.insist(N1, &Script::put(["a"]))?;
+    scene.kill(N2);
+    scene.switch_to(&mut original);
+    scene.start(N3)?;
+    scene.run_for(WHILE)?;
+    assert_eq!(scene.leader(FIRST), None);
+    scene.finish()
+}
+
+#[test]
+fn a_copy_needs_a_handshake_with_each_peer() -> Checked {
+    let mut scene = Scene::new(3)?;
+    let image = scene.copy_disk(N2);
+    scene.cut(N2, N3, LONG);
+    scene.cut(N3, N2, LONG);
+    scene.restore(image);
+    scene.run_for(WHILE)?;
+    assert!(scene.has_doubts());
+    scene.finish()
+}
+
+#[test]
+fn doubtful_replicas_rest_while_a_node_is_down_until_the_operator_vouches() -> Checked {
+    let (mut scene, _) = Scene::halves(large_log(3), 0)?;
+    scene.run_for(WHILE)?;
+    let image = scene.copy_disk(N2);
+    scene.kill(N3);
+    scene.restore(image);
+    scene.run_for(WHILE)?;
+    assert_eq!(scene.status(N2).host.resting, 3);
+    scene.call(N2, async |client| client.node.vouch())?;
+    scene.await_trust()?;
+    scene.insist(N2, &Script::put(["a", "x"]))?;
+    scene.finish()
+}
+
+#[test]
+fn a_cluster_recovers_from_the_copy_of_one_node() -> Checked {
+    let (mut scene, _) = Scene::halves(large_log(3), 0)?;
+    scene.settle()?;
+    let image = scene.copy_disk(N3);
+    scene.restore(image);
+    scene.lose(&[N1, N2])?;
+    scene.force_recovery()?;
+    assert_eq!(scene.restart_history()?, ["a", "x"]);
+    scene.finish()
+}

@@ -1,0 +1,129 @@
+//! Copies disks, and does with each node's mark what its driver does.
+//!
+//! The first frame between two directories stands for their handshake. No probe ever finds a rival,
+//! so only the epochs keep a copy and its original apart.
+
+use std::mem;
+use std::sync::Arc;
+
+use quorate_disk::MemoryDisk;
+use quorate_founding::elections::{Election, Position};
+use quorate_founding::mark::{Claim, Doubting, Epoch, Files, Mark, Objection, Start};
+use quorate_range_cluster::{Input, SystemNews};
+use quorate_range_placement::{NodeNumber, Release, Roster};
+
+use super::machine::Machine;
+use super::{Crash, MS, World, position};
+use crate::checks::{Checked, ensure};
+
+/// A node's directory at one moment.
+pub(crate) struct Image {
+    pub(crate) node: NodeNumber,
+    disk: MemoryDisk,
+    roster: Arc<Roster>,
+    release: Release,
+    mark: Mark,
+}
+
+/// Another machine of a node, whose process is suspended with all its memory.
+pub(crate) struct Twin(Machine);
+
+/// The two directories that a frame's connection joins, as its sender knows them.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Epochs {
+    sender: Epoch,
+    receiver: Epoch,
+}
+
+impl World {
+    /// Takes a snapshot of the disk, which may lack any unsynced data.
+    pub(crate) fn copy_disk(&mut self, node: NodeNumber) -> Image {
+        self.journal.note(format_args!("n{node} is copied"));
+        let Machine { storage, roster, release, mark, .. } = &self.machines[position(node)];
+        let disk = storage.disk.fork();
+        disk.crash();
+        Image {
+            node,
+            disk,
+            roster: Arc::clone(roster),
+            release: release.clone(),
+            mark: mark.clone(),
+        }
+    }
+
+    /// Lets the copy take its node's place, and returns the original. `files` is what its start sees.
+    pub(crate) fn start_copy(&mut self, image: Image, files: Files) -> Twin {
+        let Image { node, disk, roster, release, mut mark } = image;
+        self.journal.count("copies: started", 1);
+        let (doubting, term) = (Doubting::OnEvidence, Position::default().term);
+        mark.start(Start { files, address: "", doubting, term, random: self.rng.number() });
+        let mut copy = Machine::new(node, roster, 0);
+        (copy.storage.disk, copy.release, copy.mark, copy.is_gone) = (disk, release, mark, false);
+        copy.storage.heal();
+        let mut twin = Twin(copy);
+        self.switch_to(&mut twin);
+        twin
+    }
+
+    /// Suspends the node's machine, and lets the other one continue.
+    pub(crate) fn switch_to(&mut self, Twin(other): &mut Twin) {
+        let node = other.number;
+        self.journal.note(format_args!("n{node} continues on the copy {:x}", other.mark.epoch.0));
+        mem::swap(&mut self.machines[position(node)], other);
+        self.pause(node, 0);
+    }
+
+    /// Whether the node's present machine has the later epoch.
+    pub(crate) fn has_replaced(&self, Twin(other): &Twin) -> bool {
+        self.machines[position(other.number)].mark.epoch > other.mark.epoch
+    }
+
+    pub(crate) fn has_doubts(&self) -> bool {
+        self.machines.iter().any(|machine| !machine.is_gone && machine.mark.is_doubtful)
+    }
+
+    pub(super) fn epochs(&self, from: NodeNumber, to: NodeNumber) -> Epochs {
+        let mark = &self.machines[position(from)].mark;
+        Epochs { sender: mark.epoch, receiver: mark.epoch_of(to.0.into()) }
+    }
+
+    /// Whether the receiver's process has a connection on which this frame can arrive.
+    pub(super) fn admits(&mut self, from: NodeNumber, to: NodeNumber, sent: Epochs) -> bool {
+        if self.process(to).is_none() {
+            return false;
+        }
+        let known = self.epochs(to, from);
+        if sent.sender == known.receiver {
+            return sent.receiver == known.sender;
+        }
+        let claim = Claim { epoch: sent.sender, peer_epoch: sent.receiver, ..Claim::default() };
+        match self.machines[position(to)].mark.admit(Position::default(), from.0.into(), &claim) {
+            Ok(()) => self.with_process(to, |process, now| {
+                process.input(Input::Admitted(from, sent.sender), now);
+                process.input(Input::Disconnected(from), now);
+            }),
+            Err(Objection::Outdated(later)) if self.epochs(from, to).sender == sent.sender => {
+                self.journal.count("copies: found outdated", 1);
+                self.crash(from, Crash::Kill, MS);
+                self.machines[position(from)].mark.overtake(later, self.rng.number());
+            }
+            Err(_) => {}
+        }
+        false
+    }
+
+    /// Nodes would refuse each other if their elections showed a fork.
+    pub(super) fn check_for_fork(&mut self, node: NodeNumber, news: SystemNews) -> Checked {
+        if self.replicas.ignored.contains(&node) {
+            return Ok(());
+        }
+        if let Some((term, base)) = news.won {
+            let is_new = self.elections.iter().all(|(known, _)| known != term);
+            ensure!(is_new, Leaders, "a fork: n{node} wins the system range's term {term} again");
+            self.elections.insert(term, Election { number: 0, base });
+        }
+        let lost = news.position.filter(|&position| self.elections.have_lost(position));
+        ensure!(lost.is_none(), Leaders, "a fork: the system range has lost {lost:?} of n{node}");
+        Ok(())
+    }
+}

@@ -1,0 +1,348 @@
+//! Copied and rolled-back directories, with and without TLS between the nodes.
+
+use std::fs;
+
+use quorate_net::mark::Decision;
+use tempfile::TempDir;
+use testkit::DiskImage;
+use testkit::process::{self, Ended, until};
+
+use crate::commands::{certificates, file_flag};
+use crate::operator::{Node, assert_ended};
+
+const VOUCH: &str = "quorate copy vouch --data-dir";
+const CONFIRM: &str = "quorate copy confirm --data-dir";
+const FORK: &str = "has another history than";
+
+/// The certificates of all nodes and commands, if they use TLS.
+struct Site(Option<TempDir>);
+
+impl Site {
+    fn flags(&self) -> Vec<String> {
+        let files = [
+            ("peer-cert-file", "n-peer.pem"),
+            ("peer-key-file", "n-peer.key"),
+            ("peer-trusted-ca-file", "peer-ca.pem"),
+        ];
+        self.0
+            .iter()
+            .flat_map(|signer| files.map(|(flag, name)| file_flag(flag, signer.path(), name)))
+            .collect()
+    }
+
+    /// Three nodes that all have the key `kept`.
+    async fn three(&self) -> [Node; 3] {
+        let mut nodes = Node::group();
+        for node in &mut nodes {
+            node.flags.extend(self.flags());
+            node.start();
+        }
+        assert_ended(&nodes[0].init(&self.flags()).await, 0, "is founded");
+        nodes[0].put("kept").await;
+        for node in &nodes {
+            until("the key", async || node.status().await["ranges"][1]["bytes"].as_u64() > Some(0))
+                .await;
+        }
+        nodes
+    }
+
+    async fn run(&self, node: &Node, line: &str) -> Ended {
+        let mut command = node.admin(line);
+        command.args(self.flags());
+        process::run(command).await
+    }
+
+    async fn until_diagnosed(&self, node: &Node, finding: &str) {
+        until(finding, async || self.run(node, "doctor").await.stdout.contains(finding)).await;
+    }
+
+    /// Only nodes 1 and 2 have the key `late`, and all are down. The image of node 2 lacks that key.
+    async fn with_outdated_image(&self) -> ([Node; 3], DiskImage) {
+        let [mut a, mut b, mut c] = self.three().await;
+        let image = image_of(&mut b);
+        c.kill();
+        // A new zone is an entry of the system range, which node 3 then lacks too.
+        a.flags.push("--zone=new".into());
+        a.start();
+        a.until_logged("changed address or zone").await;
+        a.put("late").await;
+        a.kill();
+        b.kill();
+        ([a, b, c], image)
+    }
+}
+
+fn image_of(node: &mut Node) -> DiskImage {
+    node.running().pause();
+    let image = DiskImage::take(&node.data_directory());
+    node.running().resume();
+    image
+}
+
+/// A node with a new address, and the flags of its original.
+fn copy_of(original: &Node, image: &DiskImage) -> Node {
+    let mut copy = Node::new();
+    copy.flags.clone_from(&original.flags);
+    image.copy_to(&copy.data_directory());
+    copy
+}
+
+/// Their `--join` has both the old and the new addresses.
+fn clone_of(nodes: &mut [Node; 3]) -> [Node; 3] {
+    let mut clones = Node::group();
+    for (node, clone) in nodes.iter_mut().zip(&mut clones) {
+        image_of(node).copy_to(&clone.data_directory());
+        clone.flags.extend(node.flags.clone());
+    }
+    clones
+}
+
+/// Leaves no evidence of the copy.
+fn roll_back(node: &Node, image: &DiskImage) {
+    image.copy_to(&node.data_directory());
+    fs::remove_file(node.data_directory().join("mark")).unwrap();
+}
+
+async fn until_listed(witness: &Node, nodes: [&Node; 3]) {
+    until("the addresses", async || {
+        let listed = witness.status().await["nodes"].take();
+        (0..3).all(|index| listed[index]["address"] == *nodes[index].peer)
+    })
+    .await;
+}
+
+async fn separate(node: &Node) -> Ended {
+    let mut command = node.program.command(&["separate", "--name=staging", "--data-dir"]);
+    command.arg(node.data_directory());
+    process::run(command).await
+}
+
+async fn a_staging_copy_exits_and_production_goes_on(site: Site) {
+    let [a, mut b, mut c] = site.three().await;
+    let image = image_of(&mut b);
+    let staging = copy_of(&b, &image);
+    staging.refuses("quorate sql separate").await;
+    // Now only the peers know where the original runs.
+    b.stop().await;
+    b.peer = process::free_address();
+    b.start();
+    for witness in [&a, &c] {
+        b.until_ready().await;
+        until_listed(witness, [&a, &b, &c]).await;
+    }
+    assert!(!b.latest_log().contains("outdated copy"), "a clean move is no evidence");
+    staging.refuses("quorate sql separate").await;
+    c.kill();
+    b.put("later").await;
+}
+
+async fn an_outdated_copy_waits_for_the_node_with_its_write(site: Site) {
+    let ([mut a, b, mut c], image) = site.with_outdated_image().await;
+    let mut copy = copy_of(&b, &image);
+    copy.start();
+    c.start();
+    site.until_diagnosed(&c, VOUCH).await;
+    copy.until_logged(VOUCH).await;
+    a.start();
+    copy.until_ready().await;
+    assert!(copy.has("late").await && c.has("late").await);
+}
+
+async fn two_copies_never_both_vote(site: Site) {
+    let [mut a, mut b, mut c] = site.three().await;
+    let image = image_of(&mut b);
+    b.kill();
+    // The original waits aside, while its copy runs at the same address.
+    let (directory, aside) = (b.data_directory(), b.directory().join("aside"));
+    fs::rename(&directory, &aside).unwrap();
+    image.copy_to(&directory);
+    b.start();
+    b.until_ready().await;
+    c.kill();
+    b.put("late").await;
+    a.kill();
+    b.kill();
+    fs::remove_dir_all(&directory).unwrap();
+    fs::rename(&aside, &directory).unwrap();
+    b.start();
+    c.start();
+    site.until_diagnosed(&c, VOUCH).await;
+    a.start();
+    b.until_ready().await;
+    assert!(b.has("late").await);
+}
+
+async fn an_unnoticed_rollback_never_mixes_and_stays_loud(site: Site) {
+    let ([mut a, mut b, mut c], image) = site.with_outdated_image().await;
+    roll_back(&b, &image);
+    b.start();
+    c.start();
+    c.put("other").await;
+    a.start();
+    site.until_diagnosed(&a, FORK).await;
+    c.until_logged(FORK).await;
+    assert_ended(&site.run(&c, "doctor").await, 1, FORK);
+    assert!(c.has("other").await && !c.has("late").await);
+    // The manual's way to choose the intact node.
+    let recover = "recover 2 3 --accept-data-loss";
+    assert_ended(&site.run(&a, recover).await, 1, "node");
+    drop((b, c));
+    assert_ended(&site.run(&a, recover).await, 0, "Recovered");
+    assert!(a.has("late").await && !a.has("other").await);
+}
+
+async fn the_flag_doubts_a_rollback_until_the_operator_vouches(site: Site) {
+    let ([_a, mut b, mut c], image) = site.with_outdated_image().await;
+    roll_back(&b, &image);
+    b.flags.push("--doubt-every-start".into());
+    b.start();
+    c.start();
+    site.until_diagnosed(&c, VOUCH).await;
+    Decision::Vouch.make(&b.data_directory()).unwrap();
+    b.put("other").await;
+    b.until_logged("trusted again").await;
+}
+
+async fn nodes_move_to_new_disks_and_addresses_without_an_operator(site: Site) {
+    let mut nodes = site.three().await;
+    for moving in [0..2, 2..3] {
+        for node in &mut nodes[moving.clone()] {
+            node.kill();
+            let image = DiskImage::take(&node.data_directory());
+            *node = copy_of(node, &image);
+        }
+        nodes[moving].iter_mut().for_each(Node::start);
+        for node in &nodes {
+            node.until_ready().await;
+            until_listed(node, nodes.each_ref()).await;
+        }
+    }
+    assert!(!site.run(&nodes[0], "doctor").await.stdout.contains("copy"));
+    // A power cut, after which one node stays down.
+    nodes.iter_mut().for_each(|node| node.kill());
+    nodes[..2].iter_mut().for_each(Node::start);
+    nodes[0].put("later").await;
+    assert!(nodes[1].has("kept").await);
+}
+
+async fn a_whole_clone_is_unconfirmed_and_leaves_its_original_alone(site: Site) {
+    let mut nodes = site.three().await;
+    let mut clones = clone_of(&mut nodes);
+    nodes.iter_mut().for_each(|node| node.kill());
+    clones.iter_mut().for_each(Node::start);
+    clones[0].put("staged").await;
+    until_listed(&clones[0], clones.each_ref()).await;
+    site.until_diagnosed(&clones[0], CONFIRM).await;
+    Decision::Confirm.make(&clones[1].data_directory()).unwrap();
+    until("the confirmation", async || {
+        !site.run(&clones[0], "doctor").await.stdout.contains(CONFIRM)
+    })
+    .await;
+
+    nodes.iter_mut().for_each(Node::start);
+    nodes[0].put("later").await;
+    // The others now search for it at all addresses of `--join`.
+    clones[2].kill();
+    for node in &nodes {
+        node.until_logged("refused a connection").await;
+        assert!(node.has("later").await && !node.has("staged").await);
+    }
+    clones[1].kill();
+    clones[0].until_health(503, "no quorum").await;
+    assert_ended(&site.run(&clones[0], "recover 2 3 --accept-data-loss").await, 0, "Recovered");
+    clones[0].start();
+    clones[0].until_ready().await;
+    nodes[1].put("last").await;
+    until_listed(&nodes[2], nodes.each_ref()).await;
+}
+
+async fn a_separated_copy_runs_beside_its_original(site: Site) {
+    let mut nodes = site.three().await;
+    assert_ended(&separate(&nodes[0]).await, 1, "another process uses");
+    assert_ended(&separate(&Node::new()).await, 1, "holds no data");
+    let mut clones = clone_of(&mut nodes);
+    for clone in &mut clones {
+        assert_ended(&separate(clone).await, 0, "is now node");
+        assert_ended(&separate(clone).await, 0, "was already node");
+        clone.start();
+    }
+    clones[0].put("staged").await;
+    until_listed(&clones[0], clones.each_ref()).await;
+    assert!(!site.run(&clones[0], "doctor").await.stdout.contains(CONFIRM));
+    let mut added = Node::new();
+    added.flags = [site.flags(), vec![format!("--join={}", clones[0].peer)]].concat();
+    added.start();
+    assert!(added.has("kept").await && added.has("staged").await);
+    for node in &nodes {
+        assert!(!node.has("staged").await && !node.log().contains("refused a connection"));
+    }
+}
+
+async fn one_separated_copy_recovers_beside_its_original(site: Site) {
+    let [mut a, b, _c] = site.three().await;
+    let image = image_of(&mut a);
+    let mut copy = copy_of(&a, &image);
+    assert_ended(&separate(&copy).await, 0, "is now node 1");
+    copy.start();
+    copy.until_health(503, "no quorum").await;
+    assert_ended(&site.run(&copy, "recover 2 3 --accept-data-loss").await, 0, "Recovered");
+    copy.put("staged").await;
+    assert!(copy.has("kept").await && !b.has("staged").await);
+}
+
+macro_rules! with_and_without_tls {
+    ($($case:ident),* $(,)?) => {
+        mod plain {
+            $(#[tokio::test]
+            async fn $case() {
+                super::$case(super::Site(None)).await;
+            })*
+        }
+
+        mod tls {
+            $(#[tokio::test]
+            #[ignore = "slow"]
+            async fn $case() {
+                super::$case(super::Site(Some(super::certificates()))).await;
+            })*
+        }
+    };
+}
+
+with_and_without_tls!(
+    a_staging_copy_exits_and_production_goes_on,
+    an_outdated_copy_waits_for_the_node_with_its_write,
+    two_copies_never_both_vote,
+    an_unnoticed_rollback_never_mixes_and_stays_loud,
+    the_flag_doubts_a_rollback_until_the_operator_vouches,
+    nodes_move_to_new_disks_and_addresses_without_an_operator,
+    a_whole_clone_is_unconfirmed_and_leaves_its_original_alone,
+    a_separated_copy_runs_beside_its_original,
+    one_separated_copy_recovers_beside_its_original,
+);
+
+#[tokio::test]
+async fn a_recovery_that_cannot_ask_the_lost_nodes_refuses() {
+    let [mut a, b, _c] = Site(Some(certificates())).three().await;
+    for wrong in [Site(None), Site(Some(certificates()))] {
+        a.flags = wrong.flags();
+        a.start();
+        a.until_health(503, "no quorum").await;
+        assert_ended(&wrong.run(&a, "recover 2 3 --accept-data-loss").await, 1, "may still run");
+    }
+    b.put("later").await;
+}
+
+#[tokio::test]
+async fn a_second_cluster_of_one_yields_with_tls() {
+    let site = Site(Some(certificates()));
+    let [mut a, mut b, mut c] = site.three().await;
+    [&mut a, &mut b, &mut c].into_iter().for_each(|node| node.kill());
+    fs::remove_dir_all(a.data_directory()).unwrap();
+    a.flags = site.flags();
+    a.start();
+    a.put("stray").await;
+    b.start();
+    c.start();
+    a.until_stopped_for_good("holds a separate cluster of one").await;
+}
