@@ -236,6 +236,7 @@ impl Agent {
         let Ok(ledger) = job.confirm().await else { return Ok(()) };
         // A restore may be reading the oldest chain.
         if let Some(newest) = ledger.base(repository.address())
+            && newest.name.series.is_owned_by(self.site.store.node())
             && !ledger.runs(Command::Restore)
             && self.site.store.node().clock_agreement().permits_deletion()
         {

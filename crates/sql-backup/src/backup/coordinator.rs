@@ -49,15 +49,17 @@ impl<'a> Coordinator<'a> {
         origin: Origin,
     ) -> Result<Completion> {
         let (store, node, repository) = (job.store(), job.store().node(), &job.repository);
-        let (series, listing) = (Series::of(&node.roster()), repository.list().await?);
+        let (series, listing) = (Series::written_by(node), repository.list().await?);
         // This job still has its place, so no listed file belongs to a later one.
         let ledger = job.confirm().await?;
-        let cleaning = repository.delete(&listing, listing.unfinished(series));
         let limit_ms = match origin {
             Origin::Command => CLEANING_MS_MAX,
             Origin::Schedule => SCHEDULED_CLEANING_MS_MAX,
         };
-        job.site.within(limit_ms, cleaning).await;
+        if series.is_owned_by(node) {
+            let cleaning = repository.delete(&listing, listing.unfinished(series));
+            job.site.within(limit_ms, cleaning).await;
+        }
 
         let at = retry!(store, node.timestamp())?;
         // It keeps the horizon back until a hold takes over.

@@ -16,11 +16,18 @@ use crate::repository::Repository;
 use crate::site::{LOOK_MS, Site, Usage};
 
 pub(super) const MARKER: &str = "A node has worked on this backup.\n";
+const OF_ORIGINAL: &str = "the backup may belong to the cluster of which this one is a copy";
 /// A new backup gives the other nodes this long to resume a run that its own node cannot.
 const ADOPTION_MS_MAX: u64 = 15_000;
 
 /// Fails unless this node sees the same files as the run's first coordinator.
 pub(super) async fn reach(site: &Site, run: &Run) -> Result<Repository> {
+    if !run.full.series.is_owned_by(site.store.node()) {
+        return Err(BackupError::Target {
+            location: run.address.to_string(),
+            cause: OF_ORIGINAL.into(),
+        });
+    }
     let repository = site.open(&run.address, Usage::Continued)?;
     match repository.files.read(&run.marker, MARKER.len()).await {
         Err(BackupError::File { .. }) => Err(BackupError::Target {
@@ -67,8 +74,11 @@ async fn end_if_hopeless(site: &Site, run: &Run) -> Result<bool> {
     let (store, node) = (&site.store, site.store.node());
     // Just after a start, the cached settings are the defaults.
     retry!(store, store.confirmed_catalog())?;
-    let reason = if run.full.series != Series::of(&node.roster()) {
+    let (series, own) = (run.full.series, Series::of(&node.roster()));
+    let reason = if series.cluster == own.cluster && series.number < own.number {
         "a forced recovery has changed the data".into()
+    } else if !series.is_owned_by(node) {
+        OF_ORIGINAL.into()
     } else if run.origin == Origin::Schedule
         && TargetAddress::of_schedule(&site.settings()).as_ref() != Some(&run.address)
     {

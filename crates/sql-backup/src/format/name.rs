@@ -8,6 +8,7 @@
 
 use std::fmt;
 
+use quorate_range_cluster::Node;
 use quorate_range_placement::{Roster, Timestamp};
 use quorate_sql::BackupKind;
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,8 @@ use serde::{Deserialize, Serialize};
 use crate::words::time;
 
 const PREFIX: &str = "quorate-sql-";
+/// Added to the number of a series while its cluster may be a clone.
+const UNCONFIRMED: u32 = 1000;
 
 /// One unbroken history. A cluster continues and deletes only the backups of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -49,6 +52,20 @@ pub(crate) enum Role {
 impl Series {
     pub(crate) fn of(roster: &Roster) -> Self {
         Self { cluster: roster.cluster, number: roster.recovered + 1 }
+    }
+
+    /// The series of new backups. A clone has the ID of its original, whose restores and retention
+    /// must not take the clone's backups for their own.
+    pub(crate) fn written_by(node: &Node) -> Self {
+        let own = Self::of(&node.roster());
+        let offset = if node.runtime().may_be_clone() { UNCONFIRMED } else { 0 };
+        Self { number: own.number + offset, ..own }
+    }
+
+    /// Whether the cluster may delete earlier backups of this series, and continue interrupted ones.
+    /// Several clones can share a series.
+    pub(crate) fn is_owned_by(self, node: &Node) -> bool {
+        self == Self::of(&node.roster()) && !node.runtime().may_be_clone()
     }
 }
 

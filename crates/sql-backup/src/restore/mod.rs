@@ -42,7 +42,7 @@ pub(crate) async fn restore(job: &Job, request: &RestoreRequest) -> Result<Compl
     // An empty cluster's own backups are not what its operator wants.
     let catalog = retry!(store, store.confirmed_catalog())?;
     let is_in_use = plan::first_used_database(&catalog).is_some();
-    let own = is_in_use.then(|| Series::of(&store.node().roster()));
+    let own = is_in_use.then(|| Series::written_by(store.node()));
     let series = listing.series(request.series.as_deref(), own)?;
     let (source, mut notices) = (Source { repository, listing: &listing, series }, Vec::new());
     let wanted = match request.at {

@@ -32,7 +32,7 @@ impl Source<'_> {
         };
         // The clocks may have been set back since the last backup.
         let node = job.store().node();
-        if self.series == Series::of(&node.roster()) {
+        if [Series::of(&node.roster()), Series::written_by(node)].contains(&self.series) {
             moment.position(&retry!(job.store(), node.confirmed_timeline())?)?;
         }
         let timeline = self.newest_timeline().await?;

@@ -2,6 +2,7 @@
 
 mod buckets;
 mod contents;
+mod copies;
 mod damage;
 mod interruptions;
 mod levels;

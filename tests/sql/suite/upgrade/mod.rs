@@ -2,6 +2,7 @@
 //! is its format level. If this build has the same level, nothing rises and the way back stays open.
 
 mod absence;
+mod copies;
 mod damage;
 mod rolling;
 
