@@ -19,7 +19,7 @@ use quorate_raft::{EntryId, Term};
 
 use crate::elections::{Elections, Position};
 
-/// Peers whose epochs a mark remembers. Only directories that were copied or moved take room.
+/// Peers whose epochs a mark remembers. Only directories that were copied, moved or upgraded take room.
 pub const PEERS_MAX: usize = 1024;
 
 /// Tells the copies of one directory apart. The upper half counts copies and moves, and the lower
@@ -39,7 +39,7 @@ pub enum Files {
 /// Which starts are doubtful.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Doubting {
-    /// Those that find evidence of a copy.
+    /// Starts that find evidence of a copy.
     #[default]
     OnEvidence,
     /// All, because a rollback below the file system leaves no evidence.
@@ -84,8 +84,11 @@ pub struct Mark {
     /// Set until the member remembers all its promises again.
     pub is_doubtful: bool,
     /// Whether the whole cluster may be a clone, which must leave the original's backups alone. A
-    /// doubtful start sets it. An operator clears it, and so does any peer without it.
+    /// new epoch at a start sets it. An operator clears it, and so does any peer without it.
     pub is_unconfirmed: bool,
+    /// Set by [`Verdict::Duplicate`]. The next start needs an operator: a supervisor's restart would
+    /// take the original's place as soon as that is down for a moment.
+    pub is_duplicate: bool,
     /// The latest epoch of each peer's directory, by its incarnation. The latest news is last.
     pub peers: Vec<(u64, Epoch)>,
     /// The latest elections.
@@ -168,7 +171,7 @@ impl Claim {
 }
 
 impl Mark {
-    /// Records a start, and returns the new evidence, if any. A directory without a mark has the default.
+    /// Records a start, and returns the new evidence, if any.
     pub fn start(&mut self, start: Start<'_>) -> Option<Evidence> {
         let has_moved =
             !self.address.is_empty() && !start.address.is_empty() && self.address != start.address;
@@ -181,15 +184,21 @@ impl Mark {
         // After a clean move, the old machine may still have the directory too.
         if evidence.is_some() || has_moved {
             self.epoch = self.epoch.next(start.random);
+            self.is_unconfirmed = true;
         }
         self.is_doubtful |= evidence.is_some();
-        self.is_unconfirmed |= evidence.is_some();
         self.is_running = true;
         if !start.address.is_empty() {
             start.address.clone_into(&mut self.address);
         }
         self.elections.forget_after(start.term);
         evidence
+    }
+
+    /// For data without a mark, as from an earlier release. It is not doubtful. But its peers now learn
+    /// an epoch that its earlier copies lack.
+    pub fn adopted(random: u64) -> Self {
+        Self { epoch: Epoch::default().next(random), ..Self::default() }
     }
 
     /// The latest epoch of the directory with this incarnation.

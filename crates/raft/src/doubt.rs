@@ -129,6 +129,8 @@ impl Node {
         // A leader appends a configuration only when the one before is committed.
         let open = || self.log.configurations_since(self.log.commit());
         let before = open().zip(open().skip(1)).last().map(|(before, _)| before);
+        // A recovery by force has given those members up for good.
+        let before = before.filter(|before| before.recoveries() == possible.recoveries());
         for (&id, member) in before.into_iter().flat_map(|before| &before.members) {
             possible.members.entry(id).or_insert_with(|| {
                 possible.learners.insert(id);

@@ -111,6 +111,14 @@ mod tests {
     }
 
     #[test]
+    fn a_copied_survivor_waits_for_no_former_member() {
+        let recovered = after(survivor(), &survivor().force_sole_voter(NodeId(3)));
+        let mut node = Node::new(Config::new(NodeId(3), 1), recovered, Millis(0));
+        node.doubt();
+        assert!(!node.is_doubtful());
+    }
+
+    #[test]
     fn a_group_can_be_recovered_repeatedly() {
         let once = survivor();
         let once = after(once.clone(), &once.force_sole_voter(NodeId(3)));

@@ -76,7 +76,7 @@ impl<M: HostedMachine> Shared<M> {
             }
             RepairAction::Report(report) => {
                 if let (Report::Trusted, Some(own)) = (&report, &parts.mark) {
-                    own.edit(|mark| mark.is_doubtful = false);
+                    own.end_doubt();
                 }
                 (parts.tell)(RepairNews::Report(&report));
             }

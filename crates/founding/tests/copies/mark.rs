@@ -41,7 +41,11 @@ fn only_evidence_makes_a_start_doubtful() {
         assert_eq!((mark.start(start), mark.epoch), (evidence, epoch(generation, 0)), "{start:?}");
         // A crash changes nothing.
         assert_eq!(mark.start(Start { files: Same, doubting: OnEvidence, ..start }), None);
-        assert_eq!([mark.is_doubtful, mark.is_unconfirmed], [evidence.is_some(); 2], "{start:?}");
+        assert_eq!(
+            [mark.is_doubtful, mark.is_unconfirmed],
+            [evidence.is_some(), generation > 0],
+            "{start:?}"
+        );
     }
 }
 

@@ -13,7 +13,8 @@ use super::file::{FoundMark, MarkError};
 /// An operator's decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// A doubtful member stops waiting for the members that are down.
+    /// A doubtful member stops waiting for the members that are down. Or a copy that has met its
+    /// original may start again, and replace it.
     Vouch,
     /// The cluster is no clone, so the earlier backups are its own.
     Confirm,
@@ -44,7 +45,7 @@ impl Decision {
     pub fn make(self, directory: &Path) -> Result<(), DecisionError> {
         let found = FoundMark::read(directory)?;
         let found = found.ok_or_else(|| DecisionError::NoMark(directory.to_owned()))?;
-        if found.files == Files::Copied {
+        if found.files == Files::Copied && !found.mark.is_duplicate {
             return Err(DecisionError::NotStarted);
         }
         if !self.is_awaited_by(&found.mark) {
@@ -61,7 +62,7 @@ impl Decision {
     /// Whether it would change anything.
     pub fn is_awaited_by(self, mark: &Mark) -> bool {
         match self {
-            Self::Vouch => mark.is_doubtful,
+            Self::Vouch => mark.is_doubtful || mark.is_duplicate,
             Self::Confirm => mark.is_unconfirmed,
         }
     }

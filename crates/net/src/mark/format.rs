@@ -16,6 +16,7 @@ impl From<&Mark> for wire::StoredMark {
             epoch: mark.epoch.0,
             is_doubtful: mark.is_doubtful,
             is_unconfirmed: mark.is_unconfirmed,
+            is_duplicate: mark.is_duplicate,
             peers: mark.peers.iter().map(peer).collect(),
             elections: elections_to_wire(&mark.elections),
             ..Self::default()
@@ -31,6 +32,7 @@ impl From<wire::StoredMark> for Mark {
             epoch: Epoch(stored.epoch),
             is_doubtful: stored.is_doubtful,
             is_unconfirmed: stored.is_unconfirmed,
+            is_duplicate: stored.is_duplicate,
             peers: stored.peers.iter().map(|peer| (peer.incarnation, Epoch(peer.epoch))).collect(),
             elections: elections_from_wire(&stored.elections),
         }

@@ -72,16 +72,32 @@ impl OwnMark {
     /// Reads the mark, and records this start. Blocks.
     ///
     /// # Errors
-    /// The file is of a later release, or of another user.
+    /// The file is of a later release, or of another user. Or a new epoch cannot be stored.
     pub fn open(opening: Opening<'_>) -> Result<Arc<Self>, MarkError> {
         let Opening { directory, owner, address, term, .. } = opening;
         let found = FoundMark::read(directory)?.filter(|found| found.owner == owner);
         // A log that was just created has no copies.
         let is_new = found.is_none() && term == Term(0);
         let doubting = if is_new { Doubting::OnEvidence } else { opening.doubting };
-        let (stored, files) =
-            found.map_or((Mark::default(), Files::Same), |found| (found.mark, found.files));
+        let (stored, files) = match found {
+            Some(found) => (found.mark, found.files),
+            None if is_new => (Mark::default(), Files::Same),
+            None => {
+                // On a full disk, an upgrade does without the epoch.
+                let adopted = Mark::adopted(random_u64());
+                (
+                    file::write(directory, owner, &adopted).map(|()| adopted).unwrap_or_default(),
+                    Files::Same,
+                )
+            }
+        };
         let mut mark = stored.clone();
+        if mark.is_duplicate && Decision::Vouch.look(directory, &mark) {
+            // The new epoch uses the decision up.
+            mark.is_duplicate = false;
+            mark.overtake(mark.epoch, random_u64());
+        }
+        let former_epoch = stored.epoch;
         if let Some(evidence) =
             mark.start(Start { files, address, doubting, term, random: random_u64() })
         {
@@ -99,9 +115,23 @@ impl OwnMark {
             changes: AtomicU64::new(0),
             changed: Notify::new(),
         };
-        // A full disk must not prevent the start. The evidence then stays, and `maintain` tries again.
-        let _ = own.store();
+        // A full disk must not prevent an ordinary start. But peers remember an epoch that they see.
+        if let Err(error) = own.store()
+            && own.epoch != former_epoch
+        {
+            return Err(MarkError { path: directory.join(MARK_FILE), error });
+        }
         Ok(Arc::new(own))
+    }
+
+    /// Whether this directory has met its running original. It must then not start.
+    pub fn is_duplicate(&self) -> bool {
+        self.read(|mark| mark.is_duplicate)
+    }
+
+    /// Records that the member remembers all its promises, unless it has been outdated meanwhile.
+    pub fn end_doubt(&self) {
+        self.edit(|mark| mark.is_doubtful &= mark.epoch != self.epoch);
     }
 
     /// The directory that has the file.

@@ -97,6 +97,37 @@ fn a_decision_holds_for_one_copy_that_awaits_it() {
     assert!(!is_vouched(&copy_of(&copy)));
 }
 
+#[test]
+fn a_duplicate_stays_one_until_an_operator_vouches_for_it() {
+    let directory = used();
+    let open = || OwnMark::open(opening(directory.path())).unwrap();
+    let refused = open();
+    refused.edit(|mark| mark.is_duplicate = true);
+    refused.store().unwrap();
+    assert!(open().is_duplicate());
+    Decision::Vouch.make(directory.path()).unwrap();
+    let mark = open().read(Mark::clone);
+    assert!(!mark.is_duplicate && mark.is_doubtful);
+    assert!(!Decision::Vouch.look(directory.path(), &mark), "it still needs all members");
+}
+
+#[test]
+fn only_a_new_epoch_needs_a_writable_mark() {
+    let original = used();
+    for (directory, starts) in [(copy_of(&original), false), (original, true)] {
+        fs::create_dir(directory.path().join("mark.new")).unwrap();
+        assert_eq!(OwnMark::open(opening(directory.path())).is_ok(), starts);
+    }
+}
+
+#[test]
+fn the_end_of_a_doubt_leaves_that_of_the_next_start() {
+    let own = OwnMark::open(opening(used().path())).unwrap();
+    own.edit(|mark| mark.overtake(Epoch(1), 0));
+    own.end_doubt();
+    assert!(own.read(|mark| mark.is_doubtful));
+}
+
 fn sample() -> Mark {
     let mut mark = Mark {
         address: "a".to_owned(),

@@ -84,7 +84,10 @@ impl Claims {
         let mut forks = self.lock_forks();
         forks.remove(&peer);
         match refusal? {
-            Refusal::Duplicate => Some(Verdict::Duplicate),
+            Refusal::Duplicate => {
+                self.mark.edit(|mark| mark.is_duplicate = true);
+                Some(Verdict::Duplicate)
+            }
             Refusal::Outdated { known } => {
                 self.mark.edit(|mark| mark.overtake(known, random_u64()));
                 Some(Verdict::Outdated)

@@ -304,7 +304,7 @@ fn is_from_member(hello: &Hello) -> bool {
     !matches!(hello.purpose, Purpose::Roster | Purpose::Tell)
 }
 
-async fn read_hello(stream: &mut Stream) -> Result<Hello, InboundError> {
+pub(super) async fn read_hello(stream: &mut Stream) -> Result<Hello, InboundError> {
     let mut bytes = [0; HEAD_BYTES];
     // A foreign program may send less than a Hello and wait for an answer.
     stream.read_exact(&mut bytes[..MAGIC.len()]).await?;

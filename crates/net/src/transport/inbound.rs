@@ -323,18 +323,23 @@ impl Inbound {
         process: Option<u64>,
         remote: &Address,
     ) {
-        // Another process may have been admitted during the handshake. A later one ends the task below.
-        if self.lock().process(sender) != process {
-            return;
-        }
-        // A task of its own, so that the peer's next connection can end this one.
-        let inbound = Arc::clone(self);
-        let receiving =
-            tokio::spawn(async move { inbound.receive(stream, sender, incarnation).await });
-        let previous = self.lock().connected.insert((sender, purpose), receiving.abort_handle());
-        if let Some(previous) = previous {
-            previous.abort();
-        }
+        let receiving = {
+            let mut senders = self.lock();
+            // Another process may have been admitted during the handshake.
+            if senders.process(sender) != process {
+                return;
+            }
+            // A task of its own, so that the peer's next connection can end this one.
+            let inbound = Arc::clone(self);
+            let receiving =
+                tokio::spawn(async move { inbound.receive(stream, sender, incarnation).await });
+            if let Some(previous) =
+                senders.connected.insert((sender, purpose), receiving.abort_handle())
+            {
+                previous.abort();
+            }
+            receiving
+        };
         let Ok(Err(error)) = receiving.await else { return };
         self.links.metrics.receiving_failed(sender);
         if let InboundError::Socket(error) = error {

@@ -75,7 +75,7 @@ pub use copies::CopiesRequest;
 pub use history::{HistoryFormatError, HistoryHost, StoredHistory};
 pub use inbox::Inbox;
 pub use inquiry::{ASKING_ROUND_MS_MAX, Answers, Inquiry};
-pub use newcomer::{Caller, answer_during, wait_for_caller};
+pub use newcomer::{Caller, answer_during, is_outgrown, wait_for_caller};
 pub use notice::{Notice, NoticeKind};
 pub use outbox::{AskedState, Transport};
 pub use peer_status::PeerStatus;

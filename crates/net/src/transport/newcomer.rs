@@ -8,16 +8,19 @@ use std::io;
 use std::task::Poll;
 use std::time::Duration;
 
-use quorate_raft::NodeId;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use quorate_founding::first_start::LOOKING_MS;
+use quorate_raft::{Configuration, NodeId};
+use tokio::io::AsyncWriteExt;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::config::{PeerListener, TransportConfig};
-use super::handshake::{Accepted, HEAD_BYTES, Hello, Purpose, TAIL_BYTES, VERSION, encode_answer};
+use super::greeter::read_hello;
+use super::handshake::{Accepted, Hello, Purpose, VERSION, encode_answer};
 use super::inbound::{InboundError, secure};
 use super::roster::{self, Roster};
 use crate::identity::ClusterId;
+use crate::mark::OwnMark;
 use crate::socket::Socket;
 use crate::tls::TlsServer;
 
@@ -34,7 +37,30 @@ pub struct Caller {
 
 /// Answers until a running member connects, and returns it.
 pub async fn wait_for_caller(config: &TransportConfig, listeners: &[PeerListener]) -> Caller {
-    answer_until(config, listeners, |_| true).await
+    let Hello { cluster, sender, receiver, .. } = answer_until(config, listeners, |_| true).await;
+    Caller { cluster: ClusterId(cluster), member: sender, expects: receiver }
+}
+
+/// Whether a directory is a copy from when its member was alone, and its cluster has grown since. Such
+/// a member has no peer to ask, so it waits a moment for their calls, as a lone founder does.
+pub async fn is_outgrown(
+    mark: &OwnMark,
+    cluster: ClusterId,
+    logged: &Configuration,
+    listeners: &[PeerListener],
+) -> bool {
+    if logged.members.len() != 1 || !mark.read(|mark| mark.is_doubtful) {
+        return false;
+    }
+    let knows_more = |hello: &Hello| {
+        hello.cluster == cluster.0
+            && logged.members.contains_key(&hello.receiver)
+            && hello.configuration > logged.version
+    };
+    let config = TransportConfig::default();
+    timeout(Duration::from_millis(LOOKING_MS), answer_until(&config, listeners, knows_more))
+        .await
+        .is_ok()
 }
 
 /// Answers until the work is done, and returns its result.
@@ -52,8 +78,8 @@ pub async fn answer_during<T>(
 async fn answer_until(
     config: &TransportConfig,
     listeners: &[PeerListener],
-    is_last: impl Fn(&Caller) -> bool,
-) -> Caller {
+    is_last: impl Fn(&Hello) -> bool,
+) -> Hello {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -85,24 +111,19 @@ async fn accept(listeners: &[PeerListener]) -> io::Result<(Socket, Option<TlsSer
     .await
 }
 
-/// Receives a Hello, and returns the peer unless it only requests the member list.
+/// Receives a Hello, and returns it unless it only requests the member list.
 async fn greet(
     config: TransportConfig,
     stream: Socket,
     tls: Option<TlsServer>,
-) -> Result<Option<Caller>, InboundError> {
+) -> Result<Option<Hello>, InboundError> {
     let greeting = async {
         let mut stream = secure(stream, tls.as_ref()).await?;
-        let mut head = [0; HEAD_BYTES];
-        stream.read_exact(&mut head).await?;
-        let hello = Hello::decode_head(&head)?;
+        let hello = read_hello(&mut stream).await?;
         if hello.purpose != Purpose::Roster {
-            let Hello { cluster, sender, receiver, .. } = hello;
-            let (cluster, member, expects) = (ClusterId(cluster), sender, receiver);
-            return Ok(Some(Caller { cluster, member, expects }));
+            return Ok(Some(hello));
         }
         if hello.version == VERSION {
-            stream.read_exact(&mut [0; TAIL_BYTES]).await?;
             stream
                 .write_all(&encode_answer(Ok(Accepted { latest: 0, purposes: Purpose::COUNT })))
                 .await?;

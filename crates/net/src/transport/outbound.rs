@@ -26,7 +26,7 @@ use super::queue::{Batch, Lane, SendQueue};
 use super::restores::is_restored;
 use super::roster::{self, Roster};
 use crate::description::Description;
-use crate::identity::hex;
+use crate::identity::{Incarnation, hex};
 use crate::metrics::PeerMetrics;
 use crate::random::random_u64;
 use crate::tls::{Stream, explain};
@@ -219,6 +219,7 @@ impl Outbound {
         let sending = || Sending {
             dialer: self.dialer.clone(),
             queue: Arc::clone(&self.queue),
+            inbound: Arc::clone(&self.inbound),
             shown,
             reads_claims: accepted.supports(Purpose::Probe),
             claimed: None,
@@ -272,13 +273,20 @@ impl Outbound {
 
 /// One open connection.
 struct Sending {
+    inbound: Arc<Inbound>,
     dialer: Dialer,
     queue: Arc<SendQueue>,
     /// How often the history had grown when the peer last saw it. `None` if the peer is too old to look.
     shown: Option<u64>,
     reads_claims: bool,
-    /// How often the mark had changed at the last claim on this connection.
-    claimed: Option<u64>,
+    claimed: Option<Claimed>,
+}
+
+/// What the last claim on a connection was made from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Claimed {
+    mark_changes: u64,
+    peer: Option<Incarnation>,
 }
 
 impl Sending {
@@ -327,10 +335,12 @@ impl Sending {
     /// The next messages may follow an election that the peer does not know yet.
     fn write_claim(&mut self, buffer: &mut BytesMut) {
         let Some(mark) = self.dialer.mark().filter(|_| self.reads_claims) else { return };
-        let changes = mark.changes();
-        if self.claimed.replace(changes) != Some(changes) {
-            // The handshake has compared the peer's epoch, so this claim names none.
-            let claim = claim_to_wire(&mark.claim(0));
+        let peer = self.inbound.lock().incarnations.get(&self.dialer.peer).copied();
+        let current = Claimed { mark_changes: mark.changes(), peer };
+        if self.claimed.replace(current) != Some(current) {
+            // A copy may have replaced the receiver, which must not take the copy's votes and
+            // acknowledgements for its own.
+            let claim = claim_to_wire(&mark.claim(peer.unwrap_or_default().0));
             write_message(&claim, usize::MAX, buffer).expect("a claim is short");
         }
     }

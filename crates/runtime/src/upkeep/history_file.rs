@@ -11,6 +11,7 @@ use quorate_founding::meeting::Quorum;
 use quorate_net::identity::Incarnation;
 use quorate_net::mark::{OwnMark, Verdict};
 use quorate_net::transport::{HistoryFormatError, HistoryHost, StoredHistory};
+use quorate_net::url::Url;
 
 use super::paths::{DataPaths, replace_file};
 use super::split::SplitError;
@@ -63,6 +64,16 @@ impl HistoryFile {
     pub(super) fn pass_to_survivor(&self, owner: Incarnation) -> Result<(), DiskError> {
         let Some(StoredHistory { history, .. }) = self.stored.clone() else { return Ok(()) };
         self.replace(&StoredHistory { owner, history, superseded_by: Vec::new() })
+    }
+
+    /// Makes the member join these peers once its data is gone, whatever its settings say.
+    pub(super) fn forbid_founding(
+        &self,
+        owner: Incarnation,
+        peers: &[Url],
+    ) -> Result<(), DiskError> {
+        let history = self.stored.as_ref().map(|stored| stored.history.clone()).unwrap_or_default();
+        self.replace(&StoredHistory { owner, history, superseded_by: peers.to_vec() })
     }
 
     pub(super) fn replace(&self, stored: &StoredHistory) -> Result<(), DiskError> {

@@ -11,10 +11,13 @@ use std::time::Duration;
 use quorate_disk::RealDisk;
 use quorate_net::description::Description;
 use quorate_net::identity::{ClusterId, Incarnation};
+use quorate_net::mark::{Doubting, Opening, OwnMark};
 use quorate_net::socket::Socket;
 use quorate_net::transport::{Links, RosterError, TransportConfig, ask_roster};
 use quorate_net::url::Url;
-use quorate_raft::{Configuration, Entry, EntryId, LogIndex, NodeId, Payload, Persist, Recovered};
+use quorate_raft::{
+    Configuration, Entry, EntryId, LogIndex, NodeId, Payload, Persist, Recovered, Term,
+};
 use quorate_replica::StateMachine;
 use quorate_wal::{Identity, Wal, WalConfig, WalError};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -206,8 +209,22 @@ impl Survivor {
         if let Some(history) = history {
             history.pass_to_survivor(Incarnation(identity.incarnation))?;
         }
+        forget_elections(&self.paths, identity);
         Ok(written)
     }
+}
+
+/// The forced entry may have the term of an election that the survivor has only heard of, which would
+/// look like a fork. A start in term 0 forgets all elections, and keeps the evidence of a copy.
+fn forget_elections(paths: &DataPaths, owner: Identity) {
+    // The next start reports a mark that cannot be used.
+    let _ = OwnMark::open(Opening {
+        directory: &paths.log_parent,
+        owner: owner.incarnation,
+        address: "",
+        doubting: Doubting::OnEvidence,
+        term: Term(0),
+    });
 }
 
 /// Applies all commands after `applied` up to `last`, because a recovery commits every entry.

@@ -3,14 +3,15 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_disk::DiskError;
-use quorate_net::identity::ClusterId;
+use quorate_net::identity::{ClusterId, Incarnation};
 use quorate_net::transport::{ASKING_ROUND_MS_MAX, Inquiry};
 use quorate_raft::NodeId;
 use quorate_wal::Identity;
 
+use super::history_file::HistoryFile;
 use super::lost_writes::LostWrites;
 use super::paths::DataPaths;
+use super::split::SplitError;
 use super::wording::Wording;
 use crate::old_data::OldData;
 
@@ -56,11 +57,14 @@ impl Rejoin<'_> {
             }
             tokio::time::sleep(PAUSE).await;
         }
-        let clear = || -> Result<(), DiskError> {
+        let clear = || -> Result<(), SplitError> {
             if matches!(old, OldData::LastCopy(_)) {
                 LostWrites::note(paths, old)?;
+                // The peers may have come from the log, and not from the settings.
+                let owner = Incarnation(own.map_or(0, |own| own.incarnation));
+                HistoryFile::read(paths)?.forbid_founding(owner, &inquiry.peers)?;
             }
-            paths.clear(old)
+            Ok(paths.clear(old)?)
         };
         tracing::warn!(
             cause,

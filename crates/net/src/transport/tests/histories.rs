@@ -5,22 +5,25 @@ use std::pin::Pin;
 use std::sync::Mutex;
 
 use quorate_founding::history::{Disk, History};
+use quorate_founding::mark::{Claim, Epoch};
 use quorate_founding::meeting::Quorum;
 
 use super::tls::certified;
 use super::*;
+use crate::mark::{Doubting, Opening, OwnMark};
 use crate::tls::{TlsClient, TlsServer};
 
 /// A member that has run, and has a quorum.
 struct Host {
     initial: History,
     written: Mutex<Option<StoredHistory>>,
+    mark: Option<Arc<OwnMark>>,
 }
 
 impl Host {
     fn with_founder(founder: NodeId, disk: u64) -> Arc<Self> {
         let initial = History { founders: [(founder, Disk::First(disk))].into(), is_kept: false };
-        Arc::new(Self { initial, written: Mutex::default() })
+        Arc::new(Self { initial, written: Mutex::default(), mark: None })
     }
 
     fn written(&self) -> Option<StoredHistory> {
@@ -36,6 +39,10 @@ impl HistoryHost for Host {
     fn store(&self, history: &StoredHistory) -> io::Result<()> {
         *self.written.lock().expect("no test panics with it") = Some(history.clone());
         Ok(())
+    }
+
+    fn mark(&self) -> Option<Arc<OwnMark>> {
+        self.mark.clone()
     }
 
     fn has_entries(&self) -> bool {
@@ -139,4 +146,47 @@ async fn members_connect_with_a_long_member_list() {
     let (own, _) = start(own_listener, US, (PEER, peer_port));
     let _peer = start(peer_listener, PEER, (US, own_port));
     until(|| own.connected() == [PEER]).await;
+}
+
+/// It would take the votes for its copy as its own.
+#[tokio::test]
+async fn a_replaced_original_gets_no_message_on_its_open_connection() {
+    let (own_listener, own_port) = listener().await;
+    let (peer_listener, peer_port) = listener().await;
+    let start = |listener: TcpListener, id: NodeId, peer: (NodeId, u16)| {
+        let directory = tempfile::tempdir().expect("a directory");
+        let opening = Opening {
+            directory: directory.path(),
+            owner: id.0,
+            address: "",
+            doubting: Doubting::OnEvidence,
+            term: quorate_raft::Term(0),
+        };
+        let mark = OwnMark::open(opening).expect("a mark");
+        let host = Host {
+            initial: History::default(),
+            written: Mutex::default(),
+            mark: Some(Arc::clone(&mark)),
+        };
+        let listener = PeerListener { listener: listener.into(), tls: None };
+        (
+            start_keeping(
+                listener,
+                &Links::default(),
+                id,
+                &members_at(id, &[peer]),
+                Some(Arc::new(host)),
+            ),
+            mark,
+        )
+    };
+    let ((own, mut own_events), mark) = start(own_listener, US, (PEER, peer_port));
+    let ((original, mut arrived), _) = start(peer_listener, PEER, (US, own_port));
+    until(|| own.connected() == [PEER] && original.connected() == [US]).await;
+    mark.admit(PEER.0, &Claim { epoch: Epoch(1 << 32), ..Claim::default() }).expect("a later copy");
+    own.send(vec![envelope(US, PEER, 1)]);
+    assert_eq!(next(&mut own_events).await, Arrived::Unreachable(PEER));
+    while let Ok(event) = arrived.try_recv() {
+        assert_eq!(event, Arrived::Unreachable(US));
+    }
 }
