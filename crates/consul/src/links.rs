@@ -51,6 +51,12 @@ pub struct Links {
 }
 
 impl Links {
+    /// Replaces the addresses to join.
+    #[doc(hidden)]
+    pub fn join_only(&mut self, servers: &[Url]) {
+        self.network.seeds = servers.iter().map(|url| Url::new(url.host(), url.port())).collect();
+    }
+
     /// Reads the certificates. For `encrypt`, writes one to the data directory.
     ///
     /// # Errors

@@ -95,6 +95,19 @@ impl Memory {
     }
 }
 
+/// Makes the stopped server in this directory forget the addresses of its peers.
+///
+/// # Errors
+/// Its file is damaged, or cannot be written.
+#[doc(hidden)]
+pub fn forget_servers(directory: &Path) -> Result<(), StateError> {
+    Memory::load(directory)?.change_now(|remembered| {
+        remembered.servers.clear();
+        remembered.founders.clear();
+        remembered.earlier_founders.clear();
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

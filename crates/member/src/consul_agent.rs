@@ -125,6 +125,12 @@ pub fn run_agent(config: &MemberConfig, links: &Links) -> Result<(), StartError>
 /// # Errors
 /// It cannot listen, or write to its data directory.
 pub fn find_cluster(config: &MemberConfig, links: &Links) -> Result<Option<Admission>, StartError> {
+    let links = &mut links.clone();
+    if let Ok(superseded) = super::superseded(config.directories()) {
+        // The settings of a separated copy may still name its original.
+        links.join_only(superseded.earlier());
+        links.never_found();
+    }
     let runtime = new_runtime()?;
     let found = runtime.block_on(async {
         let signal = stop_requested();

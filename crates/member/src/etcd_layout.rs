@@ -20,6 +20,7 @@ use std::{fs, io};
 use quorate_database::backup::{Checked, ImportError};
 use quorate_disk::{Disk, DiskError, RealDisk};
 use quorate_etcd_file as etcd;
+use quorate_net::mark::MARK_FILE;
 use quorate_node::identity::ClusterId;
 use quorate_node::url::Url;
 use quorate_raft::NodeId;
@@ -149,6 +150,7 @@ fn set_aside(Directories { data, log_parent }: Directories<'_>) -> Result<(), Di
         (data, JOINED_FILE),
         (log_parent, LOG_DIRECTORY),
         (log_parent, HISTORY_FILE),
+        (log_parent, MARK_FILE),
     ];
     let parts =
         Vec::from_iter(parts.into_iter().filter(|(parent, name)| parent.join(name).exists()));

@@ -66,6 +66,7 @@ fn problem_of_stop(reason: &StopReason) -> Option<Problem> {
         },
         StopReason::Fault(fault) => Problem::of_fault(fault),
         StopReason::Differs => Some(Problem::Differs),
+        StopReason::Copy(verdict) => Problem::of_copy(*verdict),
         StopReason::Forgotten => Some(Problem::Forgotten),
         _ => None,
     }
@@ -97,7 +98,11 @@ impl Healer {
             return true;
         }
         let problem = ended.as_ref().map_or_else(problem_of_start, problem_of_stop);
-        let Some(problem) = problem.filter(|_| self.config.auto_repair) else { return false };
+        let Some(problem) =
+            problem.filter(|problem| self.config.auto_repair || *problem == Problem::OutdatedCopy)
+        else {
+            return false;
+        };
         if problem == Problem::DamagedState {
             self.trust = Trust::Damaged;
         }
@@ -137,9 +142,9 @@ impl Healer {
         self.repairs += 1;
         self.damage.note(cause);
         self.config.initial_state = InitialState::Existing;
-        // Not for a log with entries: with flags that list no peer, a crash before the join would
-        // found a second cluster.
-        if old == OldData::Remove && self.config.peers().next().is_none() {
+        // With flags that list no peer, a crash before the join could found a second cluster. An empty
+        // log loses nothing by that, and a report of lost writes stores the peers first.
+        if old != OldData::Keep && self.config.peers().next().is_none() {
             self.list_known_peers();
         }
         let rejoin = Rejoin {

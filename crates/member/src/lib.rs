@@ -33,6 +33,7 @@ mod recovery;
 mod remedy;
 mod restore;
 mod scrub;
+mod separation;
 mod serving;
 mod shared;
 mod space;
@@ -83,12 +84,12 @@ pub use quorate_process::signals::{
 pub use quorate_runtime::upkeep::SplitError;
 pub use reachability::{any_leads_to_same, is_served};
 use reachability::{warn_if_moved, warn_if_not_listening};
-use recovery::force_new_cluster;
 pub use recovery::{Answer, KnownMember, Recovery, RecoveryError, Up};
 pub use recovery::{Inspection, LogInspection, LogRange};
 pub use remedy::{after_refusal, after_stop};
 pub use restore::{RestoreError, restore};
 use scrub::ScrubbedStore;
+pub use separation::{Separated, SeparationError, separate};
 use serving::{Apis, DRAIN_MS_MAX, Stop};
 use shared::Run;
 pub use split::superseded;
@@ -187,6 +188,7 @@ async fn start_and_serve(
     // A script's deletion counts from the next start of the program, as in etcd.
     if !std::mem::replace(has_started, true) {
         etcd_layout::prepare(config)?;
+        recovery::flag::renew_if_unset(config)?;
     }
     let prepared = consul.api.as_ref().map(|(prepared, _)| prepared);
     let mut signal = pin!(signal);
@@ -215,7 +217,7 @@ async fn start_and_serve(
     let run = Run { config, info, metrics, news, damage: damage.clone(), spawner };
     let (log, leases) = (opened.data.log.reader(), opened.machine.hooks().lease_clock());
     let disk = opened.data.incarnation;
-    let running = start_member(&run, opened, known, peers, links)?;
+    let running = start_member(&run, opened, known, peers, links).await?;
     let handle = running.handle();
     let apis = Apis::start(&run, handle, leases, authentication, consul, traces).await;
     let mut helpers = JoinSet::new();
@@ -293,11 +295,13 @@ async fn open_data(
             store_joined(&config.data_directory, &joined.configuration)
                 .map_err(DataDirectoryError::from)?;
             drop(DataDirectory::join(config, &joined)?);
+            recovery::flag::use_up_if_set(config)?;
             return Ok((opening::open(config, Trust::Full)?, joined.configuration));
         }
         drop(DataDirectory::open(config)?);
+        recovery::flag::use_up_if_set(config)?;
     } else if config.force_new_cluster {
-        force_new_cluster(config.directories()).await?;
+        recovery::flag::force_new_cluster(config, links).await?;
     }
     let opened = opening::open(config, trust)?;
     let Opened { data, machine, .. } = &opened;
@@ -337,7 +341,7 @@ async fn open_data(
     Ok((opened, known))
 }
 
-fn start_member(
+async fn start_member(
     Run { config, metrics, news, spawner, .. }: &Run<'_>,
     Opened { data, machine, findings }: Opened,
     known: &Configuration,
@@ -350,6 +354,7 @@ fn start_member(
     };
     let names = known.members.iter().map(name).collect();
     let mut repairs = news.begin(&data.log, data.recovered.last_id(), findings, names);
+    repairs.mark = Some(opening::mark(config, &data, &listeners).await?);
     repairs.mends_entries = config.auto_repair;
     let quarantined = is_quarantined(data.log.identity(), &data.recovered);
     if quarantined {

@@ -5,7 +5,9 @@ use std::time::Instant;
 
 use quorate_api::machine::{DatabaseConfig, KvMachine};
 use quorate_disk::RealDisk;
-use quorate_node::identity::Incarnation;
+use quorate_net::mark::{Opening, OwnMark};
+use quorate_net::transport::{PeerListener, is_outgrown};
+use quorate_node::identity::{ClusterId, Incarnation};
 use quorate_raft::SnapshotMeta;
 use quorate_replica::StateMachine as _;
 use quorate_runtime::upkeep::{Findings, FoundState, OpenError, OpenedLog, finish_log, read_log};
@@ -13,8 +15,8 @@ use quorate_store::{MendingStart, StoreError, Trust};
 use quorate_wal::{LogStart, WalConfig};
 
 use super::data_directory::{STORE_DIRECTORY, first_configuration, log_opened_store};
-use super::{DataDirectory, DataDirectoryError};
-use crate::config::ServerConfig;
+use super::{DataDirectory, DataDirectoryError, StartError};
+use crate::config::{MemberConfig, ServerConfig};
 
 /// The data of a member that starts.
 pub(super) struct Opened {
@@ -60,6 +62,33 @@ pub(super) fn open(config: &ServerConfig, trust: Trust) -> Result<Opened, DataDi
     let data =
         DataDirectory { incarnation: Incarnation(log.identity().incarnation), log, recovered };
     Ok(Opened { data, machine, findings })
+}
+
+/// Opens the mark, which tells whether this data may be a copy.
+pub(super) async fn mark(
+    config: &MemberConfig,
+    data: &DataDirectory,
+    listeners: &[PeerListener],
+) -> Result<Arc<OwnMark>, StartError> {
+    // Without the scheme, because a switch to TLS is no move.
+    let urls = config.peer_urls(config.member);
+    let addresses = Vec::from_iter(urls.iter().map(|url| format!("{}:{}", url.host(), url.port())));
+    let mark = OwnMark::open(Opening {
+        directory: config.directories().log_parent,
+        owner: data.incarnation.0,
+        address: &addresses.join(","),
+        doubting: config.doubting,
+        term: data.recovered.hard_state.term,
+    })
+    .map_err(std::io::Error::other)?;
+    if mark.is_duplicate() {
+        return Err(StartError::Duplicate);
+    }
+    let cluster = ClusterId(data.log.identity().cluster);
+    if is_outgrown(&mark, cluster, data.recovered.configuration(), listeners).await {
+        return Err(StartError::Outgrown);
+    }
+    Ok(mark)
 }
 
 fn open_store(

@@ -8,11 +8,10 @@
 //!   operator who has already deleted the other data directories could lose everything.
 //! - no majority would be available if the stopped members were started again.
 //!
-//! # Caveats
-//!
-//! `quorate recover` does not support certificates yet. Members with only https peer URLs always
-//! count as down.
+//! `--force-new-cluster` asks the other members with this member's certificates. `quorate recover` has
+//! none, so it counts every https address that accepts a connection as a running member.
 
+pub(crate) mod flag;
 mod inspection;
 mod preview;
 
@@ -207,9 +206,14 @@ impl Recovery {
         self.survivor.recovered.last_id()
     }
 
-    /// Lists all members, and asks the others concurrently whether they are running.
+    /// Lists all members, and asks the others concurrently whether they are running. An https
+    /// address that accepts a connection counts as running.
     pub async fn members(&self) -> Vec<KnownMember> {
-        let mut members = self.survivor.members(&Links::default()).await;
+        self.ask_members(&Links::default()).await
+    }
+
+    async fn ask_members(&self, links: &Links) -> Vec<KnownMember> {
+        let mut members = self.survivor.members(links).await;
         for member in &mut members {
             if let Some(published) = self.preview.names.get(&member.id) {
                 member.name.clone_from(published);
@@ -250,27 +254,4 @@ impl Recovery {
         self.check(members)?;
         Ok(self.survivor.force()?)
     }
-}
-
-/// Recovers the member with these directories, unless it is already the only one:
-/// `--force-new-cluster`.
-///
-/// # Errors
-/// A recovery is unnecessary, unsafe or impossible.
-pub(super) async fn force_new_cluster(directories: Directories<'_>) -> Result<(), RecoveryError> {
-    let recovery = Recovery::open_in(directories, false)?;
-    let members = recovery.members().await;
-    if members.len() == 1 {
-        return Ok(());
-    }
-    let own = recovery.identity().member;
-    recovery.force(&members)?;
-    let removed = members.iter().filter(|member| member.id.0 != own);
-    let removed: Vec<_> = removed.map(|member| format!("{:x}", member.id.0)).collect();
-    tracing::warn!(
-        removed = removed.join(","),
-        "made this member the only one of its cluster: remove --force-new-cluster, and add the \
-         others again with empty data directories"
-    );
-    Ok(())
 }

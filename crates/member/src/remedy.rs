@@ -4,6 +4,7 @@
 use std::io::{self, ErrorKind};
 
 use quorate_disk::DiskError;
+use quorate_net::mark::Verdict;
 use quorate_node::runtime::{LogError, MachineError, StopReason};
 use quorate_raft::Fault;
 use quorate_runtime::upkeep::Wording;
@@ -17,6 +18,7 @@ use crate::config::Url;
 /// The server's part of the messages about repairs.
 pub(super) const WORDING: Wording = Wording {
     state: "store",
+    vouch: "run: quorate copy vouch --data-dir",
     after_lost_majority: "recover the cluster (docs/operating/recovery.md)",
     after_lost_entry: "restore a backup or run quorate recover",
     state_waits: "no running peer has sent the damaged records, so reads of them fail; start the \
@@ -31,6 +33,11 @@ const WITHOUT_ITS_STORE: &str = "; run quorate recover --data-dir DIR: it says w
      away is enough. If not, keep the directory: it may hold the last copy of a write. If quorate \
      doctor shows that the other members serve, move it away and start the member with an empty one \
      and --initial-cluster-state existing (docs/operating/recovery.md)";
+const AFTER_COPY: &str = "; its data is unchanged. To make a cluster of its own from it, run quorate copy \
+     separate (docs/operating/copies.md)";
+pub(super) const AFTER_DUPLICATE: &str = "; to make a cluster of its own from it, run quorate copy \
+     separate. To let it replace the original, stop that for good and run quorate copy vouch \
+     (docs/operating/copies.md)";
 const NOT_A_DIRECTORY: &str = "; set --data-dir, and --wal-dir if used, to a directory";
 const NOT_PERMITTED: &str = "; run quorate as the user that owns the data directory, or give that \
      directory to the user that runs quorate (chown -R)";
@@ -60,6 +67,8 @@ pub fn after_stop(reason: &StopReason) -> &'static str {
             matches!(fault, Fault::AcknowledgedEntryLost { .. } | Fault::TermBehindLog { .. })
         }
         StopReason::Differs => true,
+        StopReason::Copy(Verdict::Duplicate) => return AFTER_DUPLICATE,
+        StopReason::Copy(_) => return AFTER_COPY,
         StopReason::Log(error) => matches!(**error, LogError::Wal(WalError::Corrupt { .. })),
         StopReason::Machine(MachineError::Store(error)) => return of_store(error),
         _ => false,

@@ -78,6 +78,18 @@ pub enum StartError {
     /// The other members cannot be removed.
     #[error("--force-new-cluster: {0}")]
     Recovery(#[from] RecoveryError),
+    /// The directory has met its running original.
+    #[error(
+        "this data directory is a copy, and has met its running original{}",
+        remedy::AFTER_DUPLICATE
+    )]
+    Duplicate,
+    /// The directory is a copy from before the other members were added.
+    #[error(
+        "this data directory is a copy from before its cluster grew, and lacks later writes: move it \
+         away, and start this member empty (docs/operating/recovery.md)"
+    )]
+    Outgrown,
     /// The exporter of traces refuses its options.
     #[error("cannot send traces: {0}")]
     Traces(#[from] opentelemetry_otlp::ExporterBuildError),
@@ -104,6 +116,8 @@ impl StartError {
             Self::System(_) => true,
             Self::Listen { .. }
             | Self::ListenDns { .. }
+            | Self::Duplicate
+            | Self::Outgrown
             | Self::Consul(_)
             | Self::Tls(_)
             | Self::TokenKey { .. }

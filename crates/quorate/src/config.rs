@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_net::audience::Audience;
+use quorate_net::mark::Doubting;
 use quorate_net::tls::{TlsClient, TlsError, TlsOptions, TlsServer, TlsSide};
 use quorate_net::url::Url;
 use quorate_runtime::upkeep::{DataPaths, ROOM_WAIT_DEFAULT};
@@ -37,6 +38,7 @@ pub struct Config {
     pub(crate) snapshot_after_bytes: u64,
     pub(crate) catch_up_bytes_per_second: u64,
     pub(crate) scrub_interval: Duration,
+    pub(crate) doubting: Doubting,
     pub(crate) full_disk_timeout: Duration,
     /// Only in a [`Cluster`](crate::testing::Cluster).
     pub(crate) partition: Option<Arc<Partition>>,
@@ -72,6 +74,7 @@ impl Config {
             catch_up_bytes_per_second: 32 << 20,
             scrub_interval: Duration::from_secs(24 * 60 * 60),
             full_disk_timeout: ROOM_WAIT_DEFAULT,
+            doubting: Doubting::OnEvidence,
             partition: None,
         }
     }
@@ -129,6 +132,13 @@ impl Config {
     /// within ten minutes of the start. It reads 4 MiB a second.
     pub fn scrub_interval(self, scrub_interval: Duration) -> Self {
         Self { scrub_interval, ..self }
+    }
+
+    /// Treats the directory as an outdated copy at each start. That protects against snapshots of
+    /// virtual machines, which leave no evidence. The member then serves only after all others have
+    /// answered, or after [`vouch`](crate::vouch).
+    pub fn doubt_every_start(self) -> Self {
+        Self { doubting: Doubting::Always, ..self }
     }
 
     /// Sets how long a member with a full disk waits for room before it [fails](crate::Stopped::Failed):

@@ -228,6 +228,9 @@ impl Stopped {
             Ok(StopReason::Forgotten) => Self::Failed(Cause::new(io::Error::other(
                 "the group knows this member with another directory: use that one, or an empty one",
             ))),
+            Ok(StopReason::Copy(verdict)) => Self::Failed(Cause::new(io::Error::other(format!(
+                "{verdict}; to make a group of its own from it, call quorate::separate"
+            )))),
             Ok(reason) => Self::Failed(Cause::new(reason)),
             Err(error) => Self::Failed(Cause::new(error)),
         }

@@ -75,6 +75,7 @@ fn problem_of_stop(reason: &StopReason) -> Option<Problem> {
             _ => None,
         },
         StopReason::Fault(fault) => Problem::of_fault(fault),
+        StopReason::Copy(verdict) => Problem::of_copy(*verdict),
         StopReason::Forgotten => Some(Problem::Forgotten),
         _ => None,
     }

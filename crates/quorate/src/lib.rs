@@ -18,6 +18,7 @@
 
 pub mod blocking;
 mod config;
+mod copies;
 mod entry;
 mod error;
 mod group;
@@ -41,6 +42,7 @@ mod wording;
 
 pub use bytes::Bytes;
 pub use config::{Config, Tls};
+pub use copies::{separate, vouch};
 pub use error::{Cause, Error, StartError, Stopped};
 pub use group::{Group, GroupMember, Role};
 pub use machine::{Snapshot, StateMachine};

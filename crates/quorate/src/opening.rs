@@ -9,6 +9,7 @@ use std::time::Duration;
 use quorate_disk::{Disk as _, RealDisk};
 use quorate_net::description::Description;
 use quorate_net::identity::{ClusterId, Incarnation};
+use quorate_net::mark::OwnMark;
 use quorate_net::random_u64;
 use quorate_net::socket::Listener;
 use quorate_net::tls::TlsServer;
@@ -35,7 +36,7 @@ use crate::replicated::{Replicated, Signals};
 use crate::snapshots::{Initial, Loaded, MachineError, Place, Snapshots};
 use crate::testing::Partitioned;
 use crate::wording::WORDING;
-use crate::{entry, group, split};
+use crate::{copies, entry, group, split};
 
 const HEARTBEATS_PER_ELECTION: u64 = 10;
 /// How long a proposal waits for a leader before the call tries again.
@@ -108,7 +109,8 @@ impl<M: StateMachine> Opener<M> {
             // The log has not reached the entry that added this member, or it was removed.
             (None, None) => joining.join(Some(owner)).await?.known,
         };
-        self.start_threads(log, loaded, known, listeners)
+        let mark = copies::open_mark(&self.config, &log, &listeners).await?;
+        self.start_threads(log, loaded, mark, known, listeners)
     }
 
     async fn bind(&self) -> Result<Listener, StartError> {
@@ -175,6 +177,7 @@ impl<M: StateMachine> Opener<M> {
         &self,
         OpenedLog { log, recovered, findings }: OpenedLog,
         Loaded { snapshots, state, meta, .. }: Loaded<M>,
+        mark: Arc<OwnMark>,
         known: Configuration,
         listeners: Vec<PeerListener>,
     ) -> Result<Started<M>, StartError> {
@@ -195,7 +198,9 @@ impl<M: StateMachine> Opener<M> {
         let names =
             known.members.iter().map(|(&id, member)| (id, group::address(member))).collect();
         let mut options = Options::default();
-        options.repairs = Some(news.begin(&log, recovered.last_id(), findings, names));
+        let repairs =
+            options.repairs.insert(news.begin(&log, recovered.last_id(), findings, names));
+        repairs.mark = Some(mark);
         let scrubber = Scrubber::new(config.paths(), log.reader(), news);
         let parts = Parts {
             replica,

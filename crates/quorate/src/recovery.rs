@@ -139,7 +139,8 @@ impl<M: StateMachine> Recovery<M> {
     /// Makes this member the only one of its group, durably. Then start it as before, add the other
     /// members again, and start them with empty directories.
     ///
-    /// It first asks the other members, for up to two seconds. A silent member counts as lost.
+    /// It first asks the other members, for up to two seconds. An unreachable member counts as lost.
+    /// A peer that accepts connections, but not this member's certificate, counts as running.
     ///
     /// # Errors
     /// The recovery is unnecessary or unsafe, or the log cannot be written.

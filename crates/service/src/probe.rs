@@ -64,7 +64,9 @@ impl Probe {
 
     /// Whether the member knows of damage that it has not repaired yet.
     fn is_damaged(&self) -> bool {
-        self.gate.handle().repair_status() != RepairStatus::default()
+        let repair = self.gate.handle().repair_status();
+        // A copy that catches up is not damaged.
+        !repair.is_doubtful && repair != RepairStatus::default()
     }
 
     /// Reads as a client would.

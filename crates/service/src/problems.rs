@@ -12,6 +12,10 @@ const NO_LEADER: &str = "etcdserver: no leader";
 pub(crate) const QUARANTINED: &str =
     "quorate: this member lost its data once and takes no part in elections";
 
+/// Begins the status of a doubtful member.
+pub(crate) const DOUBTFUL: &str =
+    "quorate: this member may run on an outdated copy, and needs an answer from";
+
 /// Status of an added voter that is still catching up.
 const WAITS_FOR_VOTE: &str = "quorate: this member gets its vote once it has caught up";
 
@@ -69,6 +73,12 @@ fn missing_copy(repair: &RepairStatus, members: &Members) -> Option<String> {
         Some(member) if !member.name.is_empty() => member.name,
         _ => format!("member {:x}", id.0),
     };
+    if !repair.unheard.is_empty() {
+        return Some(format!(
+            "{DOUBTFUL} {}",
+            Vec::from_iter(repair.unheard.iter().map(name)).join(" and ")
+        ));
+    }
     let names: Vec<_> = repair.waits_for.iter().map(name).collect();
     let waits = "quorate: this member has lost the end of its log, and waits for a copy from";
     (!names.is_empty()).then(|| format!("{waits} {}", names.join(" or ")))

@@ -29,6 +29,7 @@ mod commands;
 mod consistency;
 /// Consul's API.
 mod consul;
+mod copies;
 /// Members whose data differs.
 mod corruption;
 /// The memory and the delay that each route of etcd's API can cause.

@@ -1,12 +1,18 @@
 //! Two of three disks are lost for good. The third member is recovered, and the other two can never
 //! rejoin with their old identity.
 
+mod tls;
+
 use std::ffi::OsString;
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 
+use quorate_disk::RealDisk;
+use quorate_raft::{Entry, EntryId, Payload, Persist, RequestId, WriteId};
+use quorate_wal::{Wal, WalConfig};
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::{MemberAddRequest, MemberListRequest};
 use testkit::cluster::quick::{ELECTION, HEARTBEAT};
@@ -285,4 +291,71 @@ async fn force_new_cluster_recovers_a_member_once() {
     }
     let log = cluster.log(survivor);
     assert_eq!(log.matches("made this member the only one").count(), 1, "{log}");
+}
+
+/// The flag stayed in a manifest, and that member is the first to return after a power cut.
+#[tokio::test]
+async fn force_new_cluster_acts_again_only_after_a_start_without_it() {
+    let mut cluster = Cluster::start_with(2, QUICK).await;
+    cluster.put(0, "kept", "value").await;
+    let force = |cluster: &mut Cluster| {
+        (0..2).for_each(|index| cluster.kill(index));
+        cluster.start_member_with(0, &["--force-new-cluster".to_owned()]);
+    };
+    let recoveries = |cluster: &Cluster| cluster.log(0).matches("member the only one").count();
+    force(&mut cluster);
+    cluster.wait_until_it_serves(0).await;
+    assert_eq!(fs::read(cluster.data_directory(0).join("forced-new-cluster")).unwrap(), b"1\n");
+    add_anew(&mut cluster, 0, 1).await;
+    // The member list does not show that an added voter begins as a learner.
+    let has_two_voters = |since: &str| since.contains(r#""voters":2"#);
+    until("the promotion", async || {
+        cluster.log(0).rsplit("member the only one").next().is_some_and(has_two_voters)
+    })
+    .await;
+    cluster.put(0, "promoted", "value").await;
+
+    force(&mut cluster);
+    cluster.server(0).until_logged("ignored --force-new-cluster").await;
+    cluster.kill(0);
+    (0..2).for_each(|index| cluster.start_member(index));
+    cluster.wait_until_it_serves(0).await;
+    assert_eq!(recoveries(&cluster), 1);
+
+    cluster.put(1, "later", "value").await;
+    force(&mut cluster);
+    until("the second recovery", async || recoveries(&cluster) == 2).await;
+}
+
+#[tokio::test]
+async fn entries_that_a_leader_replaces_after_a_start_are_saved() {
+    const VALUE: &str = "only the first leader has this";
+    let has_value = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains(VALUE);
+    let mut cluster = Cluster::start_with(3, QUICK).await;
+    cluster.put(0, "kept", "value").await;
+    let leader = cluster.leader().await;
+    let header = cluster.status(leader).await.expect("it is up").header.expect("a header");
+    for index in 0..3 {
+        cluster.wait_until_caught_up(index).await;
+    }
+    (0..3).for_each(|index| cluster.kill(index));
+    let directory = cluster.data_directory(leader).join("log");
+    let (disk, config) = (Arc::new(RealDisk), WalConfig::default());
+    let (mut log, recovered) =
+        Wal::open(disk, &directory, header.cluster_id, header.member_id, config).expect("a log");
+    let id = EntryId { index: recovered.last.next(), ..recovered.last_id() };
+    let payload = Payload::Command { request: RequestId::default(), data: VALUE.as_bytes().into() };
+    let entries = vec![Entry { id, payload }];
+    log.append(&[Persist { write: WriteId(1), hard_state: None, snapshot: None, entries }])
+        .expect("written");
+    drop(log);
+
+    (1..3).for_each(|step| cluster.start_member((leader + step) % 3));
+    cluster.wait_until_it_serves((leader + 1) % 3).await;
+    cluster.start_member(leader);
+    cluster.server(leader).until_logged("saved the entries from before this start").await;
+    let mut files = fs::read_dir(directory).expect("a directory").flatten();
+    let saved =
+        files.find(|file| file.file_name().to_string_lossy().starts_with("remains-replaced-"));
+    assert!(has_value(&fs::read(saved.expect("a file").path()).expect("readable")));
 }

@@ -3,12 +3,13 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use testkit::DiskImage;
 use testkit::cluster::Cluster;
 use testkit::process::{quorate, run, until};
 use tokio::net::TcpStream;
 
 use crate::bad_input::assert_no_panic;
-use crate::chaos::disks::{copy_directory, damage};
+use crate::chaos::disks::damage;
 use crate::repair::{FLAGS, FOUND, MARK, REPAIRED, SCRUB_OFTEN, flip};
 
 fn segments(log: &Path) -> Vec<PathBuf> {
@@ -77,20 +78,19 @@ async fn logs_that_lose_their_member_list_take_it_from_the_flags() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn the_port_for_clients_stays_open_while_a_member_rejoins() {
-    let (mut cluster, copy) = (Cluster::start(3).await, tempfile::tempdir().expect("a directory"));
+    let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
-    let (member, old) = ((leader + 1) % 3, copy.path().join("old"));
+    let member = (leader + 1) % 3;
     let (data, address) = (cluster.data_directory(member), cluster.client_address(member));
     cluster.wait_until_caught_up(member).await;
     cluster.stop(member).await;
-    copy_directory(&data, &old).await;
+    let image = DiskImage::take(&data);
     cluster.start_member(member);
     cluster.put(leader, "key", "value").await;
     cluster.wait_until_it_serves(member).await;
     cluster.wait_until_caught_up(member).await;
     cluster.kill(member);
-    fs::remove_dir_all(&data).expect("removed");
-    copy_directory(&old, &data).await;
+    image.roll_back();
 
     cluster.start_member(member);
     until("the port", async || TcpStream::connect(&address).await.is_ok()).await;
@@ -164,13 +164,12 @@ async fn a_single_member_with_a_damaged_committed_entry_changes_nothing() {
 #[ignore = "slow"]
 async fn a_member_that_must_discard_committed_entries_keeps_them_and_raises_an_alarm() {
     let mut cluster = Cluster::start_with(3, FLAGS).await;
-    let copies = tempfile::tempdir().expect("a directory");
-    let copy = |member: usize| copies.path().join(member.to_string());
+    let mut images = Vec::new();
     cluster.put(0, "key", "old").await;
     for member in 1..3 {
         cluster.wait_until_caught_up(member).await;
         cluster.process(member).pause();
-        copy_directory(&cluster.data_directory(member), &copy(member)).await;
+        images.push(DiskImage::take(&cluster.data_directory(member)));
         cluster.process(member).resume();
     }
     cluster.leader().await;
@@ -181,11 +180,8 @@ async fn a_member_that_must_discard_committed_entries_keeps_them_and_raises_an_a
     let is_flushed = async || cluster.status(0).await.is_ok_and(|it| it.db_size_in_use > 800);
     until("a store that shows the entries as committed", is_flushed).await;
     cluster.stop(0).await;
-    for member in 1..3 {
-        cluster.kill(member);
-        fs::remove_dir_all(cluster.data_directory(member)).expect("removed");
-        copy_directory(&copy(member), &cluster.data_directory(member)).await;
-    }
+    (1..3).for_each(|member| cluster.kill(member));
+    images.into_iter().for_each(DiskImage::roll_back);
     // Later terms than member 0 has seen.
     for _ in 0..3 {
         (1..3).for_each(|member| cluster.start_member(member));

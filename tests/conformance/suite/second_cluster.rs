@@ -113,7 +113,7 @@ async fn doctor_reports(cluster: &Cluster, index: usize) -> bool {
 }
 
 /// Member 0 and the others both take writes, although the others have called it with a quorum.
-async fn assert_both_serve(cluster: &mut Cluster) {
+pub(crate) async fn assert_both_serve(cluster: &mut Cluster) {
     until_only(cluster, 1, "first").await;
     let meetings = async || {
         let page =
@@ -351,4 +351,20 @@ async fn founders_that_wait_for_all_found_no_second_cluster() {
     for index in 0..3 {
         until_only(&cluster, index, "first").await;
     }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_copy_from_before_the_cluster_grew_does_not_start_beside_it() {
+    let mut cluster = Cluster::start_with(1, QUICK).await;
+    cluster.stop(0).await;
+    let image = testkit::DiskImage::take(&cluster.data_directory(0));
+    cluster.start_member(0);
+    grow(&mut cluster).await;
+    cluster.kill(0);
+    image.copy_to(&cluster.data_directory(0));
+    cluster.start_member(0);
+    assert_eq!(cluster.ended(0).await, Some(1));
+    cluster.server(0).until_logged("before its cluster grew").await;
+    until_only(&cluster, 1, "first").await;
 }

@@ -123,6 +123,31 @@ async fn a_second_founding_gives_way_to_a_cluster_of_the_earlier_build() {
     crate::second_cluster::assert_rejoins(&mut cluster).await;
 }
 
+#[tokio::test]
+#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+async fn after_an_upgrade_a_snapshot_from_before_it_loses_no_write() {
+    let mut cluster = start(Some(&released())).await;
+    cluster.wait_until_it_serves(0).await;
+    cluster.process(0).pause();
+    let image = testkit::DiskImage::take(&cluster.data_directory(0));
+    cluster.process(0).resume();
+    let clients = Clients::start(&cluster).await;
+    replace(&mut cluster, &clients, 0, None).await;
+    clients.finish_and_find_writes(&cluster).await;
+    assert!(MEMBERS.iter().all(|&member| !cluster.log(member).contains("doubtful")));
+
+    cluster.kill(2);
+    cluster.wait_until_it_serves(1).await;
+    cluster.put(1, "acknowledged", "1").await;
+    (0..2).for_each(|member| cluster.kill(member));
+    image.roll_back();
+    [0, 2].into_iter().for_each(|member| cluster.start_member(member));
+    cluster.server(0).until_logged("quorate copy vouch").await;
+    cluster.start_member(1);
+    cluster.wait_until_it_serves(0).await;
+    assert!(cluster.get(0, "acknowledged").await.expect("it serves").is_some());
+}
+
 /// The clients send only linearizable requests: a released member serves immediately after its
 /// start, from a state that may be older than before.
 #[tokio::test]

@@ -1,9 +1,11 @@
 //! The part of `testkit` that has no dependencies, so that the tests of any crate can use it.
 
+mod disk_image;
 mod ports;
 
 use std::time::Duration;
 
+pub use disk_image::DiskImage;
 pub use ports::{FixedPorts, free_address, free_port};
 
 /// The limit for everything that must eventually happen. Only a failing test waits this long, so

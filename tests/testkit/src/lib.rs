@@ -21,6 +21,8 @@ pub mod statistics;
 pub mod time_limit;
 pub mod unprivileged;
 
+pub use testkit_core::DiskImage;
+
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;

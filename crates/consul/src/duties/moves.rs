@@ -40,7 +40,10 @@ async fn seek_peers(consul: &Arc<Consul>) {
             && (misses_peer(consul, &members) || has_moved(consul, &members))
         {
             let (mut addresses, _unknown) = resolve(consul.links().network.seeds.clone()).await;
-            let known = known_urls(consul, &members).into_iter().chain(suggested);
+            // A list from before this server joined may be that of the cluster's original.
+            let is_listed = members.members.contains_key(&consul.store().backend.info().member_id);
+            let known =
+                known_urls(consul, &members).into_iter().filter(|_| is_listed).chain(suggested);
             addresses.extend(known.map(|url| Url::new(url.host(), url.port())));
             suggested = meet_all(consul, addresses).await;
         }

@@ -108,9 +108,14 @@ async fn steer(
     greetings: &mut JoinSet<()>,
 ) -> Result<(), Refusal> {
     let (backend, settings) = (&consul.store().backend, consul.settings());
-    let returning = Vec::from_iter(
+    let mut returning = Vec::from_iter(
         labels.iter().filter(|(_, it)| it.contains_key(LINK_LABEL)).map(|(id, _)| *id),
     );
+    // A doubtful server is silent while it waits for a dead one, which must therefore go first.
+    let connected = backend.handle().connected_peers();
+    if returning.iter().any(|id| *id != backend.info().member_id && !connected.contains(id)) {
+        returning.retain(|id| !connected.contains(id));
+    }
     // All from one moment, so that the version stands for what was judged.
     let look = move |core: &quorate_raft::Node| {
         let (status, configuration) = (core.status(), core.configuration());

@@ -13,6 +13,7 @@ use quorate_api::etcd::own_backup;
 use quorate_api::metrics::BackupMetrics;
 use quorate_archive::{Archive, ArchiveError, Encryption, Upload};
 use quorate_etcd_file::SnapshotCheck;
+use quorate_founding::mark::Mark;
 use quorate_node::identity::Incarnation;
 use quorate_raft::{Node, Role};
 use quorate_service::Gate;
@@ -134,13 +135,35 @@ impl Schedule {
         }
     }
 
-    /// The incarnations of all members. The configuration has 0 until the leader records one.
+    /// The numbers that mark this cluster's series: the incarnations of its members. The configuration
+    /// has 0 until the leader records one.
     async fn disks(&self) -> Result<BTreeSet<u64>, BackupError> {
-        let read = |core: &Node| {
-            Vec::from_iter(core.configuration().members.values().map(|it| it.incarnation))
+        let read = |core: &Node| core.configuration().members.clone();
+        let mut members = self.gate.handle().inspect(read).await.ok_or(BackupError::Incomplete)?;
+        members.retain(|_, member| member.incarnation != 0);
+        let clone = self.possible_clone();
+        self.metrics.set_unconfirmed(clone.is_some());
+        let Some(mark) = clone else {
+            return Ok(members
+                .values()
+                .map(|member| member.incarnation)
+                .chain([self.own_disk.0])
+                .collect());
         };
-        let recorded = self.gate.handle().inspect(read).await.ok_or(BackupError::Incomplete)?;
-        Ok(recorded.into_iter().filter(|&disk| disk != 0).chain([self.own_disk.0]).collect())
+        // A clone has the incarnations of its original, but each member that runs has a new epoch.
+        let peers = self.gate.handle().connected_peers();
+        let disks = peers
+            .iter()
+            .filter_map(|id| Some(Incarnation(members.get(id)?.incarnation).in_log().0));
+        Ok(disks
+            .map(|disk| disk ^ mark.epoch_of(disk).0)
+            .chain([self.own_disk.0 ^ mark.epoch.0])
+            .collect())
+    }
+
+    /// This member's mark, if the original of the cluster may still use the target.
+    fn possible_clone(&self) -> Option<Mark> {
+        self.gate.handle().mark()?.read(|mark| mark.is_unconfirmed.then(|| mark.clone()))
     }
 
     /// No work is at stake yet, so an outage is reported at once.
@@ -202,7 +225,13 @@ impl Schedule {
         for mark in &series.missing_marks {
             self.options.archive.put(mark, bytes::Bytes::new()).await?;
         }
-        if series.succeeds_another {
+        if series.succeeds_another && self.possible_clone().is_some() {
+            tracing::warn!(
+                series = series.name,
+                "began a new series of backups, because all members were copied or moved. If the original \
+                 cluster is gone for good, run `quorate copy confirm` on one member: its backups then expire"
+            );
+        } else if series.succeeds_another {
             tracing::warn!(
                 series = series.name,
                 "began a new series of backups: the others are from a cluster with the same ID and other \

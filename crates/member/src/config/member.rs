@@ -4,6 +4,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use quorate_founding::first_start::Founders;
+use quorate_founding::mark::Doubting;
 use quorate_process::limits::raise_file_limit;
 
 use super::ServerConfig;
@@ -26,6 +27,7 @@ pub struct MemberConfig {
     pub(crate) backups: Option<BackupOptions>,
     pub(crate) client_threads: ThreadCount,
     pub(crate) founders: Founders,
+    pub(crate) doubting: Doubting,
 }
 
 impl MemberConfig {
@@ -47,6 +49,11 @@ impl MemberConfig {
             } else {
                 Founders::Majority
             },
+            doubting: if flags.is_on("doubt-every-start") {
+                Doubting::Always
+            } else {
+                Doubting::OnEvidence
+            },
             ..released.into()
         })
     }
@@ -62,6 +69,7 @@ impl From<ServerConfig> for MemberConfig {
             backups: None,
             client_threads: ThreadCount::PerCore,
             founders: Founders::Majority,
+            doubting: Doubting::OnEvidence,
         }
     }
 }

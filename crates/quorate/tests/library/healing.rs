@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate::Config;
+use testkit_core::DiskImage;
 
 use crate::damage::damage_snapshots;
 use crate::trio::{Trio, start, stop};
@@ -66,7 +67,6 @@ fn scrubbing_replaces_the_damaged_or_missing_snapshot_of_a_sole_member() {
 #[ignore = "slow"]
 fn a_member_that_must_discard_committed_commands_keeps_them_and_raises_an_alarm() {
     let trio = Trio::new();
-    let copy = |index| trio.directory(index).with_extension("copy");
     let run = |indexes: &[usize], increments| {
         let members = Vec::from_iter(indexes.iter().map(|&index| trio.start(index)));
         increment(&members[0], increments);
@@ -75,22 +75,9 @@ fn a_member_that_must_discard_committed_commands_keeps_them_and_raises_an_alarm(
         members[0].group().term
     };
     run(&[0, 1, 2], 1);
-    for index in [1, 2] {
-        let mut command = std::process::Command::new("cp");
-        assert!(
-            command
-                .arg("-r")
-                .args([trio.directory(index), copy(index)])
-                .status()
-                .unwrap()
-                .success()
-        );
-    }
+    let images = [1, 2].map(|index| DiskImage::take(&trio.directory(index)));
     let lost_term = run(&[0, 1, 2], 40);
-    for index in [1, 2] {
-        fs::remove_dir_all(trio.directory(index)).unwrap();
-        fs::rename(copy(index), trio.directory(index)).unwrap();
-    }
+    images.into_iter().for_each(DiskImage::roll_back);
     until("their term is the later one", || run(&[1, 2], 0) > lost_term + 1);
     let others = [1, 2].map(|index| trio.start(index));
     increment(&others[0], 1);

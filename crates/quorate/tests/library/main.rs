@@ -1,6 +1,7 @@
 //! Uses the library as programs do: through its public API, with real threads, files and sockets.
 
 mod calls;
+mod copies;
 mod counter_example;
 mod damage;
 mod healing;

@@ -93,6 +93,8 @@ fn a_majority_prevents_a_recovery_also_with_tls() {
     assert!(error.contains("in use"), "{error}");
     stop(&members[..2]);
     assert!(matches!(recover(&configs[0]), Err(RecoveryError::NotNeeded)));
+    let refused = certificate(trio.root.path(), "other", &trio.addresses[0]);
+    assert!(matches!(recover(&trio.config(0).tls(refused)), Err(RecoveryError::NotNeeded)));
     assert_eq!(count(&start(configs[0].clone())), 3);
     stop(&members);
 }

@@ -13,7 +13,7 @@ const GROUPS: [(&str, &str); 6] = [
     ),
     (
         "to back up, move and recover the store",
-        "snapshot backup-key import make-mirror recover split",
+        "snapshot backup-key import make-mirror recover split copy",
     ),
     ("for other tasks", "cert raft-node completion version"),
 ];

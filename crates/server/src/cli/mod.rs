@@ -4,6 +4,7 @@ mod backup_key;
 mod cert;
 mod client;
 mod consul;
+mod copy;
 mod dev;
 mod etcdctl;
 mod help;
@@ -118,13 +119,15 @@ enum Command {
     /// again.
     ///
     /// Without --force, checks the surviving member, prints what would happen and changes
-    /// nothing. Members with https peer URLs are always reported as unreachable: check yourself
-    /// whether they are up.
+    /// nothing. A member with an https peer URL counts as up if it accepts a connection.
     #[command(verbatim_doc_comment)]
     Recover(recover::RecoverArguments),
     /// Choose how a member continues that has stopped because it belongs to a second cluster
     #[command(subcommand)]
     Split(split::SplitCommand),
+    /// Decide how a copied or restored data directory continues
+    #[command(subcommand)]
+    Copy(copy::CopyCommand),
     /// Take over the data of etcd: keys with their history, leases, users and roles
     ///
     /// While etcd 3.5 to 3.7 serves, SOURCE is its comma-separated endpoints, and --endpoints names a
@@ -230,6 +233,7 @@ pub fn run() -> ExitCode {
         Command::Dev(options) => dev::run(options),
         Command::Import(import) => import::run(*import, arguments.client),
         Command::Recover(arguments) => finish("recover", recover::run(&arguments)),
+        Command::Copy(command) => copy::run(&command),
         Command::Split(command) => finish("split", split::run(&command)),
         Command::RaftNode(arguments) => raft_node::run(arguments),
         #[cfg(feature = "sql")]

@@ -53,6 +53,9 @@ pub(super) fn run(arguments: &RecoverArguments) -> Result<(), RecoveryError> {
         let own = member.id.0 == identity.member;
         let fate = match member.answer {
             _ if own => "this member, will be kept",
+            Answer::Up(_) if member.peer_urls.iter().all(Url::is_secure) => {
+                "accepts connections and counts as up, will be removed"
+            }
             Answer::Up(_) => "up, will be removed",
             Answer::Silence => "accepts connections but does not respond, will be removed",
             Answer::None => "unreachable, will be removed",

@@ -90,8 +90,8 @@ pub(super) fn status_after(ended: Result<StopReason, StartError>) -> u8 {
             complain("server", format_args!("stopped: {reason}"));
             EXIT_DONE
         }
-        Ok(reason @ (StopReason::Fenced | StopReason::Forgotten)) => {
-            complain("server", format_args!("stopped: {reason}"));
+        Ok(reason @ (StopReason::Fenced | StopReason::Forgotten | StopReason::Copy(_))) => {
+            complain("server", format_args!("stopped: {reason}{}", after_stop(&reason)));
             EXIT_REFUSED
         }
         Ok(reason) => {

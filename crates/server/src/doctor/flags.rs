@@ -46,7 +46,7 @@ pub(super) fn examine(flags: &Flags, config: &ServerConfig, data: &Inspection) -
 pub(super) fn forced(config: &ServerConfig, data: Option<&Inspection>) -> Option<Finding> {
     config.force_new_cluster.then(|| Finding {
         is_failure: data.is_some_and(|data| data.members.len() > 1),
-        problem: "--force-new-cluster is on: each start tries to remove all other members".into(),
+        problem: "--force-new-cluster is on: its first start removes all other members".into(),
         remedy:
             "remove the flag, unless the majority is lost for good (docs/operating/recovery.md)"
                 .into(),

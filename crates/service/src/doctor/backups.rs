@@ -22,6 +22,13 @@ pub(super) fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
              backup failed\" in the log of the leader",
         ));
     }
+    if scheduled.iter().all(|member| number(member, "quorate_backup_unconfirmed") == Some(1)) {
+        findings.push(Finding::warning(
+            "all members run on copied disks or at new addresses, so earlier backups do not expire",
+            "if the original cluster is gone for good, run `quorate copy confirm --data-dir DIR` on one \
+             member. On a clone, that would delete the original's backups (docs/operating/copies.md)",
+        ));
+    }
     for member in &cluster.members {
         if interval(member) == Some(0) {
             findings.push(Finding::warning(

@@ -19,7 +19,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::problems::QUARANTINED;
+use crate::problems::{DOUBTFUL, QUARANTINED};
 pub use facts::{ClusterFacts, MemberFacts, StatusFacts};
 pub use holdings::LogRange;
 pub use page::{Histogram, Page};
@@ -105,6 +105,11 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
             error if error.contains("waits for a copy") => {
                 "start that member, and keep all data directories. If its disk is lost, see \
                  docs/operating/recovery.md"
+            }
+            error if error.starts_with(DOUBTFUL) => {
+                "start the missing members. To continue without them, run `quorate copy vouch \
+                 --data-dir DIR` beside the waiting member: writes that only they have are then lost \
+                 (docs/operating/copies.md)"
             }
             error if error.contains("is repairing") => {
                 "keep all members running until it has finished, then check its disk"

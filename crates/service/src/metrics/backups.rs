@@ -16,6 +16,7 @@ pub struct BackupMetrics {
     age: Gauge,
     bytes: Gauge,
     failing: Gauge,
+    unconfirmed: Gauge,
     /// The time from which the age counts.
     latest: Arc<Mutex<Option<SystemTime>>>,
 }
@@ -37,6 +38,10 @@ impl BackupMetrics {
                 "quorate_backup_failing",
                 "Whether this member's last attempt to list or write backups failed",
             ),
+            unconfirmed: gauge(
+                "quorate_backup_unconfirmed",
+                "Whether earlier backups are left alone, because the cluster may be a clone",
+            ),
             latest: Arc::default(),
         }
     }
@@ -56,6 +61,11 @@ impl BackupMetrics {
     /// Records the outcome of an attempt.
     pub fn attempted<T, E>(&self, outcome: &Result<T, E>) {
         self.failing.set(outcome.is_err().into());
+    }
+
+    /// Records whether the cluster may be a clone.
+    pub fn set_unconfirmed(&self, is_unconfirmed: bool) {
+        self.unconfirmed.set(is_unconfirmed.into());
     }
 
     pub(super) fn look_up(&self) {

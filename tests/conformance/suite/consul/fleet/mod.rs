@@ -4,6 +4,7 @@ mod agents;
 mod certificates;
 mod moves;
 mod protection;
+mod refused_starts;
 mod second_cluster;
 mod servers;
 mod tls_commands;
@@ -71,6 +72,10 @@ impl Host {
 
     /// Kills it if it runs.
     pub(super) fn restart(&mut self) {
+        self.restart_with_flags(&[]);
+    }
+
+    fn restart_with_flags(&mut self, further: &[&str]) {
         let http = self.client.address.rsplit(':').next().unwrap();
         let flags = format!(
             "consul agent -node {} -data-dir data -bind 127.0.0.1 -config-file settings.hcl -serf-lan-port -1 \
@@ -80,7 +85,7 @@ impl Host {
             self.peer_port
         );
         let mut command = self.program.as_deref().map_or_else(quorate, testkit::process::program);
-        command.args(flags.split(' ')).current_dir(self.server.directory());
+        command.args(flags.split(' ')).args(further).current_dir(self.server.directory());
         self.server.spawn(&mut command);
     }
 

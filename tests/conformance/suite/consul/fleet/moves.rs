@@ -28,6 +28,16 @@ async fn until_written(host: &Host, path: &str) {
     until("a write", async || host.client.status("PUT", path, "v").await == 200).await;
 }
 
+/// They have crashed and moved, and the third server cannot answer them.
+async fn vouch_for(servers: &[Host]) {
+    for server in servers {
+        server.until_logged("quorate copy vouch").await;
+        let mut vouch = quorate();
+        vouch.args(["copy", "vouch", "--data-dir"]).arg(server.path("data"));
+        assert_eq!(run(vouch).await.status, Some(0));
+    }
+}
+
 /// Gives each server the address of the next.
 fn rotate([first, second, third]: &mut [Host; 3]) {
     swap(&mut first.peer_port, &mut second.peer_port);
@@ -103,6 +113,7 @@ async fn a_majority_serves_also_at_the_address_of_the_absent_server() {
     renumber(&mut servers);
     servers[1].peer_port = of_absent;
     start_all(&mut servers[..2], "");
+    vouch_for(&servers[..2]).await;
     until_settled(&servers[..2]).await;
 
     let settings = format!("{EXPECT_THREE}{}", servers[0].join());
@@ -118,6 +129,7 @@ async fn an_empty_server_does_not_take_the_id_of_a_server_that_has_moved() {
     rotate(&mut servers);
     std::fs::remove_dir_all(servers[2].path("data")).unwrap();
     start_all(&mut servers, "");
+    vouch_for(&servers[..2]).await;
     until_settled(&servers).await;
     servers[0].until_voters(&servers.each_ref()).await;
 }

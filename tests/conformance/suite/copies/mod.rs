@@ -1,0 +1,331 @@
+//! Copied and rolled-back disks. Each case runs for etcd and Consul, with and without TLS.
+
+mod machine;
+
+use std::collections::BTreeSet;
+use std::net::TcpListener;
+use std::path::Path;
+
+use testkit::process::until;
+
+use self::machine::{Kind, Machine};
+
+const KINDS: [Kind; 4] = [Kind::Etcd, Kind::EtcdWithTls, Kind::Consul, Kind::ConsulWithTls];
+const VOUCH: &str = "quorate copy vouch";
+
+/// Starts the machines, and waits until all vote and have the key `early`.
+async fn found(mut machines: [Machine; 3]) -> [Machine; 3] {
+    machines.iter_mut().for_each(Machine::start);
+    for machine in &machines {
+        machine.server.until_logged("voters=3 learners=0 joint=false recorded=3").await;
+    }
+    for machine in &machines {
+        machine.write("early").await;
+    }
+    machines
+}
+
+fn kill_all(machines: &mut [Machine]) {
+    machines.iter_mut().for_each(|machine| machine.server.kill());
+}
+
+/// Machines at other addresses, with copies of the disks.
+fn clone_of(kind: Kind, originals: &mut [Machine; 3]) -> [Machine; 3] {
+    let copies = Machine::three(kind);
+    copies.iter().zip(originals).for_each(|(copy, original)| copy.load(&original.image()));
+    copies
+}
+
+async fn assert_exits_as_copy(copy: &mut Machine) {
+    assert_eq!(copy.server.ended().await, Some(1));
+    copy.server.until_logged("quorate copy separate").await;
+}
+
+async fn staging(kind: Kind) {
+    let mut production = found(Machine::three(kind)).await;
+    let mut staging = clone_of(kind, &mut production);
+    staging.iter_mut().for_each(Machine::start);
+    for (copy, original) in staging.iter_mut().zip(&production) {
+        assert_exits_as_copy(copy).await;
+        original.write("production").await;
+        assert!(!original.server.log().contains("outdated copy"));
+    }
+
+    // Not even while its original restarts does a copy take its place.
+    production[0].server.kill();
+    staging[0].start();
+    assert_exits_as_copy(&mut staging[0]).await;
+
+    kill_all(&mut production);
+    let former = production
+        .each_ref()
+        .map(|machine| TcpListener::bind(("127.0.0.1", machine.peer_port)).unwrap());
+    // The two without data come first, and must not found a cluster.
+    for copy in staging.iter_mut().rev() {
+        copy.decide(&format!(
+            "separate --name={} --initial-cluster={}",
+            copy.server.name(),
+            copy.list()
+        ))
+        .await;
+        copy.start();
+    }
+    for copy in &staging {
+        assert!(copy.has("early").await && !copy.has("production").await);
+        let is_complete =
+            |line: &str| line.contains("version=4294967") && line.contains("voters=3");
+        until("three voters", async || copy.server.log().lines().any(is_complete)).await;
+    }
+    staging[0].server.kill();
+    staging[1].write("staging").await;
+    for listener in former {
+        listener.set_nonblocking(true).unwrap();
+        assert!(listener.accept().is_err(), "the original was called");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn separated_servers_never_join_the_cluster_in_their_old_settings() {
+    let mut production = found(Machine::three(Kind::Consul)).await;
+    let mut staging = clone_of(Kind::Consul, &mut production);
+    for copy in staging.iter_mut().rev() {
+        // The second list corrects the first.
+        for list in [production[0].list(), copy.list()] {
+            copy.decide(&format!(
+                "separate --name={} --initial-cluster={list}",
+                copy.server.name()
+            ))
+            .await;
+        }
+        copy.listed = production[0].listed;
+        copy.start();
+    }
+    for copy in &staging {
+        copy.write("staging").await;
+    }
+    for original in &production {
+        assert!(!original.has("staging").await);
+    }
+}
+
+/// Only the first two have the key `acknowledged`. All are down, and the image of the first lacks it.
+async fn after_missed_write(kind: Kind) -> ([Machine; 3], testkit::DiskImage) {
+    let mut machines = found(Machine::three(kind)).await;
+    let image = machines[0].image();
+    machines[2].server.kill();
+    machines[1].write("acknowledged").await;
+    // This stores the commit index of the write before.
+    machines[1].write("later").await;
+    kill_all(&mut machines);
+    (machines, image)
+}
+
+async fn assert_waits_for_the_write([outdated, intact, lagging]: &mut [Machine; 3]) {
+    outdated.start();
+    lagging.start();
+    outdated.until_doctor_says(VOUCH).await;
+    outdated.server.until_logged(VOUCH).await;
+    assert_eq!(lagging.look_for("acknowledged").await, None);
+    intact.start();
+    outdated.until_trusted().await;
+    intact.server.kill();
+    assert!(lagging.has("acknowledged").await && outdated.has("acknowledged").await);
+}
+
+async fn outdated_copy(kind: Kind) {
+    let (mut machines, image) = after_missed_write(kind).await;
+    machines[0].load(&image);
+    assert_waits_for_the_write(&mut machines).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_flag_prevents_the_loss_by_a_rollback() {
+    for kind in KINDS {
+        let (mut machines, image) = after_missed_write(kind).await;
+        image.roll_back();
+        machines[0].flags.push("--doubt-every-start".to_owned());
+        assert_waits_for_the_write(&mut machines).await;
+    }
+}
+
+async fn assert_reports_the_loss([_, intact, lagging]: &mut [Machine; 3]) {
+    lagging.start();
+    lagging.write("other").await;
+    intact.start();
+    lagging.until_doctor_says("CORRUPT").await;
+    let kept = std::fs::read_to_string(intact.server.data_directory().join("lost-writes")).unwrap();
+    assert!(kept.trim_end().split(" and ").all(|path| Path::new(path).is_dir()), "{kept}");
+    assert!(lagging.server.log().contains("met a fork"));
+}
+
+async fn rollback(kind: Kind) {
+    let (mut machines, image) = after_missed_write(kind).await;
+    image.roll_back();
+    machines[0].start();
+    assert_reports_the_loss(&mut machines).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn vouching_for_an_outdated_copy_raises_the_alarm() {
+    for kind in KINDS {
+        let (mut machines, image) = after_missed_write(kind).await;
+        machines[0].load(&image);
+        assert!(machines[0].copy_command("vouch").await.stderr.contains("start it first"));
+        machines[0].start();
+        machines[0].until_doctor_says(VOUCH).await;
+        machines[0].decide("vouch").await;
+        assert_reports_the_loss(&mut machines).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn two_copies_elect_no_leader_while_the_originals_pause() {
+    for kind in KINDS {
+        let mut originals = found(Machine::three(kind)).await;
+        let mut copies = clone_of(kind, &mut originals);
+        originals[0].write("acknowledged").await;
+        originals.iter_mut().for_each(|original| original.server.running().pause());
+        copies[..2].iter_mut().for_each(Machine::start);
+        copies[0].server.until_logged(VOUCH).await;
+        assert_eq!(copies[0].look_for("acknowledged").await, None);
+        originals.iter_mut().for_each(|original| original.server.running().resume());
+        for (copy, original) in copies[..2].iter_mut().zip(&originals) {
+            assert_exits_as_copy(copy).await;
+            assert!(original.has("acknowledged").await);
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_rolling_move_needs_no_operator_and_outdates_the_old_disks() {
+    for kind in KINDS {
+        let mut machines = found(Machine::three(kind)).await;
+        let old_disk = |machine: &Machine| machine.server.directory().join("old");
+        for machine in &mut machines {
+            let image = machine.image();
+            machine.write("during").await;
+            machine.server.kill();
+            std::fs::rename(machine.server.data_directory(), old_disk(machine)).unwrap();
+            machine.load(&image);
+            machine.start();
+            machine.until_trusted().await;
+        }
+        // A power cut, after which one member stays down.
+        kill_all(&mut machines);
+        machines[..2].iter_mut().for_each(Machine::start);
+        machines[0].write("acknowledged").await;
+        kill_all(&mut machines);
+        // The old disk shows no sign of a copy. Only its peers know.
+        let data = machines[0].server.data_directory();
+        std::fs::remove_dir_all(&data).unwrap();
+        std::fs::rename(old_disk(&machines[0]), data).unwrap();
+        assert_waits_for_the_write(&mut machines).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_whole_cluster_moves_but_keeps_earlier_backups_until_it_is_confirmed() {
+    for kind in KINDS {
+        let (mut machines, target) = (Machine::three(kind), tempfile::tempdir().unwrap());
+        let backups = || {
+            let files = std::fs::read_dir(&target).unwrap().map(|file| file.unwrap().path());
+            BTreeSet::from_iter(
+                files.filter(|path| path.extension().is_some_and(|end| end == "sha256")),
+            )
+        };
+        machines.iter_mut().for_each(|machine| machine.back_up_to(target.path()));
+        let mut machines = found(machines).await;
+        until("a backup", async || !backups().is_empty()).await;
+        let images = machines.each_mut().map(Machine::image);
+        kill_all(&mut machines);
+        let earlier = backups();
+        for (machine, image) in machines.iter_mut().zip(&images) {
+            machine.load(image);
+            machine.start();
+        }
+        assert!(machines[0].has("early").await);
+        let mut seen = earlier.clone();
+        until("further backups", async || {
+            seen.extend(backups());
+            seen.len() >= earlier.len() + 3
+        })
+        .await;
+        assert!(earlier.is_subset(&backups()));
+        machines[1].until_doctor_says("quorate copy confirm").await;
+        machines[1].decide("confirm").await;
+        until("the earlier backups to expire", async || earlier.is_disjoint(&backups())).await;
+    }
+}
+
+#[tokio::test]
+async fn staging_copies_exit_until_they_are_separated() {
+    staging(Kind::Etcd).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn staging_with_tls_and_consul() {
+    for &kind in &KINDS[1..] {
+        staging(kind).await;
+    }
+}
+
+#[tokio::test]
+async fn an_outdated_copy_waits_for_the_member_with_the_write() {
+    outdated_copy(Kind::Etcd).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn outdated_copy_with_tls_and_consul() {
+    for &kind in &KINDS[1..] {
+        outdated_copy(kind).await;
+    }
+}
+
+#[tokio::test]
+async fn a_rollback_without_evidence_raises_the_alarm() {
+    rollback(Kind::Etcd).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn rollback_with_tls_and_consul() {
+    for &kind in &KINDS[1..] {
+        rollback(kind).await;
+    }
+}
+
+#[tokio::test]
+async fn the_commands_name_what_is_wrong() {
+    let [mut machine, ..] = Machine::three(Kind::Etcd);
+    let refuses = async |machine: &Machine, words: &str, expected: &str| {
+        let ended = machine.copy_command(words).await;
+        assert!(
+            ended.status == Some(1) && ended.stderr.contains(expected),
+            "{words}: {}",
+            ended.stderr
+        );
+    };
+    let separate = |list: &str| format!("separate --name=a --initial-cluster={list}");
+    refuses(&machine, "vouch", "has no file `mark`").await;
+    refuses(&machine, &separate("a=http://a:1"), "has no data").await;
+    machine.start();
+    machine.server.until_logged("role changed").await;
+    for (words, expected) in [
+        ("confirm".to_owned(), "does not wait"),
+        (separate("http://a:1"), "must be NAME=URL"),
+        (separate("a=http://a:1,b=http://a:1"), "twice"),
+        (separate("b=http://b:1"), "check --name"),
+        (separate("a=http://a:1"), "in use"),
+        (separate("b=http://b:1,a=http://a:1"), "in use"),
+    ] {
+        refuses(&machine, &words, expected).await;
+    }
+}

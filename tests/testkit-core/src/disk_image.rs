@@ -1,0 +1,56 @@
+//! Copies of a data directory, as operators make them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The content of a data directory at one moment.
+pub struct DiskImage {
+    original: PathBuf,
+    image: PathBuf,
+}
+
+impl DiskImage {
+    /// Keeps the image beside the directory, whose process must be stopped or paused.
+    pub fn take(directory: &Path) -> Self {
+        let (original, image) = (directory.to_owned(), directory.with_extension("image"));
+        let _ = fs::remove_dir_all(&image);
+        copy_content(&original, &image);
+        // A process replaces its mark, and never changes it. So a link keeps content and identity.
+        if fs::remove_file(image.join("mark")).is_ok() {
+            fs::hard_link(original.join("mark"), image.join("mark")).expect("a link");
+        }
+        Self { original, image }
+    }
+
+    /// Replaces a directory by new files, as `cp` and `rsync` do.
+    pub fn copy_to(&self, directory: &Path) {
+        let _ = fs::remove_dir_all(directory);
+        copy_content(&self.image, directory);
+    }
+
+    /// Resets the original without evidence, as the snapshot of a virtual machine does.
+    pub fn roll_back(self) {
+        let log = self.original.join("log");
+        let entries = [&self.original, &log].map(|path| fs::read_dir(path).expect("a directory"));
+        for path in entries.into_iter().flatten().map(|entry| entry.expect("an entry").path()) {
+            if path != log {
+                fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).expect("removed");
+            }
+        }
+        // Earlier releases have none.
+        let _ = fs::rename(self.image.join("mark"), self.original.join("mark"));
+        copy_content(&self.image, &self.original);
+    }
+}
+
+impl Drop for DiskImage {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.image);
+    }
+}
+
+fn copy_content(from: &Path, to: &Path) {
+    let status = Command::new("cp").arg("-Rp").arg(from.join(".")).arg(to).status();
+    assert!(status.expect("cp runs").success(), "cannot copy {}", from.display());
+}
