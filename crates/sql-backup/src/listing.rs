@@ -70,6 +70,9 @@ impl Listing {
     pub(crate) fn series(&self, named: Option<&str>, preferred: Option<Series>) -> Result<Series> {
         let mut newest = BTreeMap::new();
         newest.extend(self.0.keys().map(|name| (name.series, name.at)));
+        // An interim series may be this cluster's or a clone's, and only the operator knows which.
+        let preferred = preferred
+            .filter(|own| !own.is_interim() && newest.get(&own.interim()) < newest.get(own));
         let found = newest.keys().copied().find(|series| match named {
             Some(named) => series.to_string() == named,
             None => newest.len() == 1 || preferred == Some(*series),
@@ -182,6 +185,17 @@ mod tests {
         }
         assert!(expired(Retention::All).is_empty());
         assert_eq!(listing().unfinished(OWN), [name(50, 60)]);
+    }
+
+    #[test]
+    fn an_interim_series_needs_a_choice_until_the_own_has_a_later_backup() {
+        let interim = Name { series: OWN.interim(), ..name(20, 20) };
+        let chosen =
+            |at, own| Listing::of(files(&[name(at, at), interim])).series(None, Some(own)).ok();
+        assert_eq!(
+            [chosen(10, OWN), chosen(10, OWN.interim()), chosen(30, OWN)],
+            [None, None, Some(OWN)]
+        );
     }
 
     #[test]

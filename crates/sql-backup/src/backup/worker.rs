@@ -40,7 +40,9 @@ pub(super) struct Worker<'a> {
 pub(crate) async fn help(site: Arc<Site>) {
     loop {
         site.sleep(IDLE_MS).await;
-        if let Ok(Some(run)) = Run::read(&site.store).await {
+        if let Ok(Some(run)) = Run::read(&site.store).await
+            && !run.full.series.is_interim()
+        {
             tokio::select! {
                 biased;
                 () = until_ended(&site, run.full.at, IDLE_MS) => {}

@@ -58,8 +58,16 @@ impl Series {
     /// must not take the clone's backups for their own.
     pub(crate) fn written_by(node: &Node) -> Self {
         let own = Self::of(&node.roster());
-        let offset = if node.runtime().may_be_clone() { UNCONFIRMED } else { 0 };
-        Self { number: own.number + offset, ..own }
+        if node.runtime().may_be_clone() { own.interim() } else { own }
+    }
+
+    /// The series that stands in for this one while its cluster is unconfirmed.
+    pub(crate) fn interim(self) -> Self {
+        Self { number: self.number + UNCONFIRMED, ..self }
+    }
+
+    pub(crate) fn is_interim(self) -> bool {
+        self.number > UNCONFIRMED
     }
 
     /// Whether the cluster may delete earlier backups of this series, and continue interrupted ones.
