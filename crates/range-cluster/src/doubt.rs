@@ -1,10 +1,11 @@
 //! Ends the doubt of a node whose disk may be an outdated copy.
 //!
-//! Each replica asks its own peers. Two questions need a *census* of all nodes instead:
+//! Each replica asks its own peers. Three questions need a *census* of all nodes instead:
 //!
 //! - Has this node forgotten a replica, or its tombstone? Until no other replica names such a one, a
 //!   snapshot could create it again without its votes.
 //! - Does a replica wait for a member that has no data, and so never answers?
+//! - Has the range of a replica without peers gained some?
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use quorate_founding::mark::Epoch;
-use quorate_range_host::{DoubtedReplica, RangeStatus, Request};
+use quorate_range_host::{DoubtedReplica, HostError, RangeStatus, Request};
 use quorate_range_placement::recovery::Survivor;
 use quorate_range_placement::{Descriptor, NodeNumber, RangeId, ReplicaId};
 
@@ -24,6 +25,8 @@ use crate::shared::{Order, Shared};
 /// Milliseconds between two looks at the replicas. They double while none makes progress.
 const PAUSE_MS_MIN: u64 = 100;
 const PAUSE_MS_MAX: u64 = 2000;
+/// With more unmatched replicas, the next census compares all again.
+const UNMATCHED_MAX: usize = 256;
 /// The bits of a boot that come from the epoch of its directory.
 const EPOCH_MASK: u64 = (1 << 20) - 1;
 
@@ -34,6 +37,8 @@ pub struct Doubt {
     pub replicas: usize,
     /// The nodes that it needs, and that do not answer.
     pub silent: Vec<NodeNumber>,
+    /// A range in which it differs from another node, after all its replicas have caught up.
+    pub unmatched: Option<RangeId>,
     is_vouched_for: bool,
     /// The nodes that a recovery gives up. The roster may need this node's vote to exclude them.
     pub(crate) lost: BTreeSet<NodeNumber>,
@@ -98,9 +103,14 @@ impl Holder {
         self.replicas.contains_key(&range.id) || self.at_start_of(range).is_some()
     }
 
+    fn has_later_members(&self, doubted: &DoubtedReplica) -> bool {
+        let own = self.replicas.get(&doubted.descriptor.id);
+        own.is_some_and(|own| own.configuration > doubted.configuration)
+    }
+
     fn is_ahead_of(&self, doubted: &DoubtedReplica) -> bool {
         let range = &doubted.descriptor;
-        self.replicas.get(&range.id).is_some_and(|held| held.configuration > doubted.configuration)
+        self.has_later_members(doubted)
             || self.at_start_of(range).is_some_and(|other| other.has_absorbed(range))
     }
 }
@@ -119,10 +129,24 @@ impl Census {
         doubted.unheard.iter().filter(is_empty).map(|&member| (range.id, member)).collect()
     }
 
-    /// Whether the node has each replica that another expects of it. A replica of another generation
+    /// Decides on a held replica. If its range was merged away, it waits for its removal.
+    fn judge(&self, lone: &DoubtedReplica) -> Option<Order> {
+        let range = lone.descriptor.id;
+        if self.holders.values().any(|holder| holder.has_later_members(lone)) {
+            return Some(Order::Fail(HostError::Outgrown(range)));
+        }
+        let is_latest = !self.holders.values().any(|holder| holder.is_ahead_of(lone));
+        is_latest.then_some(Order::Host(Request::Release(range)))
+    }
+
+    /// The replicas that expect one of this node which it lacks. A replica of another generation
     /// may stand for further ones, by its splits.
-    fn is_matched_by(&self, own: NodeNumber, local: &BTreeMap<RangeId, RangeStatus>) -> bool {
-        self.holders.values().flat_map(|holder| holder.replicas.values()).all(|other| {
+    fn unmatched(
+        &self,
+        own: NodeNumber,
+        local: &BTreeMap<RangeId, RangeStatus>,
+    ) -> Vec<Arc<Descriptor>> {
+        let is_matched = |other: &Survivor| {
             let range = &other.descriptor;
             let held = local.get(&range.id).map(|status| &status.descriptor);
             let held = held.filter(|held| held.generation == range.generation);
@@ -130,13 +154,16 @@ impl Census {
             named
                 .filter(|id| id.node == own)
                 .all(|id| held.is_some_and(|held| held.replicas.contains(id)))
-        })
+        };
+        let all = self.holders.values().flat_map(|holder| holder.replicas.values());
+        all.filter(|other| !is_matched(other)).map(|other| Arc::clone(&other.descriptor)).collect()
     }
 }
 
 impl Shared {
     pub(crate) async fn resolve_doubt(self: Arc<Self>) {
         let (mut pause_ms, mut remaining) = (PAUSE_MS_MIN, usize::MAX);
+        let mut open = None;
         loop {
             self.runtime.sleep(pause_ms).await;
             let Ok(doubted) = self.request(Request::Doubts).await else { return };
@@ -144,18 +171,42 @@ impl Shared {
             self.show_doubt(doubted.len());
             pause_ms = if has_progressed { PAUSE_MS_MIN } else { PAUSE_MS_MAX.min(2 * pause_ms) };
             if doubted.is_empty() {
-                if self.try_to_end_doubt().await == Some(true) {
+                if self.try_to_end_doubt(&mut open).await == Some(true) {
                     self.learn().doubt = None;
                     return self.order(Order::Report(Report::Trusted));
                 }
-            } else if !has_progressed
-                && doubted.iter().any(|replica| !replica.unheard.is_empty())
+            } else if doubted
+                .iter()
+                .any(|replica| replica.is_held || !has_progressed && !replica.unheard.is_empty())
                 && let Some(census) = self.census().await
             {
                 let empty = doubted.iter().flat_map(|replica| census.empty_members(replica));
                 self.order(Order::Host(Request::Waive(empty.collect())));
+                if self.judge_held(&doubted, &census).await == Some(true) {
+                    // The splits that they replay are held in turn.
+                    pause_ms = PAUSE_MS_MIN;
+                }
             }
         }
+    }
+
+    /// Returns whether it has decided on any replica.
+    async fn judge_held(
+        self: &Arc<Self>,
+        doubted: &[DoubtedReplica],
+        first: &Census,
+    ) -> Option<bool> {
+        doubted.iter().find(|replica| replica.is_held)?;
+        // One census can miss a range that is moving.
+        let second = self.census().await?;
+        let held = doubted.iter().filter(|replica| replica.is_held);
+        let orders = Vec::from_iter(held.filter_map(|replica| match first.judge(replica)? {
+            failure @ Order::Fail(_) => Some(failure),
+            _ => second.judge(replica),
+        }));
+        let has_decided = !orders.is_empty();
+        orders.into_iter().for_each(|order| self.order(order));
+        Some(has_decided)
     }
 
     fn show_doubt(&self, replicas: usize) {
@@ -163,17 +214,36 @@ impl Shared {
         let members = known.roster.members().map(|node| node.number);
         let mut silent = Vec::from_iter(members.filter(|&node| !known.reaches(node)));
         if let Some(doubt) = &mut known.doubt {
+            // A recovery may have failed because the node has returned.
+            doubt.lost.retain(|node| silent.contains(node));
             silent.retain(|node| !doubt.lost.contains(node));
             (doubt.replicas, doubt.silent) = (replicas, silent);
         }
     }
 
-    async fn try_to_end_doubt(self: &Arc<Self>) -> Option<bool> {
+    /// `open` has the ranges whose keys have not matched yet; `None` stands for all. In a busy cluster,
+    /// there may be no moment at which all match.
+    async fn try_to_end_doubt(
+        self: &Arc<Self>,
+        open: &mut Option<Vec<Arc<Descriptor>>>,
+    ) -> Option<bool> {
+        let mut unmatched = Vec::new();
         // Nodes answer at different moments, so one census can miss a range that is moving.
         for _ in 0..2 {
             let census = self.census().await?;
             let local = self.known().replicas.clone();
-            census.is_matched_by(self.process.node, &local).then_some(())?;
+            unmatched.extend(census.unmatched(self.process.node, &local));
+        }
+        if let Some(open) = open {
+            unmatched.retain(|range| {
+                open.iter()
+                    .any(|earlier| earlier.id == range.id || earlier.span.overlaps(&range.span))
+            });
+        }
+        self.learn().doubt.as_mut()?.unmatched = unmatched.first().map(|range| range.id);
+        if !unmatched.is_empty() {
+            *open = (unmatched.len() <= UNMATCHED_MAX).then_some(unmatched);
+            return None;
         }
         // A crash must not bring back a replica that was removed while it was doubted.
         self.request(Request::Flush).await.ok()?;

@@ -91,6 +91,9 @@ impl Shared {
                     break;
                 }
                 add_losses(&mut losses, now.losses);
+                if !findings.is_fenced {
+                    self.announce_losses(&findings).await;
+                }
                 let has_begun = self.is_recovering() && excludes_all(&self.roster(), lost);
                 if !is_system_lost && !has_begun {
                     // The next round repeats it, if the system range is still electing its leader.
@@ -108,6 +111,16 @@ impl Shared {
             self.change_system(system::Command::EndRecovery).await?;
         }
         Ok(losses)
+    }
+
+    /// A doubtful survivor waits for the lost nodes, and other doubtful ones wait for it. No release
+    /// forces a range to version 0.
+    async fn announce_losses(self: &Arc<Self>, findings: &Findings) {
+        let recovery = findings.recovery.clone();
+        let notice = Treatment::Force { range: RangeId::SYSTEM, version: 0, recovery };
+        for &node in findings.inventories.keys() {
+            self.ask(node, Question::Treat(notice.clone().into()), PAGE_MS_MAX).await;
+        }
     }
 
     fn is_recovering(&self) -> bool {

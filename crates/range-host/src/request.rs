@@ -56,6 +56,8 @@ pub enum Request {
     Waive(Vec<(RangeId, ReplicaId)>),
     /// Lets them continue with the answers of a quorum. **Acknowledged writes may be lost.**
     Vouch,
+    /// Lets a held replica run, because no other node has a later one of its range.
+    Release(RangeId),
     /// Trusts all later replicas. Answers false, and does nothing, while any is doubted.
     EndDoubt(Reply<bool>),
 }

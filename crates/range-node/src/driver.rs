@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use quorate_founding::mark::Epoch;
 use quorate_net::rate_limit::RateLimit;
 use quorate_range_cluster::{Access, Arrival, HostError, Input, Report};
 use quorate_range_placement::NodeNumber;
@@ -124,7 +125,7 @@ impl Driver {
             shared.learn(&roster);
         }
         if news.reports.iter().any(|report| matches!(report, Report::Trusted)) {
-            shared.mark().edit(|mark| mark.is_doubtful = false);
+            shared.mark().end_doubt();
         }
         news.reports.iter().for_each(|report| self.report(report));
     }
@@ -204,12 +205,13 @@ impl Driver {
         if old.is_some_and(|old| old.run != link.run && old.silent_ticks <= LIVE_TICKS_MAX) {
             return warn_of_second_process(node);
         }
-        if let Some(claims) = &link.wire.claims {
-            if claims.is_replaced() {
-                return;
-            }
-            self.inputs.push(Input::Admitted(node, claims.epoch));
-        }
+        let epoch = match &link.wire.claims {
+            Some(claims) if claims.is_replaced() => return,
+            Some(claims) => claims.epoch,
+            // The node may have gone back to 0.4.0, whose boots show no epoch.
+            None => Epoch::default(),
+        };
+        self.inputs.push(Input::Admitted(node, epoch));
         self.have_links_changed = true;
         if self.links.insert(node, link).is_some() {
             self.inputs.push(Input::Disconnected(node));

@@ -58,7 +58,8 @@ pub(crate) enum NodeError {
     HeldBack(&'static str),
     #[error(
         "this node already runs at {0}, on a copy of this directory. To make a cluster of its own from \
-         a copy, run `quorate sql separate` (docs/sql/copies.md)"
+         a copy, run `quorate sql separate`. To let this directory replace the other, stop that for \
+         good and run `quorate copy vouch` (docs/sql/copies.md)"
     )]
     Copy(String),
     #[error(transparent)]

@@ -30,7 +30,7 @@ const RECALL_ON_NETWORK: Duration = hello::TIMEOUT.saturating_add(Duration::from
 /// it has only lost its disk. Then its former peers dial it.
 pub(crate) async fn begin_alone(shared: &Arc<Shared>) -> Result<(), NodeError> {
     let own = shared.profile();
-    let patience = if own.address.is_loopback() { RECALL_ON_LOOPBACK } else { RECALL_ON_NETWORK };
+    let patience = recall_patience(&own.address);
     let stage = match timeout(patience, shared.until(|state| state.recall.clone())).await {
         Ok(Recall { cluster, .. }) => {
             tracing::warn!(
@@ -48,6 +48,18 @@ pub(crate) async fn begin_alone(shared: &Arc<Shared>) -> Result<(), NodeError> {
     let file = in_pool(move || writer.directory.write(&file).map(|()| file)).await?;
     shared.adopt(file);
     Ok(())
+}
+
+/// The copy of a cluster's only node may have forgotten later nodes, which then dial it.
+pub(crate) async fn await_forgotten_peers(shared: &Shared) {
+    if shared.mark().read(|mark| mark.is_doubtful) {
+        let grown = shared.until(|state| state.profile.roster()?.members().nth(1).map(|_| ()));
+        let _ = timeout(recall_patience(shared.flags.advertised()), grown).await;
+    }
+}
+
+fn recall_patience(own: &Address) -> Duration {
+    if own.is_loopback() { RECALL_ON_LOOPBACK } else { RECALL_ON_NETWORK }
 }
 
 /// A cluster that has a member at this node's address, although this node does not belong to it.

@@ -126,6 +126,17 @@ impl MetricsPage {
     fn process(&mut self, shared: &Shared, state: &State) {
         let (flags, reasons) = (&shared.flags, health::reasons(state, &*shared.guest));
         self.gauge("ready", "1 if /readyz succeeds, else 0", reasons.is_empty());
+        let (is_doubtful, is_unconfirmed) =
+            state.copies.mark.read(|mark| (mark.is_doubtful, mark.is_unconfirmed));
+        self.gauge(
+            "doubtful",
+            "1 while the directory may be an outdated copy, else 0",
+            is_doubtful,
+        );
+        let help = "1 while the cluster may be a clone, and no backup expires, else 0";
+        self.gauge("unconfirmed", help, is_unconfirmed);
+        let forks = state.node().map_or(0, |node| state.copies.forks(node).len());
+        self.gauge("forked_nodes", "Nodes that have another history than this one", forks);
         let help = "1 while the disk or threads of this node stall, or have just done so, else 0";
         self.gauge("sick", help, state.node().is_some_and(|node| node.sickness().is_some()));
         self.gauge("memory_budget_bytes", "The value of --memory", flags.memory());

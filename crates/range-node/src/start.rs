@@ -68,7 +68,7 @@ pub(crate) async fn run(flags: StartFlags, guest: Arc<dyn Guest>) -> Result<(), 
     // Everything that was acknowledged is durable, so the exit need not wait for the disk.
     let stopped = tokio::spawn(hand_over_after(signal, Arc::clone(&shared)));
     tokio::select! {
-        Err(error) = live(&shared) => return Err(error),
+        Err(error) = live(&shared) => return Err(copies::record_failure(&shared, error).await),
         _ = stopped => {}
     }
     copies::record_stop(&shared).await;
@@ -138,6 +138,7 @@ async fn live(shared: &Arc<Shared>) -> Result<Infallible, NodeError> {
     let Profile { address, standing, .. } = shared.profile();
     if let Standing::Founded(_) = standing {
         peers::greet(shared).await;
+        joining::await_forgotten_peers(shared).await;
     }
     // An outdated copy must not become valid by a start at the new address of its node.
     let is_outdated = matches!(shared.state().file.check(), Err(Exclusion::Outdated { .. }));
@@ -155,6 +156,9 @@ async fn refuse_copy(shared: &Shared) -> Result<(), NodeError> {
     let own = shared.profile();
     let listed = shared.state().file.record().and_then(|record| record.address.parse().ok());
     let address = listed.unwrap_or(own.address);
+    if shared.mark().is_duplicate() {
+        return Err(NodeError::Copy(address.to_string()));
+    }
     match timeout(COPY_TIMEOUT, shared.dialer.call(&address, &Request::Survey)).await {
         Ok(Ok((other, _))) if other.incarnation == own.incarnation && other.run != own.run => {
             Err(NodeError::Copy(address.to_string()))

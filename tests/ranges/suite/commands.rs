@@ -230,12 +230,17 @@ async fn a_silent_connection_is_replaced_but_not_by_a_copy() {
 
     copy.flags.clone_from(&b.flags);
     copy.refuses("on a copy of this directory").await;
+    let directory = copy.data_directory();
+    let vouch = || quorate_net::mark::Decision::Vouch.make(&directory).unwrap();
+    vouch();
     let mut elsewhere = process::program(crate::program());
     elsewhere.args(["start", "--peer-address", &copy.peer, "--http-address", &copy.http]);
     elsewhere.arg("--data-dir").arg(copy.data_directory());
     assert_ended(&process::run(elsewhere).await, 1, "on a copy of this directory");
     // Now the copy cannot see the original, which keeps the connection that it has dialled.
     proxies[1].abort();
+    copy.refuses("quorate copy vouch").await;
+    vouch();
     copy.start();
     a.until_logged("refused a second process of node 2").await;
     assert!(b.has("after").await);

@@ -131,7 +131,7 @@ async fn a_staging_copy_exits_and_production_goes_on(site: Site) {
         until_listed(witness, [&a, &b, &c]).await;
     }
     assert!(!b.latest_log().contains("outdated copy"), "a clean move is no evidence");
-    staging.refuses("quorate sql separate").await;
+    copy_of(&b, &image).refuses("quorate sql separate").await;
     c.kill();
     b.put("later").await;
 }
@@ -143,6 +143,7 @@ async fn an_outdated_copy_waits_for_the_node_with_its_write(site: Site) {
     c.start();
     site.until_diagnosed(&c, VOUCH).await;
     copy.until_logged(VOUCH).await;
+    assert_eq!(copy.metric("doubtful").await, 1);
     a.start();
     copy.until_ready().await;
     assert!(copy.has("late").await && c.has("late").await);
@@ -181,6 +182,7 @@ async fn an_unnoticed_rollback_never_mixes_and_stays_loud(site: Site) {
     a.start();
     site.until_diagnosed(&a, FORK).await;
     c.until_logged(FORK).await;
+    assert_eq!(c.metric("forked_nodes").await, 1);
     assert_ended(&site.run(&c, "doctor").await, 1, FORK);
     assert!(c.has("other").await && !c.has("late").await);
     // The manual's way to choose the intact node.
@@ -233,6 +235,7 @@ async fn a_whole_clone_is_unconfirmed_and_leaves_its_original_alone(site: Site) 
     clones[0].put("staged").await;
     until_listed(&clones[0], clones.each_ref()).await;
     site.until_diagnosed(&clones[0], CONFIRM).await;
+    assert_eq!(clones[0].metric("unconfirmed").await, 1);
     Decision::Confirm.make(&clones[1].data_directory()).unwrap();
     until("the confirmation", async || {
         !site.run(&clones[0], "doctor").await.stdout.contains(CONFIRM)
@@ -285,6 +288,7 @@ async fn one_separated_copy_recovers_beside_its_original(site: Site) {
     assert_ended(&separate(&copy).await, 0, "is now node 1");
     copy.start();
     copy.until_health(503, "no quorum").await;
+    site.until_diagnosed(&copy, "--reuse-addresses").await;
     assert_ended(&site.run(&copy, "recover 2 3 --accept-data-loss").await, 0, "Recovered");
     copy.put("staged").await;
     assert!(copy.has("kept").await && !b.has("staged").await);
@@ -345,4 +349,27 @@ async fn a_second_cluster_of_one_yields_with_tls() {
     b.start();
     c.start();
     a.until_stopped_for_good("holds a separate cluster of one").await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_copy_from_before_the_cluster_grew_is_replaced() {
+    let [mut a, mut b, mut c] = [Node::new(), Node::new(), Node::new()];
+    a.start();
+    a.put("kept").await;
+    let image = image_of(&mut a);
+    for node in [&mut b, &mut c] {
+        node.flags.push(format!("--join={}", a.peer));
+        node.start();
+        node.until_ready().await;
+    }
+    crate::growth::until_held_by(&b, [1, 2, 3]).await;
+    b.put("late").await;
+    a.kill();
+    image.copy_to(&a.data_directory());
+    a.start();
+    a.until_logged("had only one replica").await;
+    a.until_logged("serving as node 4").await;
+    a.put("later").await;
+    assert!(a.has("late").await && b.has("later").await);
 }

@@ -20,6 +20,11 @@ impl Host {
     pub(super) fn step_touched(&mut self) -> Result<(), HostError> {
         while let Some(group) = self.groups.next_touched() {
             let range = group.descriptor.id;
+            if self.doubts.as_ref().is_some_and(|doubts| doubts.holds(range)) {
+                group.report_status(&mut self.outputs.notices);
+                self.groups.rest(range);
+                continue;
+            }
             group.drop_damaged_entries(self.now);
             let mut actions = group.raft.take_actions();
             let repairs = group.raft.take_repair_actions();

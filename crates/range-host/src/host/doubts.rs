@@ -3,6 +3,9 @@
 //! Such a node may have forgotten whole replicas, and create them again under their old IDs. So the
 //! doubt covers each replica that arrives by a snapshot, and passes to the right half of each split
 //! that a doubted replica replays. It lasts until [`Request::EndDoubt`](crate::Request::EndDoubt).
+//!
+//! A lone replica has no peer to ask, but its range may have grown since. It is *held*: it
+//! hears no peer, and none of its actions is taken, until [`Request::Release`](crate::Request::Release).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,6 +26,8 @@ pub struct DoubtedReplica {
     pub configuration: u64,
     /// The replicas whose answers it awaits.
     pub unheard: Vec<ReplicaId>,
+    /// Whether it knows of no peer, and awaits the word that there is none.
+    pub is_held: bool,
 }
 
 /// Exists as long as the node is doubtful.
@@ -35,10 +40,17 @@ pub(super) struct Doubts {
 #[derive(Default)]
 struct Progress {
     heard_configuration: u64,
+    is_held: bool,
     /// Members that have nothing to tell, and cannot answer.
     waived: BTreeSet<NodeId>,
     /// The end of the log when it was complete again. The original has applied no later split.
     replays_until: Option<LogIndex>,
+}
+
+impl Doubts {
+    pub(super) fn holds(&self, range: RangeId) -> bool {
+        self.replicas.get(&range).is_some_and(|progress| progress.is_held)
+    }
 }
 
 impl Host {
@@ -55,8 +67,9 @@ impl Host {
     /// Call it before the replica's first event. Does nothing unless the node is doubtful.
     pub(super) fn doubt(&mut self, range: RangeId) {
         let Some(doubts) = &mut self.doubts else { return };
-        doubts.replicas.insert(range, Progress::default());
         let group = self.groups.running(range);
+        let is_held = group.node().possible_members().members.keys().eq([&group.node().id()]);
+        doubts.replicas.insert(range, Progress { is_held, ..Progress::default() });
         group.raft.doubt();
         if doubts.is_vouched_for {
             group.raft.repair_event(RepairEvent::Vouched);
@@ -65,6 +78,14 @@ impl Host {
 
     pub(super) fn is_doubted(&self, range: RangeId) -> bool {
         self.doubts.as_ref().is_some_and(|doubts| doubts.replicas.contains_key(&range))
+    }
+
+    pub(super) fn release(&mut self, range: RangeId) {
+        if let Some(progress) = self.progress(range) {
+            progress.is_held = false;
+            self.groups.touch(range);
+            self.wakes.queue.insert(range);
+        }
     }
 
     pub(super) fn has_doubted_replicas(&self) -> bool {
@@ -120,6 +141,7 @@ impl Host {
                 descriptor: Arc::clone(&group.descriptor),
                 configuration: progress.heard_configuration.max(node.configuration().version),
                 unheard: node.unheard_members().iter().map(|member| member.0.into()).collect(),
+                is_held: progress.is_held,
             })
         };
         self.doubts.iter().flat_map(|doubts| &doubts.replicas).filter_map(describe).collect()

@@ -257,6 +257,7 @@ impl Host {
             Request::Create { descriptor, recovery } => self.create(descriptor, recovery),
             Request::Doubts(reply) => drop(reply.send(Ok(self.doubted_replicas()))),
             Request::Waive(members) => self.waive(members),
+            Request::Release(range) => self.release(range),
             Request::Vouch => self.vouch(),
             Request::EndDoubt(reply) => drop(reply.send(Ok(self.end_doubt()))),
         }
@@ -311,6 +312,9 @@ impl Host {
 
     fn deliver(&mut self, envelope: Envelope) {
         let range = RangeId(envelope.group.0);
+        if self.doubts.as_ref().is_some_and(|doubts| doubts.holds(range)) {
+            return;
+        }
         // Otherwise a leader's own heartbeats would keep it awake.
         let is_echo = matches!(envelope.message, quorate_raft::Message::HeartbeatResponse { .. })
             && self.groups.get(range).is_some_and(|group| group.node().term() == envelope.term);

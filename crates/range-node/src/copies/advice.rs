@@ -16,9 +16,9 @@ const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
 /// Each problem continues a sentence that begins with the node's name.
 pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
     let Some(node) = shared.state().node().cloned() else { return Vec::new() };
-    let (directory, roster) = (shared.flags.data_dir.display().to_string(), node.roster());
-    let mut forks = Vec::from_iter(shared.state().copies.forks.iter().copied());
-    forks.retain(|&other| !roster.excludes(other) && node.peer(other).is_none());
+    let directory = shared.flags.data_dir.display().to_string();
+    let copies = shared.state().copies.clone();
+    let forks = copies.forks(&node);
     let mut findings = Vec::new();
     if !forks.is_empty() {
         findings.push(Finding::failure(
@@ -28,7 +28,21 @@ pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
         ));
     }
     if let Some(doubt) = node.doubt() {
-        findings.push(of_doubt(&doubt, &directory));
+        // Nodes with another history run already, and a vouch does not bring them back.
+        if !doubt.silent.iter().any(|other| forks.contains(other)) {
+            findings.push(of_doubt(&doubt, &directory));
+        }
+        let roster = node.roster();
+        let silent = doubt.silent.iter().filter_map(|&other| roster.node(other));
+        let mut addresses = silent.filter_map(|other| other.address.parse().ok());
+        if addresses.any(|address| {
+            shared.dialer.barred.contains(&address) && shared.flags.join.contains(&address)
+        }) {
+            findings.push(Finding::warning(
+                "does not call the addresses in --join that its original had".into(),
+                "if they now lead to the copies, repeat `quorate sql separate` with --reuse-addresses",
+            ));
+        }
     } else if node.runtime().may_be_clone() {
         findings.push(Finding::warning(
             "may belong to a clone, so its backups go into a series of their own, and none expires".into(),
@@ -44,7 +58,10 @@ pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
 
 fn of_doubt(doubt: &Doubt, directory: &str) -> Finding {
     let problem = "may run on an outdated copy of its directory";
-    let ranges = counted(doubt.replicas, "range");
+    let ranges = match (doubt.replicas, doubt.unmatched) {
+        (0, Some(range)) => format!("range {range}"),
+        (count, _) => counted(count, "range"),
+    };
     if doubt.silent.is_empty() {
         let problem = format!("{problem}, and compares it with the other nodes ({ranges} to go)");
         return Finding::warning(problem, "stop no other node yet");

@@ -60,13 +60,21 @@ impl Copies {
                 true => Doubting::Always,
                 false => Doubting::OnEvidence,
             },
-            term: UNKNOWN_TERM,
+            term: if has_served { UNKNOWN_TERM } else { Term(0) },
         })?;
         if has_served {
             set_position(&mark, None);
         }
-        let (outdated_by, is_duplicate, forks, live_runs) = Default::default();
+        let (outdated_by, forks, live_runs) = Default::default();
+        let is_duplicate = mark.is_duplicate();
         Ok(Self { mark, owner: file.incarnation, outdated_by, is_duplicate, forks, live_runs })
+    }
+
+    /// The members that have another history.
+    pub(crate) fn forks(&self, node: &Node) -> Vec<NodeNumber> {
+        let roster = node.roster();
+        let is_apart = |&other: &NodeNumber| !roster.excludes(other) && node.peer(other).is_none();
+        self.forks.iter().copied().filter(is_apart).collect()
     }
 }
 
@@ -113,9 +121,20 @@ pub(crate) async fn maintain(shared: Arc<Shared>, node: Node) {
     tokio::join!(shared.mark().maintain(|| node.vouch()), advice::keep_logging(&shared));
 }
 
-/// Lets the next start take another address without doubt. The core must have stopped.
+/// Lets the next start take another address without doubt. The driver must be dropped, which stops
+/// the core. Lanes may still write, but no peer learns of that.
 pub(crate) async fn record_stop(shared: &Shared) {
     let mark = shared.mark();
     mark.edit(|mark| mark.is_running = false);
     let _ = timeout(STOP_TIMEOUT, in_pool(move || mark.store())).await;
+}
+
+/// Keeps a copy that has met its original from starting again.
+pub(crate) async fn record_failure(shared: &Shared, error: NodeError) -> NodeError {
+    if matches!(error, NodeError::Copy(_)) {
+        let mark = shared.mark();
+        mark.edit(|mark| mark.is_duplicate = true);
+        let _ = timeout(STOP_TIMEOUT, in_pool(move || mark.store())).await;
+    }
+    error
 }

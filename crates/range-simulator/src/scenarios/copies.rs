@@ -197,3 +197,69 @@ fn a_cluster_recovers_from_the_copy_of_one_node() -> Checked {
     assert_eq!(scene.restart_history()?, ["a", "x"]);
     scene.finish()
 }
+
+#[test]
+fn a_cluster_recovers_from_the_copies_of_two_nodes() -> Checked {
+    let (mut scene, _) = Scene::halves(large_log(3), 0)?;
+    scene.settle()?;
+    for node in [N2, N3] {
+        let image = scene.copy_disk(node);
+        scene.restore(image);
+    }
+    scene.lose(&[N1])?;
+    scene.force_recovery()?;
+    assert_eq!(scene.restart_history()?, ["a", "x"]);
+    scene.finish()
+}
+
+fn with_image_of_lone_replica() -> Checked<(Scene, Image)> {
+    let mut scene = Scene::new(3)?;
+    scene.execute(FIRST, removal(N2))?;
+    scene.execute(FIRST, removal(N3))?;
+    scene.put(N1, &["a"])?;
+    scene.run_for(WHILE)?;
+    let image = scene.copy_disk(N1);
+    Ok((scene, image))
+}
+
+#[test]
+fn a_lone_replica_leads_only_after_all_nodes_have_answered() -> Checked {
+    let (mut scene, image) = with_image_of_lone_replica()?;
+    scene.kill(N3);
+    scene.restore(image);
+    scene.run_for(WHILE)?;
+    assert_eq!(scene.leader(FIRST), None);
+    scene.finish()
+}
+
+#[test]
+fn a_lone_replica_whose_range_has_grown_counts_as_damage() -> Checked {
+    let (mut scene, image) = with_image_of_lone_replica()?;
+    for node in [N2, N3] {
+        scene.execute(FIRST, Action::Move { add: Some(node), remove: None })?;
+    }
+    scene.restore(image);
+    let stop = scene.run_for(WHILE).unwrap_err().to_string();
+    assert!(stop.contains("had only one replica"), "{stop}");
+    Ok(())
+}
+
+#[test]
+fn the_doubt_ends_while_ranges_keep_splitting() -> Checked {
+    let mut scene = Scene::new(3)?;
+    let prefixes = b'b'..=b'y';
+    for prefix in prefixes.clone() {
+        scene.split(vec![prefix])?;
+    }
+    scene.run_for(WHILE)?;
+    let image = scene.copy_disk(N2);
+    scene.restore(image);
+    // Node 3 is always behind in one range, but never for long in the same.
+    for prefix in prefixes {
+        scene.stall(N3, Lane::Apply, 400 * MS);
+        scene.split(vec![prefix, b'm'])?;
+        scene.run_for(405 * MS)?;
+    }
+    assert!(!scene.has_doubts());
+    scene.finish()
+}

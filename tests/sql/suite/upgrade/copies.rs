@@ -1,8 +1,10 @@
 //! Copied directories during an upgrade.
 
 use testkit::DiskImage;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
 
-use super::{FILL, program, query, released_cluster, restart};
+use super::{FILL, hold_released_level, program, query, released, released_cluster, restart};
 
 #[tokio::test]
 #[ignore = "needs the released program: cargo xtask sql-upgrade"]
@@ -26,4 +28,56 @@ async fn an_upgraded_node_returns_from_a_copy_among_released_ones() {
     cluster.nodes[2].until_logged("trusted again").await;
     cluster.until_ready().await;
     assert_eq!(query(&cluster, "SELECT count(*) FROM t").await, ["1000"]);
+}
+
+#[tokio::test]
+#[ignore = "needs the released program: cargo xtask sql-upgrade"]
+async fn a_copy_from_before_the_upgrade_waits_for_the_node_with_its_write() {
+    let mut cluster = released_cluster(3).await;
+    cluster.nodes[2].kill();
+    let directory = cluster.nodes[2].data_directory();
+    let image = DiskImage::take(&directory);
+    for index in (0..3).rev() {
+        restart(&mut cluster, index, program()).await;
+    }
+    cluster.nodes[1].stop().await;
+    query(&cluster, FILL).await;
+
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    image.copy_to(&directory);
+    cluster.start_node(1);
+    cluster.start_node(2);
+    cluster.nodes[2].until_logged("waits for node 1").await;
+    cluster.start_node(0);
+    cluster.until_ready().await;
+    assert_eq!(query(&cluster, "SELECT count(*) FROM t").await, ["1000"]);
+}
+
+/// Its connections end with it.
+async fn proxy(listener: TcpListener, target: String) {
+    let mut connections = JoinSet::new();
+    while let Ok((mut near, _)) = listener.accept().await {
+        let Ok(mut far) = TcpStream::connect(&target).await else { continue };
+        connections.spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs the released program: cargo xtask sql-upgrade"]
+async fn a_node_keeps_its_relay_after_an_upgrade_and_after_going_back() {
+    let mut cluster = released_cluster(3).await;
+    // Only node 3 dials node 2, so this address carries one link.
+    let (address, target) = (testkit::process::free_address(), cluster.nodes[1].peer.clone());
+    cluster.nodes[1]
+        .flags
+        .extend([format!("--advertise-address={address}"), hold_released_level()]);
+    for release in [program(), released()] {
+        let listener = TcpListener::bind(&address).await.unwrap();
+        let link = tokio::spawn(proxy(listener, target.clone()));
+        restart(&mut cluster, 1, program()).await;
+        restart(&mut cluster, 2, release).await;
+        link.abort();
+        let has_relay = || cluster.nodes[1].latest_log().contains("node 3 answers only through");
+        sql_tests::cluster::eventually("the relay", async || has_relay()).await;
+    }
 }
