@@ -126,7 +126,9 @@ pub fn run_agent(config: &MemberConfig, links: &Links) -> Result<(), StartError>
 /// It cannot listen, or write to its data directory.
 pub fn find_cluster(config: &MemberConfig, links: &Links) -> Result<Option<Admission>, StartError> {
     let links = &mut links.clone();
-    if let Ok(superseded) = super::superseded(config.directories()) {
+    if let Ok(superseded) = super::superseded(config.directories())
+        && superseded.is_deliberate()
+    {
         // The settings of a separated copy may still name its original.
         links.join_only(superseded.earlier());
         links.never_found();

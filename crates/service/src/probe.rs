@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_node::runtime::{Handle, RepairStatus};
+use quorate_node::runtime::{Condition, Handle};
 use quorate_raft::Status;
 
 use crate::error::ServiceError;
@@ -66,7 +66,9 @@ impl Probe {
     fn is_damaged(&self) -> bool {
         let repair = self.gate.handle().repair_status();
         // A copy that catches up is not damaged.
-        !repair.is_doubtful && repair != RepairStatus::default()
+        (repair.owed.is_some() && !repair.is_doubtful)
+            || !repair.damaged_entries.is_empty()
+            || repair.state != Condition::Intact
     }
 
     /// Reads as a client would.

@@ -367,6 +367,7 @@ async fn a_copy_from_before_the_cluster_grew_is_replaced() {
     b.put("late").await;
     a.kill();
     image.copy_to(&a.data_directory());
+    a.flags.push(format!("--join={},{}", b.peer, c.peer));
     a.start();
     a.until_logged("had only one replica").await;
     a.until_logged("serving as node 4").await;

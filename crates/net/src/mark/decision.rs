@@ -31,7 +31,7 @@ pub enum DecisionError {
     NoMark(PathBuf),
     #[error("no process has run on this copy yet: start it first, since it may need no decision")]
     NotStarted,
-    #[error("this directory does not wait for that decision")]
+    #[error("nothing to do: this directory does not wait for that decision")]
     NotNeeded,
     #[error(transparent)]
     File(#[from] MarkError),

@@ -129,6 +129,15 @@ impl OwnMark {
         self.read(|mark| mark.is_duplicate)
     }
 
+    /// Records that this directory has met its running original. Earlier decisions no longer count.
+    pub fn note_duplicate(&self) {
+        self.edit(|mark| {
+            if !std::mem::replace(&mut mark.is_duplicate, true) {
+                mark.overtake(mark.epoch, random_u64());
+            }
+        });
+    }
+
     /// Records that the member remembers all its promises, unless it has been outdated meanwhile.
     pub fn end_doubt(&self) {
         self.edit(|mark| mark.is_doubtful &= mark.epoch != self.epoch);

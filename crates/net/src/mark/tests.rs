@@ -99,10 +99,11 @@ fn a_decision_holds_for_one_copy_that_awaits_it() {
 
 #[test]
 fn a_duplicate_stays_one_until_an_operator_vouches_for_it() {
-    let directory = used();
+    let directory = copy_of(&used());
     let open = || OwnMark::open(opening(directory.path())).unwrap();
     let refused = open();
-    refused.edit(|mark| mark.is_duplicate = true);
+    Decision::Vouch.make(directory.path()).unwrap();
+    refused.note_duplicate();
     refused.store().unwrap();
     assert!(open().is_duplicate());
     Decision::Vouch.make(directory.path()).unwrap();

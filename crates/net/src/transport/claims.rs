@@ -85,7 +85,7 @@ impl Claims {
         forks.remove(&peer);
         match refusal? {
             Refusal::Duplicate => {
-                self.mark.edit(|mark| mark.is_duplicate = true);
+                self.mark.note_duplicate();
                 Some(Verdict::Duplicate)
             }
             Refusal::Outdated { known } => {

@@ -133,7 +133,7 @@ pub(crate) async fn record_stop(shared: &Shared) {
 pub(crate) async fn record_failure(shared: &Shared, error: NodeError) -> NodeError {
     if matches!(error, NodeError::Copy(_)) {
         let mark = shared.mark();
-        mark.edit(|mark| mark.is_duplicate = true);
+        mark.note_duplicate();
         let _ = timeout(STOP_TIMEOUT, in_pool(move || mark.store())).await;
     }
     error

@@ -4,8 +4,10 @@
 //! list keeps its data, as the only voter, and the others join it without theirs. Each gets a new
 //! incarnation, so the new cluster shares no history and no series of backups with its original.
 
+use quorate_founding::history::History;
 use quorate_net::description::Description;
 use quorate_net::identity::{Incarnation, member_id};
+use quorate_net::transport::StoredHistory;
 use quorate_raft::{Configuration, Member, NodeId, Payload};
 use quorate_wal::{Identity, WalConfig};
 
@@ -44,14 +46,19 @@ impl Separation<'_> {
 
     /// Prepares the copy of any other member.
     pub fn join_first(&self) -> Result<(), SplitError> {
-        let history = HistoryFile::read(self.paths)?;
+        let file = HistoryFile::read(self.paths)?;
+        let joining = |owner| StoredHistory {
+            owner,
+            history: History { is_kept: true, ..History::default() },
+            superseded_by: self.first.peer_urls.clone(),
+        };
         let Some(owner) = self.paths.owner()? else {
             // An operator corrects the list of an earlier run.
-            let earlier = history.stored.as_ref().ok_or_else(|| self.no_data())?;
-            return Ok(history.forbid_founding(earlier.owner, &self.first.peer_urls)?);
+            let earlier = file.stored.as_ref().ok_or_else(|| self.no_data())?;
+            return Ok(file.replace(&joining(earlier.owner))?);
         };
         let _locked = read_log(self.paths, WalConfig::default())?;
-        history.forbid_founding(Incarnation(owner.incarnation), &self.first.peer_urls)?;
+        file.replace(&joining(Incarnation(owner.incarnation)))?;
         Ok(self.paths.clear(OldData::Keep)?)
     }
 

@@ -67,6 +67,11 @@ impl Superseded {
         &self.stored.superseded_by
     }
 
+    /// Whether an operator has named those members, as in a [separation](super::Separation).
+    pub fn is_deliberate(&self) -> bool {
+        self.stored.history.is_kept
+    }
+
     /// Whether its data is still in place.
     pub fn has_data(&self) -> bool {
         self.paths.state().exists() || !matches!(self.paths.owner(), Ok(None))
