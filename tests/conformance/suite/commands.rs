@@ -14,11 +14,12 @@ use testkit::process::{Ended, Process, quorate, run, run_with_input, until};
 use crate::routes::{Caller, base64};
 
 /// Commands that are not clients of a cluster. Other modules test them.
-const NO_CLIENTS: [&str; 11] = [
+const NO_CLIENTS: [&str; 12] = [
     "demo",
     "dev",
     "recover",
     "split",
+    "copy",
     "import",
     "raft-node",
     "completion",
