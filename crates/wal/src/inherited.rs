@@ -19,7 +19,7 @@ const FILES_MAX: usize = 8;
 /// Internal: tracks the entries that a log had at the start of this process.
 pub struct InheritedEntries {
     log: WalReader,
-    /// The last one that has not been replaced.
+    /// The last entry that no leader has replaced.
     last: LogIndex,
 }
 
