@@ -6,5 +6,6 @@ pub mod first_start;
 pub mod history;
 pub mod mark;
 pub mod meeting;
+pub mod recovery;
 #[cfg(test)]
 mod tests;

@@ -227,19 +227,18 @@ impl Recovery {
     /// # Errors
     /// A recovery is unnecessary or unsafe.
     pub fn check(&self, members: &[KnownMember]) -> Result<(), RecoveryError> {
+        let address = |id| {
+            let member = members.iter().find(|member| member.id == id);
+            member.map(|member| Url::list(&member.peer_urls)).unwrap_or_default()
+        };
         self.survivor.check(members).map_err(|refusal| match refusal {
-            Refusal::Silent(member) => {
-                RecoveryError::Silent { id: member.id.0, address: Url::list(&member.peer_urls) }
+            Refusal::Silent(id) => RecoveryError::Silent { id: id.0, address: address(id) },
+            Refusal::RecoveredAlready(id) => {
+                RecoveryError::RecoveredAlready { id: id.0, address: address(id) }
             }
-            Refusal::RecoveredAlready(member) => RecoveryError::RecoveredAlready {
-                id: member.id.0,
-                address: Url::list(&member.peer_urls),
-            },
-            Refusal::BetterSurvivor(member) => RecoveryError::BetterSurvivor {
-                id: member.id.0,
-                address: Url::list(&member.peer_urls),
-            },
-
+            Refusal::BetterSurvivor(id) => {
+                RecoveryError::BetterSurvivor { id: id.0, address: address(id) }
+            }
             Refusal::MajorityIsThere { up, voters } => {
                 RecoveryError::MajorityIsThere { up, voters }
             }

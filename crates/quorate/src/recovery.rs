@@ -7,7 +7,7 @@ use quorate_net::description::Description;
 use quorate_net::transport::Links;
 use quorate_net::url::Url;
 use quorate_raft::{LogIndex, NodeId};
-use quorate_runtime::upkeep::{DryDisk, KnownMember, Refusal, Survivor, replay};
+use quorate_runtime::upkeep::{DryDisk, Refusal, Survivor, replay};
 use thiserror::Error;
 
 use crate::config::{Config, address_of};
@@ -151,8 +151,10 @@ impl<M: StateMachine> Recovery<M> {
         let timers = Timers::new().map_err(StartError::System)?;
         let _entered = timers.runtime().enter();
         let members = block_on(self.survivor.members(&self.links));
-        let address =
-            |member: &KnownMember| member.peer_urls.first().map(address_of).unwrap_or_default();
+        let address = |id| {
+            let member = members.iter().find(|member| member.id == id);
+            member.and_then(|member| member.peer_urls.first()).map(address_of).unwrap_or_default()
+        };
         self.survivor.check(&members).map_err(|refusal| match refusal {
             Refusal::Silent(member) => RecoveryError::Silent(address(member)),
             Refusal::RecoveredAlready(member) => RecoveryError::AlreadyRecovered(address(member)),

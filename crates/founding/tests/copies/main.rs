@@ -1,5 +1,6 @@
-//! Tables for the decisions about copies, forks and witnesses. The simulator combines them.
+//! Tables for the decisions about copies, forks, recoveries and witnesses. The simulator combines them.
 
 mod elections;
 mod mark;
+mod recovery;
 mod witnesses;

@@ -36,7 +36,8 @@ pub use opening::{
     Findings, FoundState, OpenError, OpenedLog, finish_log, is_quarantined, read_log,
 };
 pub use paths::{DataPaths, LOG_DIRECTORY, replace_file};
-pub use recovery::{Answer, KnownMember, Refusal, Survivor, Up, replay};
+pub use quorate_founding::recovery::{Answer, Refusal, Up};
+pub use recovery::{KnownMember, Survivor, replay};
 pub use rejoin::Rejoin;
 pub use repair_news::RepairLog;
 pub use scrub::{Interrupted, Scrubbed, Scrubber, not_now, rest};

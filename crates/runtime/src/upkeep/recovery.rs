@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_disk::RealDisk;
+use quorate_founding::recovery::{Answer, Candidate, Refusal, Reply, Up, answer_of};
 use quorate_net::description::Description;
 use quorate_net::identity::{ClusterId, Incarnation};
 use quorate_net::mark::{Doubting, Opening, OwnMark};
@@ -57,45 +58,6 @@ pub struct KnownMember {
     pub answer: Answer,
 }
 
-/// The answer of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
-    /// Unreachable, or a member of another cluster.
-    None,
-    /// Accepts connections but does not answer.
-    Silence,
-    /// Running. A member that accepts connections, but cannot be asked for lack of the right
-    /// certificates, counts as running with all its data.
-    Up(Up),
-}
-
-/// The state of a running member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Up {
-    /// How many times its cluster was recovered by force.
-    pub recoveries: u64,
-    /// Whether it has never lost its data, and so takes part in elections.
-    pub can_elect: bool,
-}
-
-/// Why the answers of the members forbid a recovery.
-#[derive(Debug)]
-pub enum Refusal<'a> {
-    /// This member may be paused, and could continue later.
-    Silent(&'a KnownMember),
-    /// This member belongs to the group after another recovery.
-    RecoveredAlready(&'a KnownMember),
-    /// Unlike the survivor, this voter has never lost its data.
-    BetterSurvivor(&'a KnownMember),
-    /// Starting the survivor is enough.
-    MajorityIsThere {
-        /// Available voters, including the survivor.
-        up: usize,
-        /// All voters.
-        voters: usize,
-    },
-}
-
 impl Survivor {
     /// Opens the log. `None` if there is none.
     pub fn open(paths: &DataPaths, config: WalConfig) -> Result<Option<Self>, WalError> {
@@ -141,40 +103,13 @@ impl Survivor {
     ///
     /// # Errors
     /// A recovery is unnecessary or unsafe.
-    pub fn check<'a>(&self, members: &'a [KnownMember]) -> Result<(), Refusal<'a>> {
-        let configuration = self.recovered.configuration();
-        let recoveries = configuration.recoveries();
-        let lost_its_data = self.is_reborn();
-        // A member that lost its data has no vote.
-        let own = (!lost_its_data).then_some(NodeId(self.log.identity().member));
-        let mut up: Vec<NodeId> = own.into_iter().collect();
-        for member in members {
-            let state = match member.answer {
-                Answer::None => continue,
-                Answer::Silence => {
-                    return Err(Refusal::Silent(member));
-                }
-                Answer::Up(state) => state,
-            };
-            if state.recoveries > recoveries {
-                return Err(Refusal::RecoveredAlready(member));
-            }
-            if state.can_elect && member.votes && lost_its_data {
-                return Err(Refusal::BetterSurvivor(member));
-            }
-            if state.can_elect {
-                up.push(member.id);
-            }
-        }
-        // A joint configuration needs a majority of both halves.
-        let halves = [&configuration.voters, &configuration.outgoing];
-        let there =
-            halves.map(|half| (up.iter().filter(|id| half.contains(id)).count(), half.len()));
-        if there.iter().all(|&(up, voters)| voters == 0 || up > voters / 2) {
-            let [(up, voters), _] = there;
-            return Err(Refusal::MajorityIsThere { up, voters });
-        }
-        Ok(())
+    pub fn check(&self, members: &[KnownMember]) -> Result<(), Refusal> {
+        let candidate = Candidate {
+            id: NodeId(self.log.identity().member),
+            configuration: self.recovered.configuration(),
+            has_lost_data: self.is_reborn(),
+        };
+        candidate.check(members.iter().map(|member| (member.id, member.answer)))
     }
 
     /// Makes this member the only one of its cluster. Durable when it returns. Call
@@ -258,30 +193,26 @@ fn record_incarnation(forced: &mut Persist, survivor: NodeId, incarnation: u64) 
     }
 }
 
-/// Asks the member at these addresses whether it is running. A timeout at one address takes
-/// precedence over failures at others.
+/// Asks the member at these addresses whether it is running.
 async fn ask(member: NodeId, addresses: Vec<Url>, cluster: ClusterId, links: Links) -> Answer {
     let config =
         TransportConfig { handshake_timeout_ms: ASKING_MS_MAX, ..TransportConfig::default() };
-    let mut answer = Answer::None;
+    let mut replies = Vec::new();
     for address in addresses {
-        match ask_roster(&config, &links, &address).await {
+        replies.push(match ask_roster(&config, &links, &address).await {
             Ok(roster) if roster.cluster == cluster => {
                 let recoveries = roster.configuration.recoveries();
                 let known = roster.configuration.members.get(&member);
                 let lost = known.is_some_and(|known| Incarnation(known.incarnation).is_reborn());
-                return Answer::Up(Up { recoveries, can_elect: !lost });
+                Reply::Up(Up { recoveries, can_elect: !lost })
             }
-            Err(RosterError::Late) => answer = Answer::Silence,
-            Ok(_) | Err(RosterError::Unknown) => {}
-            Err(_) => {
-                if answer == Answer::None && listens_with_tls(&address).await {
-                    answer = Answer::Up(Up { recoveries: 0, can_elect: true });
-                }
-            }
-        }
+            Err(RosterError::Late) => Reply::Timeout,
+            Ok(_) | Err(RosterError::Unknown) => Reply::Absent,
+            Err(_) if listens_with_tls(&address).await => Reply::NeedsCertificates,
+            Err(_) => Reply::Absent,
+        });
     }
-    answer
+    answer_of(replies)
 }
 
 /// Whether a request to this address may have failed only for lack of the right certificates.
@@ -302,9 +233,40 @@ async fn listens_with_tls(address: &Url) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use quorate_founding::elections::Elections;
+    use quorate_net::mark::FoundMark;
+    use quorate_raft::SnapshotMeta;
     use testkit_core::free_port;
 
     use super::*;
+
+    /// The survivor will lead the term of that election, and its mark must not name another leader.
+    #[test]
+    fn a_recovery_forgets_an_election_that_the_survivor_has_only_heard_of() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().to_owned();
+        let paths = DataPaths { log_parent: root.clone(), state_parent: root, state_name: "state" };
+        let identity = Identity { cluster: 1, member: 1, incarnation: 7 };
+        let configuration = Configuration::of_voters([1, 2, 3].map(NodeId));
+        let snapshot = SnapshotMeta { configuration, ..SnapshotMeta::default() };
+        Wal::create(Arc::new(RealDisk), &paths.log(), identity, &snapshot, WalConfig::default())
+            .unwrap();
+        let mark = OwnMark::open(Opening {
+            directory: directory.path(),
+            owner: identity.incarnation,
+            address: "",
+            doubting: Doubting::OnEvidence,
+            term: Term(0),
+        })
+        .unwrap();
+        mark.elected(Term(1), EntryId::default());
+        mark.store().unwrap();
+
+        let survivor = Survivor::open(&paths, WalConfig::default()).unwrap().unwrap();
+        assert_eq!(survivor.force().unwrap().term, Term(1));
+        let found = FoundMark::read(directory.path()).unwrap().unwrap();
+        assert_eq!(found.mark.elections, Elections::default());
+    }
 
     /// A paused member may have more data, so a failure at its next URL must not hide it.
     #[tokio::test]

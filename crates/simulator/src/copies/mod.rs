@@ -10,6 +10,7 @@ mod faults;
 mod oracle;
 mod parcels;
 mod process;
+mod recovery;
 mod stories;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +51,8 @@ pub enum CopyRule {
     Elections,
     /// A clone of a whole cluster stays unconfirmed.
     Confirmation,
+    /// A recovery by force counts a member that it cannot ask as running.
+    RecoveryGuard,
 }
 
 impl CopyRule {
@@ -62,6 +65,7 @@ impl CopyRule {
         ("receiver-epochs", Self::ReceiverEpochs),
         ("elections", Self::Elections),
         ("confirmation", Self::Confirmation),
+        ("recovery-guard", Self::RecoveryGuard),
     ];
 }
 

@@ -6,7 +6,8 @@ use quorate_raft::MemberChange;
 use super::directory::Directory;
 use super::faults::{self, Copies};
 use super::oracle::{self, Promise};
-use super::{Machine, Purpose, World};
+use super::recovery::{self, Certificates};
+use super::{Machine, Power, Purpose, World};
 use crate::checkers::Verdict;
 use crate::violation::Checker;
 
@@ -19,7 +20,11 @@ const POLL_MS: u64 = 200;
 pub(super) fn run(world: &mut World, seed: u64, faults_ms: u64) -> Verdict {
     await_service(world)?;
     match seed % 10 {
-        0 => restarts(world, faults_ms),
+        0 => {
+            needless_recovery(world)?;
+            restarts(world, faults_ms)?;
+            needed_recovery(world)
+        }
         1 => staging(world),
         2 => take_over_address(world).and_then(|()| moves(world)),
         3 => restore_beside_dead_member(world),
@@ -73,6 +78,24 @@ fn restarts(world: &mut World, faults_ms: u64) -> Verdict {
     faults::retire(world, dead);
     world.places().into_iter().for_each(|place| faults::crash(world, place));
     await_service(world)
+}
+
+/// An operator forces a recovery of one member, although the others serve.
+fn needless_recovery(world: &mut World) -> Verdict {
+    let place = faults::any_place(world);
+    world.machines[place].power = Power::OffUntil(u64::MAX);
+    world.wait(MEETING_MS)?;
+    let certificates = world.rng.pick(&[Certificates::Given, Certificates::Missing]);
+    recovery::force(world, place, certificates);
+    await_service(world)
+}
+
+/// The guard lets an operator recover the last machine.
+fn needed_recovery(world: &mut World) -> Verdict {
+    let (last, _) = members(world).next().expect("the cluster has just served");
+    world.machines.iter_mut().for_each(|machine| machine.power = Power::Retired);
+    let verdict = recovery::check(world, last, Certificates::Missing);
+    Checker::Liveness.require(verdict.is_ok(), || format!("no recovery is possible: {verdict:?}"))
 }
 
 /// Copies of single members, and then a clone of the cluster, start beside a healthy original.
