@@ -22,6 +22,8 @@ pub struct Server {
     pub silent_ms: u64,
     /// Whether it has answered this leader.
     pub has_answered: bool,
+    /// Whether the leader has a connection to it; true for the leader.
+    pub is_connected: bool,
     /// Whether it would join again by itself. Only such a server is removed.
     pub can_return: bool,
 }
@@ -31,8 +33,11 @@ pub fn dead_server(servers: &[Server], voters_min: usize) -> Option<usize> {
     let voters = || servers.iter().filter(|server| server.is_voter);
     let alive = voters().filter(|it| it.has_answered && it.silent_ms <= ALIVE_MS).count();
     let can_spare_voter = alive >= voters_min.max(VOTERS_MIN) && alive > voters().count() / 2;
+    // A server on a copied disk is connected, but silent while it waits for a dead one. That one must
+    // go first.
+    let is_any_gone = servers.iter().any(|server| server.can_return && !server.is_connected);
     servers.iter().position(|server| match server.is_voter {
-        _ if !server.can_return => false,
+        _ if !server.can_return || (server.is_connected && is_any_gone) => false,
         true => server.silent_ms > DEAD_MS && can_spare_voter,
         false => server.silent_ms > DEAD_NEWCOMER_MS,
     })
@@ -42,9 +47,14 @@ pub fn dead_server(servers: &[Server], voters_min: usize) -> Option<usize> {
 mod tests {
     use super::*;
 
-    const LIVE: Server =
-        Server { is_voter: true, silent_ms: 0, has_answered: true, can_return: true };
-    const DEAD: Server = Server { silent_ms: DEAD_MS + 1, ..LIVE };
+    const LIVE: Server = Server {
+        is_voter: true,
+        silent_ms: 0,
+        has_answered: true,
+        is_connected: true,
+        can_return: true,
+    };
+    const DEAD: Server = Server { silent_ms: DEAD_MS + 1, is_connected: false, ..LIVE };
 
     #[test]
     fn a_dead_voter_stays_until_its_replacement_votes() {
@@ -65,6 +75,15 @@ mod tests {
         assert_eq!(dead_server(&[LIVE, LIVE, LIVE, DEAD, DEAD, DEAD], 3), None);
         let late = Server { silent_ms: ALIVE_MS + 1, ..LIVE };
         assert_eq!(dead_server(&[LIVE, LIVE, late, DEAD], 3), None);
+    }
+
+    #[test]
+    fn a_silent_server_stays_while_it_may_wait_for_a_dead_one() {
+        let waiting = Server { is_connected: true, ..DEAD };
+        let just_died = Server { silent_ms: ALIVE_MS + 1, ..DEAD };
+        assert_eq!(dead_server(&[LIVE, LIVE, LIVE, waiting, just_died], 3), None);
+        assert_eq!(dead_server(&[LIVE, LIVE, LIVE, waiting, DEAD], 3), Some(4));
+        assert_eq!(dead_server(&[LIVE, LIVE, LIVE, waiting], 3), Some(3));
     }
 
     #[test]

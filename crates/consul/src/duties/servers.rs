@@ -108,22 +108,24 @@ async fn steer(
     greetings: &mut JoinSet<()>,
 ) -> Result<(), Refusal> {
     let (backend, settings) = (&consul.store().backend, consul.settings());
-    let mut returning = Vec::from_iter(
+    let returning = Vec::from_iter(
         labels.iter().filter(|(_, it)| it.contains_key(LINK_LABEL)).map(|(id, _)| *id),
     );
-    // A doubtful server is silent while it waits for a dead one, which must therefore go first.
     let connected = backend.handle().connected_peers();
-    if returning.iter().any(|id| *id != backend.info().member_id && !connected.contains(id)) {
-        returning.retain(|id| !connected.contains(id));
-    }
     // All from one moment, so that the version stands for what was judged.
     let look = move |core: &quorate_raft::Node| {
         let (status, configuration) = (core.status(), core.configuration());
         let server = |&id: &NodeId| {
             let (silent_ms, has_answered) =
                 if id == status.id { (0, true) } else { core.silence(id)? };
-            let (is_voter, can_return) = (configuration.is_voter(id), returning.contains(&id));
-            Some((id, autopilot::Server { is_voter, silent_ms, has_answered, can_return }))
+            let server = autopilot::Server {
+                is_voter: configuration.is_voter(id),
+                silent_ms,
+                has_answered,
+                is_connected: id == status.id || connected.contains(&id),
+                can_return: returning.contains(&id),
+            };
+            Some((id, server))
         };
         let servers: Option<(Vec<_>, Vec<_>)> = configuration.members.keys().map(server).collect();
         servers.filter(|_| status.role.role == Role::Leader).map(|it| (it, configuration.version))

@@ -212,7 +212,9 @@ impl Member {
         let servers = Vec::from_iter(ids.iter().map(|&id| {
             let (silent_ms, has_answered) = self.node.silence(id).unwrap_or((0, true));
             let is_voter = configuration.is_voter(id);
-            autopilot::Server { is_voter, silent_ms, has_answered, can_return: true }
+            // These servers have no copied disks, so a silent one is down or cut off.
+            let is_connected = silent_ms <= autopilot::DEAD_MS;
+            autopilot::Server { is_voter, silent_ms, has_answered, is_connected, can_return: true }
         }));
         let voters_min = ctx.expected.max(3);
         if let Some(dead) = autopilot::dead_server(&servers, voters_min) {
