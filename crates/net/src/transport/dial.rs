@@ -46,6 +46,8 @@ pub(super) struct Dialer {
 pub(super) struct Dialed {
     pub(super) stream: Stream,
     pub(super) accepted: Accepted,
+    /// The directory that has answered; the default if it runs a release without greetings.
+    pub(super) receiver: Incarnation,
     /// The time of the successful attempt.
     pub(super) took: Duration,
 }
@@ -105,9 +107,14 @@ impl Dialer {
 
     /// Returns an accepted connection, and what the peer answered.
     pub(super) async fn dial(&self, purpose: Purpose) -> Result<(Stream, Accepted), DialError> {
+        self.dial_any(purpose).await.map(|dialed| (dialed.stream, dialed.accepted))
+    }
+
+    async fn dial_any(&self, purpose: Purpose) -> Result<Dialed, DialError> {
+        let began = Instant::now();
         let mut result = Err(DialError::Late);
         for address in self.addresses() {
-            result = self.dial_at(&address, purpose).await;
+            result = self.dial_at(&address, purpose, began).await;
             if let Err(DialError::Refused(refusal)) = &mut result
                 && !self.believes(*refusal, &address)
             {
@@ -156,11 +163,8 @@ impl Dialer {
         let mut attempts = JoinSet::new();
         loop {
             if attempts.len() < ATTEMPTS_MAX {
-                let (dialer, began) = (self.clone(), Instant::now());
-                attempts.spawn(async move {
-                    let (stream, accepted) = dialer.dial(purpose).await?;
-                    Ok(Dialed { stream, accepted, took: began.elapsed() })
-                });
+                let dialer = self.clone();
+                attempts.spawn(async move { dialer.dial_any(purpose).await });
             }
             if let Ok(ended) = timeout(ATTEMPT_MIN.max(expected * 2), attempts.join_next()).await {
                 return ended.and_then(Result::ok).unwrap_or(Err(DialError::Late));
@@ -176,7 +180,12 @@ impl Dialer {
         self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn dial_at(&self, url: &Url, purpose: Purpose) -> Result<(Stream, Accepted), DialError> {
+    async fn dial_at(
+        &self,
+        url: &Url,
+        purpose: Purpose,
+        began: Instant,
+    ) -> Result<Dialed, DialError> {
         let deadline = Duration::from_millis(self.config.handshake_timeout_ms);
         let connecting = timeout(deadline, Socket::connect(url)).await;
         let stream = connecting.map_err(|_elapsed| DialError::Late)??;
@@ -189,8 +198,8 @@ impl Dialer {
         let securing = timeout(deadline, self.secure(url, stream)).await;
         let mut stream = securing.map_err(|_elapsed| DialError::Silent)??;
         let greeted = timeout(deadline, self.greet(&mut stream, purpose)).await;
-        let accepted = greeted.map_err(|_elapsed| DialError::Silent)??;
-        Ok((stream, accepted))
+        let (accepted, receiver) = greeted.map_err(|_elapsed| DialError::Silent)??;
+        Ok(Dialed { stream, accepted, receiver, took: began.elapsed() })
     }
 
     fn hello(&self, purpose: Purpose) -> Hello {
@@ -206,13 +215,18 @@ impl Dialer {
         }
     }
 
-    async fn greet(&self, stream: &mut Stream, purpose: Purpose) -> Result<Accepted, DialError> {
+    /// Returns the answer, and the directory that has given it.
+    async fn greet(
+        &self,
+        stream: &mut Stream,
+        purpose: Purpose,
+    ) -> Result<(Accepted, Incarnation), DialError> {
         let began = Instant::now();
         stream.write_all(&self.hello(purpose).encode()).await?;
         stream.flush().await?;
         let answer = read_answer(stream).await?;
         let round_trip = began.elapsed();
-        let accepted = match &self.history {
+        let greeted = match &self.history {
             Some(history) if answer == greeting_follows() => {
                 let theirs = Greeting::receive(stream).await?;
                 history.greeting_for(self.peer, &theirs).await.send(stream).await?;
@@ -223,14 +237,14 @@ impl Dialer {
                 if purpose != Purpose::Tell {
                     history.merge(&theirs).await?;
                 }
-                accepted
+                (accepted, Incarnation::of_disk(theirs.introduction.disk))
             }
-            _ => decode_answer(&answer)??,
+            _ => (decode_answer(&answer)??, Incarnation::default()),
         };
         if purpose == Purpose::Messages {
             self.links.metrics.connected(self.peer, round_trip);
         }
-        Ok(accepted)
+        Ok(greeted)
     }
 
     /// See [`OwnHistory::growth`].

@@ -29,7 +29,7 @@ use crate::description::Description;
 use crate::identity::{Incarnation, hex};
 use crate::metrics::PeerMetrics;
 use crate::random::random_u64;
-use crate::tls::{Stream, explain};
+use crate::tls::explain;
 use crate::url::Url;
 
 /// A send buffer that has grown beyond this is freed after the batch.
@@ -88,7 +88,8 @@ impl Outbound {
             let dialed = self.dialer.dial_repeatedly(Purpose::Messages, self.handshake).await;
             self.stop_if_copy(dialed.as_ref().err());
             match dialed {
-                Ok(Dialed { stream, accepted, took }) => {
+                Ok(dialed) => {
+                    let Dialed { accepted, took, .. } = dialed;
                     self.handshake = took;
                     pause_ms = self.dialer.config.reconnect_ms_min;
                     self.reported = None;
@@ -104,7 +105,7 @@ impl Outbound {
                     if accepted.latest < self.dialer.standing.latest() {
                         self.send_roster().await;
                     }
-                    let error = self.send(stream, accepted, shown).await;
+                    let error = self.send(dialed, shown).await;
                     self.metrics().disconnected(self.dialer.peer);
                     self.queue.close();
                     self.accepted.send_replace(None);
@@ -214,18 +215,18 @@ impl Outbound {
     }
 
     /// Sends until a connection breaks, and closes the other one.
-    async fn send(&self, stream: Stream, accepted: Accepted, shown: u64) -> OutboundError {
+    async fn send(&self, dialed: Dialed, shown: u64) -> OutboundError {
+        let accepted = dialed.accepted;
         let shown = accepted.supports(Purpose::Status).then_some(shown);
         let sending = || Sending {
             dialer: self.dialer.clone(),
             queue: Arc::clone(&self.queue),
-            inbound: Arc::clone(&self.inbound),
             shown,
             reads_claims: accepted.supports(Purpose::Probe),
             claimed: None,
         };
         if !accepted.supports(Purpose::LargeMessages) {
-            return sending().run(stream, Lane::Both).await;
+            return sending().run(dialed, Lane::Both).await;
         }
         // A task of its own: encoding a large message must not delay the small ones either. The set
         // ends it.
@@ -233,12 +234,12 @@ impl Outbound {
         let (sending_large, handshake) = (sending(), self.handshake);
         large.spawn(async move {
             match sending_large.dialer.dial_repeatedly(Purpose::LargeMessages, handshake).await {
-                Ok(Dialed { stream, .. }) => sending_large.run(stream, Lane::Large).await,
+                Ok(dialed) => sending_large.run(dialed, Lane::Large).await,
                 Err(error) => error.into(),
             }
         });
         tokio::select! {
-            error = sending().run(stream, Lane::Small) => error,
+            error = sending().run(dialed, Lane::Small) => error,
             ended = large.join_next() => match ended {
                 Some(Ok(error)) => error,
                 // It panicked. The panic message is on standard error.
@@ -273,25 +274,18 @@ impl Outbound {
 
 /// One open connection.
 struct Sending {
-    inbound: Arc<Inbound>,
     dialer: Dialer,
     queue: Arc<SendQueue>,
     /// How often the history had grown when the peer last saw it. `None` if the peer is too old to look.
     shown: Option<u64>,
     reads_claims: bool,
-    claimed: Option<Claimed>,
-}
-
-/// What the last claim on a connection was made from.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Claimed {
-    mark_changes: u64,
-    peer: Option<Incarnation>,
+    /// How often the mark had changed at the last claim.
+    claimed: Option<u64>,
 }
 
 impl Sending {
     /// Sends the messages of the lane until the connection breaks.
-    async fn run(mut self, stream: Stream, lane: Lane) -> OutboundError {
+    async fn run(mut self, Dialed { stream, receiver, .. }: Dialed, lane: Lane) -> OutboundError {
         let (mut receiving, mut sending) = tokio::io::split(stream);
         let mut buffer = BytesMut::new();
         let bytes_sent = self.dialer.links.metrics.sent_to(self.dialer.peer);
@@ -312,7 +306,7 @@ impl Sending {
                 }
                 self.shown = Some(growth);
             }
-            self.write_claim(&mut buffer);
+            self.write_claim(receiver, &mut buffer);
             buffer = match self.encode(batch, buffer).await {
                 Ok(buffer) => buffer,
                 Err(error) => return error.into(),
@@ -333,14 +327,13 @@ impl Sending {
     }
 
     /// The next messages may follow an election that the peer does not know yet.
-    fn write_claim(&mut self, buffer: &mut BytesMut) {
+    fn write_claim(&mut self, receiver: Incarnation, buffer: &mut BytesMut) {
         let Some(mark) = self.dialer.mark().filter(|_| self.reads_claims) else { return };
-        let peer = self.inbound.lock().incarnations.get(&self.dialer.peer).copied();
-        let current = Claimed { mark_changes: mark.changes(), peer };
-        if self.claimed.replace(current) != Some(current) {
+        let changes = mark.changes();
+        if self.claimed.replace(changes) != Some(changes) {
             // A copy may have replaced the receiver, which must not take the copy's votes and
             // acknowledgements for its own.
-            let claim = claim_to_wire(&mark.claim(peer.unwrap_or_default().0));
+            let claim = claim_to_wire(&mark.claim(receiver.0));
             write_message(&claim, usize::MAX, buffer).expect("a claim is short");
         }
     }
