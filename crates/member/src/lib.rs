@@ -22,6 +22,7 @@ mod joining;
 mod lending;
 mod lost_writes;
 mod memory;
+mod moves;
 mod notify;
 mod opening;
 mod ping_answers;
@@ -53,7 +54,7 @@ use quorate_api::metrics::{Facts, Metrics};
 use quorate_kv::KvLimits;
 use quorate_net::threads::ClientThreads;
 use quorate_node::description::Description;
-use quorate_node::identity::ClusterId;
+use quorate_node::identity::{ClusterId, Incarnation};
 use quorate_node::random_u64;
 use quorate_node::runtime::{Handle, Parts, Running, RuntimeConfig, StopReason, start_repairing};
 use quorate_node::transport::{
@@ -76,6 +77,7 @@ pub use etcd_layout::{directory_for_etcdutl, will_have_data};
 use healing::Healer;
 pub use joining::{JoinError, Joined};
 use joining::{StoredList, ask_once, join, load_joined, store_joined};
+use moves::Moves;
 use opening::Opened;
 use ports::{Bound, KeptPorts, Ports};
 pub use quorate_process::signals::{
@@ -220,19 +222,29 @@ async fn start_and_serve(
     let running = start_member(&run, opened, known, peers, links).await?;
     let handle = running.handle();
     let apis = Apis::start(&run, handle, leases, authentication, consul, traces).await;
-    let mut helpers = JoinSet::new();
-    helpers.spawn(lending::lend(handle.clone()).boxed());
-    if let Some(options) = &config.backups {
-        let gate = Gate::new(handle.clone(), Arc::clone(&run.info));
-        helpers
-            .spawn(backups::run(options.clone(), gate, disk, run.metrics.backups.clone()).boxed());
-    }
+    let mut helpers = start_helpers(&run, handle, disk);
     let scrubber = Scrubber::new(config.directories().paths(), log, run.news.clone());
     let mut damage = None;
     let stop = until_stop(&run, handle, scrubber, ports, signal, &mut damage);
     apis.serve(config, &running, clients, stop).await;
     helpers.shutdown().await;
     Ok(Some(Served { running, damage }))
+}
+
+/// Starts the tasks that run beside the APIs.
+fn start_helpers(run: &Run<'_>, handle: &Handle<KvMachine>, disk: Incarnation) -> JoinSet<()> {
+    let gate = || Gate::new(handle.clone(), Arc::clone(&run.info));
+    let mut helpers = JoinSet::new();
+    helpers.spawn(lending::lend(handle.clone()).boxed());
+    if let Some(options) = &run.config.backups {
+        helpers.spawn(
+            backups::run(options.clone(), gate(), disk, run.metrics.backups.clone()).boxed(),
+        );
+    }
+    if let Some(moves) = Moves::new(run.config, gate()) {
+        helpers.spawn(moves.follow().boxed());
+    }
+    helpers
 }
 
 /// Waits for the signal to stop, or for `damage` that the running member cannot repair.

@@ -18,6 +18,7 @@ macro_rules! delegate_transport {
             fn committed(version: u64);
             fn configuration_received(configuration: Configuration);
             fn seek_at(peer: NodeId, url: Url);
+            fn found_elsewhere() -> Vec<NodeId>;
             fn connected() -> Vec<NodeId>;
             fn peers_know_reinstatement() -> bool;
             fn send_snapshot(to: NodeId, snapshot: Box<dyn OutgoingSnapshot>) -> bool;

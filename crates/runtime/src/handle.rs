@@ -228,6 +228,11 @@ impl<M: HostedMachine> Handle<M> {
         }
     }
 
+    /// See [`Transport::found_elsewhere`].
+    pub fn peers_found_elsewhere(&self) -> Vec<NodeId> {
+        self.transport().map_or_else(Vec::new, |transport| transport.found_elsewhere())
+    }
+
     pub(super) fn transport(&self) -> Option<Arc<dyn Transport>> {
         self.shared.transport.get().and_then(Weak::upgrade)
     }

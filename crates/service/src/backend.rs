@@ -277,7 +277,9 @@ impl Backend {
 
     /// Records the peer URL of this member, even if another member had it before.
     pub async fn claim_url(&self, url: &Url) -> Result<(), BackendError> {
-        let claim = |members: &Members, _: &_| members.claim(self.info().member_id, url);
+        let claim = |members: &Members, _: &_| {
+            members.claim(self.info().member_id, std::slice::from_ref(url))
+        };
         Ok(self.gate().change_members(&Author::Member, claim).await.map(drop)?)
     }
 

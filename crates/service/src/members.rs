@@ -238,14 +238,24 @@ impl Members {
         Ok(self.change(self.record_urls(id, urls.to_vec())))
     }
 
-    /// Plans to give a member the URL at which it runs. Another member with that URL gets the
-    /// former URLs of this one, until it claims its own. URLs must stay unique, because a member
+    /// Plans to give a member the URLs at which it runs. Another member with one of them gets the
+    /// former URLs of this one, until its own are claimed. URLs must stay unique, because a member
     /// without data finds its ID by them.
-    pub(crate) fn claim(&self, id: NodeId, url: &Url) -> Result<ConfigurationChange, ServiceError> {
+    ///
+    /// # Errors
+    /// There is no such member, or several others have these URLs.
+    #[doc(hidden)]
+    pub fn claim(&self, id: NodeId, urls: &[Url]) -> Result<ConfigurationChange, ServiceError> {
         let former = self.get(id).ok_or(ServiceError::Change(ChangeRefusal::NotMember(id)))?;
-        let displaced = self.iter().find(|other| other.id != id && other.peer_urls.contains(url));
-        let mut change = self.change(self.record_urls(id, vec![url.clone()]));
-        change.steps.extend(displaced.map(|other| self.record_urls(other.id, former.peer_urls)));
+        let mut displaced = self
+            .iter()
+            .filter(|other| other.id != id && other.peer_urls.iter().any(|url| urls.contains(url)));
+        let first = displaced.next();
+        if displaced.next().is_some() {
+            self.check_urls(id, urls)?;
+        }
+        let mut change = self.change(self.record_urls(id, urls.to_vec()));
+        change.steps.extend(first.map(|other| self.record_urls(other.id, former.peer_urls)));
         Ok(change)
     }
 

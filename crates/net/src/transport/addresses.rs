@@ -43,6 +43,10 @@ impl Addresses {
         self.answering = Some(url);
     }
 
+    pub(super) fn answers_at_reported(&self) -> bool {
+        self.reported.is_some() && self.answering == self.reported
+    }
+
     pub(super) fn is_recorded(&self, url: &Url) -> bool {
         self.recorded.contains(url)
     }
@@ -89,9 +93,12 @@ mod tests {
     fn an_answer_at_a_recorded_url_ends_the_report() {
         let mut addresses = Addresses::new(vec![url("http://a:1")]);
         addresses.report(url("http://b:1"));
+        assert!(!addresses.answers_at_reported());
         addresses.answered_at(url("http://b:1"));
+        assert!(addresses.answers_at_reported());
         assert_eq!(addresses.all(), [url("http://b:1"), url("http://a:1")]);
         addresses.answered_at(url("http://a:1"));
+        assert!(!addresses.answers_at_reported());
         assert_eq!(addresses.all(), [url("http://a:1")]);
     }
 }

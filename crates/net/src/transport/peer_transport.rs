@@ -122,6 +122,10 @@ impl Transport for PeerTransport {
         self.peers.seek_at(peer, url);
     }
 
+    fn found_elsewhere(&self) -> Vec<NodeId> {
+        self.peers.found_elsewhere()
+    }
+
     fn connected(&self) -> Vec<NodeId> {
         self.peers.connected()
     }

@@ -113,6 +113,15 @@ impl Peers {
         }
     }
 
+    /// The connected members that have answered at their reported URLs.
+    pub(super) fn found_elsewhere(&self) -> Vec<NodeId> {
+        let peers = self.lock();
+        let found = peers.iter().filter(|(_, peer)| {
+            peer.queue.is_connected() && peer.dialer.lock_addresses().answers_at_reported()
+        });
+        found.map(|(&id, _)| id).collect()
+    }
+
     fn connect(&self, peer: NodeId, addresses: Vec<Url>) -> Peer {
         let inbound = &self.inbound;
         inbound.links.metrics.know(peer);

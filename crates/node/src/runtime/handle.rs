@@ -125,6 +125,7 @@ impl<M: HostedMachine> Handle<M> {
         fn set_callers_runtime(runtime: runtime::Handle);
         fn connected_peers() -> Vec<NodeId>;
         fn seek_peer_at(peer: NodeId, url: Url);
+        fn peers_found_elsewhere() -> Vec<NodeId>;
         fn ask_status(member: NodeId) -> oneshot::Receiver<PeerStatus>;
         fn campaign();
         fn is_quarantined() -> bool;

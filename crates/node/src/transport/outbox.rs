@@ -45,6 +45,12 @@ pub trait Transport: Send + Sync + 'static {
     /// member is connected, and admits no caller. The URL must come from an authenticated peer.
     fn seek_at(&self, _peer: NodeId, _url: Url) {}
 
+    /// The connected members that have answered at the URL of [`Transport::seek_at`], and not at one
+    /// of the configuration.
+    fn found_elsewhere(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
+
     /// The members with an open connection.
     fn connected(&self) -> Vec<NodeId> {
         Vec::new()

@@ -56,6 +56,13 @@ impl Machine {
         [0, 1, 2].map(|index| format!("m{index}={}", self.peer_url(self.listed[index]))).join(",")
     }
 
+    /// Whether this line of `member list` has its name and its peer port.
+    pub(super) fn is_described_by(&self, line: &str) -> bool {
+        let mut words = line.split([' ', ',']);
+        line.contains(self.server.name())
+            && words.any(|word| word.ends_with(&format!(":{}", self.peer_port)))
+    }
+
     pub(super) fn start(&mut self) {
         let (name, data) = (self.server.name(), self.server.data_directory());
         let (data, port, client) = (data.display(), self.peer_port, self.client_url());

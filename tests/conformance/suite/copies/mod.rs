@@ -263,6 +263,68 @@ async fn a_whole_cluster_moves_but_keeps_earlier_backups_until_it_is_confirmed()
     }
 }
 
+/// Starts the machines at their new addresses, and checks that the cluster records those.
+async fn assert_records_the_move(machines: &mut [Machine; 3]) {
+    machines.iter_mut().for_each(Machine::start);
+    for machine in &*machines {
+        assert!(machine.has("early").await);
+    }
+    for asked in &*machines {
+        until("the new URLs", async || {
+            let listed = asked.ask("member list").await;
+            machines.iter().all(|machine| listed.lines().any(|line| machine.is_described_by(line)))
+        })
+        .await;
+    }
+    machines[0].write("moved").await;
+}
+
+async fn move_to_new_addresses(kind: Kind) {
+    let mut originals = found(Machine::three(kind)).await;
+    let mut moved = clone_of(kind, &mut originals);
+    kill_all(&mut originals);
+    assert_records_the_move(&mut moved).await;
+}
+
+#[tokio::test]
+async fn a_whole_cluster_moves_to_new_addresses() {
+    move_to_new_addresses(Kind::Etcd).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn move_with_tls_and_consul() {
+    for &kind in &KINDS[1..] {
+        move_to_new_addresses(kind).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn members_exchange_their_addresses() {
+    let mut machines = found(Machine::three(Kind::Etcd)).await;
+    kill_all(&mut machines);
+    for (index, machine) in machines.iter_mut().enumerate() {
+        machine.listed.rotate_left(1);
+        machine.peer_port = machine.listed[index];
+    }
+    assert_records_the_move(&mut machines).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn outdated_flags_change_no_address_after_a_restore() {
+    let mut machines = found(Machine::three(Kind::Etcd)).await;
+    let images = machines.each_mut().map(Machine::image);
+    kill_all(&mut machines);
+    for (machine, image) in machines.iter_mut().zip(&images) {
+        machine.load(image);
+        machine.listed = [(); 3].map(|()| testkit::process::free_port());
+    }
+    assert_records_the_move(&mut machines).await;
+    assert!(machines.iter().all(|machine| !machine.server.log().contains("moved peer")));
+}
+
 #[tokio::test]
 async fn staging_copies_exit_until_they_are_separated() {
     staging(Kind::Etcd).await;

@@ -169,6 +169,10 @@ impl Transport for FaultyLinks {
         self.peers.seek_at(peer, url);
     }
 
+    fn found_elsewhere(&self) -> Vec<NodeId> {
+        self.peers.found_elsewhere()
+    }
+
     fn connected(&self) -> Vec<NodeId> {
         self.peers.connected().into_iter().filter(|&peer| self.reaches(peer)).collect()
     }
