@@ -77,7 +77,7 @@ pub use endpoints::agent::monitor::LogMonitor;
 pub use entrance::{Admission, Arrivals};
 pub use http::Visitor;
 pub use links::Links;
-pub use memory::forget_servers;
+pub use memory::{forget_servers, is_client_agent};
 pub use node_health::maintain;
 pub use quorate_agent::files::StateError;
 pub use quorate_catalog::authorship::Authorship;

@@ -95,7 +95,16 @@ impl Memory {
     }
 }
 
-/// Makes the stopped server in this directory forget the addresses of its peers.
+/// Whether an agent that is no server has used this directory.
+///
+/// # Errors
+/// Its file is damaged.
+#[doc(hidden)]
+pub fn is_client_agent(directory: &Path) -> Result<bool, StateError> {
+    Ok(!Memory::load(directory)?.get().secret.is_empty())
+}
+
+/// Makes the stopped server or agent in this directory forget the addresses of its servers.
 ///
 /// # Errors
 /// Its file is damaged, or cannot be written.
@@ -103,6 +112,7 @@ impl Memory {
 pub fn forget_servers(directory: &Path) -> Result<(), StateError> {
     Memory::load(directory)?.change_now(|remembered| {
         remembered.servers.clear();
+        remembered.cluster = None;
         remembered.founders.clear();
         remembered.earlier_founders.clear();
     })

@@ -5,7 +5,7 @@ use quorate_runtime::upkeep::{Separation, SplitError};
 use quorate_wal::WalConfig;
 use thiserror::Error;
 
-use crate::config::{Directories, Url};
+use crate::config::{ConfigError, Directories, InitialState, members_by_name};
 
 /// What has become of a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,16 +14,16 @@ pub enum Separated {
     KeepsData,
     /// Its data was set aside. It joins the member with this name.
     Joins(String),
+    /// It belongs to a client agent of Consul, which has forgotten its servers.
+    Agent,
 }
 
 /// Why a copy was not separated.
 #[derive(Debug, Error)]
 #[expect(missing_docs, reason = "the texts say it all")]
 pub enum SeparationError {
-    #[error("--initial-cluster: {0:?} must be NAME=URL, such as m1=http://10.0.0.1:2380")]
-    Malformed(String),
-    #[error("--initial-cluster has {0} twice")]
-    Repeated(Url),
+    #[error(transparent)]
+    List(#[from] ConfigError),
     #[error("--initial-cluster has no member named {0:?}: check --name")]
     NotListed(String),
     #[error(transparent)]
@@ -43,6 +43,15 @@ pub fn separate(
     list: &str,
 ) -> Result<Separated, SeparationError> {
     let members = parse(list)?;
+    // A server may have been a client agent before.
+    let has_log = directories.paths().log().exists();
+    if !has_log
+        && !members.iter().any(|member| member.name == name)
+        && quorate_consul::is_client_agent(directories.data)?
+    {
+        quorate_consul::forget_servers(directories.data)?;
+        return Ok(Separated::Agent);
+    }
     let listed = members.split_first().filter(|_| members.iter().any(|member| member.name == name));
     let (first, others) = listed.ok_or_else(|| SeparationError::NotListed(name.to_owned()))?;
     let separation = Separation { paths: &directories.paths(), first, others };
@@ -55,23 +64,12 @@ pub fn separate(
     Ok(separated)
 }
 
-/// Keeps the order of the names. A name with several URLs occurs once for each.
-fn parse(list: &str) -> Result<Vec<Description>, SeparationError> {
-    let mut members: Vec<Description> = Vec::new();
-    for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
-        let parts = item.rsplit_once('=').filter(|(name, _)| !name.is_empty());
-        let parsed = parts.and_then(|(name, url)| Some((name.to_owned(), Url::parse(url).ok()?)));
-        let (name, url) = parsed.ok_or_else(|| SeparationError::Malformed(item.to_owned()))?;
-        if members.iter().any(|member| member.peer_urls.contains(&url)) {
-            return Err(SeparationError::Repeated(url));
-        }
-        match members.iter_mut().find(|member| member.name == name) {
-            Some(member) => {
-                member.peer_urls.push(url);
-                member.peer_urls.sort();
-            }
-            None => members.push(Description { name, peer_urls: vec![url], becomes_voter: false }),
-        }
-    }
+/// Returns the members, beginning with the first in the list.
+fn parse(list: &str) -> Result<Vec<Description>, ConfigError> {
+    let describe = |(name, peer_urls)| Description { name, peer_urls, becomes_voter: false };
+    let mut members =
+        Vec::from_iter(members_by_name(list, InitialState::New)?.into_iter().map(describe));
+    let first = list.split(',').find_map(|item| item.trim().split_once('=')).map(|(name, _)| name);
+    members.sort_by_key(|member| Some(member.name.as_str()) != first);
     Ok(members)
 }

@@ -11,13 +11,13 @@ pub(crate) use backups::{BackupOptions, Retention, Secrecy};
 pub use flags::{FlagError, Flags, USAGE_HINT, flag_help, parse_switch};
 pub use member::MemberConfig;
 pub use quorate_process::units::{parse_duration, parse_duration_in, parse_size};
-pub(crate) use server::SAMPLES_MAX;
 pub use server::{
     AuthOptions, AutoCompaction, ClusterMember, ConfigError, ConnectionOptions, ConsulOptions,
     CorruptionChecks, Directories, Discovery, DnsDiscovery, HttpOptions, InitialState, JwtOptions,
     LeaseMode, LogFormat, LogOptions, LogOutput, MemoryBudget, RegistryDiscovery, ServerConfig,
     SlowLimits, TlsOptions, TlsSide, TlsVersion, TokenOptions, TraceOptions, own_address,
 };
+pub(crate) use server::{SAMPLES_MAX, members_by_name};
 pub(crate) use threads::Resources;
 
 pub use quorate_node::url::{Url, UrlError};

@@ -26,12 +26,13 @@ pub(super) enum CopyCommand {
     /// Make a cluster of its own from copies of members or Consul's servers
     ///
     /// Run this on each stopped copy, with the same --initial-cluster. The new cluster gets the data
-    /// of the first member in that list. For database nodes, use `quorate sql separate`.
+    /// of the first member in that list. Consul's client agents are not in the list, but need the
+    /// command too. For database nodes, use `quorate sql separate`.
     #[command(verbatim_doc_comment)]
     Separate {
         #[command(flatten)]
         directories: Directories,
-        /// Name of this member in --initial-cluster
+        /// Name of this member in --initial-cluster, or the node name of a client agent
         #[arg(long)]
         name: String,
         /// All members of the new cluster, with their peer URLs
@@ -85,6 +86,7 @@ fn report(separated: Separated) {
         Separated::Joins(first) => say(format!(
             "This member gets its data from {first}. Its own is now in log.discarded and store.discarded.\n"
         )),
+        Separated::Agent => say("This client agent has forgotten the original's servers.\n"),
     }
     say("Start it with settings that name only the new cluster's addresses.\n");
 }

@@ -91,6 +91,32 @@ impl Machine {
         self.server.spawn(command.args(&self.flags));
     }
 
+    /// Starts a client agent of Consul in place of a server.
+    pub(super) fn start_client_agent(&mut self, joins: &Self) {
+        let words = format!(
+            "consul agent -node=agent -data-dir={} -bind=127.0.0.1 -serf-lan-port=-1 -dns-port=-1 \
+             -http-port={} -retry-join=127.0.0.1:{}",
+            self.server.data_directory().display(),
+            self.client_port,
+            joins.peer_port
+        );
+        self.server.spawn(quorate().args(words.split_whitespace()));
+    }
+
+    /// Waits until this client agent gets its answers from the cluster of that server, and remembers it.
+    pub(super) async fn until_agent_uses(&self, server: &Self) {
+        let address = format!("127.0.0.1:{}", server.peer_port);
+        let file = self.server.data_directory().join("consul-node");
+        until(&format!("the agent to use {address}"), async || {
+            let mut command = quorate();
+            command.args(["consul", "operator", "raft", "list-peers"]);
+            command.arg(format!("-http-addr={}", self.client_url()));
+            run(command).await.stdout.contains(&address)
+                && std::fs::read_to_string(&file).is_ok_and(|text| text.contains(&address))
+        })
+        .await;
+    }
+
     /// Takes an image of its disk while it runs.
     pub(super) fn image(&mut self) -> DiskImage {
         self.server.running().pause();

@@ -109,6 +109,27 @@ async fn separated_servers_never_join_the_cluster_in_their_old_settings() {
     }
 }
 
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_separated_client_agent_joins_the_new_cluster() {
+    let mut production = found(Machine::three(Kind::Consul)).await;
+    let [mut agent, ..] = Machine::three(Kind::Consul);
+    agent.start_client_agent(&production[0]);
+    agent.until_agent_uses(&production[0]).await;
+    agent.server.kill();
+
+    let mut staging = clone_of(Kind::Consul, &mut production);
+    let list = staging[0].list();
+    for copy in &mut staging {
+        let name = copy.server.name();
+        copy.decide(&format!("separate --name={name} --initial-cluster={list}")).await;
+        copy.start();
+    }
+    agent.decide(&format!("separate --name=agent --initial-cluster={list}")).await;
+    agent.start_client_agent(&staging[0]);
+    agent.until_agent_uses(&staging[0]).await;
+}
+
 /// Only the first two have the key `acknowledged`. All are down, and the image of the first lacks it.
 async fn after_missed_write(kind: Kind) -> ([Machine; 3], testkit::DiskImage) {
     let mut machines = found(Machine::three(kind)).await;
@@ -382,8 +403,8 @@ async fn the_commands_name_what_is_wrong() {
     machine.server.until_logged("role changed").await;
     for (words, expected) in [
         ("confirm".to_owned(), "does not wait"),
-        (separate("http://a:1"), "must be NAME=URL"),
-        (separate("a=http://a:1,b=http://a:1"), "twice"),
+        (separate("http://a:1"), "does not have the form name=url"),
+        (separate("a=http://a:1,b=http://a:1"), "http://a:1"),
         (separate("b=http://b:1"), "check --name"),
         (separate("a=http://a:1"), "in use"),
         (separate("b=http://b:1,a=http://a:1"), "in use"),

@@ -100,7 +100,7 @@ fn own_urls_differ(name: &str, own: &[Url], advertised: &str) -> ConfigError {
 
 /// The sorted URLs of each member, at least one. A member with several URLs is listed once for
 /// each.
-fn members_by_name(
+pub(crate) fn members_by_name(
     text: &str,
     state: InitialState,
 ) -> Result<BTreeMap<String, Vec<Url>>, ConfigError> {

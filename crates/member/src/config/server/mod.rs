@@ -28,6 +28,7 @@ use quorate_raft::NodeId;
 
 pub use auth::{AuthOptions, JwtOptions, TokenOptions};
 use cluster::InitialCluster;
+pub(crate) use cluster::members_by_name;
 use compaction::auto_compaction;
 pub use consul::ConsulOptions;
 use corruption::corruption_checks;
