@@ -222,7 +222,7 @@ async fn start_and_serve(
     let running = start_member(&run, opened, known, peers, links).await?;
     let handle = running.handle();
     let apis = Apis::start(&run, handle, leases, authentication, consul, traces).await;
-    let mut helpers = start_helpers(&run, handle, disk);
+    let mut helpers = start_helpers(&run, handle, links, disk);
     let scrubber = Scrubber::new(config.directories().paths(), log, run.news.clone());
     let mut damage = None;
     let stop = until_stop(&run, handle, scrubber, ports, signal, &mut damage);
@@ -232,7 +232,12 @@ async fn start_and_serve(
 }
 
 /// Starts the tasks that run beside the APIs.
-fn start_helpers(run: &Run<'_>, handle: &Handle<KvMachine>, disk: Incarnation) -> JoinSet<()> {
+fn start_helpers(
+    run: &Run<'_>,
+    handle: &Handle<KvMachine>,
+    links: &Links,
+    disk: Incarnation,
+) -> JoinSet<()> {
     let gate = || Gate::new(handle.clone(), Arc::clone(&run.info));
     let mut helpers = JoinSet::new();
     helpers.spawn(lending::lend(handle.clone()).boxed());
@@ -241,7 +246,7 @@ fn start_helpers(run: &Run<'_>, handle: &Handle<KvMachine>, disk: Incarnation) -
             backups::run(options.clone(), gate(), disk, run.metrics.backups.clone()).boxed(),
         );
     }
-    if let Some(moves) = Moves::new(run.config, gate()) {
+    if let Some(moves) = Moves::new(run.config, links, gate()) {
         helpers.spawn(moves.follow().boxed());
     }
     helpers

@@ -80,6 +80,7 @@ pub use notice::{Notice, NoticeKind};
 pub use outbox::{AskedState, Transport};
 pub use peer_status::PeerStatus;
 pub use peer_transport::PeerTransport;
+pub use probe::identify;
 pub use queue::entry_bytes;
 pub use request::{Answering, Request, RequestKind};
 pub use restores::RESTORED_VERSION;

@@ -1,15 +1,19 @@
 //! Finds out which process answers at an address. A receiver greets before it judges its caller, so a
 //! probe needs no admission, and causes no further probe.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_founding::meeting::Meeting;
+use quorate_raft::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::config::{Links, TransportConfig};
 use super::dial::Dialer;
 use super::history::Greeting;
 use super::inbound::Inbound;
+use crate::identity::ClusterId;
 use crate::tls::PeerCertificate;
 use crate::url::Url;
 
@@ -24,12 +28,29 @@ pub(super) struct Resident {
     certificate: Option<PeerCertificate>,
 }
 
+/// Returns the member of this cluster that answers at each of these URLs, if one does. Certificates
+/// prove at most the host, so a handshake must still check the member.
+pub async fn identify(
+    config: &TransportConfig,
+    links: &Links,
+    urls: Vec<Url>,
+    cluster: ClusterId,
+) -> BTreeMap<Url, NodeId> {
+    let residents = start(config, links, urls).join_all().await.into_iter().flatten();
+    let members = residents.filter(|resident| resident.greeting.introduction.cluster == cluster.0);
+    members.map(|resident| (resident.url, resident.greeting.introduction.member)).collect()
+}
+
 /// Probes the addresses concurrently.
 pub(super) fn all(inbound: &Inbound, urls: Vec<Url>) -> JoinSet<Option<Resident>> {
-    let deadline = Duration::from_millis(inbound.config.handshake_timeout_ms);
+    start(&inbound.config, &inbound.links, urls)
+}
+
+fn start(config: &TransportConfig, links: &Links, urls: Vec<Url>) -> JoinSet<Option<Resident>> {
+    let deadline = Duration::from_millis(config.handshake_timeout_ms);
     let mut probes = JoinSet::new();
     for url in urls.into_iter().take(ADDRESSES_MAX) {
-        let dialer = Dialer::anonymous(&inbound.config, &inbound.links, &url);
+        let dialer = Dialer::anonymous(config, links, &url);
         probes.spawn(async move {
             let (stream, greeting) = timeout(deadline, dialer.probe(&url)).await.ok()??;
             let certificate =

@@ -59,7 +59,9 @@ impl Machine {
     /// Whether this line of `member list` has its name and its peer port.
     pub(super) fn is_described_by(&self, line: &str) -> bool {
         let mut words = line.split([' ', ',']);
-        line.contains(self.server.name())
+        // The member of a Consul server is named after its first address.
+        let is_consul = matches!(self.kind, Kind::Consul | Kind::ConsulWithTls);
+        (is_consul || line.contains(self.server.name()))
             && words.any(|word| word.ends_with(&format!(":{}", self.peer_port)))
     }
 

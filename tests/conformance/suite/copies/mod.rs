@@ -4,7 +4,7 @@ mod machine;
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use testkit::process::until;
 
@@ -249,17 +249,27 @@ async fn a_rolling_move_needs_no_operator_and_outdates_the_old_disks() {
     }
 }
 
+fn backups_in(target: &Path) -> BTreeSet<PathBuf> {
+    let files = std::fs::read_dir(target).unwrap().map(|file| file.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|end| end == "sha256")).collect()
+}
+
+async fn assert_keeps_backups(target: &Path, earlier: &BTreeSet<PathBuf>) {
+    let mut seen = earlier.clone();
+    until("further backups", async || {
+        seen.extend(backups_in(target));
+        seen.len() >= earlier.len() + 3
+    })
+    .await;
+    assert!(earlier.is_subset(&backups_in(target)));
+}
+
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_whole_cluster_moves_but_keeps_earlier_backups_until_it_is_confirmed() {
     for kind in KINDS {
         let (mut machines, target) = (Machine::three(kind), tempfile::tempdir().unwrap());
-        let backups = || {
-            let files = std::fs::read_dir(&target).unwrap().map(|file| file.unwrap().path());
-            BTreeSet::from_iter(
-                files.filter(|path| path.extension().is_some_and(|end| end == "sha256")),
-            )
-        };
+        let backups = || backups_in(target.path());
         machines.iter_mut().for_each(|machine| machine.back_up_to(target.path()));
         let mut machines = found(machines).await;
         until("a backup", async || !backups().is_empty()).await;
@@ -271,13 +281,7 @@ async fn a_whole_cluster_moves_but_keeps_earlier_backups_until_it_is_confirmed()
             machine.start();
         }
         assert!(machines[0].has("early").await);
-        let mut seen = earlier.clone();
-        until("further backups", async || {
-            seen.extend(backups());
-            seen.len() >= earlier.len() + 3
-        })
-        .await;
-        assert!(earlier.is_subset(&backups()));
+        assert_keeps_backups(target.path(), &earlier).await;
         machines[1].until_doctor_says("quorate copy confirm").await;
         machines[1].decide("confirm").await;
         until("the earlier backups to expire", async || earlier.is_disjoint(&backups())).await;
@@ -330,6 +334,25 @@ async fn members_exchange_their_addresses() {
         machine.peer_port = machine.listed[index];
     }
     assert_records_the_move(&mut machines).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_part_of_a_clone_does_not_join_the_last_running_original() {
+    let mut production = found(Machine::three(Kind::Etcd)).await;
+    let mut staging = clone_of(Kind::Etcd, &mut production);
+    kill_all(&mut production[..2]);
+    staging[..2].iter_mut().for_each(Machine::start);
+    for copy in &mut staging[..2] {
+        copy.server.until_logged("not all peers answer").await;
+        assert_eq!(copy.look_for("early").await, None);
+        // After this, a member seeks its peers although one is missing.
+        copy.decide("vouch").await;
+    }
+    for copy in &staging[..2] {
+        copy.server.until_logged("still runs at its recorded URL").await;
+        assert_eq!(copy.look_for("early").await, None);
+    }
 }
 
 #[tokio::test]
