@@ -87,7 +87,7 @@ impl Lobby {
 }
 
 /// Creates the data directory, and keeps other agents out of it.
-fn lock(directory: &Path) -> io::Result<File> {
+pub(crate) fn lock(directory: &Path) -> io::Result<File> {
     let open = || {
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let file = File::open(directory)?;

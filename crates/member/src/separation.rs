@@ -6,6 +6,7 @@ use quorate_wal::WalConfig;
 use thiserror::Error;
 
 use crate::config::{ConfigError, Directories, InitialState, members_by_name};
+use crate::consul_agent;
 
 /// What has become of a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,8 +25,12 @@ pub enum Separated {
 pub enum SeparationError {
     #[error(transparent)]
     List(#[from] ConfigError),
-    #[error("--initial-cluster has no member named {0:?}: check --name")]
+    #[error(
+        "--initial-cluster has no member named {0:?}: check --name, or for a client agent --data-dir"
+    )]
     NotListed(String),
+    #[error(transparent)]
+    Agent(std::io::Error),
     #[error(transparent)]
     Data(#[from] SplitError),
     #[error(transparent)]
@@ -49,6 +54,7 @@ pub fn separate(
         && !members.iter().any(|member| member.name == name)
         && quorate_consul::is_client_agent(directories.data)?
     {
+        let _locked = consul_agent::lock(directories.data).map_err(SeparationError::Agent)?;
         quorate_consul::forget_servers(directories.data)?;
         return Ok(Separated::Agent);
     }

@@ -211,6 +211,9 @@ async fn ask(member: NodeId, addresses: Vec<Url>, cluster: ClusterId, links: Lin
             Err(_) if listens_with_tls(&address).await => Reply::NeedsCertificates,
             Err(_) => Reply::Absent,
         });
+        if matches!(replies.last(), Some(Reply::Up(_))) {
+            break;
+        }
     }
     answer_of(replies)
 }

@@ -116,6 +116,8 @@ async fn a_separated_client_agent_joins_the_new_cluster() {
     let [mut agent, ..] = Machine::three(Kind::Consul);
     agent.start_client_agent(&production[0]);
     agent.until_agent_uses(&production[0]).await;
+    let separate = format!("separate --name=agent --initial-cluster={}", production[0].list());
+    assert!(agent.copy_command(&separate).await.stderr.contains("another agent uses it"));
     agent.server.kill();
 
     let mut staging = clone_of(Kind::Consul, &mut production);
@@ -427,7 +429,7 @@ async fn the_commands_name_what_is_wrong() {
     for (words, expected) in [
         ("confirm".to_owned(), "does not wait"),
         (separate("http://a:1"), "does not have the form name=url"),
-        (separate("a=http://a:1,b=http://a:1"), "http://a:1"),
+        (separate("a=http://a:1,b=http://a:1"), "the same URL"),
         (separate("b=http://b:1"), "check --name"),
         (separate("a=http://a:1"), "in use"),
         (separate("b=http://b:1,a=http://a:1"), "in use"),
