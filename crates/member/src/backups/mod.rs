@@ -15,7 +15,7 @@ use quorate_archive::{Archive, ArchiveError, Encryption, Upload};
 use quorate_etcd_file::SnapshotCheck;
 use quorate_founding::mark::Mark;
 use quorate_node::identity::Incarnation;
-use quorate_raft::{Node, Role};
+use quorate_raft::{Node, NodeId, Role};
 use quorate_service::Gate;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
@@ -138,8 +138,16 @@ impl Schedule {
     /// The numbers that mark this cluster's series: the incarnations of its members. The configuration
     /// has 0 until the leader records one.
     async fn disks(&self) -> Result<BTreeSet<u64>, BackupError> {
-        let read = |core: &Node| core.configuration().members.clone();
-        let mut members = self.gate.handle().inspect(read).await.ok_or(BackupError::Incomplete)?;
+        let read = |core: &Node| {
+            let members = core.configuration().members.clone();
+            let own = core.id();
+            let has_answered =
+                |id: &NodeId| *id != own && matches!(core.silence(*id), Some((_, true)));
+            let answered = Vec::from_iter(members.keys().copied().filter(has_answered));
+            (members, answered)
+        };
+        let (mut members, answered) =
+            self.gate.handle().inspect(read).await.ok_or(BackupError::Incomplete)?;
         members.retain(|_, member| member.incarnation != 0);
         let clone = self.possible_clone();
         self.metrics.set_unconfirmed(clone.is_some());
@@ -150,9 +158,9 @@ impl Schedule {
                 .chain([self.own_disk.0])
                 .collect());
         };
-        // A clone has the incarnations of its original, but each member that runs has a new epoch.
-        let peers = self.gate.handle().connected_peers();
-        let disks = peers
+        // A clone has the incarnations of its original, but each member that runs has a new epoch. The
+        // leader knows that epoch for certain once the member has answered it.
+        let disks = answered
             .iter()
             .filter_map(|id| Some(Incarnation(members.get(id)?.incarnation).in_log().0));
         Ok(disks
@@ -189,6 +197,10 @@ impl Schedule {
     }
 
     async fn back_up_if_due(&self) -> Result<(), BackupError> {
+        if self.possible_clone().is_some() {
+            // Then a quorum has answered, so each leader marks a disk that the next one finds.
+            let _ = self.gate.handle().confirm_read().await;
+        }
         let Listing { series, mut catalog } = self.first_look().await?;
         self.update_marks(&series).await?;
         // A copy of etcd may be incomplete before the switch.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
-use testkit::process::until;
+use testkit::process::{free_port, until};
 
 use self::machine::{Kind, Machine};
 
@@ -266,6 +266,25 @@ async fn assert_keeps_backups(target: &Path, earlier: &BTreeSet<PathBuf>) {
     assert!(earlier.is_subset(&backups_in(target)));
 }
 
+/// After a clean stop, new addresses cause no doubt. So the leader may not know a peer's new epoch.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_clone_keeps_earlier_backups_while_one_member_reaches_no_peer() {
+    let (mut machines, target) = (Machine::three(Kind::Etcd), tempfile::tempdir().unwrap());
+    machines.iter_mut().for_each(|machine| machine.back_up_to(target.path()));
+    let mut machines = found(machines).await;
+    until("a backup", async || !backups_in(target.path()).is_empty()).await;
+    let moved = [(); 3].map(|()| free_port());
+    for (machine, port) in machines.iter_mut().zip(moved) {
+        machine.server.stop().await;
+        machine.peer_port = port;
+    }
+    let earlier = backups_in(target.path());
+    machines[1..].iter_mut().for_each(|machine| machine.listed = moved);
+    machines.iter_mut().for_each(Machine::start);
+    assert_keeps_backups(target.path(), &earlier).await;
+}
+
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_whole_cluster_moves_but_keeps_earlier_backups_until_it_is_confirmed() {
@@ -365,7 +384,7 @@ async fn outdated_flags_change_no_address_after_a_restore() {
     kill_all(&mut machines);
     for (machine, image) in machines.iter_mut().zip(&images) {
         machine.load(image);
-        machine.listed = [(); 3].map(|()| testkit::process::free_port());
+        machine.listed = [(); 3].map(|()| free_port());
     }
     assert_records_the_move(&mut machines).await;
     assert!(machines.iter().all(|machine| !machine.server.log().contains("moved peer")));
