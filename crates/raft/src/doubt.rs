@@ -106,6 +106,19 @@ impl Node {
             // No other member could know more.
             return;
         }
+        self.begin_doubt(configuration, None);
+    }
+
+    /// Reports that the log of this copy names no other member, but that the group has grown since,
+    /// and `peer` has a later log. Call it before the first [`Ready`](crate::Ready) is taken.
+    pub fn doubt_outgrown(&mut self, peer: NodeId) {
+        // A sole voter campaigns at once, and would win as soon as its own vote is durable.
+        self.become_follower(self.term(), None);
+        // Without voters, no pass ends before a later log has named the members.
+        self.begin_doubt(Configuration::default(), Some(peer));
+    }
+
+    fn begin_doubt(&mut self, configuration: Configuration, caller: Option<NodeId>) {
         self.doubt = Some(Box::new(Doubt {
             pass: Pass::First,
             reached: BTreeSet::new(),
@@ -113,7 +126,7 @@ impl Node {
             term: self.term(),
             last: self.log.last_id(),
             configuration,
-            caller: None,
+            caller,
         }));
     }
 

@@ -42,6 +42,14 @@ impl Node {
         }
     }
 
+    /// Lets each later campaign skip a random number of terms below `spread`. A transfer skips none.
+    ///
+    /// A voter whose disk was rolled back can vote twice in one term, and the logs of the two leaders
+    /// would then seem to match. With a spread, they very probably have different terms.
+    pub fn spread_terms(&mut self, spread: u32) {
+        self.term_spread = spread.into();
+    }
+
     fn may_campaign(&self) -> bool {
         let leads = matches!(self.role, RoleState::Leader(_));
         let remembers = !self.config.quarantined && self.owed().is_none() && !self.is_doubtful();
@@ -179,7 +187,9 @@ impl Node {
         assert!(!matches!(self.role, RoleState::Leader(_)), "a leader does not campaign");
         self.reset_election_timer();
         self.role = RoleState::Candidate { votes: BTreeMap::new() };
-        self.raise_term(self.term().next(), Some(self.config.id));
+        let is_spread = self.term_spread > 0 && !transfer;
+        let skipped = if is_spread { self.rng.below(self.term_spread) } else { 0 };
+        self.raise_term(Term(self.term().next().0 + skipped), Some(self.config.id));
         let last = self.log.last_id();
         for voter in self.other_voters() {
             self.send_when_durable(voter, Message::VoteRequest { last, transfer });

@@ -66,6 +66,8 @@ pub struct Node {
     hand_out_allowed: HandOut,
     /// Refuses proposals, forwarded ones included.
     pub(crate) overloaded: bool,
+    /// A campaign after a timeout skips fewer terms than this.
+    pub(crate) term_spread: u64,
     pub(crate) ready: Ready,
     /// When to start an election, unless a leader is heard before.
     pub(crate) election_due: Millis,
@@ -145,6 +147,7 @@ impl Node {
             doubt: None,
             hand_out_allowed: HandOut::default(),
             overloaded: false,
+            term_spread: 0,
             ready: Ready::default(),
             election_due: now,
             hurry_until: now,

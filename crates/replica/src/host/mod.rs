@@ -249,6 +249,11 @@ impl<P, R, S> Host<P, R, S> {
         }
     }
 
+    /// See [`Node::spread_terms`](quorate_raft::Node::spread_terms).
+    pub fn spread_terms(&mut self, spread: u32) {
+        self.replica.node_mut().spread_terms(spread);
+    }
+
     /// Reports that a peer has connected with this incarnation.
     pub fn peer_connected(&mut self, peer: NodeId, incarnation: u64) {
         self.membership.incarnations.insert(peer, incarnation);

@@ -1,7 +1,7 @@
 //! Connects a host with its [repair](crate::repair).
 
 use quorate_raft::repair::{Adoption, Remains};
-use quorate_raft::{LogIndex, SnapshotMeta, Term};
+use quorate_raft::{LogIndex, NodeId, SnapshotMeta, Term};
 
 use super::Host;
 use crate::event::Event;
@@ -25,6 +25,12 @@ impl<P, R, S> Host<P, R, S> {
     /// at each start until [`Report::Trusted`](crate::repair::Report::Trusted).
     pub fn doubt(&mut self) {
         self.repair.doubt(&mut self.replica);
+    }
+
+    /// See [`Node::doubt_outgrown`](quorate_raft::Node::doubt_outgrown). Call it after
+    /// [`doubt`](Self::doubt), and before the first actions are taken.
+    pub fn doubt_outgrown(&mut self, peer: NodeId) {
+        self.replica.node_mut().doubt_outgrown(peer);
     }
 
     /// Reports that the state machine is an empty stand-in, with `Recovered::applied` at the log's
