@@ -4,9 +4,10 @@
 use std::path::{Path, PathBuf};
 
 use quorate_disk::{Disk, DiskError, OpenOptions};
-use quorate_raft::{EntryId, EntryIds, LogIndex, Persist};
+use quorate_raft::{Entry, EntryId, EntryIds, GroupId, LogIndex, Persist};
 
 use crate::GROUP;
+use crate::config::Identity;
 use crate::error::WalError;
 use crate::reader::WalReader;
 use crate::record::{RecordKind, encode_entry, record_checksum};
@@ -44,19 +45,16 @@ impl InheritedEntries {
         let Some(first) = first.filter(|first| *first <= self.last) else { return Ok(None) };
         let last = std::mem::replace(&mut self.last, LogIndex(first.0.saturating_sub(1)));
         let entries = self.log.read_intact(first, last, FILE_BYTES_MAX)?;
-        let Some(oldest) = entries.first() else { return Ok(None) };
-        let (mut ids, mut records) = (EntryIds::of(oldest.id), Vec::new());
-        for entry in &entries {
-            let mut bytes = Vec::new();
-            encode_entry(entry, &mut bytes);
-            let sum = record_checksum(RecordKind::Entry, GROUP, entry.id, &bytes);
-            records.extend(encode_record(entry.id, sum, &bytes));
-            ids.end_with(entry.id);
-        }
-        let owed = ids.last();
-        let summaries = Summary { owed, ids, commit }.encode(self.log.identity).repeat(2);
+        let Some(EntryId { term, index }) = entries.last().map(|entry| entry.id) else {
+            return Ok(None);
+        };
+        let file = ReplacedFile {
+            suffix: format!("{:016x}-{:016x}", term.0, index.0),
+            bytes: encode_replaced(self.log.identity, GROUP, &entries, commit),
+            files_max: FILES_MAX,
+        };
         let (disk, directory) = self.log.files().place();
-        Ok(Some(store(disk, directory, owed, &[summaries, records].concat())?))
+        Ok(Some(file.store(disk, directory)?))
     }
 
     fn first_replaced(&self, persist: &Persist, commit: LogIndex) -> Option<LogIndex> {
@@ -75,24 +73,48 @@ impl InheritedEntries {
     }
 }
 
-fn store(
-    disk: &dyn Disk,
-    directory: &Path,
-    last: EntryId,
-    bytes: &[u8],
-) -> Result<PathBuf, DiskError> {
-    let new = directory.join(format!("{REPLACED_PREFIX}new"));
-    let file = disk.open(&new, OpenOptions::Create)?;
-    let written = file.set_length(0).and_then(|()| file.write_at(0, bytes));
-    // On a full disk, the log needs the space.
-    written.and_then(|()| file.sync()).inspect_err(|_| _ = disk.remove(&new))?;
-    let name = format!("{REPLACED_PREFIX}{:016x}-{:016x}", last.term.0, last.index.0);
-    disk.rename(&new, &directory.join(&name))?;
-    let mut earlier = disk.list(directory)?;
-    earlier.retain(|other| other.starts_with(REPLACED_PREFIX) && *other != name);
-    for oldest in earlier.iter().rev().skip(FILES_MAX - 1) {
-        disk.remove(&directory.join(oldest))?;
+/// In the layout of the file `remains`. There must be at least one entry.
+pub(crate) fn encode_replaced(
+    identity: Identity,
+    group: GroupId,
+    entries: &[Entry],
+    commit: LogIndex,
+) -> Vec<u8> {
+    let (mut ids, mut records) = (EntryIds::of(entries[0].id), Vec::new());
+    for entry in entries {
+        let mut bytes = Vec::new();
+        encode_entry(entry, &mut bytes);
+        let sum = record_checksum(RecordKind::Entry, group, entry.id, &bytes);
+        records.extend(encode_record(entry.id, sum, &bytes));
+        ids.end_with(entry.id);
     }
-    disk.sync_directory(directory)?;
-    Ok(directory.join(name))
+    let summaries = Summary { owed: ids.last(), ids, commit }.encode(identity).repeat(2);
+    [summaries, records].concat()
+}
+
+pub(crate) struct ReplacedFile {
+    /// The end of its name. Names must sort by age.
+    pub(crate) suffix: String,
+    pub(crate) bytes: Vec<u8>,
+    /// The files that stay, with this one.
+    pub(crate) files_max: usize,
+}
+
+impl ReplacedFile {
+    pub(crate) fn store(&self, disk: &dyn Disk, directory: &Path) -> Result<PathBuf, DiskError> {
+        let new = directory.join(format!("{REPLACED_PREFIX}new"));
+        let file = disk.open(&new, OpenOptions::Create)?;
+        let written = file.set_length(0).and_then(|()| file.write_at(0, &self.bytes));
+        // On a full disk, the log needs the space.
+        written.and_then(|()| file.sync()).inspect_err(|_| _ = disk.remove(&new))?;
+        let name = format!("{REPLACED_PREFIX}{}", self.suffix);
+        disk.rename(&new, &directory.join(&name))?;
+        let mut earlier = disk.list(directory)?;
+        earlier.retain(|other| other.starts_with(REPLACED_PREFIX) && *other != name);
+        for oldest in earlier.iter().rev().skip(self.files_max - 1) {
+            disk.remove(&directory.join(oldest))?;
+        }
+        disk.sync_directory(directory)?;
+        Ok(directory.join(name))
+    }
 }

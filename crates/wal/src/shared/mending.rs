@@ -1,22 +1,28 @@
 //! Finds and mends damage in a log that is in use, and saves remains for the operator.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use quorate_disk::{DiskError, OpenOptions};
-use quorate_raft::{Entry, EntryId, GroupId};
+use quorate_raft::{Entry, EntryId, GroupId, LogIndex};
 
 use super::reader::SharedReader;
 use super::scan::{Patch, Scan, read_whole};
 use crate::error::{Repair, WalError};
 use crate::format::{Place, SEGMENT_HEADER_BYTES};
+use crate::inherited::{ReplacedFile, encode_replaced};
 use crate::mending::{DAMAGED_MAX, Inspection};
 use crate::reader::Wanted;
 use crate::record::{RecordKind, encode_entry, record_checksum};
-use crate::remains::{KEPT_PREFIX, encode_record};
+use crate::remains::{KEPT_PREFIX, REPLACED_PREFIX, encode_record};
 
 /// Files of dropped entries that stay, for all groups together. The oldest gives way to a new one.
 const KEPT_MAX: usize = 256;
+/// The same for files of replaced entries.
+const REPLACED_MAX: usize = 256;
+/// Such a file ends with the entry that reaches this size. Later entries were less likely committed.
+const REPLACED_BYTES_MAX: usize = 1 << 20;
 
 /// The result of [`SharedReader::inspect_all`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -126,20 +132,46 @@ impl SharedReader {
         let bytes = self.encode_remains(group)?;
         let (disk, directory) = self.files.place();
         let mut kept = disk.list(directory)?;
-        kept.retain(|name| name.starts_with(KEPT_PREFIX));
+        kept.retain(|name| name.starts_with(KEPT_PREFIX) && !name.starts_with(REPLACED_PREFIX));
         for name in kept.iter().rev().skip(KEPT_MAX - 1) {
             disk.remove(&directory.join(name))?;
         }
-        // The names begin with the end of the log, so that they sort by age.
-        let end = self.state().segments.last_key_value().map(|(&segment, it)| (segment, it.end));
-        let (segment, end) = end.expect("a log has a segment");
-        let owner = format!("{}-{}-{}", group.0, last.term.0, last.index.0);
-        let path = directory.join(format!("{KEPT_PREFIX}{segment:08x}{end:08x}-{owner}"));
+        let path = directory.join(format!("{KEPT_PREFIX}{}", self.kept_suffix(group, last)));
         let file = disk.open(&path, OpenOptions::Create)?;
         file.set_length(bytes.len() as u64)?;
         file.write_durable_at(0, &bytes)?;
         disk.sync_directory(directory)?;
         Ok(path)
+    }
+
+    /// Durably copies entries that a leader is about to replace, to a file that stays for the
+    /// operator. Returns its path, or `None` if there are no such entries.
+    ///
+    /// # Errors
+    /// As [`read_intact`](Self::read_intact). The log still accepts writes.
+    pub fn keep_replaced(
+        &self,
+        group: GroupId,
+        replaced: RangeInclusive<LogIndex>,
+        commit: LogIndex,
+    ) -> Result<Option<PathBuf>, WalError> {
+        let (first, last) = replaced.into_inner();
+        let entries = self.read_intact(group, first, last, REPLACED_BYTES_MAX)?;
+        let Some(last) = entries.last() else { return Ok(None) };
+        let file = ReplacedFile {
+            suffix: self.kept_suffix(group, last.id),
+            bytes: encode_replaced(self.identity, group, &entries, commit),
+            files_max: REPLACED_MAX,
+        };
+        let (disk, directory) = self.files.place();
+        Ok(Some(file.store(disk, directory)?))
+    }
+
+    /// It begins with the end of the log, so that the names sort by age.
+    fn kept_suffix(&self, group: GroupId, last: EntryId) -> String {
+        let state = self.state();
+        let (segment, newest) = state.segments.last_key_value().expect("a log has a segment");
+        format!("{segment:08x}{:08x}-{}-{}-{}", newest.end, group.0, last.term.0, last.index.0)
     }
 
     /// The copies that any group needs in a segment.
