@@ -4,7 +4,10 @@ use testkit::DiskImage;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use super::{FILL, hold_released_level, program, query, released, released_cluster, restart};
+use super::{
+    FILL, Node, eventually, hold_released_level, program, query, released, released_cluster,
+    restart,
+};
 
 #[tokio::test]
 #[ignore = "needs the released program: cargo xtask sql-upgrade"]
@@ -62,6 +65,13 @@ async fn proxy(listener: TcpListener, target: String) {
     }
 }
 
+async fn until_all_answer(node: &Node, relayed: u64) {
+    eventually(&format!("all nodes answer, {relayed} of them through a relay"), async || {
+        node.metric("nodes_unreachable").await == 0 && node.metric("nodes_relayed").await == relayed
+    })
+    .await;
+}
+
 #[tokio::test]
 #[ignore = "needs the released program: cargo xtask sql-upgrade"]
 async fn a_node_keeps_its_relay_after_an_upgrade_and_after_going_back() {
@@ -75,9 +85,14 @@ async fn a_node_keeps_its_relay_after_an_upgrade_and_after_going_back() {
         let listener = TcpListener::bind(&address).await.unwrap();
         let link = tokio::spawn(proxy(listener, target.clone()));
         restart(&mut cluster, 1, program()).await;
+        // With the old address, node 3 would bypass the proxy.
+        cluster.nodes[2].until_page("/status", 200, &address).await;
         restart(&mut cluster, 2, release).await;
+        // Node 3 can be ready without this link, but only a handshake shows its release to node 2.
+        until_all_answer(&cluster.nodes[1], 0).await;
         link.abort();
-        let has_relay = || cluster.nodes[1].latest_log().contains("node 3 answers only through");
-        sql_tests::cluster::eventually("the relay", async || has_relay()).await;
+        // The next round binds the same address.
+        assert!(link.await.unwrap_err().is_cancelled());
+        until_all_answer(&cluster.nodes[1], 1).await;
     }
 }
