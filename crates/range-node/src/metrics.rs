@@ -11,7 +11,8 @@ use prometheus_client::encoding::text::{encode, encode_registry};
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use quorate_net::tls::certificate_expires;
@@ -63,6 +64,10 @@ impl Metrics {
         let sync_seconds = Histogram::new(exponential_buckets(0.000_125, 2.0, 17));
         let help = "Times in which the disk made a write to the log or another file durable";
         registry.register("quorate_sql_sync_duration_seconds", help, sync_seconds.clone());
+        let build = Family::<[(&str, &str); 2], Gauge>::default();
+        let labels = [("version", quorate_version::VERSION), ("commit", quorate_version::commit())];
+        build.get_or_create(&labels).set(1);
+        registry.register("quorate_sql_build_info", "Version of the program", build);
         Self {
             process: ProcessMetrics::register(&mut registry),
             registry,

@@ -24,6 +24,7 @@ async fn a_single_node_keeps_its_data_and_guards_its_directory() {
     node.put("kept").await;
     assert_ended(&node.init(&[]).await, 0, "was already founded");
     assert_eq!(node.metric("leaders").await, 2);
+    node.until_page("/metrics", 200, "quorate_sql_build_info{version=\"").await;
     assert_eq!(get(&node.http, "/").await.status, 404);
     node.refuses("another process uses").await;
     node.kill();
