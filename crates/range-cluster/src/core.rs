@@ -275,7 +275,10 @@ impl Core {
                 Item::Host(message) => self.host.receive(node, message),
                 Item::Call(id, call) => match self.answer_without_task(&call) {
                     Some(answer) => self.answer(from, id, &Encoded::answer(&answer)),
-                    None => self.deliveries.push(Delivery::Call { from, id, call }),
+                    None => {
+                        self.maybe_show_history(node, &call);
+                        self.deliveries.push(Delivery::Call { from, id, call });
+                    }
                 },
                 Item::Answer(..) => unreachable!("the peer has handled it"),
                 // A detour has one relay, so frames cannot circle.
@@ -301,6 +304,15 @@ impl Core {
     fn accepts_relayed(&self, from: Process) -> bool {
         let epoch = self.epochs.get(&from.node).copied().unwrap_or_default();
         !self.host.is_doubtful() && boot_in(epoch, from.boot) == from.boot
+    }
+
+    /// The answer to this call can remove the caller's replica, so the caller must see a fork first.
+    fn maybe_show_history(&mut self, caller: NodeNumber, call: &Call) {
+        if let Call::Node(Question::Describe(range)) = call
+            && let Some(replica) = self.shared.states.get(*range)
+        {
+            self.host.show_history(caller, &replica);
+        }
     }
 
     fn answer_without_task(&self, call: &Call) -> Option<Answer> {
@@ -481,6 +493,14 @@ impl Core {
             Notice::Removed(range) => {
                 self.shared.learn().replica_removed(range);
                 self.transactions.removed(range);
+            }
+            Notice::Forked { range, node } => {
+                self.shared.states.withhold(range);
+                self.shared.learn().forks.entry(range).or_default().insert(node);
+            }
+            Notice::Rejoined(range) => {
+                self.shared.states.release(range);
+                self.shared.learn().forks.remove(&range);
             }
             Notice::Checked(checkpoint) => self.shared.keep_checkpoint(checkpoint),
             Notice::Split { left, right } => {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use quorate_founding::mark::Epoch;
-use quorate_range_host::{DoubtedReplica, HostError, RangeStatus, Request};
+use quorate_range_host::{DoubtedReplica, RangeStatus, Request};
 use quorate_range_placement::recovery::Survivor;
 use quorate_range_placement::{Descriptor, NodeNumber, RangeId, ReplicaId};
 
@@ -54,6 +54,11 @@ impl Node {
     /// `None` unless its disk may be an outdated copy.
     pub fn doubt(&self) -> Option<Doubt> {
         self.shared.known().doubt.clone()
+    }
+
+    /// The data ranges in which its replica has other committed entries than these nodes.
+    pub fn forks(&self) -> BTreeMap<RangeId, BTreeSet<NodeNumber>> {
+        self.shared.known().forks.clone()
     }
 
     /// Stops waiting for the nodes that are down. **Writes that only they have may be lost.**
@@ -130,13 +135,16 @@ impl Census {
     }
 
     /// Decides on a held replica. If its range was merged away, it waits for its removal.
-    fn judge(&self, lone: &DoubtedReplica) -> Option<Order> {
+    fn judge(&self, lone: &DoubtedReplica) -> Option<Request> {
         let range = lone.descriptor.id;
-        if self.holders.values().any(|holder| holder.has_later_members(lone)) {
-            return Some(Order::Fail(HostError::Outgrown(range)));
+        let grown = self.holders.iter().filter(|(_, holder)| holder.has_later_members(lone));
+        let latest = grown.map(|(_, holder)| &holder.replicas[&range]);
+        if let Some(peer) = latest.max_by_key(|peer| peer.configuration) {
+            let later = Some(peer.descriptor.replica_on(peer.node)?);
+            return Some(Request::Release { range, later });
         }
         let is_latest = !self.holders.values().any(|holder| holder.is_ahead_of(lone));
-        is_latest.then_some(Order::Host(Request::Release(range)))
+        is_latest.then_some(Request::Release { range, later: None })
     }
 
     /// The replicas that expect one of this node which it lacks. A replica of another generation
@@ -200,12 +208,12 @@ impl Shared {
         // One census can miss a range that is moving.
         let second = self.census().await?;
         let held = doubted.iter().filter(|replica| replica.is_held);
-        let orders = Vec::from_iter(held.filter_map(|replica| match first.judge(replica)? {
-            failure @ Order::Fail(_) => Some(failure),
+        let releases = Vec::from_iter(held.filter_map(|replica| match first.judge(replica)? {
+            grown @ Request::Release { later: Some(_), .. } => Some(grown),
             _ => second.judge(replica),
         }));
-        let has_decided = !orders.is_empty();
-        orders.into_iter().for_each(|order| self.order(order));
+        let has_decided = !releases.is_empty();
+        releases.into_iter().for_each(|release| self.order(Order::Host(release)));
         Some(has_decided)
     }
 

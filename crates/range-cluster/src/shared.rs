@@ -80,6 +80,8 @@ pub(crate) struct Knowledge {
     pub(crate) attended_merges: BTreeSet<RangeId>,
     /// The ranges whose replicas differed at this node's last comparison.
     pub(crate) divergent: BTreeSet<RangeId>,
+    /// See [`Node::forks`](crate::Node::forks).
+    pub(crate) forks: BTreeMap<RangeId, BTreeSet<NodeNumber>>,
     pub(crate) roster: Arc<Roster>,
     pub(crate) release: Release,
     /// The highest format level that all members have offered.
@@ -188,6 +190,7 @@ impl Shared {
             unsettled: BTreeSet::new(),
             attended_merges: BTreeSet::new(),
             divergent: BTreeSet::new(),
+            forks: BTreeMap::new(),
             roster: roster.clone().into(),
             release: config.release.clone(),
             offered_by_all: FormatLevel::ONE,

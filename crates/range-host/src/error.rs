@@ -32,8 +32,6 @@ pub enum HostError {
     SnapshotDamaged { path: PathBuf, offset: u64 },
     #[error("log and data of range {0} do not match: one of them is damaged, or an older copy")]
     Mismatch(RangeId),
-    #[error("this directory is an outdated copy from a time when range {0} had only one replica")]
-    Outgrown(RangeId),
     #[error("the log in {} is missing or has lost its end, with writes that this node has acknowledged", .0.display())]
     LogLost(PathBuf),
     #[error("entry {entry} of range {range} is damaged; the next start repairs the log")]
@@ -67,7 +65,6 @@ impl HostError {
             | Self::Malformed { .. }
             | Self::SnapshotDamaged { .. }
             | Self::Mismatch(_)
-            | Self::Outgrown(_)
             | Self::LogLost(_) => true,
             Self::Disk(_) | Self::NewerFormat { .. } | Self::EntryLost { .. } => false,
         }

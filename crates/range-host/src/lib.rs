@@ -24,6 +24,7 @@ mod command;
 mod config;
 mod error;
 mod flush_count;
+mod history;
 mod host;
 mod message;
 mod record;

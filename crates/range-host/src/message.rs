@@ -8,6 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::Record;
 
+/// Marks the description of a replica's [history](crate::history). No repair reaches this round, so
+/// 0.4.0 takes the message for a late answer.
+pub(crate) const HISTORY_ROUND: u64 = u64::MAX;
+
 /// A message for another node's host. It may be lost, late or repeated, but it must not reach a
 /// later run of that node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,6 +34,7 @@ pub(crate) enum Message {
         from: LogIndex,
         to: LogIndex,
     },
+    /// With the round [`HISTORY_ROUND`], no question precedes it.
     AnswerLog {
         range: RangeId,
         round: u64,
@@ -78,6 +83,11 @@ impl LogDescription {
             answer;
         let (runs, last) = (ids.runs().to_vec(), ids.last().index);
         Self { term, leads, commit, runs, last, configuration, is_searching, entries }
+    }
+
+    /// Describes only these committed entries.
+    pub(crate) fn of_committed(ids: EntryIds) -> Self {
+        Self::new(LogAnswer::new(ids.last().term, ids))
     }
 
     /// `None` if its IDs do not rise.

@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::HostError;
+use crate::history::History;
 use crate::states::Applied;
 
 /// The first byte of the keys of records.
@@ -34,8 +35,11 @@ pub(crate) struct Record {
     pub(crate) splits: Arc<[EntryId]>,
     pub(crate) merge: Option<MergeRole>,
     pub(crate) is_suspended: bool,
-    /// Set while a snapshot's rows replace the rows in this span. Only this field is local.
+    /// Set while a snapshot's rows replace the rows in this span. This field and the next are local.
     pub(crate) replacing: Option<Span>,
+    /// No comparison of replicas covers it, because 0.4.0 has none. See [`Record::encode`].
+    #[serde(skip)]
+    pub(crate) history: History,
 }
 
 impl Record {
@@ -54,6 +58,7 @@ impl Record {
             merge: None,
             is_suspended: false,
             replacing: None,
+            history: History::default(),
         }
     }
 
@@ -73,6 +78,7 @@ impl Record {
             merge: self.merge.clone(),
             is_suspended: self.is_suspended,
             splits: Arc::clone(&self.splits),
+            history: self.history.clone(),
         }
     }
 
@@ -167,7 +173,25 @@ impl Record {
     }
 
     pub(crate) fn store(&self, writer: &mut Writer) {
-        writer.put(self.key(), encode_versioned(self).into());
+        writer.put(self.key(), self.encode().into());
+    }
+
+    /// For the node's own files. The history follows the other fields, where 0.4.0 ignores it.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = encode_versioned(self);
+        if !self.history.is_empty() {
+            quorate_range_mvcc::append_postcard(&mut bytes, &self.history);
+        }
+        bytes
+    }
+
+    pub(crate) fn decode(bytes: &[u8], what: &'static str) -> Result<Self, HostError> {
+        let (mut record, rest): (Self, _) = take_versioned(bytes, what)?;
+        if !rest.is_empty() {
+            record.history =
+                postcard::from_bytes(rest).map_err(|_| HostError::Malformed { what })?;
+        }
+        Ok(record)
     }
 
     pub(crate) fn delete(&self, writer: &mut Writer) {
@@ -180,7 +204,7 @@ impl Record {
 
     pub(crate) fn load_all(rows: &impl Read) -> Result<Vec<Self>, HostError> {
         let rows = rows.scan(&[PREFIX], &[PREFIX + 1]);
-        rows.map(|row| decode_versioned(&row?.1, "the record of a range")).collect()
+        rows.map(|row| Self::decode(&row?.1, "the record of a range")).collect()
     }
 }
 
@@ -232,9 +256,17 @@ pub(crate) fn decode_versioned<T: DeserializeOwned>(
     bytes: &[u8],
     what: &'static str,
 ) -> Result<T, HostError> {
+    take_versioned(bytes, what).map(|(value, _)| value)
+}
+
+/// Also returns the bytes after the value.
+fn take_versioned<'a, T: DeserializeOwned>(
+    bytes: &'a [u8],
+    what: &'static str,
+) -> Result<(T, &'a [u8]), HostError> {
     match *bytes {
         [level, ref rest @ ..] if FormatLevel::known(level).is_some() => {
-            postcard::from_bytes(rest).map_err(|_| HostError::Malformed { what })
+            postcard::take_from_bytes(rest).map_err(|_| HostError::Malformed { what })
         }
         [found @ 1..=u8::MAX, ..] => {
             Err(HostError::NewerFormat { what, found, known: FormatLevel::LATEST.number() })

@@ -56,8 +56,8 @@ pub enum Request {
     Waive(Vec<(RangeId, ReplicaId)>),
     /// Lets them continue with the answers of a quorum. **Acknowledged writes may be lost.**
     Vouch,
-    /// Lets a held replica run, because no other node has a later one of its range.
-    Release(RangeId),
+    /// Lets a held replica run. If its range has grown, it first asks the replica `later`.
+    Release { range: RangeId, later: Option<ReplicaId> },
     /// Trusts all later replicas. Answers false, and does nothing, while any is doubted.
     EndDoubt(Reply<bool>),
 }
@@ -163,6 +163,10 @@ pub enum Notice {
     Split { left: Arc<Descriptor>, right: Arc<Descriptor> },
     /// It has moved away, or has merged into its left neighbour.
     Removed(RangeId),
+    /// Its committed entries differ from those on `node`. Its rows must not be read.
+    Forked { range: RangeId, node: NodeNumber },
+    /// After that, it has committed further entries, or is gone.
+    Rejoined(RangeId),
     /// It applied a check.
     Checked(Checkpoint),
     /// Something for the operator.
@@ -181,6 +185,9 @@ pub enum News {
     CopyRestored(quorate_wal::Repair),
     Repair { range: RangeId, report: Report },
     Dropped { range: RangeId, kept: EntryId, owed: EntryId, remains: PathBuf },
+    Replaced { range: RangeId, file: PathBuf },
+    ReplacedUnsaved { range: RangeId, error: quorate_wal::WalError },
+    Forked { range: RangeId, node: NodeNumber },
 }
 
 impl News {
@@ -190,6 +197,7 @@ impl News {
             self,
             Self::Installed { .. }
                 | Self::Healed { .. }
+                | Self::Replaced { .. }
                 | Self::Repair { report: Report::LogRestored, .. }
         )
     }
@@ -221,6 +229,23 @@ impl fmt::Display for News {
                  an intact copy. After a power failure, they were never acknowledged; after damage \
                  to the disk, they may have been. Their remains are in {}",
                 remains.display()
+            ),
+            Self::Replaced { range, file } => write!(
+                f,
+                "range {range}: the leader replaces entries from before this start. They were never \
+                 committed, unless another node's disk was rolled back. A copy is in {}",
+                file.display()
+            ),
+            Self::ReplacedUnsaved { range, error } => {
+                write!(
+                    f,
+                    "range {range}: cannot save the entries that the leader replaces: {error}"
+                )
+            }
+            Self::Forked { range, node } => write!(
+                f,
+                "range {range}: node {node} has other committed entries, because a disk was rolled \
+                 back. This replica keeps its data, and takes none from that node"
             ),
         }
     }

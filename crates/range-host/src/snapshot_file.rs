@@ -11,8 +11,6 @@ use bytes::Bytes;
 use quorate_disk::{Disk, DiskError, File, OpenOptions};
 use quorate_raft::LogIndex;
 use quorate_range_placement::RangeId;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use crate::error::HostError;
 use crate::record::{Record, decode_versioned, encode_versioned};
@@ -54,7 +52,7 @@ impl SnapshotFiles {
         let mut file =
             self.file(SnapshotName::of(record), self.unfinished(), OpenOptions::Create)?;
         file.file.set_length(0)?;
-        file.write(record)?;
+        file.write(&record.encode())?;
         Ok(file)
     }
 
@@ -68,7 +66,7 @@ impl SnapshotFiles {
     /// Returns the record, and the file before its first rows.
     pub(crate) fn read(&self, name: SnapshotName) -> Result<(Record, SnapshotFile), HostError> {
         let mut file = self.file(name, self.path(name), OpenOptions::ReadOnly)?;
-        Ok((file.read()?, file))
+        Ok((Record::decode(&file.read()?, "a snapshot")?, file))
     }
 
     /// Removes all files, durably.
@@ -110,27 +108,25 @@ pub(crate) struct SnapshotFile {
 
 impl SnapshotFile {
     pub(crate) fn write_rows(&mut self, rows: &[(Bytes, Bytes)]) -> Result<(), DiskError> {
-        self.write(&rows)?;
+        self.write(&encode_versioned(&rows))?;
         // One large sync at the end would stall the log's syncs.
         self.file.begin_writeback()
     }
 
     /// Empty at the end.
     pub(crate) fn read_rows(&mut self) -> Result<Vec<(Bytes, Bytes)>, HostError> {
-        self.read()
+        decode_versioned(&self.read()?, "a snapshot")
     }
 
-    fn write(&mut self, part: &impl Serialize) -> Result<(), DiskError> {
-        let body = encode_versioned(part);
+    fn write(&mut self, body: &[u8]) -> Result<(), DiskError> {
         let length = u32::try_from(body.len()).expect("a part fits into a frame");
-        let bytes =
-            [&length.to_le_bytes(), &self.checksum(&body).to_le_bytes(), &body[..]].concat();
+        let bytes = [&length.to_le_bytes(), &self.checksum(body).to_le_bytes(), body].concat();
         self.file.write_at(self.offset, &bytes)?;
         self.offset += bytes.len() as u64;
         Ok(())
     }
 
-    fn read<T: DeserializeOwned>(&mut self) -> Result<T, HostError> {
+    fn read(&mut self) -> Result<Vec<u8>, HostError> {
         let damaged =
             || HostError::SnapshotDamaged { path: self.path.clone(), offset: self.offset };
         let mut head = [[0; 4]; 2];
@@ -146,7 +142,7 @@ impl SnapshotFile {
             return Err(damaged());
         }
         self.offset = end;
-        decode_versioned(&body, "a snapshot")
+        Ok(body)
     }
 
     fn checksum(&self, body: &[u8]) -> u32 {

@@ -9,6 +9,7 @@ use quorate_raft::EntryId;
 use quorate_range_mvcc::{Journal, RangeState};
 use quorate_range_placement::{Descriptor, FormatLevel, MergeRole, RangeId};
 
+use crate::history::History;
 use crate::record::Record;
 use crate::tombstone::Proof;
 
@@ -26,6 +27,7 @@ pub struct Applied {
     /// Whether a recovery has forced it, and has not resumed it.
     pub is_suspended: bool,
     pub(crate) splits: Arc<[EntryId]>,
+    pub(crate) history: History,
 }
 
 impl Applied {
@@ -42,11 +44,18 @@ pub struct States {
     reader: Reader,
     journal: Journal,
     /// The engine publishes only under this lock, so its views match the entries.
-    replicas: Arc<RwLock<BTreeMap<RangeId, Applied>>>,
+    replicas: Arc<RwLock<Replicas>>,
     /// No replica is larger. It spares an idle node the search for one.
     bytes_max: Arc<AtomicU64>,
     /// Likewise, no replica has a lower format level.
     level_min: Arc<AtomicU8>,
+}
+
+#[derive(Default)]
+struct Replicas {
+    applied: BTreeMap<RangeId, Applied>,
+    /// Their indexes say nothing about the entries of their range's leader.
+    forked: BTreeSet<RangeId>,
 }
 
 impl States {
@@ -60,25 +69,36 @@ impl States {
         }
     }
 
-    /// A replica and the engine's rows, at the same moment.
+    /// A replica and the engine's rows, at the same moment. `None` also while it is on a fork.
     pub fn view(&self, range: RangeId) -> Option<(Applied, View)> {
         let replicas = self.replicas.read().expect("no holder panics");
-        Some((replicas.get(&range)?.clone(), self.reader.view()))
+        let applied = replicas.applied.get(&range).filter(|_| !replicas.forked.contains(&range))?;
+        Some((applied.clone(), self.reader.view()))
+    }
+
+    /// Follows a [`Notice::Forked`](crate::Notice::Forked).
+    pub fn withhold(&self, range: RangeId) {
+        self.replicas.write().expect("no holder panics").forked.insert(range);
+    }
+
+    /// Follows a [`Notice::Rejoined`](crate::Notice::Rejoined).
+    pub fn release(&self, range: RangeId) {
+        self.replicas.write().expect("no holder panics").forked.remove(&range);
     }
 
     /// All replicas at one moment, ordered by ID.
     pub fn all(&self) -> Vec<Applied> {
-        self.replicas.read().expect("no holder panics").values().cloned().collect()
+        self.replicas.read().expect("no holder panics").applied.values().cloned().collect()
     }
 
     /// One replica.
     pub fn get(&self, range: RangeId) -> Option<Applied> {
-        self.replicas.read().expect("no holder panics").get(&range).cloned()
+        self.replicas.read().expect("no holder panics").applied.get(&range).cloned()
     }
 
     /// The replicas with more than this many bytes.
     pub fn larger_than(&self, bytes: u64) -> Vec<Applied> {
-        let replicas = self.replicas.read().expect("no holder panics");
+        let replicas = &self.replicas.read().expect("no holder panics").applied;
         if self.bytes_max.load(Ordering::Relaxed) <= bytes {
             return Vec::new();
         }
@@ -89,7 +109,7 @@ impl States {
 
     /// The ranges whose replicas have not reached this level.
     pub fn below(&self, level: FormatLevel) -> Vec<RangeId> {
-        let replicas = self.replicas.read().expect("no holder panics");
+        let replicas = &self.replicas.read().expect("no holder panics").applied;
         if self.level_min.load(Ordering::Relaxed) >= level.number() {
             return Vec::new();
         }
@@ -116,7 +136,11 @@ impl States {
 
     /// Hides these replicas from readers, until a publication names them as changed.
     pub(crate) fn hide(&self, ranges: &BTreeSet<RangeId>) {
-        self.replicas.write().expect("no holder panics").retain(|range, _| !ranges.contains(range));
+        self.replicas
+            .write()
+            .expect("no holder panics")
+            .applied
+            .retain(|range, _| !ranges.contains(range));
     }
 
     /// Shows readers all writes so far, and the records that those have changed.
@@ -126,7 +150,7 @@ impl States {
         records: &BTreeMap<RangeId, Record>,
         changed: &BTreeSet<RangeId>,
     ) {
-        let mut replicas = self.replicas.write().expect("no holder panics");
+        let replicas = &mut self.replicas.write().expect("no holder panics").applied;
         writer.publish();
         self.journal.publish();
         for range in changed {

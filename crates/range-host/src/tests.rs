@@ -56,6 +56,21 @@ fn read_snapshot(bytes: &[u8]) -> Result<(), HostError> {
 }
 
 #[test]
+fn the_history_of_a_record_follows_its_released_bytes() {
+    let mut later = record();
+    later.history.end_term(quorate_raft::EntryId::new(3, 4));
+    let released = encode_versioned(&record());
+    assert_eq!(encode_versioned(&later), released, "comparisons and frames leave it out");
+    assert_eq!(later.encode(), [&released[..], &[1, 3, 4]].concat());
+    assert_eq!(Record::decode(&later.encode(), "a record").unwrap(), later);
+    assert_eq!(
+        postcard::from_bytes::<Record>(&later.encode()[1..]),
+        Ok(record()),
+        "as 0.4.0 reads"
+    );
+}
+
+#[test]
 fn snapshots_and_records_keep_their_bytes() {
     assert_eq!(format!("{:x}", Bytes::from(snapshot())), SNAPSHOT);
 }

@@ -201,9 +201,7 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     )?;
     let (lanes, queues) =
         Lanes::start(workers, &stepper, flags.memory()).map_err(NodeError::Threads)?;
-    if let Some(position) = core.system_position() {
-        mark.set_position(position);
-    }
+    shared.state().copies.data_opened(core.system_position());
     let on_system = Box::new(move |news| copies::follow_system(&mark, news));
     stepper.start(core, queues, flags.memory() / UNSENT_SHARE, on_system);
     Ok(Opened {

@@ -353,7 +353,7 @@ async fn a_second_cluster_of_one_yields_with_tls() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_copy_from_before_the_cluster_grew_is_replaced() {
+async fn a_copy_from_before_the_cluster_grew_catches_up() {
     let [mut a, mut b, mut c] = [Node::new(), Node::new(), Node::new()];
     a.start();
     a.put("kept").await;
@@ -369,8 +369,34 @@ async fn a_copy_from_before_the_cluster_grew_is_replaced() {
     image.copy_to(&a.data_directory());
     a.flags.push(format!("--join={},{}", b.peer, c.peer));
     a.start();
-    a.until_logged("had only one replica").await;
-    a.until_logged("serving as node 4").await;
+    a.until_logged("trusted again").await;
+    // The others now need its vote.
+    c.kill();
     a.put("later").await;
     assert!(a.has("late").await && b.has("later").await);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_restore_from_different_moments_is_no_fork() {
+    let mut nodes = Site(None).three().await;
+    let images = nodes.each_mut().map(image_of);
+    // The first node's mark gets an election that none of the images has reached.
+    nodes.iter_mut().for_each(|node| node.kill());
+    nodes.iter_mut().for_each(Node::start);
+    nodes[0].put("late").await;
+    nodes[0].stop().await;
+    let mark = nodes[0].data_directory().join("mark");
+    let later_mark = fs::read(&mark).unwrap();
+    for (node, image) in nodes.iter_mut().zip(&images) {
+        node.kill();
+        image.copy_to(&node.data_directory());
+    }
+    fs::write(&mark, later_mark).unwrap();
+    nodes.iter_mut().for_each(Node::start);
+    for node in &nodes {
+        node.until_logged("trusted again").await;
+        node.put("later").await;
+        assert_eq!(node.metric("forked_nodes").await, 0);
+    }
 }

@@ -47,6 +47,7 @@ impl Host {
             actions.into_iter().try_for_each(|action| self.carry_out(range, action))?;
             repairs.into_iter().try_for_each(|action| self.carry_out_repair(range, action))?;
             self.review_doubt(range);
+            self.review_fork(range);
             self.watch_system(range);
             self.rest_if_idle(range);
         }
@@ -69,6 +70,7 @@ impl Host {
             Action::Persist { persist, commit } => {
                 self.stats.backlog_bytes +=
                     persist.entries.iter().map(Entry::size_bytes).sum::<usize>();
+                self.keep_replaced(range, &persist);
                 self.log_job(LogJob::Write(GroupWrite::Persist { group, persist }));
                 self.write_commit(range, commit);
             }

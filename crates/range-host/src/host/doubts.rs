@@ -80,12 +80,16 @@ impl Host {
         self.doubts.as_ref().is_some_and(|doubts| doubts.replicas.contains_key(&range))
     }
 
-    pub(super) fn release(&mut self, range: RangeId) {
-        if let Some(progress) = self.progress(range) {
-            progress.is_held = false;
-            self.groups.touch(range);
-            self.wakes.queue.insert(range);
+    pub(super) fn release(&mut self, range: RangeId, later: Option<ReplicaId>) {
+        let Some(progress) = self.progress(range).filter(|progress| progress.is_held) else {
+            return;
+        };
+        progress.is_held = false;
+        let group = self.groups.touch(range).expect("a doubted replica runs");
+        if let Some(peer) = later {
+            group.raft.doubt_outgrown(NodeId(peer.into()));
         }
+        self.wakes.queue.insert(range);
     }
 
     pub(super) fn has_doubted_replicas(&self) -> bool {

@@ -34,6 +34,7 @@ impl Host {
         };
         let opened =
             Transfer::Opened { record: Box::new(export.record.clone()), term: group.node().term() };
+        self.show_history(to, &export.record.summary());
         self.lent.insert(to, Lent { transfer, export, used_at: self.now });
         self.send(to, Message::Transfer(transfer, opened));
     }

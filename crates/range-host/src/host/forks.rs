@@ -1,44 +1,164 @@
-//! Reports what nodes compare to find a fork (`quorate_founding::elections`).
+//! Keeps the two histories of a data range apart.
 //!
-//! The system range stands for the whole cluster. It commits an entry each second, so a node that
-//! misses writes for that long also misses entries of the system range.
+//! After an unnoticed rollback, a range can elect a leader that lacks committed entries. A replica
+//! that has them must neither follow that leader, nor give way to its snapshot, nor be removed.
+//!
+//! 1. Campaigns skip a random number of terms. So the two histories very probably share no term
+//!    after they part, and the ID of an entry shows to which one it belongs.
+//! 2. A replica compares its committed entries with those that a leader sends. A node also shows its
+//!    [history](crate::history) before a snapshot, and before a proof of a removal.
+//! 3. After a difference, the replica takes nothing from that node, and serves no reads. The node
+//!    removes no replica, because a lost split may have created some.
+//! 4. That ends when the replica commits another entry, since it is then part of a majority.
+//!
+//! Nothing is stored: after a start, the same messages show the fork again. But the stored commit index
+//! can lag. So entries from before the start are saved to a file before a leader replaces them.
 
-use quorate_founding::elections::Position;
-use quorate_raft::{EntryId, Term};
-use quorate_range_placement::RangeId;
+use std::collections::BTreeMap;
 
-use super::Host;
+use quorate_raft::{EntryId, EntryIds, Envelope, LogIndex, Message as RaftMessage, Persist, Term};
+use quorate_range_placement::{NodeNumber, RangeId};
 
-/// The state of this node's replica of the system range.
-#[derive(Clone, Copy, Debug)]
-pub struct SystemNews {
-    /// `None` if the replica is gone.
-    pub position: Option<Position>,
-    /// A term that it has just won, with its last earlier entry.
-    pub won: Option<(Term, EntryId)>,
+use super::group::Group;
+use super::{Host, node_of};
+use crate::message::{HISTORY_ROUND, LogDescription, Message};
+use crate::request::{News, Notice};
+use crate::states::Applied;
+use crate::workers::LogJob;
+
+/// Two campaigns from the same term choose the same new one once in this many times.
+const TERM_SPREAD: u32 = 4096;
+/// No campaign skips terms from here on. A recovery derives 32-bit IDs from the highest term.
+const SPREAD_TERM_MAX: Term = Term(1 << 31);
+
+/// A replica has met another history.
+pub(super) struct Fork {
+    /// Its commit index at that time.
+    commit: LogIndex,
+    /// The nodes that have shown it, each with the last term in which it did so as a leader.
+    nodes: BTreeMap<NodeNumber, Term>,
 }
 
 impl Host {
-    /// How far this node's replica of the system range is.
-    pub fn system_position(&self) -> Option<Position> {
-        let node = self.groups.get(RangeId::SYSTEM)?.node();
-        let index = node.status().commit;
-        let committed = EntryId { term: node.term_at(index)?, index };
-        Some(Position { term: node.term(), committed })
+    /// Sends the history of a replica to a node that is about to get its proof of a removal.
+    pub fn show_history(&mut self, to: NodeNumber, replica: &Applied) {
+        let range = replica.descriptor.id;
+        if range != RangeId::SYSTEM {
+            let log = Box::new(LogDescription::of_committed(replica.history.ids(replica.last)));
+            self.send(to, Message::AnswerLog { range, round: HISTORY_ROUND, log });
+        }
+    }
+
+    pub(super) fn compare_history(
+        &mut self,
+        from: NodeNumber,
+        range: RangeId,
+        log: LogDescription,
+    ) {
+        let Some(ids) = log.into_answer().map(|answer| answer.ids) else { return };
+        if self.groups.get(range).is_some_and(|group| group.contradicts_history(&ids)) {
+            self.note_fork(range, from, Term(0));
+        }
+        self.intake.note_history(from, range, ids);
+    }
+
+    /// Whether this message comes from a leader of another history. Its heartbeats must not pass
+    /// either, or a leader that can commit nothing would keep the majority from electing another.
+    pub(super) fn is_from_fork(&mut self, envelope: &Envelope) -> bool {
+        let (range, from) = (RangeId(envelope.group.0), node_of(envelope.from));
+        let refused = self.forks.get(&range).and_then(|fork| fork.nodes.get(&from));
+        if refused.is_some_and(|&term| envelope.term <= term) {
+            return true;
+        }
+        let RaftMessage::AppendRequest { previous, entries, .. } = &envelope.message else {
+            return false;
+        };
+        // Only the leader of a term has written entries in it, so this request continues its own log.
+        let continues =
+            |group: &Group| previous.term == envelope.term && previous.index >= group.commit_seen;
+        let group = self.groups.get(range).filter(|group| !continues(group));
+        // A leader of an earlier term may lack committed entries.
+        let group = group.filter(|group| envelope.term >= group.node().term());
+        let is_fork = range != RangeId::SYSTEM
+            && group.is_some_and(|group| {
+                group.contradicts(entries.iter().map(|entry| entry.id).chain([*previous]))
+            });
+        if is_fork {
+            self.note_fork(range, from, envelope.term);
+        }
+        is_fork
+    }
+
+    pub(super) fn is_forked_from(&self, range: RangeId, node: NodeNumber) -> bool {
+        self.forks.get(&range).is_some_and(|fork| fork.nodes.contains_key(&node))
+    }
+
+    fn note_fork(&mut self, range: RangeId, node: NodeNumber, term: Term) {
+        if !self.is_forked_from(range, node) {
+            self.outputs.notices.push(Notice::Forked { range, node });
+            self.report(News::Forked { range, node });
+        }
+        let commit = self.groups.running(range).node().status().commit;
+        let fork = self.forks.entry(range).or_insert(Fork { commit, nodes: BTreeMap::new() });
+        let refused = fork.nodes.entry(node).or_default();
+        (fork.commit, *refused) = (commit, term.max(*refused));
     }
 
     /// Call it after each step of a replica, and after its removal.
-    pub(super) fn watch_system(&mut self, range: RangeId) {
-        if range != RangeId::SYSTEM {
-            return;
+    pub(super) fn review_fork(&mut self, range: RangeId) {
+        let Some(fork) = self.forks.get(&range) else { return };
+        // After a start, a replica may still learn that entries of its own history are committed.
+        let has_majority = |group: &Group| {
+            let node = group.node();
+            let commit = node.status().commit;
+            commit > fork.commit && node.term_at(commit) == Some(node.term())
+        };
+        if self.groups.get(range).is_none_or(has_majority) {
+            self.forks.remove(&range);
+            self.outputs.notices.push(Notice::Rejoined(range));
         }
-        let mut won = self.outputs.system.and_then(|earlier| earlier.won);
-        if let Some(group) = self.groups.get(range).filter(|group| group.leads()) {
-            let term = group.node().term();
-            if std::mem::replace(&mut self.system_term_won, term) != term {
-                won = group.node().entry_ids().last_before(term).map(|base| (term, base));
-            }
+    }
+
+    /// Call it before the write is queued.
+    pub(super) fn keep_replaced(&mut self, range: RangeId, persist: &Persist) {
+        let group = self.groups.running(range);
+        let commit = group.commit_written.max(group.flushed);
+        let first = match (&persist.snapshot, persist.entries.first()) {
+            (Some(_), _) => commit.next(),
+            (None, Some(entry)) => entry.id.index,
+            (None, None) => return,
+        };
+        if first <= group.inherited {
+            let entries = first..=std::mem::replace(&mut group.inherited, first.previous());
+            self.log_job(LogJob::KeepReplaced { range, entries, commit });
         }
-        self.outputs.system = Some(SystemNews { position: self.system_position(), won });
+    }
+}
+
+impl Group {
+    /// Call it before a campaign can begin. The first election of a new range stays in term 2, which
+    /// keeps the entries and messages of most ranges short.
+    pub(super) fn spread_terms(&mut self) {
+        let is_spread = self.descriptor.id != RangeId::SYSTEM
+            && (Term(2)..SPREAD_TERM_MAX).contains(&self.node().term());
+        self.raft.spread_terms(if is_spread { TERM_SPREAD } else { 0 });
+    }
+
+    /// The ends of the terms suffice, because terms never fall along a log.
+    fn contradicts_history(&self, theirs: &EntryIds) -> bool {
+        let firsts = theirs.runs().iter().copied();
+        let lasts = firsts.clone().filter_map(|first| theirs.last_before(first.term));
+        self.contradicts(firsts.chain(lasts).chain([theirs.last()]))
+    }
+
+    /// Whether one of these entries cannot be in the same log as this replica's committed ones.
+    fn contradicts(&self, mut theirs: impl Iterator<Item = EntryId>) -> bool {
+        let (node, status) = (self.node(), self.node().status());
+        let committed_term = node.term_at(status.commit).expect("the log has its commit index");
+        theirs.any(|entry| match node.term_at(entry.index) {
+            _ if entry.index > status.commit => entry.term < committed_term,
+            Some(term) => entry.term != term,
+            None => entry.term > status.compacted.term,
+        })
     }
 }

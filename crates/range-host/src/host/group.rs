@@ -44,6 +44,8 @@ pub(super) struct Group {
     pub(super) commit_written: LogIndex,
     /// The commit index when the replica's actions were last taken.
     pub(super) commit_seen: LogIndex,
+    /// The last entry from before the start that no leader has replaced.
+    pub(super) inherited: LogIndex,
     /// This leader has proposed a split or a step of a merge up to here, and has not applied it.
     pub(super) reshaping_until: Option<LogIndex>,
     pub(super) handover: Option<Handover>,
@@ -73,6 +75,7 @@ impl Group {
     ) -> Self {
         let GroupLog { mut recovered, commit, remains } = log;
         recovered.applied = record.applied.last.index;
+        let inherited = recovered.last;
         let id = record.replica_on(process.node);
         let config = config.replica(record.id(), NodeId(id.into()), process.boot);
         let mut replica = Replica::new(config, recovered, now);
@@ -95,6 +98,7 @@ impl Group {
             flushed: LogIndex(0),
             commit_written: commit,
             commit_seen: commit,
+            inherited,
             reshaping_until: None,
             handover: None,
             successor: None,

@@ -19,6 +19,7 @@ use quorate_replica::repair::RepairEvent;
 use quorate_wal::shared::{GroupLog, GroupWrite};
 
 use super::Host;
+use crate::history::History;
 use crate::message::{Message, Transfer};
 use crate::record::Record;
 use crate::request::News;
@@ -68,6 +69,8 @@ struct Receiving {
     wanted: Wanted,
     /// The sender's record and term, once they have arrived.
     opened: Option<(Record, Term)>,
+    /// The sender's history, which precedes its record.
+    history: Option<EntryIds>,
     step: Step,
     asked_at: Millis,
     repeats: u32,
@@ -143,6 +146,14 @@ impl Intake {
         self.is_hurried = true;
     }
 
+    pub(super) fn note_history(&mut self, from: NodeNumber, range: RangeId, ids: EntryIds) {
+        if let Some(receiving) = &mut self.current
+            && (receiving.range, receiving.wanted.from) == (range, from)
+        {
+            receiving.history = Some(ids);
+        }
+    }
+
     fn take_next(&mut self) -> Option<(RangeId, Wanted)> {
         let later = self.wanted.range(self.range_last..).find(|(id, _)| **id != self.range_last);
         self.range_last = *later.or(self.wanted.first_key_value())?.0;
@@ -171,6 +182,7 @@ impl Host {
                     range,
                     wanted,
                     opened: None,
+                    history: None,
                     step,
                     asked_at,
                     repeats: 0,
@@ -229,7 +241,9 @@ impl Host {
         let is_current = transfer == self.intake.transfer_last;
         let Some(receiving) = self.intake.current.as_mut().filter(|_| is_current) else { return };
         match (answer, &receiving.step) {
-            (Transfer::Opened { record, term }, Step::Opening) => {
+            (Transfer::Opened { mut record, term }, Step::Opening) => {
+                let history = receiving.history.take_if(|ids| ids.last() == record.applied.last);
+                record.history = history.as_ref().map(History::of).unwrap_or_default();
                 if !self.accepts(&record) {
                     return self.give_up_intake();
                 }
@@ -299,6 +313,9 @@ impl Host {
         let own = descriptor.replica_on(self.process.node).filter(|_| descriptor.id == range);
         let names_us = own.is_some_and(|own| !self.removals.contains(range, own));
         if !names_us || last.index < wanted.at_least || !self.has_room_for(descriptor) {
+            return false;
+        }
+        if self.is_forked_from(range, wanted.from) {
             return false;
         }
         if self.awaits_merge(record) {

@@ -4,6 +4,7 @@ mod actions;
 mod barriers;
 mod births;
 mod doubts;
+mod elections;
 mod exports;
 mod fences;
 mod flushing;
@@ -31,9 +32,10 @@ use quorate_wal::shared::{GroupLog, GroupWrite};
 use self::births::EarlyMessages;
 pub use self::doubts::DoubtedReplica;
 use self::doubts::Doubts;
+pub use self::elections::SystemNews;
 use self::exports::Lent;
 use self::flushing::Pipeline;
-pub use self::forks::SystemNews;
+use self::forks::Fork;
 use self::group::Group;
 use self::groups::Groups;
 use self::intake::Intake;
@@ -45,7 +47,7 @@ use self::truncation::Truncation;
 use crate::command::{Outcome, Proposal};
 use crate::config::Config;
 use crate::error::HostError;
-use crate::message::{Message, PeerMessage, Transfer};
+use crate::message::{HISTORY_ROUND, Message, PeerMessage, Transfer};
 use crate::record::Record;
 use crate::request::{News, Notice, Refusal, Reply, Request};
 use crate::workers::{Done, FileDone, FileJob, Job, LogDone, LogJob, Results, Work};
@@ -137,6 +139,7 @@ pub struct Host {
     races: Races,
     wakes: Wakes,
     doubts: Option<Doubts>,
+    forks: BTreeMap<RangeId, Fork>,
     /// The latest election that was reported.
     system_term_won: Term,
     /// A range that a recovery has created, until it is flushed.
@@ -183,6 +186,7 @@ impl Host {
             races: Races::default(),
             wakes: Wakes::default(),
             doubts: None,
+            forks: BTreeMap::new(),
             system_term_won: Term(0),
             creating: None,
             reachable: BTreeSet::from([process.node]),
@@ -257,7 +261,7 @@ impl Host {
             Request::Create { descriptor, recovery } => self.create(descriptor, recovery),
             Request::Doubts(reply) => drop(reply.send(Ok(self.doubted_replicas()))),
             Request::Waive(members) => self.waive(members),
-            Request::Release(range) => self.release(range),
+            Request::Release { range, later } => self.release(range, later),
             Request::Vouch => self.vouch(),
             Request::EndDoubt(reply) => drop(reply.send(Ok(self.end_doubt()))),
         }
@@ -305,6 +309,9 @@ impl Host {
             Message::AskLog { range, round, from: first, to } => {
                 self.lend_entries(from, range, round, first..=to);
             }
+            Message::AnswerLog { range, round: HISTORY_ROUND, log } => {
+                self.compare_history(from, range, *log);
+            }
             Message::AnswerLog { range, round, log } => self.take_copies(from, range, round, *log),
             Message::Rest { range, last } => self.follow_to_rest(from, range, last),
         }
@@ -312,7 +319,9 @@ impl Host {
 
     fn deliver(&mut self, envelope: Envelope) {
         let range = RangeId(envelope.group.0);
-        if self.doubts.as_ref().is_some_and(|doubts| doubts.holds(range)) {
+        if self.doubts.as_ref().is_some_and(|doubts| doubts.holds(range))
+            || self.is_from_fork(&envelope)
+        {
             return;
         }
         // Otherwise a leader's own heartbeats would keep it awake.
@@ -336,6 +345,7 @@ impl Host {
             quorate_raft::Message::AppendRequest { ref entries, .. } if entries.is_empty() => {
                 self.pipeline.gathering_until = None;
             }
+            quorate_raft::Message::PreVoteResponse { granted: true, .. } => group.spread_terms(),
             quorate_raft::Message::TimeoutNow if group.is_fenced => return,
             quorate_raft::Message::TimeoutNow => {
                 self.outputs.notices.push(Notice::TakingOver(range));

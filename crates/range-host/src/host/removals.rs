@@ -43,8 +43,11 @@ impl Removals {
 }
 
 impl Host {
-    /// Does nothing if the replica has entries to apply first. The caller repeats it.
+    /// Does nothing if the replica has entries to apply first, or the node has met a fork. The caller repeats it.
     pub(super) fn retire(&mut self, range: RangeId, proof: Proof) {
+        if !self.forks.is_empty() {
+            return;
+        }
         let Some(group) = self.groups.touch(range) else { return };
         // If the log has a split, the right half counts on this node for a copy of its rows.
         if proof.descriptor.id == range
@@ -76,6 +79,7 @@ impl Host {
         self.loads.retain(|(of, _)| *of != range);
         let Some(group) = self.groups.remove(range) else { return };
         self.review_doubt(range);
+        self.review_fork(range);
         self.watch_system(range);
         if tombstone.remains.is_some() {
             self.stats.removals += 1;

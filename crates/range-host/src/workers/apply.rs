@@ -382,6 +382,9 @@ impl Record {
         let range = self.id();
         assert_eq!(entry.index, self.applied.last.index.next(), "range {range} skips entries");
         assert!(self.replacing.is_none(), "range {range} applies an entry to half a snapshot");
+        if entry.term != self.applied.last.term {
+            self.history.end_term(self.applied.last);
+        }
         self.applied.last = entry;
     }
 

@@ -1,7 +1,12 @@
 //! Writes the log that all ranges share.
 
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+
+use quorate_disk::DiskError;
 use quorate_raft::{Entry, EntryId, GroupId, LogIndex, WriteId};
 use quorate_range_placement::RangeId;
+use quorate_wal::WalError;
 use quorate_wal::shared::{GroupLog, GroupWrite, SharedWal};
 
 use super::Flush;
@@ -25,6 +30,12 @@ pub(crate) enum LogJob {
         range: RangeId,
         kept: EntryId,
         owed: EntryId,
+    },
+    /// Saves entries that the next write replaces.
+    KeepReplaced {
+        range: RangeId,
+        entries: RangeInclusive<LogIndex>,
+        commit: LogIndex,
     },
 }
 
@@ -85,10 +96,28 @@ pub(super) fn work(
                 let remains = log.keep_remains(GroupId(range.0), owed)?;
                 done.push(LogDone::News(News::Dropped { range, kept, owed, remains }));
             }
+            LogJob::KeepReplaced { range, entries, commit } => {
+                let kept = log.reader().keep_replaced(GroupId(range.0), entries, commit);
+                done.extend(news_of_replaced(range, kept)?.map(LogDone::News));
+            }
         }
     }
     append(log, &mut writes)?;
     Ok(done)
+}
+
+/// The entries are almost always worthless, so neither their damage nor a full disk stops the node.
+fn news_of_replaced(
+    range: RangeId,
+    kept: Result<Option<PathBuf>, WalError>,
+) -> Result<Option<News>, HostError> {
+    match kept {
+        Ok(file) => Ok(file.map(|file| News::Replaced { range, file })),
+        Err(WalError::Disk(error)) if !matches!(error, DiskError::NoSpace { .. }) => {
+            Err(WalError::Disk(error).into())
+        }
+        Err(error) => Ok(Some(News::ReplacedUnsaved { range, error })),
+    }
 }
 
 fn append(log: &mut SharedWal, writes: &mut Vec<GroupWrite>) -> Result<(), HostError> {

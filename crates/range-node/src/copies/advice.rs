@@ -21,8 +21,15 @@ pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
     let forks = copies.forks(&node);
     let mut findings = Vec::new();
     if !forks.is_empty() {
+        let ranges = Vec::from_iter(node.forks().into_keys());
+        let place = if ranges.is_empty() {
+            String::new()
+        } else {
+            format!(" in {}", listed("range", &ranges))
+        };
+        let others = listed("node", &forks);
         findings.push(Finding::failure(
-            format!("has another history than {}, because a disk was rolled back or cloned", listed("node", &forks)),
+            format!("has another history than {others}{place}, because a disk was rolled back or cloned"),
             "each side may have writes that the other lacks. Keep all directories, and see \"Choose \
              between two histories\" in docs/sql/copies.md",
         ));

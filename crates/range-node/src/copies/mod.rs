@@ -7,10 +7,11 @@ pub(crate) mod claims;
 pub(crate) mod separation;
 
 use std::collections::BTreeSet;
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_founding::elections::Position;
+use quorate_founding::elections::{Elections, Position};
 use quorate_founding::mark::{Doubting, Epoch};
 use quorate_net::mark::{MarkError, Opening, OwnMark};
 use quorate_net::random_u64;
@@ -40,6 +41,9 @@ pub(crate) struct Copies {
     pub(crate) outdated_by: Option<Epoch>,
     /// A peer has found another process of this node.
     pub(crate) is_duplicate: bool,
+    /// The elections in the mark of a doubtful node, until it knows its term. A restore can combine
+    /// disks from different moments, so no log may have reached the later ones.
+    withheld: Elections,
     /// The nodes whose latest answers showed another history.
     forks: BTreeSet<NodeNumber>,
     /// The process behind each link that has carried frames lately.
@@ -66,15 +70,31 @@ impl Copies {
             set_position(&mark, None);
         }
         let (outdated_by, forks, live_runs) = Default::default();
-        let is_duplicate = mark.is_duplicate();
-        Ok(Self { mark, owner: file.incarnation, outdated_by, is_duplicate, forks, live_runs })
+        let (owner, is_duplicate) = (file.incarnation, mark.is_duplicate());
+        let withheld = mark.edit(|mark| match mark.is_doubtful {
+            true => mem::take(&mut mark.elections),
+            false => Elections::default(),
+        });
+        Ok(Self { mark, owner, outdated_by, is_duplicate, withheld, forks, live_runs })
     }
 
-    /// The members that have another history.
+    /// Takes the position of the system range's replica, if any. Call it before the first frame.
+    pub(crate) fn data_opened(&mut self, position: Option<Position>) {
+        let mut elections = mem::take(&mut self.withheld);
+        let Some(position) = position else { return };
+        self.mark.set_position(position);
+        elections.forget_after(position.term);
+        self.mark.edit(|mark| {
+            elections.iter().for_each(|(term, election)| mark.elections.insert(term, election));
+        });
+    }
+
+    /// The members that have another history, in the system range or in any other.
     pub(crate) fn forks(&self, node: &Node) -> Vec<NodeNumber> {
         let roster = node.roster();
-        let is_apart = |&other: &NodeNumber| !roster.excludes(other) && node.peer(other).is_none();
-        self.forks.iter().copied().filter(is_apart).collect()
+        let refused = self.forks.iter().copied().filter(|&other| node.peer(other).is_none());
+        let all = BTreeSet::from_iter(refused.chain(node.forks().into_values().flatten()));
+        all.into_iter().filter(|&other| !roster.excludes(other)).collect()
     }
 }
 

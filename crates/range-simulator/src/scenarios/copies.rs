@@ -233,15 +233,30 @@ fn a_lone_replica_leads_only_after_all_nodes_have_answered() -> Checked {
 }
 
 #[test]
-fn a_lone_replica_whose_range_has_grown_counts_as_damage() -> Checked {
-    let (mut scene, image) = with_image_of_lone_replica()?;
-    for node in [N2, N3] {
-        scene.execute(FIRST, Action::Move { add: Some(node), remove: None })?;
+fn a_lone_replica_whose_range_has_grown_catches_up() -> Checked {
+    // With one further replica, the range has no quorum without the copy.
+    for added in [&[N2][..], &[N2, N3]] {
+        let (mut scene, image) = with_image_of_lone_replica()?;
+        for &node in added {
+            scene.execute(FIRST, Action::Move { add: Some(node), remove: None })?;
+        }
+        scene.split("m")?;
+        scene.put(N1, &["a", "x"])?;
+        scene.restore(image);
+        scene.finish()?;
     }
-    scene.restore(image);
-    let stop = scene.run_for(WHILE).unwrap_err().to_string();
-    assert!(stop.contains("had only one replica"), "{stop}");
     Ok(())
+}
+
+#[test]
+fn a_lone_replica_whose_range_has_left_is_removed() -> Checked {
+    let (mut scene, image) = with_image_of_lone_replica()?;
+    scene.execute(FIRST, Action::Move { add: Some(N2), remove: None })?;
+    scene.lead(FIRST, N2)?;
+    scene.execute(FIRST, removal(N1))?;
+    scene.put(N2, &["a"])?;
+    scene.restore(image);
+    scene.finish()
 }
 
 #[test]
@@ -262,4 +277,25 @@ fn the_doubt_ends_while_ranges_keep_splitting() -> Checked {
     }
     assert!(!scene.has_doubts());
     scene.finish()
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_doubt_ends_with_several_pages_of_ranges() -> Checked {
+    const RANGES: usize = 2100;
+    let mut world = World::new(Settings::full_size(3), Rng::new(0), Detail::Off);
+    // The checks of replicas would take most of the time.
+    world.replicas.ignored.extend([N1, N2, N3]);
+    for range in 1..RANGES {
+        world
+            .command("a split", async move |node| node.split(format!("{range:08}").into()).await)?;
+    }
+    world.await_rest()?;
+    let image = world.copy_disk(N2);
+    world.start_copy(image, Files::Copied);
+    let began = world.now();
+    world.run_until("the doubt ends", 100, |world| !world.has_doubts())?;
+    println!("the doubt took {} ms", (world.now() - began) / MS);
+    assert_eq!(world.status(N2).replicas.len(), RANGES + 1);
+    world.await_rest()
 }

@@ -8,6 +8,7 @@ mod copies;
 mod costs;
 mod crashes;
 mod damage;
+mod forks;
 mod guards;
 mod levels;
 mod merges;

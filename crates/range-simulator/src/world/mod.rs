@@ -308,6 +308,10 @@ impl World {
             self.journal.note(format_args!("n{from} logs: {report}"));
             let name = match report {
                 Report::BadFrame(..) => return Err(Checker::Stop.violation(report)),
+                Report::Host(News::Forked { .. }) if !self.replicas.ignored.contains(&from) => {
+                    return Err(Checker::Leaders.violation(report));
+                }
+                Report::Host(News::Replaced { .. }) => "log: replaced ends saved",
                 Report::Host(News::LogDamaged(_)) => "log: starts with lost entries",
                 Report::Host(News::CopyRestored(_)) => "log: headers restored",
                 Report::Host(News::Repair { range, .. }) => {
