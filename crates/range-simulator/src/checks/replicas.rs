@@ -77,11 +77,11 @@ impl Replicas {
     }
 
     pub(crate) fn check_applied(&mut self, node: &Node, history: &mut History) -> Checked {
-        let (number, all) = (node.process().node, node.states().all());
+        let number = node.process().node;
         if self.ignored.contains(&number) {
             return Ok(());
         }
-        let mut has_new_span = false;
+        let (all, mut has_new_span) = (node.states().all(), false);
         for applied in &all {
             let (id, index) = (applied.descriptor.id, applied.last.index.0);
             let range = self.ranges.entry(id).or_default();

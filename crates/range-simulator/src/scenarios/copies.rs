@@ -282,13 +282,21 @@ fn the_doubt_ends_while_ranges_keep_splitting() -> Checked {
 #[test]
 #[ignore = "slow"]
 fn the_doubt_ends_with_several_pages_of_ranges() -> Checked {
-    const RANGES: usize = 2100;
+    const RANGES: usize = 2048;
     let mut world = World::new(Settings::full_size(3), Rng::new(0), Detail::Off);
     // The checks of replicas would take most of the time.
     world.replicas.ignored.extend([N1, N2, N3]);
-    for range in 1..RANGES {
-        world
-            .command("a split", async move |node| node.split(format!("{range:08}").into()).await)?;
+    let key = |range: usize| Bytes::from(format!("{range:08}"));
+    // Each round halves all ranges at once.
+    for width in (1..=RANGES.ilog2()).rev().map(|power| 1 << power) {
+        let splits = Vec::from_iter((width / 2..RANGES).step_by(width).map(|range| {
+            (range, world.spawn(N1, async move |client| client.node.split(key(range)).await))
+        }));
+        for (range, split) in splits {
+            if world.join(&split)? != Some(Ok(())) {
+                world.command("a split", async move |node| node.split(key(range)).await)?;
+            }
+        }
     }
     world.await_rest()?;
     let image = world.copy_disk(N2);
