@@ -3,8 +3,8 @@
 //! The configuration has the old URLs, and changing it needs a leader. So each member does this:
 //!
 //! 1. It asks who answers at the URLs in `--initial-cluster`.
-//! 2. It checks that the old addresses are abandoned. Otherwise it belongs to a clone, whose members
-//!    must not help each other into the places of their originals.
+//! 2. It checks that its peers have abandoned their old addresses. Otherwise it belongs to a clone,
+//!    whose members must not help each other into the places of their originals.
 //! 3. It connects to its peers where they have answered, and they elect a leader.
 //! 4. It records the URLs of each peer that it has reached there. No member records its own URLs,
 //!    because it cannot know whether others reach it at them.
@@ -71,11 +71,12 @@ impl Moves {
                 if self.has_mark(|mark| mark.is_unconfirmed)
                     && let Err(Sighting { member, url }) = self.seek(&recorded).await
                 {
-                    return tracing::info!(
+                    return tracing::warn!(
                         peer = format!("{:x}", member.0),
                         %url,
                         "does not seek peers at their URLs in --initial-cluster, because this one \
-                         still runs at its recorded URL"
+                         still runs at its recorded URL. If the cluster has moved, stop that process \
+                         for good, and restart this one"
                     );
                 }
                 if advise_at.take_if(|at| *at <= Instant::now()).is_some() {
