@@ -50,6 +50,15 @@ impl Node {
         self.term_spread = spread.into();
     }
 
+    /// With a spread, the loser of an election can have a higher term than the winner, and deposes
+    /// it by its first answer. The winner must then campaign again without a pause.
+    pub(crate) fn is_outbid_by(&self, message: &Message) -> bool {
+        self.term_spread > 0
+            && self.fails_over_fast()
+            && matches!(self.role, RoleState::Leader(_))
+            && matches!(message, Message::AppendResponse { .. } | Message::HeartbeatResponse { .. })
+    }
+
     fn may_campaign(&self) -> bool {
         let leads = matches!(self.role, RoleState::Leader(_));
         let remembers = !self.config.quarantined && self.owed().is_none() && !self.is_doubtful();
@@ -251,7 +260,8 @@ impl Node {
         let has_open_vote = self.hard_state.vote.is_some() && self.log.last_id().term < self.term();
         let is_free = self.leader().is_none() && !has_open_vote;
         let failed_terms = self.term().0.saturating_sub(self.log.last_id().term.0);
-        let may_hurry = self.fails_over_fast() && failed_terms <= HURRIED_TERMS_MAX;
+        let terms_max = HURRIED_TERMS_MAX * self.term_spread.max(1);
+        let may_hurry = self.fails_over_fast() && failed_terms <= terms_max;
         if is_free && !self.is_up_to_date(last) && may_hurry {
             self.hurry_until = self.now.after(self.config.election_timeout.minimum_ms());
             // Other voters may still elect it.
@@ -340,5 +350,63 @@ impl Node {
             RoleState::PreCandidate { .. } => self.become_candidate(Cause::Timeout),
             _ => self.become_leader(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::configuration::Configuration;
+    use crate::message::Envelope;
+    use crate::ready::Role;
+    use crate::recovered::Recovered;
+    use crate::types::Millis;
+
+    const FAILOVER_MS: u64 = 10;
+
+    fn spread_member() -> Node {
+        let mut recovered = Recovered::default();
+        recovered.snapshot.configuration = Configuration::of_voters([1, 2, 3].map(NodeId));
+        let config = Config { fast_failover_ms: FAILOVER_MS, ..Config::new(NodeId(1), 1) };
+        let mut node = Node::new(config, recovered, Millis(0));
+        node.spread_terms(4096);
+        node
+    }
+
+    fn receive(node: &mut Node, term: Term, message: Message) {
+        let (group, to) = (node.config.group, node.config.id);
+        node.step(Envelope { group, from: NodeId(2), to, term, message });
+        while let Some(persist) = node.take_ready().persist {
+            node.persisted(persist.write);
+        }
+    }
+
+    fn elected() -> Node {
+        let mut node = spread_member();
+        node.campaign();
+        let granted = Message::PreVoteResponse { campaign_term: Term(1), granted: true };
+        receive(&mut node, Term(0), granted);
+        let term = node.term();
+        receive(&mut node, term, Message::VoteResponse { granted: true });
+        assert_eq!(node.role().role, Role::Leader);
+        node
+    }
+
+    #[test]
+    fn a_winner_with_the_lower_term_campaigns_again_at_once() {
+        let mut node = elected();
+        receive(&mut node, Term(5000), Message::HeartbeatResponse { sequence: 0 });
+        assert_eq!(node.role().role, Role::Follower);
+        assert!(node.election_due <= Millis(FAILOVER_MS), "{:?}", node.election_due);
+    }
+
+    #[test]
+    fn skipped_terms_do_not_count_as_failed_elections() {
+        let mut node = elected();
+        node.become_follower(Term(5000), None);
+        let lagging = Message::VoteRequest { last: EntryId::default(), transfer: false };
+        receive(&mut node, Term(5000), lagging);
+        assert!(node.election_due <= Millis(2 * FAILOVER_MS), "{:?}", node.election_due);
     }
 }

@@ -409,7 +409,11 @@ impl Node {
                     | Message::Heartbeat { .. }
                     | Message::InstallSnapshot { .. }
             );
+            let is_outbid = self.is_outbid_by(message);
             self.become_follower(term, leader.then_some(from));
+            if is_outbid {
+                self.doubt_leader();
+            }
             true
         } else if term < self.term() {
             self.answer_stale(from, message)

@@ -27,7 +27,8 @@ const ROUND_MS: u64 = 200;
 const ROUNDS_MAX: u32 = 150;
 /// Remedies in one round.
 const REMEDIES_MAX: usize = 512;
-/// By how much the lost nodes may have raised a term, version or ID beyond all that survivors know.
+/// By how much the lost nodes may have raised a version or ID beyond all that survivors know. Terms get
+/// the same margin, although the campaigns of a data range can skip more.
 const COUNT_MARGIN: u64 = 10_000;
 /// The same for the milliseconds of timestamps.
 const CLOCK_MARGIN_MS: u64 = 60_000;

@@ -345,7 +345,8 @@ impl Host {
             quorate_raft::Message::AppendRequest { ref entries, .. } if entries.is_empty() => {
                 self.pipeline.gathering_until = None;
             }
-            quorate_raft::Message::PreVoteResponse { granted: true, .. } => group.spread_terms(),
+            quorate_raft::Message::PreVoteRequest { .. }
+            | quorate_raft::Message::PreVoteResponse { granted: true, .. } => group.spread_terms(),
             quorate_raft::Message::TimeoutNow if group.is_fenced => return,
             quorate_raft::Message::TimeoutNow => {
                 self.outputs.notices.push(Notice::TakingOver(range));
