@@ -401,6 +401,7 @@ impl Core {
     fn follow_roster(&mut self) {
         let (roster, Process { node: own, boot }) = (Arc::clone(&self.roster), self.shared.process);
         self.host.set_move_rate(roster.settings.move_bytes_per_second);
+        self.host.forget_forks(|node| roster.excludes(node));
         (self.condition.roster, self.condition.system) =
             (roster.version, roster.system.configuration);
         let members = BTreeSet::from_iter(roster.members().map(|node| node.number));

@@ -165,7 +165,7 @@ pub enum Notice {
     Removed(RangeId),
     /// Its committed entries differ from those on `node`. Its rows must not be read.
     Forked { range: RangeId, node: NodeNumber },
-    /// After that, it has committed further entries, or is gone.
+    /// That fork has ended, or the replica is gone.
     Rejoined(RangeId),
     /// It applied a check.
     Checked(Checkpoint),

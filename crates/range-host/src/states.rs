@@ -76,6 +76,11 @@ impl States {
         Some((applied.clone(), self.reader.view()))
     }
 
+    /// For the applier, which alone publishes, and so needs no lock.
+    pub(crate) fn rows(&self) -> View {
+        self.reader.view()
+    }
+
     /// Follows a [`Notice::Forked`](crate::Notice::Forked).
     pub fn withhold(&self, range: RangeId) {
         self.replicas.write().expect("no holder panics").forked.insert(range);

@@ -9,7 +9,7 @@
 //!    [history](crate::history) before a snapshot, and before a proof of a removal.
 //! 3. After a difference, the replica takes nothing from that node, and serves no reads. The node
 //!    removes no replica, because a lost split may have created some.
-//! 4. That ends when the replica commits another entry, since it is then part of a majority.
+//! 4. That ends when the replica proves to be part of a majority, or the other nodes have left.
 //!
 //! Nothing is stored: after a start, the same messages show the fork again. But the stored commit index
 //! can lag. So entries from before the start are saved to a file before a leader replaces them.
@@ -39,6 +39,14 @@ pub(super) struct Fork {
     nodes: BTreeMap<NodeNumber, Term>,
 }
 
+impl Fork {
+    /// Whether no leader has shown it. The replicas of a majority meet such forks too, when they ask a
+    /// minority for a proof.
+    fn is_only_described(&self) -> bool {
+        self.nodes.values().all(|&term| term == Term(0))
+    }
+}
+
 impl Host {
     /// Sends the history of a replica to a node that is about to get its proof of a removal.
     pub fn show_history(&mut self, to: NodeNumber, replica: &Applied) {
@@ -58,6 +66,7 @@ impl Host {
         let Some(ids) = log.into_answer().map(|answer| answer.ids) else { return };
         if self.groups.get(range).is_some_and(|group| group.contradicts_history(&ids)) {
             self.note_fork(range, from, Term(0));
+            self.groups.touch(range);
         }
         self.intake.note_history(from, range, ids);
     }
@@ -104,16 +113,27 @@ impl Host {
         (fork.commit, *refused) = (commit, term.max(*refused));
     }
 
+    /// Ends the forks with nodes that an operator has given up.
+    pub fn forget_forks(&mut self, has_left: impl Fn(NodeNumber) -> bool) {
+        self.forks.values_mut().for_each(|fork| fork.nodes.retain(|&node, _| !has_left(node)));
+        Vec::from_iter(self.forks.keys().copied())
+            .into_iter()
+            .for_each(|range| self.review_fork(range));
+    }
+
     /// Call it after each step of a replica, and after its removal.
     pub(super) fn review_fork(&mut self, range: RangeId) {
         let Some(fork) = self.forks.get(&range) else { return };
-        // After a start, a replica may still learn that entries of its own history are committed.
         let has_majority = |group: &Group| {
             let node = group.node();
             let commit = node.status().commit;
-            commit > fork.commit && node.term_at(commit) == Some(node.term())
+            // An entry of an earlier term proves nothing: after a start, a replica may still learn
+            // that entries of its own history are committed.
+            let is_current = node.term_at(commit) == Some(node.term());
+            let is_led = fork.is_only_described() && node.role().leader.is_some();
+            is_current && (commit > fork.commit || is_led)
         };
-        if self.groups.get(range).is_none_or(has_majority) {
+        if fork.nodes.is_empty() || self.groups.get(range).is_none_or(has_majority) {
             self.forks.remove(&range);
             self.outputs.notices.push(Notice::Rejoined(range));
         }
@@ -145,7 +165,7 @@ impl Group {
     }
 
     /// The ends of the terms suffice, because terms never fall along a log.
-    fn contradicts_history(&self, theirs: &EntryIds) -> bool {
+    pub(super) fn contradicts_history(&self, theirs: &EntryIds) -> bool {
         let firsts = theirs.runs().iter().copied();
         let lasts = firsts.clone().filter_map(|first| theirs.last_before(first.term));
         self.contradicts(firsts.chain(lasts).chain([theirs.last()]))

@@ -242,9 +242,15 @@ impl Host {
         let Some(receiving) = self.intake.current.as_mut().filter(|_| is_current) else { return };
         match (answer, &receiving.step) {
             (Transfer::Opened { mut record, term }, Step::Opening) => {
+                let sender = receiving.wanted.from;
                 let history = receiving.history.take_if(|ids| ids.last() == record.applied.last);
                 record.history = history.as_ref().map(History::of).unwrap_or_default();
-                if !self.accepts(&record) {
+                let local = self.groups.get(record.id());
+                let is_fork = match local.zip(history) {
+                    Some((own, theirs)) => own.contradicts_history(&theirs),
+                    None => self.is_forked_from(record.id(), sender),
+                };
+                if is_fork || !self.accepts(&record) {
                     return self.give_up_intake();
                 }
                 self.receiving().opened = Some(((*record).clone(), term));
@@ -313,9 +319,6 @@ impl Host {
         let own = descriptor.replica_on(self.process.node).filter(|_| descriptor.id == range);
         let names_us = own.is_some_and(|own| !self.removals.contains(range, own));
         if !names_us || last.index < wanted.at_least || !self.has_room_for(descriptor) {
-            return false;
-        }
-        if self.is_forked_from(range, wanted.from) {
             return false;
         }
         if self.awaits_merge(record) {

@@ -312,7 +312,7 @@ impl Applier {
                 return Ok(self.merge(range, step)?.then_some(Outcome::Reshaped));
             }
             Command::Check => {
-                let checkpoint = Checkpoint::new(self.export(range).expect("the replica is whole"));
+                let checkpoint = Checkpoint::new(self.copy_of(range));
                 let index = checkpoint.index();
                 self.report(Lifecycle::Checked(checkpoint));
                 Outcome::Check(index)
@@ -371,9 +371,14 @@ impl Applier {
     }
 
     fn export(&mut self, range: RangeId) -> Option<Arc<Export>> {
+        let copy = self.records.contains_key(&range).then(|| self.copy_of(range))?;
+        self.states.view(range).map(|_| copy)
+    }
+
+    /// Unlike an export, it also works on a fork, because a committed entry must be applied.
+    fn copy_of(&mut self, range: RangeId) -> Arc<Export> {
         self.publish();
-        let (_, rows) = self.states.view(range)?;
-        Some(Arc::new(Export { record: self.records[&range].clone(), rows }))
+        Arc::new(Export { record: self.records[&range].clone(), rows: self.states.rows() })
     }
 }
 
