@@ -103,6 +103,8 @@ pub(crate) struct StepState {
     pub(crate) expiry: Option<Duration>,
     /// A rollback would not undo everything, so the session must not repeat the statement.
     pub(crate) has_lasting_effect: bool,
+    /// Its latest transaction has committed, so no error may report a failure.
+    pub(crate) has_committed: bool,
     pub(crate) sessions: Option<Arc<[SessionReport]>>,
     pub(crate) sizes: Option<BTreeMap<StorageId, u64>>,
     pub(crate) usage: Option<Arc<Usage>>,
@@ -251,11 +253,15 @@ impl Environment {
         formats: &Formats,
         client: &mut dyn Client,
     ) -> Result<()> {
-        for column in columns {
-            self.format.client_encoding.encode(&column.name)?;
-        }
+        self.check_names(columns)?;
         client.send(Response::Columns(columns, formats));
         Ok(())
+    }
+
+    /// Fails if the client's encoding cannot spell one.
+    pub(crate) fn check_names(&self, columns: &[ResultColumn]) -> Result<()> {
+        let encoding = self.format.client_encoding;
+        columns.iter().try_for_each(|column| encoding.encode(&column.name).map(drop))
     }
 
     /// Appends a row as the protocol and binary COPY send it.

@@ -48,7 +48,7 @@ impl RowBuffer {
             && !memory.is_full_batch(host.share())
             && let Some(row) = self.next(position)?
         {
-            // The statement may have committed, so it must not fail for lack of memory.
+            // The rows of a held cursor have outlasted their commit, and must not be lost.
             memory.record(memory.bytes() + row_size(&row), host.share());
             rows.push(row);
         }
@@ -67,7 +67,8 @@ impl RowBuffer {
         self.rows.is_empty()
     }
 
-    pub(crate) fn next(&mut self, position: &mut BufferPosition) -> Result<Option<Row>> {
+    /// The next row, or `None` at the end.
+    pub fn next(&mut self, position: &mut BufferPosition) -> Result<Option<Row>> {
         if let Some(row) = self.rows.get(position.in_memory) {
             position.in_memory += 1;
             return Ok(Some(row.clone()));

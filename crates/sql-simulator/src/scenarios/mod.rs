@@ -11,6 +11,7 @@ mod large_values;
 mod levels;
 mod loads;
 mod migrations;
+mod replies;
 mod round_trips;
 mod scans;
 mod scene;

@@ -9,7 +9,7 @@ use futures_util::future::{Either, select};
 use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{self as txn, Isolation, LockMode, LoneOutcome, Rewritten};
 use quorate_sql_schema::{Evaluator, Operation, Program, Row, Table};
-use quorate_sql_types::{Result, SqlError, Value, work};
+use quorate_sql_types::{Result, SqlError, SqlState, Value, work};
 use serde::{Deserialize, Serialize};
 
 use super::lock::LOOK_AFTER_MS;
@@ -241,7 +241,8 @@ impl SqlTransaction {
         let Some(old) = old else { return Ok(LoneResult::Committed(Row::new())) };
         // The range has run the same recipe on the same row without an error.
         let computed = recipe.run(self.shared.services.evaluator, &old).ok_or_else(|| {
-            SqlError::internal("the change has committed, but its RETURNING has failed")
+            let message = "the change has committed, but its RETURNING has failed";
+            SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
         })?;
         Ok(LoneResult::Committed(computed.returned))
     }

@@ -4,7 +4,7 @@ use quorate_sql_exec::{LonePlan, LonePrograms};
 use quorate_sql_plan::Plan;
 use quorate_sql_schema::Operation;
 use quorate_sql_store::{LoneChange, LoneResult, LoneStatement};
-use quorate_sql_types::{Result, SqlError, SqlState, Value};
+use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
 
 use super::Runner;
 use super::rows::Rows;
@@ -29,6 +29,7 @@ impl Runner<'_> {
             let rows = match self.storage().change_alone(&change).await? {
                 LoneResult::Committed(row) => {
                     self.environment.step.commit_began = Some(began);
+                    self.environment.step.has_committed = true;
                     vec![row]
                 }
                 LoneResult::Unmatched => Vec::new(),
@@ -57,8 +58,11 @@ impl Runner<'_> {
         lone: LonePlan<'a>,
         arguments: &[Value],
     ) -> Option<LoneChange<'a>> {
-        // The range cannot tell whether the client's encoding has all returned characters.
-        if plan.returns_rows && self.environment.format.client_encoding.needs_conversion() {
+        // The row arrives after the commit, so its encoding must be certain to succeed.
+        if plan.returns_rows
+            && (self.environment.format.client_encoding.needs_conversion()
+                || plan.columns.iter().any(|column| output_can_fail(column.ty)))
+        {
             return None;
         }
         if !self.storage().may_change_alone(lone.table, lone.operation, &lone.assigned) {
@@ -77,4 +81,9 @@ impl Runner<'_> {
         self.environment.interrupt.permit();
         self.environment.interrupt.cause().map_or(Ok(()), |cause| Err(cause.into()))
     }
+}
+
+/// An enum can have a label that the statement's catalog lacks, and `tid` has no binary form.
+fn output_can_fail(ty: Type) -> bool {
+    ty.leaf().is_user_defined() || matches!(ty.leaf(), Type::RECORD | Type::TID)
 }

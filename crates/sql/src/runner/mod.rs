@@ -1,7 +1,7 @@
 //! Runs statements: those of a client, and those of the routines that they call.
 //!
 //! ```text
-//!   prepared --> portal --> statement --> query --> rows
+//!   prepared --> portal --> statement --> query --> rows --> reply
 //!                               |           |
 //!                               +--> transaction
 //! ```
@@ -19,6 +19,7 @@ mod portal;
 mod prepared;
 mod procedure;
 mod query;
+mod reply;
 mod rows;
 mod scroll;
 mod snapshot;

@@ -15,6 +15,7 @@ use super::cursor::Kept;
 use super::plan_locks::Step;
 use super::prepared::Loaded;
 use super::query::check_columns;
+use super::reply::Agreed;
 use super::rows::Rows;
 use super::scroll::{Past, Position};
 use super::statement::{Invocation, Outcome, Place};
@@ -324,18 +325,18 @@ impl Runner<'_> {
                     client.send(Response::Empty);
                     return Ok(());
                 };
+                let columns = prepared.columns.as_deref().unwrap_or_default();
                 let invocation = Invocation {
-                    source,
                     prepared: Some(prepared),
                     parameters,
-                    variables: None,
-                    place,
                     rows_max,
+                    agreed: Some(&Agreed { columns, formats: &portal.formats }),
+                    ..Invocation::new(source, place)
                 };
                 measured = Some((Arc::clone(source), self.report_start(source)));
                 let outcome = self.run(invocation, client).await?;
                 if let (Outcome::Rows(rows), None) = (&outcome, source.query()) {
-                    check_columns(prepared.columns.as_deref().unwrap_or_default(), rows.columns())?;
+                    check_columns(columns, rows.columns())?;
                 }
                 outcome
             }

@@ -269,6 +269,7 @@ impl Runner<'_> {
                 || error.is_raised
                 || attempts == 0
                 || self.environment.step.has_lasting_effect
+                || self.environment.step.has_committed
             {
                 return Err(error);
             }
@@ -291,7 +292,8 @@ impl Runner<'_> {
             };
             if extent == Extent::WholeTransaction {
                 if let Outcome::Rows(rows) = &mut outcome {
-                    self.check_encoding(rows, invocation.rows_max)?;
+                    self.environment.check_reply(rows.columns(), invocation)?;
+                    Box::pin(self.encode_reply(rows, invocation)).await?;
                 }
                 self.commit_if_implicit().await?;
             }
@@ -300,7 +302,17 @@ impl Runner<'_> {
         let plan = self.begin_query(invocation, extent).await?;
         self.admit_plan(&plan)?;
         let arguments = invocation.arguments(&plan)?;
-        if extent == Extent::WholeTransaction
+        // A function may write too. If its rows wait for the commit, a failover can be hidden.
+        let may_write = plan.calls_volatile_routines
+            && extent == Extent::WholeTransaction
+            && invocation.rows_max == u64::MAX
+            && !plan.has_feed;
+        let runs_to_end = changes_rows(&plan) || may_write;
+        let commits = runs_to_end && extent == Extent::WholeTransaction;
+        if commits && plan.returns_rows {
+            self.environment.check_reply(&plan.columns, invocation)?;
+        }
+        if commits
             && let Some(lone) = LonePlan::of(&plan)
             && let Some(outcome) = Box::pin(self.change_alone(&plan, lone, &arguments)).await?
         {
@@ -308,16 +320,13 @@ impl Runner<'_> {
         }
         let execution = Execution::new(Arc::clone(&plan), arguments);
         let mut rows = Rows::running(Arc::clone(&plan), execution);
-        // A function may write too. If its rows wait for the commit, a failover can be hidden.
-        let may_write = plan.calls_volatile_routines
-            && extent == Extent::WholeTransaction
-            && invocation.rows_max == u64::MAX
-            && !plan.has_feed;
-        if changes_rows(&plan) || may_write {
+        if runs_to_end {
             // The client must not get the rows of RETURNING before all constraints are checked.
             self.store_rest(&mut rows).await?;
-            if extent == Extent::WholeTransaction {
-                self.check_encoding(&mut rows, invocation.rows_max)?;
+            if commits {
+                if plan.returns_rows {
+                    self.encode_reply(&mut rows, invocation).await?;
+                }
                 self.commit_if_implicit().await?;
             }
         } else if !plan.has_feed {

@@ -14,6 +14,7 @@ use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Typmod, Value};
 
 use super::Runner;
+use super::reply::EncodedRows;
 use crate::protocol::await_feed;
 use crate::routines::Running;
 use crate::{Client, Formats, Response};
@@ -46,6 +47,8 @@ enum Supply {
         buffer: RowBuffer,
         position: BufferPosition,
     },
+    /// The statement commits before it sends them. Only `send_rows` takes these.
+    Encoded(EncodedRows),
     Exhausted,
 }
 
@@ -101,6 +104,12 @@ impl Rows {
     /// Replaces an exhausted supply.
     pub(crate) fn continue_with(&mut self, buffer: RowBuffer) {
         self.supply = Supply::Stored { buffer, position: BufferPosition::default() };
+    }
+
+    /// Drops all unread rows for these.
+    pub(super) fn replace_with(&mut self, encoded: EncodedRows) {
+        (self.batch, self.memory) = Default::default();
+        self.supply = Supply::Encoded(encoded);
     }
 
     pub(crate) fn columns(&self) -> &[ResultColumn] {
@@ -159,6 +168,7 @@ impl Runner<'_> {
             rows.memory = Reservation::default();
             let batch = match &mut rows.supply {
                 Supply::Exhausted => break,
+                Supply::Encoded(_) => unreachable!("encoded rows go only to the client"),
                 Supply::Stored { buffer, position } => {
                     yield_now().await;
                     let batch = buffer.read(position, self.environment)?;
@@ -259,27 +269,6 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// Fails if the client's encoding lacks a character of these stored and unread rows. After the
-    /// commit, that error would deny a change that has happened.
-    pub(super) fn check_encoding(&mut self, rows: &mut Rows, rows_max: u64) -> Result<()> {
-        if !self.environment.format.client_encoding.needs_conversion() {
-            return Ok(());
-        }
-        let mut rows_left = usize::try_from(rows_max).unwrap_or(usize::MAX);
-        let (mut batch, mut position) = (rows.batch.as_slice().to_vec(), BufferPosition::default());
-        let (formats, mut message) = (Formats::default(), Vec::new());
-        loop {
-            for row in batch.iter().take(rows_left) {
-                message.clear();
-                self.environment.write_row(row, rows.columns(), &formats, &mut message)?;
-            }
-            rows_left = rows_left.saturating_sub(batch.len());
-            let Supply::Stored { buffer, .. } = &mut rows.supply else { return Ok(()) };
-            let Some(next) = buffer.read(&mut position, self.environment)? else { return Ok(()) };
-            batch = next;
-        }
-    }
-
     /// Sends rows at the client's pace, and returns their number.
     pub(crate) async fn send_rows(
         &mut self,
@@ -288,6 +277,11 @@ impl Runner<'_> {
         rows_max: u64,
         client: &mut dyn Client,
     ) -> Result<u64> {
+        if matches!(rows.supply, Supply::Encoded(_))
+            && let Supply::Encoded(encoded) = std::mem::replace(&mut rows.supply, Supply::Exhausted)
+        {
+            return self.send_encoded(encoded, client).await;
+        }
         let (mut sent, mut message) = (0, Vec::with_capacity(256));
         while sent < rows_max
             && let Some(row) = self.next_row_for(rows, rows_max - sent, client).await?

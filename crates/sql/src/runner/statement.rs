@@ -16,6 +16,7 @@ use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Notice, Result, Severity, SqlError, SqlState, Value};
 
 use super::Runner;
+use super::reply::Agreed;
 use super::rows::{Rows, text_columns};
 use super::statements::{Prepared, PreparedStatements};
 use super::transaction::needs_block;
@@ -38,11 +39,13 @@ pub(crate) struct Invocation<'a> {
     pub(crate) place: Place,
     /// The rows that the client wants for now.
     pub(crate) rows_max: u64,
+    /// Present for an Execute.
+    pub(crate) agreed: Option<&'a Agreed<'a>>,
 }
 
 impl<'a> Invocation<'a> {
     pub(crate) fn new(source: &'a Source, place: Place) -> Self {
-        Self { source, prepared: None, parameters: &[], variables: None, place, rows_max: u64::MAX }
+        Self { source, prepared: None, parameters: &[], variables: None, place, rows_max: u64::MAX, agreed: None }
     }
 
     /// The values of a plan's parameters.

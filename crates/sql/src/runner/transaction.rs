@@ -76,6 +76,7 @@ impl Runner<'_> {
     pub(crate) fn enter_transaction(&mut self) -> &mut Block {
         if self.environment.block.is_none() {
             self.environment.format.now = self.environment.statement_time;
+            self.environment.step.has_committed = false;
             let (began, before) = (self.environment.service.platform.clock(), self.mark());
             self.environment.block =
                 Some(Block { began, statements: 0, before, savepoints: Vec::new() });
@@ -286,6 +287,7 @@ impl Runner<'_> {
             if let Some(began) = began {
                 service.count_commit(began);
             }
+            self.environment.step.has_committed = true;
         }
         self.environment.lock_holder = None;
         self.environment.close_block(Ending::Commit);

@@ -168,6 +168,7 @@ impl Session {
             })
             .await
         };
+        let result = result.map_err(|error| self.environment.respect_commit(error));
         if result.is_ok() {
             self.environment.log_temporary_files();
             if let Some(timing) = timing {
