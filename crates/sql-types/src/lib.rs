@@ -19,6 +19,7 @@ mod numeric;
 mod old_crc;
 pub mod search;
 mod settings;
+pub mod stack;
 mod state;
 pub mod text;
 pub mod trigram;

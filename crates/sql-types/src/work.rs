@@ -19,7 +19,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 
-use crate::{Result, SqlError};
+use crate::{Result, SqlError, stack};
 
 /// A step is one simple operation on a value, about 50 ns. So is reading this many bytes.
 pub const BYTES_PER_STEP: usize = 32;
@@ -138,7 +138,7 @@ fn checkpoint(next: Upcoming) {
         Rule::Continue => Ok(()),
         Rule::AskSupervisor => {
             let supervisor = SUPERVISOR.with_borrow(Clone::clone).expect("it came with the rule");
-            uninterrupted(|| supervisor.check(next))
+            stack::check_at_checkpoint().and_then(|()| uninterrupted(|| supervisor.check(next)))
         }
         Rule::Stop => Err(SqlError::internal("the work exceeds its steps")),
     };
@@ -152,8 +152,10 @@ fn checkpoint(next: Upcoming) {
 /// Runs work under a supervisor.
 ///
 /// # Errors
-/// The one with which the supervisor has ended it.
+/// The one with which the supervisor has ended it, or 54001 if it nearly overflows the stack.
 pub fn supervise<T>(supervisor: Arc<dyn Supervisor>, work: impl FnOnce() -> T) -> Result<T> {
+    // The measurement of the stack starts here at the latest.
+    stack::used_bytes();
     let outer = SUPERVISOR.replace(Some(supervisor));
     let result = under_rule(Rule::AskSupervisor, &mut { STEPS_PER_CHECKPOINT }, work);
     SUPERVISOR.set(outer);

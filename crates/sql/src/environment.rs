@@ -29,7 +29,7 @@ use quorate_sql_types::{
 use crate::channels::Channels;
 use crate::logging::SessionLog;
 use crate::notices::Outbox;
-use crate::routines::{CallStack, Roles, Scopes};
+use crate::routines::{CallStack, NestedEvaluation, Roles, Scopes};
 use crate::runner::{Block, Portal, PreparedStatements};
 use crate::service::Service;
 use crate::settings::{Definition, SERVER_VERSION, Settings, Values, on_off};
@@ -358,7 +358,9 @@ impl FunctionContext for Environment {
     }
 
     fn check_domains(&mut self, value: Value, ty: Type) -> Result<Value> {
-        compile_guards(ty, Reach::Nested, &self.scope())?.apply(value, self)
+        let nested = NestedEvaluation::begin(self)?;
+        compile_guards(ty, Reach::Nested, &nested.environment.scope())?
+            .apply(value, nested.environment)
     }
 
     fn current_row(&mut self, cursor: Option<&str>, table: Oid) -> Result<Value> {

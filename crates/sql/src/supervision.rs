@@ -9,7 +9,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
@@ -30,8 +30,6 @@ pub(crate) struct Supervision {
     expiry: Mutex<Option<Expiry>>,
     /// The timer of the running step is outdated.
     has_new_expiry: AtomicBool,
-    /// An address at the start of the running poll's stack.
-    stack_base: AtomicUsize,
     share: Share,
     /// Present from the first checkpoint of a computation until it waits or ends.
     computation: Mutex<Option<Computation>>,
@@ -53,11 +51,6 @@ struct Expiry {
     cause: Cause,
 }
 
-fn stack_address() -> usize {
-    let local = 0_u8;
-    std::hint::black_box(&raw const local).addr()
-}
-
 impl Supervision {
     pub(crate) fn new(
         service: &Arc<Service>,
@@ -69,7 +62,6 @@ impl Supervision {
             interrupt: Arc::clone(interrupt),
             expiry: Mutex::default(),
             has_new_expiry: AtomicBool::new(false),
-            stack_base: AtomicUsize::new(0),
             share: share.clone(),
             computation: Mutex::default(),
             is_computing: AtomicBool::new(false),
@@ -123,11 +115,6 @@ impl Supervision {
         self.has_new_expiry.store(true, Relaxed);
     }
 
-    /// The part of its thread's stack that the running step uses.
-    pub(crate) fn stack_bytes(&self) -> usize {
-        self.stack_base.load(Relaxed).abs_diff(stack_address())
-    }
-
     fn begin(&self, deadline: Option<Deadline>) {
         self.interrupt.permit();
         *work::lock(&self.expiry) = deadline.map(|Deadline { after, cause }| Expiry {
@@ -137,7 +124,6 @@ impl Supervision {
     }
 
     fn watch<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> Result<T> {
-        self.stack_base.store(stack_address(), Relaxed);
         let result = work::supervise(Arc::<Self>::clone(self), work);
         if self.is_computing.swap(false, Relaxed) {
             *work::lock(&self.computation) = None;

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use quorate_sql_functions::{CastContext, FunctionContext, Volatility};
-use quorate_sql_types::{Array, Record, Result, SqlError, Type, Typmod, Value, changed_type, work};
+use quorate_sql_types::{Array, Record, Result, SqlError, Type, Typmod, Value, changed_type};
+use quorate_sql_types::{stack, work};
 
 use super::{Evaluator, Expr, Op, Stop};
 
@@ -91,8 +92,9 @@ impl Guards {
     /// For `pg_input_is_valid`, which cannot wait.
     ///
     /// # Errors
-    /// Those of the steps, and 0A000 if one calls a routine.
+    /// Those of the steps, 0A000 if one calls a routine, and 54001 if they nest too deeply.
     pub fn apply(&self, value: Value, context: &mut dyn FunctionContext) -> Result<Value> {
+        stack::check()?;
         Evaluator::new(&[], &[], context).guarded(self, value).map_err(Stop::into_error)
     }
 }

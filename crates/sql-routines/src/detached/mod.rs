@@ -17,7 +17,7 @@ use quorate_sql_exec::{Context, SequenceValues, evaluate};
 use quorate_sql_plan::expr::Expr;
 use quorate_sql_resources::{Account, Budget, FilesInMemory, Share};
 use quorate_sql_schema::{Catalog, Pending, Routine, Table};
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, work};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, stack, work};
 
 use self::settings::Settings;
 use self::storage::NoStorage;
@@ -106,12 +106,9 @@ impl Detached {
     /// The caller pops `calls` afterwards.
     fn enter(&mut self, routine: &Routine) -> Result<()> {
         if self.calls.len() >= DEPTH_MAX || self.known_settings.len() >= SETTINGS_MAX {
-            return Err(SqlError::new(
-                SqlState::STATEMENT_TOO_COMPLEX,
-                "stack depth limit exceeded",
-            )
-            .with_detail(format!("In an index, calls can nest {DEPTH_MAX} deep.")));
+            return Err(stack::too_deep(format!("In an index, calls can nest {DEPTH_MAX} deep.")));
         }
+        stack::check()?;
         if self.calls.is_empty() {
             self.catalog.check_execute(self.owner, &[routine.oid])?;
         }

@@ -1,7 +1,7 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_sql_types::work::{self, Supervisor, Upcoming};
-use quorate_sql_types::{Result, SqlError, SqlState};
+use quorate_sql_types::{Result, SqlError, SqlState, stack};
 
 const MANY_STEPS: usize = 1 << 20;
 
@@ -64,4 +64,36 @@ fn a_long_sort_can_stop_halfway_and_costs_about_a_step_for_each_item() {
     let halfway = sorted_within(count / 2);
     assert!(halfway != shuffled && !halfway.is_sorted());
     assert!(sorted_within(2 * count).into_iter().eq(0..count));
+}
+
+struct Permits;
+
+impl Supervisor for Permits {
+    fn check(&self, _: Upcoming) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// Recurses until the visit fails.
+fn descend(visit: fn() -> Result<()>) -> Result<()> {
+    let frame = [0_u8; 4 << 10];
+    visit()?;
+    let result = descend(visit);
+    std::hint::black_box(&frame);
+    result
+}
+
+#[test]
+fn endless_recursion_ends_within_the_stack_of_a_node() {
+    let recurse = || {
+        let checked = descend(|| stack::check().map(drop));
+        assert_eq!(checked.unwrap_err().code, SqlState::STATEMENT_TOO_COMPLEX);
+        let only_spends = || {
+            work::spend(1);
+            Ok(())
+        };
+        let unchecked = work::supervise(Arc::new(Permits), || descend(only_spends));
+        assert_eq!(unchecked.unwrap_err().code, SqlState::STATEMENT_TOO_COMPLEX);
+    };
+    std::thread::Builder::new().stack_size(256 << 20).spawn(recurse).unwrap().join().unwrap();
 }

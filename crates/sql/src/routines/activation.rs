@@ -95,7 +95,7 @@ impl<'a> Activation<'a> {
         let savepoint_count = runner.savepoint_count();
         let environment = &mut *runner.environment;
         let (calls, transaction) = (&mut environment.calls, runner.transaction.as_ref());
-        calls.admit(environment.supervision.stack_bytes(), &environment.share)?;
+        calls.admit(&environment.share)?;
         if let Running::Ddl(catalog @ None) = &mut calls.running {
             *catalog = transaction.map(|transaction| Arc::clone(transaction.catalog()));
         }

@@ -7,14 +7,13 @@ use quorate_sql_plan::Plan;
 use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_schema::{Catalog, Transition};
 use quorate_sql_store::StatementView;
-use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, stack};
 
 use super::loops::Loops;
+use crate::environment::Environment;
 
 /// About what PostgreSQL reaches with its default stack.
 const DEPTH_MAX: usize = 2000;
-/// Each level can add a deep plan, so their number alone would not protect the thread's stack.
-const STACK_BYTES_MAX: usize = 64 << 20;
 /// About the futures and operators of one level, which are too small for their own charges.
 const FRAME_BYTES: usize = 16 << 10;
 /// Shallow calls are frequent, and need no charge.
@@ -27,6 +26,8 @@ pub(crate) struct CallStack {
     /// The statement of the innermost frame, or else of the client.
     pub(crate) running: Running,
     pub(super) loops: Loops,
+    /// The running [`NestedEvaluation`]s. Each counts as a level.
+    evaluations: usize,
     /// That of the deepest nesting since the stack was empty.
     memory: Reservation,
 }
@@ -66,25 +67,42 @@ pub(crate) struct Fired {
     pub(super) new_table: Option<TransitionRows>,
 }
 
+/// A built-in function evaluates an expression of the catalog, which may call that function again.
+/// Dropping it ends the level, also after a cancel.
+pub(crate) struct NestedEvaluation<'a> {
+    pub(crate) environment: &'a mut Environment,
+}
+
+impl<'a> NestedEvaluation<'a> {
+    pub(crate) fn begin(environment: &'a mut Environment) -> Result<Self> {
+        environment.calls.admit(&environment.share)?;
+        environment.calls.evaluations += 1;
+        Ok(Self { environment })
+    }
+}
+
+impl Drop for NestedEvaluation<'_> {
+    fn drop(&mut self) {
+        self.environment.calls.evaluations -= 1;
+        self.environment.calls.free_if_empty();
+    }
+}
+
 impl CallStack {
     pub(crate) fn is_empty(&self) -> bool {
         self.frames.is_empty()
     }
 
-    /// Checks that one more frame fits.
-    pub(super) fn admit(&mut self, stack_bytes: usize, share: &Share) -> Result<()> {
-        let too_deep = |detail: String| {
-            SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
-                .with_detail(detail)
-                .with_hint("Look for a function or trigger that calls itself without an end.")
-        };
-        let depth = self.frames.len();
-        if depth >= DEPTH_MAX || stack_bytes > STACK_BYTES_MAX {
-            return Err(too_deep(format!("Routines are nested {depth} levels deep.")));
+    /// Checks that one more level fits. A level can add a deep plan, so their number alone would not
+    /// protect the thread's stack.
+    pub(super) fn admit(&mut self, share: &Share) -> Result<()> {
+        let (stack_bytes, depth) = (stack::check()?, self.frames.len() + self.evaluations);
+        if depth >= DEPTH_MAX {
+            return Err(stack::too_deep(format!("Calls are nested {depth} levels deep.")));
         }
         let bytes = (stack_bytes + depth * FRAME_BYTES).saturating_sub(FREE_BYTES);
         if bytes > self.memory.bytes() && self.memory.resize(bytes, share).is_err() {
-            return Err(too_deep(format!("The session has no memory for {depth} levels.")));
+            return Err(stack::too_deep(format!("The session has no memory for {depth} levels.")));
         }
         Ok(())
     }
@@ -97,10 +115,14 @@ impl CallStack {
     pub(super) fn pop(&mut self) -> Reads {
         let frame = self.frames.pop().expect("a routine is running");
         self.running = frame.caller;
-        if self.frames.is_empty() {
+        self.free_if_empty();
+        frame.reads
+    }
+
+    fn free_if_empty(&mut self) {
+        if self.frames.is_empty() && self.evaluations == 0 {
             self.memory = Reservation::default();
         }
-        frame.reads
     }
 
     /// The place of the frame whose view the running routine uses. `None` if it is volatile.
