@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_parser::{Sourced, Statement, ast, parse, parse_body_statement, parse_expression};
 use quorate_sql_plan::{RoutineCall, Variable};
-use quorate_sql_schema::{Index, Routine, RoutineBody, StoredSql};
+use quorate_sql_schema::{Catalog, Index, Routine, RoutineBody, StoredSql};
 use quorate_sql_types::{Result, SqlError, Type, Typmod, Value};
 
 use crate::body_result::check_final_statement;
@@ -24,6 +24,8 @@ pub enum StandardBody<'a> {
 pub struct Arguments {
     call: Arc<RoutineCall>,
     values: Vec<Value>,
+    /// The catalog at the start of the call. Present with the values.
+    catalog: Option<Arc<Catalog>>,
     statement_count: usize,
     /// The place of that statement.
     pub statement: usize,
@@ -31,8 +33,15 @@ pub struct Arguments {
 
 impl Arguments {
     /// For the first statement. Binding needs no values.
-    pub fn new(call: &Arc<RoutineCall>, values: Vec<Value>, statement_count: usize) -> Self {
-        Self { call: Arc::clone(call), values, statement_count, statement: 0 }
+    pub fn new(call: &Arc<RoutineCall>, statement_count: usize) -> Self {
+        let call = Arc::clone(call);
+        Self { call, values: Vec::new(), catalog: None, statement_count, statement: 0 }
+    }
+
+    /// Adds the values, whose rows have the columns of this catalog.
+    #[must_use]
+    pub fn with_values(self, values: Vec<Value>, catalog: &Arc<Catalog>) -> Self {
+        Self { values, catalog: Some(Arc::clone(catalog)), ..self }
     }
 
     /// The name that can qualify an argument. A stored body keeps it after a rename.
@@ -77,6 +86,10 @@ impl Variables for Arguments {
     fn value(&self, variable: &Variable) -> Result<Value> {
         let value = self.values.get(variable.slot).cloned();
         value.ok_or_else(|| SqlError::internal("a call lacks an argument"))
+    }
+
+    fn catalog_of(&self, _variable: &Variable) -> Option<&Catalog> {
+        self.catalog.as_deref()
     }
 
     fn stored(&self) -> Option<&StoredSql> {
@@ -134,14 +147,14 @@ pub fn describe_body(
     let call = Arc::new(RoutineCall::declared(&Arc::new(header)));
     let statements = match body {
         StandardBody::Return(Sourced { tree, text }) => {
-            let arguments = Arguments::new(&call, Vec::new(), 1);
+            let arguments = Arguments::new(&call, 1);
             let stored =
                 describe_statement(&ast::Query::selecting(tree.clone()), text, &arguments, scope);
             return stored.map(|sql| RoutineBody::Return(sql.into()));
         }
         StandardBody::Atomic(statements) => statements,
     };
-    let mut arguments = Arguments::new(&call, Vec::new(), statements.len());
+    let mut arguments = Arguments::new(&call, statements.len());
     let mut stored = Vec::with_capacity(statements.len());
     for Sourced { tree, text } in statements {
         let Statement::Query(query) = tree else {

@@ -96,7 +96,7 @@ impl<'a> Binder<'a> {
             return None;
         }
         let query = only_query(&call.routine).filter(is_one_expression)?;
-        let arguments = Arguments::new(&Arc::new(call.clone()), Vec::new(), 1);
+        let arguments = Arguments::new(&Arc::new(call.clone()), 1);
         let mut trial = self.trial(call.routine.oid, &arguments);
         let rows = trial.body_rows(&query, call);
         self.size = trial.size.min(SIZE_MAX / SHARE_OF_LIMITS);
@@ -126,10 +126,8 @@ impl<'a> Binder<'a> {
         mut entry: Entry<'a>,
     ) -> Result<(Node, Entry<'a>)> {
         let routine = self.routine_with_oid(call.routine.oid)?;
-        let inlined = InlinedCall {
-            arguments: Arguments::new(call, Vec::new(), 1),
-            values: result.expr.args.clone(),
-        };
+        let inlined =
+            InlinedCall { arguments: Arguments::new(call, 1), values: result.expr.args.clone() };
         // Even inside a view, the body has the rights of the user.
         let stored = routine.body.stored_sql().first();
         let text = Text { stored, inlined: Some(inlined.into()), ..Text::default() };
@@ -178,7 +176,7 @@ impl<'a> Binder<'a> {
         {
             return None;
         }
-        let (query, arguments) = (only_query(routine)?, Arguments::new(call, Vec::new(), 1));
+        let (query, arguments) = (only_query(routine)?, Arguments::new(call, 1));
         let mut trial = self.trial(routine.oid, &arguments);
         trial.inlining = Inlining::Nothing;
         let value = trial.body_rows(&query, call).ok()?.columns.pop()?.expr;

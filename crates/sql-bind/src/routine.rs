@@ -8,7 +8,7 @@ use quorate_sql_parser::{Sourced, ast, parse_expression};
 use quorate_sql_plan::expr::{Derivation, Expr, InlineBody, Op, Var};
 use quorate_sql_plan::tree::Node;
 use quorate_sql_plan::{Plan, ProcedureCall, RecordField, RoutineCall};
-use quorate_sql_schema::{Routine, RoutineBody, RoutineKind, StoredSql};
+use quorate_sql_schema::{Routine, RoutineBody, RoutineKind, RowLayouts, StoredSql};
 use quorate_sql_types::{CastContext, CollationId, Oid, Result, SqlState, Type, Typmod};
 
 use crate::call::{check_no_aggregate_clause, shape_of, types_of};
@@ -69,6 +69,8 @@ fn instantiate(routine: &Arc<Routine>, binding: &Binding, args: &[Expr]) -> Resu
     };
     Ok(RoutineCall {
         routine: Arc::clone(routine),
+        argument_rows: RowLayouts::default(),
+        result_rows: RowLayouts::default(),
         parameters: parameters.collect::<Result<_>>()?,
         result: binding.type_for(routine.result)?,
         fields,
@@ -216,7 +218,8 @@ impl<'a> Binder<'a> {
 
     fn routine_expression(&self, call: RoutineCall, args: Vec<Expr>) -> Expr {
         let ty = call.result;
-        let mut bound = Expr::new(Op::Routine(call.into()), args, ty);
+        let mut bound =
+            Expr::new(Op::Routine(call.with_rows_of(self.scope.catalog).into()), args, ty);
         if bound.collation == Derivation::Default {
             bound.collation = self.collation_of_type(ty);
         }
@@ -290,7 +293,8 @@ impl<'a> Binder<'a> {
         };
         check_no_aggregate_clause(written)?;
         let binding = self.pass_arguments(&chosen, &mut args)?;
-        let call = instantiate(chosen.routine, &binding, &args)?.into();
+        let call = instantiate(chosen.routine, &binding, &args)?;
+        let call = call.with_rows_of(self.scope.catalog).into();
         let (mut inputs, mut targets) = (Vec::new(), Vec::new());
         for (parameter, argument) in chosen.routine.parameters.iter().zip(args) {
             targets.extend(parameter.mode.is_output().then(|| as_parameter(&argument)));

@@ -177,6 +177,7 @@ impl<'a> Binder<'a> {
         }
         plan.main = rows.into_tree();
         optimize(&mut plan, context)?;
+        plan.note_consulted_rows(self.scope.catalog);
         plan.size +=
             size_of::<Plan>() + self.size * size_of::<Expr>() + plan.node_count * size_of::<Node>();
         Ok(plan)

@@ -4,12 +4,12 @@ use quorate_sql_parser::ast::QualifiedName;
 use quorate_sql_plan::expr::{Derivation, Expr, Op};
 use quorate_sql_plan::{Plan, RecordField, RoutineCall, Variable};
 use quorate_sql_print::Term;
-use quorate_sql_schema::{StoredSql, Transition};
+use quorate_sql_schema::{Catalog, StoredSql, Transition};
 use quorate_sql_types::{Oid, Result, Type, Value};
 
 use crate::names::ambiguous;
 use crate::record::Field;
-use crate::{Binder, at};
+use crate::{Binder, Scope, at};
 
 /// The variables that one statement of a routine can see.
 pub trait Variables: Sync {
@@ -28,8 +28,23 @@ pub trait Variables: Sync {
     /// Whether a variable of an earlier plan still has that type and position. A record can change both.
     fn still_has(&self, variable: &Variable) -> bool;
 
-    /// The present value of a variable that it still has.
+    /// The present value of a variable that it still has. A plan needs [`Self::arguments`] instead.
     fn value(&self, variable: &Variable) -> Result<Value>;
+
+    /// The catalog that gives the rows in that value their columns.
+    fn catalog_of(&self, _variable: &Variable) -> Option<&Catalog> {
+        None
+    }
+
+    /// The parameters for a plan of this scope. After a wait for a table lock, its catalog can be
+    /// newer than that of the variables.
+    fn arguments(&self, plan: &Plan, scope: &Scope<'_>) -> Result<Vec<Value>> {
+        let argument = |variable| match self.catalog_of(variable) {
+            Some(own) => scope.catalog.adopt(self.value(variable)?, own, scope.format),
+            None => self.value(variable),
+        };
+        plan.variables.iter().map(argument).collect()
+    }
 
     /// Resolves the name of a trigger's transition table.
     fn transition_table(&self, _name: &str) -> Option<TransitionTable> {

@@ -36,9 +36,7 @@ impl Context<'_> {
     /// The values of a plan's parameters.
     pub(crate) fn arguments(&self, plan: &Plan) -> Result<Vec<Value>> {
         match self.variables {
-            Some(variables) => {
-                plan.variables.iter().map(|variable| variables.value(variable)).collect()
-            }
+            Some(variables) => self.bind(|scope| variables.arguments(plan, scope)),
             None => Ok(self.parameters.iter().map(|(_, value)| value.clone()).collect()),
         }
     }

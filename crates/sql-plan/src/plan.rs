@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use quorate_sql_schema::{ColumnRef, RelationUse};
+use quorate_sql_schema::{Catalog, ColumnRef, RelationUse, RowLayouts};
 use quorate_sql_types::{CollationId, Oid, SqlError, Type, Typmod, Value};
 
 use crate::expr::{Expr, Op, Var, Vars};
-use crate::tree::Node;
+use crate::tree::{Kind, Node};
 use crate::{LeafUse, ProcedureCall, RoutineCall, Variable};
 
 /// A statement that is ready to run. It is valid for one version of the catalog and one search
@@ -29,6 +29,8 @@ pub struct Plan {
     pub lists: Vec<Expr>,
     /// The relations to check rights for, in the order in which to lock them.
     pub relations: Vec<RelationUse>,
+    /// The row types whose definitions its built-in functions look up while it runs.
+    pub consulted_rows: RowLayouts,
     /// Its scans of partitioned tables.
     pub leaf_uses: Vec<LeafUse>,
     /// The routines on which the user needs EXECUTE, including inlined ones.
@@ -100,6 +102,25 @@ impl Plan {
                 || tree.root.reads(&is_wanted)
                 || tree.outputs.iter().any(|output| output.reads(&is_wanted))
         })
+    }
+
+    /// Fills [`Self::consulted_rows`].
+    pub fn note_consulted_rows(&mut self, catalog: &Catalog) {
+        let rows = &mut self.consulted_rows;
+        let subqueries = self.subqueries.iter().map(|subquery| &subquery.tree);
+        let common_tables = self.common_tables.iter().map(|table| &table.tree);
+        for tree in subqueries.chain(common_tables).flatten().chain([&self.main]) {
+            tree.outputs.iter().for_each(|output| output.add_consulted_rows(rows, catalog));
+            tree.root.walk(&mut |node| {
+                node.kind.each_expr(&mut |expr| expr.add_consulted_rows(rows, catalog));
+                let calls = match &node.kind {
+                    Kind::Aggregate(own) | Kind::SortedAggregate(own) => &own.calls[..],
+                    Kind::Window(window) => &window.calls[..],
+                    _ => &[],
+                };
+                calls.iter().flat_map(|call| &call.args).for_each(|arg| rows.add(arg.ty, catalog));
+            });
+        }
     }
 
     /// Replaces the parameters with constants.

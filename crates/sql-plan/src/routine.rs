@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_schema::{Routine, RoutineKind};
+use quorate_sql_schema::{Catalog, Routine, RoutineKind, RowLayouts};
 use quorate_sql_types::{CollationId, Type, Typmod, Value};
 
 use crate::expr::InlineBody;
@@ -22,6 +22,10 @@ pub struct RoutineCall {
     pub collation: Option<CollationId>,
     /// What folding puts in place of the call, if anything.
     pub inlined: InlineBody,
+    /// The row types in its arguments, as the caller builds them.
+    pub argument_rows: RowLayouts,
+    /// The row types in its result, as the caller reads them.
+    pub result_rows: RowLayouts,
 }
 
 impl RoutineCall {
@@ -49,7 +53,21 @@ impl RoutineCall {
             fields: fields.filter(|_| has_fields).collect(),
             collation: None,
             inlined: InlineBody::default(),
+            argument_rows: RowLayouts::default(),
+            result_rows: RowLayouts::default(),
         }
+    }
+
+    /// Notes the columns of its row types. Its types must be complete.
+    #[must_use]
+    pub fn with_rows_of(mut self, catalog: &Catalog) -> Self {
+        self.parameters.iter().for_each(|ty| self.argument_rows.add(*ty, catalog));
+        // The outputs of CALL go to variables, which follow a change of their types.
+        if self.routine.kind != RoutineKind::Procedure {
+            let results = self.fields.iter().map(|field| field.ty).chain([self.result]);
+            results.for_each(|ty| self.result_rows.add(ty, catalog));
+        }
+        self
     }
 }
 

@@ -23,15 +23,20 @@ pub use runtime::{Ending, PreparedStatement, Results, Runtime, Subtransaction};
 pub use search::{count_lexemes, rewrite_search};
 
 /// Runs a procedure, or a function that returns one value. The caller has handled STRICT.
+///
+/// # Errors
+/// Those of the body. 40001 if the caller knows other columns of a row type that they exchange.
 pub async fn call(
     call: &Arc<RoutineCall>,
     arguments: Vec<Value>,
     runtime: &mut dyn Runtime,
 ) -> Result<Value> {
-    match call.routine.body {
-        RoutineBody::PlPgSql(_) => plpgsql::call(call, arguments, runtime).await,
-        _ => sql::call(call, arguments, runtime).await,
-    }
+    call.argument_rows.check(runtime.catalog())?;
+    let value = match call.routine.body {
+        RoutineBody::PlPgSql(_) => plpgsql::call(call, arguments, runtime).await?,
+        _ => sql::call(call, arguments, runtime).await?,
+    };
+    call.result_rows.check(runtime.catalog()).map(|()| value)
 }
 
 /// Like [`call`], for a set. Each row has one value, which may be a record.
@@ -40,10 +45,12 @@ pub async fn rows(
     arguments: Vec<Value>,
     runtime: &mut dyn Runtime,
 ) -> Result<RowBuffer> {
-    match call.routine.body {
-        RoutineBody::PlPgSql(_) => plpgsql::rows(call, arguments, runtime).await,
-        _ => sql::rows(call, arguments, runtime).await,
-    }
+    call.argument_rows.check(runtime.catalog())?;
+    let rows = match call.routine.body {
+        RoutineBody::PlPgSql(_) => plpgsql::rows(call, arguments, runtime).await?,
+        _ => sql::rows(call, arguments, runtime).await?,
+    };
+    call.result_rows.check(runtime.catalog()).map(|()| rows)
 }
 
 /// Runs a trigger's function, which is always in PL/pgSQL. Returns its row, or `None` for NULL.

@@ -8,7 +8,7 @@ use quorate_sql_exec::Host;
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::{Chain, Distance, Scroll};
 use quorate_sql_plan::{Plan, ResultColumn, RoutineCall};
-use quorate_sql_schema::{Pending, Row};
+use quorate_sql_schema::{Catalog, Pending, Row};
 use quorate_sql_types::{Notice, Oid, Result, SqlError, Value};
 
 use crate::Programs;
@@ -19,6 +19,9 @@ use crate::Programs;
 pub trait Runtime: Send {
     /// The present catalog and search path.
     fn scope(&self) -> Scope<'_>;
+
+    /// The catalog of that scope.
+    fn catalog(&self) -> &Arc<Catalog>;
 
     /// Equal numbers mean equal definitions, search path and role. So an expression that was bound
     /// and checked under this number is still valid. It costs almost nothing.
@@ -105,11 +108,14 @@ pub trait Runtime: Send {
 pub struct PreparedStatement(pub Arc<dyn Any + Send + Sync>);
 
 /// The outcome of a statement. Dropping it discards the unread rows.
+#[derive(Default)]
 pub struct Results {
     /// Present for a query, a change and CALL.
     pub plan: Option<Arc<Plan>>,
     /// The columns of CALL, FETCH, SHOW or EXPLAIN.
     pub command_columns: Option<Vec<ResultColumn>>,
+    /// The catalog under which its query was planned. Its rows keep the columns that types had there.
+    pub catalog: Option<Arc<Catalog>>,
     /// The number in the command tag. For SELECT, the rows that the routine has read so far.
     pub row_count: u64,
     /// The unread rows. Only its runtime knows the content.

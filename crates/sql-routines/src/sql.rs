@@ -64,7 +64,7 @@ pub(crate) fn validate(routine: &Arc<Routine>, scope: &Scope<'_>) -> Result<()> 
         let ending = check_final_statement(&statements, &call);
         // A wrong name is reported before a missing result. No statement counts as the last then.
         let count = statements.len() + usize::from(ending.is_err());
-        let mut arguments = Arguments::new(&call, Vec::new(), count);
+        let mut arguments = Arguments::new(&call, count);
         for statement in &statements {
             match &statement.tree {
                 Statement::Query(query) => check_query(query, scope, &arguments)?,
@@ -108,7 +108,8 @@ impl Program {
         rows_wanted: u64,
         runtime: &mut dyn Runtime,
     ) -> Result<Option<Results>> {
-        let mut arguments = Arguments::new(&self.call, values, self.statements.len());
+        let mut arguments = Arguments::new(&self.call, self.statements.len())
+            .with_values(values, runtime.catalog());
         for (place, statement) in self.statements.iter().enumerate() {
             arguments.statement = place;
             let here = |error| self.at(place, error);

@@ -73,7 +73,7 @@ pub use routine::{
     RoutineSetting, StateAccess, UserAggregate, UserCast,
 };
 pub use row_header::{RowHeader, RowId, SystemColumn, key_in_ctid};
-pub use row_type::{Composite, FormerColumns};
+pub use row_type::{Composite, FormerColumns, RowLayouts};
 pub use rules::{NamedRule, Rule};
 pub use sample::{CommonValue, Distribution, IndexSample, Sample, TableStatistics};
 pub use search::{SearchConfiguration, SearchDictionary, SearchKind, SearchObject, UNACCENT};

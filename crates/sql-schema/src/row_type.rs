@@ -2,13 +2,13 @@
 //!
 //! Every table and view has a row type. A composite type is a relation that has nothing else.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_sql_types::{
     FormatContext, Oid, Record, Result, Type, Value, changed_type, text, work,
 };
 
-use crate::{Catalog, Column, ColumnId};
+use crate::{Catalog, Column, ColumnId, Relation};
 
 /// The result of CREATE TYPE … AS (…).
 #[derive(Clone, Debug)]
@@ -30,7 +30,86 @@ pub struct Composite {
 /// Gives the IDs of the columns that a relation had, if they may have changed.
 pub type FormerColumns<'a> = &'a dyn Fn(Oid) -> Option<Vec<ColumnId>>;
 
+/// The columns that some row types had when an expression was bound.
+///
+/// Using a row type takes no lock, and expressions read fields by position. So where an expression
+/// meets rows from a later catalog, it must check that these columns still hold.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RowLayouts(BTreeMap<Oid, Vec<(ColumnId, Type)>>);
+
+impl RowLayouts {
+    /// Adds all row types within this type.
+    #[inline]
+    pub fn add(&mut self, ty: Type, catalog: &Catalog) {
+        if ty.is_user_defined() && ty.leaf().is_composite() {
+            self.add_within(ty.leaf(), catalog);
+        }
+    }
+
+    fn add_within(&mut self, row: Type, catalog: &Catalog) {
+        if row.definition().is_some_and(|oid| self.0.contains_key(&oid)) {
+            return;
+        }
+        for oid in catalog.definitions_within(row) {
+            self.0.extend(catalog.relation(oid).map(|own| (oid, layout(own).collect())));
+        }
+    }
+
+    /// Checks that each of the types has the same columns in this catalog, or is gone.
+    ///
+    /// # Errors
+    /// 40001.
+    #[inline]
+    pub fn check(&self, catalog: &Catalog) -> Result<()> {
+        if self.0.is_empty() { Ok(()) } else { self.check_each(catalog) }
+    }
+
+    fn check_each(&self, catalog: &Catalog) -> Result<()> {
+        for (oid, columns) in &self.0 {
+            if catalog.relation(*oid).is_some_and(|now| !layout(now).eq(columns.iter().copied())) {
+                return Err(changed_type(Type::of_row(*oid)));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// What gives the positions in a row their meaning.
+fn layout(relation: &Relation) -> impl Iterator<Item = (ColumnId, Type)> {
+    relation.columns().iter().map(|column| (column.id, column.ty))
+}
+
 impl Catalog {
+    /// Whether the rows of all types have the same columns in both catalogs, for certain.
+    #[inline]
+    pub fn has_rows_of(&self, other: &Self) -> bool {
+        self.definitions_version() == other.definitions_version()
+    }
+
+    /// The IDs of a relation's columns in another catalog, unless it has the same columns here.
+    pub fn columns_changed_since(&self, earlier: &Self, relation: Oid) -> Option<Vec<ColumnId>> {
+        let (then, now) = (earlier.relation(relation)?, self.relation(relation)?);
+        (!layout(then).eq(layout(now))).then(|| layout(then).map(|(id, _)| id).collect())
+    }
+
+    /// Takes over a value that was built under another catalog. Fails like [`Self::reshaped`].
+    #[inline]
+    pub fn adopt(&self, value: Value, earlier: &Self, format: &dyn FormatContext) -> Result<Value> {
+        let has_rows = match &value {
+            _ if self.has_rows_of(earlier) => false,
+            Value::Array(array) => array
+                .elements()
+                .iter()
+                .find(|own| !own.is_null())
+                .is_some_and(|first| matches!(first, Value::Record(_) | Value::Array(_))),
+            other => matches!(other, Value::Record(_)),
+        };
+        if !has_rows {
+            return Ok(value);
+        }
+        self.reshaped(&value, &|oid| self.columns_changed_since(earlier, oid), format)
+    }
+
     /// The types that a definition is directly made of: a domain's base, or a relation's columns.
     pub fn type_parts(&self, definition: Oid) -> impl Iterator<Item = Type> {
         let columns = self.relation(definition).map_or(&[][..], |relation| relation.columns());

@@ -18,7 +18,7 @@ pub fn print_body(routine: &Arc<Routine>, scope: &Scope<'_>) -> Result<Option<St
         return Ok(None);
     }
     let (call, statements) = (Arc::new(RoutineCall::declared(routine)), parse_body(routine)?);
-    let mut arguments = Arguments::new(&call, Vec::new(), statements.len());
+    let mut arguments = Arguments::new(&call, statements.len());
     let mut text = String::from("BEGIN ATOMIC\n");
     for (place, statement) in statements.iter().enumerate() {
         let Statement::Query(query) = &statement.tree else { continue };

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_sql_schema::{Catalog, RowLayouts};
 use quorate_sql_types::Volatility;
 
 use super::{Expr, Guard, Op};
@@ -26,6 +27,20 @@ impl Expr {
         let mut found = false;
         self.each_routine(&mut |_| found = true);
         found
+    }
+
+    /// Adds the row types that a built-in function may look up, as `to_json` does for the names of
+    /// fields. A routine can move the session to a later catalog before that function runs.
+    pub fn add_consulted_rows(&self, rows: &mut RowLayouts, catalog: &Catalog) {
+        if matches!(self.op, Op::Call(_) | Op::Json(..) | Op::Cast(_)) {
+            rows.add(self.ty, catalog);
+        }
+        for arg in &self.args {
+            if matches!(self.op, Op::Call(_) | Op::Json(..)) {
+                rows.add(arg.ty, catalog);
+            }
+            arg.add_consulted_rows(rows, catalog);
+        }
     }
 
     /// Whether it needs the catalog, for a text search configuration or dictionary.

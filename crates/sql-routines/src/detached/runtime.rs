@@ -7,7 +7,7 @@ use quorate_sql_exec::{Context, Execution, Host};
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::{Chain, Distance, Scroll};
 use quorate_sql_plan::{Plan, RoutineCall};
-use quorate_sql_schema::{Pending, Row};
+use quorate_sql_schema::{Catalog, Pending, Row};
 use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Value, work};
 
 use super::{Detached, NoStorage, is_missing_name, refusal, refused};
@@ -80,6 +80,10 @@ impl Runtime for Detached {
         Scope { catalog: &self.catalog, path: &self.present().path, format: self }
     }
 
+    fn catalog(&self) -> &Arc<Catalog> {
+        &self.catalog
+    }
+
     fn scope_version(&self) -> u64 {
         self.settings_place() as u64
     }
@@ -123,15 +127,10 @@ impl Runtime for Detached {
         Box::pin(async move {
             work::spend(START_STEPS);
             let plan = self.plan(statement, variables)?;
-            let values = plan.variables.iter().map(|variable| variables.value(variable));
-            let execution = Execution::new(Arc::clone(&plan), values.collect::<Result<_>>()?);
+            let execution =
+                Execution::new(Arc::clone(&plan), variables.arguments(&plan, &self.scope())?);
             let running = Box::new(Running { execution, batch: Vec::new().into_iter() });
-            Ok(Results {
-                plan: Some(plan),
-                command_columns: None,
-                row_count: 0,
-                rest: Some(running),
-            })
+            Ok(Results { plan: Some(plan), rest: Some(running), ..Results::default() })
         })
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quorate_sql_functions::{Function, FunctionContext};
 use quorate_sql_plan::expr::{Evaluator, Expr, Op, Stop};
+use quorate_sql_schema::{Catalog, RowLayouts};
 use quorate_sql_types::{Array, Result, Type, Typmod, Value};
 
 use super::frame::Frame;
@@ -56,6 +57,8 @@ pub(super) struct Bound {
     pub(super) steps: usize,
     /// The variables of the type `record` that it reads or changes.
     pub(super) records: Vec<SeenRecord>,
+    /// See [`Expr::add_consulted_rows`].
+    pub(super) consulted_rows: RowLayouts,
 }
 
 pub(super) struct SeenRecord {
@@ -113,7 +116,9 @@ impl Bindings {
 }
 
 impl Bound {
-    pub(super) fn new(value: Expr) -> Self {
+    pub(super) fn new(value: Expr, catalog: &Catalog) -> Self {
+        let mut consulted_rows = RowLayouts::default();
+        value.add_consulted_rows(&mut consulted_rows, catalog);
         let (may_wait, steps) = (value.calls_routine(), value.size() / 8);
         let is_plain_call =
             matches!(value.op, Op::Routine(_)) && !value.args.iter().any(Expr::calls_routine);
@@ -125,6 +130,7 @@ impl Bound {
             is_plain_call,
             steps,
             records: Vec::new(),
+            consulted_rows,
         }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_plan::expr::{check_record_depth, check_row_size, null_subscript};
 use quorate_sql_plan::{Variable, VariableField};
-use quorate_sql_schema::SystemColumn;
+use quorate_sql_schema::{Catalog, SystemColumn};
 use quorate_sql_types::{ARRAY_DIMENSIONS_MAX, Array, Result, SqlError, Type, Value};
 use quorate_sql_types::{changed_type, check_size, work};
 
@@ -14,6 +14,8 @@ use super::shape::Shape;
 
 pub(super) struct Frame<'a> {
     pub(super) program: &'a Program,
+    /// The rows in its values have the columns of this catalog.
+    pub(super) catalog: Arc<Catalog>,
     /// By slot. It is the row on which simple expressions are evaluated.
     values: Vec<Value>,
     /// By slot. A variable of the type `record` has none until it gets a row.
@@ -25,11 +27,15 @@ pub(super) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    pub(super) fn new(program: &'a Program, shapes: Vec<Option<Arc<Shape>>>) -> Self {
+    pub(super) fn new(
+        program: &'a Program,
+        shapes: Vec<Option<Arc<Shape>>>,
+        catalog: Arc<Catalog>,
+    ) -> Self {
         let (count, size) = (program.slots.len(), size_of::<Value>());
         let (mut values, sizes) = (vec![Value::Null; count], vec![size; count]);
         values[FOUND] = Value::Bool(false);
-        Self { program, values, shapes, sizes, bytes: count * size }
+        Self { program, catalog, values, shapes, sizes, bytes: count * size }
     }
 
     pub(super) fn values(&self) -> &[Value] {

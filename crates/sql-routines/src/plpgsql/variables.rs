@@ -1,7 +1,10 @@
 //! The variables as the binder and the session see them.
 
+use std::sync::Arc;
+
 use quorate_sql_bind::{TransitionTable, VariableConflict, Variables};
 use quorate_sql_plan::{Plan, Variable};
+use quorate_sql_schema::Catalog;
 use quorate_sql_types::{Result, Value};
 
 use super::error;
@@ -21,6 +24,8 @@ pub(super) struct Argument {
     /// Its slot is its place in USING.
     pub(super) variable: Variable,
     pub(super) value: Value,
+    /// That of the frame when the value was computed.
+    pub(super) catalog: Arc<Catalog>,
 }
 
 pub(super) struct View<'a> {
@@ -67,6 +72,13 @@ impl Variables for View<'_> {
         Ok(match self.access {
             Access::Names(_) => self.frame.read(variable),
             Access::Using(arguments) => arguments[variable.slot].value.clone(),
+        })
+    }
+
+    fn catalog_of(&self, variable: &Variable) -> Option<&Catalog> {
+        Some(match self.access {
+            Access::Names(_) => &self.frame.catalog,
+            Access::Using(arguments) => &arguments[variable.slot].catalog,
         })
     }
 

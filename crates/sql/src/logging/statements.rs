@@ -72,7 +72,7 @@ impl Environment {
 
     fn log_execution(&mut self, name: &str) {
         let Some(portal) = self.portals.get(name) else { return self.log.set_subject(None) };
-        if let PortalState::Bound { statement, parameters } = &portal.state
+        if let PortalState::Bound { statement, parameters, .. } = &portal.state
             && let Some(source) = &statement.source
         {
             let mut subject = self.subject_of(source);

@@ -146,7 +146,7 @@ impl Environment {
         if generic.choice.is_none() && !matches!(mode, PlanCacheMode::Custom) {
             return None;
         }
-        let values = &invocation.arguments(&generic.plan).ok()?;
+        let values = &invocation.arguments(&generic.plan, self).ok()?;
         let is_wanted = match mode {
             PlanCacheMode::Auto => generic.choice.as_ref()?.wants_custom(values),
             PlanCacheMode::Custom => generic.choice.is_some() || !values.is_empty(),

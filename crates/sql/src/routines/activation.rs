@@ -144,6 +144,15 @@ impl<'a> Activation<'a> {
         Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
     }
 
+    /// Checks that the calling plan can continue under the catalog that the routine has reached.
+    pub(super) fn check_caller(&mut self) -> Result<()> {
+        let environment = &mut *self.runner.environment;
+        match &environment.calls.top().caller {
+            Running::Query(plan) => plan.consulted_rows.check(&environment.catalog),
+            Running::Nothing | Running::Ddl(_) => Ok(()),
+        }
+    }
+
     /// Comes before each use of the storage. The caller's pending writes happen first, so that the
     /// routine sees them, and no handler of the routine catches their errors.
     pub(super) async fn suspend_caller(&mut self) -> Result<()> {

@@ -61,7 +61,8 @@ impl Environment {
     ) -> Result<Value> {
         let mut activation =
             Activation::of_routine(self.runner_on(storage), &call.routine, Caller::Statement)?;
-        quorate_sql_routines::call(call, arguments, &mut activation).await
+        let value = quorate_sql_routines::call(call, arguments, &mut activation).await?;
+        activation.check_caller().map(|()| value)
     }
 
     pub(crate) async fn run_set_function(
@@ -72,7 +73,8 @@ impl Environment {
     ) -> Result<RowBuffer> {
         let mut activation =
             Activation::of_routine(self.runner_on(storage), &call.routine, Caller::Statement)?;
-        quorate_sql_routines::rows(call, arguments, &mut activation).await
+        let rows = quorate_sql_routines::rows(call, arguments, &mut activation).await?;
+        activation.check_caller().map(|()| rows)
     }
 
     pub(crate) async fn run_trigger(
@@ -96,6 +98,7 @@ impl Environment {
             new_table: firing.new_table.clone(),
         };
         let mut activation = Activation::of_routine(runner, &routine, Caller::Trigger(fired))?;
-        quorate_sql_routines::fire(&routine, firing, &mut activation).await
+        let row = quorate_sql_routines::fire(&routine, firing, &mut activation).await?;
+        activation.check_caller().map(|()| row)
     }
 }

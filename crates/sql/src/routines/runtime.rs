@@ -9,7 +9,7 @@ use quorate_sql_parser::utility::{Chain, Distance, Scroll, Utility};
 use quorate_sql_plan::{Command, RoutineCall};
 use quorate_sql_resources::{Need, Reservation};
 use quorate_sql_routines::{Ending, PreparedStatement, Programs, Results, Runtime, Subtransaction};
-use quorate_sql_schema::{Pending, Row};
+use quorate_sql_schema::{Catalog, Pending, Row};
 use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Value, work};
 
 use super::loops::Unread;
@@ -98,13 +98,14 @@ impl Activation<'_> {
         };
         match outcome {
             Outcome::Done(tag) => {
-                Results { plan, command_columns: None, row_count: tag_count(&tag), rest: None }
+                Results { plan, row_count: tag_count(&tag), ..Results::default() }
             }
             Outcome::Rows(mut rows) => {
                 self.runner.pause(&mut rows);
                 Results {
                     plan: rows.plan().cloned().or(plan.filter(|plan| plan.procedure.is_some())),
                     command_columns: rows.plan().is_none().then(|| rows.columns().to_vec()),
+                    catalog: rows.catalog.take(),
                     row_count: rows.count(),
                     rest: Some(Box::new(self.runner.environment.calls.loops.add(rows))),
                 }
@@ -134,6 +135,10 @@ impl Activation<'_> {
 impl Runtime for Activation<'_> {
     fn scope(&self) -> Scope<'_> {
         self.runner.environment.scope()
+    }
+
+    fn catalog(&self) -> &Arc<Catalog> {
+        &self.runner.environment.catalog
     }
 
     fn scope_version(&self) -> u64 {

@@ -77,11 +77,13 @@ impl Runner<'_> {
         if !plan.has_feed || !plan.relations.is_empty() {
             self.storage().take_snapshot().await?;
         }
-        let mut execution = Execution::new(Arc::clone(&plan), invocation.arguments(&plan)?);
+        let mut execution =
+            Execution::new(Arc::clone(&plan), invocation.arguments(&plan, self.environment)?);
         // Another role may fetch the rows.
         execution.admit(self.environment)?;
         execution.keep_transition_tables(self.environment);
         let mut rows = Rows::running(Arc::clone(&plan), execution);
+        rows.catalog = Some(Arc::clone(&self.environment.catalog));
         if changes_rows(&plan) {
             self.store_rest(&mut rows).await?;
         }
@@ -104,7 +106,7 @@ impl Runner<'_> {
         let plan_bytes = std::mem::take(&mut self.environment.step.plan_memory).bytes();
         let mut bytes = plan_bytes.max(invocation.source.derived_bytes());
         if let Some(plan) = rows.running_plan() {
-            let parameters = invocation.arguments(plan)?;
+            let parameters = invocation.arguments(plan, self.environment)?;
             bytes += row_size(&parameters);
             let only_reads = !plan.writes && !plan.has_feed;
             if !only_reads && (options.is_held || options.scroll == Scroll::Yes) {
@@ -224,6 +226,7 @@ impl Runner<'_> {
         }
         let tag = format!("FETCH {count}").into();
         let mut fetched = Rows::listed(rows.columns().to_vec(), Vec::from_iter(last), tag);
+        fetched.catalog.clone_from(&rows.catalog);
         if kept == Kept::All {
             fetched.continue_with(buffer);
         }

@@ -217,7 +217,8 @@ impl Runner<'_> {
         }
         let plan = &profile.plan;
         self.admit_plan(plan)?;
-        let mut execution = Execution::analyzed(Arc::clone(plan), invocation.arguments(plan)?);
+        let mut execution =
+            Execution::analyzed(Arc::clone(plan), invocation.arguments(plan, self.environment)?);
         let serialization = self.discard_rows(&mut execution, plan, format).await?;
         profile.measured = execution.into_measured();
         self.end_statement().await.map(|()| serialization)

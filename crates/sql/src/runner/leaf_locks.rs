@@ -19,7 +19,8 @@ impl Runner<'_> {
             let mut contended = self.storage().contended_objects();
             contended.retain(|object| used.may_read(*object));
             if !contended.is_empty() {
-                let parameters = invocation.map(|call| call.arguments(plan)).transpose()?;
+                let parameters =
+                    invocation.map(|call| call.arguments(plan, self.environment)).transpose()?;
                 let facts = Facts::generic(self.environment);
                 let mut reached = used.reached(&parameters.unwrap_or_default(), &facts);
                 reached.retain(|leaf| contended.binary_search(leaf).is_ok());

@@ -7,7 +7,7 @@ use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::{Distance, Utility};
 use quorate_sql_plan::{LeafUse, Plan, ResultColumn};
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_schema::{Pending, Row};
+use quorate_sql_schema::{Catalog, Pending, Row};
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Type, Typmod, Value, binary, text};
 
 use super::Runner;
@@ -49,6 +49,8 @@ pub(crate) enum State {
     Bound {
         statement: Loaded,
         parameters: Vec<Value>,
+        /// The catalog under which they were decoded, if one has a user's type.
+        catalog: Option<Arc<Catalog>>,
     },
     Started(Box<Rows>),
     /// A move has failed. The cursor can only be closed.
@@ -176,19 +178,21 @@ impl Runner<'_> {
             let message = "bind message has the wrong number of formats";
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
         }
+        let has_user_type = prepared.parameters.iter().any(|ty| ty.is_user_defined());
         let parameters = match self.decode_parameters(&bind, &prepared.parameters) {
             // Only the current catalog can prove that an enum lacks a label.
-            Err(_) if prepared.parameters.iter().any(|ty| ty.definition().is_some()) => {
+            Err(_) if has_user_type => {
                 Box::pin(self.confirm_catalog()).await?;
                 self.decode_parameters(&bind, &prepared.parameters)?
             }
             decoded => decoded?,
         };
+        let catalog = has_user_type.then(|| Arc::clone(&self.environment.catalog));
         self.check_prepared(&statement, Step::Bind).await?;
         let source_bytes = statement.source.as_ref().map_or(0, |source| source.derived_bytes());
         let bytes = source_bytes + row_size(&parameters);
         let text = prepared.text.as_ref().filter(|_| !bind.portal.is_empty()).cloned();
-        let state = State::Bound { statement, parameters };
+        let state = State::Bound { statement, parameters, catalog };
         self.open_portal(bind.portal, bind.result_formats, state, bytes)?.text = text;
         Ok(())
     }
@@ -249,8 +253,11 @@ impl Runner<'_> {
     /// Starts the statement of a portal that FETCH or MOVE reaches before any Execute.
     pub(super) fn start_bound<'a>(&'a mut self, portal: &'a mut Portal) -> Pending<'a, ()> {
         Box::pin(async move {
-            let State::Bound { statement: Loaded { prepared, source: Some(source) }, parameters } =
-                &portal.state
+            let State::Bound {
+                statement: Loaded { prepared, source: Some(source) },
+                parameters,
+                catalog,
+            } = &portal.state
             else {
                 return Ok(());
             };
@@ -266,6 +273,7 @@ impl Runner<'_> {
             let invocation = Invocation {
                 prepared: Some(prepared),
                 parameters,
+                parameters_catalog: catalog.as_deref(),
                 rows_max: 1,
                 ..Invocation::new(source, Place::WithinText)
             };
@@ -315,12 +323,15 @@ impl Runner<'_> {
         let (mut portal, mut measured) = (self.take_portal(&name)?, None);
         let outcome = match std::mem::replace(&mut portal.state, State::Finished) {
             State::Failed | State::Finished => {
-                let error = has_failed(&name);
-                self.environment.portals.insert(name, portal);
-                return Err(error);
+                self.environment.portals.insert(name.clone(), portal);
+                return Err(has_failed(&name));
             }
             State::Started(rows) => Outcome::Rows(rows),
-            State::Bound { statement: Loaded { ref prepared, ref source }, ref parameters } => {
+            State::Bound {
+                statement: Loaded { ref prepared, ref source },
+                ref parameters,
+                ref catalog,
+            } => {
                 let Some(source) = source else {
                     client.send(Response::Empty);
                     return Ok(());
@@ -329,6 +340,7 @@ impl Runner<'_> {
                 let invocation = Invocation {
                     prepared: Some(prepared),
                     parameters,
+                    parameters_catalog: catalog.as_deref(),
                     rows_max,
                     agreed: Some(&Agreed { columns, formats: &portal.formats }),
                     ..Invocation::new(source, place)

@@ -7,6 +7,7 @@ use quorate_sql_parser::utility::Utility;
 use quorate_sql_parser::{Expr, Query, Sourced, Statement, TypeName};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_resources::Reservation;
+use quorate_sql_schema::Catalog;
 use quorate_sql_store::Extent;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
@@ -30,6 +31,8 @@ pub(crate) struct Call {
     source: Arc<Source>,
     prepared: Arc<Prepared>,
     arguments: Vec<Value>,
+    /// That of the arguments.
+    catalog: Arc<Catalog>,
 }
 
 impl Call {
@@ -38,6 +41,7 @@ impl Call {
             source: &self.source,
             prepared: Some(&self.prepared),
             parameters: &self.arguments,
+            parameters_catalog: Some(&self.catalog),
             variables: None,
             ..outer
         }
@@ -207,7 +211,8 @@ impl Runner<'_> {
             plan_arguments(arguments, &prepared.parameters, &it.scope()).map(Arc::new)
         };
         let plan = self.begin_statement(&planner, None, Extent::Part).await?;
+        let catalog = Arc::clone(&self.environment.catalog);
         let arguments = self.only_row(plan, Vec::new()).await?;
-        Ok(Call { source, prepared, arguments })
+        Ok(Call { source, prepared, arguments, catalog })
     }
 }

@@ -51,7 +51,8 @@ impl Runner<'_> {
         let plan = self.begin_query(invocation, Extent::Part).await?;
         let procedure = plan.procedure.as_ref().expect("the plan is that of CALL");
         invocation.variables.map_or(Ok(()), |variables| variables.check_outputs(&plan))?;
-        let arguments = self.only_row(Arc::clone(&plan), invocation.arguments(&plan)?).await?;
+        let arguments = invocation.arguments(&plan, self.environment)?;
+        let arguments = self.only_row(Arc::clone(&plan), arguments).await?;
         let result = {
             let (call, caller) = (&procedure.call, self.command_at(invocation));
             let mut activation = Activation::of_routine(self.reborrow(), &call.routine, caller)?;

@@ -301,7 +301,7 @@ impl Runner<'_> {
         }
         let plan = self.begin_query(invocation, extent).await?;
         self.admit_plan(&plan)?;
-        let arguments = invocation.arguments(&plan)?;
+        let arguments = invocation.arguments(&plan, self.environment)?;
         // A function may write too. If its rows wait for the commit, a failover can be hidden.
         let may_write = plan.calls_volatile_routines
             && extent == Extent::WholeTransaction
@@ -320,6 +320,9 @@ impl Runner<'_> {
         }
         let execution = Execution::new(Arc::clone(&plan), arguments);
         let mut rows = Rows::running(Arc::clone(&plan), execution);
+        if invocation.place == Place::InRoutine {
+            rows.catalog = Some(Arc::clone(&self.environment.catalog));
+        }
         if runs_to_end {
             // The client must not get the rows of RETURNING before all constraints are checked.
             self.store_rest(&mut rows).await?;

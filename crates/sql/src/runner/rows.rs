@@ -8,7 +8,7 @@ use std::vec;
 use quorate_sql_exec::{BufferPosition, Execution, RowBuffer};
 use quorate_sql_plan::{ColumnCollation, Command, Plan, ResultColumn};
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_schema::Row;
+use quorate_sql_schema::{Catalog, Row};
 use quorate_sql_store::Suspended;
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Typmod, Value};
@@ -24,6 +24,8 @@ const NO_LIMIT: u32 = 0;
 
 pub(crate) struct Rows {
     origin: Origin,
+    /// The catalog of the plan, if a routine may read the rows.
+    pub(crate) catalog: Option<Arc<Catalog>>,
     batch: vec::IntoIter<Row>,
     /// That of the batch, unless a running execution has the charge.
     memory: Reservation,
@@ -81,6 +83,7 @@ impl Rows {
         let origin = Origin::Query { plan, affected: 0 };
         Box::new(Self {
             origin,
+            catalog: None,
             batch: vec::IntoIter::default(),
             memory: Reservation::default(),
             supply,
@@ -95,6 +98,7 @@ impl Rows {
         let origin = Origin::Command { columns, tag };
         Box::new(Self {
             origin,
+            catalog: None,
             batch: rows.into_iter(),
             memory: Reservation::default(),
             supply: Supply::Exhausted,
@@ -181,6 +185,7 @@ impl Runner<'_> {
                         self.storage().resume_statement(statement);
                         if let Origin::Query { plan, .. } = &rows.origin {
                             self.environment.calls.running = Running::Query(Arc::clone(plan));
+                            plan.consulted_rows.check(&self.environment.catalog)?;
                         }
                     }
                     execution.set_batch_rows(wanted as usize);

@@ -174,7 +174,9 @@ impl Runner<'_> {
         let Rerun { plan, parameters, view } = *rerun;
         self.pause(rows);
         self.storage().enter_view(&view);
+        let catalog = rows.catalog.take();
         *rows = Rows::running(Arc::clone(&plan), Execution::new(plan, parameters));
+        rows.catalog = catalog;
         self.pause(rows);
         position.read = 0;
     }

@@ -12,6 +12,7 @@ use quorate_sql_parser::Statement;
 use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_parser::utility::{Assignment, Discard, Set, Utility};
 use quorate_sql_plan::{Plan, ResultColumn};
+use quorate_sql_schema::Catalog;
 use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Notice, Result, Severity, SqlError, SqlState, Value};
 
@@ -21,6 +22,7 @@ use super::rows::{Rows, text_columns};
 use super::statements::{Prepared, PreparedStatements};
 use super::transaction::needs_block;
 use crate::cache::Source;
+use crate::environment::Environment;
 use crate::identity::{AUTHORIZATION, names_a_role, new_stored_setting};
 use crate::routines::Running;
 use crate::service::count;
@@ -34,6 +36,8 @@ pub(crate) struct Invocation<'a> {
     /// What the client knows about its types.
     pub(crate) prepared: Option<&'a Prepared>,
     pub(crate) parameters: &'a [Value],
+    /// The catalog under which they were built, if they can hold rows.
+    pub(crate) parameters_catalog: Option<&'a Catalog>,
     /// In a routine, they replace the parameters.
     pub(crate) variables: Option<&'a dyn Variables>,
     pub(crate) place: Place,
@@ -45,16 +49,28 @@ pub(crate) struct Invocation<'a> {
 
 impl<'a> Invocation<'a> {
     pub(crate) fn new(source: &'a Source, place: Place) -> Self {
-        Self { source, prepared: None, parameters: &[], variables: None, place, rows_max: u64::MAX, agreed: None }
+        Self {
+            source,
+            prepared: None,
+            parameters: &[],
+            parameters_catalog: None,
+            variables: None,
+            place,
+            rows_max: u64::MAX,
+            agreed: None,
+        }
     }
 
-    /// The values of a plan's parameters.
-    pub(crate) fn arguments(&self, plan: &Plan) -> Result<Vec<Value>> {
-        match self.variables {
-            Some(variables) => {
-                plan.variables.iter().map(|variable| variables.value(variable)).collect()
+    /// The values of the parameters, for a plan of the session's present catalog.
+    pub(crate) fn arguments(&self, plan: &Plan, environment: &Environment) -> Result<Vec<Value>> {
+        match (self.variables, self.parameters_catalog) {
+            (Some(variables), _) => variables.arguments(plan, &environment.scope()),
+            (None, Some(own)) => {
+                let adopt =
+                    |value: &Value| environment.catalog.adopt(value.clone(), own, environment);
+                self.parameters.iter().map(adopt).collect()
             }
-            None => Ok(self.parameters.to_vec()),
+            (None, None) => Ok(self.parameters.to_vec()),
         }
     }
 }

@@ -87,7 +87,7 @@ impl Machine<'_> {
         let seen = |slot: usize| SeenRecord { slot, shape: self.frame.shapes[slot].clone() };
         Ok(Some(Bound {
             records: slots.into_iter().map(seen).collect(),
-            ..Bound::new(simple.expr)
+            ..Bound::new(simple.expr, self.runtime.catalog())
         }))
     }
 
@@ -156,6 +156,10 @@ impl Machine<'_> {
         if known.len() == CONVERSIONS_MAX {
             known.clear();
         }
-        Ok(Arc::clone(known.entry(conversion).or_insert(Bound::new(simple.expr).into())))
+        Ok(Arc::clone(
+            known
+                .entry(conversion)
+                .or_insert(Bound::new(simple.expr, self.runtime.catalog()).into()),
+        ))
     }
 }

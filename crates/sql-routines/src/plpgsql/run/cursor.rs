@@ -6,6 +6,7 @@ use quorate_sql_parser::utility::Distance;
 use quorate_sql_types::{Result, Value};
 
 use super::Machine;
+use super::rows::outdated_catalog;
 use crate::plpgsql::error;
 use crate::plpgsql::program::{Fetch, Opening};
 use crate::plpgsql::variables::View;
@@ -48,7 +49,8 @@ impl Machine<'_> {
         if let Some(targets) = &fetch.targets {
             let shape = self.shape_of_columns(results.columns().unwrap_or_default());
             let row = self.next_row(&mut results, None, 1).await?;
-            self.assign_row(targets, row, &shape).await?;
+            let planned = outdated_catalog(&results, self.runtime);
+            self.assign_result(targets, row, shape, planned).await?;
         }
         self.set_row_count(count);
         Ok(())

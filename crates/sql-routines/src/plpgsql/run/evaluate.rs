@@ -3,6 +3,7 @@
 use quorate_sql_plan::expr::{Evaluator, Request, Stop, Wanted};
 use quorate_sql_types::{Result, SqlError, Typmod, Value, text};
 
+use super::rows::outdated_catalog;
 use super::{ACTION_STEPS, EXPRESSION_STEPS_MAX, Machine, Typed};
 use crate::plpgsql::bindings::{Bound, Conversion};
 use crate::plpgsql::error;
@@ -69,6 +70,7 @@ impl Machine<'_> {
             if bound.is_plain_call {
                 return Ok(typed(result));
             }
+            bound.consulted_rows.check(self.runtime.catalog())?;
             journal.push(result);
         }
     }
@@ -109,7 +111,11 @@ impl Machine<'_> {
                 "query returned more than one row"
             )));
         }
-        let values = row.unwrap_or_else(|| shape.nulls()).into_iter().zip(&shape.fields);
+        let mut row = row.unwrap_or_else(|| shape.nulls());
+        if let Some(planned) = outdated_catalog(&results, self.runtime) {
+            row = self.adopt_row(row, &planned)?;
+        }
+        let values = row.into_iter().zip(&shape.fields);
         Ok(values.map(|(value, field)| Typed::new(value, *field)).collect())
     }
 }

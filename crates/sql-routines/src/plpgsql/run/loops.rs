@@ -6,6 +6,7 @@ use quorate_sql_parser::plpgsql::Counting;
 use quorate_sql_parser::utility::Distance;
 use quorate_sql_types::{Array, Result, Type, Typmod, Value};
 
+use super::rows::outdated_catalog;
 use super::unwind::Open;
 use super::{Machine, Typed};
 use crate::Results;
@@ -172,7 +173,7 @@ impl Machine<'_> {
             unreachable!("a turn leaves all that it opens");
         };
         let is_first = *turns == 0;
-        let (row, shape) = match state {
+        let (row, shape, planned) = match state {
             LoopState::Count { .. } => unreachable!("a counting loop has one variable"),
             LoopState::Elements { holder, slice, ty } => {
                 let part = part_of(&self.frame.values()[*holder], *slice, *turns as usize)?;
@@ -183,19 +184,20 @@ impl Machine<'_> {
             LoopState::Rows { results, shape } => {
                 let row = self.runtime.next_row(results, FIRST_ROWS.max(*turns)).await?;
                 *turns += u64::from(row.is_some());
-                (row, Arc::clone(shape))
+                (row, Arc::clone(shape), outdated_catalog(results, self.runtime))
             }
             LoopState::Cursor { name, .. } => {
                 let mut results = self.runtime.fetch(name, Distance::Forward(1)).await?;
                 let row = self.runtime.next_row(&mut results, 1).await?;
                 *turns += u64::from(row.is_some());
-                (row, self.shape_of_columns(results.columns().unwrap_or_default()))
+                let shape = self.shape_of_columns(results.columns().unwrap_or_default());
+                (row, shape, outdated_catalog(&results, self.runtime))
             }
         };
         // After the loop, the targets keep the last row. Without any row, they are NULL.
         let has_turn = row.is_some();
         if has_turn || is_first {
-            self.assign_row(targets, row, &shape).await?;
+            self.assign_result(targets, row, shape, planned).await?;
         }
         Ok(has_turn)
     }

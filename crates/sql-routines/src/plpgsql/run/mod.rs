@@ -108,6 +108,7 @@ impl<'a> Machine<'a> {
         call: Option<&'a RoutineCall>,
         runtime: &'a mut dyn Runtime,
     ) -> Self {
+        let catalog = Arc::clone(runtime.catalog());
         let (program, stack) = (&loaded.bindings.program, &mut runtime.programs().calls);
         let (level, steps) = (stack.running.len(), std::mem::take(&mut stack.steps));
         let location = Location::Unknown;
@@ -119,7 +120,7 @@ impl<'a> Machine<'a> {
             runtime,
             level,
             bindings: Arc::clone(&loaded.bindings),
-            frame: Frame::new(program, loaded.bindings.declared_shapes.clone()),
+            frame: Frame::new(program, loaded.bindings.declared_shapes.clone(), catalog),
             memory: Reservation::default(),
             at: 0,
             open: Vec::new(),

@@ -3,12 +3,20 @@
 use std::sync::Arc;
 
 use quorate_sql_plan::ResultColumn;
+use quorate_sql_schema::{Catalog, Row};
 use quorate_sql_types::{Oid, Record, Result, Type, Value, changed_type};
 
 use super::Machine;
 use crate::plpgsql::bindings::Bindings;
 use crate::plpgsql::error;
+use crate::plpgsql::program::Targets;
 use crate::plpgsql::shape::{Field, Shape, Shapes};
+use crate::{Results, Runtime};
+
+/// The catalog under which a query was planned, if definitions have changed since.
+pub(super) fn outdated_catalog(results: &Results, runtime: &dyn Runtime) -> Option<Arc<Catalog>> {
+    results.catalog.as_ref().filter(|planned| !runtime.catalog().has_rows_of(planned)).cloned()
+}
 
 impl Machine<'_> {
     /// Forgets all bindings if the catalog, the search path or the role has changed.
@@ -28,7 +36,51 @@ impl Machine<'_> {
             self.reshape_variables(&fresh.shapes)?;
         }
         self.bindings = fresh.into();
+        self.frame.catalog = Arc::clone(self.runtime.catalog());
         Ok(())
+    }
+
+    /// Gives the rows among a query's values the present fields of their types.
+    pub(super) fn adopt_row(&self, row: Row, planned: &Catalog) -> Result<Row> {
+        let scope = self.runtime.scope();
+        row.into_iter().map(|value| scope.catalog.adopt(value, planned, scope.format)).collect()
+    }
+
+    /// Assigns a row of a query. `planned` is its [`outdated_catalog`].
+    pub(super) async fn assign_result(
+        &mut self,
+        targets: &Targets,
+        mut row: Option<Row>,
+        mut shape: Arc<Shape>,
+        planned: Option<Arc<Catalog>>,
+    ) -> Result<()> {
+        self.follow_scope()?;
+        if let (Some(planned), Some(values)) = (planned, &mut row) {
+            *values = self.adopt_row(std::mem::take(values), &planned)?;
+            if let Targets::Whole(slot) = targets {
+                self.match_columns(*slot, values, &mut shape, &planned);
+            }
+        }
+        self.assign_row(targets, row, &shape).await
+    }
+
+    /// A query's columns stand for the fields that the variable's type had when the query was planned.
+    /// This moves each to the present position of its field. New fields get NULL.
+    fn match_columns(&self, slot: usize, row: &mut Row, shape: &mut Arc<Shape>, planned: &Catalog) {
+        let Some(target) = self.bindings.shapes.of_type(self.program.slots[slot].declared.ty)
+        else {
+            return;
+        };
+        let changed = |oid| self.frame.catalog.columns_changed_since(planned, oid);
+        let Some(former_ids) = target.ty.definition().and_then(changed) else { return };
+        let (mut values, mut fields) = (Row::new(), Vec::new());
+        for (position, id) in target.column_ids.iter().enumerate() {
+            let column = former_ids.binary_search(id).ok().filter(|column| *column < row.len());
+            values.push(column.map(|column| std::mem::take(&mut row[column])).into());
+            let declared = column.map_or(target.fields[position], |column| shape.fields[column]);
+            fields.push(Field { name: &target.names[position], declared });
+        }
+        (*row, *shape) = (values, Shape::new(Type::RECORD, fields).into());
     }
 
     /// Gives the rows in all variables the present fields of their types. Expressions read fields by

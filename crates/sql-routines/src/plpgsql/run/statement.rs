@@ -1,5 +1,7 @@
 //! Runs statements of SQL, from the body or from EXECUTE.
 
+use std::sync::Arc;
+
 use quorate_sql_bind::Variables;
 use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_parser::utility::Utility;
@@ -9,6 +11,7 @@ use quorate_sql_resources::Reservation;
 use quorate_sql_schema::Row;
 use quorate_sql_types::{Result, SqlError, Value, text};
 
+use super::rows::outdated_catalog;
 use super::{Machine, Typed};
 use crate::plpgsql::program::{Command, Expression, IntoTargets, Quote, QuoteKind, Sql};
 use crate::plpgsql::variables::{Access, Argument, View, output_targets};
@@ -136,12 +139,12 @@ impl Machine<'_> {
             _ => (ty, Vec::new()),
         };
         let variable = Variable { slot, field: None, ty, typmod, collation: None, fields };
-        Ok(Argument { variable, value })
+        Ok(Argument { variable, value, catalog: Arc::clone(&self.frame.catalog) })
     }
 
     /// Completes all statements but the last, and starts that.
     pub(super) async fn start(&mut self, ready: &Ready, rows_wanted: u64) -> Result<Results> {
-        let mut results = Results { plan: None, command_columns: None, row_count: 0, rest: None };
+        let mut results = Results::default();
         for statement in &ready.statements {
             self.discard_rows(&mut results, &ready.quote).await?;
             self.activation().running = Some(ready.quote.clone());
@@ -272,7 +275,8 @@ impl Machine<'_> {
                 self.notify(warning).await?;
             }
         }
-        self.assign_row(&into.targets, row, &shape).await
+        let planned = outdated_catalog(&results, self.runtime);
+        self.assign_result(&into.targets, row, shape, planned).await
     }
 
     /// Adds the detail that `print_strict_params` asks for.
