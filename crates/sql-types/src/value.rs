@@ -8,7 +8,7 @@ use crate::base::{self, Io, Operations};
 use crate::json::path::JsonPath;
 use crate::search::{TsQuery, TsVector};
 use crate::{Array, Date, EnumValue, Interval, Numeric, Oid, Record, Result, SqlError, SqlState};
-use crate::{Inet, Jsonb, Time, TimeTz, Timestamp, Type, codec, work};
+use crate::{Inet, Jsonb, Time, TimeTz, Timestamp, Type, UserTypes, codec, work};
 
 /// No function builds a larger value, and no array or record has a larger text form.
 pub const VALUE_BYTES_MAX: usize = 256 << 20;
@@ -63,6 +63,12 @@ macro_rules! variants {
             Null,
             $($(#[$doc])* $variant($datum),)*
         }
+
+        $(impl base::Variant for $operations {
+            fn holds(value: &Value) -> bool {
+                matches!(value, Value::$variant(_))
+            }
+        })*
 
         /// Orders the variants, so that the order of values is total.
         #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -311,6 +317,34 @@ impl Value {
             _ => true,
         };
         if fits { Ok(Self::Int(number)) } else { Err(SqlError::out_of_range(ty)) }
+    }
+
+    /// Whether a column of the type can store this value: it is NULL, or has the type's variant and
+    /// range, and so do its elements and fields. Modifiers and the constraints of domains do not count.
+    #[inline]
+    pub fn has_type(&self, ty: Type, definitions: &dyn UserTypes) -> bool {
+        match (self, ty) {
+            (Self::Null, _) | (Self::Int(_), Type::INT8) | (Self::Text(_), Type::TEXT) => true,
+            (Self::Int(number), Type::INT4) => i32::try_from(*number).is_ok(),
+            _ => self.has_any_type(ty.base(), definitions),
+        }
+    }
+
+    fn has_any_type(&self, ty: Type, definitions: &dyn UserTypes) -> bool {
+        (ty.readers().holds)(self)
+            && match self {
+                Self::Int(number) => Self::integer(*number, ty).is_ok(),
+                Self::Array(array) => ty.element().is_some_and(|element| {
+                    work::spend(array.elements().len() / 8);
+                    array.elements().iter().all(|value| value.has_type(element, definitions))
+                }),
+                Self::Record(record) => definitions.attributes(ty).is_some_and(|attributes| {
+                    let mut fields = record.values.iter().zip(&attributes);
+                    record.values.len() == attributes.len()
+                        && fields.all(|(value, field)| value.has_type(field.ty, definitions))
+                }),
+                _ => true,
+            }
     }
 
     /// Whether this is NULL. A record of NULLs is not.

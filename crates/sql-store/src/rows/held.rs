@@ -52,6 +52,11 @@ impl SqlTransaction {
         {
             self.check_row_is_current(table, old, operation)?;
         }
+        match &write {
+            RowWrite::Insert(row) => self.check_types(table, row, &[])?,
+            RowWrite::Update(RowChange { old, new }) => self.check_types(table, new, old)?,
+            RowWrite::Delete(_) | RowWrite::MoveOut(_) => {}
+        }
         let held = &mut self.held;
         held.is_replica = self.events.is_replica;
         let (held_table, held_operation) =
@@ -76,6 +81,21 @@ impl SqlTransaction {
             }
         }
         Ok(held.count() >= HELD_ROWS_MAX || held.memory.is_full_batch(&self.share))
+    }
+
+    /// The plan gives each value its type, but a fault there must not reach the disk. A value that an
+    /// update leaves alone may be unread, or damaged already.
+    fn check_types(&self, table: &Table, new: &[Value], old: &[Value]) -> Result<()> {
+        let catalog = &**self.catalog();
+        for (position, (column, value)) in table.columns.iter().zip(new).enumerate() {
+            if !value.has_type(column.ty, catalog)
+                && !old.get(position).is_some_and(|old| old.is_identical(value))
+            {
+                let place = format!("column \"{}\" of table \"{}\"", column.name, table.name);
+                return Err(SqlError::internal(format!("a value for {place} has another type")));
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn handle_of_last_held(&mut self) -> Result<Value> {

@@ -95,21 +95,29 @@ pub(crate) trait Operations {
     fn write_key(datum: &Self::Datum, out: &mut Vec<u8>);
 }
 
+/// Ties a module's operations to its variant. `value.rs` implements it.
+pub(crate) trait Variant {
+    fn holds(value: &Value) -> bool;
+}
+
 /// The operations that are chosen by a type, because there is no value yet.
 pub(crate) struct Readers {
     pub text: fn(&str, Io<'_>) -> Result<Value>,
     pub binary: fn(&mut &[u8], Io<'_>) -> Result<Value>,
     pub key: fn(&mut KeyReader<'_, '_>, Type) -> Option<Value>,
     pub key_is_lossy: bool,
+    /// Whether a value has the variant that the readers return.
+    pub holds: fn(&Value) -> bool,
 }
 
 impl Readers {
-    pub(crate) const fn of<T: Operations>() -> Self {
+    pub(crate) const fn of<T: Operations + Variant>() -> Self {
         Self {
             text: T::read_text,
             binary: T::read_binary,
             key: T::read_key,
             key_is_lossy: T::KEY_IS_LOSSY,
+            holds: T::holds,
         }
     }
 }

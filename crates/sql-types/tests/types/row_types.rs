@@ -110,3 +110,24 @@ fn renumbering_reaches_the_base_of_a_domain() {
         array(16_484, INNER + 100)
     );
 }
+
+#[test]
+fn a_value_has_a_type_only_if_all_its_parts_do() {
+    let (context, outer) = (Definitions(FormatSettings::default()), Type::of_row(OUTER));
+    let row = |fields: Vec<Value>| Value::composite(outer, vec![Type::TEXT; fields.len()], fields);
+    let numbers = |last: Value| Value::array(vec![1.into(), Value::Null, last]);
+    for (value, ty, expected) in [
+        (read(TEXTS[0], &context).unwrap(), outer, true),
+        (row(vec![1.into(), "a".into()]), outer, false),
+        (row(vec!["a".into(), "a".into(), Value::Null]), outer, false),
+        (row(vec![1.into(), "a".into(), row(vec![1.into()])]), outer, false),
+        (numbers(2.into()), Type::INT2_ARRAY, true),
+        (numbers(40_000.into()), Type::INT2_ARRAY, false),
+        (numbers("a".into()), Type::INT2_ARRAY, false),
+        (i64::MAX.into(), Type::INT4, false),
+        ("a".into(), Type::VARCHAR, true),
+        ("a".into(), Type::BPCHAR, false),
+    ] {
+        assert_eq!(value.has_type(ty, &context), expected, "{value:?} as {ty}");
+    }
+}
