@@ -34,7 +34,8 @@ use bytes::Bytes;
 use quorate_range_placement::Span;
 use quorate_range_txn::{KEY_BYTES_MAX, NOTE_MARK};
 use quorate_sql_schema::{
-    AdvisoryLock, Index, IndexKind, IndexMethod, KeySpan, ObjectId, StorageId, Table, key_in_ctid,
+    AdvisoryLock, Index, IndexKind, IndexMethod, IndexState, KeySpan, ObjectId, StorageId, Table,
+    key_in_ctid,
 };
 use quorate_sql_types::inverted::after_ordered_term;
 use quorate_sql_types::key::{self, Order};
@@ -204,6 +205,26 @@ pub(crate) fn of_values<'a>(index: &Index, values: impl IntoIterator<Item = &'a 
         key::encode(&Value::Int(hash.into()), Order::ASC, &mut bytes);
     }
     bytes
+}
+
+/// The keys that a writer locks for these values of a deferrable index: its bare key, without a row.
+///
+/// REINDEX CONCURRENTLY gives the index a new storage while older writers still lock in the former
+/// one. Its twin keeps that storage until they have ended, so the key in the twin is a guard too.
+pub(crate) fn guards<'a>(
+    table: &'a Table,
+    index: &'a Index,
+    values: &'a [Value],
+) -> impl Iterator<Item = Bytes> {
+    // Descriptors do not name a twin. A lock in another index that is being dropped does no harm.
+    let may_be_twin = |other: &&Index| {
+        other.state == IndexState::Dropping
+            && other.method == index.method
+            && other.columns.len() == index.columns.len()
+            && other.positions().eq(index.positions())
+    };
+    let twins = table.indexes.iter().filter(may_be_twin);
+    twins.chain([index]).map(move |own| of_values(own, values).into())
 }
 
 /// The values of a row that form its key in an index without expressions.

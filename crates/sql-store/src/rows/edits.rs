@@ -172,7 +172,7 @@ impl<'a> Edits<'a> {
             let need = match &unique {
                 None => Need::Nothing,
                 Some(values) if index.deferral.is_deferrable() => {
-                    self.freed.push(keys::of_values(index, values).into());
+                    self.freed.extend(keys::guards(self.table, index, values));
                     Need::Nothing
                 }
                 Some(_) if index.is_ready() => Need::Lock,

@@ -153,7 +153,7 @@ impl SqlTransaction {
 
     /// Checks that each key has at most one row in the deferrable index at this place.
     ///
-    /// The entries of duplicates differ, so their writers meet at a lock on the bare key. The later
+    /// The entries of duplicates differ, so their writers meet at its [guards](keys::guards). The later
     /// one then reads the entry of the earlier one.
     ///
     /// # Errors
@@ -164,8 +164,8 @@ impl SqlTransaction {
         place: usize,
         wanted: Vec<Row>,
     ) -> Result<()> {
-        let bare =
-            ascending(wanted.iter().map(|key| keys::of_values(&table.indexes[place], key).into()));
+        let index = &table.indexes[place];
+        let bare = ascending(wanted.iter().flat_map(|key| keys::guards(table, index, key)));
         let locked = self.inner.lock_all(&bare, LockMode::Update, Purpose::Newest).await;
         locked.map_err(|error| self.explain(error))?;
         let spans = Vec::from_iter(wanted.into_iter().map(|prefix| KeySpan {
