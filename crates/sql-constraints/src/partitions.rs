@@ -63,7 +63,11 @@ impl Enforcer<'_> {
             link.index().positions().zip(key).for_each(|(own, value)| row[own] = value.clone());
             row
         }));
-        self.divide(&link.parent, &rows, &|position, _| link.index().has_key_column(position)).await
+        let is_known = |position, _: &IndexColumn| link.index().has_key_column(position);
+        let mut shares = self.divide(&link.parent, &rows, &is_known).await?;
+        // An old snapshot can still read a partition that is leaving, but must not reference it.
+        shares.retain(|share| !self.transaction.only_keeps(&share.table, link.parent.oid));
+        Ok(shares)
     }
 
     /// The place of the referenced index in the parent, or in one of its leaves.

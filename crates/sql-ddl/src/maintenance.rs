@@ -63,11 +63,12 @@ impl Context<'_> {
                     .with_hint("Leave out ONLY, or truncate the partitions directly."));
                 }
                 Relation::Table(table) if table.materialized.is_none() => {
-                    tables.push(table.oid);
-                    tables.extend(
-                        self.lock_partitions(table.oid, TableLock::AccessExclusive, Wait::Block)
-                            .await?,
-                    );
+                    for oid in self.catalog().attached_tree(table.oid) {
+                        self.transaction
+                            .lock_object(oid, TableLock::AccessExclusive, Wait::Block)
+                            .await?;
+                        tables.push(oid);
+                    }
                 }
                 other => return Err(wrong_kind(&other, "table")),
             }

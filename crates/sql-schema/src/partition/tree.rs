@@ -33,12 +33,12 @@ impl Catalog {
 
     /// The table and all [children](Self::children) below it, level by level.
     pub fn partition_tree(&self, root: Oid) -> Vec<Oid> {
-        let (mut tree, mut visited) = (vec![root], 0);
-        while let Some(&table) = tree.get(visited) {
-            tree.extend(self.children(table));
-            visited += 1;
-        }
-        tree
+        level_by_level(root, |table| self.children(table))
+    }
+
+    /// The same without the partitions that are being detached, whose rows the table no longer has.
+    pub fn attached_tree(&self, root: Oid) -> Vec<Oid> {
+        level_by_level(root, |table| self.partitions(table).in_order())
     }
 
     /// The tables that hold the rows of a table, in the order of their bounds.
@@ -105,6 +105,15 @@ impl Catalog {
             self.partitions.remove(&parent);
         }
     }
+}
+
+fn level_by_level(root: Oid, children: impl Fn(Oid) -> Vec<Oid>) -> Vec<Oid> {
+    let (mut tree, mut visited) = (vec![root], 0);
+    while let Some(&table) = tree.get(visited) {
+        tree.extend(children(table));
+        visited += 1;
+    }
+    tree
 }
 
 fn follows(table: &Table, parent: &Table) -> bool {

@@ -125,11 +125,14 @@ impl Recorder {
         removal: Removal,
     ) -> Self {
         let catalog = transaction.catalog();
-        let ancestors = catalog.ancestors(table).filter(|_| removal == Removal::Deletion);
-        let references =
-            [table].into_iter().chain(ancestors.map(|ancestor| &**ancestor)).flat_map(|parent| {
-                catalog.references_to(parent.oid).map(move |(child, key)| (parent, child, key))
-            });
+        // Once a partition is leaving, its parent can have the same keys in a default partition.
+        let parents = std::iter::successors(Some(table), |below| {
+            let is_member = removal == Removal::Deletion && !below.is_detaching();
+            Some(&**catalog.table(below.parent().filter(|_| is_member)?)?)
+        });
+        let references = parents.flat_map(|parent| {
+            catalog.references_to(parent.oid).map(move |(child, key)| (parent, child, key))
+        });
         // The key of a partitioned child acts for the copies that its partitions have.
         let enabled = references.filter(|(_, child, key)| {
             !key.is_unenforced

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_sql_schema::PartitionLayout;
+use quorate_sql_schema::{PartitionLayout, Table};
 use quorate_sql_types::Oid;
 
 use crate::SqlTransaction;
@@ -27,6 +27,13 @@ impl SqlTransaction {
             branch.partitions.detaching.filter(|leaving| Some(*leaving) != earlier)
         }));
         self.draft.set_undetached(kept, &self.shared);
+    }
+
+    /// Whether a leaf belongs to this ancestor only for the transaction's snapshot.
+    pub fn only_keeps(&self, leaf: &Table, ancestor: Oid) -> bool {
+        let above = self.catalog().ancestors(leaf).map(|table| table.oid);
+        let mut between = std::iter::once(leaf.oid).chain(above).take_while(|oid| *oid != ancestor);
+        !self.draft.undetached.is_empty() && between.any(|oid| self.draft.undetached.contains(&oid))
     }
 
     /// DDL needs the true descriptors, and a rollback can free locks. The next query decides anew.
