@@ -345,6 +345,14 @@ impl Expr {
         Self::new(op, vec![self], Type::BOOL)
     }
 
+    /// The value if the condition is true. Otherwise NULL, without evaluating it.
+    pub(crate) fn null_unless(self, condition: Self) -> Self {
+        let mut case = self.within(Op::Case);
+        case.args.insert(0, condition);
+        case.args.push(Self::null(case.ty));
+        case
+    }
+
     /// Compares values of the same variant.
     pub fn compare(self, comparison: Comparison, right: Self) -> Self {
         Self::new(Op::Compare(comparison), vec![self, right], Type::BOOL)

@@ -187,6 +187,9 @@ pub struct Join {
     pub preconditions: Vec<Expr>,
     /// The other conditions for a match.
     pub conditions: Vec<Expr>,
+    /// The outer variables that a volatile right side reads as written. It must run for each of their
+    /// rows, even if no such read remains. Empty once the join has its method.
+    pub lateral_reads: Vec<Expr>,
 }
 
 /// The rows that a join yields.
@@ -385,6 +388,7 @@ impl Node {
             keys: HashKeys::default(),
             preconditions: Vec::new(),
             conditions,
+            lateral_reads: Vec::new(),
         };
         Self::new(Kind::Join(join), vec![self, right])
     }
@@ -397,6 +401,12 @@ impl Node {
             }
             kind => kind,
         }
+    }
+
+    /// For the optional side of an outer join: the variable that tells a missing row from a row of NULLs.
+    pub(crate) fn presence(&self) -> Option<&Definition> {
+        let Kind::Compute(definitions) = &self.kind else { return None };
+        definitions.iter().find(|own| own.expr.as_constant() == Some(&true.into()))
     }
 
     /// For the input of a lookup: the scans whose ranges depend on its batch of keys.

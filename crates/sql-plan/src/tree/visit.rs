@@ -78,7 +78,8 @@ holders! {
         Self::Filter(list) | Self::Gate(list) | Self::Distinct(list) | Self::Unique(list) => [list],
         Self::Compute(definitions) => [definitions],
         Self::Expand(Expand { sets, .. }) => [sets],
-        Self::Join(Join { keys, preconditions, conditions, .. }) => [keys, preconditions, conditions],
+        Self::Join(Join { keys, preconditions, conditions, lateral_reads, .. }) =>
+            [keys, preconditions, conditions, lateral_reads],
         Self::ReadAhead(announcements) => [announcements],
         Self::Cache(Cache { keys, .. }) => [keys],
         Self::Aggregate(aggregate) | Self::SortedAggregate(aggregate) => [aggregate],

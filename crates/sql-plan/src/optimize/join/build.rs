@@ -76,7 +76,8 @@ fn join(
     }
     let rows =
         if filters.is_empty() { step.offer.rows } else { step.offer.rows.max(inputs[0].node.rows) };
-    let join = Kind::Join(Join { kind: member.kind, method, keys, preconditions, conditions });
+    let (kind, lateral_reads) = (member.kind, Vec::new());
+    let join = Kind::Join(Join { kind, method, keys, preconditions, conditions, lateral_reads });
     let joined = Chosen::new(join, inputs.into(), rows).costing(|_| step.offer.cost);
     joined.tested(filters).with_rows(step.offer.rows).costing(|_| step.offer.cost)
 }

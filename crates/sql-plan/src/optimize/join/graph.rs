@@ -113,26 +113,45 @@ impl Graph {
                 self.gather(node.inputs.remove(0), conditions)?;
                 conditions.extend(own);
             }
-            Kind::Join(join) if join.kind == JoinKind::Inner => {
-                node.inputs.into_iter().try_for_each(|input| self.gather(input, conditions))?;
-                conditions.extend(join.conditions);
-            }
             Kind::Join(join) if join.kind != JoinKind::Full => {
                 self.gather(node.inputs.remove(0), conditions)?;
-                self.add_member(node.inputs.remove(0), join.kind, join.conditions)?;
+                let right = node.inputs.remove(0);
+                let lost = self.lost_references(&join.lateral_reads, &right);
+                if join.kind != JoinKind::Inner {
+                    return self.add_member(right, join.kind, join.conditions, lost);
+                }
+                if lost == 0 {
+                    self.gather(right, conditions)?;
+                } else {
+                    self.add_member(right, JoinKind::Inner, Vec::new(), lost)?;
+                }
+                conditions.extend(join.conditions);
             }
-            _ => self.add_member(node, JoinKind::Inner, Vec::new())?,
+            _ => self.add_member(node, JoinKind::Inner, Vec::new(), 0)?,
         }
         Ok(())
     }
 
-    /// Until `attach` has run, the member's filters hold all its conditions.
-    fn add_member(&mut self, node: Node, kind: JoinKind, filters: Vec<Expr>) -> Result<()> {
+    /// The members that the right side of a join read until folding or pruning removed that.
+    fn lost_references(&self, lateral_reads: &[Expr], right: &Node) -> Tables {
+        let lost =
+            lateral_reads.iter().filter(|read| !right.reads(&|var| read.as_var() == Some(var)));
+        lost.fold(0, |tables, read| tables | self.tables(read))
+    }
+
+    /// Until `attach` has run, the member's filters hold all its conditions. It runs for each row of
+    /// the `lateral` members, and of those that it reads.
+    fn add_member(
+        &mut self,
+        node: Node,
+        kind: JoinKind,
+        filters: Vec<Expr>,
+        mut lateral: Tables,
+    ) -> Result<()> {
         let place = self.members.len();
         if place == Tables::BITS as usize {
             return Err(too_complex(place, "tables in one join"));
         }
-        let mut lateral = 0;
         node.each_read(&mut |var| lateral |= self.owner(var));
         self.owners.extend(node.defined().into_iter().map(|var| (var, place)));
         self.members.push(Member { node, kind, filters, lateral, requires: lateral });

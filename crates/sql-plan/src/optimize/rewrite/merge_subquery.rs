@@ -29,6 +29,7 @@ impl Planner<'_> {
     fn lift(&mut self, node: &mut Node, place: usize) -> bool {
         // On the optional side of a join, a computed column must become NULL with its row.
         let conditions = match &mut node.kind {
+            Kind::Join(join) if !join.lateral_reads.is_empty() => return false,
             Kind::Join(join) if join.kind == JoinKind::Inner => &mut join.conditions,
             Kind::Join(join) if join.kind != JoinKind::Full && place == 0 => &mut join.conditions,
             Kind::Filter(conditions) if place == 0 => conditions,

@@ -34,6 +34,9 @@ impl Planner<'_> {
                 self.normalize(input, required)?;
             }
             (Kind::Join(join), [left, right]) => {
+                if join.kind != JoinKind::Full && right.is_volatile() {
+                    join.lateral_reads = outer_reads(right);
+                }
                 join.conditions = self.folder.conditions(take(&mut join.conditions));
                 if self.rules.allow(Rule::ReduceOuterJoin) {
                     reduce_outer_join(join, [left, right], required);
@@ -73,6 +76,18 @@ impl Planner<'_> {
             scan.vars.iter().zip(tree.outputs).map(|(var, expr)| Definition { var, expr });
         *node = tree.root.then(Kind::Compute(definitions.collect()));
     }
+}
+
+/// Each variable that the tree reads, and does not set.
+fn outer_reads(tree: &Node) -> Vec<Expr> {
+    let (mut known, mut reads) = (tree.defined(), Vec::new());
+    let mut visit = |part: &Expr| {
+        if part.as_var().is_some_and(|var| known.insert(var)) {
+            reads.push(part.clone());
+        }
+    };
+    tree.walk(&mut |node| node.kind.each_expr(&mut |expr| expr.walk(&mut visit)));
+    reads
 }
 
 fn reduce_outer_join(join: &mut Join, [left, right]: [&mut Node; 2], required: &[Var]) {

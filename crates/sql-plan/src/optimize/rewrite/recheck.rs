@@ -6,21 +6,33 @@ use std::collections::BTreeSet;
 
 use quorate_sql_types::{Result, SqlError, SqlState};
 
-use crate::expr::{Expr, Op, Var};
-use crate::tree::{JoinKind, Kind, Lock, Node, Recheck};
+use crate::expr::{Expr, Var};
+use crate::tree::{Definition, JoinKind, Kind, Lock, Node, Recheck};
 
 pub(super) fn derive(lock: &mut Lock, input: &Node) -> Result<()> {
     if lock.targets.is_empty() {
         return Ok(());
     }
     let changed = lock.targets.iter().flat_map(|target| target.vars.iter()).collect();
-    Deriver { changed, steps: &mut lock.recheck }.visit(input)
+    Deriver { changed, steps: &mut lock.recheck, side: None }.visit(input)
 }
 
 struct Deriver<'a> {
     /// The variables of the locked rows, and all that depend on them.
     changed: BTreeSet<Var>,
     steps: &'a mut Vec<Recheck>,
+    /// The innermost right side of a left join that the walk has entered.
+    side: Option<OptionalSide>,
+}
+
+/// Its values are computed again only while it has a row. A condition that fails removes that row.
+struct OptionalSide {
+    /// True while it has a row, and otherwise NULL.
+    presence: Expr,
+    vars: BTreeSet<Var>,
+    /// It reads no table, so all of it runs again, and can also gain its row.
+    runs_again: bool,
+    may_lose_row: bool,
 }
 
 impl Deriver<'_> {
@@ -33,23 +45,13 @@ impl Deriver<'_> {
             }
             (Kind::Compute(definitions), [input]) => {
                 self.visit(input)?;
-                for definition in definitions {
-                    if self.is_affected(&definition.expr) {
-                        self.changed.insert(definition.var);
-                        self.steps.push(Recheck::Define(definition.clone()));
-                    }
-                }
+                definitions.iter().for_each(|definition| self.define(definition));
             }
             (Kind::Join(join), _) if join.kind == JoinKind::Full => drop(self.optional_vars(node)?),
             (Kind::Join(join), [left, right]) => {
                 self.visit(left)?;
                 if join.kind == JoinKind::Left {
-                    let vars = self.optional_vars(right)?;
-                    if join.conditions.iter().any(|condition| self.is_affected(condition)) {
-                        let condition = Expr::connect(Op::And, join.conditions.clone());
-                        self.changed.extend(&vars);
-                        self.steps.push(Recheck::NullUnless(condition, Vec::from_iter(vars)));
-                    }
+                    self.visit_optional(right, &join.conditions)?;
                 // An anti join has found no row that could be compared again.
                 } else if join.kind != JoinKind::Anti {
                     self.visit(right)?;
@@ -61,15 +63,64 @@ impl Deriver<'_> {
         Ok(())
     }
 
+    fn visit_optional(&mut self, right: &Node, conditions: &[Expr]) -> Result<()> {
+        let vars = self.optional_vars(right)?;
+        if !right.reads(&|var| self.changed.contains(&var))
+            && !conditions.iter().any(|condition| self.is_affected(condition))
+        {
+            return Ok(());
+        }
+        let marker = right.presence().expect("the binder marks the rows of an optional side");
+        let runs_again = matches!(right.base(), Kind::Unit) && !right.is_volatile();
+        if runs_again {
+            let expr = self.guarded(marker.expr.clone());
+            self.steps.push(Recheck::Define(Definition { var: marker.var, expr }));
+        }
+        let presence = marker.expr.stand_in(marker.var);
+        let side = OptionalSide { presence, vars, runs_again, may_lose_row: false };
+        let outer = self.side.replace(side);
+        self.visit(right)?;
+        self.require(conditions);
+        let side = std::mem::replace(&mut self.side, outer).expect("it was just set");
+        if side.may_lose_row {
+            self.changed.extend(side.vars);
+        }
+        Ok(())
+    }
+
     fn is_affected(&self, expr: &Expr) -> bool {
-        expr.reads(&|var| self.changed.contains(&var))
+        self.side.as_ref().is_some_and(|side| side.runs_again)
+            || expr.reads(&|var| self.changed.contains(&var))
+    }
+
+    fn guarded(&self, value: Expr) -> Expr {
+        match &self.side {
+            Some(side) => value.null_unless(side.presence.clone()),
+            None => value,
+        }
+    }
+
+    fn define(&mut self, Definition { var, expr }: &Definition) {
+        if self.is_affected(expr) {
+            self.changed.insert(*var);
+            let expr = self.guarded(expr.clone());
+            self.steps.push(Recheck::Define(Definition { var: *var, expr }));
+        }
     }
 
     fn require(&mut self, conditions: &[Expr]) {
         for condition in conditions {
-            if self.is_affected(condition) {
-                self.steps.push(Recheck::Require(condition.clone()));
+            if !self.is_affected(condition) {
+                continue;
             }
+            let test = self.guarded(condition.clone());
+            self.steps.push(match &mut self.side {
+                Some(side) => {
+                    side.may_lose_row = true;
+                    Recheck::NullUnless(test, side.vars.iter().copied().collect())
+                }
+                None => Recheck::Require(test),
+            });
         }
     }
 
