@@ -4,9 +4,9 @@ use quorate_sql_types::SqlState;
 
 use crate::fixture::Fixture;
 
-/// Over a megabyte of rows.
+/// Over a megabyte of rows. Without OFFSET, an operator could store `g`, and compute `s` later.
 const WIDE: &str = "(SELECT g, nullif(g * 79 % 1009, 5) AS k, repeat('x', 999) || g % 1100 AS s \
-                    FROM generate_series(1, 1200) g)";
+                    FROM generate_series(1, 1200) g OFFSET 0)";
 const POOL_BYTES: usize = 900 << 10;
 
 #[test]

@@ -112,6 +112,7 @@ impl Planner<'_> {
     fn plan_tree(&mut self, mut tree: Tree, goal: Goal<'_>) -> Result<Tree> {
         tree.outputs.iter_mut().for_each(|output| self.folder.fold(output));
         self.normalize(&mut tree.root, &mut Vec::new())?;
+        self.defer_columns(&mut tree);
         self.pruner.simplify(&mut tree, self.plan.var_count, self.rules);
         if self.rules.allow(Rule::MergeSubquery) {
             self.merge_subqueries(&mut tree.root);

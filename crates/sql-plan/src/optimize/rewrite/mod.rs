@@ -1,5 +1,6 @@
 //! The rewrites that are always good.
 
+mod defer_columns;
 mod merge_subquery;
 mod recheck;
 mod semi_join;

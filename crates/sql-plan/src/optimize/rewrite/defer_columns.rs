@@ -1,0 +1,187 @@
+//! Moves each column of a view that can fail to the expressions that use it.
+//!
+//! Take a view with `clicks / views AS rate`. A query can guard that column by CASE, by FILTER or by a
+//! join, so the division must not run for each row of the table.
+//!
+//! The walk goes up from the leaves. It takes such definitions out of their operators, and carries them
+//! along as *deferred* columns. Each operator on the way gets them in place of their variables. An
+//! operator that needs the variable itself, such as a sort for its key, gets the definition back just
+//! below it. Pruning then drops the definitions that nothing reads.
+
+use std::mem::take;
+
+use crate::Tree;
+use crate::expr::{Expr, Op, Var};
+use crate::optimize::Planner;
+use crate::tree::{Action, Definition, JoinKind, Kind, Node};
+
+/// A larger definition stays in place. Otherwise nested views could double a size at each level.
+const DEFERRED_SIZE_MAX: usize = 200;
+
+impl Planner<'_> {
+    pub(in crate::optimize) fn defer_columns(&mut self, tree: &mut Tree) {
+        let mut deferred = self.defer_below(&mut tree.root);
+        if !deferred.is_empty() {
+            let mut uses = Uses::default();
+            tree.outputs.iter().for_each(|output| uses.add(output, &deferred));
+            self.restore_needed(&mut tree.root, &mut deferred, &uses);
+            tree.outputs.iter_mut().for_each(|output| substitute(output, &deferred));
+        }
+    }
+
+    /// Returns the columns that the node's rows no longer have.
+    fn defer_below(&mut self, node: &mut Node) -> Vec<Definition> {
+        let mut passed = Vec::new();
+        for place in 0..node.inputs.len() {
+            let deferred = self.defer_below(&mut node.inputs[place]);
+            if !deferred.is_empty() {
+                passed.extend(self.pass_through(node, place, deferred));
+            }
+        }
+        if let (Kind::Compute(definitions), [input]) = (&mut node.kind, &node.inputs[..])
+            && is_simple(input)
+        {
+            passed.extend(definitions.extract_if(.., |own| can_defer(&own.expr, input)));
+        }
+        passed
+    }
+
+    /// Lets the node use the deferred columns of one input. Returns those that its consumer still lacks.
+    fn pass_through(
+        &mut self,
+        node: &mut Node,
+        place: usize,
+        mut deferred: Vec<Definition>,
+    ) -> Vec<Definition> {
+        let passage = passage(node, place);
+        let mut uses = Uses::default();
+        node.kind.each_expr(&mut |expr| uses.add(expr, &deferred));
+        match &node.kind {
+            _ if passage == Passage::Blocked => {
+                uses.needed.extend(deferred.iter().map(|own| own.var));
+            }
+            Kind::Sort(keys) => uses.needed.extend(keys.iter().map(|key| key.var)),
+            // A lateral subquery would compute the column again for each of its own rows.
+            Kind::Join(_) if place == 0 => {
+                node.inputs[1].each_read(&mut |var| uses.needed.push(var));
+            }
+            _ => {}
+        }
+        let input = &mut node.inputs[place];
+        let presence = input.presence().map(|marker| marker.expr.stand_in(marker.var));
+        self.restore_needed(input, &mut deferred, &uses);
+        node.kind.each_expr_mut(&mut |expr| substitute(expr, &deferred));
+        match &mut node.kind {
+            Kind::Filter(conditions) => *conditions = self.folder.conditions(take(conditions)),
+            Kind::Join(join) => {
+                join.conditions = self.folder.conditions(take(&mut join.conditions));
+            }
+            _ => {}
+        }
+        match passage {
+            Passage::Open => deferred,
+            Passage::Optional => {
+                let presence = presence.expect("this passage needs the marker");
+                let guarded = |Definition { var, expr }| Definition {
+                    var,
+                    expr: expr.null_unless(presence.clone()),
+                };
+                deferred.into_iter().map(guarded).collect()
+            }
+            Passage::Ends | Passage::Blocked => Vec::new(),
+        }
+    }
+
+    /// Defines the needed variables above this input again, or all if the statement has grown too much.
+    fn restore_needed(&mut self, input: &mut Node, deferred: &mut Vec<Definition>, uses: &Uses) {
+        let fits = self.may_grow(uses.growth);
+        let restored = deferred.extract_if(.., |own| !fits || uses.needed.contains(&own.var));
+        match &mut input.kind {
+            // A deferred column reads only the variables from below its own operator.
+            Kind::Compute(definitions) => definitions.extend(restored),
+            _ => *input = take(input).then(Kind::Compute(restored.collect())),
+        }
+    }
+}
+
+/// What an operator does with the deferred columns of one input.
+#[derive(Clone, Copy, PartialEq)]
+enum Passage {
+    /// It uses them, and passes their rows on.
+    Open,
+    /// The same, but they are NULL for a missing row.
+    Optional,
+    /// It uses them, and no later operator does.
+    Ends,
+    /// It needs their variables.
+    Blocked,
+}
+
+fn passage(node: &Node, place: usize) -> Passage {
+    match &node.kind {
+        // The input is a whole subquery with LIMIT or the like, which users write to compute values once.
+        Kind::Join(_) | Kind::Filter(_) if !is_simple(&node.inputs[place]) => Passage::Blocked,
+        Kind::Join(join) => match (join.kind, place) {
+            (JoinKind::Full, _) => Passage::Blocked,
+            (JoinKind::Inner, _) | (_, 0) => Passage::Open,
+            (JoinKind::Left, _) if node.inputs[1].presence().is_some() => Passage::Optional,
+            (JoinKind::Left, _) => Passage::Blocked,
+            (JoinKind::Semi | JoinKind::Anti, _) => Passage::Ends,
+        },
+        Kind::Filter(_) | Kind::Compute(_) | Kind::Expand(_) | Kind::Window(_) => Passage::Open,
+        Kind::Sort(_) | Kind::Limit(_) | Kind::Lock(_) => Passage::Open,
+        Kind::Aggregate(_) => Passage::Ends,
+        // MERGE and the triggers of a view read their input by its variables.
+        Kind::Change(change)
+            if change.table().is_some() && !matches!(change.action, Action::Merge(_)) =>
+        {
+            Passage::Ends
+        }
+        _ => Passage::Blocked,
+    }
+}
+
+/// Whether these rows come from FROM and WHERE alone. PostgreSQL merges only such a subquery.
+fn is_simple(rows: &Node) -> bool {
+    matches!(rows.base(), Kind::Join(_) | Kind::Expand(_) | Kind::Append | Kind::Unit)
+        || matches!(rows.base(), Kind::Scan(_) | Kind::Virtual(_) | Kind::Values(..))
+        || matches!(rows.base(), Kind::Common(_) | Kind::Transition(_))
+}
+
+fn can_defer(value: &Expr, input: &Node) -> bool {
+    value.can_fail_on(&|_| true)
+        && !value.is_volatile()
+        && value.size() <= DEFERRED_SIZE_MAX
+        // An index has the value for its rows, and its order can serve a sort.
+        && input.base_scan().is_none_or(|scan| scan.key_for(value).is_none())
+}
+
+/// How some expressions use the deferred columns.
+#[derive(Default)]
+struct Uses {
+    /// The operations that substituting would add.
+    growth: usize,
+    /// The variables that must stay variables.
+    needed: Vec<Var>,
+}
+
+impl Uses {
+    fn add(&mut self, expr: &Expr, deferred: &[Definition]) {
+        expr.walk(&mut |part| {
+            self.growth += value_of(part, deferred).map_or(0, Expr::size);
+            // Only variables can be announced to the batches of a subquery.
+            if let Op::Subquery(_) = part.op {
+                self.needed.extend(part.args.iter().filter_map(Expr::as_var));
+            }
+        });
+    }
+}
+
+fn value_of<'d>(part: &Expr, deferred: &'d [Definition]) -> Option<&'d Expr> {
+    let var = part.as_var()?;
+    deferred.iter().find(|own| own.var == var).map(|own| &own.expr)
+}
+
+fn substitute(expr: &mut Expr, deferred: &[Definition]) {
+    expr.replace(&mut |part| value_of(part, deferred).cloned());
+}
