@@ -1,7 +1,7 @@
 //! INSERT and ON CONFLICT.
 
 use quorate_sql_parser::ast::{self, Body, Overriding};
-use quorate_sql_plan::expr::Expr;
+use quorate_sql_plan::expr::{Expr, UsedSequences};
 use quorate_sql_plan::tree::{Action, ConflictUpdate, Definition, Kind, Node, OnConflict};
 use quorate_sql_schema::{Column, Privileges, RowLock};
 use quorate_sql_types::Result;
@@ -67,6 +67,17 @@ fn check_width(width: usize, surplus: Option<u32>, named: &[ast::Target]) -> Res
     Err(error!(SYNTAX_ERROR, position, "INSERT has {problem}"))
 }
 
+/// A row's values run in the order of the table's columns, so that their sequences are read in batches.
+/// But a query's columns with effects, at these places, must appear to come first and in their own order.
+fn is_reordered(values: &[Expr], selected: &[usize]) -> bool {
+    selected.iter().enumerate().any(|(turn, &place)| {
+        let mut too_early = UsedSequences::default();
+        let later = (0..place).filter(|other| !selected[..turn].contains(other));
+        later.for_each(|other| too_early.add(&values[other]));
+        too_early.meets(&UsedSequences::of(&values[place]))
+    })
+}
+
 impl<'a> Binder<'a> {
     pub(crate) fn insert(
         &mut self,
@@ -77,6 +88,7 @@ impl<'a> Binder<'a> {
         let base = target.base.columns();
         let mut places = destinations(target, named)?;
         let mut supplied = Supplied { node: Node::default(), values: vec![None; base.len()] };
+        let mut selected = Vec::new();
         match rows {
             None => {}
             Some(query @ ast::Query { body: Body::Values(lists), .. }) if query.is_bare() => {
@@ -105,10 +117,17 @@ impl<'a> Binder<'a> {
                     let (column, slot) =
                         (&base[destination.place], &mut supplied.values[destination.place]);
                     self.supply(slot, destination, given.expr, column)?;
+                    if slot.as_ref().is_some_and(Expr::has_effects) {
+                        add_once(&mut selected, destination.place);
+                    }
                 }
             }
         }
-        let values = self.with_defaults(target, supplied.values, *overriding)?;
+        let mut values = self.with_defaults(target, supplied.values, *overriding)?;
+        if is_reordered(&values, &selected) {
+            let definitions = selected.iter().map(|&place| self.extract(&mut values[place]));
+            supplied.node = supplied.node.then(Kind::Compute(definitions.collect()));
+        }
         let on_conflict =
             on_conflict.as_ref().map(|clause| self.on_conflict(target, clause)).transpose()?;
         Ok((supplied.node, Action::Insert(values, on_conflict)))
@@ -162,9 +181,15 @@ impl<'a> Binder<'a> {
         supplied: &mut Supplied,
     ) -> Result<()> {
         let base = target.base.columns();
-        // A column that only ever has DEFAULT counts as absent, so its sequence is read in batches.
+        // A column that only ever has DEFAULT counts as absent, so its sequence is read in batches. It
+        // then follows the other values of its row, which they must not be able to notice.
+        let shows_order =
+            lists.len() > 1 && lists.iter().flatten().flatten().any(Expr::has_effects);
         let is_given = |&field: &usize| {
-            places[field].part.is_some() || lists.iter().any(|list| list[field].is_some())
+            let column = &base[places[field].place];
+            places[field].part.is_some()
+                || lists.iter().any(|list| list[field].is_some())
+                || shows_order && column.generation.is_none() && !is_always_generated(column)
         };
         let given = Vec::from_iter((0..places.len()).filter(is_given));
         let mut filled = Vec::with_capacity(given.len());

@@ -41,14 +41,16 @@ impl Batch {
     }
 
     /// Under a LIMIT, the first batch is small, and each that does not suffice is followed by a
-    /// larger one. The caller sets only the input's output.
+    /// larger one, unless needless rows would have effects. The caller sets only the input's output.
     pub(super) async fn fill_growing(
         &mut self,
         input: &Node,
         demand: Demand,
         run: &mut Run<'_>,
     ) -> Result<bool> {
-        self.rows_max = demand.batch_rows().max(GROWTH * self.rows_max).min(BATCH_ROWS_MAX);
+        let grown = (GROWTH * self.rows_max).min(BATCH_ROWS_MAX);
+        let grows = grown > demand.batch_rows() && !input.has_effects();
+        self.rows_max = if grows { grown } else { demand.batch_rows() };
         let demand = match demand {
             Demand::Likely(_) => Demand::Likely(self.rows_max),
             Demand::Capped { at_most, .. } => Demand::capped(Some(self.rows_max), at_most),

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_sql_functions::{Effect, FunctionKind};
-use quorate_sql_plan::expr::{Expr, Op};
+use quorate_sql_plan::Timing;
+use quorate_sql_plan::expr::{Expr, Op, UsedSequences};
 use quorate_sql_plan::tree::{Action, Kind, Node};
 use quorate_sql_schema::{TriggerLevel, TriggerTiming};
 use quorate_sql_types::{Oid, Result, Value};
@@ -121,15 +122,40 @@ impl Writer<'_> {
             || self.change.table().is_none()
     }
 
-    /// An upsert keeps the order between the effects of its input and its own, such as `nextval` and
-    /// `currval`.
+    /// Whether the input and the writes can use the same sequence, as with `currval` beside a default.
+    fn shares_sequence(&self, input: &Node, run: &Run<'_>) -> bool {
+        let mut of_input = UsedSequences::default();
+        input.each_expr(&mut |expr| of_input.add(expr));
+        // Such a part of WITH runs as its rows are read.
+        let lazy = run.plan.common_tables.iter().filter(|table| table.timing == Timing::OnDemand);
+        for tree in lazy.filter_map(|table| table.tree.as_ref()) {
+            tree.root.each_expr(&mut |expr| of_input.add(expr));
+            tree.outputs.iter().for_each(|output| of_input.add(output));
+        }
+        if of_input.is_empty() {
+            return false;
+        }
+        let mut of_writes = if self.runs_routines(run) {
+            UsedSequences::unknown()
+        } else {
+            UsedSequences::default()
+        };
+        self.change.each_expr(&mut |expr| of_writes.add(expr));
+        of_input.meets(&of_writes)
+    }
+
+    /// Reading ahead must keep the order between the effects of the input and those of the writes.
     fn input_demand(&self, input: &Node, run: &Run<'_>) -> Demand {
         let returned = self.change.returning.iter().flatten();
         let mut computed = self.action.assignments().iter().chain(returned);
         let keeps_order = self.is_upsert()
             && (self.runs_routines(run) || computed.any(|column| column.expr.is_volatile()))
             && input.is_volatile();
-        if keeps_order { ONE_ROW } else { lookahead(input, run) }
+        if keeps_order || self.shares_sequence(input, run) {
+            ONE_ROW
+        } else {
+            lookahead(input, run)
+        }
     }
 
     pub(super) async fn insert_batches(

@@ -10,6 +10,7 @@ mod inline;
 mod leak;
 mod routines;
 mod search;
+mod sequences;
 mod sql_json;
 
 use std::num::NonZeroU32;
@@ -35,6 +36,7 @@ pub(crate) use fold::Folder;
 pub use guard::{Guard, Guards};
 pub(crate) use imply::mirrored;
 pub use inline::InlineBody;
+pub use sequences::UsedSequences;
 
 /// The place of one value of the current row. Each is unique within its statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

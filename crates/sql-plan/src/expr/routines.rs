@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_sql_functions::FunctionKind;
 use quorate_sql_schema::{Catalog, RowLayouts};
 use quorate_sql_types::Volatility;
 
@@ -41,6 +42,15 @@ impl Expr {
             }
             arg.add_consulted_rows(rows, catalog);
         }
+    }
+
+    /// Whether it may change or read the state of the session, such as its locks and sequences. Unlike
+    /// for `random()`, the order and the number of its runs then matter.
+    pub fn has_effects(&self) -> bool {
+        self.any(&|part| match &part.op {
+            Op::Call(function) => matches!(function.kind(), FunctionKind::Effect(_)),
+            other => other.volatility() == Volatility::Volatile,
+        })
     }
 
     /// Whether it needs the catalog, for a text search configuration or dictionary.

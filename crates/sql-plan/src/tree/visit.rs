@@ -151,6 +151,11 @@ impl Aggregate {
 }
 
 impl Change {
+    /// Visits its own expressions.
+    pub fn each_expr(&self, visit: &mut dyn FnMut(&Expr)) {
+        self.each(visit);
+    }
+
     /// Whether one of its own expressions reads this variable.
     pub fn reads(&self, var: Var) -> bool {
         let mut found = false;
@@ -270,9 +275,21 @@ impl Node {
         vars.into_iter().collect()
     }
 
+    /// Visits the expressions of the whole tree, without changing them.
+    pub fn each_expr(&self, visit: &mut dyn FnMut(&Expr)) {
+        self.walk(&mut |node| node.kind.each(visit));
+    }
+
+    /// Whether one of its expressions [has effects](Expr::has_effects).
+    pub fn has_effects(&self) -> bool {
+        let mut found = false;
+        self.each_expr(&mut |expr| found |= expr.has_effects());
+        found
+    }
+
     /// Visits the variables that the tree's expressions read.
     pub(crate) fn each_read(&self, visit: &mut dyn FnMut(Var)) {
-        self.walk(&mut |node| node.kind.each(&mut |expr| expr.each_var(visit)));
+        self.each_expr(&mut |expr| expr.each_var(visit));
     }
 
     /// Whether the tree reads a variable for which the test holds.

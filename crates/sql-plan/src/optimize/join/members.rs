@@ -33,6 +33,8 @@ struct MemberFacts {
     neighbours: Tables,
     /// Whether the graph still has its tree, for further plans.
     is_kept: bool,
+    /// Whether its own conditions are volatile, so that it must be read once, and without keys.
+    has_volatile_filter: bool,
 }
 
 /// How a member's rows match those of the members before it. Figures are for one outer row.
@@ -94,8 +96,7 @@ impl Members {
             _ => None,
         };
         // Other plans may read a row twice or not at all, which would change a volatile member.
-        let is_stable = !member.node.is_volatile() && !member.filters.iter().any(Expr::is_volatile);
-        let copy = is_stable.then(|| planner.copy(&member.node)).flatten();
+        let copy = (!member.node.is_volatile()).then(|| planner.copy(&member.node)).flatten();
         let is_kept = copy.is_some();
         let node = copy.unwrap_or_else(|| take(&mut member.node));
         let edges = self.graph.edges.iter().filter(|edge| edge.tables & 1 << place != 0);
@@ -115,6 +116,7 @@ impl Members {
             base_rows: table_rows.unwrap_or(alone.node.rows),
             neighbours,
             is_kept,
+            has_volatile_filter: member.filters.iter().any(Expr::is_volatile),
         });
         self.add_input(alone);
         Ok(())
@@ -137,7 +139,13 @@ impl Members {
         self.inputs.len() - 1
     }
 
+    /// The member's tree, for a plan that reads it by keys or repeatedly.
     pub(super) fn copy(&self, member: usize, planner: &mut Planner<'_>) -> Option<Node> {
+        (!self.facts[member].has_volatile_filter).then(|| self.copy_for_order(member, planner))?
+    }
+
+    /// The same for a plan that only reads its rows in another order.
+    pub(super) fn copy_for_order(&self, member: usize, planner: &mut Planner<'_>) -> Option<Node> {
         self.facts[member].is_kept.then(|| planner.copy(&self.graph.members[member].node))?
     }
 

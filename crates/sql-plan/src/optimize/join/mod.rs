@@ -109,7 +109,12 @@ impl Planner<'_> {
             return Ok(None);
         };
         let place = start.steps[0].member;
-        let Some(node) = members.copy(place, self) else { return Ok(None) };
+        let node = if goal.lookup.is_empty() {
+            members.copy_for_order(place, self)
+        } else {
+            members.copy(place, self)
+        };
+        let Some(node) = node else { return Ok(None) };
         let own_keys =
             goal.order.iter().take_while(|key| members.graph.owner(key.var) == owner).count();
         let goal = Goal {

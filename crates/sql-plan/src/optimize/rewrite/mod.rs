@@ -87,7 +87,7 @@ fn outer_reads(tree: &Node) -> Vec<Expr> {
             reads.push(part.clone());
         }
     };
-    tree.walk(&mut |node| node.kind.each_expr(&mut |expr| expr.walk(&mut visit)));
+    tree.each_expr(&mut |expr| expr.walk(&mut visit));
     reads
 }
 
