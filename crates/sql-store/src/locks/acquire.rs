@@ -3,7 +3,7 @@
 use futures_util::future::try_join_all;
 use quorate_range_txn::{Edges, Error};
 use quorate_sql_schema::{ObjectId, TableLock, Wait};
-use quorate_sql_types::{Oid, Result};
+use quorate_sql_types::{Oid, Result, SqlState};
 
 use super::{Request, RequestId, Turn};
 use crate::SqlTransaction;
@@ -19,6 +19,8 @@ const PROBE_MS_MAX: u64 = 400;
 /// Milliseconds for which later statements rely on the barriers of an earlier one. That is less than
 /// the silence after which DDL bans a node.
 const BARRIER_REUSE_MS: u64 = 500;
+/// How often a request for two groups of locks steps back. Steady traffic on both could starve it.
+const RETREATS_MAX: usize = 5;
 
 enum Outcome {
     Granted,
@@ -51,6 +53,38 @@ impl SqlTransaction {
             if is_new && !mode.is_weak() { self.confirm().await } else { self.catch_up() }
         };
         locking.await.map_err(|fault| self.explain(fault))
+    }
+
+    /// Takes two groups of locks that other transactions take in either order. It waits for one group,
+    /// and only tries the other. If that is busy, it frees both and exchanges their roles. Only its last
+    /// attempt waits for both.
+    ///
+    /// # Errors
+    /// 55P03 and 40P01.
+    pub async fn lock_in_either_order<'a>(
+        &mut self,
+        mut first: &'a [(Oid, TableLock)],
+        mut second: &'a [(Oid, TableLock)],
+    ) -> Result<()> {
+        let count = self.locks.count();
+        for _ in 0..RETREATS_MAX {
+            self.lock_each(first, Wait::Block).await?;
+            match self.lock_each(second, Wait::NoWait).await {
+                Err(error) if error.code == SqlState::LOCK_NOT_AVAILABLE => {}
+                outcome => return outcome,
+            }
+            self.locks.truncate(count);
+            std::mem::swap(&mut first, &mut second);
+        }
+        self.lock_each(first, Wait::Block).await?;
+        self.lock_each(second, Wait::Block).await
+    }
+
+    async fn lock_each(&mut self, locks: &[(Oid, TableLock)], wait: Wait) -> Result<()> {
+        for &(object, mode) in locks {
+            self.lock_object(object, mode, wait).await?;
+        }
+        Ok(())
     }
 
     /// Waits until each transaction whose lock on the table conflicts with this mode knows the catalog

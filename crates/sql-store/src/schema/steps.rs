@@ -29,12 +29,6 @@ impl SqlTransaction {
         step
     }
 
-    /// Hands the table locks that it has taken since its first step to a new step, whose end frees them.
-    pub fn pass_locks_to(&mut self, step: &mut Self) {
-        assert_eq!(step.locks.count(), 0, "the step has no locks of its own");
-        std::mem::swap(&mut self.locks, &mut step.locks);
-    }
-
     /// Whether it has begun a [step](Self::step).
     pub fn has_begun_steps(&self) -> bool {
         self.shared_locks.is_some()

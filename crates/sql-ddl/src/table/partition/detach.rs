@@ -3,9 +3,6 @@
 //! With CONCURRENTLY, a first commit hides the partition from new plans. The statement waits for the
 //! transactions with older plans, and then needs a strong lock only on the partition. If it ends
 //! early, FINALIZE repeats the second half.
-//!
-//! Tables that reference the parent are locked only from their check to that first commit. Their later
-//! writers no longer find the partition's rows.
 
 use std::sync::Arc;
 
@@ -16,7 +13,6 @@ use quorate_sql_schema::{
     Address, ForeignKey, Object, Part, PartitionKey, PartitionStrategy, StoredSql, Table,
     TableLock, Wait,
 };
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Oid, Result};
 
 use super::forget_part;
@@ -64,12 +60,17 @@ impl Context<'_> {
                 )
                 .with_hint(FINALIZE));
             }
-            PartitionChange::DetachConcurrently if self.can_hide(table) => self.hide(table).await?,
-            // Only the strong lock keeps other transactions from referencing more of its rows.
+            PartitionChange::DetachConcurrently if self.keys_into(table).is_empty() => {
+                self.hide(table).await?;
+            }
+            // Nodes of format level 2 let an old snapshot reference the rows of a hidden partition. Only
+            // the strong lock keeps their transactions from that.
             _ => {
+                if matches!(change, PartitionChange::DetachConcurrently) {
+                    self.lock_both_sides_of_keys(table).await?;
+                }
                 self.lock_ancestors(table, TableLock::AccessExclusive).await?;
-                self.lock_tree(table, TableLock::AccessExclusive).await?;
-                self.check_unreferenced(table, TableLock::Share).await?;
+                self.check_unreferenced(table).await?;
             }
         }
         if self.shared_table(table)?.is_detaching() {
@@ -109,9 +110,15 @@ impl Context<'_> {
         .with_hint(FINALIZE))
     }
 
-    /// A node of an earlier release lets an old snapshot reference the rows of a hidden partition.
-    fn can_hide(&self, table: Oid) -> bool {
-        self.keys_into(table).is_empty() || self.transaction.format_level() == FormatLevel::LATEST
+    /// A writer locks the referencing table and then the parent, but a transaction that has read the
+    /// parent has the opposite order. So no fixed order avoids deadlocks.
+    async fn lock_both_sides_of_keys(&mut self, partition: Oid) -> Result<()> {
+        let ancestors = self.with_ancestors(partition).into_iter().skip(1).rev();
+        let referenced = ancestors.chain(self.catalog().partition_tree(partition));
+        let referenced = Vec::from_iter(referenced.map(|oid| (oid, TableLock::AccessExclusive)));
+        let keys = self.keys_into(partition);
+        let referencing = Vec::from_iter(keys.iter().map(|(it, _)| (it.oid, TableLock::Share)));
+        self.transaction.lock_in_either_order(&referenced, &referencing).await
     }
 
     async fn hide(&mut self, table: Oid) -> Result<()> {
@@ -119,25 +126,22 @@ impl Context<'_> {
         // referenced tables must learn that the copies act by themselves.
         let (mut changed, referenced) = (self.table(table)?, self.referenced_by_copies(table)?);
         if !referenced.is_empty() {
-            // A statement that is bound to fail must not commit this step.
-            self.check_unreferenced(table, TableLock::AccessShare).await?;
             for key in &self.shared_table(table)?.foreign_keys {
                 forget_part(&mut changed, Part::Constraint(key.oid));
             }
-            let mut step = self.begin_step().await?;
-            step.put(Object::Table(changed.clone().into()));
-            self.commit_step(step).await?;
+            self.commit_table(changed.clone()).await?;
         }
         for oid in referenced {
             self.transaction.lock_object(oid, TableLock::ShareUpdateExclusive, Wait::Block).await?;
             self.transaction.outwait_holders(oid, TableLock::Share).await?;
         }
         changed.partition.iter_mut().for_each(|partition| partition.is_detaching = true);
-        // The statement's own transaction waits for the locks, so that the search for deadlocks finds it.
+        self.commit_table(changed).await
+    }
+
+    async fn commit_table(&mut self, table: Table) -> Result<()> {
         let mut step = self.begin_step().await?;
-        self.check_unreferenced(table, TableLock::Share).await?;
-        self.transaction.pass_locks_to(&mut step);
-        step.put(Object::Table(changed.into()));
+        step.put(Object::Table(table.into()));
         self.commit_step(step).await
     }
 
@@ -156,11 +160,11 @@ impl Context<'_> {
         keys.map(|(child, key)| (child.clone(), key.clone())).collect()
     }
 
-    /// Locks the referencing tables in this mode.
-    async fn check_unreferenced(&mut self, partition: Oid, mode: TableLock) -> Result<()> {
+    async fn check_unreferenced(&mut self, partition: Oid) -> Result<()> {
+        self.lock_tree(partition, TableLock::AccessExclusive).await?;
         let leaving = self.shared_table(partition)?;
         for (child, key) in self.keys_into(partition) {
-            self.transaction.lock_object(child.oid, mode, Wait::Block).await?;
+            self.transaction.lock_object(child.oid, TableLock::Share, Wait::Block).await?;
             if !key.is_unenforced {
                 self.enforcer().refuse_references_into(&leaving, child.oid, key.oid).await?;
             }
