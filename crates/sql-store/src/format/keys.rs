@@ -210,15 +210,17 @@ pub(crate) fn of_values<'a>(index: &Index, values: impl IntoIterator<Item = &'a 
 /// The keys that a writer locks for these values of a deferrable index: its bare key, without a row.
 ///
 /// REINDEX CONCURRENTLY gives the index a new storage while older writers still lock in the former
-/// one. Its twin keeps that storage until they have ended, so the key in the twin is a guard too.
+/// one. Its twin has the other storage, so the key in the twin is a guard too. That holds before the
+/// exchange as well, because a node of format level 2 locks only in the index's present storage.
 pub(crate) fn guards<'a>(
     table: &'a Table,
     index: &'a Index,
     values: &'a [Value],
 ) -> impl Iterator<Item = Bytes> {
-    // Descriptors do not name a twin. A lock in another index that is being dropped does no harm.
+    // Descriptors do not name a twin. A lock in another plain index does no harm.
     let may_be_twin = |other: &&Index| {
-        other.state == IndexState::Dropping
+        matches!(other.state, IndexState::Filling | IndexState::Dropping)
+            && other.kind == IndexKind::Plain
             && other.method == index.method
             && other.columns.len() == index.columns.len()
             && other.positions().eq(index.positions())

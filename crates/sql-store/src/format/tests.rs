@@ -490,3 +490,17 @@ fn a_reference_does_not_pass_for_its_value() {
     let foreign = [5.into(), Value::Unread(reference())];
     assert!(encode_referring(&table(), HEADER, &foreign, &[]).is_err());
 }
+
+#[test]
+fn a_writer_meets_one_that_locks_only_the_present_storage_across_a_reindex() {
+    let values = [Value::from("a")];
+    let key =
+        Index { deferral: Deferral::InitiallyDeferred, ..index(IndexKind::Unique, 1, Order::ASC) };
+    let twin = Index { storage: StorageId(99), ..index(IndexKind::Plain, 1, Order::ASC) };
+    for state in [IndexState::Filling, IndexState::Dropping] {
+        let table =
+            Table { indexes: vec![key.clone(), Index { state, ..twin.clone() }], ..table() };
+        let guards = Vec::from_iter(keys::guards(&table, &key, &values));
+        assert_eq!(guards, [&twin, &key].map(|own| keys::of_values(own, &values)), "{state:?}");
+    }
+}
