@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_schema::{Operation, Row, RowChange, RowWrite, Table};
+use quorate_sql_schema::{Catalog, Operation, Row, RowChange, RowWrite, Table};
 use quorate_sql_types::{Result, SqlError, Value};
 
 use super::Removal;
@@ -53,8 +53,10 @@ impl SqlTransaction {
             self.check_row_is_current(table, old, operation)?;
         }
         match &write {
-            RowWrite::Insert(row) => self.check_types(table, row, &[])?,
-            RowWrite::Update(RowChange { old, new }) => self.check_types(table, new, old)?,
+            RowWrite::Insert(row) => check_types(table, row, &[], self.catalog())?,
+            RowWrite::Update(RowChange { old, new }) => {
+                check_types(table, new, old, self.catalog())?;
+            }
             RowWrite::Delete(_) | RowWrite::MoveOut(_) => {}
         }
         let held = &mut self.held;
@@ -81,21 +83,6 @@ impl SqlTransaction {
             }
         }
         Ok(held.count() >= HELD_ROWS_MAX || held.memory.is_full_batch(&self.share))
-    }
-
-    /// The plan gives each value its type, but a fault there must not reach the disk. A value that an
-    /// update leaves alone may be unread, or damaged already.
-    fn check_types(&self, table: &Table, new: &[Value], old: &[Value]) -> Result<()> {
-        let catalog = &**self.catalog();
-        for (position, (column, value)) in table.columns.iter().zip(new).enumerate() {
-            if !value.has_type(column.ty, catalog)
-                && !old.get(position).is_some_and(|old| old.is_identical(value))
-            {
-                let place = format!("column \"{}\" of table \"{}\"", column.name, table.name);
-                return Err(SqlError::internal(format!("a value for {place} has another type")));
-            }
-        }
-        Ok(())
     }
 
     pub(super) fn handle_of_last_held(&mut self) -> Result<Value> {
@@ -150,5 +137,42 @@ impl SqlTransaction {
         // Unchecked keys would cost a replicated write before each call.
         self.statement.checks_keys_at_once = true;
         Box::pin(self.write_batch()).await.map_err(|fault| self.explain(fault))
+    }
+}
+
+/// The plan gives each value its type, but a fault there must not reach the disk. A value that an
+/// update leaves alone may be unread, or damaged already.
+fn check_types(table: &Table, new: &[Value], old: &[Value], catalog: &Catalog) -> Result<()> {
+    for (position, (column, value)) in table.columns.iter().zip(new).enumerate() {
+        if !value.has_type(column.ty, catalog)
+            && !old.get(position).is_some_and(|old| old.is_identical(value))
+        {
+            let place = format!("column \"{}\" of table \"{}\"", column.name, table.name);
+            return Err(SqlError::internal(format!("a value for {place} has another type")));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_sql_schema::Column;
+    use quorate_sql_types::{SqlState, Type};
+
+    use super::*;
+
+    #[test]
+    fn a_wrong_type_is_refused_unless_the_update_leaves_it_alone() {
+        let columns = vec![Column::new(1, "n", Type::INT4), Column::new(2, "s", Type::TEXT)];
+        let (table, catalog) = (Table { columns, ..Table::default() }, Catalog::default());
+        let check = |new: &[Value], old: &[Value]| {
+            check_types(&table, new, old, &catalog).map_err(|error| error.code)
+        };
+        let (sound, damaged) = ([1.into(), "a".into()], ["x".into(), "a".into()]);
+        assert_eq!(check(&sound, &[]), Ok(()));
+        assert_eq!(check(&damaged, &[]), Err(SqlState::INTERNAL_ERROR));
+        assert_eq!(check(&damaged, &sound), Err(SqlState::INTERNAL_ERROR));
+        assert_eq!(check(&["x".into(), "b".into()], &damaged), Ok(()));
+        assert_eq!(check(&sound, &damaged), Ok(()));
     }
 }
