@@ -25,13 +25,13 @@ pub use search::{count_lexemes, rewrite_search};
 /// Runs a procedure, or a function that returns one value. The caller has handled STRICT.
 ///
 /// # Errors
-/// Those of the body. 40001 if the caller knows other columns of a row type that they exchange.
+/// Those of the body. 40001 if the caller would read the fields of the result at former positions.
 pub async fn call(
     call: &Arc<RoutineCall>,
     arguments: Vec<Value>,
     runtime: &mut dyn Runtime,
 ) -> Result<Value> {
-    call.argument_rows.check(runtime.catalog())?;
+    let arguments = with_present_columns(call, arguments, runtime)?;
     let value = match call.routine.body {
         RoutineBody::PlPgSql(_) => plpgsql::call(call, arguments, runtime).await?,
         _ => sql::call(call, arguments, runtime).await?,
@@ -45,12 +45,26 @@ pub async fn rows(
     arguments: Vec<Value>,
     runtime: &mut dyn Runtime,
 ) -> Result<RowBuffer> {
-    call.argument_rows.check(runtime.catalog())?;
+    let arguments = with_present_columns(call, arguments, runtime)?;
     let rows = match call.routine.body {
         RoutineBody::PlPgSql(_) => plpgsql::rows(call, arguments, runtime).await?,
         _ => sql::rows(call, arguments, runtime).await?,
     };
     call.result_rows.check(runtime.catalog()).map(|()| rows)
+}
+
+/// An earlier call can have moved the session beyond the catalog of the caller's plan.
+#[inline]
+fn with_present_columns(
+    call: &RoutineCall,
+    arguments: Vec<Value>,
+    runtime: &dyn Runtime,
+) -> Result<Vec<Value>> {
+    if call.argument_rows.is_empty() {
+        return Ok(arguments);
+    }
+    let scope = runtime.scope();
+    call.argument_rows.convert(arguments, scope.catalog, scope.format)
 }
 
 /// Runs a trigger's function, which is always in PL/pgSQL. Returns its row, or `None` for NULL.

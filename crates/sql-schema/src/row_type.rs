@@ -33,7 +33,7 @@ pub type FormerColumns<'a> = &'a dyn Fn(Oid) -> Option<Vec<ColumnId>>;
 /// The columns that some row types had when an expression was bound.
 ///
 /// Using a row type takes no lock, and expressions read fields by position. So where an expression
-/// meets rows from a later catalog, it must check that these columns still hold.
+/// meets rows from a later catalog, it must check that these columns keep their positions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RowLayouts(BTreeMap<Oid, Vec<(ColumnId, Type)>>);
 
@@ -55,7 +55,7 @@ impl RowLayouts {
         }
     }
 
-    /// Checks that each of the types has the same columns in this catalog, or is gone.
+    /// Checks that each of the types still begins with its columns in this catalog, or is gone.
     ///
     /// # Errors
     /// 40001.
@@ -66,11 +66,38 @@ impl RowLayouts {
 
     fn check_each(&self, catalog: &Catalog) -> Result<()> {
         for (oid, columns) in &self.0 {
-            if catalog.relation(*oid).is_some_and(|now| !layout(now).eq(columns.iter().copied())) {
+            let has_moved = |now| !layout(now).take(columns.len()).eq(columns.iter().copied());
+            if catalog.relation(*oid).is_some_and(has_moved) {
                 return Err(changed_type(Type::of_row(*oid)));
             }
         }
         Ok(())
+    }
+
+    /// Gives the rows in the expression's values the columns of this catalog.
+    ///
+    /// # Errors
+    /// Those of [`Catalog::reshaped`].
+    pub fn convert(
+        &self,
+        values: Vec<Value>,
+        catalog: &Catalog,
+        format: &dyn FormatContext,
+    ) -> Result<Vec<Value>> {
+        let former = |oid| {
+            let (then, now) = (self.0.get(&oid)?, catalog.relation(oid)?);
+            (!layout(now).eq(then.iter().copied())).then(|| then.iter().map(|own| own.0).collect())
+        };
+        if self.0.keys().all(|oid| former(*oid).is_none()) {
+            return Ok(values);
+        }
+        values.iter().map(|value| catalog.reshaped(value, &former, format)).collect()
+    }
+
+    /// Whether it has no row type.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 }
 
@@ -153,11 +180,17 @@ impl Catalog {
         };
         let values = record.values.iter().map(reshape).collect::<Result<Vec<_>>>()?;
         let relation = record.ty.definition().and_then(|oid| self.relation(oid));
-        let Some((relation, ids)) = relation.and_then(|own| Some((own, former(own.oid())?))) else {
+        let Some((relation, mut ids)) = relation.and_then(|own| Some((own, former(own.oid())?)))
+        else {
             return Ok(Record { values, ..Record::clone(record) }.into());
         };
         if ids.len() != values.len() {
-            return Err(changed_type(record.ty));
+            // A function can have given the row the columns that were appended since.
+            let present = Vec::from_iter(layout(relation).map(|(id, _)| id).take(values.len()));
+            if present.len() != values.len() || !present.starts_with(&ids) {
+                return Err(changed_type(record.ty));
+            }
+            ids = present;
         }
         let field = |column: &Column| match ids.binary_search(&column.id) {
             Err(_) => Ok(Value::Null),
