@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use quorate_sql_functions::{Effect, FunctionKind};
-use quorate_sql_plan::Timing;
 use quorate_sql_plan::expr::{Expr, Op, UsedSequences};
 use quorate_sql_plan::tree::{Action, Kind, Node};
 use quorate_sql_schema::{TriggerLevel, TriggerTiming};
@@ -124,14 +123,7 @@ impl Writer<'_> {
 
     /// Whether the input and the writes can use the same sequence, as with `currval` beside a default.
     fn shares_sequence(&self, input: &Node, run: &Run<'_>) -> bool {
-        let mut of_input = UsedSequences::default();
-        input.each_expr(&mut |expr| of_input.add(expr));
-        // Such a part of WITH runs as its rows are read.
-        let lazy = run.plan.common_tables.iter().filter(|table| table.timing == Timing::OnDemand);
-        for tree in lazy.filter_map(|table| table.tree.as_ref()) {
-            tree.root.each_expr(&mut |expr| of_input.add(expr));
-            tree.outputs.iter().for_each(|output| of_input.add(output));
-        }
+        let of_input = UsedSequences::of_rows(input, run.plan);
         if of_input.is_empty() {
             return false;
         }

@@ -6,6 +6,8 @@ use quorate_sql_functions::{Effect, FunctionKind};
 use quorate_sql_types::{Oid, Value, Volatility};
 
 use super::{Expr, Op};
+use crate::tree::Node;
+use crate::{Plan, Timing};
 
 /// The sequences that some expressions draw from, set or read.
 #[derive(Default)]
@@ -28,9 +30,38 @@ impl UsedSequences {
         used
     }
 
+    /// Those that a plan can use while it reads the rows of this node. It looks into subqueries, most of
+    /// which are volatile only by `random()`.
+    pub fn of_rows(rows: &Node, plan: &Plan) -> Self {
+        let (mut used, mut seen) = (Self::default(), BTreeSet::new());
+        // Such a part of WITH runs as its rows are read.
+        let lazy = plan.common_tables.iter().filter(|table| table.timing == Timing::OnDemand);
+        let trees = lazy.filter_map(|table| table.tree.as_ref());
+        let mut pending = Vec::from_iter(trees.map(|tree| (&tree.root, &tree.outputs[..])));
+        let mut next: Option<(&Node, &[Expr])> = Some((rows, &[]));
+        while let Some((root, outputs)) = next {
+            let mut visit = |part: &Expr| match &part.op {
+                Op::Subquery(subquery) if subquery.is_volatile && seen.insert(subquery.id) => {
+                    let tree = plan.subqueries[subquery.id].tree.as_ref();
+                    pending.extend(tree.map(|tree| (&tree.root, &tree.outputs[..])));
+                }
+                Op::Subquery(_) => {}
+                _ => used.add_operation(part),
+            };
+            root.each_expr(&mut |expr| expr.walk(&mut visit));
+            outputs.iter().for_each(|output| output.walk(&mut visit));
+            next = pending.pop();
+        }
+        used
+    }
+
     /// Adds those of an expression.
     pub fn add(&mut self, expr: &Expr) {
-        expr.walk(&mut |part| match &part.op {
+        expr.walk(&mut |part| self.add_operation(part));
+    }
+
+    fn add_operation(&mut self, part: &Expr) {
+        match &part.op {
             Op::Identity(sequence) => drop(self.named.insert(*sequence)),
             Op::Call(function) => {
                 use Effect::{CurrVal, LastVal, NextVal, SetVal};
@@ -43,7 +74,7 @@ impl UsedSequences {
                 }
             }
             other => self.has_unknown |= other.volatility() == Volatility::Volatile,
-        });
+        }
     }
 
     /// Whether they use none.
