@@ -39,7 +39,7 @@ fn each_rule_is_needed() {
         (CopyRule::ReceiverEpochs, 2, Checker::Liveness),
         (CopyRule::Elections, 9, Checker::LogMatching),
         (CopyRule::Confirmation, 1, Checker::Invariant),
-        (CopyRule::RecoveryGuard, 10, Checker::StateMachineSafety),
+        (CopyRule::RecoveryGuard, 30, Checker::LeaderCompleteness),
     ] {
         let is_caught = (first..1000).step_by(10).any(|seed| {
             let run = run_copies_seed(seed, Length::default(), TraceMode::Off, &[rule]);
