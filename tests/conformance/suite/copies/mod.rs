@@ -281,7 +281,16 @@ async fn a_clone_keeps_earlier_backups_while_one_member_reaches_no_peer() {
     }
     let earlier = backups_in(target.path());
     machines[1..].iter_mut().for_each(|machine| machine.listed = moved);
-    machines.iter_mut().for_each(Machine::start);
+    // Both others connect to the first member, which must not learn their URLs from an elected leader.
+    machines[0].start();
+    for machine in &mut machines[1..] {
+        machine.start();
+        let is_connected = async || machine.server.latest_log().contains("connected to peer");
+        until("a connection", is_connected).await;
+        machine.server.running().pause();
+    }
+    machines[0].server.running().pause();
+    machines[1..].iter_mut().for_each(|machine| machine.server.running().resume());
     assert_keeps_backups(target.path(), &earlier).await;
 }
 
