@@ -141,30 +141,30 @@ fn a_write_whose_commit_was_not_stored_is_saved_to_a_file() -> Checked {
     Ok(())
 }
 
-/// Without its leader, the follower asks the other replicas whether it was removed.
+/// Without a leader, it asks the intact replica whether it was removed.
 #[test]
 fn a_replica_of_the_majority_serves_again_after_it_has_met_the_minority() -> Checked {
     let (mut scene, intact) = Scene::forked(without_detours(large_log(6)), 0, INTACT)?;
     scene.expect_apart(&intact)?;
-    let leader = scene.leader(FIRST).unwrap();
-    let follower = if leader == ABSENT { ROLLED_BACK } else { ABSENT };
-    let healed = scene.now() + WHILE;
-    scene.network.link(leader, follower).cut_until = healed;
-    scene.run_for(2 * WHILE)?;
-    assert!(scene.has_logged("node 4 has other committed entries"));
-    let node = scene.node(follower).unwrap();
+    scene.kill(ABSENT);
+    scene.run_for(WHILE)?;
+    assert!(!scene.node(ROLLED_BACK).unwrap().forks().is_empty());
+    scene.start(ABSENT)?;
+    scene.run_for(WHILE)?;
+    let node = scene.node(ROLLED_BACK).unwrap();
     assert!(node.forks().is_empty() && node.states().view(FIRST).is_some());
     Ok(())
 }
 
 #[test]
-fn a_fork_ends_when_an_operator_gives_up_the_other_side() -> Checked {
+fn an_operator_can_keep_the_minority() -> Checked {
     let (mut scene, intact) = Scene::forked(large_log(6), 0, INTACT)?;
     scene.expect_apart(&intact)?;
     scene.lose(&[ABSENT, ROLLED_BACK])?;
-    scene.force_recovery()?;
+    scene.command("the recovery", async |node| node.recover(&[ABSENT, ROLLED_BACK]).await)?;
     scene.run_for(WHILE)?;
     let node = scene.node(INTACT).unwrap();
     assert!(node.forks().is_empty() && node.states().view(FIRST).is_some());
+    assert!(scene.applied(INTACT).unwrap().last > intact.last);
     Ok(())
 }
