@@ -30,8 +30,8 @@ impl UsedSequences {
         used
     }
 
-    /// Those that a plan can use while it reads the rows of this node. It looks into subqueries, most of
-    /// which are volatile only by `random()`.
+    /// The sequences that a plan can use while it reads the rows of this node. It looks into subqueries,
+    /// most of which are volatile only by `random()`.
     pub fn of_rows(rows: &Node, plan: &Plan) -> Self {
         let (mut used, mut seen) = (Self::default(), BTreeSet::new());
         // Such a part of WITH runs as its rows are read.
