@@ -8,7 +8,7 @@ use quorate_raft::{Configuration, NodeId};
 /// What a call to one of a member's addresses has shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// No process listens there, or one that does not belong to this group.
+    /// No member of this group listens there.
     Absent,
     /// The call has timed out.
     Timeout,

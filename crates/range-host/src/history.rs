@@ -1,4 +1,4 @@
-//! The latest terms of a replica's committed entries, also of those that its log has discarded.
+//! The latest terms of a replica's committed entries, including entries that its log has discarded.
 //! Another replica compares them with its own entries, to find a fork.
 
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //!
 //! 1. Campaigns skip a random number of terms. So the two histories very probably share no term
 //!    after they part, and the ID of an entry shows to which one it belongs.
-//! 2. A replica compares its committed entries with those that a leader sends. A node also shows its
+//! 2. A replica compares its committed entries with a leader's entries. A node also shows its
 //!    [history](crate::history) before a snapshot, and before a proof of a removal.
 //! 3. After a difference, the replica takes nothing from that node, and serves no reads. The node
 //!    removes no replica, because a lost split may have created some.

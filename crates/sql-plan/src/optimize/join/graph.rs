@@ -140,7 +140,7 @@ impl Graph {
     }
 
     /// Until `attach` has run, the member's filters hold all its conditions. It runs for each row of
-    /// the `lateral` members, and of those that it reads.
+    /// the `lateral` members, and of the members that it reads.
     fn add_member(
         &mut self,
         node: Node,

@@ -46,7 +46,7 @@ impl Planner<'_> {
         passed
     }
 
-    /// Lets the node use the deferred columns of one input. Returns those that its consumer still lacks.
+    /// Lets the node use the deferred columns of one input. Returns the columns that its consumer lacks.
     fn pass_through(
         &mut self,
         node: &mut Node,
