@@ -8,6 +8,8 @@
 //! operator that needs the variable itself, such as a sort for its key, gets the definition back just
 //! below it. Pruning then drops the definitions that nothing reads.
 
+use std::collections::BTreeSet;
+
 use std::mem::take;
 
 use crate::Tree;
@@ -60,6 +62,11 @@ impl Planner<'_> {
             _ if passage == Passage::Blocked => {
                 uses.needed.extend(deferred.iter().map(|own| own.var));
             }
+            _ if passage == Passage::OnlyStrict => {
+                let own_vars = node.inputs[place].defined();
+                let kept = deferred.iter().filter(|own| !is_strict_in(&own.expr, &own_vars));
+                uses.needed.extend(kept.map(|own| own.var));
+            }
             Kind::Sort(keys) => uses.needed.extend(keys.iter().map(|key| key.var)),
             // A lateral subquery would compute the column again for each of its own rows.
             Kind::Join(_) if place == 0 => {
@@ -79,7 +86,7 @@ impl Planner<'_> {
             _ => {}
         }
         match passage {
-            Passage::Open => deferred,
+            Passage::Open | Passage::OnlyStrict => deferred,
             Passage::Optional => {
                 let presence = presence.expect("this passage needs the marker");
                 let guarded = |Definition { var, expr }| Definition {
@@ -111,6 +118,8 @@ enum Passage {
     Open,
     /// The same, but they are NULL for a missing row.
     Optional,
+    /// The same without a marker for that row. So only the columns that become NULL by themselves pass.
+    OnlyStrict,
     /// It uses them, and no later operator does.
     Ends,
     /// It needs their variables.
@@ -122,7 +131,7 @@ fn passage(node: &Node, place: usize) -> Passage {
         // The input is a whole subquery with LIMIT or the like, which users write to compute values once.
         Kind::Join(_) | Kind::Filter(_) if !is_simple(&node.inputs[place]) => Passage::Blocked,
         Kind::Join(join) => match (join.kind, place) {
-            (JoinKind::Full, _) => Passage::Blocked,
+            (JoinKind::Full, _) => Passage::OnlyStrict,
             (JoinKind::Inner, _) | (_, 0) => Passage::Open,
             (JoinKind::Left, _) if node.inputs[1].presence().is_some() => Passage::Optional,
             (JoinKind::Left, _) => Passage::Blocked,
@@ -139,6 +148,15 @@ fn passage(node: &Node, place: usize) -> Passage {
         }
         _ => Passage::Blocked,
     }
+}
+
+/// Whether the expression is NULL if all these variables are, and then computes nothing that could fail.
+fn is_strict_in(expr: &Expr, vars: &BTreeSet<Var>) -> bool {
+    let mut operands = expr.args.iter().filter(|arg| arg.as_constant().is_none()).peekable();
+    expr.as_var().is_some_and(|var| vars.contains(&var))
+        || (expr.op.is_strict()
+            && operands.peek().is_some()
+            && operands.all(|arg| is_strict_in(arg, vars)))
 }
 
 /// Whether these rows come from FROM and WHERE alone. PostgreSQL merges only such a subquery.
