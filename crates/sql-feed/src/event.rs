@@ -6,6 +6,8 @@ use quorate_range_placement::Timestamp;
 use quorate_sql_schema::{Catalog, Message, Row, Table};
 use quorate_sql_types::Oid;
 
+use crate::SpilledValues;
+
 /// Lists the followed tables under a catalog. The result must depend on nothing else. An OID that
 /// names no table there is ignored. The rows of a partition count as those of its topmost listed ancestor.
 pub type Selector = Box<dyn Fn(&Catalog) -> Vec<Oid> + Send + Sync>;
@@ -82,6 +84,8 @@ pub enum Event {
         old: Option<Row>,
         /// `None` for a delete.
         new: Option<Row>,
+        /// Present if their large values do not fit into memory together.
+        spilled: Option<Arc<SpilledValues>>,
     },
     /// A message for the consumers of slots, in any database.
     Message(Message),

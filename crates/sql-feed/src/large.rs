@@ -1,18 +1,31 @@
 //! Reads the large values of a change, just before its event goes out.
 
+use std::sync::Arc;
+
 use quorate_sql_resources::Reservation;
 use quorate_sql_schema::{Row, Table};
 use quorate_sql_store::history::{Origin, PastError};
 use quorate_sql_types::{LargeRef, Result, SqlState, Value};
 
 use crate::service::Shared;
-use crate::{Detail, Event};
+use crate::{Detail, Event, Side, SpilledValues};
 
 /// A slot sends a value up to this size with each update, even if it is unchanged. Such a value fits into
 /// a row of level 1, whose consumers need not know the mark for unchanged values.
 const REPEATED_BYTES_MAX: u32 = 2 << 20;
 /// The pauses before a lack of memory ends a feed: 30 seconds in all.
 const MEMORY_WAITS_MAX: usize = 150;
+
+/// On their way to a client, values can take this many times their stored size: in two rows, with
+/// escapes, and in several buffers.
+const COPIES_MAX: usize = 64;
+
+/// A large value that the reader of an event gets.
+struct Wanted {
+    reference: LargeRef,
+    position: usize,
+    sides: &'static [Side],
+}
 
 /// Reads the large values of one change.
 pub(crate) struct LargeReader<'a> {
@@ -28,53 +41,56 @@ impl<'a> LargeReader<'a> {
 
     /// Reads what a reader with this detail gets.
     pub(crate) async fn complete(mut self, mut event: Event, detail: Detail) -> Result<Event> {
-        let Event::Row { table, old, new } = &mut event else { return Ok(event) };
+        let Event::Row { table, old, new, spilled } = &mut event else { return Ok(event) };
         if old.iter().chain(&*new).flatten().all(|value| value.as_unread().is_none()) {
             return Ok(event);
         }
+        let wanted = wanted_values(table, old.as_ref(), new.as_ref(), detail);
         // All feeds of a node get a change at the same moment, and share their memory. So they take turns.
         // A waiting feed keeps no value, or else they could all wait for each other.
-        for _ in 0..MEMORY_WAITS_MAX {
-            let unread = (old.clone(), new.clone());
-            match self.read_rows(table, old, new, detail).await {
-                Err(error) if error.code == SqlState::OUT_OF_MEMORY => (*old, *new) = unread,
-                result => return result.map(|()| event),
+        let mut waits = 0;
+        loop {
+            let (mut old_read, mut new_read) = (old.clone(), new.clone());
+            match self.read_values(table, &wanted, &mut old_read, &mut new_read).await {
+                Ok(in_file) => {
+                    (*old, *new, *spilled) = (old_read, new_read, in_file.map(Arc::new));
+                    return Ok(event);
+                }
+                Err(error) if error.code == SqlState::OUT_OF_MEMORY && waits < MEMORY_WAITS_MAX => {
+                }
+                Err(error) => return Err(error),
             }
-            self.memory = Reservation::default();
+            drop((old_read, new_read));
+            (self.memory, waits) = (Reservation::default(), waits + 1);
             self.shared.pause().await;
         }
-        self.read_rows(table, old, new, detail).await?;
-        Ok(event)
     }
 
-    async fn read_rows(
+    /// Puts the values into the rows, or into a file if they are too large for that.
+    async fn read_values(
         &mut self,
         table: &Table,
+        wanted: &[Wanted],
         old: &mut Option<Row>,
         new: &mut Option<Row>,
-        detail: Detail,
-    ) -> Result<()> {
-        // A row filter can turn an update into an insert, which needs all values.
-        let is_whole = detail == Detail::NetEffect
-            || table.listings.iter().any(|listing| listing.filter.is_some());
-        for position in 0..table.columns.len() {
-            let unread = |row: &Option<Row>| row.as_ref().and_then(|row| row[position].as_unread());
-            let (before, after) = (unread(old), unread(new));
-            let is_repeated = before == after
-                && after.is_some_and(|kept| is_whole || kept.bytes <= REPEATED_BYTES_MAX);
-            if let (Some(old), Some(value)) = (&mut *old, before)
-                && (is_whole || is_repeated || identifies(table, position))
-            {
-                old[position] = self.read(value).await?;
+    ) -> Result<Option<SpilledValues>> {
+        let share = &self.shared.share;
+        let bytes: usize = wanted.iter().map(|value| value.reference.bytes as usize).sum();
+        let mut spilled = (bytes > share.bytes_max() / COPIES_MAX).then(SpilledValues::default);
+        for &Wanted { reference, position, sides } in wanted {
+            let held = self.memory.bytes();
+            let value = self.read(reference).await?;
+            if let Some(spilled) = spilled.as_mut().filter(|_| !is_tested(table, position)) {
+                spilled.push(sides, position, &value, share)?;
+                self.memory.record(held, share);
+                continue;
             }
-            let (Some(new), Some(value)) = (&mut *new, after) else { continue };
-            match old.as_ref().filter(|_| before == after) {
-                None => new[position] = self.read(value).await?,
-                Some(old) if is_repeated => new[position] = old[position].clone(),
-                Some(_) => {}
+            for side in sides {
+                let row = if *side == Side::Old { &mut *old } else { &mut *new };
+                row.as_mut().expect("the row has the reference")[position] = value.clone();
             }
         }
-        Ok(())
+        Ok(spilled)
     }
 
     /// Reads the plain columns of the table's unique keys, since the order of updates depends on them.
@@ -102,6 +118,42 @@ impl<'a> LargeReader<'a> {
             }
         }
     }
+}
+
+fn wanted_values(
+    table: &Table,
+    old: Option<&Row>,
+    new: Option<&Row>,
+    detail: Detail,
+) -> Vec<Wanted> {
+    // A row filter can turn an update into an insert, which needs all values.
+    let is_whole = detail == Detail::NetEffect
+        || table.listings.iter().any(|listing| listing.filter.is_some());
+    let mut wanted = Vec::new();
+    for position in 0..table.columns.len() {
+        let [before, after] = [old, new].map(|row| row.and_then(|row| row[position].as_unread()));
+        let mut want = |reference, sides| wanted.push(Wanted { reference, position, sides });
+        if let Some(kept) = after.filter(|_| before == after)
+            && (is_whole || kept.bytes <= REPEATED_BYTES_MAX)
+        {
+            want(kept, &[Side::Old, Side::New]);
+            continue;
+        }
+        if let Some(before) = before.filter(|_| is_whole || identifies(table, position)) {
+            want(before, &[Side::Old]);
+        }
+        if let Some(after) = after.filter(|_| before != after) {
+            want(after, &[Side::New]);
+        }
+    }
+    wanted
+}
+
+/// Whether a slot compares or filters by this column, and so needs it within the row.
+fn is_tested(table: &Table, position: usize) -> bool {
+    let filters = table.listings.iter().filter_map(|listing| listing.filter.as_ref());
+    table.identity_index().is_some_and(|key| key.has_key_column(position))
+        || filters.flat_map(|filter| &filter.row).any(|own| own.id == table.columns[position].id)
 }
 
 /// Whether a slot can send this column of an old row.

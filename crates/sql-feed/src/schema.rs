@@ -38,7 +38,7 @@ impl Followed {
 
     pub(crate) fn event(&self, old: Option<Row>, new: Option<Row>) -> Event {
         let [old, new] = [old, new].map(|row| row.map(|row| self.columns.root_row(row)));
-        Event::Row { table: Arc::clone(&self.shown), old, new }
+        Event::Row { table: Arc::clone(&self.shown), old, new, spilled: None }
     }
 }
 

@@ -14,7 +14,7 @@ pub use command::{Command, SnapshotUse};
 pub use options::{OutputOptions, PLUGIN, check_plugin};
 pub use position::restart_position;
 pub use selection::Selection;
-pub use sender::{Sender, SenderSettings};
+pub use sender::{Output, Sender, SenderSettings};
 
 #[cfg(test)]
 #[global_allocator]

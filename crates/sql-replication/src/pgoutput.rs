@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use bytes::BufMut as _;
 use quorate_range_placement::Timestamp;
+use quorate_sql_feed::{Side, SpilledValues};
 use quorate_sql_schema::{Catalog, Message, Operation, Table, oids};
 use quorate_sql_store::{Lsn, PlainFormat};
 use quorate_sql_types::{
-    self as types, FormatSettings, Oid, Result, Typmod, Value, binary, check_sent_size, text,
+    self as types, FormatSettings, Oid, Result, Type, Typmod, Value, binary, check_sent_size, text,
 };
 
 use crate::position::transaction_id;
 use crate::selection::{Choice, Selection};
-use crate::spool::Spool;
+use crate::spool::{PART_BYTES, Spool};
 
 const NO_FLAGS: u8 = 0;
 const RELATION: u8 = b'R';
@@ -43,6 +44,15 @@ pub(crate) struct Encoder {
     /// The messages of the transaction, without descriptions.
     change_count: u64,
     pub(crate) spool: Spool,
+}
+
+/// One row of a change.
+struct Tuple<'a> {
+    kind: u8,
+    table: &'a Table,
+    choice: &'a Choice,
+    row: &'a [Value],
+    spilled: Option<&'a SpilledValues>,
 }
 
 struct Description {
@@ -104,6 +114,7 @@ impl Encoder {
         table: &Table,
         old: Option<&[Value]>,
         new: Option<&[Value]>,
+        spilled: Option<&SpilledValues>,
     ) -> Result<()> {
         let Some(operation) = operation_of(old, new) else { return Ok(()) };
         // A row that enters a filter is inserted, and a row that leaves it is deleted.
@@ -116,25 +127,20 @@ impl Encoder {
             None => return Ok(()),
         }];
         message.put_u32(table.oid);
+        self.push_truncation()?;
+        self.describe(table, &choice)?;
+        let tuple = |kind, row| Tuple { kind, table, choice: &choice, row, spilled };
         match (old, new, table.identity_index()) {
             (None, ..) => {}
             (Some(old), Some(new), Some(key))
                 if key.positions().all(|at| old[at].is_identical(&new[at])) => {}
             (Some(old), _, key) => {
-                self.put_tuple(
-                    key.map_or(OLD_ROW, |_| OLD_KEY),
-                    table,
-                    &choice,
-                    old,
-                    &mut message,
-                )?;
+                self.put_tuple(&tuple(key.map_or(OLD_ROW, |_| OLD_KEY), old), &mut message)?;
             }
         }
         if let Some(new) = new {
-            self.put_tuple(NEW_ROW, table, &choice, new, &mut message)?;
+            self.put_tuple(&tuple(NEW_ROW, new), &mut message)?;
         }
-        self.push_truncation()?;
-        self.describe(table, &choice)?;
         self.change_count += 1;
         self.spool.push(&message)
     }
@@ -228,15 +234,10 @@ impl Encoder {
         Ok(())
     }
 
-    fn put_tuple(
-        &self,
-        kind: u8,
-        table: &Table,
-        choice: &Choice,
-        row: &[Value],
-        out: &mut Vec<u8>,
-    ) -> Result<()> {
-        let format = PlainFormat::with_settings(&self.catalog, self.format.clone());
+    /// Moves the message to the spool whenever it is long, so that only one value is in memory.
+    fn put_tuple(&mut self, tuple: &Tuple<'_>, out: &mut Vec<u8>) -> Result<()> {
+        let &Tuple { kind, table, choice, row, spilled } = tuple;
+        let side = if kind == NEW_ROW { Side::New } else { Side::Old };
         out.put_u8(kind);
         out.put_u16(choice.positions.len() as u16);
         for &position in &choice.positions {
@@ -244,22 +245,31 @@ impl Encoder {
                 out.put_u8(b'n');
                 continue;
             }
-            if row[position].as_unread().is_some() {
-                out.put_u8(UNCHANGED_VALUE);
-                continue;
+            let read = spilled.map(|values| values.read(side, position)).transpose()?.flatten();
+            match read.as_ref().unwrap_or(&row[position]) {
+                Value::Unread(_) => out.put_u8(UNCHANGED_VALUE),
+                value => self.put_value(value, table.columns[position].ty, out)?,
             }
-            out.put_u8(if self.is_binary { b'b' } else { b't' });
-            out.put_u32(0);
-            let start = out.len();
-            let output = if self.is_binary { binary::output } else { text::output };
-            output(&row[position], table.columns[position].ty, &format, out)?;
-            if !self.is_binary {
-                self.format.client_encoding.encode_appended(out, start)?;
+            check_sent_size(self.spool.open_bytes() + out.len())?;
+            if out.len() > PART_BYTES {
+                self.spool.append(&std::mem::take(out))?;
             }
-            check_sent_size(out.len())?;
-            let length = (out.len() - start) as u32;
-            out[start - 4..start].copy_from_slice(&length.to_be_bytes());
         }
+        Ok(())
+    }
+
+    fn put_value(&self, value: &Value, ty: Type, out: &mut Vec<u8>) -> Result<()> {
+        let format = PlainFormat::with_settings(&self.catalog, self.format.clone());
+        out.put_u8(if self.is_binary { b'b' } else { b't' });
+        out.put_u32(0);
+        let start = out.len();
+        let output = if self.is_binary { binary::output } else { text::output };
+        output(value, ty, &format, out)?;
+        if !self.is_binary {
+            self.format.client_encoding.encode_appended(out, start)?;
+        }
+        let length = (out.len() - start) as u32;
+        out[start - 4..start].copy_from_slice(&length.to_be_bytes());
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use quorate_sql_types::{self as types, FormatSettings, Result, SqlError, SqlStat
 
 use crate::feedback::next_status;
 use crate::pgoutput::{self, Encoder};
-use crate::spool::Spool;
+use crate::spool::{Part, Spool};
 use crate::{Selection, position};
 
 /// How a stream begins.
@@ -49,6 +49,17 @@ pub struct Sender {
     timeout_ms: u64,
     input: BytesMut,
     output: Vec<u8>,
+    /// The bytes of a long message that are still in the spool.
+    owed_bytes: usize,
+}
+
+/// The content of a `CopyData` message, or a part of it.
+#[derive(Clone, Copy)]
+pub enum Output<'a> {
+    /// Its beginning, and the number of bytes that must follow.
+    Start(&'a [u8], usize),
+    /// The next of those bytes.
+    More(&'a [u8]),
 }
 
 /// The transaction in the spool.
@@ -82,12 +93,18 @@ impl Sender {
             timeout_ms: settings.timeout_ms.unwrap_or(u64::MAX),
             input: BytesMut::new(),
             output: Vec::new(),
+            owed_bytes: 0,
         }
     }
 
     /// Whether [`next_message`](Self::next_message) has none, so that it can take an event.
     pub fn is_drained(&self) -> bool {
-        self.sending.is_none() && !self.owes_keepalive
+        self.sending.is_none() && !self.owes_keepalive && !self.is_within_message()
+    }
+
+    /// Whether it has sent only a part of a message.
+    pub fn is_within_message(&self) -> bool {
+        self.owed_bytes > 0
     }
 
     /// Takes the next event, while it is drained.
@@ -95,15 +112,16 @@ impl Sender {
     /// # Errors
     /// Those of row filters and of files, and 0A000 for publications with different column lists.
     pub fn accept(&mut self, event: Event) -> Result<()> {
-        assert!(self.sending.is_none(), "the last transaction goes first");
+        let is_idle = self.sending.is_none() && !self.is_within_message();
+        assert!(is_idle, "the last transaction goes first");
         match event {
             Event::Begin { catalog, .. } | Event::UseCatalog(catalog) => {
                 self.encoder.use_catalog(catalog);
             }
             Event::Truncate(table) => self.encoder.truncate(&table)?,
             Event::TruncateTogether(tables) => self.encoder.truncate_together(&tables)?,
-            Event::Row { table, old, new } => {
-                self.encoder.change(&table, old.as_deref(), new.as_deref())?;
+            Event::Row { table, old, new, spilled } => {
+                self.encoder.change(&table, old.as_deref(), new.as_deref(), spilled.as_deref())?;
             }
             Event::Message(message) => {
                 if self.encoder.logical_message(&message)? && !message.is_transactional {
@@ -129,22 +147,30 @@ impl Sender {
     ///
     /// # Errors
     /// If the file cannot be read.
-    pub fn next_message(&mut self, now: types::Timestamp) -> Result<Option<&[u8]>> {
+    pub fn next_message(&mut self, now: types::Timestamp) -> Result<Option<Output<'_>>> {
         let out = &mut self.output;
         out.clear();
+        if self.owed_bytes > 0 {
+            let part = self.encoder.spool.pop()?.expect("the spool has the whole message");
+            self.owed_bytes -= part.content.len();
+            out.put_slice(&part.content);
+            return Ok(Some(Output::More(out)));
+        }
         // Consumers confirm a keepalive's position, so it never covers an unfinished transaction.
         if std::mem::take(&mut self.owes_keepalive) {
             out.put_u8(b'k');
             out.put_u64(self.report.sent.0);
             out.put_i64(now.0);
             out.put_u8((self.silent_ms >= self.timeout_ms / 2).into());
-            return Ok(Some(out));
+            return Ok(Some(Output::Start(out, 0)));
         }
         let Some(transaction) = &mut self.sending else { return Ok(None) };
         let at = transaction.at;
         let next_change = position::of_change(at, transaction.remaining_changes);
         if std::mem::replace(&mut self.framing, Framing::BeginAndCommit) == Framing::Bare {
-            let mut message = self.encoder.spool.pop()?.expect("the commit has a message");
+            let Part { content: mut message, bytes_after } =
+                self.encoder.spool.pop()?.expect("the commit has a message");
+            self.owed_bytes = bytes_after;
             (self.sending, self.report.sent, self.last_end) =
                 (None, Lsn::after(at), Lsn::after(at));
             pgoutput::set_position(&mut message, self.last_end);
@@ -153,7 +179,8 @@ impl Sender {
         } else if !std::mem::replace(&mut transaction.has_begun, true) {
             put_header(next_change, now, out);
             pgoutput::put_begin(at, out);
-        } else if let Some(mut message) = self.encoder.spool.pop()? {
+        } else if let Some(Part { content: mut message, bytes_after }) = self.encoder.spool.pop()? {
+            self.owed_bytes = bytes_after;
             pgoutput::set_position(&mut message, next_change);
             let is_change = !pgoutput::is_description(&message);
             transaction.remaining_changes -= u64::from(is_change);
@@ -165,7 +192,7 @@ impl Sender {
             put_header(self.last_end, now, out);
             pgoutput::put_commit(at, out);
         }
-        Ok(Some(out))
+        Ok(Some(Output::Start(out, self.owed_bytes)))
     }
 
     /// Takes the next bytes of the consumer's messages.

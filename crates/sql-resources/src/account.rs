@@ -154,6 +154,11 @@ impl Share {
         self.0.memory.amount()
     }
 
+    /// The most memory that the session can get, while no other one borrows.
+    pub fn bytes_max(&self) -> usize {
+        self.0.totals.memory.holding_max()
+    }
+
     /// Announces work that can pause for any time with all that it has taken, such as a cursor.
     pub fn may_rest(&self) -> MayRest {
         MayRest { share: self.clone(), before: self.0.may_rest.swap(true, Relaxed) }

@@ -127,6 +127,9 @@ impl Connection {
     }
 
     pub(crate) async fn write_queue(&mut self) -> Result<()> {
+        if self.output.is_cut_short {
+            return Err(lost("the stream has ended within a long message"));
+        }
         let is_oversized = self.output.queue.len() > 2 * OUTPUT_BYTES_MAX;
         self.stream.write_all_buf(&mut self.output.queue).await.map_err(lost)?;
         if is_oversized {

@@ -21,6 +21,11 @@ const NOTICE: u8 = b'N';
 pub(crate) struct Output {
     pub(crate) queue: BytesMut,
     pub(crate) encoding: Encoding,
+    /// The bytes that the last message still lacks.
+    owed_bytes: usize,
+    /// Another message was due before those. The client would take it for a part of the last one, so
+    /// the connection must end without it.
+    pub(crate) is_cut_short: bool,
 }
 
 impl Output {
@@ -29,7 +34,9 @@ impl Output {
     }
 
     pub(crate) fn respond(&mut self, response: Response<'_>) {
+        self.is_cut_short |= self.owed_bytes > 0 && !matches!(response, Response::CopyDataMore(_));
         match response {
+            _ if self.is_cut_short => {}
             Response::Parsed => self.push(&ParseComplete::new()),
             Response::Bound => self.push(&BindComplete::new()),
             Response::Closed => self.push(&CloseComplete::new()),
@@ -58,6 +65,16 @@ impl Output {
             }
             Response::CopyBoth => self.push(&CopyBothResponse::new(0, 0, Vec::new())),
             Response::CopyData(data) => self.frame(b'd', &[data]),
+            Response::CopyDataStart(start, bytes_after) => {
+                self.queue.put_u8(b'd');
+                self.queue.put_u32((4 + start.len() + bytes_after) as u32);
+                self.queue.extend_from_slice(start);
+                self.owed_bytes = bytes_after;
+            }
+            Response::CopyDataMore(part) => {
+                self.queue.extend_from_slice(part);
+                self.owed_bytes -= part.len();
+            }
             Response::CopyDone => self.push(&CopyDone::new()),
             Response::Notice(notice) => {
                 self.report(NOTICE, notice.severity.as_str(), &notice.report);
@@ -86,7 +103,9 @@ impl Output {
 
     /// The last message of a connection.
     pub(crate) fn fatal(&mut self, error: &SqlError) {
-        self.report(ERROR, "FATAL", error);
+        if self.owed_bytes == 0 {
+            self.report(ERROR, "FATAL", error);
+        }
     }
 
     /// As in PostgreSQL, an error that the client's encoding cannot spell gives way to 22P05.
@@ -174,4 +193,22 @@ fn fields(severity: &str, error: &SqlError) -> Vec<(u8, String)> {
     let bounded =
         |text: &str| text[..text.floor_char_boundary(FIELD_BYTES_MAX)].replace('\0', "\\0");
     fields.into_iter().filter_map(|(letter, text)| Some((letter, bounded(text?)))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_error_lands_within_a_long_message() {
+        let mut output = Output::default();
+        output.respond(Response::CopyDataStart(b"a", 2));
+        output.respond(Response::CopyDataMore(b"bc"));
+        output.respond(Response::CopyDataStart(b"d", 2));
+        let error = SqlError::internal("an interruption");
+        output.respond(Response::Error(&error));
+        output.fatal(&error);
+        assert_eq!(&output.queue[..], b"d\0\0\0\x07abcd\0\0\0\x07d");
+        assert!(output.is_cut_short);
+    }
 }

@@ -127,6 +127,11 @@ pub enum Response<'a> {
     CopyBoth,
     /// A row of COPY.
     CopyData(&'a [u8]),
+    /// The beginning of such a message, and the number of bytes that must follow. Any other message
+    /// before them ends the connection.
+    CopyDataStart(&'a [u8], usize),
+    /// The next of those bytes.
+    CopyDataMore(&'a [u8]),
     /// The end of those rows.
     CopyDone,
     /// A notice.

@@ -43,9 +43,8 @@ fn insert(sender: &mut Sender, at: u64, rows: i64) {
     Catalog::first_objects().into_iter().chain(own).for_each(|it| catalog.put(it));
     sender.accept(Event::Begin { at: Timestamp(at), catalog: catalog.into() }).unwrap();
     for row in 0..rows {
-        sender
-            .accept(Event::Row { table: table.clone(), old: None, new: Some(vec![row.into()]) })
-            .unwrap();
+        let (table, new) = (table.clone(), Some(vec![row.into()]));
+        sender.accept(Event::Row { table, old: None, new, spilled: None }).unwrap();
     }
     sender.accept(Event::Commit(Timestamp(at))).unwrap();
 }
@@ -53,7 +52,9 @@ fn insert(sender: &mut Sender, at: u64, rows: i64) {
 /// The letter and the position of up to this many messages. `?` is a keepalive that wants a reply.
 fn take(sender: &mut Sender, count: usize) -> String {
     let next = |_| {
-        let message = sender.next_message(types::Timestamp(0)).unwrap()?;
+        let Output::Start(message, 0) = sender.next_message(types::Timestamp(0)).unwrap()? else {
+            panic!("these messages are short");
+        };
         let letter = match message {
             [b'k', .., 0] => 'k',
             [b'k', ..] => '?',

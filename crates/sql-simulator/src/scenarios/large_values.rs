@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_range_placement::{NodeNumber, Span, Timestamp};
 use quorate_range_simulator::MS;
 use quorate_range_txn::{Isolation, Row, ScanOptions};
-use quorate_sql_feed::{Detail, Event, Feeds, Options, Start};
+use quorate_sql_feed::{Detail, Event, Feeds, Options, Side, Start};
 use quorate_sql_resources::{Account, Budget, FilesInMemory};
 use sql_cases::script::Server as _;
 
@@ -85,8 +85,13 @@ async fn count_changes(feeds: Feeds) -> usize {
     };
     let (mut feed, mut count) = (feeds.open(options).await.unwrap(), 0);
     while let Some(event) = feed.next().await.unwrap() {
-        if let Event::Row { old, new, .. } = event {
-            assert!(old.iter().chain(&new).flatten().all(|value| value.as_unread().is_none()));
+        if let Event::Row { old, new, spilled, .. } = event {
+            for (side, row) in [(Side::Old, old), (Side::New, new)] {
+                for (position, value) in row.iter().flatten().enumerate() {
+                    let read = || spilled.as_ref()?.read(side, position).unwrap();
+                    assert!(value.as_unread().is_none() || read().is_some());
+                }
+            }
             count += 1;
         }
     }

@@ -3,6 +3,7 @@
 mod arguments;
 mod guard;
 mod shape;
+mod wide_rows;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -11,7 +12,8 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use quorate_range_placement::Timestamp;
 use quorate_sql_exec::RowStream;
-use quorate_sql_feed::{Event, Feed, Options, Start};
+use quorate_sql_feed::{Event, Feed, Options, Side, SpilledValues, Start};
+use quorate_sql_resources::Share;
 use quorate_sql_schema::{Catalog, Pending, Row, Table};
 use quorate_sql_store::Isolation;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
@@ -19,6 +21,7 @@ use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 use self::arguments::{Arguments, Tables};
 use self::guard::Guard;
 use self::shape::{Shape, Style};
+use self::wide_rows::Room;
 use crate::StreamGuard;
 use crate::environment::Environment;
 
@@ -28,6 +31,7 @@ const TYPES: [Type; 5] = [Type::INT8, Type::TEXT, Type::TEXT, Type::JSONB, Type:
 struct FeedRows {
     feed: Feed,
     guard: Guard,
+    share: Share,
     /// It waits for the check of its rights.
     unchecked: Option<Event>,
     tables: Tables,
@@ -96,6 +100,7 @@ impl Environment {
                 self.interrupt.begin_stream()
             }),
             guard: Guard::new(self, at, Arc::clone(&catalog)),
+            share: self.share.clone(),
             unchecked: None,
             tables,
             start,
@@ -173,7 +178,9 @@ impl FeedRows {
                 self.style.catalog = catalog;
                 return Ok(None);
             }
-            Event::Row { table, old, new } => return self.change(&table, old, new),
+            Event::Row { table, old, new, spilled } => {
+                return self.change(&table, old, new, spilled.as_deref());
+            }
             Event::Alter { old, new } => {
                 let (style, name) = (&self.style, self.name_of(&new));
                 let old = style.describe(&old, &self.former_catalog)?;
@@ -206,12 +213,16 @@ impl FeedRows {
         table: &Table,
         old: Option<Row>,
         new: Option<Row>,
+        spilled: Option<&SpilledValues>,
     ) -> Result<Option<Value>> {
         let shape = match self.shapes.entry(table.oid) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(place) => place.insert(Shape::new(table, &self.style)?),
         };
-        let (old, new) = (shape.json(old, &mut self.style)?, shape.json(new, &mut self.style)?);
+        // A copy of the table needs the new row more than the old one, so that gets its room first.
+        let mut room = spilled.map(|values| Room::new(values, &self.share));
+        let new = shape.json(Side::New, new, room.as_mut(), &mut self.style)?;
+        let old = shape.json(Side::Old, old, room.as_mut(), &mut self.style)?;
         let operation = match (&old, &new) {
             (Value::Null, Value::Null) => return Ok(None),
             _ if self.start == Start::RowsAt(self.at) => "initial",

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_bind::{Purpose, Scope, WholeRow, compile_expression, describe_expression};
 use quorate_sql_catalog::Viewer;
+use quorate_sql_feed::Side;
 use quorate_sql_functions::{
     CatalogFunction, Fact, Function, FunctionContext, SettingScope, resolve_function,
 };
@@ -16,7 +17,11 @@ use quorate_sql_types::{
 };
 
 use super::arguments::in_filter;
+use super::wide_rows::Room;
 use crate::environment::Environment;
+
+/// The only key of the object that stands for a value without room.
+const OMITTED: &str = "quorate.omitted_bytes";
 
 /// The session as it was at the feed's start, with the catalog of one commit.
 #[derive(Clone)]
@@ -54,19 +59,36 @@ impl Shape {
     }
 
     /// NULL unless there is a row that passes the filter.
-    pub(super) fn json(&self, row: Option<Row>, style: &mut Style) -> Result<Value> {
+    pub(super) fn json(
+        &self,
+        side: Side,
+        row: Option<Row>,
+        room: Option<&mut Room<'_>>,
+        style: &mut Style,
+    ) -> Result<Value> {
         let Some(mut row) = row else { return Ok(Value::Null) };
         if let Some(filter) = &self.filter {
-            let passes = Evaluator::new(&row, &[], style).immediate(filter).map_err(in_filter)?;
-            if passes.as_bool() != Some(true) {
+            let is_tested = |position| filter.reads(&|var| var.0 == position);
+            let completed = room.as_ref().map(|room| room.with_tested(side, &row, is_tested));
+            let completed = completed.transpose()?;
+            let mut evaluator = Evaluator::new(completed.as_ref().unwrap_or(&row), &[], style);
+            if evaluator.immediate(filter).map_err(in_filter)?.as_bool() != Some(true) {
                 return Ok(Value::Null);
             }
+        }
+        if let Some(room) = room {
+            room.fill(side, &mut row, &style.format)?;
         }
         // `json` accepts more than `jsonb`, such as \u0000. One such value must not block the feed.
         let mut types = Arc::clone(&self.types);
         for (position, value) in row.iter_mut().enumerate() {
             let ty = types[position];
-            if (ty.leaf() == Type::JSON || ty.leaf().is_composite())
+            if let Some(omitted) = value.as_unread() {
+                let size = vec![Value::Int(omitted.bytes.into())];
+                *value =
+                    style.json(Value::named_record([OMITTED.to_owned()], [Type::INT8], size))?;
+                Arc::make_mut(&mut types)[position] = Type::JSONB;
+            } else if (ty.leaf() == Type::JSON || ty.leaf().is_composite())
                 && style.json(Value::record([ty], vec![value.clone()])).is_err()
             {
                 let mut source = Vec::new();

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Either, select};
 use quorate_sql_feed::{Detail, Event, Feed, Options, Start};
-use quorate_sql_replication::{OutputOptions, Selection, Sender, SenderSettings};
+use quorate_sql_replication::{Output, OutputOptions, Selection, Sender, SenderSettings};
 use quorate_sql_schema::Catalog;
 use quorate_sql_store::{Lsn, SlotUse};
 use quorate_sql_types::work::yield_now;
@@ -76,11 +76,23 @@ impl Session {
                 Wake::Work => {}
             }
         }
+        while stream.sender.is_within_message() {
+            let rest = stream.sender.next_message(service.now())?;
+            client.send(response_of(rest.expect("the message has a further part")));
+            client.flush().await?;
+        }
         stream.slot.save().await?;
         client.send(Response::CopyDone);
         // A subscriber expects this tag before that of the command.
         client.send(Response::Complete("COPY 0"));
         Ok(())
+    }
+}
+
+fn response_of(output: Output<'_>) -> Response<'_> {
+    match output {
+        Output::Start(start, bytes_after) => Response::CopyDataStart(start, bytes_after),
+        Output::More(part) => Response::CopyDataMore(part),
     }
 }
 
@@ -139,7 +151,7 @@ impl Stream {
             if client.is_full() {
                 break;
             } else if let Some(message) = self.sender.next_message(now)? {
-                client.send(Response::CopyData(message));
+                client.send(response_of(message));
             } else {
                 let Some(event) = self.next_event().now_or_never() else { break };
                 self.sender.accept(event?)?;

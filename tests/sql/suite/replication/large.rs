@@ -73,3 +73,41 @@ async fn a_stream_marks_unchanged_large_values() {
     let cluster = start(1, &[]).await;
     check_large_values(cluster.nodes[0].port, OMITTED_LENGTH).await;
 }
+
+/// Each value fits into the node's memory, but a feed or a slot cannot hold the whole row several times.
+#[tokio::test]
+async fn a_wide_row_blocks_neither_a_feed_nor_a_slot() {
+    const LENGTH: usize = 5_000_000;
+    let cluster = start(1, &["--memory=128MiB"]).await;
+    let session = &mut cluster.connect(0).await;
+    let schema = "CREATE TABLE t (id int PRIMARY KEY, n int, a text, b text, c text);
+        ALTER TABLE t REPLICA IDENTITY FULL; CREATE PUBLICATION p FOR TABLE t; INSERT INTO t VALUES (1, 0)";
+    rows(session, schema).await;
+    for column in ["a", "b", "c"] {
+        rows(session, &format!("UPDATE t SET {column} = repeat('{column}', {LENGTH})")).await;
+    }
+    rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
+    let position = rows(session, "SELECT quorate.current_position()").await.remove(0);
+    rows(session, "UPDATE t SET n = 1").await;
+    rows(session, "INSERT INTO t VALUES (2, 0)").await;
+
+    let feed = |filter| {
+        format!(
+            "SELECT operation, new->'n', length(new->>'a'), new->'c', old->'a' FROM quorate.feed('t', \
+             {position}, quorate.current_position(), {filter}) WHERE table_name IS NOT NULL"
+        )
+    };
+    let omitted = format!(r#"{{"quorate.omitted_bytes": {}}}"#, LENGTH + 5);
+    let update = format!("update|1|{LENGTH}|{omitted}|{omitted}");
+    assert_eq!(rows(session, &feed("NULL")).await, [&update, "insert|0||null|"]);
+    assert_eq!(rows(session, &feed("$$c LIKE 'cc%'$$")).await, [update]);
+
+    let mut consumer = Consumer::connect(cluster.nodes[0].port).await;
+    consumer.start("p").await.unwrap();
+    let mut found = changes(&mut consumer).await.join("; ");
+    for letter in ["a", "b", "c"] {
+        found = found.replace(&letter.repeat(LENGTH), letter);
+    }
+    assert_eq!(found, "U O(1,0,a,b,c) N(1,1,unchanged,unchanged,unchanged)");
+    assert_eq!(changes(&mut consumer).await, ["I N(2,0,null,null,null)"]);
+}
