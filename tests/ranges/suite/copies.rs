@@ -217,6 +217,12 @@ async fn nodes_move_to_new_disks_and_addresses_without_an_operator(site: Site) {
         for node in &nodes {
             node.until_ready().await;
             until_listed(node, nodes.each_ref()).await;
+            // The next node that moves finds the others only by what its own disk says.
+            until("the stored addresses", async || {
+                let stored = fs::read(node.data_directory().join("node")).unwrap();
+                nodes.iter().all(|other| String::from_utf8_lossy(&stored).contains(&other.peer))
+            })
+            .await;
         }
     }
     assert!(!site.run(&nodes[0], "doctor").await.stdout.contains("copy"));
