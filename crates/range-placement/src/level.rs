@@ -19,8 +19,10 @@ impl FormatLevel {
     pub const ONE: Self = Self(1);
     /// Adds tagged descriptors, compressed blocks, and the deletion of spans.
     pub const TWO: Self = Self(2);
+    /// Adds definitions that name newer functions and extensions.
+    pub const THREE: Self = Self(3);
     /// The highest that this program knows.
-    pub const LATEST: Self = Self::TWO;
+    pub const LATEST: Self = Self::THREE;
 
     /// The level with this number, if this program knows it.
     pub fn known(number: u8) -> Option<Self> {

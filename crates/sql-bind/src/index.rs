@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use quorate_sql_parser::ast::{self, Arbiter};
+use quorate_sql_plan::FormatSet;
 use quorate_sql_plan::expr::{Expr, Op, Vars};
 use quorate_sql_plan::tree::{ComputedIndex, Definition, Kind, Node, Scan};
 use quorate_sql_schema::{Index, IndexKind, KeySource, Privileges, Table};
-use quorate_sql_types::{Category, Result, SqlError};
+use quorate_sql_types::{Result, SqlError};
 
+use crate::index_inputs::SessionInfluence;
 use crate::names::Clause;
 use crate::target::Target;
-use crate::{Binder, Purpose, error};
-
-const UTC_NAMES: [&str; 4] = ["UTC", "Etc/UTC", "GMT", "Etc/GMT"];
+use crate::{Binder, Purpose, Scope, error};
 
 impl<'a> Binder<'a> {
     pub(crate) fn scan(&mut self, table: &'a Arc<Table>, alias: &str, row: Vars) -> Result<Node> {
@@ -21,12 +21,10 @@ impl<'a> Binder<'a> {
             let mut computed =
                 self.without_running(|binder| binder.computed_indexes(table, row))?;
             for (index, computed) in table.indexes.iter().zip(&mut computed) {
-                if self.may_depend_on_zone(index) {
-                    self.plan.is_cacheable = false;
-                    // Its keys were computed in UTC. No condition implies FALSE, so no plan uses it.
-                    if !UTC_NAMES.contains(&self.scope.format.settings().time_zone.name()) {
-                        computed.predicate = Expr::truth(false);
-                    }
+                // No condition implies FALSE, so no plan uses such an index.
+                if self.scope.catalog.index_calls_routine(index) && !self.agrees_with(table, index)
+                {
+                    computed.predicate = Expr::truth(false);
                 }
             }
             scan.computed = Some(computed.into());
@@ -34,19 +32,13 @@ impl<'a> Binder<'a> {
         Ok(Node::leaf(Kind::Scan(scan.into())))
     }
 
-    /// Applications often declare a function on times IMMUTABLE although it reads the session's zone.
-    fn may_depend_on_zone(&self, index: &Index) -> bool {
-        let keys = index.columns.iter().filter_map(|key| match &key.source {
-            KeySource::Expression(expression) => Some(&expression.sql),
-            KeySource::Column(_) => None,
-        });
-        let calls = keys.chain(&index.predicate).flat_map(|sql| &sql.routines);
-        calls.filter_map(|call| self.scope.catalog.routine(call.oid)).any(|routine| {
-            let mut types =
-                routine.parameters.iter().map(|parameter| parameter.ty).chain([routine.result]);
-            types.any(|ty| ty.leaf().category() == Category::DateTime)
-                && !routine.settings.iter().any(|setting| setting.name == "TimeZone")
-        })
+    /// Whether the session would get the same results from the index's routines as the index did.
+    fn agrees_with(&mut self, table: &Table, index: &Index) -> bool {
+        let Scope { catalog, path, format } = self.scope;
+        let influence = SessionInfluence::on(catalog, table, index, path);
+        self.plan.index_formats = self.plan.index_formats | influence.formats;
+        !influence.finds_other_functions
+            && influence.formats.changed_in(format.settings()) == FormatSet::NONE
     }
 
     fn computed_indexes(&mut self, table: &'a Table, row: Vars) -> Result<Vec<ComputedIndex>> {

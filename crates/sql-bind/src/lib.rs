@@ -20,6 +20,7 @@ mod from;
 mod group;
 mod grouping_sets;
 mod index;
+mod index_inputs;
 mod inline;
 mod insert;
 mod join;
@@ -76,6 +77,7 @@ pub use collation::resolve_collation;
 pub use copy::{CopyFrom, has_default, plan_copy_from};
 pub use cursor::plan_cursor;
 pub use domain::{Reach, compile_domain_check, compile_guards};
+pub use index_inputs::index_inputs;
 pub use key_action::{ChildChange, plan_key_action};
 pub use partition::compile_bounds;
 pub use print::{

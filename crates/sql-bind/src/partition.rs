@@ -53,6 +53,7 @@ impl<'a> Binder<'a> {
         let mut node = binder.scan(&layout.model, alias, row)?;
         self.plan.var_count = binder.plan.var_count;
         self.plan.is_cacheable &= binder.plan.is_cacheable;
+        self.plan.index_formats = self.plan.index_formats | binder.plan.index_formats;
         self.spend(binder.size)?;
         if let Kind::Scan(scan) = &mut node.kind {
             scan.partitions = Some(PartitionScan::new(Arc::clone(&layout)));

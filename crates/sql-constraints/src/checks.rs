@@ -86,20 +86,32 @@ impl Enforcer<'_> {
     async fn validate_children(&mut self, link: &Link) -> Result<()> {
         let mut children = self.transaction.scan(Scan::all(&link.child, &link.child_columns()))?;
         while let Some(rows) = self.transaction.next(&mut children).await? {
-            let keys = rows.iter().map(|row| link.child_key(row));
-            let keys = Vec::from_iter(keys.filter(|key| link.key.needs_parent(key)));
-            let sought = |key: &Row| self.index_key(link, key).map(|key| indexed(link, &key));
-            let wanted = Vec::from_iter(keys.iter().map(sought));
-            let mut missing = BTreeSet::from_iter(wanted.iter().flatten().cloned());
-            self.remove_present(link, &mut missing, &children).await?;
-            let is_missing =
-                |key: &Option<Row>| key.as_ref().is_none_or(|key| missing.contains(key));
-            if let Some(place) = wanted.iter().position(is_missing) {
-                return Err(self.orphan_error(link, &keys[place]));
+            let rows = Vec::from_iter(rows.iter().map(Vec::as_slice));
+            if let Some(orphan) = self.find_orphans(link, rows, &children).await?.first() {
+                return Err(self.orphan_error(link, &link.child_key(orphan)));
             }
             yield_now().await;
         }
         Ok(())
+    }
+
+    /// The children that lack their parents at the moment of a scan.
+    pub(crate) async fn find_orphans<'r>(
+        &mut self,
+        link: &Link,
+        mut children: Vec<&'r [Value]>,
+        moment: &Cursor,
+    ) -> Result<Vec<&'r [Value]>> {
+        children.retain(|row| link.key.needs_parent(&link.child_key(row)));
+        let sought = |row: &&[Value]| {
+            self.index_key(link, &link.child_key(row)).map(|key| indexed(link, &key))
+        };
+        let wanted = Vec::from_iter(children.iter().map(sought));
+        let mut missing = BTreeSet::from_iter(wanted.iter().flatten().cloned());
+        self.remove_present(link, &mut missing, moment).await?;
+        let mut wanted = wanted.iter();
+        children.retain(|_| wanted.next().into_iter().flatten().all(|key| missing.contains(key)));
+        Ok(children)
     }
 
     /// Removes the keys that have a parent at the moment of the children's scan.

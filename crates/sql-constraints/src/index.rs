@@ -26,6 +26,7 @@ struct CompiledIndex {
 struct Runtimes {
     catalog: Arc<Catalog>,
     table: Table,
+    index: Index,
     idle: Mutex<Vec<Detached>>,
 }
 
@@ -50,6 +51,7 @@ pub fn compile_index(
     let runtimes = parts.iter().chain(&predicate).any(needs_catalog).then(|| Runtimes {
         catalog: Arc::new(catalog.clone()),
         table: table.clone(),
+        index: index.clone(),
         idle: Mutex::default(),
     });
     Ok(Arc::new(CompiledIndex { parts, predicate, label: labels.join(", "), runtimes }))
@@ -68,14 +70,14 @@ impl CompiledIndex {
 
 impl IndexProgram for CompiledIndex {
     fn key(&self, row: &[Value]) -> Result<Option<Row>> {
-        let Some(Runtimes { catalog, table, idle }) = &self.runtimes else {
+        let Some(Runtimes { catalog, table, index, idle }) = &self.runtimes else {
             // Every session must derive the same key, whatever its settings.
             let mut settings = FormatSettings::default();
             let mut evaluator = Evaluator::new(row, &[], &mut settings);
             return self.key_by(|expr| evaluator.immediate(expr));
         };
         let known = work::lock(idle).pop();
-        let mut runtime = known.unwrap_or_else(|| Detached::new(catalog, table));
+        let mut runtime = known.unwrap_or_else(|| Detached::for_index(catalog, table, index));
         let key = self.key_by(|expr| runtime.value(expr, row))?;
         let mut idle = work::lock(idle);
         if idle.len() < IDLE_RUNTIMES_MAX && runtime.is_small() {

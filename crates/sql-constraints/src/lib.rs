@@ -13,6 +13,7 @@ mod link;
 mod names;
 mod partitions;
 mod role_guard;
+mod table_check;
 mod triggers;
 
 pub use conversion::can_reference;
@@ -21,3 +22,4 @@ pub use expressions::Formula;
 pub use index::compile_index;
 pub use names::find_constraints;
 pub use role_guard::{InSession, RoleGuard};
+pub use table_check::{CheckScope, TableCheck};

@@ -41,6 +41,8 @@ pub struct Context<'a> {
     pub rules: Rules,
     /// The setting `default_statistics_target`.
     pub statistics_target: usize,
+    /// The memory that the definitions of permanent objects may take.
+    pub definition_bytes_max: usize,
     /// Whether the transaction can have other statements.
     pub is_in_block: bool,
     /// Random bytes, for a password.

@@ -16,9 +16,11 @@ mod database;
 mod drop;
 mod extension;
 mod header;
+mod limits;
 mod locale;
 mod maintenance;
 mod names;
+mod outdated_indexes;
 mod parameters;
 mod placement;
 mod planning;
@@ -54,7 +56,10 @@ pub async fn execute(ddl: &Ddl, mut context: Context<'_>) -> Result<String> {
     // DROP OWNED is among the statements on access.
     let may_regroup = matches!(ddl, Ddl::AlterRelation(_) | Ddl::Drop(_) | Ddl::Access(_));
     let before = context.transaction.catalog_before_regrouping().filter(|_| may_regroup);
+    let sizes = context.sizes_before(ddl);
     start(ddl, &mut context, &mut tag).await?;
+    sizes.map_or(Ok(()), |before| context.check_sizes(&before))?;
+    Box::pin(context.rebuild_outdated_indexes()).await?;
     if let Some(before) = before {
         Box::pin(context.transaction.log_regroupings(&before)).await?;
     }

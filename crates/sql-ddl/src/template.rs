@@ -11,9 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_sql_schema::{
-    Catalog, Database, Object, ObjectId, Part, Properties, SearchNumbers, StorageId, StoredObject,
-    oids, renumbered_value, stale_oids_warning,
+    Catalog, Database, Object, ObjectId, Part, Properties, StorageId, StoredObject, oids,
+    renumbered_value, stale_oids_warning,
 };
+use quorate_sql_store::Originals;
 use quorate_sql_store::transfer::CopySource;
 use quorate_sql_types::{Notice, Oid, Result, SqlState, Value, work};
 
@@ -26,6 +27,7 @@ const ATTEMPTS_MAX: usize = 16;
 struct Original {
     objects: Vec<Object>,
     rows: CopySource,
+    catalog: Arc<Catalog>,
 }
 
 impl Context<'_> {
@@ -62,15 +64,15 @@ impl Context<'_> {
         let storages = self.copy_storages(&mut original, &new_oid).await?;
         let warning = stale_oids_warning(&original.objects, &new_oid);
         self.notices.extend(warning.map(|text| Notice::warning(SqlState::WARNING, text)));
-        let search_numbers = SearchNumbers::new(&original.objects, &new_oid);
         let mut copies = Vec::new();
-        for mut object in original.objects {
+        for mut object in original.objects.iter().cloned() {
             object.renumber(&new_oid);
             object.relocate(&storages);
             copies.push(without_own_attributes(object, &new));
             work::yield_now().await;
         }
-        self.transaction.put_copies(copies, &search_numbers, &new_oid).await
+        let originals = Originals { objects: &original.objects, catalog: &original.catalog };
+        self.transaction.put_copies(copies, originals, &new_oid).await
     }
 
     async fn capture(&mut self, template: Oid) -> Result<Original> {
@@ -86,7 +88,11 @@ impl Context<'_> {
             self.transaction.confirm_catalog().await?;
             let before = std::mem::replace(&mut objects, contents(self.catalog(), template));
             if definitions(&before).eq(definitions(&objects)) {
-                return Ok(Original { objects, rows });
+                return Ok(Original {
+                    objects,
+                    rows,
+                    catalog: Arc::clone(self.transaction.catalog()),
+                });
             }
         }
         let name = self.header(template)?.name;
@@ -119,7 +125,7 @@ impl Context<'_> {
 
     async fn copy_storages(
         &mut self,
-        Original { objects, rows }: &mut Original,
+        Original { objects, rows, .. }: &mut Original,
         new_oid: &(dyn Fn(Oid) -> Oid + Sync),
     ) -> Result<BTreeMap<StorageId, StorageId>> {
         let convert: &(dyn Fn(&Value) -> Value + Sync) = &|value| renumbered_value(value, new_oid);

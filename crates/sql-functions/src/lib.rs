@@ -37,7 +37,7 @@ pub use extensions::{EXTENSIONS, Extension};
 pub use function::{Function, FunctionKind};
 pub use hosted::catalog::{CatalogFunction, Searched, Subject, TypeSize};
 pub use hosted::effect::{
-    AdvisoryAction, AdvisoryMode, Effect, Measure, SessionFunction, SlotAction,
+    AdvisoryAction, AdvisoryMode, CheckFunction, Effect, Measure, SessionFunction, SlotAction,
 };
 pub use hosted::inquiry::Inquiry;
 pub use hosted::monitoring::CounterScope;

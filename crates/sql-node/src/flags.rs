@@ -44,6 +44,13 @@ pub enum SqlCommand {
     /// any node of the URL, and neither skips nor repeats a line.
     #[command(verbatim_doc_comment)]
     Feed(Box<crate::FeedFlags>),
+    /// Check indexes, keys and stored values, while the cluster serves
+    ///
+    /// It names each damaged row, and what to do about it. It changes nothing.
+    ///
+    /// Exit status: 3 if it has found a problem, and 1 if it could not check everything.
+    #[command(verbatim_doc_comment)]
+    Check(Box<crate::CheckFlags>),
     /// List the nodes, with their state and size
     ///
     /// With --peer-address, or without a quorum, it lists their addresses, and which of them answer.

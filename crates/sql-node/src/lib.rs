@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod backups;
+mod check;
 mod cluster;
 mod console;
 mod descriptors;
@@ -23,6 +24,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 pub use crate::backups::flags::{BackupFlags, BackupKeyFlags, BackupsFlags, RestoreFlags};
+pub use crate::check::CheckFlags;
 use crate::cluster::peers;
 pub use crate::feed::FeedFlags;
 pub use crate::flags::{ListFlags, NodeFlags, NodesFlags, SqlCommand, parse_locale};
@@ -44,6 +46,7 @@ pub fn run(command: SqlCommand) -> ExitCode {
         SqlCommand::Shell(flags) => shell::run(&flags),
         SqlCommand::Rescue(flags) => shell::rescue::run(&flags),
         SqlCommand::Feed(flags) => feed::run(&flags),
+        SqlCommand::Check(flags) => check::run(&flags),
         SqlCommand::Nodes(flags) => lists::nodes(*flags),
         SqlCommand::Ranges(flags) => lists::query("ranges", &flags, RANGES),
         SqlCommand::Backup(flags) => backups::back_up(&flags),

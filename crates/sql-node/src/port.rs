@@ -199,7 +199,7 @@ fn limits(memory: usize, sessions_max: usize, descriptors: Descriptors) -> Limit
         common_bytes: memory / 8 * 3,
         files_max: descriptors.temporary_files_max,
     };
-    Limits { budget, cache_bytes: memory / 16 }
+    Limits { budget, cache_bytes: memory / 16, definition_bytes: memory / 2 }
 }
 
 async fn next_socket(listener: &Listener) -> io::Result<TcpStream> {

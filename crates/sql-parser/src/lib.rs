@@ -8,6 +8,7 @@ mod escape;
 mod fingerprint;
 mod grammar;
 mod lexer;
+mod mentions;
 pub mod plpgsql;
 mod tokens;
 pub mod utility;
@@ -18,6 +19,7 @@ use quorate_sql_types::Result;
 
 pub use ast::{Expr, Identifier, QualifiedName, Query, Sourced, TypeName};
 pub use fingerprint::{fingerprint, without_constants};
+pub use mentions::Mentions;
 pub use tokens::{Mark, Tokens};
 
 /// The greatest height of a syntax tree. A higher one fails with 54001.

@@ -4,6 +4,7 @@
 mod context;
 mod explain;
 pub mod expr;
+mod formats;
 mod leaf_use;
 mod optimize;
 mod plan;
@@ -14,6 +15,7 @@ pub mod tree;
 
 pub use context::PlanContext;
 pub use explain::{ExplainFormat, ExplainOptions, Explanation, Measured, Serialization};
+pub use formats::FormatSet;
 pub use leaf_use::LeafUse;
 pub use optimize::{can_push, optimize, too_complex};
 pub use plan::{

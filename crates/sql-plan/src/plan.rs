@@ -61,6 +61,8 @@ pub struct Plan {
     pub has_feed: bool,
     /// False if the meaning of a literal depends on the time or on settings.
     pub is_cacheable: bool,
+    /// The settings that decide which indexes it may use.
+    pub index_formats: crate::FormatSet,
     /// About how many bytes of memory it takes.
     pub size: usize,
     /// The estimated cost of one run, with all subqueries.

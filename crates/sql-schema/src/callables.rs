@@ -5,7 +5,7 @@ use std::sync::Arc;
 use immutable_chunkmap::map::MapS;
 use quorate_sql_types::{Oid, Result, Type, Typmod, quote_identifier};
 
-use crate::{Catalog, Object, Privileges, Routine, SearchPath, StoredSql, UserCast};
+use crate::{Catalog, Index, Object, Privileges, Routine, SearchPath, StoredSql, UserCast};
 
 /// The routines of one schema by their names. Each list ascends by OID.
 type Overloads = MapS<Arc<str>, Arc<[Arc<Routine>]>>;
@@ -152,6 +152,11 @@ impl Catalog {
     pub fn names_routine(&self, sql: &StoredSql) -> bool {
         let mut of_casts = sql.casts.iter().filter_map(|oid| self.cast(*oid)?.function);
         !sql.routines.is_empty() || of_casts.any(|oid| self.routine(oid).is_some())
+    }
+
+    /// The same for the expressions and the predicate of an index.
+    pub fn index_calls_routine(&self, index: &Index) -> bool {
+        index.stored_sql().any(|sql| self.names_routine(sql))
     }
 
     /// Checks that the user may call these routines. Every role may call a built-in function.

@@ -12,6 +12,7 @@ use crate::callables::Callables;
 use crate::partition::Layouts;
 use crate::references::Reference;
 use crate::rules::Directory;
+use crate::sizes::Sizes;
 use crate::{
     Database, ForeignKey, Object, ObjectId, Relation, Role, Schema, Sequence, Settings, Statistics,
 };
@@ -60,6 +61,7 @@ pub struct Catalog {
     statistics: MapS<StorageId, Statistics>,
     settings: Arc<Settings>,
     pub(crate) directory: OnceLock<Arc<Directory>>,
+    pub(crate) sizes: Sizes,
 }
 
 /// Where a session looks for names, in one version of the catalog.
@@ -472,6 +474,7 @@ impl Catalog {
     /// Adds or replaces an object. The changes of one commit can come in any order.
     pub fn put(&mut self, object: Object) {
         self.remove(object.id());
+        self.sizes.add(&object);
         for pair in needs_of(&object) {
             self.users.insert_cow(pair);
         }
@@ -511,6 +514,7 @@ impl Catalog {
     pub fn remove(&mut self, id: ObjectId) {
         if !matches!(id, ObjectId::Statistics(_)) {
             self.definitions_version = None;
+            self.sizes.remove(id);
         }
         match id {
             ObjectId::Oid(oid) => {

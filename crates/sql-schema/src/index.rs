@@ -42,7 +42,8 @@ pub struct Index {
     pub valid_from: ValidFrom,
     /// What writers do with it.
     pub state: IndexState,
-    /// Whether a plan may scan it: it is ready, and complete in the transaction's snapshot.
+    /// Whether a plan may scan it: it is ready, and complete in the transaction's snapshot. A ready index
+    /// is stored without this mark if a changed function has failed for some of its rows.
     pub is_readable: bool,
     /// It is not unique, but its definition says NULLS NOT DISTINCT. Only the catalog shows that.
     pub says_nulls_not_distinct: bool,
@@ -106,9 +107,14 @@ impl Index {
         self.kind == IndexKind::UniqueWithNulls || self.says_nulls_not_distinct
     }
 
-    /// Whether it is complete, and will stay.
+    /// Whether its build has ended, and it will stay.
     pub fn is_ready(&self) -> bool {
         self.state == IndexState::Ready
+    }
+
+    /// Whether writers must expect rows that have no entries.
+    pub fn may_lack_rows(&self) -> bool {
+        !self.is_ready() || (!self.is_readable && self.is_computed())
     }
 
     /// Whether it has an expression or a predicate.

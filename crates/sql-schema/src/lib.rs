@@ -13,6 +13,7 @@ mod domain;
 mod format;
 mod header;
 mod index;
+mod index_inputs;
 mod lock;
 mod object;
 mod operator_class;
@@ -30,6 +31,7 @@ mod rules;
 mod sample;
 mod search;
 mod search_numbers;
+mod sizes;
 mod storage;
 mod stored;
 mod table;
@@ -49,6 +51,7 @@ pub use domain::Domain;
 pub use format::StoredObject;
 pub use header::{Header, HeaderMut};
 pub use index::{Index, IndexColumn, IndexKind, IndexMethod, IndexState, KeyExpression, KeySource};
+pub use index_inputs::{IndexInputs, InputName};
 pub use lock::{
     AdvisoryCall, AdvisoryKey, AdvisoryLock, ColumnUse, RelationUse, RowLock, TableLock, Tenure,
     Wait,

@@ -55,6 +55,13 @@ impl Object {
             || self.oids().contains(&oids::CHECKPOINT)
     }
 
+    /// The format level that its newest function or extension needs. `None` if every release has them.
+    pub fn function_level(&self) -> Option<u32> {
+        let mut walk = Walk::new(&|oid| oid);
+        walk.object(&mut self.clone());
+        walk.function_level
+    }
+
     /// Walks a copy, so that reading and renumbering share all their code.
     pub(crate) fn references(&self) -> Vec<Reference> {
         let mut walk = Walk::new(&|oid| oid);
@@ -140,6 +147,8 @@ struct Walk<'a> {
     references: Vec<Reference>,
     has_new_type: bool,
     has_new_collation: bool,
+    /// The format level that the newest function or extension so far needs.
+    function_level: Option<u32>,
 }
 
 impl<'a> Walk<'a> {
@@ -150,6 +159,7 @@ impl<'a> Walk<'a> {
             references: Vec::new(),
             has_new_type: false,
             has_new_collation: false,
+            function_level: None,
         }
     }
 
@@ -474,9 +484,10 @@ impl<'a> Walk<'a> {
         #[rustfmt::skip]
         let StoredSql {
             bindings, types, literals, user_types, extensions, keys, collations, row_types,
-            routines, casts,
-            text: _, row: _, default_collation: _, function_level: _, key_names: _, routine_name: _,
+            routines, casts, function_level,
+            text: _, row: _, default_collation: _, key_names: _, routine_name: _,
         } = sql;
+        self.function_level = self.function_level.max(*function_level);
         for CollationBinding { id, name: _ } in collations {
             self.needs_collation(id);
         }

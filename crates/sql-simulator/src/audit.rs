@@ -1,51 +1,37 @@
-//! Compares indexes and pieces with their tables. It reads the storage directly, so no plan can avoid
-//! an index.
+//! Ends a simulation with the check that users run. That check computes entries with the code of writes,
+//! so this module also compares indexes with their tables through scans, as queries read them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_range_placement::Span;
-use quorate_range_txn::ScanOptions;
+use quorate_sql::{Login, Service, Session};
 use quorate_sql_constraints::compile_index;
 use quorate_sql_schema::{
     Index, IndexKind, IndexMethod, KeySpan, Privileges, Relation, RelationUse, Row, Scan, Storage,
     Table, TableLock, TermSpan, oids,
 };
-use quorate_sql_store::history::{piece_keys, pieces_span, rows_span};
 use quorate_sql_store::{Begun, Extent, Isolation, SqlTransaction, Store};
 use quorate_sql_types::inverted::Search;
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
+use quorate_sql_types::{Oid, Result, Value};
 
 use crate::league::NUMBERS;
 
-/// Panics at a difference, or at a duplicate in a unique index.
-pub(crate) async fn check_indexes(store: &Store) -> Result<()> {
+const CHECK: &str = "SELECT found.* FROM pg_class, quorate.check_table(oid) found \
+    WHERE relkind IN ('r', 'm') AND relpersistence <> 't' AND oid >= 16384";
+
+/// Panics at a finding in the first database, at a difference, or at a duplicate in a unique index.
+pub(crate) async fn check_indexes(service: &Arc<Service>) -> Result<()> {
+    let mut session = Session::open(service, Login::new("postgres")).await?;
+    let findings = Box::pin(session.query(CHECK)).await?.rows;
+    assert!(findings.is_empty(), "the check has found {findings:?}");
+    let store = service.store();
     for relation in store.catalog().all_relations() {
         let Relation::Table(table) = relation else { continue };
         let mut transaction = begin_reading(store, table.oid).await?;
         if let Some(table) = transaction.catalog().table(table.oid).cloned() {
             check_table(&mut transaction, &table).await?;
-            check_pieces(store, &table).await?;
         }
     }
-    Ok(())
-}
-
-/// Each piece must belong to exactly one row, and no row may lack one.
-async fn check_pieces(store: &Store, table: &Table) -> Result<()> {
-    let (rows, pieces) = (rows_span(table.storage), pieces_span(table.storage));
-    let both = Span { start: rows.start.clone(), end: pieces.end.clone() };
-    let all = store.node().transactions().scan(both, ScanOptions::default()).await;
-    let (mut expected, mut found) = (Vec::new(), Vec::new());
-    for row in all.map_err(|error| SqlError::new(SqlState::SYSTEM_ERROR, error.to_string()))? {
-        if rows.contains(&row.key) {
-            expected.extend(piece_keys(table.storage, &row.value)?);
-        } else if pieces.contains(&row.key) {
-            found.push(row.key);
-        }
-    }
-    expected.sort();
-    assert_eq!(found, expected, "the pieces of {} differ from its rows", table.name);
     Ok(())
 }
 

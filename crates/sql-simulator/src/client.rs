@@ -184,7 +184,7 @@ impl Client {
             Job::ReadGeneration => self.read_generation().await.map(drop),
             Job::RaiseGeneration => self.raise_generation().await,
             Job::Alter => self.alter().await,
-            Job::CheckIndexes => check_indexes(self.service.store()).await,
+            Job::CheckIndexes => check_indexes(&self.service).await,
             Job::CheckEvents => self.check_events().await,
             Job::FollowFeed => self.follow_feed().await,
             Job::CheckMirror => self.check_mirror().await,

@@ -112,7 +112,7 @@ impl Client {
         );
         let built = self.query(&create).await;
         self.query("RESET statement_timeout").await.and(built)?;
-        check_indexes(self.service.store()).await
+        check_indexes(&self.service).await
     }
 
     pub(crate) async fn check_league(&mut self) -> Result<()> {

@@ -14,7 +14,7 @@ use quorate_sql_resources::{Budget, FilesInMemory, TemporaryStorage};
 
 const BUDGET: Budget =
     Budget { sessions_max: 100, share_bytes: 384 << 10, common_bytes: 96 << 20, files_max: 1000 };
-const LIMITS: Limits = Limits { budget: BUDGET, cache_bytes: 1 << 20 };
+const LIMITS: Limits = Limits { budget: BUDGET, cache_bytes: 1 << 20, definition_bytes: 128 << 20 };
 
 pub(crate) type Checked<T = ()> = Result<T, Violation>;
 

@@ -30,13 +30,7 @@ pub fn pieces_span(storage: StorageId) -> Span {
     keys::pieces_in(storage)
 }
 
-/// The keys of the pieces to which a stored row refers.
-pub fn piece_keys(storage: StorageId, stored: &[u8]) -> Result<Vec<bytes::Bytes>> {
-    let references = large::references(stored)?.into_iter();
-    Ok(references.flat_map(|value| keys::Shelf::Rows(storage).keys(value)).collect())
-}
-
-/// Whether there are any.
+/// Whether a stored row refers to pieces.
 pub fn has_large_values(stored: &[u8]) -> bool {
     large::has_references(stored)
 }

@@ -27,7 +27,9 @@ impl Shared {
         if level == FormatLevel::LATEST || descriptor::encode(object, level).is_some() {
             return Ok(());
         }
-        self.require_level(FormatLevel::LATEST, "this kind of definition").await
+        let fits_level_2 = descriptor::encode(object, FormatLevel::TWO).is_some();
+        let needed = if fits_level_2 { FormatLevel::TWO } else { FormatLevel::THREE };
+        self.require_level(needed, "this kind of definition").await
     }
 }
 

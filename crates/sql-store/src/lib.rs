@@ -3,6 +3,7 @@
 
 mod advisory;
 mod change_log;
+mod check;
 mod errors;
 mod events;
 mod format;
@@ -35,6 +36,7 @@ mod upkeep;
 mod verify;
 
 pub use change_log::{LogEntry, LoggedChange, LoggedTruncation, MESSAGES, Regrouping};
+pub use check::{CheckRequest, CheckStep, Finding, Findings, Problem, StorageCheck};
 pub use events::{Cause, Event, EventKind, QueuedTrigger, Timing};
 pub use loaded::{PublishedRows, published_storages};
 pub use notifications::Notification;
@@ -47,7 +49,9 @@ pub use placement::{
 pub use quorate_range_placement::FormatLevel;
 pub use quorate_range_txn::Isolation;
 pub use routines::{DdlMark, StatementView};
-pub use rows::{LoneChange, LoneResult, LoneStatement, ParentKeys};
+pub use rows::{
+    LoneChange, LoneResult, LoneStatement, Originals, ParentKeys, SkippedRows, is_about_row,
+};
 pub use schema::{Claim, EarlyLocks, Needs};
 pub use sequences::Position;
 pub use services::{IndexProgram, PlainFormat, Services};

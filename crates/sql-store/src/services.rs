@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use quorate_sql_resources::Share;
-use quorate_sql_schema::{Catalog, Evaluator, Index, Row, SearchKind, SearchPath, Table};
+use quorate_sql_schema::{
+    Catalog, Evaluator, Index, IndexInputs, Row, SearchKind, SearchPath, Table,
+};
 use quorate_sql_types::{
     FormatContext, FormatSettings, Oid, Result, Type, UserTypes, Value, quote_identifier,
 };
@@ -14,6 +16,8 @@ pub struct Services {
     pub evaluator: Evaluator,
     /// Compiles the expressions and the predicate of an index.
     pub compiler: Compiler,
+    /// Finds the definitions that the routines of an index can reach.
+    pub index_inputs: fn(&Catalog, &Table, &Index) -> IndexInputs,
     /// The memory and files of transactions that belong to no session.
     pub share: Share,
     /// Further memory, for the samples of tables.

@@ -54,14 +54,10 @@ impl Environment {
             SessionFunction::AwaitBackup => self.await_backup().await?,
             SessionFunction::CancelBackup => self.cancel_backup().await?,
             SessionFunction::BlockingPids => self.blocking_sessions(process_id).await,
-            SessionFunction::ResetStatements if self.rights().is_superuser() => {
+            SessionFunction::ResetStatements => {
                 let pattern =
                     StatementKey { user: oid(0), database: oid(1), fingerprint: number(2) };
-                self.service.store.reset_statements(pattern).await;
-                Value::TimestampTz(self.service.now())
-            }
-            SessionFunction::ResetStatements => {
-                return Err(denied("to reset statistics", "SUPERUSER"));
+                self.reset_statements(pattern).await?
             }
             SessionFunction::CountLexemes => {
                 Box::pin(quorate_sql_routines::count_lexemes(
@@ -76,6 +72,9 @@ impl Environment {
                     &mut self.reader_on(storage)?,
                 ))
                 .await?
+            }
+            SessionFunction::Check(function) => {
+                Box::pin(self.run_check(function, arguments, storage)).await?
             }
             SessionFunction::EmitMessage => self.emit_message(arguments, storage).await?,
             SessionFunction::Slot(action) => self.slot_function(action, arguments).await?,
@@ -94,6 +93,14 @@ impl Environment {
             }
             SessionFunction::Size(measure) => self.size(measure, arguments).await?,
         })
+    }
+
+    async fn reset_statements(&mut self, pattern: StatementKey) -> Result<Value> {
+        if !self.rights().is_superuser() {
+            return Err(denied("to reset statistics", "SUPERUSER"));
+        }
+        self.service.store.reset_statements(pattern).await;
+        Ok(Value::TimestampTz(self.service.now()))
     }
 
     async fn advisory(

@@ -64,6 +64,8 @@ pub struct Limits {
     pub budget: Budget,
     /// Further memory, for the statements that sessions share. The samples of tables get as much.
     pub cache_bytes: usize,
+    /// Further memory, for the definitions of permanent objects.
+    pub definition_bytes: usize,
 }
 
 /// What a login is checked against.
@@ -124,7 +126,8 @@ impl Service {
         tables.extend(crate::backups::descriptors());
         let account = Account::new(limits.budget, platform.temporary_storage());
         let (evaluator, compiler, share) = (load_program, compile_index, account.open_share());
-        let services = Services { evaluator, compiler, share, sample_bytes: limits.cache_bytes };
+        let (index_inputs, sample_bytes) = (quorate_sql_bind::index_inputs, limits.cache_bytes);
+        let services = Services { evaluator, compiler, index_inputs, share, sample_bytes };
         let store = Store::start(node, tables, services);
         let service = Arc::new(Self {
             feeds: Feeds::new(store.clone(), account.open_share()),

@@ -233,6 +233,7 @@ async fn follow_the_bank(kind: Faults) {
     let copied = Vec::from_iter(balances.values().map(i64::to_string));
     assert_eq!(copied, rows(session, "SELECT balance FROM accounts ORDER BY id").await);
     assert_eq!(rows(session, "TABLE closed").await, [read.get().to_string()]);
+    crate::check::find_nothing(&cluster, 0).await;
     println!("{} transfers", read.get());
 }
 

@@ -97,6 +97,7 @@ async fn schema_and_rows_outlast_all_nodes() {
     let session = &mut cluster.connect(2).await;
     assert_eq!(code(session.query("INSERT INTO t VALUES (2, 0)").await), "23505");
     assert_eq!(rows(session, "TABLE v").await, ["7"]);
+    crate::check::find_nothing(&cluster, 0).await;
 }
 
 #[tokio::test]

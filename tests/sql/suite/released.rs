@@ -142,6 +142,7 @@ async fn three_nodes_that_were_killed_go_on(release: Release) {
     start_nodes(&mut cluster).await;
     check_written(&cluster.nodes[1]).await;
     check_slot(&cluster.nodes[0]).await;
+    crate::check::find_nothing(&cluster, 0).await;
     // A repair from the other nodes would hide a file that this build cannot read.
     for node in &cluster.nodes {
         assert_eq!(node.metric("damaged").await, 0);

@@ -363,3 +363,24 @@ async fn updates_of_wide_rows_through_one_index_do_not_deadlock() {
     rows(second, "SELECT pg_advisory_unlock(1)").await;
     assert_eq!(code(first.answer().await), "ok");
 }
+
+#[tokio::test]
+async fn definitions_have_limits_and_one_session_leaves_room_for_others() {
+    let cluster = start(1, &["--memory=128MiB"]).await;
+    let (greedy, other) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
+    let fill = |kind: &str, ending: &str| {
+        format!(
+            "DO $$ BEGIN FOR n IN 1..99 LOOP EXECUTE format('CREATE {kind} VIEW v%s AS SELECT %s', n, \
+             (SELECT string_agg('1 AS c' || c, ',') FROM generate_series(1, 1600) c)); {ending} END LOOP; END $$"
+        )
+    };
+    // Uncommitted definitions count for their session, and committed ones for the node.
+    assert_eq!(code(greedy.query(&fill("", "")).await), "53200");
+    assert_eq!(code(greedy.query(&fill("TEMPORARY", "COMMIT;")).await), "54000");
+    assert_eq!(code(other.query("CREATE TEMPORARY TABLE t (); CREATE TABLE u ()").await), "ok");
+    rows(greedy, "DISCARD TEMP").await;
+    assert_eq!(code(greedy.query(&fill("", "COMMIT;")).await), "54000");
+    let usual =
+        "CREATE TEMPORARY TABLE more (); TRUNCATE u; INSERT INTO u DEFAULT VALUES; DROP VIEW v1";
+    assert_eq!(code(other.query(usual).await), "ok");
+}

@@ -185,6 +185,7 @@ async fn pgbench_keeps_its_balances_through_kills_and_splits() {
             assert!(pgbench(node.port, &format!("-t 25 -b {script} -M {mode}")).await == 100.0);
         }
     }
+    crate::check::find_nothing(&cluster, 0).await;
 }
 
 /// Starts splits, then kills a node under load, and starts it again.

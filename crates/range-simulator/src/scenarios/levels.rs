@@ -35,8 +35,8 @@ impl Scene {
         self.restart_as(&[N1, N2], Program::New)?;
         self.lead(SYSTEM, N1)?;
         self.restart_as(&[N3], Program::New)?;
-        self.run_until("all nodes require level 2", 1, |world| {
-            world.running().all(|node| node.required_level() == FormatLevel::TWO)
+        self.run_until("all nodes require the new level", 1, |world| {
+            world.running().all(|node| node.required_level() == FormatLevel::LATEST)
         })
     }
 }
@@ -61,7 +61,7 @@ fn a_replica_that_misses_the_switch_gets_it_with_a_snapshot() -> Checked {
     let (mut scene, _) = Scene::halves(with_old_program(small_log()), 0)?;
     scene.prepare_rise()?;
     scene.stall(N3, quorate_range_cluster::Lane::Log, LONG);
-    scene.run_until("the level rises", 1, |world| world.roster().level == FormatLevel::TWO)?;
+    scene.run_until("the level rises", 1, |world| world.roster().level == FormatLevel::LATEST)?;
     scene.kill(N3);
     scene.run_until("all ranges switch", 10, |world| !world.is_rising())?;
     scene.churn()?;
@@ -79,6 +79,6 @@ fn a_recovery_completes_a_rise_that_may_have_happened() -> Checked {
     scene.restart_as(&[N3], Program::Holding)?;
     assert_eq!(scene.roster().level, FormatLevel::ONE);
     scene.force_recovery()?;
-    assert_eq!(scene.roster().level, FormatLevel::TWO);
+    assert_eq!(scene.roster().level, FormatLevel::LATEST);
     scene.finish()
 }

@@ -21,6 +21,8 @@ pub(super) struct Contents {
     /// All that the objects have or name.
     pub(super) oids: BTreeSet<Oid>,
     pub(super) storages: BTreeSet<StorageId>,
+    /// The whole catalog of the backup.
+    pub(super) source: Catalog,
     /// Present for one table.
     pub(super) graft: Option<Graft>,
 }
@@ -50,8 +52,17 @@ impl Contents {
             (None, None) => "the cluster".into(),
         };
         let is_cluster = database.is_none();
-        let mut contents =
-            Self { subject, is_cluster, objects, role_settings: Vec::new(), oids, storages, graft };
+        let role_settings = Vec::new();
+        let mut contents = Self {
+            subject,
+            is_cluster,
+            objects,
+            role_settings,
+            oids,
+            storages,
+            source: source.clone(),
+            graft,
+        };
         if let Some(database) = database {
             contents.add_roles(&source, database);
         }

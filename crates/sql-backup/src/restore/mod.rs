@@ -19,9 +19,10 @@ use std::collections::BTreeMap;
 
 use quorate_range_placement::Timestamp;
 use quorate_sql::{Completion, RestoreRequest};
-use quorate_sql_schema::{Object, SearchNumbers, oids};
+use quorate_sql_schema::{Object, TableLock, Wait, oids};
 use quorate_sql_store::{Isolation, transfer};
-use quorate_sql_types::Notice;
+use quorate_sql_store::{Originals, SqlTransaction};
+use quorate_sql_types::{Notice, SqlState};
 
 use self::contents::Contents;
 use self::load::Loader;
@@ -150,6 +151,26 @@ async fn reserve(job: &Job, contents: &Contents) -> Result<Numbering> {
     Ok(numbering)
 }
 
+/// The database can have other functions than the backup, and a restored function can hide one of them.
+async fn rebuild_outdated_indexes(
+    transaction: &mut SqlTransaction,
+    warnings: &mut Vec<Notice>,
+) -> Result {
+    for oid in transaction.take_outdated_indexes() {
+        let Some(index) = transaction.catalog().relation(oid).cloned() else { continue };
+        let table = index.address().object;
+        transaction.lock_object(table, TableLock::AccessExclusive, Wait::Block).await?;
+        transaction.remove_unfinished_indexes(table).await?;
+        if let Some(skipped) = transaction.rebuild_outdated_index(oid).await? {
+            let (name, error) = (index.name(), &skipped.error.message);
+            let text =
+                format!("queries cannot use index \"{name}\": it fails for some rows: {error}");
+            warnings.push(Notice::warning(SqlState::WARNING, text));
+        }
+    }
+    Ok(())
+}
+
 /// Plans again, since the cluster may have changed during the load.
 async fn publish(
     job: &Job,
@@ -177,8 +198,9 @@ async fn publish(
     let plan = Plan::new(contents, numbering, transaction.catalog(), &transaction.roster())?;
     *warnings = plan.warnings;
     plan.removed.into_iter().for_each(|oid| transaction.remove(oid));
-    let search_numbers = SearchNumbers::new(&contents.objects, &|oid| numbering.oid(oid));
-    transaction.put_copies(plan.objects, &search_numbers, &|oid| numbering.oid(oid)).await?;
+    let originals = Originals { objects: &contents.objects, catalog: &contents.source };
+    transaction.put_copies(plan.objects, originals, &|oid| numbering.oid(oid)).await?;
+    rebuild_outdated_indexes(&mut transaction, warnings).await?;
     // That can take long, and meanwhile jobs must report to the ledger.
     let mut ledger = Ledger::lock(transaction.for_ledger()).await?;
     if ledger.job(job.started)?.staged.take().is_none() {

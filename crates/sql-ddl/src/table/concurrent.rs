@@ -89,6 +89,7 @@ impl Context<'_> {
         for own in &mut whole.indexes {
             if own.oid == index.oid {
                 (own.storage, own.valid_from) = (storage, ValidFrom::Commit);
+                own.is_readable = true;
             } else if own.oid == twin {
                 (own.storage, own.state) = (index.storage, IndexState::Dropping);
             }

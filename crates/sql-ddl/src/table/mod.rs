@@ -19,6 +19,7 @@ mod rows;
 mod source;
 mod statistics;
 
+pub(crate) use self::rows::of_build;
 use std::sync::Arc;
 
 pub(crate) use column::{
@@ -115,6 +116,7 @@ impl Editor<'_, '_> {
     pub(crate) fn save(&mut self) -> Arc<Table> {
         let table = Arc::new(self.table.clone());
         self.context.transaction.put(Object::Table(table.clone()));
+        self.context.transaction.note_index_builds(&table);
         table
     }
 }

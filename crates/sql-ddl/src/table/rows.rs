@@ -22,6 +22,7 @@ impl Editor<'_, '_> {
         self.table.valid_from = ValidFrom::Commit;
         for index in &mut self.table.indexes {
             index.valid_from = ValidFrom::Always;
+            index.is_readable |= index.is_ready();
             index.storage = if index.is_primary() {
                 self.table.storage
             } else {
@@ -142,6 +143,7 @@ impl Editor<'_, '_> {
     pub(crate) async fn build_index(&mut self, place: usize) -> Result<()> {
         let index = &mut self.table.indexes[place];
         index.storage = self.context.transaction.new_storage().await?;
+        index.is_readable |= index.is_ready();
         if self.contents == Contents::Empty || self.context.transaction.is_rehearsal() {
             self.save();
             return Ok(());
@@ -228,7 +230,7 @@ impl Editor<'_, '_> {
 }
 
 /// Rewords a duplicate among stored rows.
-pub(super) fn of_build(mut error: SqlError) -> SqlError {
+pub(crate) fn of_build(mut error: SqlError) -> SqlError {
     if error.code == SqlState::UNIQUE_VIOLATION
         && let Some(index) = &error.constraint
     {

@@ -1,4 +1,5 @@
-//! Enums. Rows hold the keys of labels, so no change of an enum locks or rewrites a table.
+//! Enums. Rows hold the keys of labels, so no change of an enum rewrites a table. Only an index whose
+//! function can see the labels is rebuilt.
 
 use std::collections::BTreeSet;
 

@@ -15,6 +15,7 @@ macro_rules! extensions {
 }
 
 extensions! {
+    amcheck,
     btree_gin,
     btree_gist,
     citext,

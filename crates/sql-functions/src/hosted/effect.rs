@@ -34,6 +34,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     session("quorate.restore_table", SessionFunction::RestoreTable).since_level(2),
     session("quorate.await_backup", SessionFunction::AwaitBackup).since_level(2),
     session("quorate.cancel_backup", SessionFunction::CancelBackup).since_level(2),
+    session("quorate.check_table", SessionFunction::Check(CheckFunction::Table)).since_level(3),
     session("quorate.current_position", SessionFunction::CurrentPosition),
     session("pg_create_logical_replication_slot", SessionFunction::Slot(SlotAction::Create)),
     session("pg_drop_replication_slot", SessionFunction::Slot(SlotAction::Drop)),
@@ -143,6 +144,8 @@ pub enum SessionFunction {
     AwaitBackup,
     /// `quorate.cancel_backup`
     CancelBackup,
+    /// Checks stored data.
+    Check(CheckFunction),
     /// `quorate.current_position`
     CurrentPosition,
     /// `pg_stat_statements_reset`
@@ -153,6 +156,19 @@ pub enum SessionFunction {
     Size(Measure),
     /// Ends the sessions of a database, for DROP DATABASE with FORCE. SQL cannot call it.
     TerminateSessions,
+}
+
+/// What a function checks. Those with rows return them as an array.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckFunction {
+    /// `quorate.check_table`
+    Table,
+    /// `verify_heapam`
+    Rows,
+    /// `bt_index_check`, `bt_index_parent_check`
+    Btree,
+    /// `gin_index_check`
+    Gin,
 }
 
 /// What a function does with an advisory lock.

@@ -85,6 +85,8 @@ const OWN: &[&str] = &[
      NULL NULL NULL NULL NULL true false",
     "quorate.await_backup;;int8;fv!;0;0",
     "quorate.cancel_backup;;bool;fv!;0;0",
+    "quorate.check_table;regclass;record;sv!;0;0;relation;;\
+     table_name:25 problem:25 object_name:25 row_condition:25 detail:25 remedy:25",
     "quorate.current_position;;int8;fv!;0;0",
     "quorate.feed;text int8 int8 text bool interval;record;sv;6;0;\
      tables after until filter initial progress;NULL NULL NULL NULL NULL NULL;\

@@ -102,11 +102,13 @@ impl Function {
         self.reads_search_objects
     }
 
-    /// Present if one of its arguments is a query, which the session must run.
+    /// Present if the session must run a statement for it, such as a query among its arguments.
     pub fn query_runner(&self) -> Option<SessionFunction> {
         match self.definition.body {
             Body::Effect(Effect::Session(
-                function @ (SessionFunction::CountLexemes | SessionFunction::RewriteSearch),
+                function @ (SessionFunction::CountLexemes
+                | SessionFunction::RewriteSearch
+                | SessionFunction::Check(_)),
             )) => Some(function),
             _ => None,
         }

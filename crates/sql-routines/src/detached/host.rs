@@ -20,6 +20,12 @@ use crate::Runtime;
 const SESSION: &str = "the state of the session";
 
 impl Detached {
+    /// The object that a value of a type such as `regtype` means.
+    fn object_behind(&self, ty: Type, oid: Oid) -> Oid {
+        let named_type = || self.catalog.type_with_oid(self.present().path.database, oid);
+        (ty == Type::REGTYPE).then(named_type).flatten().and_then(Type::definition).unwrap_or(oid)
+    }
+
     fn viewer(&self) -> Viewer<'_> {
         Viewer {
             catalog: &self.catalog,
@@ -36,6 +42,7 @@ impl FormatContext for Detached {
     }
 
     fn object_name(&self, ty: Type, oid: Oid) -> Option<String> {
+        self.check_followed(self.object_behind(ty, oid)).ok()?;
         self.viewer().object_name(ty, oid)
     }
 
@@ -43,7 +50,8 @@ impl FormatContext for Detached {
         if ty == Type::REGCLASS {
             return Err(refusal("a relation"));
         }
-        self.viewer().object_oid(ty, name)
+        let oid = self.viewer().object_oid(ty, name)?;
+        self.check_followed(self.object_behind(ty, oid)).map(|()| oid)
     }
 
     fn user_types(&self) -> Option<&dyn UserTypes> {

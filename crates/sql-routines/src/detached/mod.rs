@@ -9,14 +9,15 @@ mod runtime;
 mod settings;
 mod storage;
 
+use std::collections::BTreeSet;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
 
 use quorate_sql_exec::{Context, SequenceValues, evaluate};
 use quorate_sql_plan::expr::Expr;
 use quorate_sql_resources::{Account, Budget, FilesInMemory, Share};
-use quorate_sql_schema::{Catalog, Pending, Routine, Table};
+use quorate_sql_schema::{Catalog, Index, Pending, Routine, Table, oids};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, stack, work};
 
 use self::settings::Settings;
@@ -38,6 +39,8 @@ const STEPS_PER_YIELD: usize = 5_000;
 /// The surroundings of the routines in one table's index.
 pub struct Detached {
     catalog: Arc<Catalog>,
+    /// The objects whose changes rebuild the index. `None` if no result is stored.
+    followed: Option<BTreeSet<Oid>>,
     /// The table's. SECURITY DEFINER does not change it.
     owner: Oid,
     /// All combinations so far. The place of each is its scope's version.
@@ -50,7 +53,7 @@ pub struct Detached {
     share: Share,
     sequences: SequenceValues,
     /// It ends the evaluation, even if a built-in function has ignored it.
-    refusal: Option<SqlError>,
+    refusal: OnceLock<SqlError>,
 }
 
 impl Detached {
@@ -64,6 +67,7 @@ impl Detached {
         };
         Self {
             catalog: Arc::clone(catalog),
+            followed: None,
             owner: table.owner,
             known_settings: vec![Settings::fixed(catalog, table)],
             calls: Vec::new(),
@@ -71,8 +75,15 @@ impl Detached {
             plan_bytes: 0,
             share: Account::new(budget, Arc::new(FilesInMemory)).open_share(),
             sequences: SequenceValues::default(),
-            refusal: None,
+            refusal: OnceLock::new(),
         }
+    }
+
+    /// The same for stored keys. A routine can then use only the objects that the index follows.
+    pub fn for_index(catalog: &Arc<Catalog>, table: &Table, index: &Index) -> Self {
+        let inputs = || quorate_sql_bind::index_inputs(catalog, table, index).objects.into_keys();
+        let followed = catalog.index_calls_routine(index).then(|| inputs().collect());
+        Self { followed, ..Self::new(catalog, table) }
     }
 
     /// The value of an expression on a row. Only a checkpoint can end an endless loop.
@@ -91,8 +102,19 @@ impl Detached {
             && self.known_settings.len() <= KEPT_SETTINGS_MAX
     }
 
-    fn insist(&mut self, refusal: SqlError) -> SqlError {
-        self.refusal.get_or_insert(refusal).clone()
+    fn insist(&self, refusal: SqlError) -> SqlError {
+        self.refusal.get_or_init(|| refusal).clone()
+    }
+
+    /// A name or an OID in a row can lead to any object. Its next change would leave the index stale.
+    fn check_followed(&self, object: Oid) -> Result<()> {
+        let is_followed = self.followed.as_ref().is_none_or(|followed| followed.contains(&object));
+        let header = || self.catalog.header(object).filter(|_| object >= oids::FIRST_FREE);
+        let Some(header) = (!is_followed).then(header).flatten() else { return Ok(()) };
+        Err(self.insist(refusal(&format!("the object \"{}\"", header.name)).with_hint(
+            "The index would not notice its changes. Name it in the function's body, or add its \
+             schema to the function's SET search_path clause.",
+        )))
     }
 
     fn settings_place(&self) -> usize {

@@ -56,6 +56,7 @@ impl Detached {
             return Err(refusal("a relation"));
         }
         self.catalog.check_execute(self.owner, &plan.routines)?;
+        plan.routines.iter().try_for_each(|routine| self.check_followed(*routine))?;
         self.plan_bytes += plan.size;
         *work::lock(latest) = Some(Planned { scope_version, plan: Arc::clone(&plan) });
         Ok(plan)
@@ -65,7 +66,8 @@ impl Detached {
 /// Whether a session might not have had this error. A handler would hide that, and the index would
 /// get another value than a query computes.
 fn comes_from_detachment(error: &SqlError) -> bool {
-    const CODES: [SqlState; 5] = [
+    const CODES: [SqlState; 6] = [
+        SqlState::INVALID_SCHEMA_NAME,
         SqlState::FEATURE_NOT_SUPPORTED,
         SqlState::UNDEFINED_TABLE,
         SqlState::INSUFFICIENT_PRIVILEGE,

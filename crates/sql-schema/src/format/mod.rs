@@ -38,6 +38,11 @@ impl StoredObject {
         self.0.encode_to_vec()
     }
 
+    /// The length of that encoding.
+    pub fn tagged_length(&self) -> usize {
+        self.0.encoded_len()
+    }
+
     /// Decodes protobuf. A missing field gets its default. `None` if the bytes are malformed.
     pub fn from_tagged(bytes: &[u8]) -> Option<Self> {
         Message::decode(bytes).ok().map(Self)

@@ -12,7 +12,8 @@ impl Walk<'_> {
             name: _, locale: _, is_template: _, refuses_connections: _, connection_limit: _,
         } = database;
         self.renumber([oid, owner]);
-        for Extension { oid, name: _, schema, since_level: _ } in extensions {
+        for Extension { oid, name: _, schema, since_level } in extensions {
+            self.function_level = self.function_level.max(*since_level);
             self.renumber([&mut *oid]);
             self.at.part = Part::Extension(*oid);
             self.needs_object(schema, Normal);

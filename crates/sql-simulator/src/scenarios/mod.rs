@@ -4,6 +4,7 @@ mod backups;
 mod banned_readers;
 mod connection_limits;
 mod costs;
+mod damage;
 mod ddl_shortcuts;
 mod feeds;
 mod hot_rows;

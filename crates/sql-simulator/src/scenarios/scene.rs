@@ -45,8 +45,8 @@ pub(super) fn play(configure: impl FnOnce(&mut Config), story: impl FnOnce(&mut 
             }
             story(&mut scene);
             scene.idle.clear();
-            let store = scene.services.on(NodeNumber(1)).store().clone();
-            scene.call(async move { check_indexes(&store).await.unwrap() });
+            let service = scene.services.on(NodeNumber(1));
+            scene.call(async move { check_indexes(&service).await.unwrap() });
             Ok(())
         });
     assert_eq!(report.violation, None);

@@ -17,6 +17,9 @@ pub(crate) fn encode(object: &Object, level: FormatLevel) -> Option<Bytes> {
     if level == FormatLevel::ONE {
         return record::encode_without_loss(&stored).filter(|_| !object.would_mislead_level_1());
     }
+    if level < FormatLevel::LATEST && object.function_level() > Some(level.number().into()) {
+        return None;
+    }
     Some([vec![level.number()], stored.to_tagged()].concat().into())
 }
 

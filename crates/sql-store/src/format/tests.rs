@@ -333,6 +333,18 @@ fn tagged_descriptors_keep_their_bytes() {
 }
 
 #[test]
+fn only_level_3_stores_its_extensions() {
+    let (name, since_level) = ("amcheck".into(), Some(3));
+    let extensions = vec![quorate_sql_schema::Extension { oid: 7, name, schema: 8, since_level }];
+    let database = quorate_sql_schema::Database { oid: 5, extensions, ..Default::default() };
+    let database = Object::Database(database.into());
+    assert_eq!(descriptor::encode(&database, FormatLevel::TWO), None);
+    let stored = encode_at(FormatLevel::THREE, &database);
+    assert_eq!(format!("{stored:x}"), "030a130805220f08071207616d636865636b18082003");
+    assert_eq!(descriptor::decode(&stored).unwrap().function_level(), Some(3));
+}
+
+#[test]
 fn every_variant_of_a_descriptor_survives_both_levels() {
     let mut objects = objects();
     let mut samples = format_samples::Samples::default();
@@ -356,8 +368,8 @@ fn every_variant_of_a_descriptor_survives_both_levels() {
 fn a_tagged_descriptor_may_lack_fields_but_not_have_a_later_level() {
     let only_a_name = descriptor::decode(b"\x02\x12\x03\x12\x01r").unwrap();
     assert!(matches!(only_a_name, Object::Role(role) if role.name == "r" && !role.is_superuser));
-    let later = descriptor::decode(b"\x03\x12\x03\x12\x01r").unwrap_err();
-    assert_eq!(later.message, "data of format 3 is not supported");
+    let later = descriptor::decode(b"\x04\x12\x03\x12\x01r").unwrap_err();
+    assert_eq!(later.message, "data of format 4 is not supported");
     for damaged in [&b""[..], b"\0", b"\x02", b"\x02\xfa\x07\0", b"\x02\x12\x03\x12"] {
         assert_eq!(descriptor::decode(damaged).unwrap_err().code.to_string(), "XX001");
     }

@@ -14,7 +14,7 @@ use quorate_sql_schema::{Index, Row, Scan, Table, TableLock};
 use quorate_sql_types::Result;
 use quorate_sql_types::work::yield_now;
 
-use super::build::RowKeys;
+use super::build::{FailingRows, Failures, RowKeys};
 use super::bulk::Sorter;
 use super::edits::Edits;
 use super::indexer::Indexer;
@@ -46,13 +46,19 @@ impl SqlTransaction {
             return self.fill_all_rows(table, &indexer).await;
         }
         let (mut scan, mut sorter) = (self.scan_inputs(table, &indexer)?, Sorter::default());
-        let mut finished_rows = 0;
+        let (mut finished_rows, failures) = (0, &mut Failures::new(FailingRows::Refuse));
         while let Some(page) = self.next_rows(&mut scan).await? {
             self.report_rows(finished_rows);
             finished_rows += page.len() as u64;
             let mut rows = &page[..];
             while !rows.is_empty() {
-                indexer.sort_entries(&mut rows, RowKeys::Kept, &mut sorter, &self.share)?;
+                indexer.sort_entries(
+                    &mut rows,
+                    RowKeys::Kept,
+                    &mut sorter,
+                    failures,
+                    &self.share,
+                )?;
                 if sorter.is_full() {
                     self.load_entries(&indexer, take(&mut sorter)).await?;
                 }

@@ -7,7 +7,7 @@ use quorate_sql_schema::{Index, IndexState, Row, RowChange, Table};
 use quorate_sql_types::{LargeRef, Result, SqlError, SqlState, Value, work};
 
 use super::Removal;
-use super::indexer::{Entries, Indexer};
+use super::indexer::{Entries, Indexer, is_about_row};
 use crate::format::keys::Shelf;
 use crate::format::large::{self, INLINE_BYTES_MAX, Naming};
 use crate::format::row::{Handle, Header, Reviser, RowId, encode_entry, encode_row};
@@ -42,8 +42,8 @@ pub(super) enum Need<'a> {
     Nothing,
     /// The strongest lock. A unique key becomes free, and a transaction that wants it must wait.
     Lock,
-    /// The same, and the entry must belong to this row. In an unfinished index, a duplicate of the
-    /// row may have it.
+    /// The same, and the entry must belong to this row. In an index that lacks rows, a duplicate of
+    /// the row may have it.
     Ownership(RowId),
     /// The key must be free, because a row takes these values in this index.
     Vacancy(&'a Index, Row),
@@ -132,8 +132,8 @@ impl<'a> Edits<'a> {
             let index = indexer.index;
             let (mut before, mut after) =
                 (old_entries(indexer, old, &old_key)?, new_entries(indexer, new, &key)?);
-            // An unfinished index may lack the old entries, so it gets all new ones.
-            if index.is_ready() {
+            // An index that may lack the old entries gets all new ones.
+            if !index.may_lack_rows() {
                 let kept = Vec::from_iter(
                     after.keys.extract_if(.., |key| before.keys.binary_search(key).is_ok()),
                 );
@@ -175,7 +175,7 @@ impl<'a> Edits<'a> {
                     self.freed.extend(keys::guards(self.table, index, values));
                     Need::Nothing
                 }
-                Some(_) if index.is_ready() => Need::Lock,
+                Some(_) if !index.may_lack_rows() => Need::Lock,
                 Some(_) => Need::Ownership(id),
             };
             self.push_edit(Edit { key, value: None, need, is_in_new_index: !index.is_readable });
@@ -249,13 +249,17 @@ fn new_entries(indexer: &Indexer<'_>, row: &[Value], key: &[u8]) -> Result<Entri
     }
 }
 
-/// A row that an unfinished index cannot take has no entry there, and can still be changed.
+/// A row that an index has left out has no entry there, and can still be changed.
 fn old_entries(indexer: &Indexer<'_>, row: &[Value], key: &[u8]) -> Result<Entries> {
     let entries = indexer.entries(row, key);
-    if indexer.index.is_ready() {
+    if !indexer.index.may_lack_rows() {
         return entries;
     }
-    let mut entries = entries.unwrap_or_default();
+    let is_left_out = |error: &SqlError| !indexer.index.is_ready() || is_about_row(error);
+    let mut entries = match entries {
+        Err(error) if is_left_out(&error) => Entries::default(),
+        entries => entries?,
+    };
     entries.keys.retain(|key| key.len() <= KEY_BYTES_MAX);
     Ok(entries)
 }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_sql_schema::{Catalog, Index, IndexMethod, Row, StorageId, Table};
 use quorate_sql_types::inverted::Term;
-use quorate_sql_types::{Result, Value};
+use quorate_sql_types::{Result, SqlError, Value};
 
+use super::edits::check_key;
 use crate::IndexProgram;
 use crate::format::keys;
 use crate::store::Shared;
@@ -109,6 +110,12 @@ impl Indexer<'_> {
         })
     }
 
+    /// Like `entries`, but fails if a key is too large.
+    pub(crate) fn storable_entries(&self, row: &[Value], row_key: &[u8]) -> Result<Entries> {
+        let entries = self.entries(row, row_key)?;
+        entries.keys.iter().try_for_each(|key| check_key(self.index, key)).map(|()| entries)
+    }
+
     pub(crate) fn entries(&self, row: &[Value], row_key: &[u8]) -> Result<Entries> {
         let (index, Some(values)) = (self.index, self.values(row)?) else {
             return Ok(Entries::default());
@@ -123,4 +130,10 @@ impl Indexer<'_> {
         };
         Ok(Entries { keys, unique: keys::is_unique(index, &values).then_some(values) })
     }
+}
+
+/// Whether an index's expression would fail in the same way for this row at any time, on any node.
+pub fn is_about_row(error: &SqlError) -> bool {
+    const OF_RESOURCES: [&str; 4] = ["53", "54001", "57", "58"];
+    error.is_raised || !OF_RESOURCES.iter().any(|start| error.code.as_str().starts_with(start))
 }

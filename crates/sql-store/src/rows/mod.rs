@@ -26,9 +26,12 @@ mod write;
 use std::any::Any;
 use std::sync::Arc;
 
+pub(crate) use build::FailingRows;
+pub use build::SkippedRows;
 pub(crate) use bulk::{Bulk, Item};
 pub use forecast::ParentKeys;
 pub(crate) use held::HeldRows;
+pub use indexer::is_about_row;
 pub(crate) use indexer::{Indexer, Programs};
 pub(crate) use lock::LockedRows;
 pub(crate) use lone::ChangeRecipe;
@@ -42,6 +45,8 @@ use quorate_sql_types::{LargeRef, Oid, Result, SqlError, Value};
 pub(crate) use reader::PushedReader;
 #[cfg(test)]
 pub(crate) use reader::Recipe;
+pub use renumber::Originals;
+pub(crate) use scan::cursor_of;
 pub(crate) use skip::Contest;
 pub(crate) use write::Removal;
 

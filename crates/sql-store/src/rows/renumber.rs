@@ -4,18 +4,27 @@
 
 use std::sync::Arc;
 
-use quorate_sql_schema::{Object, Scan, SearchNumbers, Storage, Table};
+use quorate_sql_schema::{Catalog, Object, Scan, SearchNumbers, Storage, Table};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result};
 
 use crate::SqlTransaction;
 
+/// What a restore or a template copies.
+pub struct Originals<'a> {
+    /// With their former numbers.
+    pub objects: &'a [Object],
+    /// The catalog that they come from.
+    pub catalog: &'a Catalog,
+}
+
 impl SqlTransaction {
     /// Stores renumbered descriptors, whose storages have been filled with the former rows.
+    /// The caller then rebuilds the outdated indexes.
     pub async fn put_copies(
         &mut self,
         objects: Vec<Object>,
-        numbers: &SearchNumbers,
+        source: Originals<'_>,
         new_oid: &(dyn Fn(Oid) -> Oid + Sync),
     ) -> Result<()> {
         let mut tables = Vec::new();
@@ -29,6 +38,12 @@ impl SqlTransaction {
             self.draft.change(object.id(), Some(object), &self.shared);
             yield_now().await;
         }
+        for original in
+            source.objects.iter().filter_map(|object| source.catalog.table(object.header()?.oid))
+        {
+            self.note_copied_indexes(source.catalog, original, new_oid);
+        }
+        let numbers = &SearchNumbers::new(source.objects, new_oid);
         if !numbers.is_empty() {
             for table in tables {
                 Box::pin(self.renumber_table(table, numbers)).await?;
@@ -54,6 +69,7 @@ impl SqlTransaction {
         }
         let new = Arc::new(new);
         self.put(Object::Table(new.clone()));
+        self.note_index_builds(&new);
 
         let mut cursor = self.scan(Scan::all(&old, &Vec::from_iter(0..old.columns.len())))?;
         while let Some(mut rows) = self.next(&mut cursor).await? {

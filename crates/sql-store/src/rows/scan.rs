@@ -216,12 +216,18 @@ fn with_row_handles(table: &Table, index: Oid, entries: RowPage) -> Result<RowPa
 fn missing_row(table: &Table) -> SqlError {
     let message = format!("an index of table \"{}\" has an entry without a row", table.name);
     SqlError::new(SqlState::INDEX_CORRUPTED, message)
-        .with_hint("If a function in the index has changed its results, run REINDEX TABLE.")
+        .with_hint("Run REINDEX TABLE. `quorate sql check` finds all such entries.")
 }
 
 fn after_offset<T>(mut page: Vec<T>, offset_left: &mut usize) -> Vec<T> {
     *offset_left -= page.drain(..page.len().min(*offset_left)).len();
     page
+}
+
+/// The cursor on the keys behind a scan.
+pub(crate) fn cursor_of(scan: &Cursor) -> Result<&txn::Cursor> {
+    let scan = scan.0.downcast_ref::<OpenScan>();
+    Ok(&scan.ok_or_else(|| SqlError::internal("a foreign cursor"))?.cursor)
 }
 
 /// `None` if no row can have this primary key.
@@ -269,12 +275,8 @@ impl SqlTransaction {
     /// Opens a scan of a B-tree or table that shows the same moment as another, which has returned
     /// rows.
     pub fn scan_beside(&mut self, scan: &Scan<'_>, other: &Cursor) -> Result<Cursor> {
-        let other = other
-            .0
-            .downcast_ref::<OpenScan>()
-            .ok_or_else(|| SqlError::internal("a foreign cursor"))?;
         let mut scan = self.open_scan(scan, Work::Project).map_err(|fault| self.explain(fault))?;
-        scan.cursor.align_with(&other.cursor);
+        scan.cursor.align_with(cursor_of(other)?);
         Ok(Cursor(Box::new(scan)))
     }
 

@@ -95,6 +95,20 @@ impl SqlTransaction {
         }
     }
 
+    /// The bytes by which the transaction's changes enlarge the catalog in memory.
+    pub fn catalog_growth(&self) -> isize {
+        let [own, committed] = [&self.draft.catalog, &self.draft.committed];
+        own.memory_size().cast_signed() - committed.memory_size().cast_signed()
+    }
+
+    /// Charges the descriptors that the transaction has written to its session.
+    ///
+    /// # Errors
+    /// 53200.
+    pub fn charge_catalog_changes(&mut self) -> Result<()> {
+        self.draft.charge(&self.share)
+    }
+
     /// Prepares the commit of a transaction with DDL or strong locks.
     pub(crate) async fn write_catalog(&mut self) -> Attempt<Option<Delta>> {
         if self.draft.change_count() == 0 {
@@ -119,15 +133,28 @@ impl SqlTransaction {
                 .await?;
         }
         let mut head = self.lock_catalog(&changes).await?;
-        if self.changes_ruled_relation(&changes) {
-            self.shared.reach(head.version).await?;
-            self.catch_up()?;
-            check_rule_count(self.catalog())?;
-        }
+        self.check_merged_catalog(&head, &changes).await?;
         self.write_own_samples(&changes, head.version).await?;
         let level = self.format_level();
         let delta = head.add_version(&mut self.inner, &changes, level).await?;
         head.write(&mut self.inner).await.map(|()| Some(delta))
+    }
+
+    /// Checks the rules that no lock protects, on the catalog that the commit will leave.
+    async fn check_merged_catalog(&mut self, head: &Head, changes: &Changes) -> Attempt {
+        let changes_rules = self.changes_ruled_relation(changes);
+        let concerns_indexes = self.draft.inputs.need_check_at_commit();
+        if changes_rules || concerns_indexes {
+            self.shared.reach(head.version).await?;
+            self.catch_up()?;
+        }
+        if changes_rules {
+            check_rule_count(self.catalog())?;
+        }
+        if concerns_indexes {
+            self.refuse_outdated_indexes()?;
+        }
+        Ok(())
     }
 
     /// Locks the head, and takes the table lock on the catalog. While a member knows that lock, each of

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use quorate_sql_resources::{Reservation, Share};
 use quorate_sql_schema::{Catalog, CatalogVersion, Object, ObjectId, Relation, StorageId};
-use quorate_sql_types::Oid;
+use quorate_sql_types::{Oid, Result};
 
 use super::detaching::FirstLayouts;
+use super::outdated_indexes::InputChanges;
 use crate::store::Shared;
 
 /// `None` removes the object.
@@ -16,7 +18,9 @@ pub(crate) struct Draft {
     pub(crate) committed: Arc<Catalog>,
     pub(crate) catalog: Arc<Catalog>,
     /// In order, so that a rollback cuts the list.
-    log: Vec<(ObjectId, Option<Object>)>,
+    log: Vec<Change>,
+    /// That of the log, as of the last statement that could add definitions.
+    memory: Reservation,
     /// A savepoint may need this many entries of the log. Later ones can be replaced.
     sealed: usize,
     /// Indexes that are incomplete in the transaction's snapshot.
@@ -26,6 +30,16 @@ pub(crate) struct Draft {
     pub(super) undetached: BTreeSet<Oid>,
     /// The storages that the transaction has drawn.
     pub(crate) created: BTreeSet<StorageId>,
+    /// Those of them that are indexes, and lack the rows for which a function has failed.
+    pub(crate) incomplete: BTreeSet<StorageId>,
+    pub(super) inputs: InputChanges,
+}
+
+struct Change {
+    id: ObjectId,
+    /// `None` removes the object.
+    object: Option<Object>,
+    bytes: usize,
 }
 
 impl Draft {
@@ -40,11 +54,32 @@ impl Draft {
             first_layouts,
             undetached,
             created,
+            incomplete: BTreeSet::new(),
+            memory: Reservation::default(),
+            inputs: InputChanges::default(),
         }
+    }
+
+    /// Whether the index is unreadable only for the transaction's snapshot.
+    pub(crate) fn hides(&self, index: Oid) -> bool {
+        self.hidden.contains(&index)
+    }
+
+    pub(super) fn charge(&mut self, share: &Share) -> Result<()> {
+        self.memory.resize(self.log_bytes(), share)
+    }
+
+    fn log_bytes(&self) -> usize {
+        self.log.iter().map(|change| change.bytes).sum()
     }
 
     pub(crate) fn change_count(&self) -> usize {
         self.log.len()
+    }
+
+    /// The count of the latest savepoint.
+    pub(super) fn sealed_count(&self) -> usize {
+        self.sealed
     }
 
     /// Returns the count with which `truncate` restores the present state.
@@ -54,47 +89,58 @@ impl Draft {
     }
 
     pub(crate) fn objects_changed_after(&self, change_count: usize) -> impl Iterator<Item = Oid> {
-        let ids = self.log.iter().skip(change_count).map(|(id, _)| *id);
+        let ids = self.log.iter().skip(change_count).map(|change| change.id);
         ids.filter_map(|id| if let ObjectId::Oid(oid) = id { Some(oid) } else { None })
     }
 
     pub(crate) fn changes(&self) -> Changes {
         let mut changes = Changes::new();
-        changes.extend(self.log.iter().cloned());
+        changes.extend(self.log.iter().map(|change| (change.id, change.object.clone())));
         changes
     }
 
     pub(crate) fn change(&mut self, id: ObjectId, mut object: Option<Object>, shared: &Shared) {
+        self.inputs.note(self.catalog.object(id).as_ref(), object.as_ref(), &self.catalog);
         let catalog = Arc::make_mut(&mut self.catalog);
         apply(catalog, id, object.clone());
+        let bytes = catalog.size_of_object(id);
         catalog.set_version(CatalogVersion { private: shared.new_number(), ..catalog.version() });
         // The descriptor derives from this transaction's catalog, but other snapshots may read all.
         if let Some(Object::Table(table)) = &mut object
             && !self.hidden.is_empty()
         {
             for index in &mut Arc::make_mut(table).indexes {
-                index.is_readable |= index.is_ready() && self.hidden.contains(&index.oid);
+                index.is_readable |= index.is_ready()
+                    && self.hidden.contains(&index.oid)
+                    && !self.incomplete.contains(&index.storage);
             }
         }
-        match self.log.iter_mut().skip(self.sealed).rfind(|(other, _)| *other == id) {
+        match self.log.iter_mut().skip(self.sealed).rfind(|earlier| earlier.id == id) {
             // `last_rights` needs the state before a removal.
-            Some((_, earlier)) if object.is_some() => *earlier = object,
-            _ => self.log.push((id, object)),
+            Some(earlier) if object.is_some() => *earlier = Change { id, object, bytes },
+            _ => self.log.push(Change { id, object, bytes }),
         }
     }
 
     /// Moves to a later committed catalog. The transaction's locks keep its changes valid.
     pub(crate) fn rebase(&mut self, committed: Arc<Catalog>, shared: &Shared) {
         if committed.version() != self.committed.version() {
-            self.committed = committed;
+            let former = std::mem::replace(&mut self.committed, committed);
             self.rebuild(shared);
+            if former.definitions_version() != self.committed.definitions_version() {
+                self.compare_own_indexes(shared);
+            }
         }
     }
 
     pub(crate) fn truncate(&mut self, change_count: usize, shared: &Shared) {
         if change_count < self.log.len() {
             self.log.truncate(change_count);
+            let bytes = self.log_bytes().min(self.memory.bytes());
+            self.memory.record(bytes, &shared.services.share);
             self.rebuild(shared);
+            self.inputs.truncate(change_count);
+            self.compare_own_indexes(shared);
         }
     }
 
@@ -141,7 +187,9 @@ impl Draft {
     /// removed.
     pub(crate) fn last_rights(&self) -> Vec<&Object> {
         let mut last = BTreeMap::new();
-        last.extend(self.log.iter().filter_map(|(id, object)| Some((*id, object.as_ref()?))));
+        last.extend(
+            self.log.iter().filter_map(|change| Some((change.id, change.object.as_ref()?))),
+        );
         last.retain(|id, object| {
             let (ObjectId::Oid(oid) | ObjectId::Properties(oid)) = *id else { return false };
             let Some(committed) = self.committed.header(oid) else { return false };

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use quorate_sql_bind::{Parameters, Variables, can_wait_for_run, outline};
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::Utility;
-use quorate_sql_plan::{Plan, Rules};
+use quorate_sql_plan::{FormatSet, Plan, Rules};
 use quorate_sql_schema::{CatalogVersion, SearchPath};
 use quorate_sql_store::{Edition, StatisticsView};
 use quorate_sql_types::Result;
@@ -28,6 +28,8 @@ pub(crate) struct Generic {
     definitions: CatalogVersion,
     path: SearchPath,
     rules: Rules,
+    /// Those of the plan's `index_formats` that the session had changed.
+    changed_formats: FormatSet,
     editions: Vec<Edition>,
     /// Present if a custom plan could be better.
     choice: Option<Choice>,
@@ -98,6 +100,7 @@ impl Environment {
         generic.definitions == self.catalog.definitions_version()
             && generic.path == self.path
             && generic.rules == self.settings.current.planning.rules
+            && generic.changed_formats == generic.plan.index_formats.changed_in(&self.format)
             && generic.editions.iter().all(still_holds)
     }
 
@@ -129,6 +132,7 @@ impl Environment {
         let tables = facts.tables.into_inner();
         let samples = tables.iter().filter_map(|table| table.statistics.sample.as_deref());
         Ok(Arc::new(Generic {
+            changed_formats: plan.index_formats.changed_in(&self.format),
             plan: Arc::new(plan),
             definitions: self.catalog.definitions_version(),
             path: self.path.clone(),

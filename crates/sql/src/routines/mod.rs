@@ -11,6 +11,7 @@
 //! and the caller keeps its batches.
 
 mod activation;
+mod check;
 mod frames;
 mod in_use;
 mod loops;

@@ -247,6 +247,7 @@ impl Runner<'_> {
             variables: invocation.and_then(|invocation| invocation.variables),
             rules: values.planning.rules,
             statistics_target: values.planning.statistics_target,
+            definition_bytes_max: self.environment.service.limits.definition_bytes,
             refuses_policies: values.refuses_policies,
             salt,
             notices,

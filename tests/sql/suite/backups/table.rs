@@ -139,9 +139,33 @@ async fn each_change_to_the_results_of_an_indexed_function_gets_a_warning() {
     rows(session, &format!("{base}; {schema}")).await;
     rows(session, &format!("SELECT quorate.backup('{to}')")).await;
     let restore = format!("restore {to} --database postgres --table t --as old --dry-run");
-    assert!(!succeeds(&cluster, &restore, "can restore").await.contains("REINDEX"));
+    assert!(!succeeds(&cluster, &restore, "can restore").await.contains("rebuilds"));
     for (old, new) in [("+", "-"), ("= 0", "= 1"), ("IMMUTABLE", "IMMUTABLE STRICT")] {
         rows(session, &base.replace(old, new)).await;
-        succeeds(&cluster, &restore, "run REINDEX").await;
+        succeeds(&cluster, &restore, "rebuilds the indexes").await;
+    }
+}
+
+#[tokio::test]
+async fn a_restore_rebuilds_the_indexes_whose_functions_differ() {
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let session = &mut cluster.connect(0).await;
+    let before = "CREATE FUNCTION fold(text) RETURNS text IMMUTABLE RETURN $1;
+        CREATE FUNCTION key(varchar) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT public.fold($1)';
+        CREATE TABLE names AS SELECT 'A'::varchar AS name; CREATE UNIQUE INDEX ON names (key(name));
+        CREATE FUNCTION fold(varchar) RETURNS text IMMUTABLE RETURN upper($1);
+        CREATE TABLE checked (name varchar CHECK (fold(name) <> ''))";
+    rows(session, before).await;
+    rows(session, &format!("SELECT quorate.backup('{}')", directory.path().display())).await;
+    let changes = "DROP TABLE names, checked; DROP FUNCTION fold(varchar);
+        CREATE OR REPLACE FUNCTION fold(text) RETURNS text IMMUTABLE RETURN lower($1)";
+    rows(session, changes).await;
+    // The second table brings a function along that the first one's index then calls.
+    for table in ["names", "checked"] {
+        let to = directory.path().display();
+        let restore = format!("restore {to} --database postgres --table {table}");
+        succeeds(&cluster, &restore, "").await;
+        assert_eq!(code(session.query("INSERT INTO names VALUES ('a')").await), "23505");
+        crate::check::find_nothing(&cluster, 0).await;
     }
 }

@@ -17,7 +17,7 @@ use crate::program;
 
 const HOLD: &str = "--hold-format-level=1";
 /// The highest format level that this build knows.
-const LEVEL: u64 = 2;
+const LEVEL: u64 = 3;
 /// Several of the rounds in which nodes look for a higher level.
 const ROUNDS: Duration = Duration::from_secs(2);
 const FILL: &str = "CREATE TABLE t (id int PRIMARY KEY, note text); \
@@ -142,8 +142,8 @@ async fn a_new_cluster_starts_at_the_level_that_its_founder_offers() {
     held.nodes[0].flags.push(HOLD.into());
     held.start_node(0);
     let (mut held, free) = tokio::join!(held.init(), crate::start(1, &[]));
-    assert_eq!(query(&free, levels).await, ["2|2|2|f"]);
-    assert_eq!(query(&held, levels).await, ["1|2|1|t"]);
+    assert_eq!(query(&free, levels).await, ["3|3|3|f"]);
+    assert_eq!(query(&held, levels).await, ["1|3|1|t"]);
     until_diagnosed(&held.nodes[0], "remove --hold-format-level from node 1").await;
 
     held.nodes[0].flags.clear();
@@ -151,7 +151,20 @@ async fn a_new_cluster_starts_at_the_level_that_its_founder_offers() {
     until_risen(&held.nodes[0]).await;
     held.nodes[0].flags.push(HOLD.into());
     restart(&mut held, 0, program()).await;
-    eventually("the level", async || query(&held, levels).await == ["2|2|2|f"]).await;
+    eventually("the level", async || query(&held, levels).await == ["3|3|3|f"]).await;
+}
+
+#[tokio::test]
+async fn level_2_runs_the_check_but_stores_no_call_of_it() {
+    let cluster = crate::start(1, &["--hold-format-level=2"]).await;
+    let session = &mut cluster.connect(0).await;
+    for (statement, expected) in [
+        ("CREATE TABLE t (id int PRIMARY KEY); SELECT quorate.check_table('t')", "ok"),
+        ("CREATE VIEW v AS SELECT * FROM quorate.check_table('t')", "55000"),
+        ("CREATE EXTENSION amcheck", "55000"),
+    ] {
+        assert_eq!(crate::code(session.query(statement).await), expected, "{statement}");
+    }
 }
 
 #[tokio::test]

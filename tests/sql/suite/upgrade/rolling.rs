@@ -186,6 +186,7 @@ async fn three_busy_nodes_are_upgraded_one_by_one() {
         query(cluster, &format!("SELECT count(*) {complete} AND kind = 'full'")).await,
         ["1"]
     );
+    crate::check::find_nothing(cluster, 0).await;
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     if upgrade_raises_level() {
         check_old_program_refuses(&mut cluster.nodes[1]).await;

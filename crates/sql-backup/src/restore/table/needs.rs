@@ -224,7 +224,7 @@ impl<'a> Needs<'a> {
         };
         if !is_unchanged {
             let difference = self.different(Address::of(oid));
-            let remedy = "The table uses the present one. If an index depends on it, run REINDEX";
+            let remedy = "The table uses the present one. The restore rebuilds the indexes that depend on it";
             self.found.notices.push(warning(format!("{difference}. {remedy}")));
         }
         Ok(true)

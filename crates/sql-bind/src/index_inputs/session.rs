@@ -1,0 +1,142 @@
+//! How a session can change the results of the routines in an index.
+//!
+//! Applications often declare a function IMMUTABLE although it reads the session's zone. The index runs it
+//! with the default settings. So a session with other settings must not take the keys for its own results.
+
+use quorate_sql_functions::{Entry, entry_with_oid, extensions_with, function_oids};
+use quorate_sql_plan::FormatSet;
+use quorate_sql_schema::{Catalog, Index, Routine, RoutineSetting, SearchPath, Table};
+use quorate_sql_types::{Category, Oid, Type};
+
+use super::{Depth, Findings, Search};
+
+#[derive(Default)]
+pub(crate) struct SessionInfluence {
+    /// The settings on which a result can depend.
+    pub(crate) formats: FormatSet,
+    /// Whether the session's search path can lead a call to another function than the index's does.
+    pub(crate) finds_other_functions: bool,
+}
+
+impl SessionInfluence {
+    pub(crate) fn on(catalog: &Catalog, table: &Table, index: &Index, path: &SearchPath) -> Self {
+        let mut influence = Self::default();
+        for routine in called_by(index, catalog) {
+            let mut search = Search::new(catalog, table, Depth::WrittenNames);
+            search.pending.push(routine.oid);
+            let is_open = |ty: Type| ty.category() == Category::Pseudo;
+            if routine.inputs().any(|input| is_open(input.ty)) {
+                search.add_arguments(index);
+            }
+            let found = search.finish();
+            // A SET clause holds in the session as in the index, also for the routines that this one calls.
+            let mut formats = found.formats();
+            for setting in routine.settings.iter().filter(|setting| leaves_nothing_open(setting)) {
+                formats = formats - FormatSet::named(&setting.name);
+            }
+            influence.formats = influence.formats | formats;
+            influence.finds_other_functions |=
+                routine.settings.iter().all(|setting| setting.name != "search_path")
+                    && found.has_rival_in(path, catalog);
+            influence.finds_other_functions |= found.path_depends_on_user(table, path, catalog);
+        }
+        influence
+    }
+}
+
+/// `DateStyle` has two halves, and a value with one of them keeps the session's other half.
+fn leaves_nothing_open(setting: &RoutineSetting) -> bool {
+    let value = setting.value.to_ascii_lowercase();
+    let names_any = |words: &[&str]| words.iter().any(|word| value.contains(word));
+    FormatSet::named(&setting.name) != FormatSet::DATE_STYLE
+        || (names_any(&["iso", "sql", "postgres", "german"]) && names_any(&["mdy", "dmy", "ymd"]))
+}
+
+fn called_by<'a>(index: &'a Index, catalog: &'a Catalog) -> impl Iterator<Item = &'a Routine> {
+    let oids = index.stored_sql().flat_map(|sql| {
+        let of_casts = sql.casts.iter().filter_map(|oid| catalog.cast(*oid)?.function);
+        sql.routines.iter().map(|call| call.oid).chain(of_casts)
+    });
+    oids.filter_map(|oid| catalog.routine(oid)).map(|routine| &**routine)
+}
+
+impl Findings {
+    fn formats(&self) -> FormatSet {
+        // Few sessions change these, so it is not worth asking whether the code has such values.
+        let mut formats = FormatSet::BYTEA_OUTPUT | FormatSet::FLOAT_DIGITS;
+        let words = &self.texts.words;
+        let builds_statements = words.contains("execute");
+        let has_times = builds_statements
+            || self.has_values_of(Category::DateTime)
+            // As in `jsonb_path_query_tz`.
+            || words.iter().any(|word| word.starts_with("jsonb_path_") && word.ends_with("_tz"));
+        if has_times {
+            formats = formats | FormatSet::TIME_ZONE | FormatSet::DATE_STYLE;
+        }
+        let subtracts_times = has_times && words.contains("-");
+        if builds_statements || subtracts_times || self.has_values_of(Category::Timespan) {
+            formats = formats | FormatSet::INTERVAL_STYLE;
+        }
+        formats
+    }
+
+    /// Such a value is an argument, or the code names its type, or a built-in function creates it.
+    fn has_values_of(&self, category: Category) -> bool {
+        let is_sought = |ty: Type| ty.leaf().category() == category;
+        let is_sought_oid = |oid: &Oid| Type::from_oid(*oid).is_some_and(is_sought);
+        let creates_one = |function: &Entry| {
+            is_sought_oid(&function.result) && !function.parameters.iter().any(is_sought_oid)
+        };
+        let words = &self.texts.words;
+        let mut functions =
+            words.iter().flat_map(|word| function_oids(word)).filter_map(entry_with_oid);
+        self.types.iter().copied().any(is_sought)
+            || Type::ALL.iter().any(|ty| is_sought(*ty) && words.contains(ty.name()))
+            || functions.any(creates_one)
+    }
+
+    /// Whether a SET clause leads the session's user to other functions than the table's owner. Each
+    /// has its own `$user`, and its own rights on schemas.
+    fn path_depends_on_user(&self, table: &Table, path: &SearchPath, catalog: &Catalog) -> bool {
+        if self.path.is_empty() || self.bodies.words.is_empty() {
+            return false;
+        }
+        let names = Vec::from_iter(self.path.iter().cloned());
+        let has_callee = |schema: &Oid| {
+            let mut words = self.bodies.words.iter();
+            self.bodies.words.contains("execute")
+                || words.any(|name| catalog.routines_named(*schema, name).next().is_some())
+        };
+        let schemas_of = |user: Oid| {
+            let schemas = catalog.search_path(path.database, user, "", &names).schemas;
+            Vec::from_iter(schemas.into_iter().filter(has_callee))
+        };
+        let of_index = schemas_of(table.owner);
+        match path.user {
+            Some(user) => schemas_of(user) != of_index,
+            // All superusers share their plans.
+            None => {
+                catalog.roles().any(|role| role.is_superuser && schemas_of(role.oid) != of_index)
+            }
+        }
+    }
+
+    /// Whether the path has an overload of a built-in function that a body calls without a schema.
+    fn has_rival_in(&self, path: &SearchPath, catalog: &Catalog) -> bool {
+        let installed = catalog.database(path.database).map_or(&[][..], |own| &own.extensions);
+        // The overloads of an extension, such as those of `citext`, take its own types.
+        let is_in_use = |extension: &str| {
+            installed.iter().any(|own| own.name == extension && path.schemas.contains(&own.schema))
+                && Type::of_extension(extension).any(|ty| {
+                    self.types.iter().any(|own| own.leaf() == ty)
+                        || self.texts.words.contains(ty.name())
+                })
+        };
+        let mut built_in =
+            self.bodies.bare_calls.iter().filter(|name| !function_oids(name).is_empty());
+        built_in.any(|name| {
+            path.schemas.iter().any(|schema| catalog.routines_named(*schema, name).next().is_some())
+                || extensions_with(name).any(|extension| is_in_use(extension.name))
+        })
+    }
+}

@@ -1,0 +1,77 @@
+//! Rebuilds an index after a statement has changed something that its functions use.
+//!
+//! A write finds the old entries of a row by computing them again, so an index must follow such a change
+//! within the same transaction.
+
+use quorate_sql_schema::{Address, Relation, Table};
+use quorate_sql_store::{SkippedRows, Task};
+use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState};
+
+use crate::Context;
+use crate::table::of_build;
+
+impl Context<'_> {
+    pub(crate) async fn rebuild_outdated_indexes(&mut self) -> Result<()> {
+        for index in self.transaction.take_outdated_indexes() {
+            let Some(table) = self.catalog().relation(index).map(|own| own.address().object) else {
+                continue;
+            };
+            if self.seize(table).await?.is_some() {
+                self.transaction.remove_unfinished_indexes(table).await?;
+                self.rebuild_outdated_index(index).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The index may have gone during the wait for its table.
+    async fn rebuild_outdated_index(&mut self, index: Oid) -> Result<()> {
+        let Some(Relation::Index(table, place)) = self.catalog().relation(index).cloned() else {
+            return Ok(());
+        };
+        let name = &table.indexes[place].name;
+        self.notify(format!("rebuilding index \"{name}\", which uses a changed definition"));
+        let _task = self.transaction.report_task(Task::Reindex(index), table.oid);
+        let built = self.transaction.rebuild_outdated_index(index).await.map_err(of_build);
+        let skipped = built.map_err(|error| self.explain_rebuild(error, &table))?;
+        if let Some(skipped) = skipped {
+            self.notices.push(self.incompleteness_warning(&table, name, &skipped));
+        }
+        Ok(())
+    }
+
+    /// The owner of a function may have no right to the values that an error quotes.
+    fn may_see_rows(&self, table: &Table) -> bool {
+        self.acts_as(table.owner) && !self.catalog().is_under_policies(self.user(), table)
+    }
+
+    fn explain_rebuild(&self, mut error: SqlError, table: &Table) -> SqlError {
+        if !self.may_see_rows(table) {
+            error = SqlError::new(error.code, error.message.clone());
+        }
+        if error.code != SqlState::UNIQUE_VIOLATION {
+            return error;
+        }
+        error.with_hint(format!(
+            "The changed definition gives several rows of {} the same key. Change or delete those \
+             rows first.",
+            self.describe(Address::of(table.oid))
+        ))
+    }
+
+    fn incompleteness_warning(&self, table: &Table, index: &str, skipped: &SkippedRows) -> Notice {
+        let message = format!("queries cannot use index \"{index}\": it fails for some rows");
+        let mut warning = Notice::warning(SqlState::WARNING, message);
+        warning.report = warning.report.with_hint(format!(
+            "Repair the function, which rebuilds the index. Or correct those rows, and run REINDEX. \
+             quorate.check_table names them. The table is \"{}\".",
+            table.name
+        ));
+        if self.may_see_rows(table) {
+            let SkippedRows { count, error } = skipped;
+            let detail = format!("Failing rows: {count}. The first error: {}", error.message);
+            warning.report = warning.report.with_detail(detail);
+        }
+        warning
+    }
+}

@@ -1,0 +1,281 @@
+//! Compares one index with the rows, in both directions.
+
+use bytes::Bytes;
+use quorate_range_txn::{self as txn, KEY_BYTES_MAX};
+use quorate_sql_schema::{Index, IndexMethod, Row, Table};
+use quorate_sql_types::inverted::TermClass;
+use quorate_sql_types::{Result, Value, work};
+
+use super::rows::{CheckedRow, RowCheck};
+use super::{Findings, PAGE, Problem, Source};
+use crate::SqlTransaction;
+use crate::errors::Attempt;
+use crate::format::keys;
+use crate::format::row::{Handle, Header, Projection};
+use crate::rows::{Indexer, is_about_row};
+
+pub(super) struct IndexCheck {
+    place: usize,
+    /// With its schema, and quoted.
+    name: String,
+    /// The entries that rows have accounted for.
+    matched: u64,
+    stage: Stage,
+}
+
+enum Stage {
+    ReadingRows,
+    Counting {
+        cursor: txn::Cursor,
+        count: u64,
+        /// The last entry of a deferrable index, whose duplicates are neighbours.
+        last: Option<DecodedEntry>,
+    },
+    NamingStrays(txn::Cursor),
+}
+
+struct DecodedEntry {
+    stored: txn::Row,
+    values: Row,
+}
+
+/// What the row of an entry says about it.
+enum Owner {
+    /// The row needs this entry.
+    Confirms(Row),
+    /// The row is damaged, which has been reported.
+    Damaged,
+    /// No row needs it. These are the values by which the entry names a row.
+    Denies(Option<Row>),
+}
+
+/// An entry that a row must have.
+struct Wanted<'a> {
+    key: Bytes,
+    row: &'a CheckedRow,
+}
+
+/// One index at the moment of the check.
+struct Comparison<'a> {
+    source: &'a Source,
+    rows: &'a RowCheck,
+    indexer: Indexer<'a>,
+}
+
+impl IndexCheck {
+    pub(super) fn new(place: usize, name: String) -> Self {
+        Self { place, name, matched: 0, stage: Stage::ReadingRows }
+    }
+
+    fn comparison<'a>(
+        &self,
+        source: &'a Source,
+        rows: &'a RowCheck,
+        transaction: &SqlTransaction,
+    ) -> Result<Comparison<'a>> {
+        let Source { catalog, table, .. } = source;
+        let indexer = transaction.shared.indexer(catalog, table, &table.indexes[self.place])?;
+        Ok(Comparison { source, rows, indexer })
+    }
+
+    /// Looks up the entries that these rows must have.
+    pub(super) async fn find_entries(
+        &mut self,
+        batch: &[CheckedRow],
+        source: &Source,
+        rows: &RowCheck,
+        findings: &mut Findings,
+        transaction: &mut SqlTransaction,
+    ) -> Attempt {
+        let comparison = &self.comparison(source, rows, transaction)?;
+        let mut wanted = Vec::new();
+        for row in batch.iter().filter(|row| row.has(comparison.indexer.inputs())) {
+            match comparison.indexer.storable_entries(&row.values, &row.key) {
+                Ok(entries) => {
+                    wanted.extend(entries.keys.into_iter().map(|key| Wanted { key, row }));
+                }
+                Err(error) if is_about_row(&error) => {
+                    let values = Some(&row.values[..]);
+                    findings.add(Problem::FailingExpression, &self.name, values, &error.message)?;
+                }
+                Err(error) => return Err(error.into()),
+            }
+            if wanted.len() >= PAGE.rows {
+                self.look_up(std::mem::take(&mut wanted), comparison, findings, transaction)
+                    .await?;
+            }
+        }
+        self.look_up(wanted, comparison, findings, transaction).await
+    }
+
+    async fn look_up(
+        &mut self,
+        wanted: Vec<Wanted<'_>>,
+        comparison: &Comparison<'_>,
+        findings: &mut Findings,
+        transaction: &mut SqlTransaction,
+    ) -> Attempt {
+        for wanted in wanted.chunks(PAGE.rows) {
+            let keys = Vec::from_iter(wanted.iter().map(|entry| entry.key.clone()));
+            let found = transaction.inner.get_from(&comparison.source.vantage, &keys).await?;
+            for (Wanted { row, .. }, entry) in wanted.iter().zip(found) {
+                let (problem, detail) = match entry {
+                    Some(entry) if comparison.describes(&entry, row) => {
+                        self.matched += 1;
+                        continue;
+                    }
+                    Some(entry) => match comparison.owner_of(&entry, transaction).await? {
+                        Owner::Confirms(other) => duplicate_of(&other, findings),
+                        _ => (Problem::MissingEntry, "Its entry has other values.".into()),
+                    },
+                    None => (Problem::MissingEntry, "A search in the index misses the row.".into()),
+                };
+                findings.add(problem, &self.name, Some(&row.values), &detail)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Follows all rows. Returns the length of the page, or `None` at the end.
+    pub(super) async fn check_page(
+        &mut self,
+        source: &Source,
+        rows: &RowCheck,
+        findings: &mut Findings,
+        transaction: &mut SqlTransaction,
+    ) -> Attempt<Option<usize>> {
+        let comparison = self.comparison(source, rows, transaction)?;
+        let all_entries = || keys::rows_in(comparison.indexer.index.storage);
+        match &mut self.stage {
+            Stage::ReadingRows => {
+                let cursor = source.open(all_entries(), transaction)?;
+                self.stage = Stage::Counting { cursor, count: 0, last: None };
+            }
+            Stage::Counting { cursor, count, last } => {
+                if let Some(page) = transaction.inner.next_page(cursor).await? {
+                    *count += page.len() as u64;
+                    if comparison.indexer.index.deferral.is_deferrable() {
+                        comparison
+                            .find_duplicates(&page, last, &self.name, findings, transaction)
+                            .await?;
+                    }
+                    return Ok(Some(page.len()));
+                } else if *count == self.matched {
+                    return Ok(None);
+                }
+                self.stage = Stage::NamingStrays(source.open(all_entries(), transaction)?);
+            }
+            Stage::NamingStrays(cursor) => {
+                let Some(page) = transaction.inner.next_page(cursor).await? else {
+                    return Ok(None);
+                };
+                for entry in &page {
+                    if let Owner::Denies(row) = comparison.owner_of(entry, transaction).await? {
+                        let detail =
+                            "The index has an entry for a row that is gone, or has another key.";
+                        findings.add(Problem::StrayEntry, &self.name, row.as_deref(), detail)?;
+                    }
+                }
+                return Ok(Some(page.len()));
+            }
+        }
+        Ok(Some(0))
+    }
+}
+
+fn duplicate_of(other: &[Value], findings: &Findings) -> (Problem, String) {
+    let other = findings.condition(other).unwrap_or_default();
+    (Problem::DuplicateKey, format!("The row with {other} has the same key."))
+}
+
+impl Comparison<'_> {
+    /// The columns in an entry. An inverted index stores none.
+    fn decode(&self, entry: &txn::Row) -> Option<(Header, Row)> {
+        let (Indexer { table, index, .. }, mut values) = (&self.indexer, Row::new());
+        work::read(entry.value.len());
+        let header = Projection::of_entries(table, index).read(&entry.value, &mut values).ok()?;
+        Some((header, values))
+    }
+
+    /// Whether an entry names this row, and repeats its values.
+    fn describes(&self, entry: &txn::Row, row: &CheckedRow) -> bool {
+        let Indexer { table, index, .. } = self.indexer;
+        if index.method == IndexMethod::Gin {
+            return Header::of(&entry.value).is_ok_and(|header| header.id == row.id);
+        }
+        self.decode(entry).is_some_and(|(header, values)| {
+            let mut covered = (0..table.columns.len()).filter(|own| table.covers(index, *own));
+            header.id == row.id
+                && covered.all(|position| values[position].is_identical(&row.values[position]))
+        })
+    }
+
+    async fn owner_of(&self, entry: &txn::Row, transaction: &mut SqlTransaction) -> Attempt<Owner> {
+        let Indexer { table, index, .. } = self.indexer;
+        let Some((header, mut named)) = self.decode(entry) else { return Ok(Owner::Denies(None)) };
+        let key = match index.method {
+            IndexMethod::Gin => row_key_after_term(table, index, &entry.key),
+            IndexMethod::Btree | IndexMethod::Hash => Some(keys::row(table, header.id, &named)),
+        };
+        let Some(key) = key.filter(|key| key.len() <= KEY_BYTES_MAX) else {
+            return Ok(Owner::Denies(None));
+        };
+        let stored =
+            transaction.inner.get_from(&self.source.vantage, std::slice::from_ref(&key)).await?;
+        let Some(stored) = stored.into_iter().flatten().next() else {
+            named.push(Handle { header, key, read_at: Default::default() }.to_value());
+            return Ok(Owner::Denies(Some(named)));
+        };
+        let row = self.rows.read(&stored, self.source, transaction).await?;
+        let Some(row) = row.filter(|row| row.has(self.indexer.inputs())) else {
+            return Ok(Owner::Damaged);
+        };
+        Ok(match self.indexer.storable_entries(&row.values, &row.key) {
+            Ok(entries) if entries.keys.contains(&entry.key) && self.describes(entry, &row) => {
+                Owner::Confirms(row.values)
+            }
+            Ok(_) => Owner::Denies(Some(row.values)),
+            Err(error) if is_about_row(&error) => Owner::Damaged,
+            Err(error) => return Err(error.into()),
+        })
+    }
+
+    /// Each entry of a deferrable index names its row, so two of them can have the same key.
+    async fn find_duplicates(
+        &self,
+        page: &[txn::Row],
+        last: &mut Option<DecodedEntry>,
+        name: &str,
+        findings: &mut Findings,
+        transaction: &mut SqlTransaction,
+    ) -> Attempt {
+        let index = self.indexer.index;
+        for entry in page {
+            let Some((_, values)) = self.decode(entry) else { continue };
+            let key = || Row::from_iter(keys::values(index, &values).cloned());
+            if let Some(last) =
+                last.as_ref().filter(|last| index.has_same_key(&last.values, &values))
+                && keys::is_unique(index, &key())
+                && let Owner::Confirms(other) = self.owner_of(&last.stored, transaction).await?
+                && let Owner::Confirms(row) = self.owner_of(entry, transaction).await?
+            {
+                let (problem, detail) = duplicate_of(&other, findings);
+                findings.add(problem, name, Some(&row), &detail)?;
+            }
+            *last = Some(DecodedEntry { stored: entry.clone(), values });
+        }
+        Ok(())
+    }
+}
+
+fn row_key_after_term(table: &Table, index: &Index, entry: &[u8]) -> Option<Bytes> {
+    let (part, rest) = keys::split(entry)?.1.split_first()?;
+    let columns = match index.columns.get(usize::from(*part))?.term_class(table) {
+        // The terms of these classes are hashes.
+        TermClass::Jsonb | TermClass::JsonbPath | TermClass::Array => {
+            rest.get(size_of::<u64>()..)?
+        }
+        _ => keys::row_after_term(entry)?,
+    };
+    Some(keys::row_span(table, columns).start)
+}

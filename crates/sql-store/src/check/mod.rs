@@ -1,0 +1,205 @@
+//! Compares the stored rows of one table with its definition, its indexes and its pieces.
+//!
+//! All reads show one moment, so writers continue, and cannot cause a false alarm. The steps are:
+//!
+//! 1. Read each row, check its values, and look up each entry that it must have.
+//! 2. Count the entries of each index. If step 1 has found them all, the index is right.
+//! 3. Otherwise read the row of each entry, to name the stray ones. That is slow for an inverted index.
+//! 4. Count the pieces of large values.
+//!
+//! Each step reads a page at a time, so the memory does not depend on the size of the table.
+
+mod findings;
+mod indexes;
+mod rows;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use quorate_range_placement::Span;
+use quorate_range_txn::{self as txn, PageLimit, ScanOptions, Snapshot, Vantage};
+use quorate_sql_resources::{Reservation, Share};
+use quorate_sql_schema::{Catalog, Cursor, Index, Row, Table};
+use quorate_sql_types::{Result, SqlError};
+
+pub use self::findings::{Finding, Findings, Problem};
+use self::indexes::IndexCheck;
+use self::rows::RowCheck;
+use crate::SqlTransaction;
+use crate::errors::Attempt;
+use crate::format::keys;
+
+/// The size of a page, and of a batch of rows or entries.
+const PAGE: PageLimit = PageLimit { rows: 512, bytes: 256 << 10 };
+
+/// What to check.
+pub struct CheckRequest<'a> {
+    /// The catalog of the table. The caller has locked the table.
+    pub catalog: Arc<Catalog>,
+    /// A table with rows of its own.
+    pub table: Arc<Table>,
+    /// Chooses among its ready indexes.
+    pub has_index: &'a (dyn Fn(&Index) -> bool + Sync),
+    /// The positions that the caller needs of each row, beside the primary key.
+    pub columns: Vec<usize>,
+    /// A scan that has read. The check shows its moment.
+    pub moment: &'a Cursor,
+}
+
+/// The result of one step.
+pub enum CheckStep {
+    /// These rows have been checked. Each ends with its handle, and may have damaged values.
+    Rows(Vec<Row>),
+    /// A page of entries or pieces has been checked.
+    Keys(usize),
+    /// The check is complete.
+    End,
+}
+
+/// A running check.
+pub struct StorageCheck {
+    /// The caller can add its own.
+    pub findings: Findings,
+    source: Source,
+    rows: RowCheck,
+    row_cursor: Option<txn::Cursor>,
+    /// The rest of the last page.
+    unchecked_rows: VecDeque<txn::Row>,
+    indexes: VecDeque<IndexCheck>,
+    piece_cursor: txn::Cursor,
+    found_pieces: u64,
+    _memory: Reservation,
+}
+
+/// The table at the moment of the check.
+struct Source {
+    catalog: Arc<Catalog>,
+    table: Arc<Table>,
+    /// It reads nothing. Other cursors align with it.
+    moment: txn::Cursor,
+    vantage: Vantage,
+    share: Share,
+}
+
+impl Source {
+    fn open(&self, span: Span, transaction: &mut SqlTransaction) -> Attempt<txn::Cursor> {
+        let mut cursor =
+            transaction.inner.open(vec![span], ScanOptions::default(), Snapshot::Newest)?;
+        cursor.align_with(&self.moment);
+        cursor.page_limit = PAGE;
+        Ok(cursor)
+    }
+}
+
+impl SqlTransaction {
+    /// Begins a check within DDL.
+    pub async fn begin_check(&mut self, request: CheckRequest<'_>) -> Result<StorageCheck> {
+        StorageCheck::begin(request, self).await.map_err(|fault| self.explain(fault))
+    }
+
+    /// Takes its next step.
+    pub async fn continue_check(&mut self, check: &mut StorageCheck) -> Result<CheckStep> {
+        check.step(self).await.map_err(|fault| self.explain(fault))
+    }
+}
+
+impl StorageCheck {
+    async fn begin(request: CheckRequest<'_>, transaction: &mut SqlTransaction) -> Attempt<Self> {
+        let CheckRequest { catalog, table, has_index, mut columns, moment: scan } = request;
+        let mut moment =
+            transaction.inner.open(Vec::new(), ScanOptions::default(), Snapshot::Newest)?;
+        let scan = crate::rows::cursor_of(scan)?;
+        if !scan.has_read() {
+            return Err(SqlError::internal("a check has no moment").into());
+        }
+        moment.align_with(scan);
+        let (vantage, share) =
+            (transaction.inner.vantage_of(&moment).await?, transaction.share.clone());
+        let mut findings = Findings::new(&catalog, &table, &share);
+        // A page, the rows of a batch, and the entries that they need.
+        let mut memory = Reservation::default();
+        memory.grow(3 * PAGE.bytes, &share)?;
+
+        let mut indexes = VecDeque::new();
+        for (place, index) in table.indexes.iter().enumerate() {
+            if index.is_primary() || !index.is_ready() || !has_index(index) {
+                continue;
+            }
+            let is_incomplete = !index.is_readable && !transaction.draft.hides(index.oid);
+            if is_incomplete {
+                let detail = "Its function has failed for some rows, so no query uses it.";
+                findings.add(
+                    Problem::UnusedIndex,
+                    &findings.qualified(&index.name),
+                    None,
+                    detail,
+                )?;
+            }
+            columns.extend(transaction.shared.indexer(&catalog, &table, index)?.inputs());
+            indexes.push_back(IndexCheck::new(place, findings.qualified(&index.name)));
+        }
+        let source = Source { catalog, table, moment, vantage, share };
+        Ok(Self {
+            findings,
+            rows: RowCheck::new(&source.table, columns),
+            row_cursor: Some(source.open(keys::all_rows(&source.table), transaction)?),
+            unchecked_rows: VecDeque::new(),
+            indexes,
+            piece_cursor: source.open(keys::pieces_in(source.table.storage), transaction)?,
+            found_pieces: 0,
+            source,
+            _memory: memory,
+        })
+    }
+
+    async fn step(&mut self, transaction: &mut SqlTransaction) -> Attempt<CheckStep> {
+        if self.unchecked_rows.is_empty()
+            && let Some(cursor) = &mut self.row_cursor
+        {
+            match transaction.inner.next_page(cursor).await? {
+                Some(page) => self.unchecked_rows = page.into(),
+                None => self.row_cursor = None,
+            }
+        }
+        if !self.unchecked_rows.is_empty() {
+            return self.check_batch(transaction).await.map(CheckStep::Rows);
+        }
+        while let Some(index) = self.indexes.front_mut() {
+            let Self { source, rows, findings, .. } = self;
+            match index.check_page(source, rows, findings, transaction).await? {
+                Some(count) => return Ok(CheckStep::Keys(count)),
+                None => drop(self.indexes.pop_front()),
+            }
+        }
+        if let Some(page) = transaction.inner.next_page(&mut self.piece_cursor).await? {
+            self.found_pieces += page.len() as u64;
+            return Ok(CheckStep::Keys(page.len()));
+        }
+        let strays = std::mem::take(&mut self.found_pieces).saturating_sub(self.rows.piece_count);
+        if strays > 0 {
+            let (table, detail) = (
+                self.findings.qualified(&self.source.table.name),
+                format!("{strays} pieces of large values belong to no row."),
+            );
+            self.findings.add(Problem::StrayPieces, &table, None, &detail)?;
+        }
+        Ok(CheckStep::End)
+    }
+
+    async fn check_batch(&mut self, transaction: &mut SqlTransaction) -> Attempt<Vec<Row>> {
+        let Self { source, findings, .. } = self;
+        let (mut batch, mut memory) = (Vec::new(), Reservation::default());
+        while memory.bytes() < PAGE.bytes
+            && let Some(stored) = self.unchecked_rows.pop_front()
+        {
+            if let Some(row) = self.rows.check(&stored, source, findings, transaction).await? {
+                memory.grow(quorate_sql_resources::row_size(&row.values), &source.share)?;
+                batch.push(row);
+            }
+        }
+        for index in &mut self.indexes {
+            index.find_entries(&batch, source, &self.rows, findings, transaction).await?;
+        }
+        Ok(batch.into_iter().map(|row| row.values).collect())
+    }
+}
