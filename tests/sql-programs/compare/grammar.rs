@@ -19,6 +19,7 @@ static RULES: LazyLock<BTreeMap<&str, Vec<&str>>> = LazyLock::new(|| {
         include_str!("values.grammar"),
         include_str!("calls.grammar"),
         include_str!("documents.grammar"),
+        include_str!("effects.grammar"),
         include_str!("migrations.grammar"),
         include_str!("plans.grammar"),
         include_str!("queries.grammar"),

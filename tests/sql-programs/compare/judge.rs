@@ -112,7 +112,8 @@ impl Judge {
         [expected, found]
     }
 
-    fn count(&mut self, kind: &'static str, verdict: Option<&'static str>) {
+    /// Counts a verdict. `None` is an unexplained difference.
+    pub(crate) fn count(&mut self, kind: &'static str, verdict: Option<&'static str>) {
         self.unexplained += u64::from(verdict.is_none());
         *self.counts.entry((kind, verdict.unwrap_or("UNEXPLAINED"))).or_default() += 1;
     }

@@ -4,32 +4,38 @@
 //!
 //! A round's seed chooses its kind from [`ROUNDS`]. To repeat a round, start with the seed that it
 //! reports. Queries on tables use only expressions that cannot fail, because SQL leaves open which rows
-//! an expression sees.
+//! an expression sees. [`effects`] has the cases in which it does not.
 
 mod calls;
 mod changes;
 mod checks;
+mod effects;
 mod grammar;
 mod judge;
+mod matrix;
 mod plans;
 mod queries;
 mod schema;
 mod select;
 mod server;
+mod sessions;
 
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
 use sql_tests::cluster::{Cluster, url};
 use sql_tests::postgres::Postgres;
+use testkit::database::Program;
 
 use calls::Calls;
 use grammar::Generator;
 use judge::Judge;
 use schema::{Definition, VIEWS};
-use server::{Rows, Server, Statement};
+use server::{Rows, Server, Statement, Urls};
 
+const NODES: usize = 3;
 const STATEMENTS_PER_ROUND: u64 = 250;
 /// The gate runs the first four.
 const ROUNDS: [Round; 8] = {
@@ -66,6 +72,18 @@ struct Options {
     /// Number of further statements, which run with many plans each. A round has 20
     #[arg(long, default_value_t = 0)]
     plans: u64,
+    /// Number of further statements with failing expressions, counted calls or contested locks
+    #[arg(long, default_value_t = 0)]
+    effects: u64,
+    /// Number of cases in which a statement waits while DDL runs
+    #[arg(long, default_value_t = 0)]
+    matrix: usize,
+    /// Only the cases of the matrix that have these words, such as change:drop-column
+    #[arg(long, value_name = "WORD", num_args = 1..)]
+    only: Vec<String>,
+    /// A build of `quorate` for the three nodes, such as an earlier release
+    #[arg(long, value_name = "PATH")]
+    program: Option<PathBuf>,
     /// Distance between seeds. With 8, all rounds are of one kind
     #[arg(long, default_value = "1")]
     step: NonZeroUsize,
@@ -75,21 +93,28 @@ struct Options {
 async fn main() -> ExitCode {
     let options = Options::parse();
     if let [postgres, quorate] = &options.urls[..] {
-        return run(postgres, quorate, &options).await;
+        let urls = Urls { postgres: postgres.clone(), nodes: [quorate.clone(), quorate.clone()] };
+        return run(&urls, &options).await;
     }
-    let program =
-        std::env::current_exe().expect("it has a path").with_file_name("quorate-sql-tested");
-    let cluster = Cluster::waiting(&program, 3, &[]).init().await;
+    let program = match &options.program {
+        Some(path) => Program { prefix: &["sql"], ..Program::sql(path) },
+        None => {
+            let own = std::env::current_exe().expect("it has a path");
+            Program::sql(&own.with_file_name("quorate-sql-tested"))
+        }
+    };
+    let mut cluster = Cluster::prepare(program, NODES, &[]);
+    (0..NODES).for_each(|index| cluster.start_node(index));
+    let cluster = cluster.init().await;
     let postgres = Postgres::start(0, "--fsync=off --jit=off").await;
-    run(&url(postgres.port), &url(cluster.nodes[0].port), &options).await
+    let nodes = [0, 1].map(|index| url(cluster.nodes[index].port));
+    run(&Urls { postgres: url(postgres.port), nodes }, &options).await
 }
 
-async fn run(
-    postgres: &str,
-    quorate: &str,
-    &Options { seed, count, plans, step, .. }: &Options,
-) -> ExitCode {
-    let (mut postgres, mut quorate) = (Server::open(postgres).await, Server::open(quorate).await);
+async fn run(urls: &Urls, options: &Options) -> ExitCode {
+    let &Options { seed, count, plans, effects, matrix, step, .. } = options;
+    let (mut postgres, mut quorate) =
+        (Server::open(&urls.postgres).await, Server::open(&urls.nodes[0]).await);
     let calls = Calls::discover(&mut postgres, &mut quorate).await;
     let mut judge = Judge::new(postgres, quorate);
     let seeds = (seed..).step_by(step.get());
@@ -107,7 +132,10 @@ async fn run(
             Round::Migrations => migration_round(&mut judge, generator).await,
         }
     }
-    plans::check(&mut judge, seeds, plans).await;
+    plans::check(&mut judge, seeds.clone(), plans).await;
+    effects::check(&mut judge, urls, seeds, effects).await;
+    judge.seed = seed;
+    matrix::check(&mut judge, urls, matrix, &options.only).await;
     judge.report()
 }
 

@@ -14,6 +14,13 @@ const COMMON: &str = r#"
 /// From here on, the OIDs of the servers differ.
 const FIRST_USER_OID: u32 = 16_384;
 
+/// Where the servers listen.
+pub(crate) struct Urls {
+    pub postgres: String,
+    /// Two nodes of Quorate, or one twice.
+    pub nodes: [String; 2],
+}
+
 pub(crate) struct Statement {
     pub sql: String,
     pub rows: Rows,

@@ -21,7 +21,9 @@ pub(super) const STEPS: &[Step] = &[
     gate("style", check::style).in_lane(Lane::BesideBuild),
     gate("web-lints", web::lints).in_lane(Lane::BesideBuild),
     gate("tests", tests).in_lane(Lane::Tests),
-    gate("sql-compare", || sql::compare(Debug, &["--count", "250", "--plans", "20"])),
+    gate("sql-compare", || {
+        sql::compare(Debug, &["--count=250", "--plans=20", "--effects=30", "--matrix=12"])
+    }),
     gate("sql-tools", || sql::tools(Debug)),
     gate("sql-import", || sql::import("a_database_moves")),
     gate("kill-leader", || suites::kill_leader(Debug, "3")),
@@ -57,7 +59,9 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Sql], "more-sql-import", || sql::import("")),
     full(&[Sql], "sql-replication", sql::replication),
     full(&[Sql], "sql-recordings", sql::recordings),
-    full(&[Sql], "more-sql-compare", || sql::compare(Debug, &["--seed", "1", "--plans", "600"])),
+    full(&[Sql], "more-sql-compare", || {
+        sql::compare(Debug, &["--seed=1", "--plans=600", "--effects=900", "--matrix=600"])
+    }),
     full(&[Sql], "more-sql-seeds", || seeds::sql(Release, "200")),
     full(&[Sql], "more-range-seeds", || seeds::ranges(Release, 1000)),
     full(&[Sql], "sql-checkpoints", suites::checkpoints),
