@@ -9,6 +9,9 @@ use tokio::time::{Instant, sleep, timeout};
 /// No statement here waits for this long, unless the server hangs.
 const PATIENCE: Duration = Duration::from_mins(1);
 const POLL: Duration = Duration::from_millis(2);
+/// A lock on other nodes shows as a wait during its round trip. So a wait counts only after this many
+/// looks in a row, or after three that name a blocker.
+const SIGHTINGS_MIN: u32 = 60;
 
 /// The sorted rows and the tag of a request's last statement, or `error` with the SQLSTATE.
 pub(crate) type Reply = String;
@@ -84,14 +87,22 @@ impl Session {
     pub(crate) async fn sees_wait_of(&mut self, other: &Self) -> bool {
         let (deadline, process_id) = (Instant::now() + PATIENCE, &other.process_id);
         let waits = format!(
-            "SELECT FROM pg_stat_activity WHERE pid = {process_id} AND wait_event_type = 'Lock'"
+            "SELECT pg_blocking_pids(pid) FROM pg_stat_activity \
+             WHERE pid = {process_id} AND wait_event_type = 'Lock'"
         );
+        let mut sightings = 0;
         loop {
+            // Sleep (pace): the pause between two looks at the locks.
             sleep(POLL).await;
             if other.running.as_ref().is_none_or(JoinHandle::is_finished) {
                 return false;
             }
-            if self.insist(&waits).await != "SELECT 0" {
+            sightings = match &*self.insist(&waits).await {
+                "SELECT 0" => 0,
+                "{}, SELECT 1" => sightings + 1,
+                _ => sightings + SIGHTINGS_MIN / 3,
+            };
+            if sightings >= SIGHTINGS_MIN {
                 return true;
             }
             assert!(Instant::now() < deadline, "session {process_id} neither ends nor waits");

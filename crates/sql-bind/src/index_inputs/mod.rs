@@ -81,9 +81,9 @@ pub fn index_inputs(catalog: &Catalog, table: &Table, index: &Index) -> IndexInp
 /// Which objects count for a body that builds statements.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Depth {
-    /// Those that it names outside its strings.
+    /// The objects that the body names outside its strings.
     WrittenNames,
-    /// Also all whose names it could compute.
+    /// Also all objects whose names the body could compute.
     ComputedNames,
 }
 
