@@ -5,7 +5,7 @@
 
 use quorate_sql_schema::{Address, Relation, Table};
 use quorate_sql_store::{SkippedRows, Task};
-use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState};
+use quorate_sql_types::{Notice, Oid, Result, Severity, SqlError, SqlState};
 
 use crate::Context;
 use crate::table::of_build;
@@ -30,7 +30,10 @@ impl Context<'_> {
             return Ok(());
         };
         let name = &table.indexes[place].name;
-        self.notify(format!("rebuilding index \"{name}\", which uses a changed definition"));
+        // Clients expect no notice, since PostgreSQL sends none.
+        let message = format!("rebuilding index \"{name}\", which uses a changed definition");
+        let notice = Notice::new(SqlState::SUCCESSFUL_COMPLETION, message);
+        self.notices.push(Notice { severity: Severity::Log, ..notice });
         let _task = self.transaction.report_task(Task::Reindex(index), table.oid);
         let built = self.transaction.rebuild_outdated_index(index).await.map_err(of_build);
         let skipped = built.map_err(|error| self.explain_rebuild(error, &table))?;
