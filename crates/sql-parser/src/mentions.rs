@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use crate::TOKENS_MAX;
 use crate::lexer::{self, Kind, Token};
 
+/// A string of one of these types is a name.
+const ALIAS_TYPES: [&str; 4] = ["regcollation", "regproc", "regprocedure", "regtype"];
+
 /// What some texts contain outside their comments. Keywords and variables count as names.
 #[derive(Debug, Default)]
 pub struct Mentions {
@@ -25,6 +28,15 @@ pub struct Mentions {
 impl Mentions {
     /// Adds a text. One with a lexical error mentions nothing, since it cannot run.
     pub fn add(&mut self, text: &str) {
+        let strings = self.add_tokens(text);
+        // As in `'public.mood'::regtype`.
+        if ALIAS_TYPES.iter().any(|name| self.words.contains(*name)) {
+            strings.iter().for_each(|string| drop(self.add_tokens(string)));
+        }
+    }
+
+    /// Returns the strings in the text.
+    fn add_tokens(&mut self, text: &str) -> Vec<String> {
         let folded = text.to_ascii_lowercase();
         let tokens = lexer::split(text, &folded, TOKENS_MAX).unwrap_or_default();
         for (place, token) in tokens.iter().enumerate() {
@@ -35,6 +47,8 @@ impl Mentions {
                 _ => {}
             }
         }
+        let strings = tokens.iter().filter(|token| token.kind == Kind::String);
+        strings.map(|token| token.text.to_string()).collect()
     }
 
     /// Whether a string contains this name in any case, and not just as a part of a longer word.

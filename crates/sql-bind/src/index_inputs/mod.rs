@@ -14,7 +14,7 @@ use quorate_sql_schema::{
     Catalog, Index, IndexInputs, InputName, Object, ObjectId, Privileges, Routine, RoutineBody,
     Schema, StoredSql, Table,
 };
-use quorate_sql_schema::{SearchKind, oids};
+use quorate_sql_schema::{RoutineSetting, SearchKind, oids};
 use quorate_sql_types::{Oid, Type, split_identifiers};
 
 pub(crate) use self::session::SessionInfluence;
@@ -176,9 +176,16 @@ impl<'a> Search<'a> {
             self.found.texts.add(text);
             self.found.bodies.add(text);
         }
-        if let Some(setting) = routine.settings.iter().find(|setting| setting.name == "search_path")
-        {
-            self.found.path.extend(split_identifiers(&setting.value, ',').unwrap_or_default());
+        for RoutineSetting { name, value } in &routine.settings {
+            match name.as_str() {
+                "search_path" => {
+                    self.found.path.extend(split_identifiers(value, ',').unwrap_or_default());
+                }
+                "default_text_search_config" => {
+                    self.found.bodies.strings.insert(value.to_lowercase());
+                }
+                _ => {}
+            }
         }
     }
 

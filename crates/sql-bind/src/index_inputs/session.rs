@@ -5,7 +5,7 @@
 
 use quorate_sql_functions::{Entry, entry_with_oid, extensions_with, function_oids};
 use quorate_sql_plan::FormatSet;
-use quorate_sql_schema::{Catalog, Index, Routine, RoutineSetting, SearchPath, Table};
+use quorate_sql_schema::{Catalog, Index, Object, Routine, RoutineSetting, SearchPath, Table};
 use quorate_sql_types::{Category, Oid, Type};
 
 use super::{Depth, Findings, Search};
@@ -14,7 +14,7 @@ use super::{Depth, Findings, Search};
 pub(crate) struct SessionInfluence {
     /// The settings on which a result can depend.
     pub(crate) formats: FormatSet,
-    /// Whether the session's search path can lead a call to another function than the index's does.
+    /// Whether the session's search path can give a name another meaning or form than the index's does.
     pub(crate) finds_other_functions: bool,
 }
 
@@ -37,8 +37,10 @@ impl SessionInfluence {
             influence.formats = influence.formats | formats;
             influence.finds_other_functions |=
                 routine.settings.iter().all(|setting| setting.name != "search_path")
-                    && found.has_rival_in(path, catalog);
-            influence.finds_other_functions |= found.path_depends_on_user(table, path, catalog);
+                    && (found.has_rival_in(path, catalog) || found.prints_type_in(path));
+            let user = if routine.is_security_definer { Some(routine.owner) } else { path.user };
+            influence.finds_other_functions |=
+                found.path_depends_on_user(table, user, path.database, catalog);
         }
         influence
     }
@@ -95,24 +97,41 @@ impl Findings {
             || functions.any(creates_one)
     }
 
+    /// Whether the code can print a type's name, which lacks its schema if the path has that.
+    fn prints_type_in(&self, path: &SearchPath) -> bool {
+        let probes = ["diagnostics", "pg_typeof", "regtype", "sqlerrm"];
+        let types = self.inputs.objects.values().filter(|own| !matches!(own, Object::Routine(_)));
+        let mut schemas = types.filter_map(|own| own.header()?.parent);
+        probes.iter().any(|word| self.texts.names_without_constant.contains(*word))
+            && schemas.any(|schema| path.schemas.contains(&schema))
+    }
+
     /// Whether a SET clause leads the session's user to other functions than the table's owner. Each
     /// has its own `$user`, and its own rights on schemas.
-    fn path_depends_on_user(&self, table: &Table, path: &SearchPath, catalog: &Catalog) -> bool {
+    fn path_depends_on_user(
+        &self,
+        table: &Table,
+        user: Option<Oid>,
+        database: Oid,
+        catalog: &Catalog,
+    ) -> bool {
         if self.path.is_empty() || self.bodies.words.is_empty() {
             return false;
         }
         let names = Vec::from_iter(self.path.iter().cloned());
         let has_callee = |schema: &Oid| {
             let mut words = self.bodies.words.iter();
-            self.bodies.words.contains("execute")
+            let has_routine =
+                || catalog.user_oids(*schema).any(|oid| catalog.routine(oid).is_some());
+            (self.bodies.words.contains("execute") && has_routine())
                 || words.any(|name| catalog.routines_named(*schema, name).next().is_some())
         };
         let schemas_of = |user: Oid| {
-            let schemas = catalog.search_path(path.database, user, "", &names).schemas;
+            let schemas = catalog.search_path(database, user, "", &names).schemas;
             Vec::from_iter(schemas.into_iter().filter(has_callee))
         };
         let of_index = schemas_of(table.owner);
-        match path.user {
+        match user {
             Some(user) => schemas_of(user) != of_index,
             // All superusers share their plans.
             None => {

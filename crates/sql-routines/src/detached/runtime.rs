@@ -183,7 +183,9 @@ impl Runtime for Detached {
     fn release(&mut self, _: Subtransaction) {}
 
     fn catch(&mut self, _: Subtransaction, error: SqlError) -> Pending<'_, SqlError> {
-        Box::pin(async { if comes_from_detachment(&error) { Err(error) } else { Ok(error) } })
+        let caught =
+            if comes_from_detachment(&error) { Err(error) } else { Ok(error.name_types(self)) };
+        Box::pin(async { caught })
     }
 
     fn end_transaction(&mut self, _: Ending, _: Chain) -> Pending<'_, ()> {
