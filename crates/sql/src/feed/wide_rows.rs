@@ -6,11 +6,11 @@
 use quorate_sql_feed::{Side, SpilledValues};
 use quorate_sql_resources::Share;
 use quorate_sql_schema::Row;
-use quorate_sql_types::{ByteaOutput, FormatSettings, Result, Value, work};
+use quorate_sql_types::{ByteaOutput, FormatSettings, Result, Value, codec, work};
 
-/// The JSON of a change may take this many ninths of the most that a session can hold. It exists as a
-/// value, as text, and in the buffers of the result and the connection.
-const NINTHS_OF_MEMORY: usize = 2;
+/// How often the JSON of a change must fit into the most that a session can hold. It exists as a value, as
+/// text, and in the buffers of the result and the connection. Each of those can double as it grows.
+const COPIES_MAX: usize = 8;
 
 /// What remains for the spilled values of one change.
 pub(super) struct Room<'a> {
@@ -20,7 +20,7 @@ pub(super) struct Room<'a> {
 
 impl<'a> Room<'a> {
     pub(super) fn new(spilled: &'a SpilledValues, share: &Share) -> Self {
-        Self { spilled, bytes: share.bytes_max() / 9 * NINTHS_OF_MEMORY }
+        Self { spilled, bytes: share.bytes_max() / COPIES_MAX }
     }
 
     /// The row with the values that a filter tests, whatever their size.
@@ -65,20 +65,31 @@ impl<'a> Room<'a> {
 
 /// About the size of a value as JSON, in memory or as text.
 fn json_bytes(value: &Value, format: &FormatSettings) -> usize {
-    match value {
-        Value::Text(text) => {
-            let escaped_bytes = |byte: &u8| match byte {
-                // COPY doubles the backslash of each escape.
-                b'"' | b'\n' | b'\r' | b'\t' => 3,
-                b'\\' => 4,
-                ..b' ' => 7,
-                _ => 1,
-            };
-            work::read(text.len());
-            text.as_bytes().iter().map(escaped_bytes).sum()
-        }
+    let sum = |parts: &[Value]| parts.iter().map(|part| json_bytes(part, format)).sum();
+    let printed_bytes = match value {
+        Value::Text(text) => escaped_bytes(text.as_bytes()),
         Value::Bytea(bytes) if format.bytea_output == ByteaOutput::Hex => 2 * bytes.len(),
         Value::Bytea(bytes) => 7 * bytes.len(),
-        other => other.memory_size(),
-    }
+        Value::Array(array) => sum(array.elements()),
+        Value::Record(record) => sum(&record.values),
+        // The stored form of a document contains its strings.
+        other => {
+            let mut stored = Vec::new();
+            codec::encode(other, &mut stored);
+            escaped_bytes(&stored)
+        }
+    };
+    printed_bytes.max(value.memory_size())
+}
+
+fn escaped_bytes(text: &[u8]) -> usize {
+    let width = |byte: &u8| match byte {
+        // COPY doubles the backslash of each escape.
+        b'"' | b'\n' | b'\r' | b'\t' => 3,
+        b'\\' => 4,
+        ..b' ' => 7,
+        _ => 1,
+    };
+    work::read(text.len());
+    text.iter().map(width).sum()
 }

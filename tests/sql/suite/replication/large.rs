@@ -77,15 +77,18 @@ async fn a_stream_marks_unchanged_large_values() {
 /// Each value fits into the node's memory, but a feed or a slot cannot hold the whole row several times.
 #[tokio::test]
 async fn a_wide_row_blocks_neither_a_feed_nor_a_slot() {
-    const LENGTH: usize = 5_000_000;
+    const LENGTH: usize = 4_050_000;
     let cluster = start(1, &["--memory=128MiB"]).await;
     let session = &mut cluster.connect(0).await;
     let schema = "CREATE TABLE t (id int PRIMARY KEY, n int, a text, b text, c text);
         ALTER TABLE t REPLICA IDENTITY FULL; CREATE PUBLICATION p FOR TABLE t; INSERT INTO t VALUES (1, 0)";
     rows(session, schema).await;
+    let position = rows(session, "SELECT quorate.current_position()").await.remove(0);
     for column in ["a", "b", "c"] {
         rows(session, &format!("UPDATE t SET {column} = repeat('{column}', {LENGTH})")).await;
     }
+    let whole = format!("SELECT * FROM quorate.feed('t', {position}, quorate.current_position())");
+    assert_eq!(rows(session, &whole).await.iter().filter(|row| row.len() > LENGTH).count(), 3);
     rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
     let position = rows(session, "SELECT quorate.current_position()").await.remove(0);
     rows(session, "UPDATE t SET n = 1").await;
