@@ -12,7 +12,7 @@ use quorate_sql_schema::{
 };
 use quorate_sql_store::{Begun, Extent, Isolation, SqlTransaction, Store};
 use quorate_sql_types::inverted::Search;
-use quorate_sql_types::{Oid, Result, Value};
+use quorate_sql_types::{Oid, Result, SqlState, Value};
 
 use crate::league::NUMBERS;
 
@@ -22,7 +22,13 @@ const CHECK: &str = "SELECT found.* FROM pg_class, quorate.check_table(oid) foun
 /// Panics at a finding in the first database, at a difference, or at a duplicate in a unique index.
 pub(crate) async fn check_indexes(service: &Arc<Service>) -> Result<()> {
     let mut session = Session::open(service, Login::new("postgres")).await?;
-    let findings = Box::pin(session.query(CHECK)).await?.rows;
+    let findings = loop {
+        match Box::pin(session.query(CHECK)).await {
+            // Another client has dropped a table since the listing.
+            Err(error) if error.code == SqlState::UNDEFINED_TABLE => {}
+            answer => break answer?.rows,
+        }
+    };
     assert!(findings.is_empty(), "the check has found {findings:?}");
     let store = service.store();
     for relation in store.catalog().all_relations() {
