@@ -153,7 +153,7 @@ impl SqlTransaction {
 
     /// Checks that each key has at most one row in the deferrable index at this place.
     ///
-    /// The entries of duplicates differ, so their writers meet at its [guards](keys::guards). The later
+    /// The entries of duplicates differ, so their writers meet at its guards (`keys::guards`). The later
     /// one then reads the entry of the earlier one.
     ///
     /// # Errors
