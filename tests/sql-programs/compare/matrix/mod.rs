@@ -2,7 +2,7 @@
 //! interrupted.
 //!
 //! The two servers take some locks at different times, so they need not give the same outcome. Quorate's
-//! must be one that PostgreSQL gives if the steps run one after the other, in any order. A step that has
+//! outcome must equal an outcome of PostgreSQL if the steps run one after the other, in any order. A step that has
 //! failed with 40001 or the like must have left no trace. Otherwise PostgreSQL must give that very outcome
 //! in the same interleaving. In the end, `quorate.check_table` must find nothing.
 
