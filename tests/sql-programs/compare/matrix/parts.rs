@@ -3,6 +3,9 @@
 use std::fmt;
 use std::sync::LazyLock;
 
+/// No concurrent change waits for writers more often than this.
+const WAITS_MAX: usize = 4;
+
 /// A line of the file.
 pub(super) struct Part {
     kind: String,
@@ -49,15 +52,18 @@ pub(super) struct Case {
     pub(super) ending: Ending,
     /// The node of the change. The statement runs on node 0.
     pub(super) node: usize,
+    /// A concurrent change waits for open writers between its steps. This many come and go before the
+    /// lock is taken, so that the statement meets each of those steps.
+    pub(super) earlier_writers: usize,
 }
 
 impl fmt::Display for Case {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { statement, lock, change, ending, node } = self;
+        let Self { statement, lock, change, ending, node, earlier_writers } = self;
         let (lock, ending) = (lock.map_or("change", |lock| &lock.name), format!("{ending:?}"));
         write!(
             formatter,
-            "statement:{} lock:{lock} change:{} ending:{} node:{node}",
+            "statement:{} lock:{lock} change:{} ending:{} node:{node} writers:{earlier_writers}",
             statement.name,
             change.name,
             ending.to_lowercase()
@@ -72,14 +78,18 @@ pub(super) fn cases() -> Vec<Case> {
         for lock in parts("lock").map(Some).chain([None]) {
             for change in parts("change") {
                 for ending in [Ending::Commits, Ending::Fails, Ending::IsInterrupted] {
-                    if !change.is_concurrent() || (lock.is_some() && ending != Ending::Fails) {
-                        cases.extend((0..2).map(|node| Case {
-                            statement,
-                            lock,
-                            change,
-                            ending,
-                            node,
-                        }));
+                    let writer_counts = match lock {
+                        _ if !change.is_concurrent() => 0..1,
+                        None => continue,
+                        Some(_) if ending == Ending::Fails => continue,
+                        // The change would have to end before a lock on the table is granted.
+                        Some(lock) if lock.requests[0].starts_with("LOCK") => 0..1,
+                        Some(_) => 0..WAITS_MAX,
+                    };
+                    for earlier_writers in writer_counts {
+                        let on_node =
+                            |node| Case { statement, lock, change, ending, node, earlier_writers };
+                        cases.extend((0..2).map(on_node));
                     }
                 }
             }

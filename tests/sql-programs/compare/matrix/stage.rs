@@ -4,6 +4,7 @@ use super::parts::{Case, Ending, Part, parts};
 use crate::sessions::{Reply, Session};
 
 const FAILURE: &str = "SELECT 1 / 0";
+const WRITER: &str = "BEGIN; LOCK items, events IN ROW EXCLUSIVE MODE";
 const CHECK: &str = "SELECT problem, object_name, row_condition FROM pg_class, quorate.check_table(oid) \
     WHERE relkind = 'r' AND relnamespace = 'matrix'::regnamespace";
 
@@ -52,6 +53,8 @@ pub(super) struct Stage {
     /// One on each of two nodes.
     migrators: [Session; 2],
     holder: Session,
+    /// They take turns, so that one is always open.
+    writers: [Session; 2],
     observer: Session,
 }
 
@@ -63,6 +66,7 @@ impl Stage {
             client: open(0).await,
             migrators: [open(0).await, open(1).await],
             holder: open(1).await,
+            writers: [open(0).await, open(1).await],
             observer: open(0).await,
         }
     }
@@ -95,10 +99,35 @@ impl Stage {
         self.conclude(case, outcome).await
     }
 
+    /// Takes the case's lock. With earlier writers, the change has begun by then.
+    async fn take_lock(&mut self, case: &Case, lock: &Part) {
+        let Self { holder, observer, writers: [open, spare], .. } = self;
+        let migrator = &mut self.migrators[case.node];
+        let locking = format!("BEGIN; {}", lock.requests[0]);
+        if case.earlier_writers == 0 {
+            holder.insist(&locking).await;
+            return;
+        }
+        open.insist(WRITER).await;
+        migrator.start(vec![case.change.requests[0].clone()]);
+        observer.sees_wait_of(migrator).await;
+        for writers_left in (0..case.earlier_writers).rev() {
+            let (next, request) =
+                if writers_left == 0 { (&mut *holder, &*locking) } else { (&mut *spare, WRITER) };
+            next.start(vec![request.to_owned()]);
+            observer.sees_wait_of(next).await;
+            open.insist("COMMIT").await;
+            let reply = next.finish().await.remove(0);
+            assert!(!reply.starts_with("error"), "{case}: {reply}: {request}");
+            observer.sees_wait_of(migrator).await;
+            std::mem::swap(open, spare);
+        }
+    }
+
     async fn wait_for_holder(&mut self, case: &Case, lock: &Part) -> Outcome {
+        self.take_lock(case, lock).await;
         let Self { client, holder, observer, .. } = self;
         let migrator = &mut self.migrators[case.node];
-        holder.insist(&format!("BEGIN; {}", lock.requests[0])).await;
         client.start(case.statement.requests.clone());
         observer.sees_wait_of(client).await;
         // Each request of the change gets its turn before the lock is freed, unless one waits.
@@ -108,7 +137,9 @@ impl Stage {
         }
         let (mut requests, mut is_waiting) = (requests.into_iter(), false);
         while !is_waiting && let Some(request) = requests.next() {
-            migrator.start(vec![request]);
+            if case.earlier_writers == 0 || !change.is_empty() {
+                migrator.start(vec![request]);
+            }
             is_waiting = observer.sees_wait_of(migrator).await;
             if is_waiting && case.ending == Ending::IsInterrupted && change.is_empty() {
                 observer.cancel(migrator).await;
