@@ -48,7 +48,7 @@ impl<'a> Binder<'a> {
             },
             Source::Query(query) | Source::Lateral(query) | Source::SingleColumn(query) => {
                 self.level().hidden = if matches!(source, Source::Query(_)) { earlier } else { 0 };
-                let rows = self.table_query(query)?;
+                let rows = self.table_query(query, None)?;
                 let Rows { node, columns, .. } = self.separate_twins(rows)?;
                 self.level().hidden = 0;
                 if matches!(source, Source::SingleColumn(_)) && columns.len() != 1 {

@@ -14,6 +14,7 @@ use quorate_sql_schema::{Routine, RoutineBody};
 use quorate_sql_types::{Oid, Result, Type, Volatility};
 
 use crate::names::Entry;
+use crate::select::BoundQuery;
 use crate::{Arguments, Binder, Column, Parameters, Rows, Text, parse_body};
 use crate::{DEPTH_MAX, RELATIONS_MAX, SIZE_MAX};
 
@@ -133,7 +134,8 @@ impl<'a> Binder<'a> {
         let text = Text { stored, inlined: Some(inlined.into()), ..Text::default() };
         let outer = replace(&mut self.text, text);
         self.open_routines.push(routine.oid);
-        let mut rows = self.body_rows(query, call)?;
+        let BoundQuery { mut rows, is_mergeable } = self.bind_query(query, None)?;
+        self.shape_result(&mut rows, call)?;
         self.open_routines.pop();
         self.text = outer;
 
@@ -149,6 +151,9 @@ impl<'a> Binder<'a> {
         for (mut column, value) in declared.into_iter().zip(values) {
             definitions.push_mut(self.extract(&mut column.expr)).expr = value;
             entry.columns.push(column);
+        }
+        if is_mergeable {
+            self.plan.mergeable_columns.extend(definitions.iter().map(|column| column.var));
         }
         // Aliases do not rename the fields of a row type.
         entry.present = entry.row_type.map(|_| entry.columns.clone());

@@ -25,6 +25,8 @@ pub(crate) struct Level<'a> {
     pub(crate) hidden: usize,
     pub(crate) clause: Clause,
     pub(crate) has_aggregates: bool,
+    /// Whether it is a SELECT with only FROM and WHERE.
+    pub(crate) is_mergeable: bool,
     pub(crate) reads_working_table: bool,
     /// The number of calls of set-returning functions so far.
     pub(crate) set_calls: usize,
@@ -305,6 +307,7 @@ impl<'a> Binder<'a> {
             hidden: 0,
             clause,
             has_aggregates: false,
+            is_mergeable: false,
             reads_working_table: false,
             set_calls: 0,
             windows: Vec::new(),

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use quorate_sql_parser::ast::{self, Body, ExprKind, GroupItem};
-use quorate_sql_plan::expr::{Derivation, Expr};
+use quorate_sql_plan::expr::{Derivation, Expr, Var};
 use quorate_sql_plan::tree::{Definition, Expand, Kind, Node};
 use quorate_sql_types::Result;
 
@@ -18,23 +18,44 @@ enum Suggestion<'t> {
     Weak(&'t str),
 }
 
+pub(crate) struct BoundQuery<'a> {
+    pub(crate) rows: Rows<'a>,
+    /// See [`Plan::mergeable_columns`](quorate_sql_plan::Plan::mergeable_columns).
+    pub(crate) is_mergeable: bool,
+}
+
+/// Whether the query neither sorts, limits nor locks its rows.
+fn is_bare(query: &ast::Query) -> bool {
+    let is_limited = query.limit.is_some() || query.offset.is_some();
+    !is_limited && query.order_by.is_empty() && query.locking.is_empty()
+}
+
 impl<'a> Binder<'a> {
     pub(crate) fn query(&mut self, query: &ast::Query) -> Result<Rows<'a>> {
-        self.query_defining(query, None)
+        self.bind_query(query, None).map(|bound| bound.rows)
     }
 
-    /// A query whose columns are all variables, as FROM needs it.
-    pub(crate) fn table_query(&mut self, query: &ast::Query) -> Result<Rows<'a>> {
-        let rows = self.query(query)?;
-        self.compute_all(rows)
-    }
-
-    /// `recursive` is the place of the common name that the query defines and may also read.
-    pub(crate) fn query_defining(
+    /// A query whose columns are all variables, as FROM and WITH need it. `recursive` is the place of the
+    /// common name that the query defines and may also read.
+    pub(crate) fn table_query(
         &mut self,
         query: &ast::Query,
         recursive: Option<usize>,
     ) -> Result<Rows<'a>> {
+        let BoundQuery { rows, is_mergeable } = self.bind_query(query, recursive)?;
+        let first_column = self.next_var();
+        let rows = self.compute_all(rows)?;
+        if is_mergeable {
+            self.plan.mergeable_columns.extend((first_column.0..self.plan.var_count).map(Var));
+        }
+        Ok(rows)
+    }
+
+    pub(crate) fn bind_query(
+        &mut self,
+        query: &ast::Query,
+        recursive: Option<usize>,
+    ) -> Result<BoundQuery<'a>> {
         self.count_relation()?;
         if !query.locking.is_empty() && self.inlining == Inlining::All {
             // FOR UPDATE must not reach the tables inside a function.
@@ -58,6 +79,7 @@ impl<'a> Binder<'a> {
                 }
             }?;
             binder.print_level(|out, level| out.close_query(query, &level.entries));
+            let is_mergeable = binder.level().is_mergeable;
             binder.close_level();
             binder.text.common_names.truncate(outer_names);
             if !resets.is_empty() {
@@ -65,7 +87,7 @@ impl<'a> Binder<'a> {
                 rows = binder.compute_all(rows)?;
                 resets.into_iter().rev().for_each(|with| rows.push(Kind::With(with)));
             }
-            Ok(Rows { first_var, ..rows })
+            Ok(BoundQuery { rows: Rows { first_var, ..rows }, is_mergeable })
         })
     }
 
@@ -114,7 +136,10 @@ impl<'a> Binder<'a> {
         let mut sorts_sets = order.orders.is_empty()
             || is_distinct
             || order.places.iter().any(|&place| rows.columns[place].expr.any(&Expr::returns_set));
-        if self.level().has_aggregates || !group_by.is_empty() || having.is_some() {
+        let is_grouped = self.level().has_aggregates || !group_by.is_empty() || having.is_some();
+        self.level().is_mergeable =
+            !is_grouped && distinct.is_none() && self.level().windows.is_empty() && is_bare(query);
+        if is_grouped {
             let mut grouping = self.grouping_sets(&groups)?;
             if *distinct_sets {
                 grouping.sets.sort();

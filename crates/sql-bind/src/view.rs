@@ -44,7 +44,7 @@ pub fn is_security_invoker(view: &View) -> bool {
 
 impl<'a> Binder<'a> {
     pub(crate) fn view(&mut self, view: &'a View) -> Result<Rows<'a>> {
-        let mut rows = self.within_view(view, Self::table_query)?;
+        let mut rows = self.within_view(view, |binder, query| binder.table_query(query, None))?;
         if is_on(view, "security_barrier") {
             rows.push(Kind::Barrier);
         }

@@ -122,12 +122,11 @@ impl<'a> Binder<'a> {
         if let Some(place) = recursive {
             self.text.common_names[place].tracker = tracker;
         }
-        let rows = self.query_defining(query, recursive)?;
+        let mut rows = self.table_query(query, recursive)?;
         if tracking.is_some() && rows.node.count(|kind| matches!(kind, Kind::Recursive(_))) == 0 {
             return Err(not_recursive());
         }
         self.print(|out| out.common_table(definition, marks.as_ref()));
-        let mut rows = self.compute_all(rows)?;
         rename_columns(&mut rows.columns, alias)?;
         let (columns, first_var) = (rows.columns.clone(), rows.first_var);
         let mut tree = rows.into_tree();

@@ -69,6 +69,9 @@ pub struct Plan {
     pub cost: f64,
     /// Whether the values of its parameters could lead to a better plan.
     pub depends_on_values: bool,
+    /// The computed columns of views and subqueries that have only FROM and WHERE, in ascending order.
+    /// PostgreSQL merges such a query into its user, so these columns run only where they are used.
+    pub mergeable_columns: Vec<crate::expr::Var>,
     /// The statement itself.
     pub main: Tree,
     /// The queries inside expressions.

@@ -34,18 +34,47 @@ impl Planner<'_> {
     /// Returns the columns that the node's rows no longer have.
     fn defer_below(&mut self, node: &mut Node) -> Vec<Definition> {
         let mut passed = Vec::new();
+        let computes_on_merged =
+            matches!(node.kind, Kind::Compute(_)) && self.is_merged(&node.inputs[0]);
         for place in 0..node.inputs.len() {
+            // Users write a subquery with LIMIT or the like to compute its values once.
+            let is_fence = self.begins_outer_query(node) && !self.is_merged(&node.inputs[place]);
             let deferred = self.defer_below(&mut node.inputs[place]);
             if !deferred.is_empty() {
-                passed.extend(self.pass_through(node, place, deferred));
+                let passage = if is_fence { Passage::Blocked } else { passage(node, place) };
+                passed.extend(self.pass_through(node, place, passage, deferred));
             }
         }
-        if let (Kind::Compute(definitions), [input]) = (&mut node.kind, &node.inputs[..])
-            && is_simple(input)
-        {
-            passed.extend(definitions.extract_if(.., |own| can_defer(&own.expr, input)));
+        if let (Kind::Compute(definitions), [input]) = (&mut node.kind, &node.inputs[..]) {
+            passed.extend(definitions.extract_if(.., |own| {
+                (computes_on_merged || self.is_mergeable(own)) && can_defer(&own.expr, input)
+            }));
         }
         passed
+    }
+
+    fn is_mergeable(&self, column: &Definition) -> bool {
+        self.plan.mergeable_columns.binary_search(&column.var).is_ok()
+    }
+
+    /// Whether this operator cannot belong to the query of a sort, a limit or a window below it.
+    fn begins_outer_query(&self, node: &Node) -> bool {
+        match &node.kind {
+            Kind::Join(_) | Kind::Filter(_) => true,
+            Kind::Compute(columns) => columns.iter().any(|column| self.is_mergeable(column)),
+            _ => false,
+        }
+    }
+
+    /// Whether the topmost query in these rows has only FROM and WHERE.
+    fn is_merged(&self, rows: &Node) -> bool {
+        match &rows.kind {
+            Kind::Compute(_) if self.begins_outer_query(rows) => true,
+            Kind::Filter(_) | Kind::Gate(_) | Kind::Compute(_) | Kind::Barrier => {
+                self.is_merged(&rows.inputs[0])
+            }
+            base => is_simple(base),
+        }
     }
 
     /// Lets the node use the deferred columns of one input. Returns the columns that its consumer lacks.
@@ -53,9 +82,9 @@ impl Planner<'_> {
         &mut self,
         node: &mut Node,
         place: usize,
+        passage: Passage,
         mut deferred: Vec<Definition>,
     ) -> Vec<Definition> {
-        let passage = passage(node, place);
         let mut uses = Uses::default();
         node.kind.each_expr(&mut |expr| uses.add(expr, &deferred));
         match &node.kind {
@@ -128,8 +157,6 @@ enum Passage {
 
 fn passage(node: &Node, place: usize) -> Passage {
     match &node.kind {
-        // The input is a whole subquery with LIMIT or the like, which users write to compute values once.
-        Kind::Join(_) | Kind::Filter(_) if !is_simple(&node.inputs[place]) => Passage::Blocked,
         Kind::Join(join) => match (join.kind, place) {
             (JoinKind::Full, _) => Passage::OnlyStrict,
             (JoinKind::Inner, _) | (_, 0) => Passage::Open,
@@ -159,11 +186,11 @@ fn is_strict_in(expr: &Expr, vars: &BTreeSet<Var>) -> bool {
             && operands.all(|arg| is_strict_in(arg, vars)))
 }
 
-/// Whether these rows come from FROM and WHERE alone. PostgreSQL merges only such a subquery.
-fn is_simple(rows: &Node) -> bool {
-    matches!(rows.base(), Kind::Join(_) | Kind::Expand(_) | Kind::Append | Kind::Unit)
-        || matches!(rows.base(), Kind::Scan(_) | Kind::Virtual(_) | Kind::Values(..))
-        || matches!(rows.base(), Kind::Common(_) | Kind::Transition(_))
+/// Whether this operator yields the rows of a FROM clause, and is no later step of a query.
+fn is_simple(base: &Kind) -> bool {
+    matches!(base, Kind::Join(_) | Kind::Expand(_) | Kind::Append | Kind::Unit)
+        || matches!(base, Kind::Scan(_) | Kind::Virtual(_) | Kind::Values(..))
+        || matches!(base, Kind::Common(_) | Kind::Transition(_))
 }
 
 fn can_defer(value: &Expr, input: &Node) -> bool {
