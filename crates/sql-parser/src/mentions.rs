@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use crate::TOKENS_MAX;
 use crate::lexer::{self, Kind, Token};
 
+const NOTICE_LEVELS: [&str; 5] = ["debug", "info", "log", "notice", "warning"];
 /// A string of one of these types is a name.
-const ALIAS_TYPES: [&str; 4] = ["regcollation", "regproc", "regprocedure", "regtype"];
+const ALIAS_TYPES: [&str; 5] = ["regclass", "regcollation", "regproc", "regprocedure", "regtype"];
 
 /// What some texts contain outside their comments. Keywords and variables count as names.
 #[derive(Debug, Default)]
@@ -21,34 +22,59 @@ pub struct Mentions {
     pub qualified_names: BTreeSet<(String, String)>,
     /// The names other than the types of constants, as in `'english'::regconfig`.
     pub names_without_constant: BTreeSet<String>,
+    /// The names outside RAISE NOTICE and the like, which cannot change a result.
+    pub effective_names: BTreeSet<String>,
+    /// The names that a cast or `||` follows, as in `'english'::regconfig::text`.
+    pub converted_names: BTreeSet<String>,
     /// The contents of the strings, in lower case.
     pub strings: BTreeSet<String>,
+    /// The strings that may turn out to be names, once any text has an alias type.
+    unread_strings: Vec<String>,
 }
 
 impl Mentions {
     /// Adds a text. One with a lexical error mentions nothing, since it cannot run.
     pub fn add(&mut self, text: &str) {
-        let strings = self.add_tokens(text);
-        // As in `'public.mood'::regtype`.
+        let folded = text.to_ascii_lowercase();
+        let tokens = lexer::split(text, &folded, TOKENS_MAX).unwrap_or_default();
+        let mut is_in_notice = false;
+        for (place, token) in tokens.iter().enumerate() {
+            match token.kind {
+                Kind::Word | Kind::QuotedIdentifier => {
+                    // The last token is the end, so a name has a successor.
+                    let next = &tokens[place + 1];
+                    is_in_notice |= token.kind == Kind::Word
+                        && token.text == "raise"
+                        && NOTICE_LEVELS.contains(&&*next.text);
+                    self.add_name(&tokens, place);
+                    self.add_use(&tokens, place);
+                    self.effective_names.extend((!is_in_notice).then(|| token.text.to_string()));
+                }
+                Kind::Operator => drop(self.words.insert(token.text.to_string())),
+                Kind::String => {
+                    self.strings.insert(token.text.to_lowercase());
+                    self.unread_strings.push(token.text.to_string());
+                }
+                _ => is_in_notice &= token.symbol() != ";",
+            }
+        }
+        // As in `'public.mood'::regtype`. The cast may also be in a routine that gets the string.
         if ALIAS_TYPES.iter().any(|name| self.words.contains(*name)) {
-            strings.iter().for_each(|string| drop(self.add_tokens(string)));
+            std::mem::take(&mut self.unread_strings)
+                .iter()
+                .for_each(|text| self.add_names_in(text));
         }
     }
 
-    /// Returns the strings in the text.
-    fn add_tokens(&mut self, text: &str) -> Vec<String> {
-        let folded = text.to_ascii_lowercase();
-        let tokens = lexer::split(text, &folded, TOKENS_MAX).unwrap_or_default();
+    /// A string is no code, so its words mean nothing but the names of objects.
+    fn add_names_in(&mut self, string: &str) {
+        let folded = string.to_ascii_lowercase();
+        let tokens = lexer::split(string, &folded, TOKENS_MAX).unwrap_or_default();
         for (place, token) in tokens.iter().enumerate() {
-            match token.kind {
-                Kind::Word | Kind::QuotedIdentifier => self.add_name(&tokens, place),
-                Kind::Operator => drop(self.words.insert(token.text.to_string())),
-                Kind::String => drop(self.strings.insert(token.text.to_lowercase())),
-                _ => {}
+            if matches!(token.kind, Kind::Word | Kind::QuotedIdentifier) {
+                self.add_name(&tokens, place);
             }
         }
-        let strings = tokens.iter().filter(|token| token.kind == Kind::String);
-        strings.map(|token| token.text.to_string()).collect()
     }
 
     /// Whether a string contains this name in any case, and not just as a part of a longer word.
@@ -66,22 +92,31 @@ impl Mentions {
     }
 
     fn add_name(&mut self, tokens: &[Token<'_>], place: usize) {
+        let name = tokens[place].text.to_string();
+        match &tokens[..place] {
+            [.., qualifier, dot] if dot.symbol() == "." => {
+                self.qualified_names.insert((qualifier.text.to_string(), name));
+            }
+            _ => drop(self.bare_names.insert(name)),
+        }
+    }
+
+    /// Notes what the code does with a name.
+    fn add_use(&mut self, tokens: &[Token<'_>], place: usize) {
         let name = || tokens[place].text.to_string();
-        let before = match &tokens[..place] {
-            [.., operand, symbol] => Some((operand, symbol.symbol())),
-            _ => None,
-        };
+        let (before, next) = (&tokens[..place], &tokens[place + 1]);
         self.words.insert(name());
-        if !before.is_some_and(|(operand, symbol)| symbol == "::" && operand.kind == Kind::String) {
+        if !matches!(before, [.., operand, cast] if cast.symbol() == "::" && operand.kind == Kind::String)
+        {
             self.names_without_constant.insert(name());
         }
-        if let Some((qualifier, ".")) = before {
-            self.qualified_names.insert((qualifier.text.to_string(), name()));
-            return;
+        // Stored SQL puts the operand of a cast in parentheses.
+        let is_enclosed =
+            next.symbol() == ")" && matches!(before, [.., open, _, _] if open.symbol() == "(");
+        if ["::", "||"].contains(&&*tokens[place + 1 + usize::from(is_enclosed)].text) {
+            self.converted_names.insert(name());
         }
-        self.bare_names.insert(name());
-        // The last token is the end, so a name has a successor.
-        if tokens[place + 1].symbol() == "(" {
+        if next.symbol() == "(" && before.last().is_none_or(|token| token.symbol() != ".") {
             self.bare_calls.insert(name());
         }
     }

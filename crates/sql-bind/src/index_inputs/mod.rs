@@ -4,6 +4,7 @@
 //! each name in it counts for every object that it could mean. The result can have too much, which
 //! costs a needless rebuild. If it has too little, the index refuses to use what is missing.
 
+mod printed_names;
 mod session;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use quorate_sql_schema::{
 use quorate_sql_schema::{RoutineSetting, SearchKind, oids};
 use quorate_sql_types::{Oid, Type, split_identifiers};
 
+use self::printed_names::{Certainty, PrintedObject};
 pub(crate) use self::session::SessionInfluence;
 
 /// With these words, a body can tell that an enum lacks a label.
@@ -34,40 +36,24 @@ const LABEL_PROBES: [&str; 11] = [
     "pg_input_is_valid",
 ];
 
-/// With these words, a body can see the name of an object that it has not named.
-const NAME_PROBES: [&str; 11] = [
-    "diagnostics",
-    "execute",
-    "pg_typeof",
-    "regclass",
-    "regcollation",
-    "regconfig",
-    "regdictionary",
-    "regproc",
-    "regprocedure",
-    "regtype",
-    "sqlerrm",
-];
-
 /// The inputs of an index that [calls a routine](Catalog::index_calls_routine).
 pub fn index_inputs(catalog: &Catalog, table: &Table, index: &Index) -> IndexInputs {
     let mut search = Search::new(catalog, table, Depth::ComputedNames);
     search.add_arguments(index);
     let database = search.database;
-    let Findings { mut inputs, texts, .. } = search.finish();
+    let found = search.finish();
+    let printed = found.printed_objects(catalog, database, Certainty::Possible);
+    let Findings { mut inputs, texts, .. } = found;
     inputs.has_failing_rows = index.is_ready() && index.may_lack_rows();
     inputs.counts_missing_labels = LABEL_PROBES.iter().any(|word| texts.words.contains(*word));
-    let shows_names = NAME_PROBES.iter().any(|word| texts.names_without_constant.contains(*word));
+    for PrintedObject { oid, name, schema } in printed {
+        let schema = schema.name.clone();
+        inputs.names.insert(InputName { name, schema, oid, rivals_built_in: false });
+    }
 
     let rights = catalog.rights(table.owner, database);
     let lacks = |oid: Oid, needed: Privileges| rights.require(oid, needed).is_err();
     for (&oid, object) in &inputs.objects {
-        let Some(header) = object.header() else { continue };
-        let schema = header.parent.and_then(|parent| catalog.schema(parent));
-        if let Some(schema) = schema.filter(|_| shows_names) {
-            let (name, schema) = (header.name.to_owned(), schema.name.clone());
-            inputs.names.insert(InputName { name, schema, oid, rivals_built_in: false });
-        }
         let is_forbidden = matches!(object, Object::Routine(_)) && lacks(oid, Privileges::EXECUTE);
         inputs.forbidden.extend(is_forbidden.then_some(oid));
     }

@@ -5,9 +5,12 @@
 
 use quorate_sql_functions::{Entry, entry_with_oid, extensions_with, function_oids};
 use quorate_sql_plan::FormatSet;
-use quorate_sql_schema::{Catalog, Index, Object, Routine, RoutineSetting, SearchPath, Table};
+use quorate_sql_schema::{
+    Catalog, Index, Object, Routine, RoutineSetting, SearchPath, Table, oids,
+};
 use quorate_sql_types::{Category, Oid, Type};
 
+use super::printed_names::Certainty;
 use super::{Depth, Findings, Search};
 
 #[derive(Default)]
@@ -37,10 +40,16 @@ impl SessionInfluence {
             influence.formats = influence.formats | formats;
             influence.finds_other_functions |=
                 routine.settings.iter().all(|setting| setting.name != "search_path")
-                    && (found.has_rival_in(path, catalog) || found.prints_type_in(path));
+                    && (found.has_rival_in(path, catalog) || found.prints_name_in(path, catalog));
             let user = if routine.is_security_definer { Some(routine.owner) } else { path.user };
-            influence.finds_other_functions |=
-                found.path_depends_on_user(table, user, path.database, catalog);
+            // In a session, each SECURITY DEFINER on the way changes the user again.
+            let definers = found.inputs.objects.values().filter_map(|object| match object {
+                Object::Routine(callee) if callee.is_security_definer => Some(Some(callee.owner)),
+                _ => None,
+            });
+            influence.finds_other_functions |= definers
+                .chain([user])
+                .any(|user| found.path_depends_on_user(table, user, path.database, catalog));
         }
         influence
     }
@@ -97,16 +106,33 @@ impl Findings {
             || functions.any(creates_one)
     }
 
-    /// Whether the code can print a type's name, which lacks its schema if the path has that.
-    fn prints_type_in(&self, path: &SearchPath) -> bool {
-        let probes = ["diagnostics", "pg_typeof", "regtype", "sqlerrm"];
-        let types = self.inputs.objects.values().filter(|own| !matches!(own, Object::Routine(_)));
-        let mut schemas = types.filter_map(|own| own.header()?.parent);
-        probes.iter().any(|word| self.texts.names_without_constant.contains(*word))
-            && schemas.any(|schema| path.schemas.contains(&schema))
+    fn prints_name_in(&self, path: &SearchPath, catalog: &Catalog) -> bool {
+        let printed = self.printed_objects(catalog, path.database, Certainty::Likely);
+        self.builds_probe()
+            || printed.iter().any(|object| path.schemas.contains(&object.schema.oid))
     }
 
-    /// Whether a SET clause leads the session's user to other functions than the table's owner. Each
+    /// Whether a name without a schema can lead a body in quotes to an object in this schema.
+    fn can_find_in(&self, schema: Oid, catalog: &Catalog) -> bool {
+        let bodies = &self.bodies;
+        if bodies.words.contains("execute") {
+            let mut headers = catalog.user_oids(schema).filter_map(|oid| catalog.header(oid));
+            if headers.any(|own| catalog.table(own.oid).is_none() || bodies.has_in_string(own.name))
+            {
+                return true;
+            }
+        }
+        let has_routine = |name: &String| catalog.routines_named(schema, name).next().is_some();
+        let has_row_type = |name: &String| catalog.relation_named(schema, name).is_some();
+        let members = catalog.members().filter_map(Object::header);
+        let mut members = members.filter(|member| member.parent == Some(schema));
+        bodies.words.iter().any(has_routine)
+            || bodies.bare_names.iter().any(|name| has_routine(name) || has_row_type(name))
+            || members
+                .any(|own| bodies.bare_names.contains(own.name) || bodies.has_in_string(own.name))
+    }
+
+    /// Whether a SET clause leads the session's user to other objects than the table's owner. Each
     /// has its own `$user`, and its own rights on schemas.
     fn path_depends_on_user(
         &self,
@@ -119,16 +145,9 @@ impl Findings {
             return false;
         }
         let names = Vec::from_iter(self.path.iter().cloned());
-        let has_callee = |schema: &Oid| {
-            let mut words = self.bodies.words.iter();
-            let has_routine =
-                || catalog.user_oids(*schema).any(|oid| catalog.routine(oid).is_some());
-            (self.bodies.words.contains("execute") && has_routine())
-                || words.any(|name| catalog.routines_named(*schema, name).next().is_some())
-        };
         let schemas_of = |user: Oid| {
             let schemas = catalog.search_path(database, user, "", &names).schemas;
-            Vec::from_iter(schemas.into_iter().filter(has_callee))
+            Vec::from_iter(schemas.into_iter().filter(|schema| self.can_find_in(*schema, catalog)))
         };
         let of_index = schemas_of(table.owner);
         match user {
@@ -140,16 +159,24 @@ impl Findings {
         }
     }
 
-    /// Whether the path has an overload of a built-in function that a body calls without a schema.
+    /// Whether the path hides a built-in object that a body names without a schema, or has an overload of
+    /// such a function.
     fn has_rival_in(&self, path: &SearchPath, catalog: &Catalog) -> bool {
+        let built_in_place = path.schemas.iter().position(|schema| *schema == oids::PG_CATALOG);
+        let earlier = &path.schemas[..built_in_place.unwrap_or(0)];
+        let members = catalog.members().filter_map(Object::header);
+        let mut hiding =
+            members.filter(|own| own.parent.is_some_and(|schema| earlier.contains(&schema)));
+        if hiding.any(|own| {
+            self.bodies.bare_names.contains(own.name) || self.bodies.has_in_string(own.name)
+        }) {
+            return true;
+        }
         let installed = catalog.database(path.database).map_or(&[][..], |own| &own.extensions);
         // The overloads of an extension, such as those of `citext`, take its own types.
-        let is_in_use = |extension: &str| {
-            installed.iter().any(|own| own.name == extension && path.schemas.contains(&own.schema))
-                && Type::of_extension(extension).any(|ty| {
-                    self.types.iter().any(|own| own.leaf() == ty)
-                        || self.texts.words.contains(ty.name())
-                })
+        let is_in_use = |name: &str| {
+            let mut extensions = installed.iter().filter(|own| own.name == name);
+            extensions.any(|own| path.schemas.contains(&own.schema) && self.has_type_of(own))
         };
         let mut built_in =
             self.bodies.bare_calls.iter().filter(|name| !function_oids(name).is_empty());

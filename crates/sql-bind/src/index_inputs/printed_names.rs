@@ -1,0 +1,85 @@
+//! Finds the objects whose names can become part of a routine's result.
+//!
+//! Such a result changes with a rename. It also depends on the search path, because a printed name lacks
+//! its schema if the path has that.
+
+use quorate_sql_schema::{Catalog, Extension, Object, Schema};
+use quorate_sql_types::{Oid, Type};
+
+use super::Findings;
+
+/// With these words, code can see the name of a type, or the message of an error that has one.
+const TYPE_PROBES: [&str; 7] = [
+    "message_text",
+    "pg_datatype_name",
+    "pg_exception_detail",
+    "pg_typeof",
+    "regclass",
+    "regtype",
+    "sqlerrm",
+];
+const ROUTINE_PROBES: [&str; 4] = ["pg_context", "pg_exception_context", "regproc", "regprocedure"];
+const COLLATION_PROBES: [&str; 2] = ["pg_collation_for", "regcollation"];
+/// Code usually passes a value of these types to text search, and prints none.
+const SEARCH_ALIASES: [&str; 2] = ["regconfig", "regdictionary"];
+
+/// How much evidence it takes. A needless rebuild costs once, and an unused index with each query.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Certainty {
+    Possible,
+    Likely,
+}
+
+pub(super) struct PrintedObject<'a> {
+    pub(super) oid: Oid,
+    pub(super) name: String,
+    pub(super) schema: &'a Schema,
+}
+
+impl Findings {
+    pub(super) fn printed_objects<'a>(
+        &self,
+        catalog: &'a Catalog,
+        database: Oid,
+        certainty: Certainty,
+    ) -> Vec<PrintedObject<'a>> {
+        let texts = &self.texts;
+        let is_possible = certainty == Certainty::Possible;
+        let has_any = |probes: &[&str]| {
+            probes.iter().any(|word| texts.effective_names.contains(*word))
+                || (is_possible && texts.words.contains("execute"))
+        };
+        let prints_types = has_any(&TYPE_PROBES);
+        let prints_search_objects = has_any(&["get_current_ts_config"])
+            || SEARCH_ALIASES.iter().any(|word| texts.converted_names.contains(*word))
+            || (is_possible && has_any(&SEARCH_ALIASES));
+        let is_printed = |object: &&Object| match object {
+            Object::Routine(_) => has_any(&ROUTINE_PROBES),
+            Object::NamedCollation(_) => has_any(&COLLATION_PROBES),
+            Object::SearchConfiguration(_) | Object::SearchDictionary(_) => prints_search_objects,
+            // The context of an error has the types of each routine's parameters.
+            _ => prints_types || has_any(&ROUTINE_PROBES),
+        };
+        let objects = self.inputs.objects.values().filter(is_printed).filter_map(Object::header);
+        let objects = objects.filter_map(|header| Some((header.oid, header.name, header.parent?)));
+        let installed = catalog.database(database).into_iter().flat_map(|own| &own.extensions);
+        let extensions = installed.filter(|extension| prints_types && self.has_type_of(extension));
+        let extensions = extensions.map(|own| (own.oid, &*own.name, own.schema));
+        let locate = |(oid, name, schema): (Oid, &str, Oid)| {
+            Some(PrintedObject { oid, name: name.to_owned(), schema: catalog.schema(schema)? })
+        };
+        objects.chain(extensions).filter_map(locate).collect()
+    }
+
+    /// Whether a statement that the code builds can print a name. Its objects are unknown.
+    pub(super) fn builds_probe(&self) -> bool {
+        let mut probes = TYPE_PROBES.iter().chain(&ROUTINE_PROBES).chain(&COLLATION_PROBES);
+        self.bodies.words.contains("execute") && probes.any(|word| self.bodies.has_in_string(word))
+    }
+
+    pub(super) fn has_type_of(&self, extension: &Extension) -> bool {
+        Type::of_extension(&extension.name).any(|ty| {
+            self.types.iter().any(|own| own.leaf() == ty) || self.texts.words.contains(ty.name())
+        })
+    }
+}
