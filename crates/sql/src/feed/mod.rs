@@ -220,9 +220,9 @@ impl FeedRows {
             Entry::Vacant(place) => place.insert(Shape::new(table, &self.style)?),
         };
         // A copy of the table needs the new row more than the old one, so that gets its room first.
-        let mut room = spilled.map(|values| Room::new(values, &self.share));
-        let new = shape.json(Side::New, new, room.as_mut(), &mut self.style)?;
-        let old = shape.json(Side::Old, old, room.as_mut(), &mut self.style)?;
+        let mut room = Room::new(spilled, &self.share);
+        let new = shape.json(Side::New, new, &mut room, &mut self.style)?;
+        let old = shape.json(Side::Old, old, &mut room, &mut self.style)?;
         let operation = match (&old, &new) {
             (Value::Null, Value::Null) => return Ok(None),
             _ if self.start == Start::RowsAt(self.at) => "initial",

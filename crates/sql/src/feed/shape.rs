@@ -17,7 +17,7 @@ use quorate_sql_types::{
 };
 
 use super::arguments::in_filter;
-use super::wide_rows::Room;
+use super::wide_rows::{Omitted, Room};
 use crate::environment::Environment;
 
 /// The only key of the object that stands for a value without room.
@@ -63,32 +63,29 @@ impl Shape {
         &self,
         side: Side,
         row: Option<Row>,
-        room: Option<&mut Room<'_>>,
+        room: &mut Room<'_>,
         style: &mut Style,
     ) -> Result<Value> {
         let Some(mut row) = row else { return Ok(Value::Null) };
         if let Some(filter) = &self.filter {
             let is_tested = |position| filter.reads(&|var| var.0 == position);
-            let completed = room.as_ref().map(|room| room.with_tested(side, &row, is_tested));
-            let completed = completed.transpose()?;
+            let completed = room.with_tested(side, &row, is_tested)?;
             let mut evaluator = Evaluator::new(completed.as_ref().unwrap_or(&row), &[], style);
             if evaluator.immediate(filter).map_err(in_filter)?.as_bool() != Some(true) {
                 return Ok(Value::Null);
             }
         }
-        if let Some(room) = room {
-            room.fill(side, &mut row, &style.format)?;
+        let mut types = Arc::clone(&self.types);
+        for Omitted { position, stored_bytes } in room.fill(side, &mut row, &self.types, style)? {
+            let size = vec![Value::Int(stored_bytes as i64)];
+            row[position] =
+                style.json(Value::named_record([OMITTED.to_owned()], [Type::INT8], size))?;
+            Arc::make_mut(&mut types)[position] = Type::JSONB;
         }
         // `json` accepts more than `jsonb`, such as \u0000. One such value must not block the feed.
-        let mut types = Arc::clone(&self.types);
         for (position, value) in row.iter_mut().enumerate() {
             let ty = types[position];
-            if let Some(omitted) = value.as_unread() {
-                let size = vec![Value::Int(omitted.bytes.into())];
-                *value =
-                    style.json(Value::named_record([OMITTED.to_owned()], [Type::INT8], size))?;
-                Arc::make_mut(&mut types)[position] = Type::JSONB;
-            } else if (ty.leaf() == Type::JSON || ty.leaf().is_composite())
+            if (ty.leaf() == Type::JSON || ty.leaf().is_composite())
                 && style.json(Value::record([ty], vec![value.clone()])).is_err()
             {
                 let mut source = Vec::new();

@@ -114,3 +114,32 @@ async fn a_wide_row_blocks_neither_a_feed_nor_a_slot() {
     assert_eq!(found, "U O(1,0,a,b,c) N(1,1,unchanged,unchanged,unchanged)");
     assert_eq!(changes(&mut consumer).await, ["I N(2,0,null,null,null)"]);
 }
+
+#[tokio::test]
+async fn a_value_that_grows_as_json_does_not_block_a_feed() {
+    let cluster = start(1, &["--memory=128MiB"]).await;
+    let session = &mut cluster.connect(0).await;
+    let long = "x".repeat(63);
+    let schema = format!(
+        "CREATE TYPE label AS ENUM ('{long}'); CREATE TYPE field AS ({long} int);
+         CREATE TABLE t (id int PRIMARY KEY, j json, labels label[], fields field[], b jsonb)"
+    );
+    rows(session, &schema).await;
+    let position = rows(session, "SELECT quorate.current_position()").await.remove(0);
+    let values = [
+        ("j", "('[' || repeat('1e131071,', 400) || '1]')::json"),
+        ("labels", "array_fill(enum_first(NULL::label), '{100000}')"),
+        ("fields", "array_fill(ROW(NULL)::field, '{60000}')"),
+        // These fit.
+        ("j", "to_json(repeat('1e131071,', 400))"),
+        ("b", "('[' || repeat('1,', 500000) || '1]')::jsonb"),
+    ];
+    for (id, (column, value)) in values.iter().enumerate() {
+        rows(session, &format!("INSERT INTO t (id, {column}) VALUES ({id}, {value})")).await;
+    }
+    let feed = format!(
+        "SELECT new::text LIKE '%omitted%' FROM quorate.feed('t', {position}, \
+         quorate.current_position()) WHERE table_name IS NOT NULL"
+    );
+    assert_eq!(rows(session, &feed).await, ["t", "t", "t", "f", "f"]);
+}
