@@ -204,3 +204,15 @@ async fn the_locks_of_parse_leave_the_modes_of_the_transaction_open() {
         rows(session, "COMMIT").await;
     }
 }
+
+#[tokio::test]
+async fn a_reply_that_fails_after_its_commit_does_not_deny_the_commit() {
+    let cluster = start(1, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE TABLE t (id int)").await;
+    // The statement's own encoding cannot show the name of its column.
+    let insert =
+        "INSERT INTO t VALUES (1) RETURNING set_config('client_encoding', 'LATIN1', false) AS 日本";
+    assert_eq!(crate::code(session.query(insert).await), "40003");
+    assert_eq!(rows(session, "TABLE t").await, ["1"]);
+}
