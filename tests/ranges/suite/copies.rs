@@ -87,6 +87,12 @@ fn copy_of(original: &Node, image: &DiskImage) -> Node {
     copy
 }
 
+/// Kills the node, and returns its copy at a new address.
+fn moved(node: &mut Node) -> Node {
+    node.kill();
+    copy_of(node, &DiskImage::take(&node.data_directory()))
+}
+
 /// Their `--join` has both the old and the new addresses.
 fn clone_of(nodes: &mut [Node; 3]) -> [Node; 3] {
     let mut clones = Node::group();
@@ -101,6 +107,13 @@ fn clone_of(nodes: &mut [Node; 3]) -> [Node; 3] {
 fn roll_back(node: &Node, image: &DiskImage) {
     image.copy_to(&node.data_directory());
     fs::remove_file(node.data_directory().join("mark")).unwrap();
+}
+
+async fn until_all_listed(nodes: &[Node; 3]) {
+    for node in nodes {
+        node.until_ready().await;
+        until_listed(node, nodes.each_ref()).await;
+    }
 }
 
 async fn until_listed(witness: &Node, nodes: [&Node; 3]) {
@@ -207,24 +220,28 @@ async fn the_flag_doubts_a_rollback_until_the_operator_vouches(site: Site) {
 
 async fn nodes_move_to_new_disks_and_addresses_without_an_operator(site: Site) {
     let mut nodes = site.three().await;
-    for moving in [0..2, 2..3] {
-        for node in &mut nodes[moving.clone()] {
-            node.kill();
-            let image = DiskImage::take(&node.data_directory());
-            *node = copy_of(node, &image);
-        }
-        nodes[moving].iter_mut().for_each(Node::start);
-        for node in &nodes {
-            node.until_ready().await;
-            until_listed(node, nodes.each_ref()).await;
-            // The next node that moves finds the others only by what its own disk says.
-            until("the stored addresses", async || {
-                let stored = fs::read(node.data_directory().join("node")).unwrap();
-                nodes.iter().all(|other| String::from_utf8_lossy(&stored).contains(&other.peer))
-            })
-            .await;
-        }
+    // Their `--join` keeps the old addresses.
+    for moving in 0..3 {
+        nodes[moving] = moved(&mut nodes[moving]);
+        nodes[moving].start();
+        until_all_listed(&nodes).await;
     }
+
+    // Two move at once, and the third follows before it has stored their addresses.
+    let identity = ["node", "node.copy"].map(|name| fs::read(nodes[2].data_directory().join(name)));
+    for node in &mut nodes[..2] {
+        *node = moved(node);
+    }
+    nodes[..2].iter_mut().for_each(Node::start);
+    until_all_listed(&nodes).await;
+    nodes[2] = moved(&mut nodes[2]);
+    for (name, bytes) in ["node", "node.copy"].into_iter().zip(identity) {
+        fs::write(nodes[2].data_directory().join(name), bytes.unwrap()).unwrap();
+    }
+    let join = format!("--join={}", nodes[0].peer);
+    nodes[2].flags.push(join);
+    nodes[2].start();
+    until_all_listed(&nodes).await;
     assert!(!site.run(&nodes[0], "doctor").await.stdout.contains("copy"));
     // A power cut, after which one node stays down.
     nodes.iter_mut().for_each(|node| node.kill());

@@ -78,7 +78,8 @@ fn of_doubt(doubt: &Doubt, directory: &str) -> Finding {
         format!("{problem}, and waits for {silent} ({ranges} to go)"),
         format!(
             "start {silent}. If you cannot, run `quorate copy vouch --data-dir {directory}` on the \
-             waiting machine. That can lose the writes since the copy was made (docs/sql/copies.md)"
+             waiting machine. That can lose the writes since the copy was made. If other nodes have \
+             moved too, name a present address in --join instead (docs/sql/copies.md)"
         ),
     )
 }
