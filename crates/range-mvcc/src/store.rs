@@ -62,6 +62,11 @@ impl<'a, D: Deref<Target: Read>> Store<'a, D> {
         Ok(KeyState { head, intents: self.intents(key)? })
     }
 
+    /// The size of the row that the commit of an intent on this key rewrites.
+    pub fn head_bytes(&self, key: &[u8]) -> Result<usize, StorageError> {
+        Ok(self.data.get(&Table::Heads.key(key))?.map_or(0, |head| head.len()))
+    }
+
     /// The intents on a key.
     pub fn intents(&mut self, key: &Bytes) -> Result<Vec<Intent>, StorageError> {
         let mut intents = self.load(Table::Intents.key(key))?.1.unwrap_or_default();

@@ -29,6 +29,7 @@ pub use lock_ahead::LikelyLocks;
 pub use lock_all::{BusyKeys, Granted};
 pub use lone::{LoneChange, LoneOutcome};
 pub(crate) use registry::Registry;
+pub(crate) use row_sizes::REWRITTEN_BYTES;
 pub use savepoint::{Savepoint, Statement};
 pub use scan::{Batch, Cursor, PageLimit, ScanOptions, Snapshot};
 pub use transaction::{Allowance, Isolation, Transaction};

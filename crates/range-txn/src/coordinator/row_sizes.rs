@@ -2,7 +2,7 @@
 //! it. An entry is applied at once, so a transaction on wide rows must put fewer keys into each.
 
 /// The size of the rows that one entry should rewrite.
-const REWRITTEN_BYTES: usize = 4 << 20;
+pub(crate) const REWRITTEN_BYTES: usize = 4 << 20;
 /// If wide rows are rare, an entry may exceed that this many times. Otherwise one wide row would slow
 /// down the commit of a million narrow ones.
 const EXCESS_MAX: usize = 16;

@@ -12,6 +12,7 @@ use quorate_range_placement::{RangeId, Span, Timestamp};
 
 use super::Leader;
 use crate::Urgency;
+use crate::coordinator::REWRITTEN_BYTES;
 use crate::message::{CollectionPhase, Failure, Header, Reply, Status};
 use crate::node::Node;
 
@@ -146,7 +147,7 @@ impl Leader<'_> {
         Ok(page)
     }
 
-    async fn settle_intents(&self, intents: OwnedIntents) -> Result<Outcome, Failure> {
+    async fn settle_intents(&self, intents: OwnedIntents) -> Result<(), Failure> {
         let verdict = Verdict::Decided(match self.node.settle(&intents.owner).await {
             // Collection has resolved these intents, so the entry finds none. Only a forced recovery
             // from an old replica brings them back, and they would block their keys for ever.
@@ -155,8 +156,29 @@ impl Leader<'_> {
             }
             settled => settled?,
         });
-        let (id, target) = (intents.owner.id, Target::Keys(intents.keys));
-        self.propose(Command::Resolve { id, verdict, target }, Urgency::Lazy).await
+        let (id, mut keys) = (intents.owner.id, intents.keys);
+        while !keys.is_empty() {
+            let count = match verdict {
+                Verdict::Decided(Decision::Aborted) => keys.len(),
+                _ => self.count_for_one_commit(&keys)?,
+            };
+            let (verdict, target) = (verdict.clone(), Target::Keys(keys.drain(..count).collect()));
+            self.propose(Command::Resolve { id, verdict, target }, Urgency::Lazy).await?;
+        }
+        Ok(())
+    }
+
+    /// How many of these keys one entry may commit. Only their coordinator knew the sizes of the rows.
+    fn count_for_one_commit(&self, keys: &[Bytes]) -> Result<usize, Failure> {
+        let view = self.view()?;
+        let (store, mut bytes) = (view.store(), 0);
+        for (count, key) in (1..).zip(keys) {
+            bytes += self.stored(store.head_bytes(key))?;
+            if bytes >= REWRITTEN_BYTES {
+                return Ok(count);
+            }
+        }
+        Ok(keys.len())
     }
 
     pub(super) async fn collect(

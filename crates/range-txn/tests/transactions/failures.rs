@@ -221,6 +221,30 @@ fn sweeps_finish_the_work_of_a_dead_coordinator() {
 }
 
 #[test]
+fn a_sweep_commits_few_wide_rows_in_each_entry() {
+    run(async |cluster| {
+        let keys =
+            Vec::from_iter((0..12).map(|number| bytes::Bytes::from(format!("x{number:02}"))));
+        for key in &keys {
+            let mut writer = cluster.begin(1);
+            writer.put_blind(key.clone(), vec![b'x'; 1 << 20]).await.unwrap();
+            writer.commit().await.unwrap();
+        }
+        let mut deleter = cluster.writing(1, "a=1").await;
+        for key in &keys {
+            deleter.write_covered(key.clone(), None).await.unwrap();
+        }
+        let _held = cluster.hold("1<2 Commit");
+        cluster.start(deleter.commit()).await;
+        cluster.kill(1);
+        cluster.take_events();
+        cluster.sleep(6000).await;
+        cluster.assert_clean();
+        assert_eq!(cluster.take_events().matches("r3 lazy Resolve").count(), 3);
+    });
+}
+
+#[test]
 fn a_dropped_commit_is_atomic_and_leaves_nothing() {
     for (event, expected) in [("1<3 Prepare", ""), ("1>2 Commit", ""), ("1<2 Commit", "a=1 x=1")] {
         run(async |cluster| {
