@@ -9,7 +9,7 @@ use quorate_founding::mark::Epoch;
 use quorate_range_host::{
     Done, Duty, Host, HostError, Job, Notice, Pressure, Setup, SystemNews, Worker,
 };
-use quorate_range_placement::{NodeNumber, Process, Redirect, Roster};
+use quorate_range_placement::{FormatLevel, NodeNumber, Process, Redirect, Roster};
 use quorate_range_txn::Transactions;
 
 use crate::calls::{Answer, Call};
@@ -296,6 +296,7 @@ impl Core {
                     self.with_peer(node, |peer| peer.send(&roster));
                 }
                 Item::Roster(roster) => self.learn_roster(&roster),
+                Item::OnlySlow => drop(self.health.slow_peers.insert(node, self.now)),
             }
         }
     }
@@ -430,6 +431,10 @@ impl Core {
         self.update_roster();
         self.update_health();
         self.condition.is_draining = self.shared.known().is_draining();
+        if self.health.is_only_slow(now) && self.roster.level >= FormatLevel::THREE {
+            // Also to a peer that has withdrawn, or it would return.
+            self.peers.values_mut().for_each(|peer| peer.send(&Item::OnlySlow));
+        }
         // Asking one peer spares this node a copy from each.
         if let Some(peer) = self.peers.values_mut().find(|it| it.has_later_roster(&self.condition))
         {

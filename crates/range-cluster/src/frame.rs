@@ -62,6 +62,9 @@ pub(crate) enum Item {
     /// The sender has seen that the receiver has a later roster.
     AskRoster,
     Roster(Arc<Roster>),
+    /// The sender is sick, but still acknowledges entries. It says so with each heartbeat, from format
+    /// level 3 on.
+    OnlySlow,
 }
 
 /// An [`Item::Call`] or [`Item::Answer`] without its ID. Its task encodes it, which spares the core

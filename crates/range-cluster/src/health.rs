@@ -7,7 +7,7 @@ use futures_channel::oneshot;
 use quorate_range_placement::{NodeNumber, RangeId};
 
 use crate::node::Node;
-use crate::peer::PeerStatus;
+use crate::peer::{HEARTBEAT_MS, PeerStatus};
 use crate::shared::Shared;
 use crate::watchdog::{Finding, Part, Severity, Sickness, Watchdog};
 
@@ -18,6 +18,8 @@ const PROBE_MS: u64 = 500;
 const TURN_MS: u64 = 500;
 /// Milliseconds that a withdrawn node gets to end its sessions, before peers take their locks.
 const NOTICE_MS: u64 = 200;
+/// Milliseconds for which a peer's word that it is only slow holds. They are fewer than the watchdog's grace.
+const SLOW_WORD_MS: u64 = 3 * HEARTBEAT_MS;
 
 #[derive(Default)]
 pub(crate) struct Health {
@@ -29,6 +31,8 @@ pub(crate) struct Health {
     probe_due: u64,
     /// When a range last kept the node from withdrawing.
     needed_at: Option<u64>,
+    /// When each peer last said that it is sick, but only slow.
+    pub(crate) slow_peers: BTreeMap<NodeNumber, u64>,
 }
 
 impl Health {
@@ -40,12 +44,13 @@ impl Health {
         now: u64,
     ) {
         self.probe_tasks(shared, now);
+        self.slow_peers.retain(|_, said_at| now <= *said_at + SLOW_WORD_MS);
         self.are_tasks_blocked = self.watchdog.is_stalled(Part::Tasks, now);
         self.sickness = self.watchdog.examine(now).map(|finding| match finding {
             Finding::Recovering(part) => Sickness::Recovering(part),
             Finding::Stalled(part, Severity::Mild) => Sickness::Stalled(part),
             Finding::Stalled(part, severity) => {
-                if is_needed(shared, peers, severity) {
+                if is_needed(shared, peers, &self.slow_peers, severity) {
                     self.needed_at = Some(now);
                 }
                 let earlier = peers.range(..shared.process.node);
@@ -58,6 +63,10 @@ impl Health {
 
     pub(crate) fn is_stalled(&self) -> bool {
         matches!(self.sickness, Some(Sickness::Stalled(_)))
+    }
+
+    pub(crate) fn is_only_slow(&self, now: u64) -> bool {
+        self.sickness.is_some_and(Sickness::makes_progress) && self.watchdog.is_dependable(now)
     }
 
     fn probe_tasks(&mut self, shared: &Arc<Shared>, now: u64) {
@@ -77,16 +86,25 @@ impl Health {
 fn is_needed(
     shared: &Shared,
     peers: &BTreeMap<NodeNumber, PeerStatus>,
+    slow_peers: &BTreeMap<NodeNumber, u64>,
     severity: Severity,
 ) -> bool {
-    let is_total = severity == Severity::Total;
-    let counts = |peer: &PeerStatus| if is_total { peer.boot.is_some() } else { peer.is_healthy() };
+    let counts = |node: &NodeNumber| {
+        peers.get(node).is_some_and(|peer| match severity {
+            Severity::Mild | Severity::Grave => peer.is_healthy(),
+            Severity::Hung if slow_peers.contains_key(node) => {
+                peer.boot.is_some() && !peer.is_disk_full
+            }
+            Severity::Hung => peer.is_healthy(),
+            Severity::Total => peer.boot.is_some(),
+        })
+    };
     let known = shared.known();
     known.replicas.values().map(|status| &status.descriptor).any(|range| {
         let voters = range.voters().count();
         // A table with a single copy is then stalled anyway, and must not keep locks from passing on.
-        let is_lost = is_total && voters == 1 && range.id != RangeId::SYSTEM;
-        let others = range.voters().filter(|node| peers.get(node).is_some_and(counts));
+        let is_lost = severity >= Severity::Hung && voters == 1 && range.id != RangeId::SYSTEM;
+        let others = range.voters().filter(counts);
         !is_lost
             && range.voters().any(|node| node == shared.process.node)
             && 2 * others.count() <= voters

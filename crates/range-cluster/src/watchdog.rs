@@ -111,7 +111,7 @@ impl Part {
     fn severity_of_hang(self) -> Severity {
         match self {
             Self::Disk(Access::Read) => Severity::Total,
-            Self::Tasks | Self::Lane(Lane::Log | Lane::Apply) => Severity::Grave,
+            Self::Tasks | Self::Lane(Lane::Log | Lane::Apply) => Severity::Hung,
             // A bulk load can delay the flushes of a sound node, and must not abort itself by that.
             // A disk that completes no write stalls the log too.
             Self::Disk(Access::Write)
@@ -157,6 +157,8 @@ pub(crate) enum Severity {
     Mild,
     /// It does if its peers are healthy. Otherwise the cluster is overloaded, and needs every node.
     Grave,
+    /// It does also if they are slow, since they get further than a node that stands still.
+    Hung,
     /// It does if its peers answer.
     Total,
 }
@@ -261,6 +263,8 @@ pub(crate) struct Watchdog {
     latest: Option<Episode>,
     /// Since when some part has been stalled without a break.
     stalled_since: Option<u64>,
+    /// When a stall was last worse than mild.
+    grave_at: Option<u64>,
 }
 
 impl Watchdog {
@@ -338,8 +342,17 @@ impl Watchdog {
             };
         self.latest = Some(Episode { part, last_stalled_at: now, probation_ms });
         let is_early = now < *self.stalled_since.get_or_insert(now) + GRACE_MS;
-        let waits_for_peers = severity == Severity::Grave && is_early;
+        if severity > Severity::Mild {
+            self.grave_at = Some(now);
+        }
+        let waits_for_peers = severity < Severity::Total && is_early;
         Some(Finding::Stalled(part, if waits_for_peers { Severity::Mild } else { severity }))
+    }
+
+    /// Whether peers can count on this node for a quorum, although it may be sick. Nodes that have hung
+    /// together recover at slightly different times, and must not make the last one withdraw.
+    pub(crate) fn is_dependable(&self, now: u64) -> bool {
+        self.grave_at.is_none_or(|at| now >= at + STALL_MS)
     }
 
     pub(crate) fn is_stalled(&self, part: Part, now: u64) -> bool {
@@ -367,7 +380,7 @@ impl Watchdog {
 #[cfg(test)]
 mod tests {
     use super::Finding::{Recovering, Stalled};
-    use super::Severity::{Grave, Mild, Total};
+    use super::Severity::{Grave, Hung, Mild, Total};
     use super::*;
 
     const WRITE: Part = Part::Disk(Access::Write);
@@ -422,7 +435,7 @@ mod tests {
             let expected = match part {
                 Part::Disk(Access::Read) => [Total; 3],
                 Part::ReadSpeed | Part::WriteBuffer => [Mild; 3],
-                Part::Tasks | Part::Lane(Lane::Log | Lane::Apply) => [Mild, Grave, Total],
+                Part::Tasks | Part::Lane(Lane::Log | Lane::Apply) => [Mild, Hung, Total],
                 _ => [Mild, Mild, Total],
             };
             let found =

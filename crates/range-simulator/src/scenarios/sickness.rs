@@ -98,6 +98,34 @@ fn the_locks_of_a_sick_node_pass_on_or_its_transactions_continue() -> Checked {
 }
 
 #[test]
+fn the_locks_of_a_hung_node_pass_on_beside_a_slow_one() -> Checked {
+    let (mut scene, holder) = with_lock_holder(20_000 * MS)?;
+    scene.slow_log(N2, 300 * MS);
+    scene.repeat(N1, &Script::put([Bytes::from("b")]), 4000 * MS)?;
+    assert!(scene.sickness(N2).is_some());
+    scene.stall(N3, Lane::Log, LONG);
+    scene.repeat(N1, &Script::put([Bytes::from("b")]), 4500 * MS)?;
+    assert!(scene.node(N1).unwrap().has_withdrawn(N3));
+    scene.put(N1, &["a"])?;
+    scene.heal()?;
+    assert!(scene.join(&holder)?.unwrap().is_err());
+    scene.finish()
+}
+
+#[test]
+fn a_range_with_a_single_copy_does_not_keep_a_hung_node_in() -> Checked {
+    let mut scene = Scene::with(with_planner(large_log(3)), 0)?;
+    scene.set_policy(|policy| policy.default.replicas = 1)?;
+    scene.settle()?;
+    let owner = scene.leader(FIRST).unwrap();
+    scene.stall(owner, Lane::Log, LONG);
+    scene.spawn(owner, async |client| client.run(Script::put([Bytes::from("a")])).await);
+    scene.run_for(4500 * MS)?;
+    assert_eq!(scene.sickness(owner), Some(Sickness::Withdrawn(Part::Lane(Lane::Log))));
+    scene.finish()
+}
+
+#[test]
 fn a_stall_of_all_nodes_aborts_no_transaction() -> Checked {
     for lane in [Some(Lane::Log), Some(Lane::Apply), None] {
         let (mut scene, holder) = with_lock_holder(7000 * MS)?;
