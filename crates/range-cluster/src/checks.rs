@@ -132,7 +132,6 @@ impl Shared {
         loop {
             let sum = match checkpoint.advance(SLICE_BYTES) {
                 Ok(sum) => sum,
-                Err(error) if error.is_lost_rows() => return None,
                 Err(error) => {
                     self.order(Order::Fail(error));
                     return None;

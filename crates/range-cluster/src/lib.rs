@@ -39,6 +39,7 @@ mod doubt;
 mod environment;
 mod frame;
 mod health;
+mod inspection;
 mod levels;
 mod load;
 mod merges;

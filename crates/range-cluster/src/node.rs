@@ -88,6 +88,9 @@ pub enum AdminError {
     /// A recovery needs this node's answer.
     #[error("node {0} does not answer: start it, or name it as lost too")]
     Silent(NodeNumber),
+    /// A recovery cannot choose a copy.
+    #[error(transparent)]
+    Conflict(#[from] quorate_range_placement::recovery::Conflict),
     /// A recovery has stopped with this many ranges left.
     #[error("{0} ranges have not recovered: check the logs of the nodes, and repeat the recovery")]
     Unrecovered(usize),
@@ -238,6 +241,15 @@ impl Node {
         self.shared
             .complete(&Target::Key(key), &RangeCall::Check, self.shared.copy_patience_ms())
             .await
+    }
+
+    /// Lets the other nodes read their copies of the ranges that a recovery would force. Returns how many
+    /// are still unread, so repeat it until that is 0. A node that meets damage is silent for a moment.
+    ///
+    /// # Errors
+    /// Unless exactly these nodes are silent.
+    pub async fn verify_survivors(&self, lost: &[NodeNumber]) -> Result<usize, AdminError> {
+        self.shared.verify_survivors(lost).await
     }
 
     /// What [`recover`](Self::recover) may lose. Changes nothing.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::calls::{Answer, Call};
 use crate::checks::Sum;
+use crate::inspection::Inspection;
 use crate::load::Load;
 use crate::recovery::{Holdings, Treatment};
 use crate::shared::Shared;
@@ -34,6 +35,8 @@ pub(crate) enum Question {
     /// Lists what it has for a recovery, from this range on.
     Holdings(RangeId),
     Treat(Box<Treatment>),
+    /// Reports its damage, and searches these replicas for more. Since format level 3.
+    Inspect(Vec<RangeId>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -43,6 +46,7 @@ pub(crate) enum Reply {
     Described(Proof),
     Sum(Sum),
     Holdings(Box<Holdings>),
+    Inspection(Inspection),
 }
 
 impl Shared {
@@ -71,6 +75,7 @@ impl Shared {
             Question::Holdings(from) => {
                 return Some(Reply::Holdings(self.holdings(from).await?.into()));
             }
+            Question::Inspect(ranges) => return self.inspect(ranges).await.map(Reply::Inspection),
             Question::FlushMerge { left, right } => self.flush_merge(left, &right).await?,
             Question::InheritLoad(range, load) => self.loads.inherit(range, load),
             Question::Treat(treatment) => self.treat(*treatment).await?,

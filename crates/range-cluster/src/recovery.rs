@@ -3,13 +3,13 @@
 //! The system range comes first, and excludes the lost nodes. No other range is forced before every
 //! survivor has stopped talking to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use quorate_range_host::{Command, Request};
-use quorate_range_placement::recovery::{Inventory, Loss, Remedy, assess};
+use quorate_range_placement::recovery::{Assessment, Inventory, Loss, Remedy, assess};
 use quorate_range_placement::system::{self, NodeRefusal, Recovery};
 use quorate_range_placement::{
     Descriptor, FormatLevel, NodeNumber, RangeId, ReplicaId, Roster, Span, Timestamp,
@@ -51,6 +51,9 @@ pub(crate) enum Treatment {
     Force { range: RangeId, version: u64, recovery: Recovery },
     Resume { range: Arc<Descriptor>, end: Bytes, generation: u64 },
     Create { descriptor: Descriptor, recovery: Recovery },
+    // The rest is only for a node that has reported damage, and so knows format level 3.
+    Forget { range: RangeId, recovery: Recovery },
+    ForceAndRepair { range: RangeId, version: u64, recovery: Recovery, learners: Vec<NodeNumber> },
 }
 
 /// What all survivors have.
@@ -63,12 +66,33 @@ struct Findings {
     version: u64,
 }
 
+impl Findings {
+    fn assess(&self) -> Result<Assessment, AdminError> {
+        let assessment = assess(&self.inventories);
+        assessment.conflict.map_or(Ok(assessment), |conflict| Err(conflict.into()))
+    }
+}
+
 impl Shared {
+    pub(crate) async fn verify_survivors(
+        self: &Arc<Self>,
+        lost: &[NodeNumber],
+    ) -> Result<usize, AdminError> {
+        let inventories = self.examine(lost).await?.inventories;
+        let losses = assess(&inventories).losses;
+        let endangered = BTreeSet::from_iter(losses.iter().filter_map(|loss| loss.range));
+        let inspections = inventories.iter().map(|(&node, inventory)| {
+            let ranges = inventory.replicas.iter().map(|replica| replica.descriptor.id);
+            self.inspection_of(node, ranges.filter(|range| endangered.contains(range)).collect())
+        });
+        Ok(try_join_all(inspections).await?.iter().map(|found| found.unread).sum())
+    }
+
     pub(crate) async fn plan_recovery(
         self: &Arc<Self>,
         lost: &[NodeNumber],
     ) -> Result<Vec<Loss>, AdminError> {
-        Ok(assess(&self.examine(lost).await?.inventories).losses)
+        Ok(self.examine(lost).await?.assess()?.losses)
     }
 
     pub(crate) async fn recover(
@@ -79,7 +103,7 @@ impl Shared {
         let (mut remaining, mut rounds) = (usize::MAX, 0);
         loop {
             let findings = self.examine(lost).await?;
-            let now = assess(&findings.inventories);
+            let now = findings.assess()?;
             rounds = if now.losses.len() < remaining { 0 } else { rounds + 1 };
             remaining = remaining.min(now.losses.len());
             if rounds == ROUNDS_MAX {
@@ -139,7 +163,7 @@ impl Shared {
         }
         let nodes =
             Vec::from_iter(roster.members().map(|it| it.number).filter(|it| !lost.contains(it)));
-        let all = try_join_all(nodes.iter().map(|&node| self.all_holdings(node))).await?;
+        let all = try_join_all(nodes.iter().map(|&node| self.holdings_with_damage(node))).await?;
         all.iter().for_each(|it| self.learn_roster(&it.roster));
         if let Some(&node) = all.iter().flat_map(|it| &it.peers).find(|it| lost.contains(it)) {
             return Err(AdminError::NotLost(node));
@@ -187,6 +211,15 @@ impl Shared {
                 level.min(self.release_of(node).await.ok_or(AdminError::Silent(node))?.required);
         }
         Ok(level)
+    }
+
+    async fn holdings_with_damage(
+        self: &Arc<Self>,
+        node: NodeNumber,
+    ) -> Result<Holdings, AdminError> {
+        let mut holdings = self.all_holdings(node).await?;
+        holdings.inventory.damaged = self.inspection_of(node, Vec::new()).await?.damaged;
+        Ok(holdings)
     }
 
     pub(crate) async fn all_holdings(
@@ -238,9 +271,13 @@ impl Shared {
             learners: Vec::new(),
         };
         let (nodes, treatment) = match remedy {
-            Remedy::Force { range, node } => {
+            Remedy::Force { range, node, learners } if learners.is_empty() => {
                 (vec![node], Treatment::Force { range, version, recovery })
             }
+            Remedy::Force { range, node, learners } => {
+                (vec![node], Treatment::ForceAndRepair { range, version, recovery, learners })
+            }
+            Remedy::Forget { range, node } => (vec![node], Treatment::Forget { range, recovery }),
             Remedy::Resume { range, end } => {
                 (range.voters().collect(), Treatment::Resume { range, end, generation: version })
             }
@@ -263,8 +300,12 @@ impl Shared {
         self.order(Order::Host(match treatment {
             Treatment::Force { range, version, recovery } => {
                 self.learn().doubt.iter_mut().for_each(|doubt| doubt.lost.extend(&recovery.lost));
-                Request::Force { range, version, recovery }
+                Request::Force { range, version, recovery, learners: Vec::new() }
             }
+            Treatment::ForceAndRepair { range, version, recovery, learners } => {
+                Request::Force { range, version, recovery, learners }
+            }
+            Treatment::Forget { range, recovery } => Request::Forget { range, recovery },
             Treatment::Create { descriptor, recovery } => Request::Create { descriptor, recovery },
             Treatment::Resume { range, end, generation } => {
                 let led = self.raft_leadership(range.id).filter(|led| led.descriptor == range)?;

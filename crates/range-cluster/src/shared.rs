@@ -22,6 +22,7 @@ use crate::config::{Config, Runtime};
 use crate::directory::Directory;
 use crate::doubt::Doubt;
 use crate::frame::Encoded;
+use crate::inspection::Inspector;
 use crate::load::Loads;
 use crate::own_calls::OwnCalls;
 use crate::peer::PeerStatus;
@@ -169,6 +170,7 @@ pub(crate) struct Shared {
     pub(crate) loads: Loads,
     pub(crate) own_calls: OwnCalls,
     pub(crate) checkpoints: Mutex<Checkpoints>,
+    pub(crate) inspector: Mutex<Inspector>,
     pub(crate) started_ms: u64,
     pub(crate) figures: Mutex<(Stats, Traffic)>,
     /// `None` once the core has stopped.
@@ -218,6 +220,7 @@ impl Shared {
             loads: Loads::default(),
             own_calls: OwnCalls::default(),
             checkpoints: Mutex::default(),
+            inspector: Mutex::default(),
             clock: Mutex::default(),
             timestamps: Timestamps::default(),
             figures: Mutex::default(),

@@ -70,16 +70,6 @@ impl HostError {
         }
     }
 
-    /// Whether a read needs rows that the only copy of a range has lost. No restart or repair brings
-    /// them back, so only that read should fail.
-    pub fn is_lost_rows(&self) -> bool {
-        match self {
-            Self::Engine(error) => matches!(error, EngineError::Lost { .. }),
-            Self::Data(error) => error.is_lost_rows(),
-            _ => false,
-        }
-    }
-
     pub(crate) fn damaged_engine_file(&self) -> Option<&Path> {
         match self {
             Self::Engine(EngineError::Damaged { file, .. })

@@ -46,8 +46,11 @@ pub enum Request {
     /// Lists all replicas for a recovery.
     Inventory(Reply<Inventory>),
     /// Makes the replica the only voter, and suspends it. `version` must be above every term and
-    /// configuration of the range. **Acknowledged writes may be lost.**
-    Force { range: RangeId, version: u64, recovery: Recovery },
+    /// configuration of the range. **Acknowledged writes may be lost.** A fenced replica waits for the
+    /// rows of its `learners`. Without any, it empties its lost keys.
+    Force { range: RangeId, version: u64, recovery: Recovery, learners: Vec<NodeNumber> },
+    /// Lets a fenced replica continue without its lost keys. **No other replica may do so too.**
+    Forget { range: RangeId, recovery: Recovery },
     /// Creates an empty range. **It replaces any other range with these keys.**
     Create { descriptor: Descriptor, recovery: Recovery },
     /// Lists the replicas that may be outdated copies.
@@ -217,8 +220,8 @@ impl fmt::Display for News {
             }
             Self::Unfenced(range) => write!(
                 f,
-                "range {range}: the damaged replica is the only copy, and serves its remaining rows. \
-                 Requests for its lost rows fail (docs/sql/failures.md)"
+                "range {range}: the recovery continues from the damaged replica, whose lost rows are now \
+                 gone. Run `quorate sql check` (docs/sql/recovery.md)"
             ),
             Self::LogDamaged(error) => write!(f, "repairing the log from other nodes: {error}"),
             Self::CopyRestored(repair) => repair.fmt(f),

@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
+use bytes::Bytes;
 use quorate_engine::{Reader, View, Writer, Written};
 use quorate_raft::EntryId;
 use quorate_range_mvcc::{Journal, RangeState};
-use quorate_range_placement::{Descriptor, FormatLevel, MergeRole, RangeId};
+use quorate_range_placement::{Descriptor, FormatLevel, MergeRole, RangeId, Span};
 
+use crate::error::HostError;
 use crate::history::History;
-use crate::record::Record;
+use crate::record::{Record, read_rows};
 use crate::tombstone::Proof;
 
 /// A replica at one moment of the apply order.
@@ -74,6 +76,22 @@ impl States {
         let replicas = self.replicas.read().expect("no holder panics");
         let applied = replicas.applied.get(&range).filter(|_| !replicas.forked.contains(&range))?;
         Some((applied.clone(), self.reader.view()))
+    }
+
+    /// Reads about this many bytes of a replica, from a key of the engine on, so that damage shows.
+    /// Returns where to continue.
+    ///
+    /// # Errors
+    /// If the disk fails or holds damaged data. The node must stop.
+    pub fn verify(
+        &self,
+        range: RangeId,
+        from: &[u8],
+        bytes: usize,
+    ) -> Result<Option<Bytes>, HostError> {
+        let Some((applied, view)) = self.view(range) else { return Ok(None) };
+        let rows = read_rows(&view, range, &applied.descriptor.span, from, bytes)?;
+        Ok(rows.last().map(|(last, _)| Span::of_key(last).end))
     }
 
     /// For the applier, which alone publishes, and so needs no lock.

@@ -33,7 +33,7 @@ const POSTCARD_SOME: u8 = 1;
 #[derive(Serialize, Deserialize)]
 pub struct StoredRows(Head, Version, Vec<Intent>, Batch, StoredRecord);
 
-/// Stored data cannot be read. The node must stop, unless a read has only met lost rows.
+/// Stored data cannot be read. The node must stop.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     /// The engine failed.
@@ -54,11 +54,6 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// Whether the read needs rows that an earlier salvage has given up. Other rows stay readable.
-    pub fn is_lost_rows(&self) -> bool {
-        matches!(self, Self::Engine(EngineError::Lost { .. }))
-    }
-
     /// Whether the stored data is wrong, so that only another replica can restore it.
     pub fn is_damage(&self) -> bool {
         match self {

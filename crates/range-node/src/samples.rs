@@ -1,6 +1,6 @@
 //! The roots of all that this crate stores or sends.
 
-use crate::admin::{decommission, doctor, recover};
+use crate::admin::{decommission, doctor, recovery_cost};
 use crate::copies::claims::Postscript;
 use crate::copies::separation::Separation;
 use crate::hello::{Request, Welcome};
@@ -17,6 +17,6 @@ fn stored_and_sent_types_match_their_samples() {
     samples.add::<decommission::Progress>();
     samples.add::<doctor::Diagnosis>();
     samples.add::<doctor::Description>();
-    samples.add::<recover::Cost>();
+    samples.add::<recovery_cost::Estimate>();
     samples.check();
 }

@@ -6,6 +6,10 @@
 //!    so it ends where the next range begins.
 //! 3. *Create* empty ranges for the keys that no replica has.
 //!
+//! If the survivor with the latest log is damaged, the intact ones stay as its learners. They get its
+//! entries, and it gets their rows, so the damage costs nothing. In a range without any intact copy, one
+//! replica must *forget* its lost keys. If the range has a quorum, the others then fetch its rows.
+//!
 //! Each round starts from new inventories, so a recovery can be interrupted and repeated.
 
 use std::cmp::Reverse;
@@ -25,6 +29,33 @@ pub struct Inventory {
     pub replicas: Vec<Survivor>,
     /// The last replica of each range that it has removed.
     pub removed: BTreeMap<RangeId, ReplicaId>,
+    /// Its replicas that have lost rows. It travels apart, because 0.4.0 does not know it.
+    #[serde(skip)]
+    pub damaged: BTreeMap<RangeId, Damage>,
+}
+
+/// What a damaged replica lacks.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Damage {
+    /// The keys whose present values it has lost.
+    pub keys: Vec<Span>,
+    /// The index of the last entry that its log has discarded.
+    pub discarded: u64,
+}
+
+/// The latest copy of a range is damaged, and the intact one is too old to repair it. Only the operator
+/// can weigh old rows against recent writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "range {range}: the copy on node {damaged} is damaged, and the intact copy on node {outdated} is \
+     too old to repair it. Stop one of the two nodes, and name it as lost too. Without node {damaged} \
+     you lose the later writes, and without node {outdated} the damaged rows"
+)]
+#[expect(missing_docs, reason = "the message describes the fields")]
+pub struct Conflict {
+    pub range: RangeId,
+    pub damaged: NodeNumber,
+    pub outdated: NodeNumber,
 }
 
 /// A replica, with the end of its log.
@@ -73,13 +104,34 @@ pub struct Loss {
     pub span: Span,
     /// The node whose copy stays. Without one, the keys become empty.
     pub survivor: Option<NodeNumber>,
+    /// What becomes of damage in that copy.
+    pub condition: Condition,
+}
+
+/// The state of the copy from which a range continues.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Condition {
+    /// No damage is known.
+    #[default]
+    Intact,
+    /// It is damaged, and gets its rows from these nodes.
+    Repaired(Vec<NodeNumber>),
+    /// No intact copy exists, so these keys become empty. None, if only old versions are damaged.
+    Incomplete(Vec<Span>),
+}
+
+impl Loss {
+    fn of_all_keys(range: Option<RangeId>, span: Span) -> Self {
+        Self { range, span, survivor: None, condition: Condition::Intact }
+    }
 }
 
 /// A step of a recovery. The [module](self) describes them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the module describes them")]
 pub enum Remedy {
-    Force { range: RangeId, node: NodeNumber },
+    Force { range: RangeId, node: NodeNumber, learners: Vec<NodeNumber> },
+    Forget { range: RangeId, node: NodeNumber },
     Resume { range: Arc<Descriptor>, end: Bytes },
     Create(Span),
     CreateSystem,
@@ -92,6 +144,8 @@ pub struct Assessment {
     pub losses: Vec<Loss>,
     /// The steps that are possible now. Those of the system range come alone.
     pub remedies: Vec<Remedy>,
+    /// While there is one, no step may be taken.
+    pub conflict: Option<Conflict>,
 }
 
 /// Judges the inventories of all nodes that are not lost.
@@ -106,10 +160,10 @@ pub fn assess(nodes: &BTreeMap<NodeNumber, Inventory>) -> Assessment {
 
     let (mut losses, mut forced, mut resumed) = (Vec::new(), Vec::new(), Vec::new());
     if !best.contains_key(&RangeId::SYSTEM) {
-        losses.push(Loss { range: Some(RangeId::SYSTEM), span: Span::default(), survivor: None });
+        losses.push(Loss::of_all_keys(Some(RangeId::SYSTEM), Span::default()));
         forced.push(Remedy::CreateSystem);
     }
-    let (mut spans, mut is_settled) = (Vec::new(), true);
+    let (mut spans, mut is_settled, mut conflict) = (Vec::new(), true, None);
     for (at, latest) in ranges.iter().enumerate() {
         let (range, mut span) = (latest.descriptor.id, latest.descriptor.span.clone());
         if let Some(next) = ranges.get(at + 1) {
@@ -122,8 +176,20 @@ pub fn assess(nodes: &BTreeMap<NodeNumber, Inventory>) -> Assessment {
             && ranges[..at].last().is_none_or(|left| !left.looks_after(range));
         let has_quorum =
             |worst| best.has_quorum(nodes, |node| logs.get(&(range, node)) <= Some(&worst));
-        if !has_quorum(LogState::Repairing) {
-            forced.push(Remedy::Force { range, node: best.node });
+        let keeps_quorum = has_quorum(LogState::Repairing);
+        // Two replicas that forget different keys would differ, so each round must choose the same.
+        let voters = all.iter().filter(|copy| copy.descriptor.id == range && best.has_voter(copy));
+        let kept = voters.min_by_key(|copy| copy.node).filter(|_| keeps_quorum).unwrap_or(&best);
+        let condition = kept.condition(nodes);
+        if !keeps_quorum {
+            conflict = conflict.or(condition.as_ref().err().copied());
+            let learners = match &condition {
+                Ok(Condition::Repaired(intact)) => intact.clone(),
+                _ => Vec::new(),
+            };
+            forced.push(Remedy::Force { range, node: best.node, learners });
+        } else if matches!(condition, Ok(Condition::Incomplete(_))) {
+            forced.push(Remedy::Forget { range, node: kept.node });
         } else if best.is_being_forced() {
             is_settled = false;
         } else if latest.is_suspended || is_abandoned {
@@ -133,25 +199,43 @@ pub fn assess(nodes: &BTreeMap<NodeNumber, Inventory>) -> Assessment {
             // Otherwise a later round shows how the repairs have ended.
             continue;
         }
-        losses.push(Loss { range: Some(range), span, survivor: Some(best.node) });
+        let condition = condition.unwrap_or_default();
+        let survivor = Some(if condition == Condition::Intact { best.node } else { kept.node });
+        losses.push(Loss { range: Some(range), span, survivor, condition });
     }
-    for span in gaps(spans.iter()) {
-        // A replica that lags may still produce these keys' range by a split.
-        if !all.iter().any(|it| it.descriptor.span.overlaps(&span)) {
-            resumed.push(Remedy::Create(span.clone()));
-        }
-        losses.push(Loss { range: None, span, survivor: None });
-    }
+    fill_gaps(&spans, &all, &mut losses, &mut resumed);
     if forced.first().is_some_and(Remedy::is_for_system) {
         forced.truncate(1);
     }
-    Assessment { losses, remedies: if forced.is_empty() && is_settled { resumed } else { forced } }
+    let remedies = if forced.is_empty() && is_settled { resumed } else { forced };
+    Assessment { losses, remedies, conflict }
+}
+
+/// Adds the keys outside these spans.
+fn fill_gaps(
+    spans: &[Span],
+    all: &[&Survivor],
+    losses: &mut Vec<Loss>,
+    remedies: &mut Vec<Remedy>,
+) {
+    for span in gaps(spans.iter()) {
+        // A replica that lags may still produce these keys' range by a split.
+        if !all.iter().any(|survivor| survivor.descriptor.span.overlaps(&span)) {
+            remedies.push(Remedy::Create(span.clone()));
+        }
+        losses.push(Loss::of_all_keys(None, span));
+    }
 }
 
 impl Remedy {
     /// Whether it concerns the system range.
     pub fn is_for_system(&self) -> bool {
-        matches!(self, Self::CreateSystem | Self::Force { range: RangeId::SYSTEM, .. })
+        matches!(
+            self,
+            Self::CreateSystem
+                | Self::Force { range: RangeId::SYSTEM, .. }
+                | Self::Forget { range: RangeId::SYSTEM, .. }
+        )
     }
 }
 
@@ -169,6 +253,40 @@ impl Survivor {
                 && can_vote(voter.node)
         };
         self.electorates.iter().all(|it| 2 * it.iter().filter(survives).count() > it.len())
+    }
+
+    /// What would become of its damage, if its range continued from it.
+    fn condition(&self, nodes: &BTreeMap<NodeNumber, Inventory>) -> Result<Condition, Conflict> {
+        let range = self.descriptor.id;
+        let Some(damage) = nodes[&self.node].damaged.get(&range) else {
+            return Ok(Condition::Intact);
+        };
+        // A node that has missed a split or a merge has the keys under another ID.
+        let has_keys = |other: &Self| {
+            other.descriptor.id == range
+                || damage.keys.iter().any(|keys| other.descriptor.span.overlaps(keys))
+        };
+        let intact = Vec::from_iter(nodes.values().flat_map(|inventory| {
+            let is_intact = |other: &Self| !inventory.damaged.contains_key(&other.descriptor.id);
+            inventory.replicas.iter().filter(move |other| is_intact(other) && has_keys(other))
+        }));
+        let can_catch_up = |other: &&&Self| {
+            let replica = self.descriptor.replica_on(other.node);
+            other.descriptor.id == range
+                && other.last_index >= damage.discarded
+                && replica == other.descriptor.replica_on(other.node)
+        };
+        let sources = Vec::from_iter(intact.iter().filter(can_catch_up).map(|other| other.node));
+        match intact.first() {
+            None => Ok(Condition::Incomplete(damage.keys.clone())),
+            Some(_) if !sources.is_empty() => Ok(Condition::Repaired(sources)),
+            Some(other) => Err(Conflict { range, damaged: self.node, outdated: other.node }),
+        }
+    }
+
+    fn has_voter(&self, other: &Self) -> bool {
+        let replica = other.descriptor.replica_on(other.node);
+        self.electorates.iter().flatten().any(|voter| Some(*voter) == replica)
     }
 
     fn is_being_forced(&self) -> bool {

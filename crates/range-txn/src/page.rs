@@ -53,9 +53,7 @@ impl Node {
         survey: &mut Survey,
     ) -> Result<Attempt, Failure> {
         let Some(program) = program else {
-            return Ok(self
-                .stored(&view.descriptor, view.store().read(query, fates, survey))?
-                .map(Reply::Page));
+            return Ok(self.stored(view.store().read(query, fates, survey))?.map(Reply::Page));
         };
         let (keys_max, bytes_max) = (self.config.page_keys_max, self.config.page_bytes_max);
         let unused = survey.clone();
@@ -64,7 +62,7 @@ impl Node {
             let Some(mut reducer) = reducer else { return Ok(None) };
             *survey = unused.clone();
             let page = view.store().stream(query, fates, survey, &mut |row| reducer.add(row));
-            Ok::<_, Failure>(match self.stored(&view.descriptor, page)? {
+            Ok::<_, Failure>(match self.stored(page)? {
                 Ok(page) => {
                     let stopped_at = page.stopped_at;
                     reducer.finish().map(|output| Ok(Reply::Reduced { output, stopped_at }))

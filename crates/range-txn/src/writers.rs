@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_range_mvcc::{Fate, StorageError, TransactionId, TransactionMeta, Writers};
-use quorate_range_placement::{Descriptor, RangeId, Redirect, Span, Timestamp, Unavailable};
+use quorate_range_placement::{RangeId, Redirect, Span, Timestamp};
 
 use crate::RangeView;
 use crate::message::{Advice, Failure, Question, Reply};
@@ -27,9 +27,7 @@ impl Node {
         let journal = self.environment.journal();
         let published = journal.published();
         let view = view()?;
-        let writers = Arc::new(
-            self.stored(&view.descriptor, view.store().writers(&earlier, journal, published))?,
-        );
+        let writers = Arc::new(self.stored(view.store().writers(&earlier, journal, published))?);
         self.followed().writers.insert(range, Arc::clone(&writers));
         Ok((view, writers))
     }
@@ -69,22 +67,9 @@ impl Node {
         Ok((id, self.fate(meta, snapshot).await?))
     }
 
-    /// After a failed read, the node stops, and another replica must answer. A replica with lost rows
-    /// serves only as the last copy of its range, so then only the request fails.
-    pub(crate) fn stored<T>(
-        &self,
-        range: &Descriptor,
-        result: Result<T, StorageError>,
-    ) -> Result<T, Failure> {
+    /// After a failed read, the node stops, and another replica must answer.
+    pub(crate) fn stored<T>(&self, result: Result<T, StorageError>) -> Result<T, Failure> {
         result.map_err(|error| {
-            if error.is_lost_rows() {
-                return Failure::Unavailable(Unavailable {
-                    range: range.id,
-                    nodes: range.voters().collect(),
-                    missing: Vec::new(),
-                    own_sickness: None,
-                });
-            }
             self.environment.storage_failed(error);
             Failure::Redirect(Redirect::default())
         })

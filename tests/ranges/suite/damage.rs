@@ -10,7 +10,7 @@ use ranges::protocol::{Request, Step};
 use testkit::process::until;
 
 use crate::growth::{three, until_diagnosed, until_held_by};
-use crate::operator::Node;
+use crate::operator::{Node, assert_ended};
 
 const SALVAGES_MAX: u64 = 16;
 const HEALED: &str = "replaced the damaged replica";
@@ -101,7 +101,7 @@ async fn damage_in_another_range_on_each_node_heals() {
 
 #[tokio::test]
 #[ignore = "takes ten seconds: cargo xtask ranges"]
-async fn the_doctor_names_a_range_without_an_intact_copy() {
+async fn the_doctor_names_a_range_without_an_intact_copy_and_its_recovery() {
     let nodes = three().await;
     nodes[0].client().await.ask(Request::Split("m".into())).await.unwrap();
     let value = large_value(1);
@@ -127,6 +127,22 @@ async fn the_doctor_names_a_range_without_an_intact_copy() {
     }
     append(&nodes[0], "a").await;
     assert_no_node_was_replaced(&nodes);
+
+    assert_ended(&nodes[1].run("recover").await, 0, "recover --damaged --accept-data-loss");
+    let accepted = nodes[1].run("recover --damaged --accept-data-loss").await;
+    assert_ended(&accepted, 0, "Damage has destroyed these keys");
+    append(&nodes[0], "x").await;
+    until_diagnosed(&nodes[0], "has repaired 1 damaged table file").await;
+    until("three replicas of each range", async || {
+        let ranges = nodes[0].status().await["ranges"].take();
+        ranges
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|range| range["replicas"].as_array().unwrap().len() == 3)
+    })
+    .await;
+    assert_ended(&nodes[1].run("recover").await, 0, "nothing to recover");
 }
 
 #[tokio::test]

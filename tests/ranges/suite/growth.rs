@@ -234,7 +234,8 @@ async fn a_survivor_recovers_and_the_lost_nodes_never_serve_again() {
     c.until_health(503, "no quorum").await;
     let early = join(&c);
     assert_ended(&c.run("recover").await, 0, "recover 1 2 --accept-data-loss");
-    assert_ended(&c.run("recover --accept-data-loss").await, 2, "<NODE>");
+    assert_ended(&c.run("recover --accept-data-loss").await, 2, "NODE");
+    assert_ended(&c.run("recover --damaged --accept-data-loss").await, 1, "nodes 1, 2");
     assert_ended(&c.run("doctor").await, 1, "no quorum for ranges 1, 2");
     assert_ended(&c.run("recover 1 2 --accept-data-loss").await, 0, "continues from node 3");
     assert!(c.has("kept").await);

@@ -16,6 +16,7 @@ mod kubernetes;
 mod locales;
 mod logging;
 mod logic;
+mod lost_rows;
 mod migrations;
 mod operations;
 mod past;

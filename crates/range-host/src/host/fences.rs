@@ -6,8 +6,14 @@
 //!
 //! A fenced replica may still win an election, because it may have the only log with all committed
 //! entries. It then passes those on, and hands the leadership over.
+//!
+//! If no copy is intact, the fence stays until an operator's recovery accepts the loss.
 
-use quorate_range_placement::{MergeRole, RangeId};
+use std::collections::BTreeMap;
+
+use quorate_range_placement::recovery::Damage;
+use quorate_range_placement::system::Recovery;
+use quorate_range_placement::{MergeRole, RangeId, Span};
 use quorate_replica::repair::{Mending, RepairEvent};
 
 use super::Host;
@@ -16,9 +22,38 @@ use crate::request::News;
 use crate::states::Applied;
 use crate::workers::ApplyJob;
 
+/// What a recovery needs to know and to tell about the fenced replicas. Entries of others mean nothing.
+#[derive(Default)]
+pub(super) struct Fences {
+    lost_keys: BTreeMap<RangeId, Vec<Span>>,
+    /// The replicas that shall continue without their lost keys.
+    accepted: BTreeMap<RangeId, Recovery>,
+}
+
 impl Host {
+    /// Lets a fenced replica continue without its lost keys, at the next review.
+    pub(super) fn accept_loss(&mut self, range: RangeId, recovery: Recovery) {
+        if self.groups.wake(range).is_some_and(|group| group.is_fenced) {
+            self.fences.accepted.insert(range, recovery);
+        }
+    }
+
+    /// The replicas that have lost rows, and have no copy yet.
+    pub(super) fn damaged_replicas(&self) -> BTreeMap<RangeId, Damage> {
+        let damage = |(&range, keys): (&RangeId, &Vec<Span>)| {
+            let group = self.groups.get(range).filter(|group| group.is_fenced)?;
+            let discarded = group.node().status().compacted.index.0;
+            group
+                .after_installation
+                .is_none()
+                .then(|| (range, Damage { keys: keys.clone(), discarded }))
+        };
+        self.fences.lost_keys.iter().filter_map(damage).collect()
+    }
+
     /// Call it before the replica's first event.
-    pub(crate) fn fence(&mut self, range: RangeId) {
+    pub(crate) fn fence(&mut self, range: RangeId, lost_keys: Vec<Span>) {
+        self.fences.lost_keys.insert(range, lost_keys);
         let group = self.groups.wake(range).expect("the replica runs");
         group.is_fenced = true;
         group.raft.lack_state();
@@ -38,13 +73,16 @@ impl Host {
     /// Tells the repair whether the replica still needs a snapshot. It asks twice a second.
     pub(super) fn review_fence(&mut self, range: RangeId) {
         let group = self.groups.running(range);
-        let is_sole_voter = group.node().configuration().is_sole_voter(group.node().id());
         let mending = if !group.is_fenced || group.after_installation.is_some() {
+            self.fences.accepted.remove(&range);
             Mending::Done
-        } else if is_sole_voter && !self.intake.is_receiving(range) {
-            // After a forced recovery no copy will come. The engine still refuses the lost keys.
+        } else if !self.intake.is_receiving(range)
+            && let Some(recovery) = self.fences.accepted.remove(&range)
+        {
             group.is_fenced = false;
-            self.queue_apply(ApplyJob::Unfence(range));
+            self.queue_apply(ApplyJob::Unfence(range, recovery));
+            // Until that flush, a crash brings the fence back.
+            self.flush_within(1);
             self.report(News::Unfenced(range));
             Mending::Done
         } else {

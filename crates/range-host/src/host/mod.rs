@@ -34,6 +34,7 @@ pub use self::doubts::DoubtedReplica;
 use self::doubts::Doubts;
 pub use self::elections::SystemNews;
 use self::exports::Lent;
+use self::fences::Fences;
 use self::flushing::Pipeline;
 use self::forks::Fork;
 use self::group::Group;
@@ -133,6 +134,7 @@ pub struct Host {
     pipeline: Pipeline,
     truncation: Truncation,
     intake: Intake,
+    fences: Fences,
     lent: BTreeMap<NodeNumber, Lent>,
     move_bytes_per_second: u64,
     removals: Removals,
@@ -180,6 +182,7 @@ impl Host {
             pipeline: Pipeline::default(),
             truncation: Truncation::Idle,
             intake: Intake::new(process.boot),
+            fences: Fences::default(),
             lent: BTreeMap::new(),
             move_bytes_per_second: Settings::default().move_bytes_per_second,
             removals: Removals::default(),
@@ -257,7 +260,10 @@ impl Host {
             Request::Wake(range) => drop(self.groups.wake(range)),
             Request::Retire { range, proof } => self.retire(range, proof),
             Request::Inventory(reply) => drop(reply.send(Ok(self.inventory()))),
-            Request::Force { range, version, recovery } => self.force(range, version, recovery),
+            Request::Force { range, version, recovery, learners } => {
+                self.force(range, version, recovery, &learners);
+            }
+            Request::Forget { range, recovery } => self.accept_loss(range, recovery),
             Request::Create { descriptor, recovery } => self.create(descriptor, recovery),
             Request::Doubts(reply) => drop(reply.send(Ok(self.doubted_replicas()))),
             Request::Waive(members) => self.waive(members),

@@ -1,13 +1,13 @@
 //! Carries out a forced recovery, which `quorate_range_placement::recovery` plans.
 
 use quorate_raft::{
-    Configuration, Entry, EntryId, Envelope, GroupId, LogIndex, Message, NodeId, Payload,
+    Configuration, Entry, EntryId, Envelope, GroupId, LogIndex, Member, Message, NodeId, Payload,
     RequestId, Term,
 };
 use quorate_range_mvcc::RangeState;
 use quorate_range_placement::recovery::{Inventory, LogState, Survivor};
 use quorate_range_placement::system::{self, Recovery};
-use quorate_range_placement::{Descriptor, RangeId};
+use quorate_range_placement::{Descriptor, NodeNumber, RangeId};
 use quorate_replica::Event;
 use quorate_wal::shared::GroupWrite;
 
@@ -47,23 +47,35 @@ impl Host {
                 log,
             }
         });
-        Inventory { replicas: replicas.collect(), removed: self.removals.replicas.clone() }
+        let (removed, damaged) = (self.removals.replicas.clone(), self.damaged_replicas());
+        Inventory { replicas: replicas.collect(), removed, damaged }
     }
 
     /// The operator acts as the leader of a new term, and appends two entries. The first takes effect
     /// before the replica serves. The second makes it the only voter.
-    pub(super) fn force(&mut self, range: RangeId, version: u64, recovery: Recovery) {
+    pub(super) fn force(
+        &mut self,
+        range: RangeId,
+        version: u64,
+        recovery: Recovery,
+        learners: &[NodeNumber],
+    ) {
         let Some(group) = self.groups.wake(range) else { return };
         if group.node().configuration().version >= version || group.node().is_doubtful() {
             return;
         }
+        let accepted = learners.is_empty().then(|| recovery.clone());
         let (own, previous) = (group.node().id(), group.node().status().last);
         let term = group.node().term().next().max(Term(version));
         let command = match range {
             RangeId::SYSTEM => Command::System(system::Command::BeginRecovery(recovery)),
             _ => Command::Suspend,
         };
-        let configuration = Configuration { version, ..Configuration::of_voters([own]) };
+        let mut configuration = Configuration { version, ..Configuration::of_voters([own]) };
+        for replica in learners.iter().filter_map(|&node| group.descriptor.replica_on(node)) {
+            configuration.learners.insert(NodeId(replica.into()));
+            configuration.members.insert(NodeId(replica.into()), Member::default());
+        }
         let payloads = [
             Payload::Command {
                 request: RequestId { member: OPERATOR, boot: 0, sequence: version },
@@ -78,6 +90,9 @@ impl Host {
         let envelope = Envelope { group: GroupId(range.0), from: OPERATOR, to: own, term, message };
         group.raft.event(Event::Peer(envelope));
         group.raft.event(Event::Campaign);
+        if let Some(recovery) = accepted {
+            self.accept_loss(range, recovery);
+        }
     }
 
     /// Does nothing while anything else on this node may use those keys.

@@ -57,7 +57,7 @@ pub(crate) enum ApplyJob {
     },
     Create(Box<Record>, Recovery),
     /// Shows a fenced replica to readers again, with the rows that it has left.
-    Unfence(RangeId),
+    Unfence(RangeId, Recovery),
     /// Fixes a view of a range for a peer.
     Export {
         range: RangeId,
@@ -240,10 +240,11 @@ impl Applier {
                     self.create(*record, recovery)?;
                     ApplyDone::Copied(Copying::Complete)
                 }
-                ApplyJob::Unfence(range) if self.stranded.contains(&range) => {
+                ApplyJob::Unfence(range, _) if self.stranded.contains(&range) => {
                     return Err(HostError::Mismatch(range));
                 }
-                ApplyJob::Unfence(range) => {
+                ApplyJob::Unfence(range, recovery) => {
+                    self.forget_lost_keys(range, recovery)?;
                     let replica = self.record(range).map(Record::summary);
                     self.unpublished.extend(replica.is_some().then_some(range));
                     ApplyDone::Applied { replica, bytes: 0 }

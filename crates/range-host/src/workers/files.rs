@@ -104,11 +104,8 @@ impl FileWorker {
             FileJob::Scrub => self.scrub()?,
             FileJob::ReadRows { to, transfer, export, from, bytes } => {
                 let range = &export.record.descriptor;
-                let answer = match read_rows(&export.rows, range.id, &range.span, &from, bytes) {
-                    Ok(rows) => Transfer::Rows { last: export.record.applied.last, from, rows },
-                    Err(error) if error.is_lost_rows() => Transfer::Refused,
-                    Err(error) => return Err(error),
-                };
+                let rows = read_rows(&export.rows, range.id, &range.span, &from, bytes)?;
+                let answer = Transfer::Rows { last: export.record.applied.last, from, rows };
                 self.done.push(FileDone::Send(to, Message::Transfer(transfer, answer)));
             }
             FileJob::BeginSnapshot(record) => self.staging = Some(self.snapshots.create(&record)?),
@@ -125,11 +122,7 @@ impl FileWorker {
                 self.snapshots.clear()?;
             }
             FileJob::Measure { range, at, reply } => {
-                let point = match self.measure(range, at) {
-                    Err(error) if error.is_lost_rows() => Ok(None),
-                    measured => measured?,
-                };
-                let _ = reply.send(point);
+                let _ = reply.send(self.measure(range, at)?);
             }
         }
         Ok(())

@@ -102,13 +102,20 @@ pub struct DecommissionFlags {
 
 /// The flags of `quorate sql recover`.
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("recovered").multiple(true))]
 pub struct RecoverFlags {
     /// Numbers of the lost nodes. A dry run assumes all nodes that do not answer.
-    #[arg(value_name = "NODE", value_delimiter = ',', value_parser = number)]
+    #[arg(value_name = "NODE", value_delimiter = ',', value_parser = number, group = "recovered")]
     pub(super) nodes: Vec<NodeNumber>,
     /// Give the nodes up for good. This cannot be undone.
-    #[arg(long, requires = "nodes")]
+    #[arg(long, requires = "recovered")]
     pub(super) accept_data_loss: bool,
+    /// Also without a lost node: continue the ranges whose copies are all damaged.
+    #[arg(long, group = "recovered")]
+    pub(super) damaged: bool,
+    /// Do not read the surviving copies first. The recovery can then keep a damaged one.
+    #[arg(long)]
+    pub(super) no_verify: bool,
     #[command(flatten)]
     pub(super) cluster: ClusterFlags,
 }

@@ -8,6 +8,7 @@ pub(crate) mod decommission;
 pub(crate) mod doctor;
 pub(crate) mod flags;
 pub(crate) mod recover;
+pub(crate) mod recovery_cost;
 pub(crate) mod roll_call;
 pub(crate) mod words;
 
@@ -39,12 +40,14 @@ pub(crate) enum Order {
     Admit(Box<Profile>),
     /// Returns a [`decommission::Progress`].
     Decommission(decommission::Action, Vec<NodeNumber>),
-    /// Returns a [`recover::Cost`].
+    /// Returns a [`recovery_cost::Estimate`].
     Recover(recover::Action, Vec<NodeNumber>),
     /// Returns a [`doctor::Diagnosis`], which also says whether these nodes can stop together.
     Examine(Vec<NodeNumber>),
     /// Returns a [`doctor::Description`], also while the data is closed.
     Describe,
+    /// Lets the nodes other than these read their endangered copies. Returns how many are unread.
+    VerifySurvivors(Vec<NodeNumber>),
 }
 
 /// Why a node has not carried out an order.
@@ -154,6 +157,9 @@ async fn carry_out(shared: &Shared, node: &Node, order: Order) -> Vec<u8> {
         }
         Order::Examine(stopping) => hello::encode(&doctor::serve(shared, node, &stopping).await),
         Order::Describe => describe(shared),
+        Order::VerifySurvivors(lost) => {
+            hello::encode(&node.verify_survivors(&lost).await.map_err(Refusal::from))
+        }
     }
 }
 

@@ -1,27 +1,35 @@
 //! `quorate sql recover`: gives up lost nodes, after it has shown what that may cost.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
+use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use quorate_range_cluster::{AdminError, Node};
-use quorate_range_placement::recovery::Loss;
+use quorate_range_placement::recovery::{Condition, Loss};
 use quorate_range_placement::{NodeNumber, NodeRecord, RangeId, Roster};
 use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
 
 use super::client::{Client, say};
 use super::flags::RecoverFlags;
-use super::words::{abridged, listed};
+use super::recovery_cost::{Cost, Estimate, NamedLoss, Repairs, Report};
+use super::words::{counted, listed};
 use super::{Order, Refusal, check_numbers, doctor};
 use crate::error::{NodeError, join};
-use crate::guest::SpanName;
-use crate::hello::{self, HelloError};
-use crate::printable;
+use crate::hello::HelloError;
 use crate::shared::Shared;
 
 /// How often, and after which pause, a recovery continues when a node has joined in its middle.
 const ATTEMPTS_MAX: u32 = 30;
 const ATTEMPT_PAUSE_MS: u64 = 500;
+/// How often the command asks for the progress of the verification, and how often it prints that.
+const VERIFICATION_POLL: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// The time for a node to drop its damaged blocks, and to open its data again.
+const SALVAGE_TIMEOUT: Duration = Duration::from_mins(1);
+/// A node that cannot drop its damage stops again at each reading.
+const INTERRUPTIONS_MAX: u32 = 20;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Action {
@@ -29,37 +37,12 @@ pub(crate) enum Action {
     Apply,
 }
 
-/// A node's answer to [`Order::Recover`].
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Cost {
-    report: Report,
-    /// The ranges that continue from a replica which has lost rows to damage.
-    #[serde(deserialize_with = "hello::appended")]
-    damaged: Vec<RangeId>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Report {
-    lost: Vec<NodeNumber>,
-    losses: Vec<NamedLoss>,
-    /// Whether an earlier recovery has not finished.
-    is_interrupted: bool,
-}
-
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct NamedLoss {
-    range: Option<RangeId>,
-    keys: SpanName,
-    has_first_key: bool,
-    survivor: Option<NodeNumber>,
-}
-
 pub(super) async fn serve(
     shared: &Shared,
     node: &Node,
     action: Action,
     mut lost: Vec<NodeNumber>,
-) -> Result<Cost, Refusal> {
+) -> Result<Estimate, Refusal> {
     let roster = node.roster();
     check_numbers(&roster, &lost)?;
     if lost.is_empty() && matches!(action, Action::Plan) {
@@ -70,13 +53,19 @@ pub(super) async fn serve(
     // A recovery ends the fences.
     let mut fenced = fenced_replicas(shared, &roster, &lost).await;
     let losses = match action {
-        _ if lost.is_empty() => Vec::new(),
+        // While all nodes answer, a survey of ranges that are moving must not suggest a loss.
+        _ if lost.is_empty() && fenced.values().flatten().all(Vec::is_empty) => Vec::new(),
+        Action::Plan if lost.is_empty() => {
+            let mut losses = node.plan_recovery(&lost).await?;
+            losses.retain(|loss| matches!(loss.condition, Condition::Incomplete(_)));
+            losses
+        }
         Action::Plan => node.plan_recovery(&lost).await?,
         Action::Apply => {
             let members = roster.members().filter(|member| lost.contains(&member.number));
             try_join_all(Vec::from_iter(members.map(|member| check_is_down(shared, member))))
                 .await?;
-            tracing::warn!("`quorate sql recover` gives up {}", listed("node", &lost));
+            tracing::warn!("`quorate sql recover` gives up {}", given_up(&lost));
             apply(node, &lost).await?
         }
     };
@@ -87,11 +76,26 @@ pub(super) async fn serve(
     {
         fenced.remove(&silent).transpose()?;
     }
-    let damaged = losses.iter().filter_map(|loss| {
-        let (range, survivor) = loss.range.zip(loss.survivor)?;
-        fenced.get(&survivor)?.as_ref().ok()?.contains(&range).then_some(range)
-    });
-    let damaged = damaged.collect();
+    let (mut damaged, mut repaired, mut lost_keys) = (Vec::new(), Vec::new(), Vec::new());
+    for loss in &losses {
+        let Some((range, survivor)) = loss.range.zip(loss.survivor) else { continue };
+        let is_fenced =
+            matches!(fenced.get(&survivor), Some(Ok(ranges)) if ranges.contains(&range));
+        match &loss.condition {
+            Condition::Repaired(_) => repaired.push(range),
+            Condition::Incomplete(keys) => {
+                damaged.push(range);
+                lost_keys.extend_from_slice(keys);
+            }
+            // A survivor of 0.4.0 does not tell which keys it has lost.
+            Condition::Intact if is_fenced => {
+                damaged.push(range);
+                lost_keys.push(loss.span.clone());
+            }
+            Condition::Intact => {}
+        }
+    }
+    let repairs = Some(Repairs { repaired, lost_keys: shared.guest.name_spans(&lost_keys) });
     let spans = Vec::from_iter(losses.iter().map(|loss| loss.span.clone()));
     let names = shared.guest.name_spans(&spans);
     let losses = losses.iter().zip(names);
@@ -102,7 +106,12 @@ pub(super) async fn serve(
         survivor: it.survivor,
     });
     let is_interrupted = roster.recovered < roster.version.recoveries;
-    Ok(Cost { report: Report { is_interrupted, lost, losses: losses.collect() }, damaged })
+    let report = Report { is_interrupted, lost, losses: losses.collect() };
+    Ok(Estimate { cost: Cost { report, damaged }, repairs })
+}
+
+fn given_up(lost: &[NodeNumber]) -> String {
+    if lost.is_empty() { "the damaged rows".into() } else { listed("node", lost) }
 }
 
 /// A node without a link may still serve, with another certificate or another history.
@@ -152,22 +161,69 @@ async fn apply(node: &Node, lost: &[NodeNumber]) -> Result<Vec<Loss>, AdminError
     node.recover(lost).await
 }
 
+/// Waits until the survivors have read their copies of all ranges without a quorum.
+async fn verify(client: &mut Client, lost: &[NodeNumber]) -> Result<(), NodeError> {
+    let (mut printed_at, mut silent_since, mut interruptions) = (Instant::now(), None, 0);
+    loop {
+        match client.ask::<usize>(&Order::VerifySurvivors(lost.to_vec())).await {
+            Ok(0) => return Ok(()),
+            Ok(unread) => {
+                silent_since = None;
+                if printed_at.elapsed() >= PROGRESS_INTERVAL {
+                    printed_at = Instant::now();
+                    let unread = counted(unread, "replica");
+                    let _ = writeln!(io::stderr(), "verifying the survivors: {unread} to go");
+                }
+            }
+            // A node that has met damage closes its data for a moment.
+            Err(error) => {
+                interruptions += u32::from(silent_since.is_none());
+                let since = *silent_since.get_or_insert_with(Instant::now);
+                if since.elapsed() > SALVAGE_TIMEOUT || interruptions > INTERRUPTIONS_MAX {
+                    return Err(Refusal::Failed(format!(
+                        "cannot verify the surviving copies: {error}. Read the logs of the nodes. If \
+                         one has damage that it cannot drop, name it as lost too, or use --no-verify"
+                    ))
+                    .into());
+                }
+            }
+        }
+        sleep(VERIFICATION_POLL).await;
+    }
+}
+
+/// The plan comes first in any case: if the recovery is interrupted, its repetition finds less.
+async fn plan(client: &mut Client, flags: &RecoverFlags) -> Result<Estimate, NodeError> {
+    let first: Estimate = client.ask(&Order::Recover(Action::Plan, flags.nodes.clone())).await?;
+    client.announce();
+    let Report { lost, losses, .. } = &first.cost.report;
+    if flags.accept_data_loss && flags.nodes.is_empty() && !lost.is_empty() {
+        let silent = listed("node", lost);
+        let message = format!("no answer from {silent}: start all nodes, or name the lost ones");
+        return Err(Refusal::Failed(message).into());
+    }
+    if flags.no_verify || losses.is_empty() || first.repairs.is_none() {
+        return Ok(first);
+    }
+    verify(client, lost).await?;
+    client.ask(&Order::Recover(Action::Plan, lost.clone())).await
+}
+
 pub(crate) async fn run(flags: &RecoverFlags) -> Result<(), NodeError> {
     let mut client = Client::new(&flags.cluster)?;
-    // The plan comes first in any case: if the recovery is interrupted, its repetition finds less.
-    let cost: Cost = client.ask(&Order::Recover(Action::Plan, flags.nodes.clone())).await?;
-    client.announce();
-    let plan = &cost.report;
-    let (lost, numbers) = (listed("node", &plan.lost), join(&plan.lost, " "));
-    if plan.lost.is_empty() {
+    let estimate = plan(&mut client, flags).await?;
+    let plan = &estimate.cost.report;
+    if plan.lost.is_empty() && plan.losses.is_empty() {
         say("All nodes answer, so there is nothing to recover.");
         return Ok(());
     }
-    say(&cost);
+    let lost = given_up(&plan.lost);
+    let numbers = if plan.lost.is_empty() { "--damaged".into() } else { join(&plan.lost, " ") };
+    say(&estimate);
     if flags.accept_data_loss {
-        let done: Cost = client.ask(&Order::Recover(Action::Apply, plan.lost.clone())).await?;
+        let done: Estimate = client.ask(&Order::Recover(Action::Apply, plan.lost.clone())).await?;
         // A survivor may apply a split that its log had, and so reveal another range.
-        for loss in done.report.losses.iter().filter(|loss| !plan.losses.contains(loss)) {
+        for loss in done.cost.report.losses.iter().filter(|loss| !plan.losses.contains(loss)) {
             say(format_args!("Also found: {loss}"));
         }
         say(format_args!(
@@ -180,6 +236,12 @@ pub(crate) async fn run(flags: &RecoverFlags) -> Result<(), NodeError> {
         ));
     } else if plan.losses.is_empty() {
         say(format_args!("No recovery is needed: use `quorate sql decommission {numbers}`."));
+    } else if plan.lost.is_empty() {
+        say(format_args!(
+            "This was a dry run, and nothing was changed. If you have a recent backup, restore that \
+             instead.\nOtherwise run `quorate sql recover {numbers} --accept-data-loss` with the \
+             same flags."
+        ));
     } else {
         say(format_args!(
             "This was a dry run, and nothing was changed. If you can start {lost} again, do that \
@@ -188,99 +250,4 @@ pub(crate) async fn run(flags: &RecoverFlags) -> Result<(), NodeError> {
         ));
     }
     Ok(())
-}
-
-impl fmt::Display for Cost {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Report { lost, losses, .. } = &self.report;
-        let lost = listed("node", lost);
-        if losses.is_empty() {
-            return write!(f, "All ranges have a quorum without {lost}.");
-        }
-        writeln!(f, "These ranges have no quorum without {lost}:")?;
-        let is_damaged = |it: &&NamedLoss| it.range.is_some_and(|it| self.damaged.contains(&it));
-        for loss in losses {
-            match is_damaged(&loss) {
-                true => writeln!(f, "  {loss}. That copy is damaged, so SOME ROWS ARE LOST")?,
-                false => writeln!(f, "  {loss}")?,
-            }
-        }
-        let tables = BTreeSet::from_iter(losses.iter().flat_map(|loss| &loss.keys.tables));
-        if !tables.is_empty() {
-            writeln!(f, "May lose writes: {}", printable(&join(&Vec::from_iter(tables), ", ")))?;
-        }
-        let emptied =
-            losses.iter().filter(|it| it.survivor.is_none() && it.range != Some(RangeId::SYSTEM));
-        let incomplete = emptied.clone().chain(losses.iter().filter(is_damaged));
-        let tables = BTreeSet::from_iter(incomplete.flat_map(|loss| &loss.keys.tables));
-        if !tables.is_empty() {
-            writeln!(
-                f,
-                "Will lose rows of any age: {}",
-                printable(&join(&Vec::from_iter(tables), ", "))
-            )?;
-        }
-        if emptied.into_iter().any(|loss| loss.has_first_key) {
-            writeln!(f, "Without the catalog, ALL DATABASES, TABLES AND ROLES ARE LOST.")?;
-        }
-        write!(
-            f,
-            "A transaction that wrote to these ranges may remain in part, also in other tables."
-        )
-    }
-}
-
-impl fmt::Display for NamedLoss {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let SpanName { tables, start, end } = &self.keys;
-        let (start, end) = (printable(start), printable(end));
-        match self.range {
-            Some(RangeId::SYSTEM) => write!(f, "range 1 (the system range, without rows)")?,
-            Some(range) => write!(f, "range {range}, keys {start} to {end}")?,
-            None => write!(f, "keys {start} to {end}")?,
-        }
-        if !tables.is_empty() && self.range != Some(RangeId::SYSTEM) {
-            write!(f, " ({})", printable(&abridged(tables)))?;
-        }
-        match self.survivor {
-            Some(node) => write!(f, ": continues from node {node}, and may lose its latest writes"),
-            None if self.range == Some(RangeId::SYSTEM) => write!(f, ": is created again"),
-            None => write!(f, ": no copy is left, so ALL ROWS ARE LOST"),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_range_placement::Span;
-
-    use super::*;
-
-    #[test]
-    fn a_name_cannot_forge_a_line() {
-        let name = || "a\nb".to_owned();
-        let keys = SpanName { tables: vec![name()], start: name(), end: name() };
-        let losses = vec![NamedLoss { range: None, keys, has_first_key: false, survivor: None }];
-        let report = Report { lost: vec![NodeNumber(2)], losses, is_interrupted: false };
-        assert_eq!(Cost { report, damaged: vec![] }.to_string().matches("a\\nb").count(), 5);
-    }
-
-    #[test]
-    fn the_summary_names_what_has_no_copy_left() {
-        let range = Some(RangeId::FIRST);
-        let summary = |survivor, damaged| {
-            let keys = SpanName { tables: vec!["t".into()], ..SpanName::raw(&Span::all()) };
-            let losses = vec![NamedLoss { range, keys, has_first_key: true, survivor }];
-            let report = Report { lost: vec![NodeNumber(2)], losses, is_interrupted: false };
-            Cost { report, damaged }.to_string()
-        };
-        assert!(
-            summary(None, vec![]).contains("Will lose rows of any age: t\nWithout the catalog")
-        );
-        let survivor = Some(NodeNumber(1));
-        assert!(summary(survivor, vec![]).contains("May lose writes: t\nA transaction"));
-        assert!(summary(survivor, vec![RangeId::FIRST]).contains(
-            "SOME ROWS ARE LOST\nMay lose writes: t\nWill lose rows of any age: t\nA transaction"
-        ));
-    }
 }

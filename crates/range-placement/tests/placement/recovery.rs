@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_range_placement::recovery::{Inventory, LogState, Remedy, Survivor, assess};
+use quorate_range_placement::recovery::{
+    Condition, Conflict, Damage, Inventory, LogState, Remedy, Survivor, assess,
+};
 use quorate_range_placement::{
     Descriptor, KEY_END, MergeRole, NodeNumber, RangeId, ReplicaId, Span,
 };
@@ -41,7 +43,7 @@ fn nodes<const N: usize>(replicas: [Survivor; N]) -> BTreeMap<NodeNumber, Invent
 }
 
 fn force(range: u64, node: u32) -> Remedy {
-    Remedy::Force { range: RangeId(range), node: NodeNumber(node) }
+    Remedy::Force { range: RangeId(range), node: NodeNumber(node), learners: Vec::new() }
 }
 
 #[test]
@@ -87,4 +89,49 @@ fn a_frozen_range_thaws_only_once_no_log_can_merge_it() {
     }
     let thaw = Remedy::Resume { range: right.descriptor.clone(), end: KEY_END.into() };
     assert_eq!(assess(&nodes([left, right])).remedies, [thaw]);
+}
+
+/// Nodes 1 and 2 have a copy of range 2, whose other voters are lost. That of node 1 is damaged, and has
+/// the entries after `discarded`. That of node 2 ends with entry 5.
+fn with_damaged_copy(discarded: u64, voters: &[u64]) -> BTreeMap<NodeNumber, Inventory> {
+    let latest = Survivor { last_index: 9, ..replica(2, Span::all(), voters) };
+    let mut nodes =
+        nodes([Survivor { node: NodeNumber(2), last_index: 5, ..latest.clone() }, latest]);
+    let damage = Damage { keys: vec![Span::new("k", "l")], discarded };
+    nodes.get_mut(&NodeNumber(1)).unwrap().damaged.insert(RangeId(2), damage);
+    nodes
+}
+
+#[test]
+fn an_intact_copy_stays_to_repair_the_latest_one() {
+    let found = assess(&with_damaged_copy(5, &[1, 2, 3, 4, 5]));
+    let learners = vec![NodeNumber(2)];
+    assert_eq!(found.losses[0].condition, Condition::Repaired(learners.clone()));
+    assert_eq!(
+        found.remedies,
+        [Remedy::Force { range: RangeId(2), node: NodeNumber(1), learners }]
+    );
+    assert_eq!(found.conflict, None);
+}
+
+#[test]
+fn an_intact_copy_that_cannot_catch_up_needs_the_operator() {
+    let conflict = Conflict { range: RangeId(2), damaged: NodeNumber(1), outdated: NodeNumber(2) };
+    let mut nodes = with_damaged_copy(6, &[1, 2, 3, 4, 5]);
+    assert_eq!(assess(&nodes).conflict, Some(conflict));
+    // Node 2 has missed the split that has made the range.
+    let unsplit = Survivor { node: NodeNumber(2), ..replica(7, Span::all(), &[1, 2, 3, 4, 5]) };
+    let descriptor = Descriptor { generation: 0, ..Descriptor::clone(&unsplit.descriptor) }.into();
+    nodes.get_mut(&NodeNumber(2)).unwrap().replicas = vec![Survivor { descriptor, ..unsplit }];
+    assert_eq!(assess(&nodes).conflict, Some(conflict));
+}
+
+#[test]
+fn a_range_with_a_quorum_forgets_keys_only_if_all_its_copies_are_damaged() {
+    let mut nodes = with_damaged_copy(5, &[1, 2, 3]);
+    assert_eq!(assess(&nodes).losses, []);
+    nodes.get_mut(&NodeNumber(2)).unwrap().damaged.insert(RangeId(2), Damage::default());
+    let found = assess(&nodes);
+    assert_eq!(found.losses[0].condition, Condition::Incomplete(vec![Span::new("k", "l")]));
+    assert_eq!(found.remedies, [Remedy::Forget { range: RangeId(2), node: NodeNumber(1) }]);
 }

@@ -2,6 +2,7 @@
 
 use quorate_range_cluster::Lane;
 use quorate_range_placement::Span;
+use quorate_range_placement::recovery::{Condition, Loss};
 
 use super::*;
 use crate::world::open_engine;
@@ -320,21 +321,89 @@ fn a_range_without_an_intact_copy_keeps_its_rows_for_a_recovery() -> Checked {
     scene.put(N1, &["a00", "x00"])?;
 
     scene.lose(&[N1, N2])?;
-    scene.force_recovery()?;
+    let losses = scene.force_recovery()?;
+    let lost_keys = lost_keys(&losses, range);
+    assert!(lost_keys[0].contains(&middle("m")) && !lost_keys[0].contains(b"m22"));
     scene.insist(N3, &get("m00"))?;
     scene.history.borrow().check(&scene.journal)?;
     assert_eq!(scene.count("stops: damaged table"), 0);
     assert_eq!(scene.run(N3, get("m22"))?.map(drop).ok(), Some(()));
-    // A lost row is an error, and never an older version.
-    let began = scene.now();
-    assert!(scene.run(N3, single(Step::Get(middle("m"))))?.is_err());
-    assert!(scene.now() < began + 1000 * MS);
-    let check = scene.spawn(N3, async |client| client.node.check(middle("m")).await);
-    assert!(scene.join(&check)?.is_some_and(|result| result.is_err()));
-    scene.run_for(30_000 * MS)?;
-    scene.put(N3, &["m00"])?;
-    assert!(!scene.has_logged("n3 stops: the keys were lost"));
+    scene.expect_gap(&lost_keys)
+}
+
+fn lost_keys(losses: &[Loss], range: RangeId) -> Vec<Span> {
+    match &losses.iter().find(|loss| loss.range == Some(range)).unwrap().condition {
+        Condition::Incomplete(keys) => keys.clone(),
+        other => panic!("range {range} is {other:?}"),
+    }
+}
+
+impl Scene {
+    /// Exactly these keys are gone, and show no older version. They can be written again.
+    fn expect_gap(&mut self, lost_keys: &[Span]) -> Checked {
+        let written = ["a", "m", "x"].into_iter().flat_map(|prefix| keys(prefix).step_by(2));
+        let kept = written.filter(|key| !lost_keys.iter().any(|lost| lost.contains(key)));
+        assert_eq!(self.restart_history()?, Vec::from_iter(kept));
+        let node = self.any_node();
+        self.insist(node, &Script::put([middle("m")]))?;
+        self.black_out();
+        self.finish_healed()
+    }
+
+    /// Repeats the verification as the command does, and restarts each node that meets damage.
+    fn verify_survivors(&mut self, lost: &'static [NodeNumber]) -> Checked {
+        for _ in 0..100 {
+            let round = self.spawn(N2, async |client| client.node.verify_survivors(lost).await);
+            if self.join(&round)? == Some(Ok(0)) {
+                return Ok(());
+            }
+            self.run_for(100 * MS)?;
+            self.nodes().into_iter().try_for_each(|node| self.start(node))?;
+        }
+        panic!("the verification does not end");
+    }
+}
+
+#[test]
+fn a_range_without_an_intact_copy_recovers_on_all_its_nodes() -> Checked {
+    let (mut scene, [_, range, _]) = Scene::thirds(with_planner(large_log(3)), 0)?;
+    for node in [N1, N2, N3] {
+        scene.damage(node, "m");
+        scene.salvage_rotten_block(node)?;
+    }
+    scene.heal()?;
+    scene.run_for(3000 * MS)?;
+    scene.lose(&[])?;
+    let losses = scene.force_recovery()?;
+    scene.expect_gap(&lost_keys(&losses, range))?;
+    assert_eq!(
+        scene.replicas.ranges().find(|found| found.id == range).unwrap().voters().count(),
+        3
+    );
     Ok(())
+}
+
+/// Of five copies, a damaged one with the last write survives, and an intact one without it.
+#[test]
+fn a_recovery_finds_damage_and_keeps_both_the_old_rows_and_the_last_write() -> Checked {
+    let (mut scene, [_, range, _]) = Scene::thirds(with_planner(large_log(5)), 0)?;
+    scene.set_policy(|policy| policy.default.replicas = 5)?;
+    scene.settle()?;
+    scene.kill(N2);
+    scene.insist(N1, &Script::put([Bytes::from("n")]))?;
+    scene.await_flush()?;
+    scene.damage(N1, "m");
+    const LOST: &[NodeNumber] = &[N3, N4, NodeNumber(5)];
+    scene.lose(LOST)?;
+    [N1, N2].into_iter().try_for_each(|node| scene.start(node))?;
+    scene.verify_survivors(LOST)?;
+    assert_eq!(scene.fenced(N1), [range]);
+    let losses = scene.force_recovery()?;
+    let repaired = losses.iter().find(|loss| loss.range == Some(range)).unwrap();
+    assert_eq!(repaired.condition, Condition::Repaired(vec![N2]));
+    let rows = scene.restart_history()?;
+    assert!(keys("m").step_by(2).chain([Bytes::from("n")]).all(|key| rows.contains(&key)));
+    scene.finish_healed()
 }
 
 /// Node 1 has a damaged block, which it must leave as it is.

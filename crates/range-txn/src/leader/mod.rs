@@ -160,7 +160,7 @@ impl<'a> Leader<'a> {
     }
 
     fn stored<T>(&self, result: Result<T, StorageError>) -> Result<T, Failure> {
-        self.node.stored(&self.leadership.descriptor, result)
+        self.node.stored(result)
     }
 
     /// Appends the entry at once, even if the future is dropped.

@@ -176,11 +176,16 @@ impl Applier {
     /// Adds a range for keys that a recovery has found on no node.
     pub(super) fn create(&mut self, record: Record, recovery: Recovery) -> Result<(), HostError> {
         if record.id() == RangeId::SYSTEM {
-            system::found(&mut self.writer, &recovery.roster);
-            system::apply(&mut self.writer, &system::Command::BeginRecovery(recovery))?;
+            self.found_system_range(recovery)?;
         }
         self.unpublished.insert(record.id());
         self.records.insert(record.id(), record);
+        Ok(())
+    }
+
+    pub(super) fn found_system_range(&mut self, recovery: Recovery) -> Result<(), HostError> {
+        system::found(&mut self.writer, &recovery.roster);
+        system::apply(&mut self.writer, &system::Command::BeginRecovery(recovery))?;
         Ok(())
     }
 }

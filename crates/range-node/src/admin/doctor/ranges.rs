@@ -61,7 +61,8 @@ fn without_intact_copy(facts: &Facts<'_>) -> Option<Finding> {
     Some(Finding::failure(
         format!("no intact copy of {ranges} is left: all replicas have lost rows to damage"),
         "waiting does not help. Keep all data directories, and restore a backup into a new \
-         cluster. Or save the remaining rows with `quorate sql recover` (docs/sql/failures.md)",
+         cluster. Or list and give up the lost rows with `quorate sql recover --damaged` \
+         (docs/sql/recovery.md)",
     ))
 }
 

@@ -1,0 +1,178 @@
+//! What a recovery may lose, as `quorate sql recover` shows it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use quorate_range_placement::{NodeNumber, RangeId};
+use serde::{Deserialize, Serialize};
+
+use super::words::{abridged, listed};
+use crate::error::join;
+use crate::guest::SpanName;
+use crate::{hello, printable};
+
+/// A node's answer to [`Order::Recover`](super::Order::Recover).
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Estimate {
+    pub(super) cost: Cost,
+    /// `None` from 0.4.0, which cannot verify copies.
+    #[serde(deserialize_with = "hello::appended")]
+    pub(super) repairs: Option<Repairs>,
+}
+
+/// All that 0.4.0 answers.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Cost {
+    pub(super) report: Report,
+    /// The ranges that continue from a replica which has lost rows to damage.
+    #[serde(deserialize_with = "hello::appended")]
+    pub(super) damaged: Vec<RangeId>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) lost: Vec<NodeNumber>,
+    pub(super) losses: Vec<NamedLoss>,
+    /// Whether an earlier recovery has not finished.
+    pub(super) is_interrupted: bool,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct NamedLoss {
+    pub(super) range: Option<RangeId>,
+    pub(super) keys: SpanName,
+    pub(super) has_first_key: bool,
+    pub(super) survivor: Option<NodeNumber>,
+}
+
+/// What becomes of the damage in the surviving copies.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Repairs {
+    /// The ranges whose latest copy is damaged, and gets its rows from another one.
+    pub(super) repaired: Vec<RangeId>,
+    /// The keys that become empty in the others.
+    pub(super) lost_keys: Vec<SpanName>,
+}
+
+impl fmt::Display for Estimate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Report { lost, losses, .. } = &self.cost.report;
+        let none = Repairs::default();
+        let Repairs { repaired, lost_keys } = self.repairs.as_ref().unwrap_or(&none);
+        match (&lost[..], &losses[..]) {
+            ([], _) => writeln!(f, "These ranges have no intact copy:")?,
+            (_, []) => {
+                return write!(f, "All ranges have a quorum without {}.", listed("node", lost));
+            }
+            _ => writeln!(f, "These ranges have no quorum without {}:", listed("node", lost))?,
+        }
+        let is_damaged =
+            |it: &&NamedLoss| it.range.is_some_and(|it| self.cost.damaged.contains(&it));
+        for loss in losses {
+            let remark = match loss.range {
+                Some(RangeId::SYSTEM) if is_damaged(&loss) => {
+                    ". That copy is damaged, so it is created again"
+                }
+                _ if is_damaged(&loss) => ". That copy is damaged, so SOME ROWS ARE LOST",
+                Some(range) if repaired.contains(&range) => ". Another survivor repairs its damage",
+                _ => "",
+            };
+            writeln!(f, "  {loss}{remark}")?;
+        }
+        write_lost_keys(f, lost_keys)?;
+        let tables = BTreeSet::from_iter(losses.iter().flat_map(|loss| &loss.keys.tables));
+        if !tables.is_empty() {
+            writeln!(f, "May lose writes: {}", printable(&join(&Vec::from_iter(tables), ", ")))?;
+        }
+        let emptied =
+            losses.iter().filter(|it| it.survivor.is_none() && it.range != Some(RangeId::SYSTEM));
+        // A node of 0.4.0 knows only the damaged ranges, and not their keys.
+        let damaged = losses.iter().filter(|loss| self.repairs.is_none() && is_damaged(loss));
+        let incomplete = emptied.clone().chain(damaged).map(|loss| &loss.keys).chain(lost_keys);
+        let tables = BTreeSet::from_iter(incomplete.flat_map(|keys| &keys.tables));
+        if !tables.is_empty() {
+            writeln!(
+                f,
+                "Will lose rows of any age: {}",
+                printable(&join(&Vec::from_iter(tables), ", "))
+            )?;
+        }
+        if emptied.into_iter().any(|loss| loss.has_first_key) {
+            writeln!(f, "Without the catalog, ALL DATABASES, TABLES AND ROLES ARE LOST.")?;
+        }
+        write!(
+            f,
+            "A transaction that wrote to these ranges may remain in part, also in other tables."
+        )
+    }
+}
+
+fn write_lost_keys(f: &mut fmt::Formatter<'_>, lost_keys: &[SpanName]) -> fmt::Result {
+    if !lost_keys.is_empty() {
+        writeln!(f, "Damage has destroyed these keys, which become empty:")?;
+    }
+    for SpanName { tables, start, end } in lost_keys {
+        let owners = if tables.is_empty() { "no known table".into() } else { abridged(tables) };
+        let [owners, start, end] = [&owners, start, end].map(|name| printable(name));
+        writeln!(f, "  {owners}: {start} to {end}")?;
+    }
+    Ok(())
+}
+
+impl fmt::Display for NamedLoss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let SpanName { tables, start, end } = &self.keys;
+        let (start, end) = (printable(start), printable(end));
+        match self.range {
+            Some(RangeId::SYSTEM) => write!(f, "range 1 (the system range, without rows)")?,
+            Some(range) => write!(f, "range {range}, keys {start} to {end}")?,
+            None => write!(f, "keys {start} to {end}")?,
+        }
+        if !tables.is_empty() && self.range != Some(RangeId::SYSTEM) {
+            write!(f, " ({})", printable(&abridged(tables)))?;
+        }
+        match self.survivor {
+            Some(node) => write!(f, ": continues from node {node}, and may lose its latest writes"),
+            None if self.range == Some(RangeId::SYSTEM) => write!(f, ": is created again"),
+            None => write!(f, ": no copy is left, so ALL ROWS ARE LOST"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_range_placement::Span;
+
+    use super::*;
+
+    #[test]
+    fn a_name_cannot_forge_a_line() {
+        let name = || "a\nb".to_owned();
+        let keys = SpanName { tables: vec![name()], start: name(), end: name() };
+        let losses = vec![NamedLoss { range: None, keys, has_first_key: false, survivor: None }];
+        let report = Report { lost: vec![NodeNumber(2)], losses, is_interrupted: false };
+        let lost_keys = vec![SpanName { tables: vec![name()], start: name(), end: name() }];
+        let repairs = Some(Repairs { repaired: vec![], lost_keys });
+        let text = Estimate { cost: Cost { report, damaged: vec![] }, repairs }.to_string();
+        assert_eq!(text.matches("a\\nb").count(), 8);
+    }
+
+    #[test]
+    fn the_summary_names_what_has_no_copy_left() {
+        let range = Some(RangeId::FIRST);
+        let summary = |survivor, damaged| {
+            let keys = SpanName { tables: vec!["t".into()], ..SpanName::raw(&Span::all()) };
+            let losses = vec![NamedLoss { range, keys, has_first_key: true, survivor }];
+            let report = Report { lost: vec![NodeNumber(2)], losses, is_interrupted: false };
+            Estimate { cost: Cost { report, damaged }, repairs: None }.to_string()
+        };
+        assert!(
+            summary(None, vec![]).contains("Will lose rows of any age: t\nWithout the catalog")
+        );
+        let survivor = Some(NodeNumber(1));
+        assert!(summary(survivor, vec![]).contains("May lose writes: t\nA transaction"));
+        assert!(summary(survivor, vec![RangeId::FIRST]).contains(
+            "SOME ROWS ARE LOST\nMay lose writes: t\nWill lose rows of any age: t\nA transaction"
+        ));
+    }
+}

@@ -1,0 +1,69 @@
+//! A recovery from damaged copies, by the steps of the manual.
+
+use std::fs::{self, OpenOptions};
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use sql_tests::cluster::{Node, rows};
+use testkit::process::{run, until};
+
+use crate::start;
+
+/// The engine cannot compress it.
+const MARK: &str = "Zq7Kx2Wv9Jm4Ty6Rp8Ln3Hs5Gu";
+
+/// The table files with this text, each with its offset.
+fn places(node: &Node, text: &str) -> Vec<(PathBuf, u64)> {
+    let files = fs::read_dir(node.data_directory().join("ranges/data")).unwrap();
+    let place = |path: PathBuf| {
+        let content = fs::read(&path).ok()?;
+        let offset = content.windows(text.len()).position(|bytes| bytes == text.as_bytes())?;
+        Some((path, offset as u64))
+    };
+    files.filter_map(|file| place(file.ok()?.path())).collect()
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_cluster_gives_up_its_damaged_rows_and_takes_them_again() {
+    let mut cluster = start(3, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    let fill = format!(
+        "INSERT INTO orders SELECT n, -n, CASE n WHEN 1500 THEN '{MARK}' ELSE sha256(int4send(n)) END \
+         FROM generate_series(1, 3000) n ON CONFLICT DO NOTHING"
+    );
+    rows(session, "CREATE TABLE orders (id int PRIMARY KEY, code int UNIQUE, note bytea)").await;
+    rows(session, &fill).await;
+    // Until its intents are resolved, the row is not in its place.
+    until("the resolution", async || {
+        rows(&mut cluster.connect(0).await, "UPDATE orders SET note = note WHERE id = 1500").await;
+        cluster.nodes.iter().all(|node| places(node, MARK).len() > 1)
+    })
+    .await;
+    for node in &mut cluster.nodes {
+        node.running().terminate();
+        node.running().ended().await;
+    }
+    for (path, offset) in places(&cluster.nodes[0], MARK) {
+        OpenOptions::new().write(true).open(path).unwrap().write_all_at(b"!", offset).unwrap();
+    }
+    cluster.start_node(0);
+
+    // No read has met the damage yet.
+    until("the dry run", async || run(cluster.admin("recover")).await.status == Some(0)).await;
+    let plan = run(cluster.admin("recover")).await.stdout;
+    let (_, lost_keys) = plan.split_once("Damage has destroyed these keys").expect(&plan);
+    assert!(lost_keys.lines().nth(1).unwrap().contains("orders"), "{plan}");
+    let ended = run(cluster.admin("recover 2 3 --accept-data-loss")).await;
+    assert_eq!(ended.status, Some(0), "{}", ended.stderr);
+
+    let session = &mut cluster.connect(0).await;
+    let left: u32 = rows(session, "SELECT count(note) FROM orders").await[0].parse().unwrap();
+    assert!((2000..3000).contains(&left), "{left} rows are left");
+    let problems = "SELECT DISTINCT problem FROM quorate.check_table('orders')";
+    assert_eq!(rows(session, problems).await, ["stray entry"]);
+    rows(session, "REINDEX INDEX CONCURRENTLY orders_code_key").await;
+    rows(session, &fill).await;
+    assert_eq!(rows(session, "SELECT count(note) FROM orders").await, ["3000"]);
+    crate::check::find_nothing(&cluster, 0).await;
+}
