@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use quorate_consul::{Admission, Consul, Links};
 use quorate_net::threads::Spawner;
+use quorate_process::notify::{self, Notice};
 use quorate_runtime::{OldData, remove_directory};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -22,9 +23,7 @@ use super::consul::{self, ConsulApi, Doors};
 use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY};
 use super::ports::{Bound, KeptPorts};
 use super::serving::DRAIN_MS_MAX;
-use super::{
-    DataDirectoryError, StartError, new_runtime, notify, stop_requested, survive_file_size_limit,
-};
+use super::{DataDirectoryError, StartError, new_runtime, stop_requested, survive_file_size_limit};
 use crate::config::{MemberConfig, TlsOptions, TlsSide};
 
 /// Consul's ports, without a member behind them.
@@ -73,7 +72,7 @@ impl Lobby {
             std::future::pending::<()>().await;
         });
         // Hosts must finish booting while the servers are down.
-        notify::ready();
+        notify::send(&[Notice::Ready]);
         Ok(Self { consul, tasks, servers, stopping, _locked: locked })
     }
 

@@ -23,7 +23,6 @@ mod lending;
 mod lost_writes;
 mod memory;
 mod moves;
-mod notify;
 mod opening;
 mod ping_answers;
 mod pings;

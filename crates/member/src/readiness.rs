@@ -7,9 +7,9 @@ use std::time::Duration;
 use quorate_api::etcd::{ClusterInfo, Health, follow_upgrade, publish, support_latest_format};
 use quorate_api::machine::{FORMAT_LEVEL, KvMachine, MemberAttributes, Publication};
 use quorate_node::runtime::Handle;
+use quorate_process::notify::{self, Notice};
 use quorate_replica::{QUORUM_WAIT_MS, Readiness};
 
-use super::notify;
 use crate::config::{InitialState, ServerConfig, Url};
 
 /// Pause after a read that failed.
@@ -44,7 +44,7 @@ pub(super) async fn announce(
             "ready to serve client requests"
         );
     }
-    notify::ready();
+    notify::send(&[Notice::Ready]);
     let long_requests = async {
         if config.allows_long_requests() {
             follow_upgrade(handle.clone(), Arc::clone(&info), publication).await;

@@ -5,6 +5,7 @@ pub mod duration;
 pub mod keep_alive;
 pub mod limits;
 pub mod metrics;
+pub mod notify;
 pub mod signals;
 pub mod units;
 
