@@ -50,6 +50,14 @@ pub enum LocationError {
          ?credentials=instance to use the role of an EC2 instance"
     )]
     NoCredentials,
+    /// The environment has only a part of some credentials.
+    #[error("S3 needs credentials: {present} is set, but {missing} is not")]
+    IncompleteCredentials {
+        /// A variable that is set.
+        present: &'static str,
+        /// The variable that it needs.
+        missing: &'static str,
+    },
     /// The library refuses a setting.
     #[error("{0}")]
     Setting(String),

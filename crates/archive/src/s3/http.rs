@@ -22,6 +22,7 @@ use quorate_net::tls::{ClientTlsOptions, Stream, TlsClient};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
+use super::listing;
 use super::proxy::{Proxies, tunnel};
 use super::retry::PassingAnswer;
 
@@ -229,7 +230,17 @@ impl HttpConnector for Http {
 #[async_trait::async_trait]
 impl HttpService for Http {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let is_listing = listing::is_listing(request.uri());
         let (head, body) = self.route(request).await?.into_parts();
+        if head.status.is_success() && is_listing {
+            let page = Limited::new(body, listing::PAGE_BYTES_MAX).collect().await;
+            let page =
+                page.map_err(|error| HttpError::new_boxed(HttpErrorKind::Interrupted, error))?;
+            return Ok(Response::from_parts(
+                head,
+                listing::without_strays(&page.to_bytes()).into(),
+            ));
+        }
         if head.status.is_success() {
             return Ok(Response::from_parts(head, HttpResponseBody::new(body.map_err(broken))));
         }

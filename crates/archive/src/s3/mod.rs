@@ -1,6 +1,7 @@
 //! An archive in a bucket of S3, or of a service with the same API.
 
 mod http;
+mod listing;
 mod proxy;
 mod retry;
 #[cfg(test)]
@@ -23,13 +24,13 @@ use crate::location::{LocationError, S3Options};
 use crate::{ArchiveError, Entry, Result};
 
 const SECRETS: [Key; 3] = [Key::Token, Key::SecretAccessKey, Key::AccessKeyId];
-/// The settings with which the library finds credentials without asking the machine's metadata
-/// service.
-const CREDENTIALS: [Key; 4] = [
-    Key::AccessKeyId,
-    Key::WebIdentityTokenFile,
-    Key::ContainerCredentialsRelativeUri,
-    Key::ContainerCredentialsFullUri,
+/// The ways in which the library finds credentials. Unless one of them has all its variables, the
+/// library asks the machine's metadata service.
+const CREDENTIALS: [&[&str]; 4] = [
+    &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
+    &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
+    &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
+    &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
 ];
 
 #[derive(Clone)]
@@ -58,10 +59,8 @@ impl Bucket {
                 builder = builder.with_config(key, value);
             }
         }
-        if !options.uses_instance_role
-            && CREDENTIALS.iter().all(|key| builder.get_config_value(key).is_none())
-        {
-            return Err(LocationError::NoCredentials);
+        if !options.uses_instance_role {
+            check_credentials(&builder)?;
         }
         if let Some(endpoint) = &options.endpoint {
             builder = builder.with_config(Key::S3Endpoint, endpoint);
@@ -160,6 +159,22 @@ impl Bucket {
             outcome => outcome,
         }
     }
+}
+
+fn check_credentials(builder: &AmazonS3Builder) -> Result<(), LocationError> {
+    let is_set = |variable: &&str| {
+        let key = variable.to_ascii_lowercase().parse();
+        key.is_ok_and(|key| builder.get_config_value(&key).is_some())
+    };
+    if CREDENTIALS.iter().any(|way| way.iter().all(is_set)) {
+        return Ok(());
+    }
+    let incomplete = CREDENTIALS.iter().find_map(|way| {
+        let present = way.iter().copied().find(is_set)?;
+        let missing = way.iter().copied().find(|variable| !is_set(variable))?;
+        Some(LocationError::IncompleteCredentials { present, missing })
+    });
+    Err(incomplete.unwrap_or(LocationError::NoCredentials))
 }
 
 /// The library's own would show the credentials.

@@ -137,6 +137,45 @@ async fn a_listing_repeats_only_its_failed_page_and_keeps_its_connection() {
 }
 
 #[tokio::test]
+async fn a_listing_passes_over_names_that_no_backup_has() {
+    let file = |key| {
+        format!(
+            "<Contents><Key>{key}</Key><Size>1</Size>\
+             <LastModified>2027-01-01T00:00:00Z</LastModified></Contents>"
+        )
+    };
+    let folder = |prefix| format!("<CommonPrefixes><Prefix>{prefix}</Prefix></CommonPrefixes>");
+    let files = ["p/..", "p/a", "p/tab&#x9;bed", "p/new&#10;line", "p/it&#39;s", "p/raw\ttab"];
+    let (files, folders) = (files.map(file), ["p//", "p/./", "p/d/"].map(folder));
+    let page = format!("<R><Prefix>p/</Prefix>{}{}</R>", files.concat(), folders.concat());
+    let mut names = Vec::new();
+    let archive = Server::start(&[ok(&page)]).await.archive();
+    archive.visit("", &mut |entry| names.push(entry.name)).await.unwrap();
+    assert_eq!(names, ["a", "it's", "d/"]);
+}
+
+/// Opening an archive sends no request.
+#[test]
+fn incomplete_credentials_are_refused() {
+    let open = |names: &[&str]| {
+        let variables = Vec::from_iter(names.iter().map(|&name| (name.into(), "x".into())));
+        Archive::new(&"s3://b/p".parse().unwrap(), &variables).map(drop)
+    };
+    for pair in [
+        ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
+        ["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
+        ["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
+    ] {
+        assert!(open(&pair).is_ok());
+        for [present, missing] in [pair, [pair[1], pair[0]]] {
+            let error = open(&[present]).unwrap_err().to_string();
+            assert!(error.ends_with(&format!("{present} is set, but {missing} is not")), "{error}");
+        }
+    }
+    assert!(open(&["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_FULL_URI"]).is_err());
+}
+
+#[tokio::test]
 async fn uploads_get_checksums_once_the_bucket_demands_them() {
     let (created, done) = (|| ok("<R><UploadId>1</UploadId></R>"), || ok("<R><ETag>1</ETag></R>"));
     let refused = [created(), error("400", "InvalidRequest"), done()];
