@@ -9,7 +9,8 @@ use super::{open, position, set, until_true};
 use crate::start;
 
 const MANUAL: &str = include_str!("../../../../docs/sql/restore.md");
-const CREATE: &str = "CREATE TABLE orders (id serial PRIMARY KEY, item text)";
+const CREATE: &str =
+    "CREATE TABLE orders (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, item text)";
 
 /// The section's scripts: back up, find, restore, restore under another name, copy the rows.
 fn steps() -> [&'static str; 5] {

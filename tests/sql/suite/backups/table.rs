@@ -130,6 +130,38 @@ async fn partitions_return_with_their_table_or_alone_and_wrong_requests_are_refu
 }
 
 #[tokio::test]
+async fn a_restored_partition_has_the_parts_of_a_detached_one() {
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
+    let schema =
+        "CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+        CREATE TABLE log (year int, id int GENERATED ALWAYS AS IDENTITY CHECK (id > 0),
+            PRIMARY KEY (year, id)) PARTITION BY LIST (year);
+        CREATE TABLE part PARTITION OF log FOR VALUES IN (26) PARTITION BY RANGE (id);
+        CREATE TABLE part_leaf PARTITION OF part DEFAULT;
+        CREATE TRIGGER above BEFORE UPDATE ON log FOR EACH ROW EXECUTE FUNCTION touch();
+        CREATE CONSTRAINT TRIGGER late AFTER UPDATE ON log FOR EACH ROW EXECUTE FUNCTION touch();
+        CREATE TRIGGER own BEFORE UPDATE ON part FOR EACH ROW EXECUTE FUNCTION touch();
+        COMMENT ON TRIGGER above ON part IS 'a copy'; INSERT INTO log (year) VALUES (26)";
+    rows(session, schema).await;
+    rows(session, &format!("SELECT quorate.backup('{to}')")).await;
+    let parts = "SELECT relname, part FROM pg_class JOIN (
+            SELECT tgrelid, pg_get_triggerdef(oid) FROM pg_trigger
+            UNION ALL SELECT conrelid, concat(pg_get_constraintdef(oid), conislocal) FROM pg_constraint
+            UNION ALL SELECT indrelid, pg_get_indexdef(indexrelid) FROM pg_index
+            UNION ALL SELECT attrelid, concat(attname, attidentity, attislocal) FROM pg_attribute
+        ) parts (owner, part) ON owner = oid WHERE relname IN ('part', 'part_leaf') ORDER BY 1, 2";
+    rows(session, "ALTER TABLE log DETACH PARTITION part").await;
+    let detached = rows(session, parts).await;
+    rows(session, "DROP TABLE part").await;
+    let restore = format!("SELECT quorate.restore_table('postgres', 'part', location => '{to}')");
+    rows(session, &restore).await;
+    assert_eq!(rows(session, parts).await, detached);
+    let attach = "ALTER TABLE log ATTACH PARTITION part FOR VALUES IN (26); TABLE log";
+    assert_eq!(rows(session, attach).await, ["26|1"]);
+}
+
+#[tokio::test]
 async fn each_change_to_the_results_of_an_indexed_function_gets_a_warning() {
     let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
     let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);

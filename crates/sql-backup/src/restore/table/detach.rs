@@ -24,6 +24,17 @@ pub(super) fn from_other_tables(source: &mut Catalog, root: Oid, notices: &mut V
             let name = &table.name;
             notices.push(notice(format!("partition \"{name}\" returns as a table of its own")));
         }
+        for trigger in &former.triggers {
+            if comes_from_above(&before, former, trigger.oid, root) {
+                remove_trigger(&mut table, trigger.oid);
+                notices.extend((table.oid == root).then(|| {
+                    let name = &trigger.name;
+                    notice(format!(
+                        "trigger \"{name}\" of its parent returns with ATTACH PARTITION"
+                    ))
+                }));
+            }
+        }
         report_losses(&before, &table, &tree, notices);
         table.listings.clear();
         table.foreign_keys.retain(|key| inner_keys.contains(&key.oid));
@@ -41,6 +52,22 @@ pub(super) fn from_other_tables(source: &mut Catalog, root: Oid, notices: &mut V
             });
         }
         source.put(Object::Table(table.into()));
+    }
+}
+
+/// Whether a trigger of this table is the copy of one that an ancestor of `root` has. DETACH PARTITION
+/// removes those at every level, and ATTACH PARTITION refuses a table that has their names.
+fn comes_from_above(source: &Catalog, table: &Table, trigger: Oid, root: Oid) -> bool {
+    let Some(tie) = table.inheritance_of(trigger) else { return false };
+    let parent = table.parent().and_then(|parent| source.table(parent));
+    table.oid == root
+        || parent.is_some_and(|parent| comes_from_above(source, parent, tie.from, root))
+}
+
+fn remove_trigger(table: &mut Table, oid: Oid) {
+    table.triggers.retain(|trigger| trigger.oid != oid);
+    if let Some(partition) = &mut table.partition {
+        partition.inherited.retain(|tie| tie.own != Part::Trigger(oid));
     }
 }
 
@@ -79,9 +106,8 @@ pub(super) fn remove_part(
     };
     let (mut table, name) = (Table::clone(table), describe(source, part));
     let mut message = format!("{name} is not restored, because {obstacle}");
-    table.triggers.retain(|trigger| Part::Trigger(trigger.oid) != part.part);
-    if let Some(partition) = &mut table.partition {
-        partition.inherited.retain(|tie| tie.own != part.part);
+    if let Part::Trigger(oid) = part.part {
+        remove_trigger(&mut table, oid);
     }
     let place = table.policies.iter().position(|policy| Part::Policy(policy.oid) == part.part);
     if place.is_some_and(|place| table.policies.remove(place).is_restrictive) {
