@@ -2,11 +2,13 @@
 //!
 //! A syntax tree cannot locate them: the statement may not parse, or may build another statement from
 //! strings. So a plain search decides whether a text may have a secret *anywhere*. Such a text then
-//! loses *all* its values.
+//! loses *all* its values. Only then does the tree matter: it says which words are certainly names.
 
 use std::borrow::Cow;
 
-use quorate_sql_parser::{parse, without_constants};
+use quorate_sql_parser::access::Access;
+use quorate_sql_parser::ddl::Ddl;
+use quorate_sql_parser::{Statement, parse, without_constants};
 use quorate_sql_types::SqlError;
 
 pub(super) const HIDDEN: &str = "(hidden)";
@@ -36,6 +38,9 @@ const SEARCHED_BYTES_MAX: usize = 1 << 20;
 const PARSED_BYTES_MAX: usize = 32 << 10;
 /// Enough for `ALTER ROLE name` and `INSERT INTO name`.
 const OPENING_WORDS: usize = 3;
+/// In a definition, only names precede the first of these words, parentheses or equals signs.
+const WORDS_BEFORE_VALUES: [&str; 9] =
+    ["as", "default", "execute", "password", "set", "using", "when", "where", "with"];
 /// The messages of these SQLSTATEs quote no value.
 const CODES_WITHOUT_VALUES: [&str; 13] = [
     "08", "22012", "23", "25", "2B", "40", "42501", "42710", "42P01", "42P07", "53", "55P03", "57",
@@ -90,27 +95,124 @@ fn defines_role(folded: &str) -> bool {
     })
 }
 
+/// Where the grammar of a statement permits only names. An audit needs those.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Names {
+    Nowhere,
+    AtStart,
+    Everywhere,
+}
+
+impl Names {
+    fn of(statement: &Statement) -> Self {
+        match statement {
+            Statement::Ddl(Ddl::Access(access)) => match **access {
+                Access::CreateRole(..) | Access::AlterRole(..) | Access::SetDefault(_) => {
+                    Self::AtStart
+                }
+                Access::RenameRole(..)
+                | Access::DropRoles { .. }
+                | Access::Membership(_)
+                | Access::Grant(..)
+                | Access::DefaultPrivileges(_)
+                | Access::ReassignOwned(..)
+                | Access::DropOwned(..)
+                | Access::Comment(..) => Self::Everywhere,
+            },
+            Statement::Ddl(_) => Self::AtStart,
+            Statement::Query(_) | Statement::Utility(_) => Self::Nowhere,
+        }
+    }
+
+    /// The bytes at the start of the text that have no value.
+    fn length_in(self, folded: &str) -> usize {
+        match self {
+            Self::Nowhere => 0,
+            Self::Everywhere => folded.len(),
+            Self::AtStart => {
+                let value = unquoted_tokens(folded).find(|(_, token)| {
+                    ["(", "="].contains(token) || WORDS_BEFORE_VALUES.contains(token)
+                });
+                value.map_or(folded.len(), |(start, _)| start)
+            }
+        }
+    }
+}
+
+/// Who has put the values into a statement.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Author {
+    Client,
+    /// It can take them from arguments and tables, so nothing in the text need reveal a secret.
+    Routine,
+}
+
 /// As much of a statement with a secret as is safe to show.
 pub fn concealed(text: &str) -> String {
     // After a stray quote, a part of the secret looks like a name.
-    if text.len() > PARSED_BYTES_MAX || parse(text).is_err() {
+    match (text.len() <= PARSED_BYTES_MAX).then(|| parse(text)) {
+        Some(Ok(parsed)) if parsed.len() == 1 => {
+            mask(text, Names::of(&parsed[0].statement), Author::Client)
+        }
+        Some(Ok(_)) => masked(text),
+        Some(Err(_)) | None => opening(text),
+    }
+}
+
+/// The same for any statement that a routine runs.
+pub(super) fn concealed_nested(text: &str, statement: &Statement) -> String {
+    if text.len() > PARSED_BYTES_MAX {
         return opening(text);
     }
-    masked(text)
+    mask(text, Names::of(statement), Author::Routine)
 }
 
 /// The same for the start of a statement that has parsed.
 pub(super) fn masked(text: &str) -> String {
+    mask(text, Names::Nowhere, Author::Client)
+}
+
+fn mask(text: &str, names: Names, author: Author) -> String {
     let shape = without_constants(text);
     let folded = shape.to_ascii_lowercase();
     if shape.is_empty() || has_whole_secret(&folded) {
         return opening(text);
     }
-    match bare_value(&folded) {
-        Some(start) => without_quoted_values(&shape[..start]) + HIDDEN,
-        None if has_sign(&folded) => without_quoted_values(&shape),
-        None => shape,
+    if names == Names::Everywhere || (author == Author::Client && !has_sign(&folded)) {
+        return shape;
     }
+    let setting = (author == Author::Routine).then(|| bare_setting(&folded)).flatten();
+    let hidden_from = bare_value(&folded).into_iter().chain(setting).min();
+    let shown = &shape[..hidden_from.unwrap_or(shape.len())];
+    let (start, rest) = shown.split_at(names.length_in(&folded).min(shown.len()));
+    [start, &without_quoted_values(rest), hidden_from.map_or("", |_| HIDDEN)].concat()
+}
+
+/// The words and signs outside quoted names, each after its offset.
+fn unquoted_tokens(shape: &str) -> impl Iterator<Item = (usize, &str)> {
+    let (mut offset, mut is_quoted) = (0, false);
+    std::iter::from_fn(move || {
+        loop {
+            let (start, rest) = (offset, &shape[offset..]);
+            let first = rest.chars().next()?;
+            let word_bytes = rest.find(|next| !is_in_word(next)).unwrap_or(rest.len());
+            offset += word_bytes.max(first.len_utf8());
+            is_quoted ^= first == '"';
+            if !is_quoted && !matches!(first, '"' | ' ') {
+                return Some((start, &shape[start..offset]));
+            }
+        }
+    })
+}
+
+/// Where any setting gets a name as its value.
+fn bare_setting(folded: &str) -> Option<usize> {
+    let after_set = unquoted_tokens(folded).skip_while(|(_, token)| *token != "set");
+    let mut assignments = after_set.filter(|(_, token)| ["to", "="].contains(token));
+    assignments.find_map(|(start, token)| {
+        let value = folded[start + token.len()..].trim_start();
+        (!value.starts_with('$')).then_some(folded.len() - value.len())
+    })
 }
 
 /// These signs are a part of the secret itself, not the name of its place.
@@ -139,11 +241,15 @@ fn without_quoted_values(shape: &str) -> String {
 
 /// Where a secret follows as a name, as in `SET app.secret = word` and `password = "word"`.
 fn bare_value(folded: &str) -> Option<usize> {
+    // Without SET, a name follows TO: that of a grantee, or the new one of an object.
+    let has_set = has_word(folded, "set");
     let signs = SIGNS.iter().flat_map(|sign| folded.match_indices(sign));
     let values = signs.filter_map(|(start, _)| {
         let rest = folded[start..].trim_start_matches(|next| is_in_word(next) || next == '.');
         let rest = rest.trim_start_matches(['"', ' ']);
-        let value = rest.strip_prefix('=').or(rest.strip_prefix("to"))?.trim_start();
+        let value =
+            rest.strip_prefix("to").filter(|value| has_set && !value.starts_with(is_in_word));
+        let value = value.or(rest.strip_prefix('='))?.trim_start();
         (!value.starts_with('$')).then_some(folded.len() - value.len())
     });
     values.min()

@@ -9,6 +9,7 @@ use quorate_sql_parser::{Query, Statement};
 
 use super::settings::Class;
 use super::subject::{Executed, Subject};
+use super::{LogLine, secrets};
 use crate::cache::Source;
 use crate::environment::Environment;
 use crate::options::is_on;
@@ -101,12 +102,31 @@ impl Environment {
         if settings.statements == Class::None || settings.statements < self.class_of(statement) {
             return;
         }
-        // A long comment could push the command out of the line.
-        let line = match statement {
+        let line = self.line_with_command(statement);
+        self.log_event("statement", &self.with_subject(line, settings.parameter_bytes));
+    }
+
+    /// Precedes a statement of a routine, a trigger or DO. The client's own text may not show that
+    /// they change definitions or rights.
+    pub(crate) fn log_nested(&self, source: &Source) {
+        let Source { text, statement, .. } = source;
+        if self.log_settings().statements != Class::None
+            && self.class_of(statement) == Class::Definition
+        {
+            let shown = secrets::concealed_nested(text, statement);
+            self.log_event(
+                "nested statement",
+                &self.line_with_command(statement).statement(&shown),
+            );
+        }
+    }
+
+    /// A long comment could push the command out of the line.
+    fn line_with_command(&self, statement: &Statement) -> LogLine {
+        match statement {
             Statement::Ddl(ddl) => self.log_line().text("command", ddl.command()),
             _ => self.log_line(),
-        };
-        self.log_event("statement", &self.with_subject(line, settings.parameter_bytes));
+        }
     }
 
     fn class_of(&self, statement: &Statement) -> Class {

@@ -87,6 +87,7 @@ impl Activation<'_> {
         work::spend(STATEMENT_STEPS);
         self.runner.environment.log.note_nested(invocation.source);
         self.runner.environment.admit_in_routine(invocation.source)?;
+        self.runner.environment.log_nested(invocation.source);
         self.suspend_caller().await?;
         self.runner.run_without_client(invocation).await
     }
