@@ -127,7 +127,7 @@ impl Driver {
         if news.reports.iter().any(|report| matches!(report, Report::Trusted)) {
             shared.mark().end_doubt();
         }
-        news.reports.iter().for_each(|report| self.report(report));
+        news.reports.iter().for_each(|report| self.report(report, shared));
     }
 
     fn show_live_runs(&self, shared: &Shared) {
@@ -226,7 +226,7 @@ impl Driver {
         }
     }
 
-    fn report(&mut self, report: &Report) {
+    fn report(&mut self, report: &Report, shared: &Shared) {
         match report {
             Report::Relayed(node) => {
                 self.detours.insert(*node, Instant::now());
@@ -242,6 +242,7 @@ impl Driver {
                 return;
             }
         }
+        shared.journal.record(report);
         if report.is_warning() {
             tracing::warn!("{report}");
         } else {

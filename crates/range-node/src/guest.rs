@@ -1,6 +1,7 @@
 //! The layer that serves clients on a node: SQL in the program, and plain workloads in tests.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -76,6 +77,11 @@ pub trait Guest: Send + Sync {
 
     /// Adds its figures.
     fn metrics(&self, _page: &mut MetricsPage) {}
+
+    /// Its stored settings, for a support bundle. Must need no quorum, and show no secret.
+    fn settings(&self) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
 
     /// What the doctor should report. Must need no quorum.
     fn warnings(&self) -> Vec<Warning> {

@@ -6,21 +6,37 @@ use std::time::Duration;
 use quorate_range_cluster::{Node, Sickness, Status};
 use quorate_range_placement::{NodeState, RangeId, Unavailable};
 
+use crate::admin::words::counted;
 use crate::founding::{self, Standing};
 use crate::guest::Guest;
+use crate::replacement::Replacement;
 use crate::shared::{Data, State};
 
 const QUORUM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Empty if the node is ready.
-pub(crate) fn reasons(state: &State, guest: &dyn Guest) -> Vec<String> {
+/// What a caller wants to know.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Question {
+    /// Whether clients may come, and the next node may stop. A lost range does not count: every node
+    /// fails its requests alike, and a load balancer would drop nodes that serve all other ranges.
+    Readiness,
+    /// Whether all ranges of the node work too.
+    Health,
+}
+
+/// Empty if the answer is yes.
+pub(crate) fn reasons(state: &State, guest: &dyn Guest, question: Question) -> Vec<String> {
     let mut reasons = Vec::from_iter(state.is_stopping.then(|| "the node is stopping".to_owned()));
     if state.file.record().is_some_and(|own| own.state == NodeState::Decommissioning) {
         reasons.push("the node is being decommissioned".into());
     }
     reasons.extend(why_closed(state));
     if let Some(node) = state.serving_node() {
-        let status = node.status();
+        let mut status = node.status();
+        if question == Question::Readiness {
+            status.without_quorum.retain(|range| range.range == RangeId::SYSTEM);
+            status.without_leader.retain(|range| *range == RangeId::SYSTEM);
+        }
         reasons.extend(sickness(node, &status));
         if node.doubt().is_some_and(|doubt| doubt.replicas > 0 || doubt.silent.is_empty()) {
             reasons.push(
@@ -38,6 +54,9 @@ pub(crate) fn reasons(state: &State, guest: &dyn Guest) -> Vec<String> {
                 status.without_leader.len()
             ));
         }
+        if reasons.is_empty() {
+            reasons.extend(missing_copies(state.replacement));
+        }
         if reasons.is_empty() && status.host.is_catching_up {
             reasons.push("the node is catching up: stop no other node yet".into());
         }
@@ -51,6 +70,15 @@ pub(crate) fn reasons(state: &State, guest: &dyn Guest) -> Vec<String> {
         reasons.extend(guest.obstacle().map(Into::into));
     }
     reasons
+}
+
+fn missing_copies(replacement: Replacement) -> Option<String> {
+    let progress = match replacement {
+        Replacement::Done => return None,
+        Replacement::Unknown => String::new(),
+        Replacement::Missing { ranges } => format!(" ({} left)", counted(ranges, "range")),
+    };
+    Some(format!("the node is replacing lost copies{progress}: stop no other node yet"))
 }
 
 /// A node that is slow or works again stays ready unless most nodes are healthy, and so can take its

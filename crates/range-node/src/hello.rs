@@ -29,6 +29,7 @@ const VERSIONS: [u8; 2] = [FormatLevel::LATEST.number(), PROTOCOL_VERSION];
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
 /// The first byte of a TLS server's answer to plaintext.
 const TLS_ALERT: u8 = 21;
+const CLOSED: &str = "the connection was closed, as when the node is down behind a proxy";
 /// For the connection, TLS and both messages.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -188,7 +189,7 @@ impl Connection {
 
     async fn read_more(&mut self) -> io::Result<()> {
         match self.stream.read_buf(&mut self.received).await? {
-            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            0 => Err(io::Error::new(io::ErrorKind::UnexpectedEof, CLOSED)),
             _ => Ok(()),
         }
     }

@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::founding::Standing;
-use crate::health;
+use crate::health::{self, Question};
 use crate::port::Visitor;
 use crate::shared::{Shared, State};
 use crate::tasks::in_pool;
@@ -75,7 +75,8 @@ pub(crate) async fn serve(shared: Arc<Shared>, visitor: Visitor) {
 async fn respond(shared: Arc<Shared>, asked: HttpRequest) -> HttpResponse {
     let render: fn(&Shared, &State) -> HttpResponse = match asked.request.uri().path() {
         "/livez" => |_, _| json_page(StatusCode::OK, &json!({ "live": true })),
-        "/readyz" | "/health" => readiness,
+        "/readyz" => |shared, state| verdict(shared, state, Question::Readiness),
+        "/health" => |shared, state| verdict(shared, state, Question::Health),
         "/status" => |_, state| json_page(StatusCode::OK, &status(state)),
         "/metrics" => {
             |shared, state| page(StatusCode::OK, OPEN_METRICS, shared.metrics.render(shared, state))
@@ -95,8 +96,8 @@ async fn respond(shared: Arc<Shared>, asked: HttpRequest) -> HttpResponse {
     in_pool(move || render(&shared, &state)).await
 }
 
-fn readiness(shared: &Shared, state: &State) -> HttpResponse {
-    let reasons = health::reasons(state, &*shared.guest);
+fn verdict(shared: &Shared, state: &State, question: Question) -> HttpResponse {
+    let reasons = health::reasons(state, &*shared.guest, question);
     let code = if reasons.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     json_page(code, &json!({ "ready": reasons.is_empty(), "reasons": reasons }))
 }
@@ -112,7 +113,7 @@ fn page(code: StatusCode, kind: &'static str, body: String) -> HttpResponse {
 }
 
 /// Asks no other node, so it works without a quorum.
-fn status(state: &State) -> Value {
+pub(crate) fn status(state: &State) -> Value {
     let Standing::Founded(roster) = &state.profile.standing else {
         return json!({ "cluster": null, "node": null, "nodes": [], "ranges": [] });
     };

@@ -7,13 +7,13 @@ use futures_util::future::join_all;
 use quorate_net::random_u64;
 use quorate_net::rate_limit::RateLimit;
 use quorate_range_placement::Roster;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::address::Address;
 use crate::admin::{self, Order, Refusal};
 use crate::error::{NodeError, join};
 use crate::founding::{self, Obstacle, Profile, Standing, Verdict};
-use crate::hello::{self, Request};
+use crate::hello::{self, HelloError, Request};
 use crate::node_file::{NodeFile, Seat, Stage};
 use crate::shared::Shared;
 use crate::tasks::in_pool;
@@ -73,8 +73,16 @@ pub(crate) struct Recall {
 /// Returns once the node has stored its cluster.
 pub(crate) async fn enter(shared: &Arc<Shared>, founders: &[Address]) -> Result<(), NodeError> {
     let (incarnation, reports) = (shared.profile().incarnation, RateLimit::default());
+    // An empty node may only have lost its disk. Then its former peers answer, or dial it.
+    let patience = recall_patience(shared.flags.advertised());
+    let mut alone_since = Instant::now();
     let seat = loop {
-        let (found, pause) = match look_around(shared, founders).await {
+        let Sighting { verdict, may_have_cluster } = look_around(shared, founders).await;
+        if may_have_cluster {
+            alone_since = Instant::now();
+        }
+        shared.state().awaits_init = alone_since.elapsed() >= patience;
+        let (found, pause) = match verdict {
             Verdict::Enter(roster) => break Seat::of(incarnation, &roster).expect("it is named"),
             Verdict::Wait(obstacles) => (obstacles, SURVEY_INTERVAL),
             Verdict::Apply(sponsors) => match apply(shared, incarnation, sponsors).await {
@@ -93,23 +101,38 @@ pub(crate) async fn enter(shared: &Arc<Shared>, founders: &[Address]) -> Result<
     shared.store(|file| file.stage = Stage::Entered(seat)).await
 }
 
-async fn look_around(shared: &Shared, founders: &[Address]) -> Verdict {
-    let survey = join_all(founders.iter().map(|address| survey(shared, address))).await;
-    let own = shared.profile();
-    let is_alone = survey.iter().flatten().all(|other| other.run == own.run);
-    // The nodes of --join may have left long ago. But while one answers, it names the cluster.
-    match shared.state().recall.clone().filter(|_| is_alone) {
-        Some(recall) => Verdict::Apply(vec![recall.caller]),
-        None => founding::judge(&own, founders, &survey, random_u64()),
-    }
+struct Sighting {
+    verdict: Verdict,
+    /// Whether a node has shown a cluster, or runs but refuses to talk.
+    may_have_cluster: bool,
 }
 
-async fn survey(shared: &Shared, address: &Address) -> Result<Profile, Obstacle> {
+async fn look_around(shared: &Shared, founders: &[Address]) -> Sighting {
+    let answers = join_all(founders.iter().map(|address| survey(shared, address))).await;
+    let (own, recall) = (shared.profile(), shared.state().recall.clone());
+    let may_have_cluster = recall.is_some()
+        || answers.iter().any(|answer| match answer {
+            Ok(other) => other.roster().is_some(),
+            Err(error) => !error.is_absence(),
+        });
+    let survey =
+        Vec::from_iter(founders.iter().zip(answers).map(|(address, answer)| {
+            answer.map_err(|error| Obstacle::unreachable(address, &error))
+        }));
+    let is_alone = survey.iter().flatten().all(|other| other.run == own.run);
+    // The nodes of --join may have left long ago. But while one answers, it names the cluster.
+    let verdict = match recall.filter(|_| is_alone) {
+        Some(recall) => Verdict::Apply(vec![recall.caller]),
+        None => founding::judge(&own, founders, &survey, random_u64()),
+    };
+    Sighting { verdict, may_have_cluster }
+}
+
+async fn survey(shared: &Shared, address: &Address) -> Result<Profile, HelloError> {
     if address == shared.flags.advertised() {
         return Ok(shared.profile());
     }
-    let answer = shared.dialer.call(address, &Request::Survey).await;
-    answer.map(|(profile, _)| profile).map_err(|error| Obstacle::unreachable(address, &error))
+    Ok(shared.dialer.call(address, &Request::Survey).await?.0)
 }
 
 /// Asks for the admission of this incarnation, through the first sponsor that can answer.

@@ -42,6 +42,7 @@ mod node_file;
 mod peers;
 mod port;
 mod printable;
+mod replacement;
 #[cfg(test)]
 mod samples;
 mod service;
@@ -49,6 +50,7 @@ mod shared;
 mod space;
 mod start;
 mod stepper;
+mod systemd;
 mod tasks;
 mod watched_disk;
 

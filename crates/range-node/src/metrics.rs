@@ -129,7 +129,8 @@ impl MetricsPage {
     }
 
     fn process(&mut self, shared: &Shared, state: &State) {
-        let (flags, reasons) = (&shared.flags, health::reasons(state, &*shared.guest));
+        let flags = &shared.flags;
+        let reasons = health::reasons(state, &*shared.guest, health::Question::Readiness);
         self.gauge("ready", "1 if /readyz succeeds, else 0", reasons.is_empty());
         let (is_doubtful, is_unconfirmed) =
             state.copies.mark.read(|mark| (mark.is_doubtful, mark.is_unconfirmed));

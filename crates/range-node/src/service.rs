@@ -20,6 +20,7 @@ use crate::driver::{Driver, Event, Events};
 use crate::error::NodeError;
 use crate::lanes::{Lanes, apply_threads};
 use crate::node_file::{NodeFile, Seat};
+use crate::replacement::{Duty, Replacement};
 use crate::shared::{Data, Shared};
 use crate::stepper::Stepper;
 use crate::tasks::{self, Tasks, in_pool, unix_ms};
@@ -108,6 +109,8 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
         in_pool(move || open(&opener, &file)).await?;
     let (own, events) = (node.process().node, &tasks.stepper.events);
     tracing::info!("serving as node {own} of cluster {:016x}", roster.cluster);
+    let duty = Duty::of(&node);
+    shared.state().replacement = duty.map_or(Replacement::Done, |_| Replacement::Unknown);
     shared.state().data = Data::Open { node: node.clone(), events: events.clone() };
     shared.news.notify_waiters();
     // A handshake may have brought news while the data was opened.
@@ -126,6 +129,9 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
     helpers.spawn(membership::store_levels(Arc::clone(shared), node.clone()).boxed());
     helpers.spawn(healing::delete_obsolete_data(Arc::clone(shared)).boxed());
     tasks.handle.spawn(membership::announce(Arc::clone(shared), node.clone()).boxed());
+    if let Some(duty) = duty {
+        tasks.handle.spawn(duty.watch(Arc::clone(shared), node.clone()).boxed());
+    }
     tasks.handle.spawn(health::log_quorums(node.clone()).boxed());
     tasks.handle.spawn(Arc::clone(&shared.guest).run(node.clone()).boxed());
     let mut is_replaceable = false;

@@ -10,6 +10,7 @@ use quorate_range_placement::{NodeNumber, NodeRecord, Roster};
 use tokio::sync::Notify;
 
 use crate::address::Address;
+use crate::admin::bundle::Journal;
 use crate::copies::Copies;
 use crate::directory::Directory;
 use crate::driver::{Event, Events};
@@ -23,6 +24,7 @@ use crate::hello::Dialer;
 use crate::joining::Recall;
 use crate::metrics::Metrics;
 use crate::node_file::NodeFile;
+use crate::replacement::Replacement;
 use crate::tasks::in_pool;
 
 /// How long a request of `init` counts. A command that has given up must not found a cluster later.
@@ -36,6 +38,7 @@ pub(crate) struct Shared {
     /// The cluster that the log names, if this directory was separated from it.
     pub(crate) log_cluster: Option<u64>,
     pub(crate) metrics: Metrics,
+    pub(crate) journal: Journal,
     pub(crate) state: Mutex<State>,
     /// Signals a new roster, a node of another cluster, and opened data.
     pub(crate) news: Notify,
@@ -47,6 +50,8 @@ pub(crate) struct State {
     /// Its roster may be later than the stored one.
     pub(crate) file: NodeFile,
     pub(crate) last_init: Option<Instant>,
+    /// Whether it has searched for a running cluster, and has found no sign of one.
+    pub(crate) awaits_init: bool,
     pub(crate) recall: Option<Recall>,
     pub(crate) other_clusters: OtherClusters,
     /// Members that have shown another address than the roster's. The change of the roster needs a
@@ -54,6 +59,7 @@ pub(crate) struct State {
     pub(crate) moved: BTreeMap<NodeNumber, Address>,
     pub(crate) copies: Copies,
     pub(crate) data: Data,
+    pub(crate) replacement: Replacement,
     pub(crate) is_stopping: bool,
     pub(crate) reopenings: u64,
     pub(crate) salvages: Salvages,
@@ -84,11 +90,13 @@ impl State {
             profile,
             file,
             last_init,
+            awaits_init: false,
             recall,
             other_clusters,
             moved,
             copies,
             data,
+            replacement: Replacement::Done,
             is_stopping,
             reopenings,
             salvages: Salvages::default(),

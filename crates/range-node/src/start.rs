@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::address::Address;
+use crate::admin::bundle::Journal;
 use crate::copies::claims::Postscript;
 use crate::copies::separation::Separation;
 use crate::copies::{self, Copies};
@@ -24,7 +25,7 @@ use crate::metrics::Metrics;
 use crate::node_file::{Exclusion, NodeFile, Stage};
 use crate::port::Port;
 use crate::shared::{Shared, State};
-use crate::{Guest, Premises, http, joining, peers, service};
+use crate::{Guest, Premises, http, joining, peers, service, systemd};
 
 /// How long a start looks for another process of this node.
 const COPY_TIMEOUT: Duration = Duration::from_millis(300);
@@ -60,11 +61,21 @@ pub(crate) async fn run(flags: StartFlags, guest: Arc<dyn Guest>) -> Result<(), 
     }
     tracing::info!(peers = %flags.peer_address, http = %flags.http_address, "listening");
 
-    let (metrics, news) = (Metrics::new(), Notify::new());
-    let shared =
-        Arc::new(Shared { flags, directory, dialer, log_cluster, guest, metrics, state, news });
+    let (metrics, journal, news) = (Metrics::new(), Journal::default(), Notify::new());
+    let shared = Arc::new(Shared {
+        flags,
+        directory,
+        dialer,
+        log_cluster,
+        guest,
+        metrics,
+        journal,
+        state,
+        news,
+    });
     tokio::spawn(peer_port.serve(Arc::clone(&shared), peers::welcome));
     tokio::spawn(http_port.serve(Arc::clone(&shared), http::serve));
+    tokio::spawn(systemd::keep_informed(Arc::clone(&shared)));
     // Everything that was acknowledged is durable, so the exit need not wait for the disk.
     let stopped = tokio::spawn(hand_over_after(signal, Arc::clone(&shared)));
     tokio::select! {

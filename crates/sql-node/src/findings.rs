@@ -1,5 +1,6 @@
-//! What a node tells the doctor about its transactions and the cluster's slots.
+//! What a node tells the doctor about its transactions, and the cluster's slots and settings.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_range_node::Warning;
@@ -41,4 +42,16 @@ pub(crate) fn lost_slots(store: &Store) -> impl Iterator<Item = Warning> + use<>
              new copy of the tables (docs/sql/replication.md)"
         ),
     })
+}
+
+/// Those of ALTER SYSTEM. An application's own settings, and any text such as a URL, can hold a secret.
+pub(crate) fn settings(store: &Store) -> BTreeMap<String, String> {
+    let catalog = store.local_catalog();
+    let shown = catalog.settings().0.iter().map(|(name, value)| {
+        let is_built_in = name.split_once('.').is_none_or(|(prefix, _)| prefix == "quorate");
+        let is_plain = value.chars().all(|next| next.is_alphanumeric() || " _.,-".contains(next));
+        let is_safe = is_built_in && is_plain && !quorate_sql::parts::may_have_secret(value);
+        (name.clone(), if is_safe { value } else { "(hidden)" }.to_owned())
+    });
+    shown.collect()
 }

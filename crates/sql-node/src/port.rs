@@ -1,6 +1,7 @@
 //! The SQL port. The main thread accepts connections as long as the process runs. While the node's
 //! data is open, they move to the threads for tasks; otherwise they get an error that says so.
 
+use std::collections::BTreeMap;
 use std::net::TcpStream;
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
@@ -108,9 +109,11 @@ impl SqlPort {
         }
         let tls = premises.tls(address, PROTOCOL_NAME)?;
         let rules = self.flags.hba_file.as_ref().map(|path| crate::rules::load(path, tls.as_ref()));
+        let rules = rules.transpose()?;
+        crate::rules::reload_on_hangup(rules.clone());
         let settings = Settings {
             tls,
-            rules: rules.transpose()?,
+            rules,
             data_directory: Some(premises.directory().into()),
             requires_tls: is_guarded,
             first_user: match &self.flags.password_file {
@@ -348,6 +351,10 @@ impl Guest for SqlPort {
         named
             .map(|it| SpanName { tables: it.contents, start: it.start_key, end: it.end_key })
             .collect()
+    }
+
+    fn settings(&self) -> BTreeMap<String, String> {
+        self.service().map(|service| findings::settings(service.store())).unwrap_or_default()
     }
 
     fn warnings(&self) -> Vec<Warning> {

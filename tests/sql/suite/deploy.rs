@@ -48,6 +48,11 @@ async fn the_unit_and_the_compose_file_have_valid_flags() {
     }
 }
 
+#[test]
+fn the_unit_waits_for_the_node_and_reloads_it() {
+    assert!(UNIT.contains("\nType=notify\n") && UNIT.contains("\nExecReload="));
+}
+
 #[tokio::test]
 #[ignore = "needs systemd: cargo xtask deploy"]
 async fn systemd_accepts_the_units() {

@@ -1,6 +1,7 @@
 //! What the log, the metrics and the doctor tell an operator.
 
 use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::PermissionsExt as _;
 
 use quorate_sql_client::messages::extendedquery::{Bind, Execute, Parse, Sync};
 use quorate_sql_client::{Connection, Frontend};
@@ -140,6 +141,79 @@ async fn no_line_has_a_password() {
     line(node, &["login failed", "code=3D000"]).await;
     line(node, &["code=42710", "already exists", "create user b encrypted PASSWORD $1"]).await;
     assert_eq!(node.log().lines().find(|line| line.contains("hunter2")), None);
+}
+
+#[tokio::test]
+async fn definitions_and_grants_are_logged_where_they_run() {
+    let cluster = start(1, &[]).await;
+    let (node, session) = (&cluster.nodes[0], &mut cluster.connect(0).await);
+    let setup = "CREATE ROLE intern; CREATE TABLE api_tokens (a text); CREATE TABLE vault AS
+        SELECT 'hunter' || 2 AS word; DO $$BEGIN CREATE TABLE quiet (); END$$;
+        CREATE FUNCTION share() RETURNS void LANGUAGE sql AS 'GRANT INSERT ON api_tokens TO intern';
+        CREATE FUNCTION run() RETURNS trigger LANGUAGE plpgsql AS
+            $$BEGIN EXECUTE format(NEW.a, (TABLE vault)); RETURN NEW; END$$;
+        CREATE TRIGGER run BEFORE INSERT ON api_tokens FOR EACH ROW EXECUTE FUNCTION run();
+        SET log_statement = ddl; GRANT SELECT ON api_tokens TO intern; SELECT share();
+        DO $$BEGIN PERFORM 'quiet'; CREATE TABLE made (); EXECUTE 'DROP TABLE made; CREATE SCHEMA s'; END$$";
+    rows(session, setup).await;
+    for pattern in [
+        "COMMENT ON TABLE vault IS %L",
+        "ALTER ROLE intern PASSWORD %L",
+        "ALTER ROLE intern SET app.key TO %s",
+        r#"ALTER DATABASE postgres SET app.key = "%s""#,
+        "CREATE TABLE copied (a text DEFAULT %L)",
+    ] {
+        assert_eq!(extended(session, "INSERT INTO api_tokens VALUES ($1)", &[pattern]).await, "ok");
+    }
+    line(node, &["INFO statement", "GRANT SELECT ON api_tokens TO intern"]).await;
+    for statement in [
+        r#"command="GRANT" statement="GRANT INSERT ON api_tokens TO intern""#,
+        r#"statement="CREATE TABLE made ()""#,
+        r#"statement="DROP TABLE made""#,
+        r#"statement="CREATE SCHEMA s""#,
+        "ALTER ROLE intern PASSWORD $1",
+        "ALTER ROLE intern SET app.key TO (hidden)",
+        "CREATE TABLE copied (a text DEFAULT $1)",
+    ] {
+        line(node, &["INFO nested statement", r#"user="postgres""#, statement]).await;
+    }
+    assert!(!node.log().contains("hunter2") && !node.log().contains("quiet"), "{}", node.log());
+}
+
+#[tokio::test]
+async fn a_support_bundle_has_every_node_but_no_secret_and_no_row() {
+    let (mut cluster, directory) = (start(3, &[]).await, tempfile::tempdir().unwrap());
+    let session = &mut cluster.connect(0).await;
+    for sql in [
+        "ALTER SYSTEM SET log_statement = 'all'",
+        "ALTER SYSTEM SET app.key = 'hunter2'",
+        "ALTER SYSTEM SET application_name = 'https://a:hunter2@example.com'",
+        "CREATE ROLE ada PASSWORD 'hunter2'",
+        "CREATE TABLE t (name text PRIMARY KEY); INSERT INTO t VALUES ('hunter2')",
+    ] {
+        rows(session, sql).await;
+    }
+    assert_eq!(code(session.query("INSERT INTO t VALUES ('hunter2')").await), "23505");
+    // Without a quorum, a bundle matters most.
+    cluster.nodes[1..].iter_mut().for_each(|node| node.kill());
+    cluster.nodes[0].until_logged("node 3 does not answer").await;
+    let path = directory.path().join("bundle.json");
+    let doctor = || run(cluster.admin(&format!("doctor --bundle {}", path.display())));
+    let ended = doctor().await;
+    assert!(ended.stderr.contains("details of 1 of 3 nodes"), "{}", ended.stderr);
+    assert!(ended.status == Some(1) && ended.stdout.contains("no quorum"), "{}", ended.stdout);
+
+    let text = std::fs::read_to_string(&path).unwrap();
+    for part in ["\"log_statement\": \"all\"", "quorate_sql_ready", "--data-dir", "no quorum for"] {
+        assert!(text.contains(part), "{part} is not in {text}");
+    }
+    assert!(text.contains("\"text\": \"node 3 does not answer"), "{text}");
+    for secret in ["hunter2", "SCRAM", sql_tests::cluster::S3_CREDENTIALS[1].1] {
+        assert!(!text.contains(secret), "{secret} is in {text}");
+    }
+    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o077, 0);
+    assert!(doctor().await.stderr.contains("cannot use --bundle"));
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), text);
 }
 
 #[tokio::test]

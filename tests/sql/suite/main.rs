@@ -20,6 +20,7 @@ mod migrations;
 mod operations;
 mod past;
 mod placement;
+mod readiness;
 mod reads;
 mod released;
 mod replication;

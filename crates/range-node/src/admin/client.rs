@@ -12,11 +12,11 @@ use crate::error::NodeError;
 use crate::hello::Dialer;
 
 pub(super) struct Client {
-    dialer: Dialer,
+    pub(super) dialer: Dialer,
     /// Those of the flags, and then those of the roster. The last one that has served comes first.
-    addresses: Vec<Address>,
+    pub(super) addresses: Vec<Address>,
     /// The cluster of the URL, or of the first node that has answered.
-    cluster: Option<u64>,
+    pub(super) cluster: Option<u64>,
 }
 
 impl Client {

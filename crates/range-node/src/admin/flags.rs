@@ -1,5 +1,7 @@
 //! The command line of the administration.
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_range_placement::NodeNumber;
 
@@ -119,6 +121,10 @@ pub struct DoctorFlags {
     /// Fail unless these nodes can stop together, separated by commas.
     #[arg(long, value_name = "NODE", value_delimiter = ',', value_parser = number)]
     pub(super) can_stop: Vec<NodeNumber>,
+    /// Also write a support bundle to this new file: findings, settings, events and metrics of all
+    /// nodes, without secrets or rows.
+    #[arg(long, value_name = "FILE")]
+    pub(super) bundle: Option<PathBuf>,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "text")]
     pub(super) output: Format,

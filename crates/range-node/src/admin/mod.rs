@@ -3,6 +3,7 @@
 //! The caller sends an [`Order`] in its handshake. After its profile, the node sends one more
 //! message: a [`Refusal`], or the result that the order names.
 
+pub(crate) mod bundle;
 pub(crate) mod client;
 pub(crate) mod decommission;
 pub(crate) mod doctor;
@@ -45,6 +46,9 @@ pub(crate) enum Order {
     Examine(Vec<NodeNumber>),
     /// Returns a [`doctor::Description`], also while the data is closed.
     Describe,
+    /// Returns the node's part of a support bundle, also while the data is closed. Only commands
+    /// send it, and they expect older nodes to refuse it.
+    Inspect,
 }
 
 /// Why a node has not carried out an order.
@@ -112,6 +116,7 @@ pub(crate) async fn serve(
     let message = match (order, node) {
         _ if is_foreign => refuse(Refusal::OtherCluster(own.address)),
         (Order::Describe, _) => in_pool(move || describe(&shared)).await,
+        (Order::Inspect, _) => in_pool(move || inspect(&shared)).await,
         (_, None) => {
             let reasons = health::summary(&shared.state());
             refuse(Refusal::Closed { address: own.address, reasons })
@@ -154,7 +159,12 @@ async fn carry_out(shared: &Shared, node: &Node, order: Order) -> Vec<u8> {
         }
         Order::Examine(stopping) => hello::encode(&doctor::serve(shared, node, &stopping).await),
         Order::Describe => describe(shared),
+        Order::Inspect => inspect(shared),
     }
+}
+
+fn inspect(shared: &Shared) -> Vec<u8> {
+    hello::encode(&Ok::<_, Refusal>(bundle::part_of(shared)))
 }
 
 fn describe(shared: &Shared) -> Vec<u8> {

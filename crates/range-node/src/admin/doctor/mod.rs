@@ -17,7 +17,7 @@ pub(crate) use self::ranges::safe_to_stop;
 use super::client::{Client, say};
 use super::flags::{DoctorFlags, Format};
 use super::words::{counted, listed, size};
-use super::{Order, Refusal, check_numbers};
+use super::{Order, Refusal, bundle, check_numbers};
 use crate::copies::advice;
 use crate::error::NodeError;
 use crate::founding::other_clusters;
@@ -291,6 +291,9 @@ pub(crate) async fn run(flags: &DoctorFlags) -> Result<(), NodeError> {
     match flags.output {
         Format::Text => say(&diagnosis),
         Format::Json => say(serde_json::to_string(&diagnosis).expect("plain data")),
+    }
+    if let Some(path) = &flags.bundle {
+        bundle::write(path, &client, &diagnosis).await?;
     }
     match diagnosis.findings.iter().any(|finding| finding.is_failure) {
         true => Err(NodeError::CheckFailed),

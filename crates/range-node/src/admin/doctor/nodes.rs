@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_range_cluster::CLOCKS_APART_MS_MAX;
+use quorate_range_placement::planner::{self, Health};
 use quorate_range_placement::{LevelTooLow, NodeRecord, NodeReport, NodeState, RangeReport};
 
 use super::ranges::select;
@@ -44,9 +45,17 @@ pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 fn silence(facts: &Facts<'_>, record: &NodeRecord, name: &str) -> Finding {
+    let weakened = select(facts, |range| {
+        range.descriptor.voters().any(|node| node == record.number)
+            && planner::health(&facts.survey, range) == Health::Underreplicated
+    });
+    let effect =
+        weakened.as_ref().map(|ranges| format!(". That leaves too few copies of {ranges}"));
+    let effect = effect.unwrap_or_default();
     let cause = match facts.visits.get(&record.number) {
         Some(Ok(visit)) if !visit.report.closed.is_empty() => {
-            let problem = format!("{name} does not serve: {}", visit.report.closed.join("; "));
+            let problem =
+                format!("{name} does not serve: {}{effect}", visit.report.closed.join("; "));
             return Finding::failure(problem, "see its log, and docs/sql/failures.md");
         }
         Some(Err(reason)) => reason.to_string(),
@@ -56,13 +65,19 @@ fn silence(facts: &Facts<'_>, record: &NodeRecord, name: &str) -> Finding {
         true => "recover".to_owned(),
         false => format!("decommission {}", record.number),
     };
-    let remedy = format!(
+    let mut remedy = format!(
         "start it, or repair the network. If it is gone for good, run `quorate sql {command}`"
     );
+    if weakened.is_some() {
+        let seconds = facts.survey.roster.settings.dead_after_ms / 1000;
+        remedy += &format!(
+            ". After {seconds} s of silence (quorate.dead_node_timeout), other nodes take its replicas"
+        );
+    }
     // A node whose replicas were all replaced must not block a rolling restart.
     let is_failure =
         facts.survey.ranges.iter().any(|it| it.descriptor.replica_on(record.number).is_some());
-    Finding { is_failure, problem: format!("{name} does not answer: {cause}"), remedy }
+    Finding { is_failure, problem: format!("{name} does not answer: {cause}{effect}"), remedy }
 }
 
 /// A range without any intact copy has its own finding.

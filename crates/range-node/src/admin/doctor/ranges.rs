@@ -101,17 +101,18 @@ fn copies(facts: &Facts<'_>) -> Vec<Finding> {
     let mut findings = Vec::from_iter(causes.map(|(cause, ranges)| {
         Finding::warning(format!("cannot follow the rule of {ranges}"), cause)
     }));
+    // The finding about a silent node names the copies that are missing with it.
+    let is_silent = |node| !survey.roster.excludes(node) && survey.report(node).is_none();
     let with_health = |health: Health| {
         select(facts, |it| {
-            !blocked.contains(&it.descriptor.id) && planner::health(survey, it) == health
+            !blocked.contains(&it.descriptor.id)
+                && !it.descriptor.voters().any(is_silent)
+                && planner::health(survey, it) == health
         })
     };
     findings.extend(with_health(Health::Underreplicated).map(|ranges| {
-        let remedy = format!(
-            "start the missing nodes, or wait: the cluster adds copies by itself, and replaces a \
-             silent node after {} s (quorate.dead_node_timeout)",
-            survey.roster.settings.dead_after_ms / 1000
-        );
+        let remedy =
+            "stop no node, and wait: the cluster adds copies by itself (quorate.move_rate)";
         Finding::warning(format!("too few copies of {ranges}"), remedy)
     }));
     let is_single = |it: &RangeReport| {

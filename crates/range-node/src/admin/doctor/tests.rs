@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use quorate_range_placement::{NodeReport, Presence, RangeReport, Release, Span};
+use quorate_range_placement::{NodeReport, NodeState, Presence, RangeReport, Release, Span};
 use quorate_range_txn::Task;
 
 use super::*;
@@ -94,7 +94,13 @@ fn problems_of_ranges_name_their_tables() {
         "FAILURE: no quorum for ranges 1, 2 (the system range, t): cannot reach nodes 2, 3",
         |it| it.silence(&[2, 3]),
     );
-    finds("WARNING: too few copies of ranges 1, 2", |it| it.silence(&[2]));
+    finds("WARNING: too few copies of ranges 1, 2", |it| {
+        let roster = Arc::make_mut(&mut it.survey.roster);
+        roster.nodes.push(NodeRecord { number: NodeNumber(4), ..roster.nodes[1].clone() });
+        (roster.nodes[1].state, roster.last_node) = (NodeState::Lost, NodeNumber(4));
+        it.survey.nodes.insert(NodeNumber(4), Presence::Answers(NodeReport::default()));
+        it.silence(&[2]);
+    });
     finds("WARNING: no leader for range 2 (t)", |it| it.survey.ranges[1].leader = None);
     finds("range 2 (t) differ", |it| it.survey.ranges[1].is_divergent = true);
     finds("cannot follow the rule of range", |it| {
@@ -122,6 +128,15 @@ fn healthy_nodes_that_cannot_stop_together_can_stop_in_turn() {
     let text = examine(&healthy(), &[2, 3].map(NodeNumber)).to_string();
     assert!(text.contains("(the system range, t)\n    stop them one at a time"), "{text}");
     finds("\n    wait until the other nodes are ready", |it| it.second().is_catching_up = true);
+}
+
+#[test]
+fn a_stopped_node_is_one_problem() {
+    let mut facts = healthy();
+    facts.silence(&[2]);
+    let text = examine(&facts, &[]).to_string();
+    assert!(text.contains("1 problem\nFAILURE: node 2"), "{text}");
+    assert!(text.contains("too few copies of ranges 1, 2 (the system range, t)\n"), "{text}");
 }
 
 #[test]
