@@ -11,9 +11,9 @@ imagePullSecrets: []
 replicas: 3
 # The request of each pod. There is no limit, because throttling delays heartbeats.
 cpu: 2
-# The request and the limit of each pod, in Mi or Gi. The database gets half of it as --memory.
+# The request and the limit of each pod, such as 1.5Gi or 6G. The database gets half of it as --memory.
 memory: 4Gi
-# Kubernetes does not let these change later.
+# The class cannot change later. To change the size, follow "Enlarge the volumes" in the manual.
 storage:
   size: 20Gi
   className: ""
@@ -29,10 +29,14 @@ rollout:
   # Pods with a lower number keep their earlier image and settings.
   partition: 0
 
+# IfHealthyBudget lets a drain evict an unready pod only while all others are ready.
+# AlwaysAllow never blocks a drain on unready pods, although a quorum may need them.
+unhealthyPodEvictionPolicy: IfHealthyBudget
+
 tls:
   # helm, certManager or secrets.
   source: helm
-  # Further DNS names under which clients reach the cluster.
+  # Further DNS names and IP addresses under which clients reach the cluster.
   extraNames: []
   # For the source secrets. Each Secret has tls.crt, tls.key and ca.crt. Only the store needs root.
   secrets:

@@ -51,7 +51,15 @@ labels: {{- include "quorate.labels" $root | nindent 2 }}
 {{- define "quorate.certificates" -}}
 {{- $pods := print "*." (include "quorate.domain" .) }}
 {{- $short := print .Release.Name "." .Release.Namespace }}
-{{- $names := list $pods (include "quorate.host" .) (print $short ".svc") $short .Release.Name "localhost" -}}
+{{- $names := list $pods (include "quorate.host" .) (print $short ".svc") $short .Release.Name "localhost" }}
+{{- $addresses := list }}
+{{- range .Values.tls.extraNames }}
+{{- if regexMatch "^[0-9.]+$|:" . }}
+{{- $addresses = append $addresses . }}
+{{- else }}
+{{- $names = append $names . }}
+{{- end }}
+{{- end -}}
 peer:
   authority: peer-ca
   commonName: quorate peer
@@ -59,7 +67,10 @@ peer:
 server:
   authority: ca
   commonName: quorate server
-  names: {{ concat $names .Values.tls.extraNames | toJson }}
+  names: {{ toJson $names }}
+  {{- with $addresses }}
+  addresses: {{ toJson . }}
+  {{- end }}
 {{- if eq .Values.mode "store" }}
 root:
   authority: ca

@@ -8,7 +8,9 @@
 {{- end }}
 
 {{- define "quorate.memoryMiB" -}}
-{{ mul (regexFind "^[0-9]+" .Values.memory) (ternary 1024 1 (hasSuffix "Gi" .Values.memory)) }}
+{{- $bytes := dict "M" 1e6 "G" 1e9 "T" 1e12 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- $unit := get $bytes (regexFind "[A-Za-z]+$" .Values.memory) }}
+{{- divf (mulf (regexFind "^[0-9.]+" .Values.memory) $unit) 1048576 | int }}
 {{- end }}
 
 {{/* The options of backups that are set. They end the names of both settings and flags. */}}

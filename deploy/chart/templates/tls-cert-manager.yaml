@@ -36,6 +36,9 @@ spec:
   {{- with $wanted.names }}
   dnsNames: {{ toJson . }}
   {{- end }}
+  {{- with $wanted.addresses }}
+  ipAddresses: {{ toJson . }}
+  {{- end }}
   usages: [digital signature, key encipherment, server auth, client auth]
   # The renewal comes before the doctor's warning at 30 days.
   duration: 2880h

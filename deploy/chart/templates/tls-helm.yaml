@@ -36,7 +36,7 @@ metadata:
 {{- if eq $request (dig "metadata" "annotations" "quorate/request" "" $stored) }}
 data: {{ toJson $stored.data }}
 {{- else }}
-{{- $signed := genSignedCert $wanted.commonName nil $wanted.names 730 $authority }}
+{{- $signed := genSignedCert $wanted.commonName ($wanted.addresses | default list) $wanted.names 730 $authority }}
 data:
   ca.crt: {{ b64enc $authority.Cert }}
   tls.crt: {{ b64enc $signed.Cert }}

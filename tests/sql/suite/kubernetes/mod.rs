@@ -113,6 +113,10 @@ async fn helm_accepts_only_valid_values() {
         ("replica=5", "replica"),
         ("memory=4GB", "memory"),
         ("memory=128Mi", "at least 256Mi"),
+        ("memory=0.2Gi", "at least 256Mi"),
+        ("storage.size=0Gi", "size"),
+        ("unhealthyPodEvictionPolicy=Never", "unhealthyPodEvictionPolicy"),
+        ("tls.extraNames={10.0.0.256}", "10.0.0.256"),
         ("mode=store,replicas=2", "at least 3"),
         ("mode=store,sql.accessRules=x", "needs mode=sql"),
         ("tls.source=secrets", "set tls.secrets"),
@@ -120,5 +124,24 @@ async fn helm_accepts_only_valid_values() {
     ] {
         let render = command(&format!("helm template {DEPLOY}/chart --set image=new,{values}"));
         assert_has(&testkit::process::run(render).await.stderr, complaint);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs helm: cargo xtask deploy"]
+async fn helm_renders_the_usual_forms_of_values() {
+    let names = "tls.source=certManager,tls.extraNames={db.example.com,192.0.2.7,2001:db8::7}";
+    for (values, part) in [
+        ("enabled=true", "unhealthyPodEvictionPolicy: IfHealthyBudget"),
+        ("unhealthyPodEvictionPolicy=AlwaysAllow", "unhealthyPodEvictionPolicy: AlwaysAllow"),
+        ("memory=1.5Gi,storage.size=0.5Ti", "--memory=768MiB"),
+        ("memory=4G", "--memory=1907MiB"),
+        (
+            names,
+            "\"localhost\",\"db.example.com\"]\n  ipAddresses: [\"192.0.2.7\",\"2001:db8::7\"]",
+        ),
+    ] {
+        let render = format!("helm template {DEPLOY}/chart --set image=new,{values}");
+        assert_has(&must(&render).await, part);
     }
 }
