@@ -13,6 +13,7 @@ use quorate_sql_types::text::parse_bool;
 use super::copy::Channel;
 use super::script::{Item, Script, unquoted};
 use super::session::Session;
+use super::statement_help::statement_help;
 use super::{Result, Shell, ShellError, unless_interrupted};
 use crate::cluster::variable;
 use crate::exit::complain;
@@ -47,6 +48,15 @@ fn unquote(argument: &str, quotes: &[char]) -> Result<String> {
 
 fn value_of(argument: &str) -> Result<String> {
     unquote(argument, &['\'', '"'])
+}
+
+/// As in SQL, a name without quotes is in lower case.
+fn role_of(argument: &str) -> Result<String> {
+    if argument.starts_with(['"', '\'']) {
+        value_of(argument)
+    } else {
+        Ok(argument.to_ascii_lowercase())
+    }
 }
 
 pub(super) fn path_of(argument: &str) -> Result<PathBuf> {
@@ -141,7 +151,12 @@ impl Shell {
                 ));
             }
             ("restrict", &[key]) => *restriction = Some(key.into()),
-            ("?" | "h" | "help", _) => self.page(HELP)?,
+            ("?", _) | ("help", []) => self.page(HELP)?,
+            ("h" | "help", words) => self.page(&statement_help(words))?,
+            ("password", [] | [_]) => {
+                let role = arguments.first().map(|name| role_of(name)).transpose()?;
+                self.change_password(role).await?;
+            }
             ("q" | "quit", []) => {}
             ("c" | "connect", _) => self.connect(&arguments).await?,
             ("conninfo", []) => self.remark(&self.session.to_string())?,

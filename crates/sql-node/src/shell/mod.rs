@@ -12,10 +12,12 @@ mod error;
 pub(crate) mod flags;
 mod input;
 mod output;
+mod password;
 pub(crate) mod rescue;
 mod script;
 mod session;
 mod statement;
+mod statement_help;
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;

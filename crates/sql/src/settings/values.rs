@@ -303,6 +303,14 @@ fn is_plain_identifier(part: &str) -> bool {
 
 pub(crate) fn unrecognized(name: &str) -> SqlError {
     let message = format!("unrecognized configuration parameter \"{name}\"");
-    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-        .with_hint("SHOW ALL lists the settings that Quorate has.")
+    // Users of other databases try SHOW for these lists.
+    let lists =
+        [["tables", "dt"], ["databases", "l"], ["schemas", "dn"], ["users", "du"], ["roles", "du"]];
+    let hint = match lists.iter().find(|[objects, _]| name.eq_ignore_ascii_case(objects)) {
+        Some([objects, command]) => {
+            format!("In psql and in quorate sql shell, \\{command} lists the {objects}.")
+        }
+        None => "SHOW ALL lists the settings that Quorate has.".into(),
+    };
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(hint)
 }

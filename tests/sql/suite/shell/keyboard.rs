@@ -59,3 +59,38 @@ async fn the_editor_pastes_completes_pages_and_remembers() {
     terminal.press("\x1b[A\r\\e\r", &[" 42\n", " 48\n", "sql> "]);
     terminal.press("SELECT generate_series(1, 30);\r", &["\n(30 rows)"]);
 }
+
+#[tokio::test]
+async fn a_new_password_is_typed_twice_and_never_shown() {
+    let cluster = start(1, &[]).await;
+    let user = User::of(cluster.nodes[0].port);
+    user.output(&[], r#"CREATE USER "pg""Ada"; CREATE USER ann"#).await;
+    super::assert_fails(&user.pipe(&[], "\\password ann\nhunter2\n").await, "needs a terminal");
+    let mut terminal = user.at_prompt();
+    for (command, repeated, outcome) in [
+        (r"\password ANN", "hunter2", "is changed"),
+        (r#"\password "pg""Ada""#, "hunter2", "is changed"),
+        (r"\password nobody", "hunter2", "does not exist"),
+        (r"\password", "other", "nothing was changed"),
+    ] {
+        terminal.press(&format!("{command}\r"), &["New password of"]);
+        terminal.type_unseen("hunter2\r", &["Repeat it"]).await;
+        terminal.type_unseen(&format!("{repeated}\r"), &[outcome, "sql> "]).await;
+    }
+    let url = user.url.replace("postgres@", "ann:hunter2@");
+    assert!(quorate_sql_client::Connection::open(&url.parse().unwrap()).await.is_ok());
+}
+
+#[tokio::test]
+async fn the_help_has_examples_that_the_server_knows() {
+    let cluster = start(1, &[]).await;
+    let (user, session) = (User::of(cluster.nodes[0].port), &mut cluster.connect(0).await);
+    let help = user.output(&[], r"\h create table notes").await;
+    assert_has(&help, &["Example: CREATE TABLE notes", "sql-createtable.html"]);
+    assert_has(&user.output(&[], r"\h create nonsense").await, &["\n  INSERT\n", r"\? lists"]);
+    super::assert_fails(&user.pipe(&[], "SHOW TABLES").await, r"\dt lists the tables");
+    for line in include_str!("../../../../crates/sql-node/src/shell/statements.txt").lines() {
+        let outcome = crate::code(session.query(line.rsplit('|').next().unwrap()).await);
+        assert!(!["42601", "0A000"].contains(&outcome.as_str()), "{line}");
+    }
+}

@@ -2,13 +2,13 @@
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
-use std::os::fd::FromRawFd as _;
+use std::os::fd::{AsRawFd as _, FromRawFd as _};
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::ptr::null_mut;
 use std::sync::mpsc::{Receiver, channel};
 
-use testkit::process::{PATIENCE, Process};
+use testkit::process::{PATIENCE, Process, until};
 
 pub(super) struct Terminal {
     pub(super) process: Process,
@@ -53,6 +53,18 @@ impl Terminal {
             }
         });
         Self { process: Process::start(&mut command), keyboard, output, unread: Vec::new() }
+    }
+
+    /// Waits until the terminal has stopped echoing, and then presses keys.
+    pub(super) async fn type_unseen(&mut self, keys: &str, texts: &[&str]) {
+        let descriptor = self.keyboard.as_raw_fd();
+        // SAFETY: zeroed modes are valid, and the call only fills them in.
+        let is_silent = || unsafe {
+            let mut modes: libc::termios = std::mem::zeroed();
+            libc::tcgetattr(descriptor, &raw mut modes) == 0 && modes.c_lflag & libc::ECHO == 0
+        };
+        until("the echo to end", async || is_silent()).await;
+        self.press(keys, texts);
     }
 
     /// Presses keys, and waits for these texts.
