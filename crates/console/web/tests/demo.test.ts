@@ -44,6 +44,8 @@ after(() => Promise.all([browser?.close(), sandbox.close()]));
 test("the shop has Unicode text, a load, and a statement that needs an index", async () => {
   assert.match(demo.output, /postgres:\/\/postgres@([\d.:]+,){2}[\d.:]+\/postgres\n/);
   assert.match(demo.output, /SQL console +http\S+ +\(user postgres, empty password\)/);
+  assert.match(demo.output, /Open in a browser:\n.*\n.*\n +store console +http\S+\/console\n/);
+  assert(demo.output.trim().split("\n").length <= 24, demo.output);
   assert.match(await sql("SELECT upper(city) FROM customers WHERE name ILIKE 'ZOË%'"), /ZÜRICH/);
   await until(() => sql("SELECT max(id) > 20000 FROM orders"), /\nt/);
   const costliest = "SELECT query FROM pg_stat_statements ORDER BY total_exec_time DESC LIMIT 1";
@@ -65,7 +67,7 @@ test("the cluster notices a partition and a pause, and the status lists faults",
     await button(page, "Partition n2").click();
     await shows(node(page, "n2"), "unreachable");
     assert.match(await dev("status"), /n2 .*cut off from n1 n3/);
-    await button(page, "Partition n2").click();
+    await button(page, "Rejoin n2").click();
     await shows(node(page, "n2"), "live");
     await button(page, "Pause n1").click();
     await shows(card(page, "Events"), "reports n1 as unreachable");
@@ -97,7 +99,11 @@ test("ranges move from a stopped node to an added one", () =>
     await sql('ALTER TABLE "<b>x</b>" RESET (replicas)');
     await button(page, "Stop n3").click();
     await shows(node(page, "n3"), "stopped");
+    await shows(button(page, "Start n3"), "Start");
     assert.match(await sql("SELECT count(*) FROM customers"), /250/);
+    const findings: string = await sandbox.run(["doctor"]).catch((it) => it.stdout);
+    assert.match(findings, /FAILURE: database: quorate dev has stopped n3, so node 3/);
+    assert.doesNotMatch(findings, /WARNING: database: (quorate dev|too few)|end of file/);
     await button(page, "Add a node").click();
     await node(page, "n4").getByRole("img").first().waitFor();
     await photograph(page, "database");

@@ -110,7 +110,7 @@ test("buttons and commands stop, pause and slow down members", () =>
     );
     assert(term, "the time line has its terms");
     await leader(page, second);
-    await button(page, `Pause ${second}`).click();
+    await button(page, `Resume ${second}`).click();
     await untilEqual(page);
 
     await button(page, "Slow down m1").click();
@@ -118,8 +118,9 @@ test("buttons and commands stop, pause and slow down members", () =>
     const began = performance.now();
     await propose("slowly --member m1");
     assert(performance.now() - began >= 400, "a commit needs a round trip of m1");
+    await button(page, "Speed up m1").waitFor();
     await dev("heal");
-    await page.getByRole("button", { name: "Slow down m1", pressed: false }).waitFor();
+    await button(page, "Slow down m1").waitFor();
   }));
 
 test("the faults fit on a laptop beside the picture, which can be rewound", () =>

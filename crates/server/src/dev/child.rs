@@ -51,7 +51,7 @@ pub(super) enum News {
         process: u32,
     },
     NotStarted(io::Error),
-    /// The playground stopped it.
+    /// The playground or `quorate dev stop` stopped it.
     Held,
     Ended {
         status: ExitStatus,
@@ -72,7 +72,7 @@ impl fmt::Display for News {
         match self {
             Self::Ready { process } => write!(f, "is ready (process {process})"),
             Self::NotStarted(error) => write!(f, "failed to start: {error}; trying again"),
-            Self::Held => write!(f, "was stopped in the playground"),
+            Self::Held => write!(f, "was stopped on request"),
             Self::Ended { status, last_line, log, restart_ms } => {
                 write!(f, "stopped ({status}); restarting in {restart_ms} ms")?;
                 // Only a member that stops with an error logs the reason last.

@@ -18,6 +18,8 @@ pub(crate) enum DevError {
     NoStateDirectory,
     #[error("{} is in use by another 'quorate dev': stop it, or set another --data-dir", .0.display())]
     InUse(PathBuf),
+    #[error("processes of an earlier 'quorate dev' still use {}: stop them, or set another --data-dir", .0.display())]
+    Leftovers(PathBuf),
     #[error("{} is not empty and was not created by 'quorate dev': set another --data-dir", .0.display())]
     Foreign(PathBuf),
     #[error("cannot create {}: set another --data-dir", .0.display())]

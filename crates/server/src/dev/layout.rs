@@ -184,6 +184,12 @@ impl Layout {
         endpoints.join(",")
     }
 
+    /// The link to the first member's console.
+    pub(super) fn console(&self) -> String {
+        let member = self.members.first();
+        member.map(|member| format!("{}/console", member.client_url())).unwrap_or_default()
+    }
+
     /// A message for each member that does not listen on the usual port.
     pub(super) fn moved_ports(&self) -> Vec<String> {
         let wanted = (FIRST_PORT..).step_by(2);
@@ -221,11 +227,11 @@ impl Layout {
                 log.display()
             ));
         }
-        let console = self.members.first().map(DevMember::client_url).unwrap_or_default();
+        let console = self.console();
         text.push_str(&format!(
             "\nOpen these links in a browser:\n\n  \
              playground  {playground}\n  \
-             console     {console}/console\n"
+             console     {console}\n"
         ));
         if let Some(ConsulPorts { http, dns }) = self.members.first().and_then(|it| it.consul) {
             text.push_str(&format!(

@@ -14,6 +14,7 @@
 //!   <data-dir>/m1.log             its log; m1.log.1 is the log of the previous start
 //!   <data-dir>/sql-nodes/         ports, data and logs of the nodes of --sql
 //!   <data-dir>/quorate-dev.lock   locked while the cluster runs
+//!   <data-dir>/processes.lock     locked until its last process has ended
 //!   <data-dir>/playground.json    port and token of the playground, while the cluster runs
 //!   <data-dir>/playground-story/  the cluster of a story, while the story runs
 //! ```
@@ -25,6 +26,7 @@ mod demo;
 mod error;
 mod faults;
 mod layout;
+mod leftovers;
 mod link;
 mod member;
 mod model;
@@ -176,6 +178,7 @@ pub(crate) fn run(options: &DevOptions) -> Result<(), DevError> {
         error => error.into(),
     })?;
     // Before --fresh deletes anything.
+    let _processes = leftovers::outwait(&directory)?;
     let port = options.playground_port.unwrap_or(0);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
         .map_err(|error| DevError::PlaygroundPort { port, error })?;
@@ -221,6 +224,7 @@ fn start_database(
         directory: directory.to_owned(),
         playground: link.url(),
         endpoints: layout.endpoints(),
+        store_console: layout.console(),
         is_recorded: record.is_some(),
         demo: options.demo,
     };
@@ -269,7 +273,10 @@ async fn supervise(
         tokio::select! {
             _signal = &mut stopping => break,
             Some((name, news)) = received.recv() => {
-                say(format_args!("quorate dev: {name} {news}\n"));
+                // The demo's first screen belongs to its links.
+                if is_up || options.demo.is_none() || !matches!(news, News::Ready { .. }) {
+                    say(format_args!("quorate dev: {name} {news}\n"));
+                }
                 match news {
                     News::Ready { process } => processes.insert(name, process),
                     News::NotStarted(_) | News::Held | News::Ended { .. } => processes.remove(&name),

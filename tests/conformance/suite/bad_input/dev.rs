@@ -42,12 +42,20 @@ impl Dev {
 
     /// Starts the cluster, and waits until it is ready.
     async fn start(&self, arguments: &[&str]) -> Process {
+        let process = self.spawn(arguments);
+        self.until_printed("The cluster is up").await;
+        process
+    }
+
+    async fn until_printed(&self, text: &str) {
+        until(text, async || self.output().contains(text)).await;
+    }
+
+    fn spawn(&self, arguments: &[&str]) -> Process {
         let output = fs::File::create(self.home.path().join("output")).expect("a file");
         let mut command = self.command(&[&["dev"], arguments].concat());
         command.stdout(output.try_clone().expect("a second handle")).stderr(output);
-        let process = Process::start(&mut command);
-        until("the cluster to be up", async || self.output().contains("The cluster is up")).await;
-        process
+        Process::start(&mut command)
     }
 
     /// The recorded client addresses.
@@ -110,6 +118,15 @@ async fn a_cluster_keeps_its_data_after_a_stop_or_a_kill() {
     drop(process);
     let addresses = [endpoints.clone(), dev.peer_addresses()].concat();
     until("the members to end", async || all_gone(&addresses).await).await;
+    // Here the test stands for a member that is slow to end.
+    let lock = fs::File::open(dev.data_directory().join("processes.lock")).expect("created");
+    lock.lock().expect("its holders have ended");
+    let slow = TcpListener::bind(&endpoints[0]).await.expect("the port is free");
+    process = dev.spawn(&[]);
+    dev.until_printed("waiting for the processes of the previous start").await;
+    drop((slow, lock));
+    dev.until_printed("The cluster is up").await;
+    drop(process);
     process = dev.start(&[]).await;
     assert_eq!(dev.endpoints(), endpoints, "the ports are stored");
     assert_eq!(dev.get("kept").await, (Some(0), "value\n".to_owned()));

@@ -50,27 +50,31 @@ export function FaultList<T extends Process>({ members, consoleOf, act }: ListPr
 function Faults({ member, members, act }: { member: Process; members: Process[]; act: Act }) {
   const { name, role, side, delay_ms } = member;
   const apart = members.filter((it) => (it.side !== 0) !== (it === member)).map((it) => it.name);
-  const toggles: [label: string, isOn: boolean, on: object, off: object][] = [
+  const toggles: [label: string, undo: string, isOn: boolean, on: object, off: object][] = [
     [
       "Stop",
+      "Start",
       role === "stopped",
       { action: "stop", member: name },
       { action: "start", member: name },
     ],
     [
       "Pause",
+      "Resume",
       role === "paused",
       { action: "pause", member: name },
       { action: "start", member: name },
     ],
     [
       "Partition",
+      "Rejoin",
       side !== 0,
       { action: "partition", members: apart },
       apart.length > 0 ? { action: "partition", members: apart } : { action: "reconnect" },
     ],
     [
       "Slow down",
+      "Speed up",
       delay_ms > 0,
       { action: "slow", member: name, delay_ms: DELAY_MS },
       { action: "slow", member: name, delay_ms: 0 },
@@ -78,15 +82,15 @@ function Faults({ member, members, act }: { member: Process; members: Process[];
   ];
   return (
     <span class="row">
-      {toggles.map(([label, isOn, on, off]) => (
+      {toggles.map(([label, undo, isOn, on, off]) => (
         <button
           key={label}
           type="button"
-          aria-label={`${label} ${name}`}
-          aria-pressed={isOn}
+          aria-label={`${isOn ? undo : label} ${name}`}
+          class={isOn ? "on" : undefined}
           onClick={() => act(isOn ? off : on)}
         >
-          {label}
+          {isOn ? undo : label}
         </button>
       ))}
     </span>

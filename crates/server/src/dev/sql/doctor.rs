@@ -32,6 +32,18 @@ impl Diagnosis {
         }
     }
 
+    /// The fault is the cause of its node's silence, and no second problem.
+    fn add_fault(&mut self, peer_address: &str, fault: Entry) {
+        let silence = format!("({peer_address}) does not answer");
+        match self.findings.iter_mut().find(|entry| entry.problem.contains(&silence)) {
+            Some(entry) => {
+                entry.problem = format!("{}, so {}", fault.problem, entry.problem);
+                entry.remedy = fault.remedy;
+            }
+            None => self.findings.push(fault),
+        }
+    }
+
     pub(crate) fn findings(self) -> impl Iterator<Item = Finding> {
         self.findings.into_iter().map(|Entry { failure, problem, remedy }| Finding {
             is_failure: failure,
@@ -54,11 +66,10 @@ impl Database {
                 Wanted::Running if node.delay_ms > 0 => ("slowed", "heal".to_owned()),
                 Wanted::Running => continue,
             };
-            diagnosis.findings.push(Entry {
-                failure: false,
-                problem: format!("quorate dev has {fault} {}", node.name),
-                remedy: format!("run `quorate dev {command} --data-dir {directory}`"),
-            });
+            let problem = format!("quorate dev has {fault} {}", node.name);
+            let remedy = format!("run `quorate dev {command} --data-dir {directory}`");
+            diagnosis
+                .add_fault(&address(node.ports.peer), Entry { failure: false, problem, remedy });
         }
         diagnosis
     }

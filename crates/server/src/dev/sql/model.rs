@@ -75,7 +75,7 @@ impl Node {
         url(&[self])
     }
 
-    pub(super) fn console(&self) -> String {
+    pub(in crate::dev) fn console(&self) -> String {
         format!("http://{}/console", address(self.ports.http))
     }
 }
@@ -86,7 +86,7 @@ impl Model {
     }
 
     /// The nodes of the cluster. Those most likely to serve come first.
-    pub(super) fn by_health(&self) -> Vec<&Node> {
+    pub(in crate::dev) fn by_health(&self) -> Vec<&Node> {
         let mut nodes = Vec::from_iter(self.nodes.iter().filter(|node| !node.has_left));
         nodes.sort_by_key(|node| {
             let apart =

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
@@ -13,6 +13,8 @@ use super::{Database, Model, Node, Session};
 const INTERVAL: Duration = Duration::from_millis(700);
 /// Longer than a node takes to report a missing quorum.
 const PATIENCE: Duration = Duration::from_secs(8);
+/// Surveys run only while a page watches. After a longer gap, the time of an event is unknown.
+const GAP_MAX: Duration = Duration::from_secs(5);
 const NODES: &str = "SELECT id, address, state FROM quorate.nodes";
 /// Has no keys, because they are values of rows.
 const RANGES: &str =
@@ -24,6 +26,7 @@ pub(in crate::dev) struct Survey {
     pub(in crate::dev) states: BTreeMap<usize, String>,
     /// In the order of their keys.
     pub(in crate::dev) ranges: Vec<Range>,
+    taken: Option<Instant>,
 }
 
 #[derive(Serialize)]
@@ -92,11 +95,13 @@ async fn ask(url: &str, nodes: &[Node]) -> Result<Survey, String> {
 impl Model {
     fn receive(&mut self, survey: Survey) {
         if !self.survey.ranges.is_empty() {
+            let gap = self.survey.taken.map(|taken| taken.elapsed()).filter(|gap| *gap > GAP_MAX);
+            let when = gap.map(|gap| format!(", at some time in the last {} s", gap.as_secs()));
             for event in self.changes_to(&survey) {
-                self.note(event);
+                self.note(event + when.as_deref().unwrap_or_default());
             }
         }
-        self.survey = survey;
+        self.survey = Survey { taken: Some(Instant::now()), ..survey };
     }
 
     fn changes_to(&self, new: &Survey) -> Vec<String> {
@@ -125,5 +130,30 @@ impl Model {
             });
         }
         events
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn survey(ranges: usize) -> Survey {
+        let ranges = (1..=ranges).map(|id| {
+            let (table, replicas, learners, leader, bytes, health) = Default::default();
+            Range { id: id.to_string(), table, replicas, learners, leader, bytes, health }
+        });
+        Survey { ranges: ranges.collect(), ..Survey::default() }
+    }
+
+    #[test]
+    fn an_event_that_no_page_has_watched_claims_no_time() {
+        let mut model = Model::default();
+        model.receive(survey(1));
+        model.survey.taken = Instant::now().checked_sub(Duration::from_secs(40));
+        model.receive(survey(2));
+        model.receive(survey(3));
+        let notes = serde_json::to_string(&model.notes).unwrap();
+        assert!(notes.contains("range 2, at some time in the last 4"), "{notes}");
+        assert!(notes.contains("range 3\""), "{notes}");
     }
 }
