@@ -70,7 +70,7 @@ async fn a_new_password_is_typed_twice_and_never_shown() {
     for (command, repeated, outcome) in [
         (r"\password ANN", "hunter2", "is changed"),
         (r#"\password "pg""Ada""#, "hunter2", "is changed"),
-        (r"\password nobody", "hunter2", "does not exist"),
+        (r"\password absent", "hunter2", "does not exist"),
         (r"\password", "other", "nothing was changed"),
     ] {
         terminal.press(&format!("{command}\r"), &["New password of"]);
