@@ -45,7 +45,8 @@ test("the shop has Unicode text, a load, and a statement that needs an index", a
   assert.match(demo.output, /postgres:\/\/postgres@([\d.:]+,){2}[\d.:]+\/postgres\n/);
   assert.match(demo.output, /SQL console +http\S+ +\(user postgres, empty password\)/);
   assert.match(demo.output, /Open in a browser:\n.*\n.*\n +store console +http\S+\/console\n/);
-  assert(demo.output.trim().split("\n").length <= 24, demo.output);
+  // Only the test's own ports cause the lines about moved ones.
+  assert((demo.output.match(/^(?!quorate dev: port).*\n/gm) ?? []).length <= 24, demo.output);
   assert.match(await sql("SELECT upper(city) FROM customers WHERE name ILIKE 'ZOË%'"), /ZÜRICH/);
   await until(() => sql("SELECT max(id) > 20000 FROM orders"), /\nt/);
   const costliest = "SELECT query FROM pg_stat_statements ORDER BY total_exec_time DESC LIMIT 1";
