@@ -3,6 +3,7 @@
 //! The caller sends an [`Order`] in its handshake. After its profile, the node sends one more
 //! message: a [`Refusal`], or the result that the order names.
 
+pub(crate) mod bundle;
 pub(crate) mod client;
 pub(crate) mod decommission;
 pub(crate) mod doctor;
@@ -48,6 +49,9 @@ pub(crate) enum Order {
     Describe,
     /// Lets the nodes other than these read their endangered copies. Returns how many are unread.
     VerifySurvivors(Vec<NodeNumber>),
+    /// Returns the node's part of a support bundle, also while the data is closed. Only commands
+    /// send it, and they expect older nodes to refuse it.
+    Inspect,
 }
 
 /// Why a node has not carried out an order.
@@ -115,6 +119,7 @@ pub(crate) async fn serve(
     let message = match (order, node) {
         _ if is_foreign => refuse(Refusal::OtherCluster(own.address)),
         (Order::Describe, _) => in_pool(move || describe(&shared)).await,
+        (Order::Inspect, _) => in_pool(move || inspect(&shared)).await,
         (_, None) => {
             let reasons = health::summary(&shared.state());
             refuse(Refusal::Closed { address: own.address, reasons })
@@ -160,7 +165,12 @@ async fn carry_out(shared: &Shared, node: &Node, order: Order) -> Vec<u8> {
         Order::VerifySurvivors(lost) => {
             hello::encode(&node.verify_survivors(&lost).await.map_err(Refusal::from))
         }
+        Order::Inspect => inspect(shared),
     }
+}
+
+fn inspect(shared: &Shared) -> Vec<u8> {
+    hello::encode(&Ok::<_, Refusal>(bundle::part_of(shared)))
 }
 
 fn describe(shared: &Shared) -> Vec<u8> {
