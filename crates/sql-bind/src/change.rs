@@ -136,7 +136,7 @@ impl<'a> Binder<'a> {
     ) -> Result<()> {
         let new = change.new;
         for check in &table.checks {
-            if check.is_unenforced {
+            if check.is_unenforced || self.skips_checks {
                 change.checks.push(Expr::truth(true));
                 continue;
             }

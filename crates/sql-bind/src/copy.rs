@@ -23,11 +23,14 @@ pub struct CopyFrom<'a> {
     pub filter: Option<&'a ast::Expr>,
     /// Whether each row ends with a boolean for each field, which asks for the column's default.
     pub marks_defaults: bool,
+    /// Whether another server has accepted the rows, so that no CHECK judges them again.
+    pub skips_checks: bool,
 }
 
 /// COPY must supply the columns of the result. Fails like [`plan`](crate::plan()).
 pub fn plan_copy_from(copy: CopyFrom<'_>, scope: &Scope<'_>) -> Result<Plan> {
     let mut binder = Binder::new(scope, Parameters::None);
+    binder.skips_checks = copy.skips_checks;
     let rows = binder.copy_from(copy)?;
     Ok(Plan {
         command: Command::Insert,

@@ -175,6 +175,9 @@ impl Binder<'_> {
             let violation = error!(NOT_NULL_VIOLATION, 0, "domain {ty} does not allow null values");
             steps.push(Guard::NotNull(in_schema(violation)));
         }
+        if self.skips_checks {
+            return Ok(steps);
+        }
         for domain in chain.iter().rev() {
             for check in &domain.checks {
                 let name = &check.name;

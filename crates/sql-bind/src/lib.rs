@@ -163,6 +163,8 @@ struct Binder<'a> {
     takes_parameters: bool,
     /// False if the text is only checked or printed.
     applies_policies: bool,
+    /// Whether the checks of tables and domains count as true.
+    skips_checks: bool,
     /// Whether an assignment to a part follows the rules of PL/pgSQL.
     converts_through_text: bool,
     text: Text<'a>,
@@ -286,6 +288,7 @@ impl<'a> Binder<'a> {
             catalog_calls: 0,
             converts_through_text: false,
             applies_policies: true,
+            skips_checks: false,
             printer: None,
             record_fields: Vec::new(),
             has_collated_record: false,

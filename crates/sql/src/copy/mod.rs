@@ -46,8 +46,9 @@ impl Runner<'_> {
             }
             CopyFlow::In { table, columns } => {
                 let marks_defaults = copy.options.iter().any(|option| option.name == "default");
-                let from =
-                    CopyFrom { table, columns, filter: copy.filter.as_ref(), marks_defaults };
+                let skips_checks = environment.settings.current.copy_skips_checks;
+                let filter = copy.filter.as_ref();
+                let from = CopyFrom { table, columns, filter, marks_defaults, skips_checks };
                 plan_copy_from(from, &environment.scope()).map(Arc::new)
             }
         };

@@ -13,6 +13,7 @@ use super::units::{BYTES, MEMORY, SECONDS, TIME, Units, real_with_unit, with_uni
 
 pub(crate) const SERVER_VERSION: &str = concat!("18.0 (Quorate ", quorate_version::version!(), ")");
 
+pub(crate) const COPY_SKIPS_CHECKS: &str = "quorate.copy_skips_checks";
 pub(crate) const MAX_STALENESS: &str = "quorate.max_staleness";
 pub(crate) const REPLICATION_ROLE: &str = "session_replication_role";
 pub(crate) const READ_AT: &str = "quorate.read_at";
@@ -194,6 +195,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         cluster(ClusterSetting::BackupTo, "The directory or bucket of scheduled backups; none, if it is empty."),
         cluster(ClusterSetting::CheckInterval, "The time within which the replicas of each range are compared."),
         cluster(ClusterSetting::ConnectionLimit, "The sessions of all nodes together; no limit, if it is 0."),
+        Definition { context: Context::Superuser, ..setting(COPY_SKIPS_CHECKS, "off", Bool, "If it is on, COPY FROM evaluates no CHECK of a table or a domain.") },
         cluster(ClusterSetting::DeadNodeTimeout, "The silence after which the replicas of a node are replaced."),
         cluster(ClusterSetting::DefaultLocale, "The locale of new databases."),
         setting(DISABLED_RULES, "", Text, "The rules that the planner must not use, separated by commas."),

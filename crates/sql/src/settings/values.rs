@@ -10,7 +10,9 @@ use quorate_sql_types::{
 };
 
 use super::Identity;
-use super::definitions::{Definition, MAX_STALENESS, READ_AT, REPLICATION_ROLE, on_off};
+use super::definitions::{
+    COPY_SKIPS_CHECKS, Definition, MAX_STALENESS, READ_AT, REPLICATION_ROLE, on_off,
+};
 use super::origin::{Entry, Origin};
 use super::planning::{PlanCacheMode, Planning, decides_rules, rules_with};
 use super::postgres::RESTRICTED_KINDS;
@@ -36,6 +38,7 @@ pub(crate) struct Values {
     /// `None` if the client wants only errors.
     pub(crate) least_notice: Option<Severity>,
     pub(crate) is_replica: bool,
+    pub(crate) copy_skips_checks: bool,
     pub(crate) refuses_policies: bool,
     staleness_ms: Option<u64>,
     read_at: Option<Timestamp>,
@@ -125,6 +128,7 @@ impl Values {
             default_modes: Modes::default(),
             least_notice: Some(Severity::Notice),
             is_replica: false,
+            copy_skips_checks: false,
             refuses_policies: false,
             staleness_ms: None,
             read_at: None,
@@ -203,6 +207,7 @@ impl Values {
             "wal_sender_timeout" => self.timeouts.silent_consumer = timeout(),
             "client_min_messages" => self.least_notice = severity_named(&text),
             REPLICATION_ROLE => self.is_replica = text == "replica",
+            COPY_SKIPS_CHECKS => self.copy_skips_checks = text == "on",
             "row_security" => self.refuses_policies = text == "off",
             "work_mem" => self.work_bytes = (definition.number(&text)? as usize) << 10,
             "temp_file_limit" => {
