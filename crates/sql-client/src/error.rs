@@ -28,9 +28,12 @@ pub enum ClientError {
     /// The connection broke.
     #[error("the connection is lost: {0}")]
     Lost(#[from] io::Error),
-    /// The trusted authorities are unusable.
-    #[error("cannot use sslrootcert: {0}")]
-    Authorities(#[from] TlsError),
+    /// A file with certificates or a key is unusable.
+    #[error("cannot use sslrootcert, sslcert or sslkey: {0}")]
+    Certificates(#[from] TlsError),
+    /// The URL requires channel binding.
+    #[error("the server offers no login with SCRAM over TLS, which channel_binding requires")]
+    NoBinding,
     /// The URL requires TLS.
     #[error("the server offers no TLS, which sslmode requires")]
     NoTls,

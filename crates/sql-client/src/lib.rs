@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod connection;
+mod encryption;
 mod error;
 mod identity;
 mod login;

@@ -1,25 +1,22 @@
 //! Opens a connection: TLS, the startup message, and SCRAM.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use md5::{Digest as _, Md5};
-use pgwire::messages::Message as _;
 use pgwire::messages::startup::{
-    Authentication, Password, PasswordMessageFamily, SASLInitialResponse, SASLResponse, SslRequest,
-    Startup,
+    Authentication, Password, PasswordMessageFamily, SASLInitialResponse, SASLResponse, Startup,
 };
 use quorate_net::socket::Socket;
-use quorate_net::tls::{ClientTlsOptions, Stream, TlsClient};
+use quorate_net::tls::Stream;
 use quorate_net::url::Url;
-use quorate_sql_scram::{Claim, MECHANISM, preparations};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use quorate_sql_scram::{BOUND_MECHANISM, Binding, Claim, certificate_hash, preparations};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::target::Encryption;
-use crate::{Backend, ClientError, Connection, Frontend, PROTOCOL_NAME, Report, Target};
+use crate::encryption::{ChannelBinding, Mode};
+use crate::{Backend, ClientError, Connection, Frontend, Report, Target};
 
 /// The time for a host to answer before the next is tried too.
 const HEAD_START: Duration = Duration::from_secs(2);
@@ -56,16 +53,25 @@ impl Connection {
         target: &Target,
         password: Option<&str>,
     ) -> Result<Self, ClientError> {
-        let mut connection = Self::new(host.clone(), connect(host, target).await?);
+        let stream = connect(host, target).await?;
+        let (demand, mut hash) = (target.encryption.binding, server_hash(&stream));
+        let mut connection = Self::new(host.clone(), stream);
         let mut startup = Startup::new();
         startup.parameters.clone_from(&target.parameters);
         // A role or a database can have another default.
         startup.parameters.entry("client_encoding".into()).or_insert("UTF8".into());
         connection.send(&Frontend::Startup(startup))?;
+        let (mut needs_binding, mut reported) =
+            (demand == ChannelBinding::Require, BTreeMap::new());
         loop {
             match connection.next_step().await? {
-                Backend::Authentication(Authentication::SASL(_)) => {
-                    connection.prove(password.ok_or(ClientError::NoPassword)?).await?;
+                Backend::Authentication(Authentication::SASL(offers)) => {
+                    let binding = choose_binding(demand, hash.take(), &offers)?;
+                    connection.prove(password.ok_or(ClientError::NoPassword)?, binding).await?;
+                    needs_binding = false;
+                }
+                Backend::Authentication(_) | Backend::ReadyForQuery(_) if needs_binding => {
+                    return Err(ClientError::NoBinding);
                 }
                 Backend::Authentication(
                     request @ (Authentication::MD5Password(_) | Authentication::CleartextPassword),
@@ -73,19 +79,26 @@ impl Connection {
                     connection.send(&older_login(target, &request)?)?;
                 }
                 Backend::BackendKeyData(key) => connection.key = Some(key),
-                Backend::ReadyForQuery(_) => return Ok(connection),
-                Backend::Authentication(Authentication::Ok)
-                | Backend::ParameterStatus(_)
-                | Backend::NoticeResponse(_) => {}
+                Backend::ParameterStatus(status) => {
+                    reported.insert(status.name, status.value);
+                }
+                Backend::ReadyForQuery(_) if target.wanted.fits(&reported) => {
+                    return Ok(connection);
+                }
+                Backend::ReadyForQuery(_) => {
+                    return Err(io::Error::other("it does not fit target_session_attrs").into());
+                }
+                Backend::Authentication(Authentication::Ok) | Backend::NoticeResponse(_) => {}
                 _ => return Err(ClientError::Protocol),
             }
         }
     }
 
-    async fn prove(&mut self, password: &str) -> Result<(), ClientError> {
+    async fn prove(&mut self, password: &str, binding: Binding) -> Result<(), ClientError> {
         use PasswordMessageFamily as Step;
-        let claim = Claim::new(&rand::random::<[u8; NONCE_BYTES]>());
-        let first = SASLInitialResponse::new(MECHANISM.into(), Some(claim.message().into()));
+        let claim = Claim::new(&rand::random::<[u8; NONCE_BYTES]>()).with_binding(binding);
+        let first =
+            SASLInitialResponse::new(claim.mechanism().into(), Some(claim.message().into()));
         let first = Step::SASLInitialResponse(first);
         self.send(&Frontend::PasswordMessageFamily(first))?;
         let Backend::Authentication(Authentication::SASLContinue(salt)) = self.next_step().await?
@@ -113,6 +126,26 @@ impl Connection {
     }
 }
 
+/// `None` without TLS, or for a certificate whose signature has no hash.
+fn server_hash(stream: &Stream) -> Option<Vec<u8>> {
+    let Stream::Tls(stream) = stream else { return None };
+    certificate_hash(stream.get_ref().1.peer_certificates()?.first()?)
+}
+
+fn choose_binding(
+    demand: ChannelBinding,
+    hash: Option<Vec<u8>>,
+    offers: &[String],
+) -> Result<Binding, ClientError> {
+    let is_offered = offers.iter().any(|offer| offer == BOUND_MECHANISM);
+    match (demand, hash) {
+        (ChannelBinding::Disable, _) | (ChannelBinding::Prefer, None) => Ok(Binding::Declined),
+        (_, Some(hash)) if is_offered => Ok(Binding::Certificate(hash)),
+        (ChannelBinding::Prefer, _) => Ok(Binding::NotOffered),
+        (ChannelBinding::Require, _) => Err(ClientError::NoBinding),
+    }
+}
+
 fn older_login(target: &Target, request: &Authentication) -> Result<Frontend, ClientError> {
     let password = target.password.as_deref().ok_or(ClientError::NoPassword)?;
     let hash = |text: &str, salt: &[u8]| {
@@ -123,7 +156,7 @@ fn older_login(target: &Target, request: &Authentication) -> Result<Frontend, Cl
         Authentication::MD5Password(salt) => {
             format!("md5{}", hash(&hash(password, target.user().as_bytes()), salt))
         }
-        _ if target.encryption == Encryption::VerifyFull => password.into(),
+        _ if target.encryption.effective_mode() == Mode::VerifyFull => password.into(),
         _ => return Err(ClientError::Unverified),
     };
     Ok(Frontend::PasswordMessageFamily(PasswordMessageFamily::Password(Password::new(answer))))
@@ -163,29 +196,8 @@ where
 }
 
 pub(crate) async fn connect(host: &Url, target: &Target) -> Result<Stream, ClientError> {
-    let mut socket = Socket::connect(host).await?;
+    let socket = Socket::connect(host).await?;
     socket.send_at_once()?;
     socket.probe_when_idle(KEEPALIVE_S)?;
-    if target.encryption == Encryption::Disable {
-        return Ok(Stream::Plain(socket));
-    }
-    let mut request = BytesMut::new();
-    SslRequest::new().encode(&mut request)?;
-    socket.write_all(&request).await?;
-    match socket.read_u8().await? {
-        b'S' => {
-            let options = ClientTlsOptions {
-                trusted_ca_file: target.authorities.clone(),
-                certificate: None,
-                takes_any: target.encryption != Encryption::VerifyFull
-                    && target.authorities.is_none(),
-            };
-            Ok(TlsClient::for_protocol(&options, PROTOCOL_NAME)?
-                .connect(host.host(), socket)
-                .await?)
-        }
-        b'N' if target.encryption == Encryption::Prefer => Ok(Stream::Plain(socket)),
-        b'N' => Err(ClientError::NoTls),
-        _ => Err(ClientError::Protocol),
-    }
+    target.encryption.start(host, socket).await
 }

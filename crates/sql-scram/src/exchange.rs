@@ -18,8 +18,6 @@ use crate::{ITERATIONS_MAX, Verifier};
 pub const MECHANISM: &str = "SCRAM-SHA-256";
 /// Its name with channel binding.
 pub const BOUND_MECHANISM: &str = "SCRAM-SHA-256-PLUS";
-/// The header of a client that cannot bind.
-const UNBOUND_HEADER: &str = "n,,";
 
 /// What is wrong with a message of the other side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -100,20 +98,50 @@ impl Challenge {
     }
 }
 
+/// Whether a client ties its login to the TLS session.
+pub enum Binding {
+    /// It cannot, or is told not to.
+    Declined,
+    /// It would, but has received no offer. A server that has made one refuses the login.
+    NotOffered,
+    /// It does, with the [hash](crate::certificate_hash) of the server's certificate.
+    Certificate(Vec<u8>),
+}
+
 /// A client that waits for the challenge.
 pub struct Claim {
     nonce: String,
+    binding: Binding,
 }
 
 impl Claim {
-    /// Begins a login with [`MECHANISM`].
+    /// Begins a login without channel binding.
     pub fn new(random: &[u8]) -> Self {
-        Self { nonce: BASE64_STANDARD.encode(random) }
+        Self { nonce: BASE64_STANDARD.encode(random), binding: Binding::Declined }
+    }
+
+    /// The same login with another binding.
+    #[must_use]
+    pub fn with_binding(self, binding: Binding) -> Self {
+        Self { binding, ..self }
+    }
+
+    /// The mechanism that the client selects.
+    pub fn mechanism(&self) -> &'static str {
+        if matches!(self.binding, Binding::Certificate(_)) { BOUND_MECHANISM } else { MECHANISM }
     }
 
     /// What the client sends.
     pub fn message(&self) -> String {
-        format!("{UNBOUND_HEADER}n=,r={}", self.nonce)
+        format!("{}n=,r={}", self.header(), self.nonce)
+    }
+
+    fn header(&self) -> &'static str {
+        match self.binding {
+            Binding::Declined => "n,,",
+            Binding::NotOffered => "y,,",
+            Binding::Certificate(_) => "p=tls-server-end-point,,",
+        }
     }
 
     /// Answers the challenge with a [prepared](crate::prepare) password.
@@ -132,8 +160,12 @@ impl Claim {
             return Err(Malformed::Iterations);
         }
         let Secrets { client_key, server_key } = Secrets::derive(prepared, &salt, iterations);
-        let start = format!("c={},r={nonce}", BASE64_STANDARD.encode(UNBOUND_HEADER));
-        let signed = format!("{},{challenge},{start}", &self.message()[UNBOUND_HEADER.len()..]);
+        let mut binding = Vec::from(self.header());
+        if let Binding::Certificate(hash) = &self.binding {
+            binding.extend_from_slice(hash);
+        }
+        let start = format!("c={},r={nonce}", BASE64_STANDARD.encode(binding));
+        let signed = format!("{},{challenge},{start}", &self.message()[self.header().len()..]);
         let proof = BASE64_STANDARD.encode(xor(client_key, &sign(&hash(&client_key), &signed)));
         Ok(Proof { message: format!("{start},p={proof}"), signature: sign(&server_key, &signed) })
     }

@@ -7,6 +7,6 @@ mod password;
 mod verifier;
 
 pub use binding::certificate_hash;
-pub use exchange::{BOUND_MECHANISM, Challenge, Claim, MECHANISM, Malformed, Proof};
+pub use exchange::{BOUND_MECHANISM, Binding, Challenge, Claim, MECHANISM, Malformed, Proof};
 pub use password::{preparations, prepare};
 pub use verifier::{ITERATIONS, ITERATIONS_MAX, Verifier};

@@ -125,6 +125,44 @@ async fn tls_proves_the_node() {
 }
 
 #[tokio::test]
+async fn a_url_can_have_a_certificate_and_demand_a_binding() {
+    let ((cluster, files), foreign) = (secured(1).await, certificates());
+    let [files, foreign] = [&files, &foreign].map(|directory| directory.path().display());
+    let admin = &mut open(&cluster, 0, "postgres:first", "channel_binding=require").await.unwrap();
+    rows(admin, "CREATE USER app").await;
+    let certificate = format!("sslcert={files}/app.pem&sslkey={files}/app.key");
+    for query in [
+        certificate.clone(),
+        format!("{certificate}&sslmode=verify-ca&sslrootcert={files}/ca.pem"),
+        format!("{certificate}&target_session_attrs=read-write&keepalives=1"),
+    ] {
+        let session = &mut open(&cluster, 0, "app", &query).await.unwrap();
+        assert_eq!(rows(session, "SELECT system_user").await, ["cert:app"]);
+    }
+    for (query, error) in [
+        (format!("sslmode=verify-ca&sslrootcert={foreign}/ca.pem"), "certificate"),
+        ("channel_binding=require".into(), "channel_binding requires"),
+        ("target_session_attrs=standby".into(), "target_session_attrs"),
+    ] {
+        let refusal = open(&cluster, 0, "app", &format!("{certificate}&{query}")).await.err();
+        assert!(refusal.is_some_and(|refusal| refusal.to_string().contains(error)), "{query}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_superuser_can_let_copy_skip_checks() {
+    let cluster = start(1, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE ROLE app; CREATE TABLE t (n int CHECK (n > 0))").await;
+    rows(session, "SET quorate.copy_skips_checks = on").await;
+    assert_eq!(code(session.query("INSERT INTO t VALUES (0)").await), "23514");
+    assert_eq!(
+        code(session.query("SET ROLE app; SET quorate.copy_skips_checks = on").await),
+        "42501"
+    );
+}
+
+#[tokio::test]
 async fn a_session_reports_how_it_has_logged_in() {
     let (cluster, _certificates) = secured(1).await;
     let session = &mut open(&cluster, 0, "postgres:first", "sslmode=require").await.unwrap();

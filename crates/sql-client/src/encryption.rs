@@ -1,0 +1,119 @@
+//! What a URL demands of TLS, and the handshake that meets it.
+
+use std::path::{Path, PathBuf};
+
+use bytes::BytesMut;
+use pgwire::messages::Message as _;
+use pgwire::messages::startup::SslRequest;
+use quorate_net::socket::Socket;
+use quorate_net::tls::{
+    ClientTlsOptions, ServerNames, Stream, TlsClient, TlsError, TlsOptions, TlsSide,
+};
+use quorate_net::url::Url;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use crate::{ClientError, PROTOCOL_NAME};
+
+/// The value of `sslrootcert` that stands for the system's authorities.
+const SYSTEM: &str = "system";
+
+/// `sslmode`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Disable,
+    #[default]
+    Prefer,
+    Require,
+    VerifyAuthority,
+    VerifyFull,
+}
+
+/// `channel_binding`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum ChannelBinding {
+    /// Unlike in libpq, this is the default: released commands work through a proxy that ends TLS.
+    #[default]
+    Disable,
+    Prefer,
+    Require,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Encryption {
+    pub(crate) mode: Mode,
+    pub(crate) binding: ChannelBinding,
+    pub(crate) authorities: Option<PathBuf>,
+    pub(crate) certificate: Option<PathBuf>,
+    /// By default, the certificate's file has it too.
+    pub(crate) key: Option<PathBuf>,
+}
+
+impl Encryption {
+    /// Anyone can get a certificate from one of the system's authorities, so its name must fit.
+    pub(crate) fn effective_mode(&self) -> Mode {
+        let trusts_system = self.authority_file().is_none();
+        match self.mode {
+            Mode::VerifyAuthority if trusts_system => Mode::VerifyFull,
+            Mode::Prefer | Mode::Require if trusts_system && self.authorities.is_some() => {
+                Mode::VerifyFull
+            }
+            mode => mode,
+        }
+    }
+
+    /// `sslmode` and `sslrootcert` with which libpq verifies as much.
+    pub(crate) fn for_libpq(&self) -> (&'static str, Option<&Path>) {
+        let file = self.authority_file();
+        match self.effective_mode() {
+            Mode::Disable => ("disable", None),
+            Mode::Prefer => ("prefer", file),
+            Mode::Require if file.is_none() => ("require", None),
+            Mode::VerifyAuthority => ("verify-ca", file),
+            Mode::Require | Mode::VerifyFull => ("verify-full", file.or(Some(SYSTEM.as_ref()))),
+        }
+    }
+
+    /// Asks the server for TLS, unless the URL disables it.
+    pub(crate) async fn start(
+        &self,
+        host: &Url,
+        mut socket: Socket,
+    ) -> Result<Stream, ClientError> {
+        if self.mode == Mode::Disable {
+            return Ok(Stream::Plain(socket));
+        }
+        let mut request = BytesMut::new();
+        SslRequest::new().encode(&mut request)?;
+        socket.write_all(&request).await?;
+        match socket.read_u8().await? {
+            b'S' => Ok(self.client()?.connect(host.host(), socket).await?),
+            b'N' if self.effective_mode() == Mode::Prefer => Ok(Stream::Plain(socket)),
+            b'N' => Err(ClientError::NoTls),
+            _ => Err(ClientError::Protocol),
+        }
+    }
+
+    fn authority_file(&self) -> Option<&Path> {
+        self.authorities.as_deref().filter(|path| *path != Path::new(SYSTEM))
+    }
+
+    fn client(&self) -> Result<TlsClient, TlsError> {
+        let trusted_ca_file = self.authority_file().map(Path::to_owned);
+        // As in libpq, a missing certificate leaves the decision to the server.
+        let certificate = self.certificate.clone().filter(|path| path.exists());
+        let key = certificate.as_ref().map(|own| self.key.as_ref().unwrap_or(own).clone());
+        if self.effective_mode() == Mode::VerifyAuthority {
+            let options = TlsOptions {
+                trusted_ca_file,
+                cert_file: certificate,
+                key_file: key,
+                ..TlsOptions::new(TlsSide::Client)
+            };
+            return TlsClient::expecting(&options, ServerNames::Any);
+        }
+        let takes_any = self.effective_mode() != Mode::VerifyFull && trusted_ca_file.is_none();
+        let options =
+            ClientTlsOptions { trusted_ca_file, certificate: certificate.zip(key), takes_any };
+        TlsClient::for_protocol(&options, PROTOCOL_NAME)
+    }
+}
