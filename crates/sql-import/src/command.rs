@@ -1,22 +1,26 @@
 //! Runs a command. After a passing failure, it starts again from the stored state, just as a new
 //! process would.
 
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use quorate_sql_client::Target;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::database::MAINTENANCE;
-use crate::definitions::Definitions;
+use crate::definitions::{Definitions, Drift};
 use crate::flags::Action;
 use crate::phases::{self, Work};
 use crate::publication::Publication;
 use crate::side::{Session, Side};
-use crate::state::{self, Phase, State};
-use crate::switch::{Handover, report_fence};
-use crate::turn::Turn;
-use crate::{Import, ImportError, ImportOptions, Result, Server, check, fence, way_back};
+use crate::skips::Skips;
+use crate::state::{Phase, State};
+use crate::switch::Handover;
+use crate::turn::{self, Turn};
+use crate::{
+    Import, ImportError, ImportOptions, Result, Server, abandon, check, effects, fence, rewrites,
+    waits, way_back,
+};
 
 const PASSWORD_VARIABLE: &str = "QUORATE_SOURCE_PASSWORD";
 /// The pause between attempts doubles from the first to the second.
@@ -27,79 +31,90 @@ const FAILURES_MAX: u32 = 16;
 const SCHEMA_INTERVAL: Duration = Duration::from_secs(2);
 /// For a large schema, the pause is this multiple of the time that its check takes.
 const SCHEMA_REST: u32 = 20;
+/// A migration can create a table in one transaction, and complete or drop it in the next.
+const SCHEMA_CALM: Duration = Duration::from_secs(5);
+/// The network may be lost, and the next attempt lifts the fence too.
+const LIFT_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// Runs `quorate sql import`, and passes each line for the user to `output`.
+/// Runs `quorate sql import`, and passes each line for the user to `output`. `interruption` ends
+/// with the name of a signal.
 ///
 /// # Errors
 /// Whatever another attempt cannot overcome.
-pub async fn run(options: &ImportOptions, cluster: Target, output: &dyn Fn(&str)) -> Result<()> {
+pub async fn run(
+    options: &ImportOptions,
+    mut cluster: Target,
+    output: &dyn Fn(&str),
+    interruption: impl Future<Output = &'static str>,
+) -> Result<()> {
     // libpq's variables belong to the cluster, as in all other commands.
     let source = options.source.parse::<Target>();
     let mut source = source.map_err(|error| Server::Source.failed(error.into()))?;
     source.password = source.password.or_else(|| std::env::var(PASSWORD_VARIABLE).ok());
     source.allows_older_logins = true;
+    // The import itself makes both sides read-only at times.
+    source.ignore_read_only_default();
+    cluster.ignore_read_only_default();
     let named = cluster.parameters.get("database").filter(|name| *name != MAINTENANCE);
     let copy = named.map_or(source.database(), String::as_str).to_owned();
     let import = &Import {
         source: Side { server: Server::Source, address: source },
         target: Side { server: Server::Target, address: cluster }.in_database(&copy),
         options,
+        skips: Skips::new(&options.skip),
+        has_given_way: Cell::new(false),
         output,
     };
-    if options.action() == Action::Check {
-        return check::run(import).await;
+    match options.action() {
+        Action::Check => return check::run(import).await,
+        Action::CompareBack => return way_back::compare_all(import).await,
+        _ => {}
     }
     // The first connections must succeed, so that a wrong URL is an error.
     let publication = &Publication::of(&mut import.source.open().await?).await?;
     if options.action() == Action::Abandon {
-        return abandon(import, publication).await;
+        return abandon::run(import, publication).await;
     }
     let state = State::peek(import).await?;
-    let mut command = Command {
+    let command = Command {
         import,
         publication,
-        turn: None,
-        has_begun: state.is_some(),
-        handover: Handover::NotBegun,
+        started: Instant::now(),
+        has_begun: Cell::new(state.is_some()),
+        handover: Cell::new(Handover::NotBegun),
+        late_write: RefCell::new(None),
     };
     command.admit(state.as_ref()).await?;
+    // It outlives an interrupted attempt, so that its fence is lifted within the turn.
+    let mut turn = None;
     let result = tokio::select! {
-        result = command.repeat() => result,
-        result = interruption() => result,
+        result = command.repeat(&mut turn) => result,
+        signal = interruption => Err(ImportError::Refused(format!(
+            "interrupted by {signal}. PostgreSQL keeps its log until you repeat the command, or run \
+             --abandon"
+        ))),
     };
-    command.end_turn().await;
-    result.map_err(|error| match error {
-        ImportError::LateWrite(_) => error,
-        _ if command.handover == Handover::NotBegun => error,
-        _ => ImportError::Unfinished(Box::new(error)),
-    })
-}
-
-async fn interruption() -> Result<()> {
-    let mut terminated = signal(SignalKind::terminate())?;
-    tokio::select! {
-        interrupted = tokio::signal::ctrl_c() => interrupted?,
-        _ = terminated.recv() => {}
+    if let Some(turn) = turn {
+        command.maybe_lift(&turn).await;
     }
-    Err(ImportError::Refused(
-        "interrupted. PostgreSQL keeps its log until you repeat the command, or run --abandon"
-            .into(),
-    ))
+    command.conclude(result)
 }
 
 enum Outcome {
     Done,
-    Yielded,
+    /// The command has yielded its turn, or must amend the schema first.
+    Again,
 }
 
 struct Command<'a> {
     import: &'a Import<'a>,
     publication: &'a Publication,
-    /// Outlives an interrupted attempt, so that its fence is lifted within the turn.
-    turn: Option<Turn>,
+    started: Instant,
     /// Whether this command has seen the import. It must not begin another after that has ended.
-    has_begun: bool,
-    handover: Handover,
+    has_begun: Cell<bool>,
+    handover: Cell<Handover>,
+    /// It must survive an attempt that fails after it has removed the stored state.
+    late_write: RefCell<Option<String>>,
 }
 
 impl Command<'_> {
@@ -120,13 +135,31 @@ impl Command<'_> {
         Err(ImportError::Refused(problem.into()))
     }
 
-    async fn repeat(&mut self) -> Result<()> {
+    fn conclude(&self, result: Result<()>) -> Result<()> {
+        let Err(error) = result else {
+            return self.late_write.take().map_or(Ok(()), |late| Err(ImportError::LateWrite(late)));
+        };
+        if self.handover.get() != Handover::NotBegun {
+            return Err(ImportError::Unfinished(Box::new(error)));
+        }
+        if self.has_begun.get() && self.import.options.action() == Action::Follow {
+            self.import.report(effects::undo_advice(self.import));
+        }
+        Err(error)
+    }
+
+    async fn repeat(&self, turn: &mut Option<Turn>) -> Result<()> {
         let is_patient = self.import.options.action() == Action::Follow;
         let (mut pause, mut failures) = (PAUSE_MIN, 0);
         loop {
-            let error = match self.attempt().await {
+            let outcome = match Turn::wait(self.import).await {
+                Ok(taken) => self.attempt(turn.insert(taken)).await,
+                Err(error) => Err(error),
+            };
+            *turn = None;
+            let error = match outcome {
                 Ok(Outcome::Done) => return Ok(()),
-                Ok(Outcome::Yielded) => continue,
+                Ok(Outcome::Again) => continue,
                 Err(error) => error,
             };
             failures += 1;
@@ -139,142 +172,181 @@ impl Command<'_> {
         }
     }
 
-    async fn attempt(&mut self) -> Result<Outcome> {
-        let mut turn = Turn::wait(self.import).await?;
-        if self.import.options.action() == Action::Follow {
-            return tokio::select! {
-                done = self.work() => done.map(|()| Outcome::Done),
-                wanted = turn.until_wanted() => wanted.map(|()| Outcome::Yielded),
-            };
+    async fn attempt(&self, turn: &Turn) -> Result<Outcome> {
+        // After the switch, the copy's sessions belong to the application.
+        let may_end_readers =
+            || matches!(self.handover.get(), Handover::NotBegun | Handover::Fenced);
+        let outcome = tokio::select! {
+            outcome = Box::pin(self.work(turn)) => outcome,
+            wanted = turn.keep(self.import) => wanted.map(|()| Outcome::Again),
+            never = waits::watch_source(self.import) => match never {},
+            never = waits::watch_copy(self.import, may_end_readers) => match never {},
+        };
+        self.maybe_lift(turn).await;
+        if matches!(outcome, Err(ImportError::SchemaChanged(_) | ImportError::SlotLost(_))) {
+            self.release_source(turn).await;
         }
-        self.turn = Some(turn);
-        let result = self.work().await;
-        self.end_turn().await;
-        result.map(|()| Outcome::Done)
+        outcome
     }
 
     /// Lifts the fence of a failed switch at once, since the copy may stay unreachable. After a lost
     /// turn, another command may have switched, so only the stored state can decide.
-    async fn end_turn(&mut self) {
-        if let Some(mut turn) = self.turn.take()
-            && self.handover == Handover::Fenced
+    async fn maybe_lift(&self, turn: &Turn) {
+        if self.handover.get() == Handover::Fenced
             && turn.is_held().await
-            && fence::lift(self.import, self.publication).await.is_ok()
+            && let Ok(Ok(())) =
+                timeout(LIFT_TIME_MAX, fence::lift(self.import, self.publication)).await
         {
-            self.handover = Handover::NotBegun;
+            self.handover.set(Handover::NotBegun);
         }
     }
 
-    async fn work(&mut self) -> Result<()> {
+    /// An import that cannot continue must not leave its slot, nor a publication that blocks the
+    /// updates of a table after the rest of a migration.
+    async fn release_source(&self, turn: &Turn) {
+        if self.handover.get() != Handover::NotBegun || !turn.is_held().await {
+            return;
+        }
+        match turn.during(self.publication.remove(self.import)).await {
+            Ok(()) => {
+                self.import
+                    .report("The import's slot and publication are removed from PostgreSQL.");
+            }
+            Err(error) => self.import.report(format_args!("Warning: cannot clean up: {error}")),
+        }
+    }
+
+    async fn work(&self, turn: &Turn) -> Result<Outcome> {
         let Self { import, publication, .. } = *self;
-        let (state, mut source) = (State::settled(import).await?, import.source.open().await?);
-        if state.is_none() && self.handover == Handover::Done {
-            return Ok(());
+        turn::end_leftovers_in_source(import).await?;
+        turn::end_leftovers_in_copy(import).await?;
+        let (state, source) = (State::settled(import).await?, import.source.open().await?);
+        if state.is_none() && self.handover.get() == Handover::Done {
+            return Ok(Outcome::Done);
         }
         self.admit(state.as_ref()).await?;
         let state = match state {
             Some(state) => state,
-            None if self.has_begun => {
+            None if self.has_begun.get() => {
                 import.report("Another command has ended the import.");
-                return Ok(());
+                return Ok(Outcome::Done);
             }
             None => phases::begin(import).await?,
         };
-        self.has_begun = true;
-        let mut target = import.target.open().await?;
+        self.has_begun.set(true);
+        let mut work = Work { import, publication, source, target: import.target.open().await? };
         if state.phase == Phase::Switched {
-            self.handover = Handover::Done;
-            let mut work = Work { import, publication, source, target };
+            self.handover.set(Handover::Done);
             work.end_readers().await?;
             import.report("Switched. Quorate accepts writes.");
-            return work.finish().await;
-        }
-        // A switch may have been killed during its pause.
-        fence::lift(import, publication).await?;
-        self.handover = Handover::NotBegun;
-        let definitions = Definitions::stored(&mut target).await?;
-        self.check_schema(&mut source, &definitions).await?;
-        let mut work = Work { import, publication, source, target };
-        let result = match import.options.action() {
-            Action::Switch => {
-                let turn = self.turn.as_mut().expect("only --follow keeps its turn elsewhere");
-                work.switch(&definitions, turn, &mut self.handover).await?;
-                return work.finish().await;
+        } else {
+            // A switch may have been killed during its pause.
+            fence::lift(import, publication).await?;
+            self.handover.set(Handover::NotBegun);
+            let outcome = self.act(&mut work, &state, turn).await;
+            if self.handover.get() != Handover::Done {
+                drop(work);
+                return self.explain(outcome).await;
             }
+            outcome?;
+        }
+        self.late_write.replace(work.watch_late_writes().await?);
+        work.finish().await.map(|()| Outcome::Done)
+    }
+
+    async fn act(&self, work: &mut Work<'_>, state: &State, turn: &Turn) -> Result<Outcome> {
+        let mut definitions = Definitions::stored(&mut work.target).await?;
+        self.check_schema(&mut work.source, &definitions).await?;
+        if state.phase >= Phase::Comparison {
+            definitions = self.guarded(work.amend(&state.id)).await?;
+        }
+        match self.import.options.action() {
             Action::Follow => tokio::select! {
-                result = work.follow(&state) => result,
-                result = self.watch_schema(&definitions) => return result,
+                result = work.follow(state) => result?,
+                result = self.watch_schema(&definitions) => return result.map(|()| Outcome::Again),
             },
+            Action::Switch => {
+                self.guarded(work.compare_for_switch(self.started.elapsed())).await?;
+                self.guarded(work.switch(&definitions, turn, &self.handover)).await?;
+            }
             _ => {
                 let tables = work.tables().await?;
-                work.compare(&tables).await
+                self.guarded(work.compare(&tables, tables.clone())).await?;
             }
-        };
-        drop(work);
-        // DDL can cause almost any error, and explains it better.
-        if result.as_ref().is_err_and(|error| !error.is_passing()) {
-            self.check_schema(&mut import.source.open().await?, &definitions).await?;
         }
-        result
+        Ok(Outcome::Done)
     }
 
-    async fn check_schema(&self, source: &mut Session, definitions: &Definitions) -> Result<()> {
-        let result = definitions.check(source).await;
-        self.publication.check_identities(source).await.and(result)
+    /// DDL can cause almost any error, and explains it better. An amendment may even cure it.
+    async fn explain(&self, outcome: Result<Outcome>) -> Result<Outcome> {
+        let is_final = outcome.as_ref().is_err_and(|error| {
+            !error.is_passing() && !matches!(error, ImportError::SchemaChanged(_))
+        });
+        if !is_final || self.handover.get() != Handover::NotBegun {
+            return outcome;
+        }
+        let target = &mut self.import.target.open().await?;
+        let definitions = Definitions::stored(target).await?;
+        let drift = self.check_schema(&mut self.import.source.open().await?, &definitions).await?;
+        match outcome {
+            Err(error) if drift == Drift::Amendable && can_amend(target).await? => {
+                Err(ImportError::Disturbed(format!("the schema has changed: {error}")))
+            }
+            outcome => outcome,
+        }
     }
 
+    async fn check_schema(&self, source: &mut Session, definitions: &Definitions) -> Result<Drift> {
+        let drift = definitions.check(source).await;
+        self.publication.check_identities(source).await.and(drift)
+    }
+
+    /// Returns when the copy needs an amendment, or a table another comparison.
     async fn watch_schema(&self, definitions: &Definitions) -> Result<()> {
-        let (mut source, mut pause) = (self.import.source.open().await?, SCHEMA_INTERVAL);
+        let (source, target) =
+            (&mut self.import.source.open().await?, &mut self.import.target.open().await?);
+        let (mut pause, mut seen, mut seen_since) = (SCHEMA_INTERVAL, None, Instant::now());
+        let mut known_suspects = rewrites::suspects(source, target, self.publication).await?;
         loop {
             sleep(pause).await;
             let begun = Instant::now();
-            self.check_schema(&mut source, definitions).await?;
+            let current = Definitions::current(source).await?;
+            let drift =
+                self.publication.check_identities(source).await.and(definitions.drift(&current))?;
+            if seen.as_ref() != Some(&current) {
+                (seen, seen_since) = (Some(current), begun);
+            }
+            let is_due = drift == Drift::Amendable && begun >= seen_since + SCHEMA_CALM;
+            // The work compares the suspects that it has found at its start.
+            let suspects = rewrites::suspects(source, target, self.publication).await?;
+            if is_due && can_amend(target).await? || !suspects.is_subset(&known_suspects) {
+                return Ok(());
+            }
+            known_suspects = suspects;
             pause = SCHEMA_INTERVAL.max(SCHEMA_REST * begun.elapsed());
+        }
+    }
+
+    /// Runs long work, and meanwhile keeps the publication from blocking the application's updates.
+    async fn guarded<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let guard = async {
+            sleep(SCHEMA_INTERVAL).await;
+            let mut source = self.import.source.open().await?;
+            while self.handover.get() == Handover::NotBegun {
+                self.publication.check_identities(&mut source).await?;
+                sleep(SCHEMA_INTERVAL).await;
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            result = Box::pin(work) => result,
+            failure = guard => failure,
         }
     }
 }
 
-/// Restores the source, even if the copy is lost.
-async fn abandon(import: &Import<'_>, publication: &Publication) -> Result<()> {
-    let owner = publication.owner(&mut import.source.open().await?).await?;
-    let is_own = |state: &State| owner.as_ref().is_none_or(|owner| *owner == state.id);
-    let has_copy = match State::peek(import).await {
-        Err(error) if error.is_passing() => {
-            import.report(format_args!("Warning: {error}"));
-            false
-        }
-        state => state?.as_ref().is_some_and(is_own),
-    };
-    if !has_copy && owner.is_none() {
-        import.report("No import is under way.");
-        return Ok(());
-    }
-    // A wrong --url must not end a running import.
-    let turn =
-        if has_copy { Some(Turn::wait(import).await?) } else { Turn::if_free(import).await? };
-    let Some(_turn) = turn else {
-        return Err(ImportError::Refused(
-            "a running command imports this database: stop it, or name its copy in --url".into(),
-        ));
-    };
-    match if has_copy { State::settled(import).await? } else { None } {
-        Some(State { phase: Phase::Switched, .. }) => {
-            return Err(ImportError::Refused(
-                "already switched: repeat --switch to clean up".into(),
-            ));
-        }
-        Some(_) => fence::lift(import, publication).await?,
-        None if has_copy => {
-            return Err(ImportError::Refused("another command has ended the import".into()));
-        }
-        // Only the copy knows whether it accepts writes.
-        None => report_fence(import, publication).await?,
-    }
-    publication.remove(import).await?;
-    if has_copy {
-        way_back::drop_slot(&mut import.target.open().await?).await?;
-        state::remove(import).await?;
-    }
-    import.report("Abandoned. Drop the copy in Quorate before you start again.");
-    Ok(())
+/// The first copy and an earlier amendment must be complete.
+async fn can_amend(target: &mut Session) -> Result<bool> {
+    let sql = "phase IN ('Comparison', 'Following') AND NOT is_amending FROM quorate_import.state";
+    target.holds(sql).await
 }

@@ -48,26 +48,26 @@ impl Worker {
         table: &Table,
         progress: &Progress,
     ) -> Result<()> {
-        if snapshot.begin_reading(&mut self.source, table).await? {
-            let record = format!(
-                "UPDATE quorate_import.tables SET copied_at = '{}' \
-                 WHERE id = {} AND copied_at IS NULL",
-                snapshot.position, table.oid
-            );
-            state::claim(&mut self.target, &record).await?;
-            // After TRUNCATE, Quorate loads the rows in bulk, and the commit has no work for them.
-            self.target.query(&format!("TRUNCATE {}", table.name)).await?;
-            self.transfer(table, progress).await?;
-            self.target.query("COMMIT").await?;
-            progress.tables.update(|count| count + 1);
+        if !snapshot.begin_reading(&mut self.source, table).await? {
+            return self.source.query("COMMIT").await.map(drop);
         }
-        self.source.query("COMMIT").await.map(drop)
+        let record = format!(
+            "UPDATE quorate_import.tables SET copied_at = '{}' WHERE id = {} AND copied_at IS NULL",
+            snapshot.position, table.oid
+        );
+        state::claim(&mut self.target, &record).await?;
+        // After TRUNCATE, Quorate loads the rows in bulk, and the commit has no work for them.
+        self.target.query(&format!("TRUNCATE {}", table.name)).await?;
+        self.transfer(table, progress).await?;
+        self.target.query("COMMIT").await?;
+        progress.tables.update(|count| count + 1);
+        Ok(())
     }
 
-    /// Holds one message or one row at a time.
+    /// Holds one message or one row at a time. Ends the source's transaction with its last row.
     async fn transfer(&mut self, table: &Table, progress: &Progress) -> Result<()> {
         self.target.start_copy(&format!("COPY {} FROM STDIN", table.with_columns())).await?;
-        self.source.start(&format!("COPY {} TO STDOUT", table.with_columns()))?;
+        self.source.start(&format!("COPY {} TO STDOUT; COMMIT", table.with_columns()))?;
         let mut buffer = BytesMut::new();
         while let Some(row) = self.source.next_data().await? {
             progress.rows.update(|count| count + 1);

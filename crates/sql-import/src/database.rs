@@ -100,12 +100,20 @@ pub(crate) async fn check_existing(
     )))
 }
 
-/// Gives the copy the source's owner, connection limit, comment and rights.
-pub(crate) async fn copy_properties(
+/// The statements that give the copy the source's owner, connection limit, comment and rights.
+pub(crate) async fn properties(
     import: &Import<'_>,
     source: &mut Session,
     target: &mut Session,
-) -> Result<()> {
+) -> Result<String> {
+    let grantees = format!(
+        "SELECT DISTINCT rolname FROM pg_database d, aclexplode(datacl) \
+         JOIN pg_roles r ON r.oid = grantee WHERE d.oid = {OWN_OID} AND grantee <> datdba"
+    );
+    let copy = identifier(import.target.database());
+    let revoke =
+        |role: &String| format!("REVOKE ALL ON DATABASE {copy} FROM {} CASCADE;", identifier(role));
+    let revocations = String::from_iter(target.column(&grantees).await?.iter().map(revoke));
     let name = literal(import.target.database());
     let sql = format!(
         "SELECT format('ALTER DATABASE %1$I OWNER TO %2$s; \
@@ -118,7 +126,7 @@ pub(crate) async fn copy_properties(
              CASE WHEN is_grantable THEN 'WITH GRANT OPTION' END), ';') FROM aclexplode(datacl)) \
          FROM pg_database WHERE datname = current_database()"
     );
-    target.query(&source.row::<3>(&sql).await?.join(";")).await.map(drop)
+    Ok(revocations + &source.row::<3>(&sql).await?.join(";"))
 }
 
 /// A default for the sessions of the database.

@@ -19,8 +19,12 @@ pub(crate) enum Stage {
     Links,
 }
 
+impl Stage {
+    pub(crate) const ALL: [Self; 3] = [Self::Tables, Self::Indexes, Self::Links];
+}
+
 /// The statements that create one object.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Entry {
     /// Such as `INDEX public.orders_total`.
     pub(crate) label: String,
@@ -28,11 +32,21 @@ pub(crate) struct Entry {
     pub(crate) stage: Stage,
 }
 
+impl Entry {
+    pub(crate) fn is_index(&self) -> bool {
+        is_index(&self.label)
+    }
+}
+
+pub(crate) fn is_index(label: &str) -> bool {
+    label.starts_with("INDEX ") && !label.starts_with("INDEX ATTACH ")
+}
+
 /// Returns the objects in the order of their creation.
 pub(crate) async fn read(import: &Import<'_>) -> Result<Vec<Entry>> {
-    let mut entries = split(&run(import, "--section=pre-data").await?);
+    let mut entries = split(&run(import, &["--section=pre-data".into()]).await?);
     let mut stage = Stage::Indexes;
-    for entry in split(&run(import, "--section=post-data").await?) {
+    for entry in split(&run(import, &["--section=post-data".into()]).await?) {
         let is = |kind: &str| entry.label.starts_with(kind);
         if entry.label.contains("PUBLICATION ") && entry.label.contains(crate::publication::PREFIX)
         {
@@ -56,10 +70,16 @@ pub(crate) async fn read(import: &Import<'_>) -> Result<Vec<Entry>> {
     Ok(entries)
 }
 
-async fn run(import: &Import<'_>, section: &str) -> Result<String> {
+/// Returns these tables with all that belongs to them. Their names must be quoted as in SQL.
+pub(crate) async fn of_tables(import: &Import<'_>, names: &[String]) -> Result<Vec<Entry>> {
+    let selection = Vec::from_iter(names.iter().map(|name| format!("--table={name}")));
+    Ok(split(&run(import, &selection).await?))
+}
+
+async fn run(import: &Import<'_>, selection: &[String]) -> Result<String> {
     let program = &import.options.pg_dump;
     let mut command = Command::new(program);
-    command.args(["--schema-only", section, "--no-tablespaces", "--no-subscriptions"]);
+    command.args(["--schema-only", "--no-tablespaces", "--no-subscriptions"]).args(selection);
     command.args(["--encoding=UTF8", "--no-password"]);
     // The inherited variables describe the target. Unlike arguments, variables are private.
     for (name, _) in std::env::vars_os() {
@@ -70,12 +90,16 @@ async fn run(import: &Import<'_>, section: &str) -> Result<String> {
     let options = import.source.address.parameters.get("options").map_or("", String::as_str);
     command.envs(import.source.address.variables()).env("PGAPPNAME", APPLICATION);
     command.env("PGOPTIONS", format!("{options} -c standard_conforming_strings=on"));
+    import.has_given_way.set(false);
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
     let output = output.map_err(|error| {
         let advice = "Install PostgreSQL's client programs, or pass --pg-dump";
         ImportError::Refused(format!("cannot run {}: {error}. {advice}", program.display()))
     })?;
     if !output.status.success() {
+        if import.has_given_way.get() {
+            return Err(ImportError::Disturbed("pg_dump has given way to a client".into()));
+        }
         // If the source has gone, this error leads to another attempt.
         import.source.open().await?;
         return Err(ImportError::Dump(String::from_utf8_lossy(&output.stderr).trim().into()));
@@ -101,6 +125,22 @@ fn split(dump: &str) -> Vec<Entry> {
     }
     entries.retain(|entry| !entry.sql.trim().is_empty());
     entries
+}
+
+/// Divides SQL at the white space outside quotes. A semicolon is a word of its own.
+pub(crate) fn words(sql: &str) -> Vec<&str> {
+    let (mut words, mut start, mut end) = (Vec::new(), 0, 0);
+    while end < sql.len() {
+        let token = &sql[end..end + token_length(&sql[end..])];
+        if token == ";" || token.trim_ascii().is_empty() {
+            words.extend([&sql[start..end], token.trim_ascii()]);
+            start = end + token.len();
+        }
+        end += token.len();
+    }
+    words.push(&sql[start..]);
+    words.retain(|word| !word.is_empty());
+    words
 }
 
 /// Quoted text is one token, since a routine's body can have any comment. `pg_dump` doubles quotes

@@ -41,8 +41,7 @@ pub enum ImportError {
     Dump(String),
     /// The source has run DDL.
     #[error(
-        "the schema has changed in PostgreSQL: {0}. An import cannot follow DDL, and PostgreSQL \
-         keeps its log for the slot meanwhile. {START_AGAIN}"
+        "the schema has changed in PostgreSQL: {0}. An import cannot follow that. {START_AGAIN}"
     )]
     SchemaChanged(String),
     /// The source no longer has the changes that the copy needs.
@@ -55,7 +54,7 @@ pub enum ImportError {
     #[error("the switch is unfinished, so repeat --switch. The cause: {0}")]
     Unfinished(Box<ImportError>),
     /// The switch is complete, but a client has ignored it.
-    #[error("switched, but a client still writes to PostgreSQL. Quorate lacks its change of {0}")]
+    #[error("switched, but {0}")]
     LateWrite(String),
     /// The operating system has refused something.
     #[error(transparent)]
@@ -90,9 +89,9 @@ impl ImportError {
             Self::Client { error: ClientError::Connect { .. } | ClientError::Lost(_), .. }
             | Self::Disturbed(_) => true,
             Self::During { error, .. } => error.is_passing(),
-            // Conflicts, restarts, a full server, a busy slot or table, and a lost quorum.
+            // Conflicts, restarts, a full server, a busy slot or table, a lost quorum, and a stall.
             _ => self.sqlstate().is_some_and(|code| {
-                ["40", "57P", "0800", "53300", "53400", "55006", "55P03", "58000"]
+                ["40", "57P", "0800", "53300", "53400", "55006", "55P03", "58000", "25P03"]
                     .iter()
                     .any(|prefix| code.starts_with(prefix))
             }),

@@ -41,12 +41,19 @@ pub(crate) async fn check_rights(source: &mut Session) -> Result<()> {
 }
 
 /// Makes new sessions read-only, and ends the old ones. Some drivers override that default, so it
-/// also refuses logins, unless that would lock out the import itself.
+/// also refuses the logins of other users. A connection limit of 0 would lock out any import but a
+/// superuser's. The others take CONNECT from all who have it from the owner, and keep it themselves.
 pub(crate) async fn raise(source: &mut Session, publication: &Publication) -> Result<()> {
+    let grants = "aclexplode(coalesce(datacl, acldefault('d', datdba))) \
+        LEFT JOIN pg_roles r ON r.oid = grantee WHERE privilege_type = 'CONNECT' AND grantor = datdba";
     let before = format!(
         "(SELECT jsonb_build_object('limit', datconnlimit, 'read_only', ( \
            SELECT split_part(setting, '=', 2) FROM pg_db_role_setting, unnest(setconfig) setting \
-           WHERE setdatabase = d.oid AND setrole = 0 AND setting ^@ '{READ_ONLY}=')) \
+           WHERE setdatabase = d.oid AND setrole = 0 AND setting ^@ '{READ_ONLY}='), \
+           'revoked', ARRAY(SELECT coalesce(rolname, 'public') FROM {grants} AND NOT {IS_SUPERUSER} \
+             AND NOT is_grantable AND rolname IS DISTINCT FROM session_user), \
+           'granted', ARRAY(SELECT session_user WHERE NOT {IS_SUPERUSER} \
+             EXCEPT SELECT rolname FROM {grants})) \
          FROM pg_database d WHERE oid = {OWN_OID})"
     );
     let name: String = source.value("BEGIN; SELECT quote_ident(current_database())").await?;
@@ -54,10 +61,26 @@ pub(crate) async fn raise(source: &mut Session, publication: &Publication) -> Re
     if source.holds(IS_SUPERUSER).await? {
         source.query(&format!("ALTER DATABASE {name} CONNECTION LIMIT 0")).await?;
     }
-    source.query(&format!("ALTER DATABASE {name} SET {READ_ONLY} = on; COMMIT")).await?;
+    let logins = format!(
+        "SELECT concat({}, {}) FROM (SELECT {}->'fence' AS fence) notes",
+        connect_statements("GRANT", "TO", "granted"),
+        connect_statements("REVOKE", "FROM", "revoked"),
+        publication.notes()
+    );
+    let logins: String = source.value(&logins).await?;
+    source.query(&format!("ALTER DATABASE {name} SET {READ_ONLY} = on{logins}; COMMIT")).await?;
     // The second round finds the sessions that were logging in during the commit.
     end_sessions(source, GRACE).await?;
     end_sessions(source, Duration::ZERO).await
+}
+
+/// An expression for the statements that change CONNECT for a list of roles in the note `fence`.
+fn connect_statements(verb: &str, preposition: &str, roles: &str) -> String {
+    format!(
+        "(SELECT string_agg(format('; {verb} CONNECT ON DATABASE %I {preposition} %I', \
+           current_database(), name), '') FROM jsonb_array_elements_text(fence->'{roles}') name \
+         WHERE name = 'public' OR name IN (SELECT rolname FROM pg_roles))"
+    )
 }
 
 async fn end_sessions(source: &mut Session, grace: Duration) -> Result<()> {
@@ -97,8 +120,10 @@ pub(crate) async fn undo(
     let sql = format!(
         "SELECT format('ALTER DATABASE %1$I CONNECTION LIMIT %2$s; \
            ALTER DATABASE %1$I SET {READ_ONLY} = %3$s', current_database(), (fence->>'limit')::int, \
-           coalesce(quote_literal(fence->>'read_only'), 'DEFAULT')) \
+           coalesce(quote_literal(fence->>'read_only'), 'DEFAULT')) || concat({}, {}) \
          FROM (SELECT {}->'fence' AS fence) notes WHERE fence ? 'limit'",
+        connect_statements("GRANT", "TO", "revoked"),
+        connect_statements("REVOKE", "FROM", "granted"),
         publication.notes()
     );
     Ok(source.column(&sql).await?.pop())

@@ -19,6 +19,9 @@ pub struct ImportOptions {
     /// Leave out an object, named as in the output, such as 'EXTENSION pgaudit'. Can be repeated.
     #[arg(long, value_name = "OBJECT")]
     pub(crate) skip: Vec<String>,
+    /// Accept that this role has more rights in Quorate than in PostgreSQL. Can be repeated.
+    #[arg(long, value_name = "ROLE")]
+    pub(crate) allow_stronger_role: Vec<String>,
     /// The program that dumps the schema. It must be at least as new as the source.
     #[arg(long, value_name = "FILE", default_value = "pg_dump")]
     pub(crate) pg_dump: PathBuf,
@@ -28,8 +31,11 @@ pub struct ImportOptions {
     /// After the switch, watch PostgreSQL this long for clients that still write to it.
     #[arg(long, value_name = "SECONDS", default_value_t = 5)]
     pub(crate) watch: u32,
+    /// With --switch: do not compare the tables again that were found equal this recently.
+    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+    pub(crate) reuse_comparison: u32,
     /// With --switch: keep the copy's later changes in a slot, so that PostgreSQL can follow them.
-    #[arg(long, conflicts_with_all = ["check", "follow", "compare", "abandon"])]
+    #[arg(long, conflicts_with_all = ["check", "follow", "compare", "compare_back", "abandon"])]
     pub(crate) way_back: bool,
 }
 
@@ -45,6 +51,9 @@ struct ActionFlags {
     /// Compare all rows of both sides, while PostgreSQL serves.
     #[arg(long)]
     compare: bool,
+    /// After a switch: compare all tables and rows, before you return to PostgreSQL.
+    #[arg(long)]
+    compare_back: bool,
     /// Compare, stop PostgreSQL's writers, apply their last changes, and open the copy for writes.
     #[arg(long)]
     switch: bool,
@@ -58,6 +67,7 @@ pub(crate) enum Action {
     Check,
     Follow,
     Compare,
+    CompareBack,
     Switch,
     Abandon,
 }
@@ -67,16 +77,11 @@ impl ImportOptions {
         match self.action {
             ActionFlags { follow: true, .. } => Action::Follow,
             ActionFlags { compare: true, .. } => Action::Compare,
+            ActionFlags { compare_back: true, .. } => Action::CompareBack,
             ActionFlags { switch: true, .. } => Action::Switch,
             ActionFlags { abandon: true, .. } => Action::Abandon,
             _ => Action::Check,
         }
-    }
-
-    /// Whether `--skip` names this object, or the object of this comment.
-    pub(crate) fn skips(&self, label: &str) -> bool {
-        let commented = label.strip_prefix("COMMENT ");
-        self.skip.iter().any(|skipped| skipped == label || Some(skipped.as_str()) == commented)
     }
 }
 

@@ -1,6 +1,8 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
+mod abandon;
+mod amend;
 mod check;
 mod command;
 mod compare;
@@ -8,25 +10,32 @@ mod copy;
 mod database;
 mod definitions;
 mod dump;
+mod effects;
 mod error;
 mod fence;
 mod flags;
 mod follow;
+mod gains;
+mod grants;
 mod jobs;
 mod phases;
 mod publication;
 mod quote;
+mod rewrites;
 mod roles;
 mod schema;
 mod sequences;
 mod side;
+mod skips;
 mod slot;
 mod state;
 mod switch;
 mod table;
 mod turn;
+mod waits;
 mod way_back;
 
+use std::cell::Cell;
 use std::fmt::Display;
 
 pub use crate::command::run;
@@ -34,6 +43,7 @@ pub use crate::error::ImportError;
 pub use crate::flags::ImportOptions;
 pub use crate::side::Server;
 use crate::side::Side;
+use crate::skips::Skips;
 
 type Result<T, E = ImportError> = std::result::Result<T, E>;
 
@@ -43,6 +53,9 @@ struct Import<'a> {
     /// The new database, which may not exist yet.
     target: Side,
     options: &'a ImportOptions,
+    skips: Skips,
+    /// Whether the import has just ended one of its own sessions, to free a lock in the source.
+    has_given_way: Cell<bool>,
     output: &'a dyn Fn(&str),
 }
 

@@ -1,20 +1,22 @@
 //! Leads an import from an empty database to a copy that follows its source.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::definitions::Definitions;
-use crate::dump::Stage;
+use crate::dump::{Entry, Stage};
 use crate::follow::Follower;
 use crate::publication::Publication;
-use crate::quote::literal;
+use crate::rewrites::{self, Versions};
 use crate::side::Session;
 use crate::slot::{self, Position, Snapshot};
 use crate::state::{self, Phase, State};
 use crate::table::{self, Table, Tracking};
 use crate::{
-    Import, ImportError, Result, check, compare, copy, database, dump, roles, schema, way_back,
+    Import, ImportError, Result, check, compare, copy, database, dump, effects, roles, schema,
+    way_back,
 };
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
@@ -23,13 +25,22 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) async fn begin(import: &Import<'_>) -> Result<State> {
     check::preconditions(import).await?;
     let source = &mut import.source.open().await?;
+    let (entries, definitions) = read_schema(import, source).await?;
+    let target = &mut database::create(import, source).await?;
+    State::create(import, target, &entries, &definitions).await
+}
+
+/// A dump, and the definitions that it shows.
+pub(crate) async fn read_schema(
+    import: &Import<'_>,
+    source: &mut Session,
+) -> Result<(Vec<Entry>, Definitions)> {
     let definitions = Definitions::current(source).await?;
-    let entries = dump::read(import).await?;
+    let dumped = dump::read(import).await;
     if Definitions::current(source).await? != definitions {
         return Err(ImportError::Disturbed("the schema has changed during its dump".into()));
     }
-    let target = &mut database::create(import, source).await?;
-    State::create(import, target, &entries, &definitions).await
+    Ok((dumped?, definitions))
 }
 
 /// What a command works with during its turn.
@@ -53,10 +64,16 @@ impl Work<'_> {
         }
         if state.phase <= Phase::Links {
             self.create_links(&tables).await?;
+            schema::refresh_views(self.import, &mut self.source).await?;
+            self.target.query(&Phase::Comparison.enter()).await?;
         }
         if state.phase <= Phase::Comparison {
-            self.compare(&tables).await?;
+            self.compare(&tables, tables.clone()).await?;
             self.target.query(&Phase::Following.enter()).await?;
+        }
+        let suspects = self.suspects(&tables).await?;
+        if !suspects.is_empty() {
+            self.compare(&tables, suspects).await?;
         }
         let mut follower = self.follower(&tables).await?;
         loop {
@@ -78,17 +95,24 @@ impl Work<'_> {
         import.report("Creating roles and tables.");
         roles::record_skipped(import, target).await?;
         roles::copy(import, source, target).await?;
-        database::copy_properties(import, source, target).await?;
+        let properties = database::properties(import, source, target).await?;
+        target.query(&properties).await?;
         schema::create(import, target, Stage::Tables).await?;
-        let mut tables = Vec::new();
-        for table in table::describe(source).await? {
-            // An earlier command may have skipped it.
-            if target.holds(&format!("to_regclass({}) IS NOT NULL", literal(&table.name))).await? {
-                tables.push(table);
-            }
-        }
+        effects::announce(import);
+        let (import, publication, tables) = (*import, *publication, self.created_tables().await?);
         publication.create(import, id, &tables).await?;
-        state::begin_rows(target, &tables, slot::create(import, &publication.name).await?).await
+        let start = slot::create(import, &publication.name).await?;
+        state::begin_rows(&mut self.target, &tables, start).await
+    }
+
+    /// The source's tables that the copy has. An earlier command may have skipped some.
+    pub(crate) async fn created_tables(&mut self) -> Result<Vec<Table>> {
+        let sql = "SELECT format('TABLE %s.%s', nspname, relname) FROM pg_class \
+            JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'r'";
+        let labels = BTreeSet::from_iter(self.target.column(sql).await?);
+        let mut tables = table::describe(&mut self.source).await?;
+        tables.retain(|table| labels.contains(&table.label));
+        Ok(tables)
     }
 
     async fn copy_rows(&mut self, tables: &[Table]) -> Result<()> {
@@ -101,7 +125,8 @@ impl Work<'_> {
         self.target.query(&Phase::Links.enter()).await.map(drop)
     }
 
-    async fn create_links(&mut self, tables: &[Table]) -> Result<()> {
+    /// Also collects the statistics of these tables.
+    pub(crate) async fn create_links(&mut self, tables: &[Table]) -> Result<()> {
         let Self { import, source, target, .. } = self;
         import.report("Collecting statistics.");
         for table in tables {
@@ -112,19 +137,34 @@ impl Work<'_> {
         for trigger in schema::eager_triggers(source, target).await? {
             target.query(&trigger.suspend).await?;
         }
-        schema::refresh_views(import, source).await?;
-        target.query(&Phase::Comparison.enter()).await.map(drop)
+        Ok(())
     }
 
-    /// Brings the copy to exactly a snapshot of the source, and holds it there for the comparison.
-    pub(crate) async fn compare(&mut self, tables: &[Table]) -> Result<()> {
-        self.import.report("Comparing all rows.");
-        let (mut open, mut rows) = (tables.to_vec(), 0);
+    /// The tables that may have been rewritten since their last comparison.
+    pub(crate) async fn suspects(&mut self, tables: &[Table]) -> Result<Vec<Table>> {
+        let oids = rewrites::suspects(&mut self.source, &mut self.target, self.publication).await?;
+        Ok(tables.iter().filter(|table| oids.contains(&table.oid)).cloned().collect())
+    }
+
+    /// Brings all `tables` to exactly a snapshot of the source, and holds them there while it
+    /// compares the `chosen` ones.
+    pub(crate) async fn compare(&mut self, tables: &[Table], chosen: Vec<Table>) -> Result<()> {
+        if chosen.len() == tables.len() {
+            self.import.report("Comparing all rows.");
+        } else {
+            self.import.report(format_args!(
+                "Comparing {} of {} tables.",
+                chosen.len(),
+                tables.len()
+            ));
+        }
+        let versions = Versions::current(&mut self.source, self.publication).await?;
+        let (mut open, mut rows) = (chosen.clone(), 0);
         open.retain(|table| table.tracking != Tracking::AtSwitch);
         while !open.is_empty() {
             let snapshot = Snapshot::take(self.import).await?;
             self.advance(&mut self.follower(tables).await?, snapshot.position).await?;
-            let comparison = compare::run(self.import, &snapshot.name, &open).await?;
+            let comparison = compare::run(self.import, Some(&snapshot.name), &open).await?;
             rows += comparison.rows;
             let (mut truncated, mut differences) = (Vec::new(), Vec::new());
             for table in open {
@@ -145,6 +185,7 @@ impl Work<'_> {
             }
             open = truncated;
         }
+        versions.record(&mut self.target, &chosen).await?;
         self.import.report(format_args!("All {rows} rows are equal."));
         Ok(())
     }
@@ -160,6 +201,12 @@ impl Work<'_> {
 
     pub(crate) async fn follower<'t>(&self, tables: &'t [Table]) -> Result<Follower<'t>> {
         Follower::open(self.import, &self.publication.name, tables).await
+    }
+
+    /// Applies all commits so far.
+    pub(crate) async fn drain(&mut self, follower: &mut Follower<'_>) -> Result<()> {
+        let end = slot::mark(&mut self.source).await?;
+        self.advance(follower, end).await
     }
 
     /// Applies the transactions before `end`, and no other.

@@ -8,9 +8,8 @@ use tokio::time::sleep;
 use crate::database::OWN_OID;
 use crate::quote::literal;
 use crate::side::Session;
-use crate::slot::{self, Position};
 use crate::table::{Table, Tracking};
-use crate::{Import, ImportError, Result};
+use crate::{Import, ImportError, Result, slot};
 
 pub(crate) const PREFIX: &str = "quorate_import_";
 /// The application's statements queue behind a request for an exclusive lock, so it gives up soon.
@@ -43,14 +42,14 @@ impl Publication {
     pub(crate) async fn note(&self, source: &mut Session, key: &str, value: &str) -> Result<()> {
         let sql = format!("SELECT {} || jsonb_build_object('{key}', {value})", self.notes());
         let notes = literal(&source.value::<String>(&sql).await?);
-        source.query(&format!("COMMENT ON PUBLICATION {} IS {notes}", self.name)).await.map(drop)
+        source.alter(&format!("COMMENT ON PUBLICATION {} IS {notes}", self.name)).await
     }
 
     /// Waits for a change of the comment that an interrupted command may still commit.
     pub(crate) async fn settle(&self, source: &mut Session) -> Result<()> {
         if self.owner(source).await?.is_some() {
             source
-                .query(&format!("BEGIN; COMMENT ON PUBLICATION {} IS ''; ROLLBACK", self.name))
+                .alter(&format!("BEGIN; COMMENT ON PUBLICATION {} IS ''; ROLLBACK", self.name))
                 .await?;
         }
         Ok(())
@@ -60,16 +59,6 @@ impl Publication {
     pub(crate) async fn owner(&self, source: &mut Session) -> Result<Option<String>> {
         let id: String = source.value(&format!("SELECT {}->>'import'", self.notes())).await?;
         Ok((!id.is_empty()).then_some(id))
-    }
-
-    /// A position after all commits so far. Its own commit flushes the log, so that the slot also
-    /// sends the transactions that have not waited for the disk.
-    pub(crate) async fn mark(&self, source: &mut Session) -> Result<Position> {
-        source.query("BEGIN").await?;
-        let position = source.value("SELECT pg_current_wal_insert_lsn()").await?;
-        self.note(source, "marked", "now()").await?;
-        source.query("COMMIT").await?;
-        Ok(position)
     }
 
     /// Publishes the tables. PostgreSQL refuses to update a published table without a replica
@@ -87,14 +76,14 @@ impl Publication {
                 ..18 => "",
                 _ => "WITH (publish_generated_columns = stored)",
             };
-            source.query(&format!("BEGIN; CREATE PUBLICATION {name} {options}")).await?;
+            source.alter(&format!("BEGIN; CREATE PUBLICATION {name} {options}")).await?;
             self.note(source, "import", &literal(id)).await?;
             source.query("COMMIT").await?;
         }
         for table in self.missing(source, tables).await? {
             let add = format!("ALTER PUBLICATION {name} ADD TABLE ONLY {}", table.name);
             if table.tracking == Tracking::Slot {
-                source.query(&add).await?;
+                source.alter(&add).await?;
                 continue;
             }
             let identity = format!(
@@ -138,7 +127,7 @@ impl Publication {
         if tables.is_empty() {
             return Ok(());
         }
-        source.query(&format!("ALTER PUBLICATION {} DROP TABLE {tables}", self.name)).await?;
+        source.alter(&format!("ALTER PUBLICATION {} DROP TABLE {tables}", self.name)).await?;
         Err(ImportError::SchemaChanged(format!("the replica identity of {tables} is gone")))
     }
 
@@ -150,7 +139,7 @@ impl Publication {
             return Ok(());
         }
         // A publication of inserts needs no identity. A publication of the user may by now.
-        source.query(&format!("ALTER PUBLICATION {name} SET (publish = 'insert')")).await?;
+        source.alter(&format!("ALTER PUBLICATION {name} SET (publish = 'insert')")).await?;
         let sql = format!(
             "SELECT c.oid::regclass, coalesce((SELECT format('USING INDEX %I', i.relname) \
                  FROM pg_class i WHERE i.relnamespace = n.oid AND i.relname = value->>1), \
@@ -165,7 +154,7 @@ impl Publication {
             let sql = format!("ALTER TABLE ONLY {table} REPLICA IDENTITY {identity}");
             alter_gently(import, source, &table, &sql).await?;
         }
-        source.query(&format!("DROP PUBLICATION {name}")).await.map(drop)
+        source.alter(&format!("DROP PUBLICATION {name}")).await
     }
 }
 
@@ -182,12 +171,12 @@ async fn alter_gently(
          SET LOCAL lock_timeout = {LOCK_WAIT_MS}; {sql}"
     );
     loop {
-        match source.query(&sql).await {
+        match source.alter(&sql).await {
             Err(error) if error.sqlstate() == Some("55P03") => {
                 import.report(format_args!("Waiting for a transaction that uses {table}."));
                 sleep(LOCK_PAUSE).await;
             }
-            result => return result.map(drop),
+            result => return result,
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Copies roles, with their memberships and settings.
 
-use crate::quote::{identifier, list, literal};
+use crate::quote::{identifier, literal};
 use crate::side::Session;
-use crate::{Import, Result, database};
+use crate::{Import, ImportError, Result, database, gains, state};
 
 pub(crate) struct Role {
     /// Not quoted.
@@ -74,9 +74,30 @@ pub(crate) async fn read(source: &mut Session) -> Result<Vec<Role>> {
 
 /// Keeps a switch without `--skip` from creating the roles that the user has left out.
 pub(crate) async fn record_skipped(import: &Import<'_>, target: &mut Session) -> Result<()> {
-    let labels = list(import.options.skip.iter().map(|label| literal(label)));
-    let sql = format!("UPDATE quorate_import.state SET skipped = ARRAY[{labels}]::text[]");
-    target.query(&sql).await.map(drop)
+    for label in import.options.skip.iter().filter(|label| label.starts_with("ROLE ")) {
+        state::record_skipped(target, label).await?;
+    }
+    Ok(())
+}
+
+/// Fails if the copy would widen anyone's rights. Returns the roles that must get no members.
+async fn check_gains(
+    import: &Import<'_>,
+    own: &[String],
+    source: &mut Session,
+    target: &mut Session,
+) -> Result<Vec<String>> {
+    let mut closed = Vec::new();
+    for gain in gains::find(import, source, target, own).await? {
+        if gain.stops(import) {
+            return Err(ImportError::Refused(format!("in Quorate, {gain}\n{}", gains::ADVICE)));
+        }
+        import.report(format_args!("Warning: in Quorate, {gain}"));
+        if !gain.is_allowed(import) {
+            closed.push(gain.role);
+        }
+    }
+    Ok(closed)
 }
 
 /// Creates the missing roles, and updates the roles that it has created before. The others may
@@ -87,12 +108,12 @@ pub(crate) async fn copy(
     target: &mut Session,
 ) -> Result<()> {
     let mut roles = read(source).await?;
-    let mut skipped = target.column("SELECT unnest(skipped) FROM quorate_import.state").await?;
-    skipped.extend_from_slice(&import.options.skip);
-    roles.retain(|role| !skipped.contains(&format!("ROLE {}", role.name)));
+    import.skips.extend(state::skipped(target).await?);
+    roles.retain(|role| !import.skips.has(&format!("ROLE {}", role.name)));
     remove_old_passwords(import, &roles, target).await?;
     let existing = target.column("SELECT rolname FROM pg_roles").await?;
     let mut own = target.column("SELECT name FROM quorate_import.roles").await?;
+    let closed = check_gains(import, &own, source, target).await?;
     for name in own.iter().filter(|name| roles.iter().all(|role| role.name != **name)) {
         let sql = format!("ALTER ROLE {} NOLOGIN", identifier(name));
         try_to(import, target, &format!("lock the dropped role {name}"), &sql).await?;
@@ -117,7 +138,7 @@ pub(crate) async fn copy(
         let sql = format!("{sql}; {}", role.record());
         target.query(&sql).await.map_err(|error| error.during(format!("copy ROLE {name}")))?;
     }
-    copy_memberships(import, &own, source, target).await?;
+    copy_memberships(import, &own, &closed, source, target).await?;
     for setting in database::settings(source, import.target.database()).await? {
         let subject = if setting.role.is_empty() { "the database" } else { &setting.role };
         try_to(import, target, &format!("set {} for {subject}", setting.name), &setting.sql)
@@ -147,6 +168,7 @@ async fn remove_old_passwords(
 async fn copy_memberships(
     import: &Import<'_>,
     own: &[String],
+    closed: &[String],
     source: &mut Session,
     target: &mut Session,
 ) -> Result<()> {
@@ -156,7 +178,8 @@ async fn copy_memberships(
           || ', SET ' || bool_or(coalesce((to_jsonb(m)->>'set_option')::bool, true)) \
         FROM pg_auth_members m JOIN pg_roles g ON g.oid = roleid JOIN pg_roles u ON u.oid = member \
         GROUP BY 1, 2";
-    let (wanted, present) = (source.rows(MEMBERSHIPS).await?, target.rows(MEMBERSHIPS).await?);
+    let (mut wanted, present) = (source.rows(MEMBERSHIPS).await?, target.rows(MEMBERSHIPS).await?);
+    wanted.retain(|[group, _, _]| !closed.contains(group));
     for [group, member, _] in present.iter().filter(|row| !wanted.contains(row)) {
         if own.contains(group) || own.contains(member) {
             let sql = format!("REVOKE {} FROM {}", identifier(group), identifier(member));

@@ -1,6 +1,6 @@
 //! Creates the dumped objects in the copy.
 
-use crate::dump::Stage;
+use crate::dump::{Stage, is_index};
 use crate::quote::{identifier, literal};
 use crate::side::Session;
 use crate::{Import, ImportError, Result, jobs, state};
@@ -11,11 +11,11 @@ pub(crate) async fn create(import: &Import<'_>, target: &mut Session, stage: Sta
         "SELECT number, label, sql FROM quorate_import.steps WHERE stage = '{stage:?}' ORDER BY 1"
     );
     let steps = target.rows::<3>(&sql).await?;
+    if !steps.is_empty() {
+        import.skips.add_parts(import).await?;
+    }
     // Indexes do not depend on each other.
-    let is_index = |[_, label, _]: &[String; 3]| {
-        label.starts_with("INDEX ") && !label.starts_with("INDEX ATTACH ")
-    };
-    for group in steps.chunk_by(|one, next| is_index(one) && is_index(next)) {
+    for group in steps.chunk_by(|[_, one, _], [_, next, _]| is_index(one) && is_index(next)) {
         if let [step] = group {
             run(import, target, stage, step).await?;
         } else {
@@ -36,8 +36,9 @@ async fn run(
 ) -> Result<()> {
     state::claim(target, &format!("DELETE FROM quorate_import.steps WHERE number = {number}"))
         .await?;
-    if import.options.skips(label) {
+    if import.skips.has(label) {
         import.report(format_args!("  skipping {label}"));
+        state::record_skipped(target, label).await?;
     } else {
         if stage != Stage::Tables {
             import.report(format_args!("  {label}"));
@@ -98,7 +99,7 @@ pub(crate) async fn refresh_views(import: &Import<'_>, source: &mut Session) -> 
     for view in source.column(VIEWS).await? {
         let label = format!("MATERIALIZED VIEW DATA {view}");
         let exists = target.holds(&format!("to_regclass({}) IS NOT NULL", literal(&view))).await?;
-        if exists && !import.options.skips(&label) {
+        if exists && !import.skips.has(&label) {
             import.report(format_args!("  {label}"));
             let refreshed = target.query(&format!("REFRESH MATERIALIZED VIEW {view}")).await;
             refreshed.map_err(|error| error.during(format!("create {label}")))?;

@@ -28,7 +28,13 @@ const SOURCE_SETTINGS: &str = "SET synchronous_commit = local; SET jit = off; \
     SET quote_all_identifiers = off; SET tcp_keepalives_idle = 15; \
     SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3; \
     SELECT set_config(name, '0', false) FROM pg_settings \
-    WHERE name IN ('transaction_timeout', 'idle_session_timeout', 'wal_sender_timeout')";
+    WHERE name IN ('transaction_timeout', 'idle_session_timeout')";
+/// A session that can lock tables ends if the import stands still, also in the middle of a COPY.
+const READER_LIMITS: &str =
+    "SET idle_in_transaction_session_timeout = '2min'; SET tcp_user_timeout = '2min'";
+/// A shutdown of PostgreSQL waits for the reader of a slot until this timeout.
+const SENDER_LIMITS: &str = "SELECT set_config(name, '1min', false) FROM pg_settings \
+    WHERE name = 'wal_sender_timeout' AND setting = '0'";
 const TARGET_SETTINGS: &str = "SET transaction_timeout = 0; SET idle_session_timeout = 0; \
     SET quorate.max_staleness = 0; SET check_function_bodies = off";
 
@@ -89,16 +95,23 @@ impl Side {
         let Self { server, address } = self.with("application_name", APPLICATION);
         let connection = Connection::open(&address).await.map_err(|error| server.failed(error))?;
         let mut session = Session { server, connection };
-        let own = if server == Server::Source { SOURCE_SETTINGS } else { TARGET_SETTINGS };
+        let own = match server {
+            Server::Target => TARGET_SETTINGS.into(),
+            Server::Source if address.parameters.contains_key("replication") => {
+                format!("{SOURCE_SETTINGS}; {SENDER_LIMITS}")
+            }
+            Server::Source => format!("{SOURCE_SETTINGS}; {READER_LIMITS}"),
+        };
         session.query(&format!("{SETTINGS}; {own}")).await?;
         Ok(session)
     }
 
     /// Opens a session whose writes fire no ordinary trigger and no foreign key. It has the
-    /// database's search path, which the routines in checks and indexes may rely on.
+    /// database's search path, which the routines in indexes may rely on.
     pub(crate) async fn open_writer(&self) -> Result<Session> {
         let mut session = self.open().await?;
         session.query("SET session_replication_role = replica; RESET search_path").await?;
+        session.skip_checks().await?;
         Ok(session)
     }
 }
@@ -112,6 +125,32 @@ impl Session {
     /// Runs statements, and returns the result of the last.
     pub(crate) async fn query(&mut self, sql: &str) -> Result<Answer> {
         self.connection.query(sql).await.map_err(|error| self.server.failed(error))
+    }
+
+    /// Lets COPY accept the rows that PostgreSQL has accepted. A check can depend on the time, on
+    /// settings or on other tables, so it may fail now. Older nodes lack the setting.
+    pub(crate) async fn skip_checks(&mut self) -> Result<()> {
+        let sql = "SELECT set_config(name, 'on', false) FROM pg_settings \
+            WHERE name = 'quorate.copy_skips_checks'";
+        self.query(sql).await.map(drop)
+    }
+
+    /// Runs DDL in the source. Its event triggers may rely on the database's search path.
+    pub(crate) async fn alter(&mut self, sql: &str) -> Result<()> {
+        let sql = format!("RESET search_path; {sql}; SET search_path = pg_catalog");
+        self.query(&sql).await.map(drop)
+    }
+
+    /// Like [`Self::change`], but after a refusal the transaction continues, and the result is `None`.
+    pub(crate) async fn try_change(&mut self, sql: &str) -> Result<Option<u64>> {
+        match self.change(&format!("SAVEPOINT trial; {sql}; RELEASE trial")).await {
+            Err(error) if error.sqlstate().is_some() && !error.is_passing() => {
+                // Reads the end of the failed request.
+                self.next_data().await?;
+                self.query("ROLLBACK TO trial; RELEASE trial").await.map(|_| None)
+            }
+            changed => changed.map(Some),
+        }
     }
 
     /// Returns rows of `N` columns, with the empty string for NULL.
@@ -211,6 +250,11 @@ impl Session {
     /// Queues a message until the next read.
     pub(crate) fn send(&mut self, message: &Frontend) -> Result<()> {
         self.connection.send(message).map_err(|error| self.server.failed(error))
+    }
+
+    /// Sends the queued messages.
+    pub(crate) async fn flush(&mut self) -> Result<()> {
+        self.connection.flush().await.map_err(|error| self.server.failed(error))
     }
 
     /// The next message. After an error, the session is unusable.

@@ -48,6 +48,23 @@ pub(crate) async fn identify(import: &Import<'_>) -> Result<String> {
     Ok(format!("{system}/{}", sender.value::<u32>(&format!("SELECT {OWN_OID}")).await?))
 }
 
+/// A position after all commits so far. Its own commit flushes the log, so that the slot also sends
+/// the transactions that have not waited for the disk. Only a transaction with a record in the log
+/// does that. This record is rolled back, so neither triggers nor other slots see it.
+pub(crate) async fn mark(source: &mut Session) -> Result<Position> {
+    let position = source.value("SELECT pg_current_wal_insert_lsn()").await?;
+    let flush = "BEGIN; SAVEPOINT mark; SELECT pg_logical_emit_message(true, 'quorate', ''); \
+        ROLLBACK TO mark; COMMIT";
+    source.query(flush).await.map(|_| position)
+}
+
+/// A query for the setting, if it would count the reader of the slot as a synchronous standby.
+/// Commits would then wait for the import, or rely on it instead of a real standby.
+pub(crate) const SYNCHRONOUS: &str = "SELECT 'synchronous_standby_names = ' || names \
+    FROM current_setting('synchronous_standby_names') names WHERE names ~* '[*]|quorate sql import'";
+pub(crate) const NAME_STANDBYS: &str =
+    "List the real standbys by name in synchronous_standby_names.";
+
 /// Replaces any slot that an interrupted attempt has left. Returns where the new one starts.
 pub(crate) async fn create(import: &Import<'_>, name: &str) -> Result<Position> {
     remove(import, name).await?;

@@ -4,18 +4,25 @@ use std::collections::BTreeMap;
 
 use crate::database::{self, READ_ONLY};
 use crate::definitions::Definitions;
-use crate::dump::Entry;
+use crate::dump::{Entry, Stage};
+use crate::flags::Action;
 use crate::quote::{identifier, list, literal};
 use crate::side::Session;
 use crate::slot::{self, Position};
 use crate::table::{self, Table};
-use crate::{Import, ImportError, Result};
+use crate::{Import, ImportError, Result, Server};
 
 /// Of the tables below, and of the query for definitions.
-const VERSION: &str = "1";
+const VERSION: &str = "2";
+/// An import of this format can only be abandoned.
+const RELEASED_VERSION: &str = "1";
 const TABLES: &str = "CREATE SCHEMA quorate_import; \
     CREATE TABLE quorate_import.state (version int PRIMARY KEY, id uuid, source text, phase text, \
-      applied text, skipped text[], has_readers bool DEFAULT true); \
+      applied text, skipped text[], has_readers bool DEFAULT true, \
+      is_amending bool DEFAULT false, late_write text); \
+    CREATE TABLE quorate_import.dump (number int PRIMARY KEY, stage text, label text, sql text); \
+    CREATE TABLE quorate_import.comparisons (id bigint PRIMARY KEY, file text, columns text, \
+      membership text, ended_at timestamptz DEFAULT now()); \
     CREATE TABLE quorate_import.steps (number int PRIMARY KEY, stage text, label text, sql text); \
     CREATE TABLE quorate_import.tables (id bigint PRIMARY KEY, copied_at text); \
     CREATE TABLE quorate_import.definitions (name text, hash text); \
@@ -69,9 +76,13 @@ impl State {
         let sql = format!("SELECT version, id, source, phase FROM quorate_import.state {lock}");
         let [version, id, source, name] = target.row(&sql).await?;
         let phase = Phase::ALL.into_iter().find(|phase| format!("{phase:?}") == name);
-        let Some(phase) = phase.filter(|_| version == VERSION) else {
+        let can_abandon = version == RELEASED_VERSION && phase != Some(Phase::Switched);
+        let is_known =
+            version == VERSION || can_abandon && import.options.action() == Action::Abandon;
+        let Some(phase) = phase.filter(|_| is_known) else {
+            let choice = if can_abandon { ", or run --abandon and start again" } else { "" };
             return Err(ImportError::Refused(format!(
-                "this import has format {version}: continue with the program that has begun it"
+                "this import has format {version}: continue with the program that has begun it{choice}"
             )));
         };
         if source != slot::identify(import).await? {
@@ -98,27 +109,79 @@ impl State {
             literal(&source)
         );
         let id = target.value(&sql).await?;
-        let steps = entries.iter().enumerate().map(|(number, Entry { label, sql, stage })| {
-            format!("({number}, '{stage:?}', {}, {})", literal(label), literal(sql))
-        });
-        insert(target, "steps", steps).await?;
-        let hashes = definitions.0.iter();
-        let hashes = hashes.map(|(name, hash)| format!("({}, {})", literal(name), literal(hash)));
-        insert(target, "definitions", hashes).await?;
+        store_schema(target, entries, entries, definitions).await?;
         target.query("COMMIT").await?;
         Ok(Self { id, phase: Phase::Schema })
     }
 }
 
-async fn insert(
+/// Replaces the stored schema, together with the steps that lead to it.
+pub(crate) async fn begin_amendment(
+    target: &mut Session,
+    steps: &[Entry],
+    dump: &[Entry],
+    definitions: &Definitions,
+) -> Result<()> {
+    let sql = "UPDATE quorate_import.state SET is_amending = true \
+        WHERE NOT is_amending AND phase <> 'Switched'";
+    claim(target, sql).await?;
+    target.query("DELETE FROM quorate_import.dump; DELETE FROM quorate_import.definitions").await?;
+    store_schema(target, steps, dump, definitions).await?;
+    target.query("COMMIT").await.map(drop)
+}
+
+async fn store_schema(
+    target: &mut Session,
+    steps: &[Entry],
+    dump: &[Entry],
+    definitions: &Definitions,
+) -> Result<()> {
+    for (table, entries) in [("steps", steps), ("dump", dump)] {
+        let rows = entries.iter().enumerate().map(|(number, Entry { label, sql, stage })| {
+            format!("({number}, '{stage:?}', {}, {})", literal(label), literal(sql))
+        });
+        insert(target, table, rows, "").await?;
+    }
+    let hashes = definitions.0.iter();
+    let hashes = hashes.map(|(name, hash)| format!("({}, {})", literal(name), literal(hash)));
+    insert(target, "definitions", hashes, "").await
+}
+
+/// The source's objects as the copy has them.
+pub(crate) async fn dump(target: &mut Session) -> Result<Vec<Entry>> {
+    let sql = "SELECT stage, label, sql FROM quorate_import.dump ORDER BY number";
+    let entries = target.rows(sql).await?.into_iter().map(|[name, label, sql]| {
+        let stage = Stage::ALL.into_iter().find(|stage| format!("{stage:?}") == name);
+        Ok(Entry { label, sql, stage: stage.ok_or(ImportError::Unreadable(Server::Target))? })
+    });
+    entries.collect()
+}
+
+/// `clause` ends each statement.
+pub(crate) async fn insert(
     target: &mut Session,
     table: &str,
     rows: impl Iterator<Item = String>,
+    clause: &str,
 ) -> Result<()> {
     for rows in Vec::from_iter(rows).chunks(ROWS_PER_INSERT) {
-        target.query(&format!("INSERT INTO quorate_import.{table} VALUES {}", list(rows))).await?;
+        let sql = format!("INSERT INTO quorate_import.{table} VALUES {} {clause}", list(rows));
+        target.query(&sql).await?;
     }
     Ok(())
+}
+
+/// Lets later commands leave out this object too.
+pub(crate) async fn record_skipped(target: &mut Session, label: &str) -> Result<()> {
+    let sql = format!(
+        "UPDATE quorate_import.state SET skipped = array_append(skipped, {}::text)",
+        literal(label)
+    );
+    target.query(&sql).await.map(drop)
+}
+
+pub(crate) async fn skipped(target: &mut Session) -> Result<Vec<String>> {
+    target.column("SELECT unnest(skipped) FROM quorate_import.state").await
 }
 
 /// Records the tables to import, and the start of the slot.
@@ -128,8 +191,13 @@ pub(crate) async fn begin_rows(
     start: Position,
 ) -> Result<()> {
     target.query(&format!("BEGIN; {}, applied = '{start}'", Phase::Rows.enter())).await?;
-    insert(target, "tables", tables.iter().map(|table| format!("({})", table.oid))).await?;
+    record_tables(target, tables).await?;
     target.query("COMMIT").await.map(drop)
+}
+
+/// They must be published already.
+pub(crate) async fn record_tables(target: &mut Session, tables: &[Table]) -> Result<()> {
+    insert(target, "tables", tables.iter().map(|table| format!("({})", table.oid)), "").await
 }
 
 /// Describes the recorded tables.

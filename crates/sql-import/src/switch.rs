@@ -1,21 +1,22 @@
 //! Makes the copy the database that accepts writes. One commit in the copy decides it.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::database::READ_ONLY;
-use crate::definitions::Definitions;
+use crate::definitions::{Definitions, Drift};
 use crate::follow::Follower;
 use crate::phases::Work;
 use crate::publication::Publication;
-use crate::quote::identifier;
+use crate::quote::{identifier, literal};
 use crate::sequences::Sequences;
 use crate::side::APPLICATION;
 use crate::state::{self, Phase};
 use crate::table::Table;
 use crate::turn::Turn;
-use crate::{Import, ImportError, Result, copy, fence, roles, schema, way_back};
+use crate::{Import, ImportError, Result, copy, fence, rewrites, roles, schema, slot, way_back};
 
 /// The writers stop only after a round of catching up that was this short.
 const ROUND_TIME_MAX: Duration = Duration::from_secs(1);
@@ -35,39 +36,53 @@ pub(crate) enum Handover {
 }
 
 impl Work<'_> {
+    /// `has_run` is the age of the command. An earlier attempt of it has compared often enough.
+    pub(crate) async fn compare_for_switch(&mut self, has_run: Duration) -> Result<()> {
+        fence::check_rights(&mut self.source).await?;
+        let tables = self.tables().await?;
+        let age = has_run + Duration::from_secs(self.import.options.reuse_comparison.into());
+        let mut equal = rewrites::compared_within(&mut self.target, age).await?;
+        for suspect in self.suspects(&tables).await? {
+            equal.remove(&suspect.oid);
+        }
+        let chosen = tables.iter().filter(|table| !equal.contains(&table.oid));
+        self.compare(&tables, chosen.cloned().collect()).await
+    }
+
     pub(crate) async fn switch(
         &mut self,
         definitions: &Definitions,
-        turn: &mut Turn,
-        handover: &mut Handover,
+        turn: &Turn,
+        handover: &Cell<Handover>,
     ) -> Result<()> {
         // All that takes long comes before the pause.
         let (import, tables) = (self.import, self.tables().await?);
-        fence::check_rights(&mut self.source).await?;
-        self.compare(&tables).await?;
         roles::copy(import, &mut self.source, &mut self.target).await?;
         let (follower, mut sequences) = (&mut self.follower(&tables).await?, Sequences::default());
         self.drain(follower).await?;
         self.copy_the_rest(follower, &tables, &mut sequences).await?;
         schema::refresh_views(import, &mut self.source).await?;
-        way_back::publish(import, &mut self.target, &tables).await?;
+        way_back::publish(import, &mut self.source, &mut self.target, &tables).await?;
         self.catch_up(follower).await?;
+        let drift = definitions.check(&mut self.source).await?;
+        self.check_calm(drift, &tables).await?;
 
         import.report("Stopping the writers of PostgreSQL.");
         let stopped = Instant::now();
-        *handover = Handover::Fenced;
+        handover.set(Handover::Fenced);
         let pause = async {
             fence::raise(&mut self.source, self.publication).await?;
             self.drain(follower).await?;
             self.copy_the_rest(follower, &tables, &mut sequences).await?;
-            definitions.check(&mut self.source).await?;
             way_back::create_slot(import, &mut self.target).await?;
             self.open_copy(follower).await?;
             // Another command would lift the fence. From here on, it would wait for the commit.
             if !turn.is_held().await {
                 return Err(ImportError::Disturbed("the switch has lost its lock".into()));
             }
-            self.check_silence(follower).await
+            self.check_silence(follower).await?;
+            let drift = definitions.check_fenced(&mut self.source).await?;
+            self.check_calm(drift, &tables).await
         };
         let limit = import.options.max_pause;
         timeout(Duration::from_secs(limit.into()), pause).await.map_err(|_| {
@@ -75,9 +90,9 @@ impl Work<'_> {
                 "not switched: the pause has exceeded --max-pause {limit}"
             ))
         })??;
-        *handover = Handover::InDoubt;
+        handover.set(Handover::InDoubt);
         self.target.query("COMMIT").await?;
-        *handover = Handover::Done;
+        handover.set(Handover::Done);
         self.end_readers().await?;
         let seconds = stopped.elapsed().as_secs_f64();
         import.report(format_args!(
@@ -86,10 +101,17 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Applies all commits so far.
-    async fn drain(&mut self, follower: &mut Follower<'_>) -> Result<()> {
-        let end = self.publication.mark(&mut self.source).await?;
-        self.advance(follower, end).await
+    /// After a migration, the next attempt amends the schema, and compares the affected tables.
+    async fn check_calm(&mut self, drift: Drift, tables: &[Table]) -> Result<()> {
+        let migration = self.migration(drift, tables).await?;
+        migration.map_or(Ok(()), |change| Err(ImportError::Disturbed(change)))
+    }
+
+    async fn migration(&mut self, drift: Drift, tables: &[Table]) -> Result<Option<String>> {
+        Ok(match self.suspects(tables).await?.first() {
+            Some(table) => Some(format!("PostgreSQL may have rewritten {}", table.name)),
+            None => (drift != Drift::None).then(|| "the schema has changed in PostgreSQL".into()),
+        })
     }
 
     async fn catch_up(&mut self, follower: &mut Follower<'_>) -> Result<()> {
@@ -135,7 +157,7 @@ impl Work<'_> {
     async fn check_silence(&mut self, follower: &mut Follower<'_>) -> Result<()> {
         let mut writer = fence::open_writer(&mut self.source).await?;
         if writer.is_none() {
-            let end = self.publication.mark(&mut self.source).await?;
+            let end = slot::mark(&mut self.source).await?;
             writer = follower.first_change(end).await?.map(|table| format!("a client of {table}"));
         }
         writer.map_or(Ok(()), |writer| {
@@ -157,28 +179,58 @@ impl Work<'_> {
         self.target.query(&sql).await.map(drop)
     }
 
-    /// Looks for writes that the copy has missed, and removes the import's objects.
-    pub(crate) async fn finish(&mut self) -> Result<()> {
-        let (import, publication) = (self.import, self.publication);
-        report_fence(import, publication).await?;
-        sleep(Duration::from_secs(import.options.watch.into())).await;
-        let tables = state::tables(&mut self.source, &mut self.target).await?;
-        let late = match self.follower(&tables).await {
-            Ok(mut follower) => {
-                follower.first_change(publication.mark(&mut self.source).await?).await?
-            }
-            // An interrupted command has already looked.
-            Err(ImportError::SlotLost(_)) => None,
-            Err(error) => return Err(error),
-        };
-        if let Some(table) = &late {
-            import.report(format_args!("Warning: {table} has changed in PostgreSQL."));
+    /// Describes a write that the copy has missed. The result is stored, since the clean-up
+    /// removes the evidence.
+    pub(crate) async fn watch_late_writes(&mut self) -> Result<Option<String>> {
+        report_fence(self.import, self.publication).await?;
+        if self.target.holds("late_write IS NULL FROM quorate_import.state").await? {
+            sleep(Duration::from_secs(self.import.options.watch.into())).await;
+            let late = match self.find_late_write().await {
+                Err(ImportError::SchemaChanged(change)) => {
+                    Some(format!("the schema has changed in PostgreSQL: {change}"))
+                }
+                Err(ImportError::SlotLost(loss)) => {
+                    Some(format!("the slot {loss}, so later writes to PostgreSQL are unknown"))
+                }
+                found => found?,
+            };
+            let late = literal(&late.unwrap_or_default());
+            self.target
+                .query(&format!("UPDATE quorate_import.state SET late_write = {late}"))
+                .await?;
         }
-        publication.remove(import).await?;
-        state::remove(import).await?;
-        import.report("The import's slot and publication are removed from PostgreSQL.");
-        way_back::report(import, &mut self.target).await?;
-        late.map_or(Ok(()), |table| Err(ImportError::LateWrite(table)))
+        let late: String = self.target.value("SELECT late_write FROM quorate_import.state").await?;
+        if late.is_empty() {
+            return Ok(None);
+        }
+        self.import.report(format_args!("Warning: {late}."));
+        Ok(Some(late))
+    }
+
+    /// Open transactions come first: one that ends meanwhile is then in the slot or the catalog.
+    async fn find_late_write(&mut self) -> Result<Option<String>> {
+        let writer = fence::open_writer(&mut self.source).await?;
+        let tables = state::tables(&mut self.source, &mut self.target).await?;
+        let end = slot::mark(&mut self.source).await?;
+        if let Some(table) = self.follower(&tables).await?.first_change(end).await? {
+            return Ok(Some(format!(
+                "a client still writes to PostgreSQL. Quorate lacks its change of {table}"
+            )));
+        }
+        if let Some(writer) = writer {
+            return Ok(Some(format!("{writer} still writes to PostgreSQL, and can commit there")));
+        }
+        let definitions = Definitions::stored(&mut self.target).await?;
+        let drift = definitions.check_fenced(&mut self.source).await?;
+        self.migration(drift, &tables).await
+    }
+
+    /// Removes the import's objects.
+    pub(crate) async fn finish(&mut self) -> Result<()> {
+        self.publication.remove(self.import).await?;
+        self.import.report("The import's slot and publication are removed from PostgreSQL.");
+        way_back::report(self.import, &mut self.source, &mut self.target).await?;
+        state::remove(self.import).await
     }
 }
 

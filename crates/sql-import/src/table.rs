@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use crate::Result;
+use crate::compare::reprint;
 use crate::quote::{identifier, list};
 use crate::side::Session;
 
@@ -29,6 +30,7 @@ pub(crate) struct Table {
     /// The places in `columns` that identify a row. Empty without a usable key.
     pub(crate) key: Vec<usize>,
     pub(crate) tracking: Tracking,
+    /// Including those of exclusion constraints.
     pub(crate) unique_indexes: u32,
     /// An estimate of its size on disk, without indexes.
     pub(crate) bytes: u64,
@@ -42,6 +44,12 @@ pub(crate) struct Column {
     pub(crate) type_name: String,
     /// GENERATED ALWAYS AS IDENTITY, which UPDATE cannot set.
     pub(crate) is_always_identity: bool,
+    /// A cast to its type runs checks.
+    pub(crate) is_domain: bool,
+    /// Whether `unnest` returns its values from an array of them, unlike arrays and composites.
+    pub(crate) is_scalar: bool,
+    /// Whether the stream and the copy can print the same value differently.
+    pub(crate) is_unstable: bool,
 }
 
 /// How a table's changes reach the copy.
@@ -85,7 +93,7 @@ pub(crate) async fn describe(source: &mut Session) -> Result<Vec<Table>> {
              WHEN EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated = 'v') \
                THEN 'switch' \
              WHEN relreplident = 'f' THEN 'slot' ELSE 'full' END, \
-           (SELECT count(*) FROM pg_index u WHERE u.indrelid = c.oid AND u.indisunique), \
+           (SELECT count(*) FROM pg_index u WHERE u.indrelid = c.oid AND (u.indisunique OR u.indisexclusion)), \
            (SELECT sum(greatest(s.relpages, 0)) * current_setting('block_size')::int \
              FROM pg_class s WHERE s.oid IN (c.oid, c.reltoastrelid)) \
          FROM {from}"
@@ -109,13 +117,27 @@ pub(crate) async fn describe(source: &mut Session) -> Result<Vec<Table>> {
         };
         tables.insert(oid, table);
     }
-    let of_columns = format!(
+    add_columns(source, &from, &mut tables).await?;
+    let mut tables = Vec::from_iter(tables.into_values());
+    tables.sort_by_key(|table| Reverse(table.bytes));
+    Ok(tables)
+}
+
+async fn add_columns(
+    source: &mut Session,
+    from: &str,
+    tables: &mut BTreeMap<String, Table>,
+) -> Result<()> {
+    let sql = format!(
         "SELECT c.oid, attname, format_type(atttypid, atttypmod), attgenerated, attidentity, \
-           attnum = ANY (k.indkey[0:k.indnkeyatts - 1]) \
+           attnum = ANY (k.indkey[0:k.indnkeyatts - 1]), typtype, \
+           typcategory NOT IN ('A', 'C') AND typdelim = ',' \
          FROM {from} JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped \
-         ORDER BY attnum"
+         JOIN pg_type t ON t.oid = atttypid ORDER BY attnum"
     );
-    for [oid, name, type_name, generated, identity, is_key] in source.rows(&of_columns).await? {
+    let unstable = reprint::unstable_columns(source).await?;
+    for row in source.rows(&sql).await? {
+        let [oid, name, type_name, generated, identity, is_key, kind, is_scalar] = row;
         let Some(table) = tables.get_mut(&oid) else { continue };
         let name = identifier(&name);
         if !generated.is_empty() {
@@ -125,9 +147,14 @@ pub(crate) async fn describe(source: &mut Session) -> Result<Vec<Table>> {
         if is_key == "t" {
             table.key.push(table.columns.len());
         }
-        table.columns.push(Column { name, type_name, is_always_identity: identity == "a" });
+        table.columns.push(Column {
+            is_always_identity: identity == "a",
+            is_domain: kind == "d",
+            is_scalar: is_scalar == "t",
+            is_unstable: unstable.get(&table.oid).into_iter().flatten().any(|own| own.name == name),
+            name,
+            type_name,
+        });
     }
-    let mut tables = Vec::from_iter(tables.into_values());
-    tables.sort_by_key(|table| Reverse(table.bytes));
-    Ok(tables)
+    Ok(())
 }

@@ -1,18 +1,60 @@
 //! `--way-back`: a publication and a slot in the copy, with exactly the changes after the switch.
 
+use std::collections::BTreeSet;
+
 use crate::quote::{list, literal};
 use crate::side::Session;
-use crate::table::{Table, Tracking};
-use crate::{Import, Result};
+use crate::table::{self, NOT_OF_EXTENSION, Table, Tracking, USER_SCHEMA};
+use crate::{Import, ImportError, Result, compare};
 
 const PUBLICATION: &str = "quorate_way_back";
 /// An expression for the slot's name, which must be unique in the cluster.
 const SLOT: &str =
     "(SELECT 'quorate_way_back_' || oid FROM pg_database WHERE datname = current_database())";
 
+/// Since version 16, a subscription writes as each table's owner, unless an option says otherwise.
+const FORCED_POLICIES: &str = "SELECT oid::regclass FROM pg_class \
+    WHERE relrowsecurity AND relforcerowsecurity AND relkind = 'r' \
+      AND current_setting('server_version_num')::int >= 160000 ORDER BY 1";
+
+/// Why PostgreSQL could not apply a table's changes. One such change would stop those of all tables.
+pub(crate) async fn obstacle(source: &mut Session, table: &Table) -> Result<Option<&'static str>> {
+    if table.tracking == Tracking::AtSwitch {
+        return Ok(Some("it cannot be published"));
+    }
+    if !table.key.is_empty() {
+        return Ok(None);
+    }
+    // An identity must be published whole, but a subscriber refuses its generated columns.
+    if !table.generated.is_empty() {
+        return Ok(Some("it has generated columns, but no key"));
+    }
+    let columns = list(table.columns.iter().map(|column| &column.name));
+    let probe = format!("EXPLAIN SELECT DISTINCT 1, {columns} FROM ONLY {}", table.name);
+    match source.query(&probe).await {
+        Err(error) if error.sqlstate() == Some("42883") => {
+            Ok(Some("it has no key, and a column whose type has no equality"))
+        }
+        // The check of the rights reports the other refusals.
+        Err(error) if error.is_passing() => Err(error),
+        _ => Ok(None),
+    }
+}
+
+/// Lists what the user must attend to before PostgreSQL follows.
+pub(crate) async fn cautions(source: &mut Session) -> Result<Vec<String>> {
+    let forced = source.column(FORCED_POLICIES).await?.into_iter().map(|table| {
+        format!("{table} forces row security, so the subscription needs run_as_owner = true")
+    });
+    let triggers = "SELECT format('%s has the trigger %I, which would fire again: disable it in \
+        PostgreSQL', tgrelid::regclass, tgname) FROM pg_trigger WHERE tgenabled IN ('A', 'R')";
+    Ok(forced.chain(source.column(triggers).await?).collect())
+}
+
 /// Runs before the pause. It first removes what an interrupted switch has left.
 pub(crate) async fn publish(
     import: &Import<'_>,
+    source: &mut Session,
     target: &mut Session,
     tables: &[Table],
 ) -> Result<()> {
@@ -28,16 +70,22 @@ pub(crate) async fn publish(
             "relreplident IN ('d', 'i') FROM pg_class WHERE oid = {}::regclass",
             literal(name)
         );
+        let mut obstacle = obstacle(source, table).await?;
         let needs_whole_row = table.key.is_empty() || !target.holds(&has_identity).await?;
-        // An identity must be published whole, but a subscriber refuses its generated columns.
-        if table.tracking == Tracking::AtSwitch || needs_whole_row && !table.generated.is_empty() {
-            import.report(format_args!("Warning: the way back leaves out {name}."));
+        if needs_whole_row && !table.generated.is_empty() {
+            obstacle.get_or_insert("it has generated columns, and its identity is the whole row");
+        }
+        if let Some(obstacle) = obstacle {
+            import.report(format_args!("Warning: the way back leaves out {name}: {obstacle}."));
             continue;
         }
         if needs_whole_row {
             target.query(&format!("ALTER TABLE ONLY {name} REPLICA IDENTITY FULL")).await?;
         }
         members.push(format!("ONLY {name}"));
+    }
+    for caution in cautions(source).await? {
+        import.report(format_args!("Warning: for the way back, {caution}."));
     }
     let clause = if members.is_empty() { "" } else { "FOR TABLE" };
     target
@@ -66,15 +114,55 @@ pub(crate) async fn drop_slot(target: &mut Session) -> Result<()> {
 }
 
 /// Says how to subscribe. Only the user knows how PostgreSQL reaches the cluster.
-pub(crate) async fn report(import: &Import<'_>, target: &mut Session) -> Result<()> {
+pub(crate) async fn report(
+    import: &Import<'_>,
+    source: &mut Session,
+    target: &mut Session,
+) -> Result<()> {
     let Some(slot) = existing_slot(target).await? else { return Ok(()) };
+    let option =
+        if source.column(FORCED_POLICIES).await?.is_empty() { "" } else { ", run_as_owner = true" };
     import.report("For the way back, run this in PostgreSQL now, with the URL of the copy:");
     import.report("  SET default_transaction_read_only = off;");
     import.report(format_args!(
         "  CREATE SUBSCRIPTION {PUBLICATION} CONNECTION 'URL' PUBLICATION {PUBLICATION} \
-         WITH (slot_name = {slot}, create_slot = false, copy_data = false);"
+         WITH (slot_name = {slot}, create_slot = false, copy_data = false{option});"
     ));
     Ok(())
+}
+
+/// `--compare-back`: compares all tables as they are now, also those that the way back leaves out.
+pub(crate) async fn compare_all(import: &Import<'_>) -> Result<()> {
+    let shapes = format!(
+        "SELECT format('TABLE %s.%s', nspname, relname), coalesce(attname, '') FROM pg_class c \
+         JOIN pg_namespace n ON n.oid = relnamespace \
+         LEFT JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped \
+         WHERE relkind = 'r' AND {USER_SCHEMA} AND nspname NOT IN ('quorate', 'quorate_import') \
+           AND {NOT_OF_EXTENSION}"
+    );
+    import.skips.add_parts(import).await?;
+    let source = &mut import.source.open().await?;
+    let theirs = BTreeSet::from_iter(source.rows::<2>(&shapes).await?);
+    let ours = BTreeSet::from_iter(import.target.open().await?.rows::<2>(&shapes).await?);
+    let mut unlike =
+        BTreeSet::from_iter(theirs.symmetric_difference(&ours).map(|[label, _]| label));
+    unlike.retain(|label| !import.skips.has(label));
+    let mut tables = table::describe(source).await?;
+    tables.retain(|table| !unlike.contains(&table.label) && !import.skips.has(&table.label));
+    import.report("Comparing all rows.");
+    let comparison = compare::run(import, None, &tables).await?;
+    let unlike =
+        unlike.iter().map(|label| format!("{label} is missing on one side, or has other columns"));
+    let differences =
+        Vec::from_iter(unlike.chain(comparison.differences.iter().map(ToString::to_string)));
+    if differences.is_empty() {
+        import.report(format_args!("All {} rows are equal.", comparison.rows));
+        return Ok(());
+    }
+    Err(ImportError::Refused(format!(
+        "PostgreSQL differs from Quorate:\n{}\nCopy these tables before you return",
+        differences.join("\n")
+    )))
 }
 
 async fn existing_slot(target: &mut Session) -> Result<Option<String>> {

@@ -4,6 +4,7 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Args;
+use quorate_process::signals::stop_or_hangup_requested;
 use quorate_sql_import::{ImportError, ImportOptions};
 
 use crate::cluster::Choice;
@@ -34,7 +35,9 @@ pub(crate) fn run(flags: &ImportFlags) -> ExitCode {
     finish("import", async {
         let choice = Choice::for_sql(flags.cluster.url.as_deref());
         let cluster = choice.map_err(|error| ImportError::Refused(error.to_string()))?.target;
-        quorate_sql_import::run(&flags.options, cluster, &print).await
+        // Only a command that has something to clean up polls this, and so takes over the signals.
+        let interruption = async { stop_or_hangup_requested().await };
+        quorate_sql_import::run(&flags.options, cluster, &print, interruption).await
     })
 }
 

@@ -4,11 +4,12 @@ use super::findings::{Findings, Verdict};
 use super::sizes::Measured;
 use crate::database::{self, Locale, MAINTENANCE};
 use crate::side::Session;
-use crate::{Import, ImportError, Result};
+use crate::{Import, ImportError, Result, gains};
 
 /// Returns whether the user has the rights for the other checks.
 pub(super) async fn check_requirements(
     import: &Import<'_>,
+    source: &mut Session,
     findings: &mut Findings,
 ) -> Result<bool> {
     let mut cluster = import.target.in_database(MAINTENANCE).open().await?;
@@ -21,6 +22,16 @@ pub(super) async fn check_requirements(
             import.target.address.user().into(),
         );
     }
+    for gain in gains::find(import, source, &mut cluster, &[]).await? {
+        if gain.stops(import) {
+            let problem = "These roles have more rights in Quorate, and would pass them on.";
+            findings.add(Verdict::Fails, problem, gains::ADVICE, gain.to_string());
+        } else {
+            let advice = "Do not let the application log in as one of them.";
+            let problem = "These roles have more rights in Quorate.";
+            findings.add(Verdict::Differs, problem, advice, gain.to_string());
+        }
+    }
     Ok(is_superuser)
 }
 
@@ -29,6 +40,14 @@ pub(super) async fn check_destination(
     source: &mut Session,
     findings: &mut Findings,
 ) -> Result<()> {
+    if import.target.database() == MAINTENANCE {
+        findings.add(
+            Verdict::Note,
+            "The copy would be the cluster's own database, which is then read-only until the switch.",
+            "Name another database in --url.",
+            format!("DATABASE {MAINTENANCE}"),
+        );
+    }
     let Some(mut existing) = database::open_copy(import).await? else { return Ok(()) };
     match database::check_existing(import, &mut existing, &Locale::of(source).await?).await {
         Err(ImportError::Refused(reason)) => {

@@ -18,12 +18,18 @@ use self::sizes::Measured;
 use crate::dump::{self, Entry};
 use crate::side::Session;
 use crate::table::{self, Table};
-use crate::{Import, ImportError, Result};
+use crate::{Import, ImportError, Result, effects, waits};
 
 /// Prints all findings. Fails if the import would.
 pub(crate) async fn run(import: &Import<'_>) -> Result<()> {
     let mut findings = Findings::default();
-    let examined = examine(import, &mut findings).await;
+    for effect in effects::LIST {
+        findings.add(Verdict::Note, effects::HEADING, &effects::undo_advice(import), effect.into());
+    }
+    let examined = tokio::select! {
+        examined = examine(import, &mut findings) => examined,
+        never = waits::watch_source(import) => match never {},
+    };
     // The findings so far can explain an error.
     findings.to_string().lines().for_each(|line| import.report(line));
     examined?;
@@ -40,8 +46,9 @@ pub(crate) async fn run(import: &Import<'_>) -> Result<()> {
 pub(crate) async fn preconditions(import: &Import<'_>) -> Result<()> {
     let (source, mut findings) = (&mut import.source.open().await?, Findings::default());
     source::require_version(source).await?;
+    import.skips.add_parts(import).await?;
     source::check_requirements(import, source, &mut findings).await?;
-    cluster::check_requirements(import, &mut findings).await?;
+    cluster::check_requirements(import, source, &mut findings).await?;
     match findings.failures() {
         0 => Ok(()),
         _ => Err(ImportError::Refused(format!(
@@ -53,12 +60,14 @@ pub(crate) async fn preconditions(import: &Import<'_>) -> Result<()> {
 async fn examine(import: &Import<'_>, findings: &mut Findings) -> Result<()> {
     let source = &mut import.source.open().await?;
     source::require_version(source).await?;
+    import.skips.add_parts(import).await?;
     source::check_requirements(import, source, findings).await?;
     let mut tables: Vec<Table> = table::describe(source).await?;
-    tables.retain(|table| !import.options.skips(&table.label));
+    tables.retain(|table| !import.skips.has(&table.label));
     source::check_differences(import, source, &tables, findings).await?;
+    source::check_way_back(source, &tables, findings).await?;
     let entries = read_schema(import, findings).await?;
-    let can_rehearse = cluster::check_requirements(import, findings).await?;
+    let can_rehearse = cluster::check_requirements(import, source, findings).await?;
 
     import.report("Measuring all rows.");
     let measured = sizes::measure(import, source, &tables, findings).await?;
@@ -111,7 +120,7 @@ async fn read_schema(import: &Import<'_>, findings: &mut Findings) -> Result<Vec
 /// Lists the names in the first column of a query, without the names that `--skip` has.
 async fn unskipped(import: &Import<'_>, session: &mut Session, sql: &str) -> Result<Vec<String>> {
     let mut labels = session.column(sql).await?;
-    labels.retain(|label| !import.options.skips(label));
+    labels.retain(|label| !import.skips.has(label));
     labels.sort();
     Ok(labels)
 }

@@ -15,7 +15,7 @@ impl Rehearsal<'_> {
         let existing = self.target.column("SELECT rolname FROM pg_roles").await?;
         for role in roles::read(self.source).await? {
             let label = format!("ROLE {}", role.name);
-            if self.import.options.skips(&label) || role.name == self.import.target.address.user() {
+            if self.import.skips.has(&label) || role.name == self.import.target.address.user() {
                 continue;
             }
             if existing.contains(&role.name) {
@@ -56,7 +56,7 @@ impl Rehearsal<'_> {
         let (mut created, mut absent) = (Vec::new(), Vec::new());
         for entry in entries {
             let label = entry.label.as_str();
-            if self.import.options.skips(label) {
+            if self.import.skips.has(label) {
                 absent.push(label);
                 continue;
             }

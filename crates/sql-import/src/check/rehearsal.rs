@@ -29,6 +29,7 @@ impl<'a> Rehearsal<'a> {
         findings: &'a mut Findings,
     ) -> Result<Self> {
         let mut target = import.target.in_database(database).open().await?;
+        target.skip_checks().await?;
         target.query("BEGIN").await?;
         Ok(Self { import, database, source, target, findings })
     }

@@ -1,4 +1,4 @@
-//! Rehearses the copy of some rows. Only rows meet the limits, and run checks and index expressions.
+//! Rehearses the copy of some rows. Only rows meet the limits, and run index expressions.
 
 use bytes::Bytes;
 
@@ -51,7 +51,7 @@ impl Rehearsal<'_> {
             ),
             _ => (
                 "Quorate refuses these rows.",
-                "Correct the rows, or the check or index that fails. A function in an index must \
+                "Correct the rows, or the index that fails. A function in an index must \
                  qualify its names, and read no table.",
             ),
         };

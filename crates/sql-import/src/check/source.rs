@@ -6,7 +6,7 @@ use super::findings::{Findings, Refusal, Verdict};
 use super::unskipped;
 use crate::side::Session;
 use crate::table::{NOT_OF_EXTENSION, Table, Tracking, USER_SCHEMA};
-use crate::{Import, ImportError, Result};
+use crate::{Import, ImportError, Result, slot, way_back};
 
 const VERSIONS: RangeInclusive<u32> = 14..=18;
 
@@ -34,6 +34,19 @@ const REQUIREMENTS: &[Rule] = &[
             WHERE current_setting(name)::int < used + 2",
         problem: "The import needs two free replication slots, and two free senders.",
         advice: "Raise the setting, and restart PostgreSQL.",
+    },
+    Rule {
+        verdict: Verdict::Fails,
+        subjects: slot::SYNCHRONOUS,
+        problem: "The import would count as a synchronous standby.",
+        advice: slot::NAME_STANDBYS,
+    },
+    Rule {
+        verdict: Verdict::Fails,
+        subjects: "SELECT oid::regprocedure FROM pg_proc WHERE proname = 'pg_logical_emit_message' \
+            AND NOT has_function_privilege(oid, 'EXECUTE')",
+        problem: "The user cannot mark a position in the log.",
+        advice: "Grant it EXECUTE on these functions.",
     },
     Rule {
         verdict: Verdict::Fails,
@@ -228,6 +241,24 @@ pub(super) async fn check_differences(
         findings.add(Verdict::Note, problem, advice, table.label.clone());
     }
     apply(DIFFERENCES, import, source, findings).await
+}
+
+pub(super) async fn check_way_back(
+    source: &mut Session,
+    tables: &[Table],
+    findings: &mut Findings,
+) -> Result<()> {
+    let mut subjects = way_back::cautions(source).await?;
+    for table in tables {
+        let obstacle = way_back::obstacle(source, table).await?;
+        subjects.extend(obstacle.map(|obstacle| format!("{} is left out: {obstacle}", table.name)));
+    }
+    for subject in subjects {
+        let advice =
+            "A primary key lets a logged table take part. Copy the others before you return.";
+        findings.add(Verdict::Note, "These tables limit --way-back.", advice, subject);
+    }
+    Ok(())
 }
 
 async fn apply(

@@ -4,7 +4,7 @@
 //! table's rows in buckets. If a bucket differs, another pass finds its keys.
 
 mod reader;
-mod reprint;
+pub(crate) mod reprint;
 mod tally;
 
 use std::cell::RefCell;
@@ -51,24 +51,26 @@ impl fmt::Display for Difference {
     }
 }
 
-/// Compares the source at `snapshot` with the target, which must not change meanwhile.
+/// Compares the source at `snapshot`, or else as it is, with the target, which must not change.
 pub(crate) async fn run(
     import: &Import<'_>,
-    snapshot: &str,
+    snapshot: Option<&str>,
     tables: &[Table],
 ) -> Result<Comparison> {
     let unstable = reprint::unstable_columns(&mut import.source.open().await?).await?;
     let comparison = RefCell::new(Comparison::default());
     let open = async || {
         let source = import.source.open().await?;
-        Ok(Sessions { source, target: import.target.open().await? })
+        Ok(Sessions {
+            source,
+            target: import.target.open().await?,
+            snapshot: snapshot.map(Into::into),
+        })
     };
     let work = async |sessions: &mut Sessions, table: &Table| {
         let unstable = unstable.get(&table.oid).map_or(&[][..], Vec::as_slice);
-        sessions.source.begin_at(snapshot).await?;
         let found = compare_table(sessions, table, unstable).await;
         let found = found.map_err(|error| error.during(format!("compare {}", table.name)))?;
-        sessions.source.query("COMMIT").await?;
         let mut comparison = comparison.borrow_mut();
         comparison.rows += found.rows;
         comparison.differences.extend(found.differences);

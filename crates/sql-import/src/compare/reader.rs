@@ -14,6 +14,8 @@ use crate::{Result, Server};
 pub(super) struct Sessions {
     pub(super) source: Session,
     pub(super) target: Session,
+    /// The moment at which to read the source.
+    pub(super) snapshot: Option<String>,
 }
 
 pub(super) struct Reader<'a> {
@@ -52,18 +54,24 @@ impl<'a> Reader<'a> {
 
     /// Adds all rows of both sides to `tally`.
     pub(super) async fn read<T: Tally>(&self, sessions: &mut Sessions, tally: T) -> Result<T> {
-        let Sessions { source, target } = sessions;
+        let Sessions { source, target, snapshot } = sessions;
         let (fields, table) = (list(&self.fields), &self.table.name);
         let copy = format!("COPY (SELECT {fields} FROM ONLY {table}) TO STDOUT");
         let tally = RefCell::new(tally);
         let of_source = |line: &[u8]| tally.borrow_mut().add(Server::Source, self.row(line));
         let of_target = |line: &[u8]| tally.borrow_mut().add(Server::Target, self.row(line));
+        // The source's lock ends with its part, however long the target takes.
+        if let Some(snapshot) = snapshot {
+            source.begin_at(snapshot).await?;
+        }
+        let read_and_commit = format!("{copy}; COMMIT");
         if let Some(reprinter) = &self.reprinter {
-            source.start(&copy)?;
+            source.start(&read_and_commit)?;
             reprinter.stream(source, target, of_source).await?;
             stream(target, &copy, of_target).await?;
         } else {
-            try_join(stream(source, &copy, of_source), stream(target, &copy, of_target)).await?;
+            let of_source = stream(source, &read_and_commit, of_source);
+            try_join(of_source, stream(target, &copy, of_target)).await?;
         }
         Ok(tally.into_inner())
     }

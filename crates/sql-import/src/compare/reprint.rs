@@ -1,7 +1,8 @@
 //! Gives equal values equal texts where no setting can: the target reads and prints them.
 //!
 //! `jsonb` and `tsvector` order their parts by the bytes of the database's encoding, and the
-//! parentheses of `jsonpath` depend on the version.
+//! parentheses of `jsonpath` depend on the version. `regclass` and its relatives depend on the
+//! search path.
 
 use std::collections::BTreeMap;
 
@@ -17,21 +18,21 @@ const UNSTABLE_COLUMNS: &str = "WITH RECURSIVE parts (whole, part) AS ( \
       SELECT oid, typelem FROM pg_type UNION ALL SELECT oid, typbasetype FROM pg_type \
       UNION ALL SELECT t.oid, atttypid FROM pg_type t JOIN pg_attribute ON attrelid = typrelid), \
     unstable (id) AS ( \
-      SELECT oid FROM pg_type WHERE oid = 'jsonpath'::regtype \
+      SELECT oid FROM pg_type WHERE oid = 'jsonpath'::regtype OR oid < 16384 AND typname ~ '^reg' \
         OR oid IN ('jsonb'::regtype, 'tsvector'::regtype) AND getdatabaseencoding() <> 'UTF8' \
       UNION SELECT whole FROM parts JOIN unstable ON part = id) \
     SELECT attrelid, attname, format_type(atttypid, atttypmod) \
     FROM pg_attribute JOIN unstable ON atttypid = id";
 
 /// A column whose text can differ although its value is equal.
-pub(super) struct UnstableColumn {
+pub(crate) struct UnstableColumn {
     /// Quoted.
-    name: String,
+    pub(crate) name: String,
     type_name: String,
 }
 
 /// Lists them by the OID of their table.
-pub(super) async fn unstable_columns(
+pub(crate) async fn unstable_columns(
     source: &mut Session,
 ) -> Result<BTreeMap<u32, Vec<UnstableColumn>>> {
     let mut tables = BTreeMap::<u32, Vec<_>>::new();

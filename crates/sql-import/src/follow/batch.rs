@@ -1,23 +1,27 @@
 //! Reduces many changes of a table to their net effect, since each statement costs round trips.
 //!
-//! An update becomes a deletion and an insertion. Only an update that omits a large value stays an
-//! UPDATE, a *patch*. The batch runs all deletions, then the patches in their order, and then all
-//! insertions. So the table always has a subset of rows that existed together in the source, and
-//! no unique index sees a duplicate.
+//! An update counts as a deletion and an insertion, unless it omits a large value: then it is a
+//! *patch*. The batch runs the deletions, then the patches, and then the insertions. So the table
+//! always has a subset of rows that existed together in the source, and no unique index sees a
+//! duplicate.
+//!
+//! A deletion and an insertion of the same key are much cheaper as an UPDATE, so that is tried first.
+//! But an UPDATE runs checks, and can meet a unique value that another row has yet to give up. After
+//! such a refusal, the rows are deleted and inserted after all.
 
 use std::collections::BTreeMap;
 use std::mem::take;
 
 use super::message::{Change, Field, Row};
 use super::statements::{self, Identity};
-use crate::side::{COPY_BYTES, Session};
+use crate::side::Session;
 use crate::table::Table;
 use crate::{ImportError, Result};
 
-/// With keys of 4 KiB, the statement still fits the smallest node's limit for a message.
 const ROWS_PER_DELETE: usize = 500;
-/// Larger values go through COPY, which has no such limit.
-const PATCH_BYTES_MAX: usize = 1 << 20;
+const ROWS_PER_UPDATE: usize = 5000;
+/// The values in one statement. With all escapes, it still fits the smallest node's limit.
+const STATEMENT_BYTES_MAX: usize = 1 << 20;
 /// A row with more patches is read once instead, so that its further updates cost nothing.
 const PATCHES_PER_ROW_MAX: usize = 16;
 
@@ -100,10 +104,15 @@ impl<'a> Batch<'a> {
     }
 
     fn can_patch(&self, identity: &Identity, new: &Row) -> bool {
-        let Table { columns, key, .. } = self.table;
         *identity == Identity::of(self.table, new)
             && self.patched.get(identity).is_none_or(|places| places.len() < PATCHES_PER_ROW_MAX)
-            && new.iter().filter_map(Field::text).map(str::len).sum::<usize>() <= PATCH_BYTES_MAX
+            && bytes_of(new) <= STATEMENT_BYTES_MAX
+            && self.can_update()
+    }
+
+    fn can_update(&self) -> bool {
+        let Table { columns, key, .. } = self.table;
+        !key.is_empty()
             && (0..columns.len())
                 .all(|place| !columns[place].is_always_identity || key.contains(&place))
     }
@@ -147,32 +156,90 @@ impl<'a> Batch<'a> {
 
     /// Writes the batch within the current transaction, and empties it.
     pub(super) async fn flush(&mut self, target: &mut Session) -> Result<()> {
-        let Self { table, deletions, patches, insertions, .. } =
+        let Self { table, mut deletions, patches, mut insertions, .. } =
             std::mem::replace(self, Self::new(self.table));
-        for rows in Vec::from_iter(deletions).chunks(ROWS_PER_DELETE) {
-            let found = target.change(&statements::delete(table, rows)).await?;
+        let patches = Vec::from_iter(patches.into_iter().flatten());
+        let is_ordered = table.unique_indexes > 1 && !patches.is_empty();
+        let mut replacements = Vec::new();
+        if self.can_update() && table.columns.len() > table.key.len() && !is_ordered {
+            let replaced = insertions.extract_if(.., |identity, Insertion { row, .. }| {
+                bytes_of(row) <= STATEMENT_BYTES_MAX && deletions.remove(identity).is_some()
+            });
+            replacements.extend(replaced.map(|(_, insertion)| insertion.row));
+        }
+        self.run_deletions(target, &Vec::from_iter(deletions)).await?;
+        let mut insertions = Vec::from_iter(insertions.into_values());
+        for rows in chunks(&replacements, ROWS_PER_UPDATE, bytes_of) {
+            if !self.try_updates(target, statements::update_all(table, rows), rows.len()).await? {
+                let identities = rows.iter().map(|row| (Identity::of(table, row), 1));
+                self.run_deletions(target, &Vec::from_iter(identities)).await?;
+                insertions.extend(rows.iter().map(|row| Insertion { row: row.clone(), copies: 1 }));
+            }
+        }
+        self.run_patches(target, patches).await?;
+        self.run_insertions(target, insertions).await
+    }
+
+    async fn run_deletions(&self, target: &mut Session, rows: &[(Identity, u64)]) -> Result<()> {
+        for rows in chunks(rows, ROWS_PER_DELETE, |(identity, _)| identity.bytes()) {
+            let found = target.change(&statements::delete(self.table, rows)).await?;
             self.expect(rows.iter().map(|(_, count)| count).sum(), found)?;
         }
-        let mut updates =
-            patches.iter().flatten().filter_map(|row| statements::update(table, row)).peekable();
-        while updates.peek().is_some() {
-            let (mut sql, mut count) = (String::new(), 0);
-            while let Some(update) = updates.next_if(|_| sql.len() < COPY_BYTES) {
-                sql += &update;
-                count += 1;
-            }
-            self.expect(count, target.change(&sql).await?)?;
+        Ok(())
+    }
+
+    async fn run_patches(&self, target: &mut Session, mut patches: Vec<Row>) -> Result<()> {
+        let table = self.table;
+        let omissions =
+            |row: &Row| Vec::from_iter(row.iter().map(|field| *field == Field::Unchanged));
+        // With one unique index, each row has one patch, and their order does not matter.
+        let is_ordered = table.unique_indexes > 1;
+        if !is_ordered {
+            patches.sort_by_cached_key(omissions);
         }
-        if !insertions.is_empty() {
-            let mut lines = Vec::new();
-            for Insertion { row, copies } in insertions.into_values() {
-                (0..copies).for_each(|_| statements::write_line(&row, &mut lines));
+        let groups = patches.chunk_by(|one, next| omissions(one) == omissions(next));
+        for rows in groups.flat_map(|group| chunks(group, ROWS_PER_DELETE, bytes_of)) {
+            let sql = if is_ordered {
+                rows.iter().map(|row| statements::update(table, row)).collect()
+            } else {
+                statements::update_all(table, rows)
+            };
+            if self.try_updates(target, sql, rows.len()).await? {
+                continue;
             }
-            target.start_copy(&format!("COPY {} FROM STDIN", table.with_columns())).await?;
-            target.send_data(lines.into()).await?;
-            target.end_copy().await?;
+            for mut row in rows.iter().cloned() {
+                let identity = Identity::of(table, &row);
+                self.fetch_unchanged(target, &identity, &mut row).await?;
+                self.run_deletions(target, &[(identity, 1)]).await?;
+                self.run_insertions(target, vec![Insertion { row, copies: 1 }]).await?;
+            }
         }
         Ok(())
+    }
+
+    /// Returns false if Quorate has refused them. `sql` is `None` if there is nothing to set.
+    async fn try_updates(
+        &self,
+        target: &mut Session,
+        sql: Option<String>,
+        rows: usize,
+    ) -> Result<bool> {
+        let Some(sql) = sql else { return Ok(true) };
+        let Some(found) = target.try_change(&sql).await? else { return Ok(false) };
+        self.expect(rows as u64, found).map(|()| true)
+    }
+
+    async fn run_insertions(&self, target: &mut Session, insertions: Vec<Insertion>) -> Result<()> {
+        if insertions.is_empty() {
+            return Ok(());
+        }
+        let mut lines = Vec::new();
+        for Insertion { row, copies } in insertions {
+            (0..copies).for_each(|_| statements::write_line(&row, &mut lines));
+        }
+        target.start_copy(&format!("COPY {} FROM STDIN", self.table.with_columns())).await?;
+        target.send_data(lines.into()).await?;
+        target.end_copy().await.map(drop)
     }
 
     fn expect(&self, changed: u64, found: u64) -> Result<()> {
@@ -182,6 +249,28 @@ impl<'a> Batch<'a> {
         let name = &self.table.name;
         Err(ImportError::Differs(format!("{name} has {found} of {changed} changed rows")))
     }
+}
+
+/// Counts the quotes and the comma of each value too.
+fn bytes_of(row: &Row) -> usize {
+    row.iter().map(|field| field.text().map_or(0, str::len) + "NULL,".len()).sum()
+}
+
+/// Divides items among statements. Each gets at least one.
+fn chunks<T>(
+    mut items: &[T],
+    count_max: usize,
+    bytes_of: impl Fn(&T) -> usize,
+) -> impl Iterator<Item = &[T]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fitting = items.iter().take(count_max).take_while(|item| {
+            bytes += bytes_of(item);
+            bytes <= STATEMENT_BYTES_MAX
+        });
+        let count = fitting.count().max(1);
+        items.split_off(..count)
+    })
 }
 
 /// Moves the values that `new` omits out of the row's previous version.

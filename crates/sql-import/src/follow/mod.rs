@@ -91,7 +91,7 @@ impl<'a> Follower<'a> {
 
     /// Commits one batch, without any transaction from `end` on.
     pub(crate) async fn step(&mut self, end: Position) -> Result<()> {
-        self.stream.confirm(self.applied)?;
+        self.stream.confirm(self.applied).await?;
         let deadline = Instant::now() + BATCH_TIME;
         while self.received < end {
             let data = match self.arriving {
@@ -122,10 +122,10 @@ impl<'a> Follower<'a> {
     /// Names the first table that has changed before `end`, and applies nothing. After a find, the
     /// follower is unusable.
     pub(crate) async fn first_change(&mut self, end: Position) -> Result<Option<String>> {
-        self.stream.confirm(self.applied)?;
+        self.stream.confirm(self.applied).await?;
         loop {
             let Ok(data) = timeout_at(Instant::now() + BATCH_TIME, self.stream.next()).await else {
-                self.stream.confirm(self.applied)?;
+                self.stream.confirm(self.applied).await?;
                 continue;
             };
             let oid = match message::decode(&data?).ok_or(UNREADABLE)? {

@@ -1,0 +1,147 @@
+//! Follows the DDL that leaves the copied rows valid: new objects, indexes and rights.
+//!
+//! The difference between the stored dump and a new one becomes steps. They commit together with the
+//! new dump, so the next command completes an interrupted amendment.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::definitions::{DATABASE_ACCESS, Definitions, Drift};
+use crate::dump::{self, Entry, Stage};
+use crate::phases::{self, Work};
+use crate::table::Table;
+use crate::{Result, copy, database, grants, roles, schema, state};
+
+impl Work<'_> {
+    /// Brings the copy's schema up to date, and returns the definitions that it then has.
+    pub(crate) async fn amend(&mut self, id: &str) -> Result<Definitions> {
+        if self.target.holds("is_amending FROM quorate_import.state").await? {
+            self.complete_amendment(id).await?;
+        }
+        let Self { import, source, target, .. } = self;
+        let stored = Definitions::stored(target).await?;
+        if stored.check(source).await? == Drift::None {
+            return Ok(stored);
+        }
+        import.report("Following changes of the schema.");
+        let (entries, current) = phases::read_schema(import, source).await?;
+        stored.drift(&current)?;
+        import.skips.extend(state::skipped(target).await?);
+        import.skips.add_parts(import).await?;
+        let (mut old, mut new) = (state::dump(target).await?, entries.clone());
+        old.retain(|entry| !import.skips.has(&entry.label));
+        new.retain(|entry| !import.skips.has(&entry.label));
+        let mut steps = plan(&old, &new);
+        if stored.0.get(DATABASE_ACCESS) != current.0.get(DATABASE_ACCESS) {
+            steps.push(early_step(
+                "ACL DATABASE",
+                database::properties(import, source, target).await?,
+            ));
+        }
+        state::begin_amendment(target, &steps, &entries, &current).await?;
+        self.complete_amendment(id).await?;
+        Ok(current)
+    }
+
+    async fn complete_amendment(&mut self, id: &str) -> Result<()> {
+        let import = self.import;
+        let known = BTreeSet::from_iter(self.tables().await?.iter().map(|table| table.oid));
+        roles::copy(import, &mut self.source, &mut self.target).await?;
+        schema::create(import, &mut self.target, Stage::Tables).await?;
+        let mut added: Vec<Table> = self.created_tables().await?;
+        added.retain(|table| !known.contains(&table.oid));
+        self.publication.create(import, id, &added).await?;
+        state::record_tables(&mut self.target, &added).await?;
+        let tables = self.tables().await?;
+        copy::published(import, &mut self.target, &tables).await?;
+        // A new unique index or partition fits only the rows from after its creation.
+        self.drain(&mut self.follower(&tables).await?).await?;
+        schema::create(import, &mut self.target, Stage::Indexes).await?;
+        self.create_links(&added).await?;
+        self.target.query("UPDATE quorate_import.state SET is_amending = false").await.map(drop)
+    }
+}
+
+/// The steps that lead from one dump to the next. The hashes of the catalog have already ruled out
+/// other changes that matter.
+fn plan(old: &[Entry], new: &[Entry]) -> Vec<Entry> {
+    let [old_texts, new_texts] = [old, new].map(|entries| {
+        entries.iter().map(|entry| (&entry.label, entry.sql.trim())).collect::<BTreeSet<_>>()
+    });
+    let is_gone = |entry: &&Entry| !new_texts.contains(&(&entry.label, entry.sql.trim()));
+    let is_new = |entry: &&Entry| !old_texts.contains(&(&entry.label, entry.sql.trim()));
+    let old_labels = BTreeSet::from_iter(old.iter().map(|entry| entry.label.as_str()));
+
+    // The dump has all rights of a new object, so it must not get default ones in the copy.
+    let is_default = |entry: &&Entry| entry.label.starts_with("DEFAULT ACL ");
+    let mut steps = vec![early_step("DEFAULT ACL", grants::undo(old.iter().filter(is_default)))];
+    for index in old.iter().filter(is_gone).filter(|entry| entry.is_index()) {
+        // The index of a partition goes with its parent.
+        if !old_labels.contains(&*index.label.replacen("INDEX", "INDEX ATTACH", 1)) {
+            steps.extend(drop_index(index));
+        }
+    }
+    // ATTACH PARTITION would create the keys and indexes that the partition does not have yet.
+    let (mut attachments, mut later) = (Vec::new(), Vec::new());
+    for entry in new.iter().filter(is_new) {
+        let is = |kind| entry.label.starts_with(kind);
+        let is_replaceable = entry.is_index() || is("COMMENT ");
+        if is("ACL ") || is_default(&entry) || old_labels.contains(&*entry.label) && !is_replaceable
+        {
+            continue;
+        }
+        if is("TABLE ATTACH ") {
+            attachments.push(Entry { stage: Stage::Links, ..entry.clone() });
+        } else if is("INDEX ATTACH ") || entry.stage == Stage::Links {
+            later.push(Entry { stage: Stage::Links, ..entry.clone() });
+        } else {
+            steps.push(entry.clone());
+        }
+    }
+    let changed = old.iter().filter(is_gone).chain(new.iter().filter(is_new));
+    steps.extend(replace_rights(old, new, changed));
+    steps
+        .extend(attachments.into_iter().chain(later).chain(new.iter().filter(is_default).cloned()));
+    steps.retain(|step| !step.sql.is_empty());
+    steps
+}
+
+/// One step for each object, since a revocation on a table also affects its columns.
+fn replace_rights<'a>(
+    old: &[Entry],
+    new: &[Entry],
+    changed: impl Iterator<Item = &'a Entry>,
+) -> Vec<Entry> {
+    let object =
+        |entry: &Entry| entry.label.starts_with("ACL ").then(|| grants::object_of(entry))?;
+    let mut steps = BTreeMap::new();
+    for entry in changed {
+        if let Some(object) = object(entry) {
+            steps.entry(object).or_insert_with(|| early_step(&entry.label, String::new()));
+        }
+    }
+    let reversals = old.iter().rev().map(|entry| (entry, grants::undo([entry])));
+    for (entry, sql) in reversals.chain(new.iter().map(|entry| (entry, entry.sql.clone()))) {
+        if let Some(step) = object(entry).and_then(|object| steps.get_mut(&object)) {
+            step.sql += &sql;
+        }
+    }
+    steps.into_values().collect()
+}
+
+/// Runs before the next change, which a dropped unique index could refuse.
+fn drop_index(index: &Entry) -> Option<Entry> {
+    let words = dump::words(&index.sql);
+    let on = words.iter().position(|word| *word == "ON")?;
+    let table = words[on + 1..].iter().find(|word| **word != "ONLY")?;
+    let mut is_quoted = false;
+    let (schema, _) = table.split_once(|letter| {
+        is_quoted ^= letter == '"';
+        letter == '.' && !is_quoted
+    })?;
+    let sql = format!("DROP INDEX IF EXISTS {schema}.{}", words[..on].last()?);
+    Some(early_step(&format!("DROP {}", index.label), sql))
+}
+
+fn early_step(label: &str, sql: String) -> Entry {
+    Entry { label: label.into(), sql, stage: Stage::Tables }
+}

@@ -1,0 +1,91 @@
+//! Finds the roles that exist on both sides, and have more rights in Quorate. On a managed service,
+//! `postgres` is such a role.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::quote::{list, literal};
+use crate::side::Session;
+use crate::table::USER_SCHEMA;
+use crate::{Import, Result};
+
+pub(crate) const ADVICE: &str = "In PostgreSQL, give these objects another owner, and revoke these \
+    memberships. To accept the wider rights, add --allow-stronger-role NAME to each command.";
+/// Each role with each of its attributes and groups. A superuser needs nothing else.
+const POWERS: &str = "SELECT rolname, word, '' FROM pg_roles, LATERAL (VALUES \
+      (rolsuper, 'SUPERUSER'), (rolcreaterole, 'CREATEROLE'), (rolcreatedb, 'CREATEDB'), \
+      (rolreplication, 'REPLICATION'), (rolbypassrls, 'BYPASSRLS')) attributes (has, word) \
+    WHERE has AND (word = 'SUPERUSER' OR NOT rolsuper) AND rolname !~ '^pg_' \
+    UNION SELECT u.rolname, 'membership in ' || g.rolname, g.rolname::text FROM pg_auth_members \
+      JOIN pg_roles g ON g.oid = roleid JOIN pg_roles u ON u.oid = member \
+    WHERE NOT u.rolsuper AND u.rolname !~ '^pg_'";
+
+pub(crate) struct Gain {
+    pub(crate) role: String,
+    powers: Vec<String>,
+    /// The views, routines and members through which others would get these powers.
+    borrowers: Vec<String>,
+}
+
+impl Gain {
+    pub(crate) fn is_allowed(&self, import: &Import<'_>) -> bool {
+        import.options.allow_stronger_role.contains(&self.role)
+    }
+
+    /// Without borrowers, only a user who can already log in to Quorate as this role has its powers.
+    pub(crate) fn stops(&self, import: &Import<'_>) -> bool {
+        !self.borrowers.is_empty() && !self.is_allowed(import)
+    }
+}
+
+impl fmt::Display for Gain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ROLE {} gains {}", self.role, list(&self.powers))?;
+        self.borrowers.iter().try_for_each(|borrower| write!(f, "\n  and so does {borrower}"))
+    }
+}
+
+/// Leaves out the roles in `own`, which the import has created and keeps equal.
+pub(crate) async fn find(
+    import: &Import<'_>,
+    source: &mut Session,
+    target: &mut Session,
+    own: &[String],
+) -> Result<Vec<Gain>> {
+    let ordinary = source.column("SELECT rolname FROM pg_roles WHERE NOT rolsuper").await?;
+    let (before, mut gained) = (source.rows::<3>(POWERS).await?, BTreeMap::<_, Vec<_>>::new());
+    for row in target.rows::<3>(POWERS).await?.into_iter().filter(|row| !before.contains(row)) {
+        let [role, power, group] = row;
+        if ordinary.contains(&role) && !own.contains(&role) && !own.contains(&group) {
+            gained.entry(role).or_default().push(power);
+        }
+    }
+    let mut gains = Vec::new();
+    for (role, mut powers) in gained {
+        let mut borrowers = source.column(&borrowers_of(&role)).await?;
+        borrowers.retain(|label| !import.skips.has(label));
+        powers.sort();
+        gains.push(Gain { role, powers, borrowers });
+    }
+    Ok(gains)
+}
+
+/// The import's own user is a member only for the move, so it just loses that membership.
+fn borrowers_of(role: &str) -> String {
+    let role = format!("(SELECT oid FROM pg_roles WHERE rolname = {})", literal(role));
+    format!(
+        "SELECT format('%s %s.%s', kind, nspname, name) FROM ( \
+           SELECT CASE relkind WHEN 'v' THEN 'VIEW' ELSE 'MATERIALIZED VIEW' END, relname::text, \
+             relnamespace, tableoid, oid FROM pg_class \
+           WHERE relkind IN ('v', 'm') AND relowner = {role} AND NOT EXISTS ( \
+             SELECT FROM pg_options_to_table(reloptions) \
+             WHERE CASE option_name WHEN 'security_invoker' THEN option_value::bool END) \
+           UNION ALL SELECT CASE prokind WHEN 'p' THEN 'PROCEDURE' ELSE 'FUNCTION' END, \
+             format('%s(%s)', proname, oidvectortypes(proargtypes)), pronamespace, tableoid, oid \
+           FROM pg_proc WHERE prosecdef AND proowner = {role}) o (kind, name, schema, class, id) \
+         JOIN pg_namespace n ON n.oid = schema WHERE {USER_SCHEMA} AND NOT EXISTS ( \
+           SELECT FROM pg_depend WHERE classid = class AND objid = id AND deptype = 'e') \
+         UNION SELECT 'ROLE ' || rolname FROM pg_auth_members JOIN pg_roles u ON u.oid = member \
+         WHERE roleid = {role} AND NOT rolsuper AND rolname <> session_user ORDER BY 1"
+    )
+}
