@@ -37,12 +37,16 @@ async fn one_run_lists_all_obstacles_and_leaves_nothing() {
         "TABLE public.cache, column object",
         "scan the copy.\n    TABLE public.log",
         "RULE public.log keep: ",
+        "public.cache is left out",
+        "has these effects on PostgreSQL",
         "fail when they run.\n    FUNCTION public.origin()",
         "key of links_url_key (6000 bytes, where \"id\" = '31')",
         "TABLE public.counted, one of the first rows",
     ];
     let output = shop.fails_with(&["--check"], &findings).await;
-    assert!(!output.contains("harmless"), "{output}");
+    // Its trigger matters only to the way back.
+    assert!(output.contains("public.harmless has the trigger harmless, which would fire again"));
+    assert_eq!(output.lines().filter(|line| line.contains("harmless")).count(), 1, "{output}");
     assert_eq!(rows(cluster, names).await, before);
     shop.assert_clean().await;
 }
@@ -62,7 +66,7 @@ async fn missing_rights_and_settings_are_listed_together() {
     let guest = "CREATE USER guest; ALTER TABLE t ENABLE ROW LEVEL SECURITY";
     let mut shop = Move::prepare(&format!("{SMALL}; {guest}")).await;
     shop.postgres.crash("--fsync=off --max-replication-slots=1 --timezone=Asia/Tokyo").await;
-    shop.source_url = shop.source_url.replace("postgres@", "guest@");
+    shop.import_as("guest");
     let requirements = [
         "wal_level = replica",
         "max_replication_slots = 1",

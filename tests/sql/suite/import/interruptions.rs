@@ -1,21 +1,23 @@
 //! Kills of the command and of both servers.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use quorate_sql_client::Connection;
 use sql_tests::cluster::{eventually, rows};
+use tokio::time::sleep;
 
-use super::{CHANGES, Move, Running, SETTINGS, SHOP, shop_url};
+use super::{CHANGES, Move, Running, SETTINGS, SHOP, log_in};
 use crate::code;
 
 /// A repeated or missing transaction shows in `log`, which has no key, and in the foreign key.
-const WRITES: &str = r#"UPDATE accounts SET balance = balance + 0 WHERE id = 3;
+pub(super) const WRITES: &str = r#"UPDATE accounts SET balance = balance + 0 WHERE id = 3;
     INSERT INTO log VALUES (5);
     WITH new AS (INSERT INTO accounts DEFAULT VALUES RETURNING id)
     INSERT INTO "Odd, one"."li""nes" SELECT id, 'new' FROM new;
     SELECT pg_sleep(0.05)"#;
 
-async fn until_blocked(session: &mut Connection, statement: &str) {
+pub(super) async fn until_blocked(session: &mut Connection, statement: &str) {
     let sql =
         format!("SELECT FROM pg_stat_activity WHERE state = 'active' AND query ~ '^{statement}'");
     eventually(statement, async || !rows(session, &sql).await.is_empty()).await;
@@ -39,11 +41,15 @@ impl Move {
 }
 
 /// Keeps writing to the source, through its crashes, until `work` ends.
-async fn under_writes(port: u16, work: impl Future<Output = ()>) {
-    let (is_done, address) = (Cell::new(false), shop_url(port).parse().unwrap());
+pub(super) async fn under_writes(port: u16, work: impl Future<Output = ()>) {
+    let is_done = Cell::new(false);
     let write = async {
         while !is_done.get() {
-            let Ok(mut session) = Connection::open(&address).await else { continue };
+            let Ok(mut session) = log_in("clerk", port).await else {
+                // Sleep (pace): each refused login costs PostgreSQL a process.
+                sleep(Duration::from_millis(50)).await;
+                continue;
+            };
             while !is_done.get() && session.query(WRITES).await.is_ok() {}
         }
     };
@@ -153,12 +159,12 @@ async fn a_switch_needs_its_turn_and_ends_only_older_sessions() {
     let shop = Move::prepare(SHOP).await;
     drop(shop.following().await);
     let reader = &mut shop.target().await;
-    let (mut switch, blocker) = shop.stalled_switch(&["--switch", "--watch=600"]).await;
+    let (switch, blocker) = shop.stalled_switch(&["--switch", "--watch=600"]).await;
     let cut = "SELECT pg_terminate_backend(pid, 60000) FROM pg_locks WHERE locktype = 'advisory'";
     rows(&mut shop.source().await, cut).await;
     drop(blocker);
-    assert!(switch.lines.next_line().await.unwrap().unwrap().contains("has lost its lock"));
-    drop(switch.until("Switched").await);
+    // It must begin its pause again.
+    drop(switch.until("has lost its lock").await.until("Stopping").await.until("Switched").await);
     eventually("the reader's end", async || reader.query("SELECT").await.is_err()).await;
 
     let application = &mut shop.target().await;

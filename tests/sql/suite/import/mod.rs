@@ -1,16 +1,20 @@
 //! `quorate sql import`, from a real PostgreSQL.
 
+mod arrival;
 mod check;
 mod compare;
+mod endings;
+mod harm;
 mod interruptions;
+mod migrations;
 mod refusals;
 mod rights;
 mod way_back;
 
 use std::process::{Command, Stdio};
 
-use quorate_sql_client::Connection;
-use sql_tests::cluster::{Cluster, connect, rows};
+use quorate_sql_client::{ClientError, Connection};
+use sql_tests::cluster::{Cluster, connect, eventually, rows};
 use sql_tests::postgres::Postgres;
 use testkit::process::run;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
@@ -21,6 +25,10 @@ use crate::{code, start};
 const SETTINGS: &str = "--fsync=off --wal-level=logical --max-prepared-transactions=1";
 const SHOP: &str = include_str!("shop.sql");
 const CHANGES: &str = include_str!("changes.sql");
+/// As on a managed service, the import's user has the rights of the owner, but is no superuser.
+const MOVER: &str = "CREATE USER mover REPLICATION BYPASSRLS IN ROLE postgres, pg_signal_backend";
+/// An application's user, who owns nothing.
+const CLERK: &str = "CREATE USER clerk IN ROLE pg_read_all_data, pg_write_all_data";
 const SMALL: &str = "CREATE TABLE t (id int PRIMARY KEY, n int); CREATE TABLE log (n int); \
     INSERT INTO t VALUES (1, 0), (2, 0)";
 
@@ -41,8 +49,16 @@ fn shop_url(port: u16) -> String {
     format!("postgres://postgres@127.0.0.1:{port}/shop")
 }
 
+fn url_for(user: &str, port: u16) -> String {
+    shop_url(port).replace("postgres@", &format!("{user}@"))
+}
+
 async fn open_shop(port: u16) -> Connection {
-    Connection::open(&shop_url(port).parse().unwrap()).await.unwrap()
+    log_in("postgres", port).await.unwrap()
+}
+
+async fn log_in(user: &str, port: u16) -> Result<Connection, ClientError> {
+    Connection::open(&url_for(user, port).parse().unwrap()).await
 }
 
 impl Move {
@@ -50,8 +66,24 @@ impl Move {
         let (postgres, cluster) = tokio::join!(Postgres::start(0, SETTINGS), start(1, &[]));
         let create = "CREATE DATABASE shop TEMPLATE template0 LOCALE 'C.UTF-8'";
         rows(&mut connect(postgres.port).await, create).await;
-        rows(&mut open_shop(postgres.port).await, schema).await;
-        Self { source_url: shop_url(postgres.port), postgres, cluster }
+        rows(&mut open_shop(postgres.port).await, &format!("{MOVER}; {CLERK}; {schema}")).await;
+        Self { source_url: url_for("mover", postgres.port), postgres, cluster }
+    }
+
+    fn import_as(&mut self, user: &str) {
+        self.source_url = url_for(user, self.postgres.port);
+    }
+
+    async fn clerk(&self) -> Result<Connection, ClientError> {
+        log_in("clerk", self.postgres.port).await
+    }
+
+    /// Waits until the copy gives this answer.
+    async fn until_copied(&self, sql: &str, expected: &str) {
+        let target = &mut self.target().await;
+        let expected = [[Some(expected.to_owned())]];
+        eventually(sql, async || target.query(sql).await.is_ok_and(|found| found.rows == expected))
+            .await;
     }
 
     async fn source(&self) -> Connection {
@@ -71,6 +103,13 @@ impl Move {
     fn spawn(&self, flags: &[&str]) -> Running {
         let mut command = tokio::process::Command::from(self.command(flags));
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        // SAFETY: signal is safe after a fork. Under `nohup`, the command would ignore a hang-up.
+        unsafe {
+            command.pre_exec(|| {
+                libc::signal(libc::SIGHUP, libc::SIG_DFL);
+                Ok(())
+            });
+        }
         let mut child = command.spawn().unwrap();
         Running { lines: BufReader::new(child.stdout.take().unwrap()).lines(), child }
     }
@@ -136,6 +175,12 @@ impl Running {
         panic!("no line has {texts:?}: {:?}", self.child.wait_with_output().await);
     }
 
+    fn signal(&self, signal: libc::c_int) {
+        let id = libc::pid_t::try_from(self.child.id().unwrap()).unwrap();
+        // SAFETY: kill has no memory effects, and the child has not been waited for.
+        unsafe { libc::kill(id, signal) };
+    }
+
     async fn ends(self, status: i32, error: &str) {
         let ended = self.child.wait_with_output().await.unwrap();
         let has_error = String::from_utf8_lossy(&ended.stderr).contains(error);
@@ -146,7 +191,8 @@ impl Running {
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
 async fn a_database_moves_with_every_kind_of_change() {
-    let shop = Move::prepare(SHOP).await;
+    let mut shop = Move::prepare(SHOP).await;
+    shop.import_as("postgres");
     let (follower, source) = (shop.following().await, &mut shop.source().await);
     let write = "INSERT INTO accounts DEFAULT VALUES RETURNING id";
     assert_eq!(code(shop.target().await.query(write).await), "25006");
@@ -162,11 +208,8 @@ async fn a_database_moves_with_every_kind_of_change() {
     assert!(source.query(write).await.is_err());
     assert_eq!(code(shop.source().await.query(write).await), "25006");
     assert_eq!(rows(&mut shop.target().await, write).await, ["13"]);
-    let login = async |port| {
-        Connection::open(&shop_url(port).replace("postgres@", "app:newer@").parse().unwrap()).await
-    };
-    assert_eq!(code(login(shop.postgres.port).await), "53300");
-    let app = &mut login(shop.cluster.nodes[0].port).await.unwrap();
+    assert_eq!(code(log_in("app:newer", shop.postgres.port).await), "53300");
+    let app = &mut log_in("app:newer", shop.cluster.nodes[0].port).await.unwrap();
     let sql = "SELECT count(*), current_setting('search_path') FROM accounts";
     assert_eq!(rows(app, sql).await, [r#"10|"$user", "Odd, one", public"#]);
 }
@@ -194,9 +237,9 @@ async fn an_owner_with_an_md5_password_needs_no_superuser() {
     let path = rows(&mut shop.source().await, "SHOW hba_file").await.remove(0);
     std::fs::write(path, "host all boss all md5\nhost all postgres all trust\n").unwrap();
     shop.postgres.crash(SETTINGS).await;
-    shop.source_url = shop.source_url.replace("postgres@", "boss@");
+    shop.import_as("boss");
     shop.expect(&["--follow"], 1, "set QUORATE_SOURCE_PASSWORD").await;
-    shop.source_url = shop.source_url.replace("boss@", "boss:p%20w@");
+    shop.import_as("boss:p%20w");
     shop.spawn(&["--follow"]).until("boss needs a new password").await.until("Following").await;
     rows(&mut shop.source().await, "INSERT INTO log VALUES (1); UPDATE log SET n = 2").await;
     shop.switch().await;

@@ -1,6 +1,6 @@
 //! What stops an import, and what the source looks like afterwards.
 
-use sql_tests::cluster::{eventually, rows};
+use sql_tests::cluster::{connect, eventually, rows, url};
 
 use super::{Move, SHOP, SMALL, shop_url};
 
@@ -13,16 +13,19 @@ async fn abandon(shop: &Move) {
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
 async fn ddl_stops_the_import_but_not_the_application() {
-    let shop = Move::prepare(SMALL).await;
+    let shop = Move::prepare(&format!("{SMALL}; CREATE TABLE u ()")).await;
     for (sql, message) in [
         ("ALTER TABLE t ADD x int; UPDATE t SET x = 1", "public.t was altered"),
-        ("CREATE TABLE u ()", "public.u was created"),
-        ("CREATE INDEX ON log (n)", "public.log was altered"),
+        ("DROP TABLE u", "public.u was dropped"),
+        ("ALTER TABLE log ADD CHECK (n > 0)", "public.log was altered"),
         ("ALTER TABLE t DROP CONSTRAINT t_pkey", "identity of public.t is gone"),
+        ("SELECT lo_create(0)", "a large object was created"),
     ] {
         let follower = shop.following().await;
         rows(&mut shop.source().await, sql).await;
         follower.ends(1, message).await;
+        // The rest of a migration must not meet the publication.
+        shop.assert_clean().await;
         shop.expect(&["--switch"], 1, "the schema has changed").await;
         rows(&mut shop.source().await, "UPDATE t SET n = 1; DELETE FROM log").await;
         abandon(&shop).await;
@@ -88,4 +91,48 @@ async fn a_writer_that_overrides_the_fence_is_found() {
     shop.expect(&["--abandon"], 1, "already switched").await;
     shop.expect(&["--switch", "--watch=0"], 5, "its change of public.log").await;
     shop.assert_clean().await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_skipped_table_takes_its_parts_along() {
+    let table = r#"CREATE TABLE "Rooms" (id serial PRIMARY KEY, price money, t int REFERENCES t)
+            PARTITION BY HASH (id);
+        CREATE TABLE room PARTITION OF "Rooms" FOR VALUES WITH (MODULUS 1, REMAINDER 0);
+        CREATE INDEX ON "Rooms" (t); GRANT SELECT (id), INSERT ON "Rooms" TO clerk;
+        COMMENT ON COLUMN "Rooms".id IS 'x'"#;
+    let shop = Move::prepare(&format!("{SMALL}; {table}")).await;
+    let skip = "--skip=TABLE public.Rooms";
+    shop.expect(&["--check", skip], 0, "The import can start").await;
+    shop.expect(&["--follow"], 1, "--skip 'TABLE public.Rooms'").await;
+    shop.spawn(&["--follow", skip]).until("Following").await;
+    rows(&mut shop.source().await, r#"CREATE INDEX ON "Rooms" (price)"#).await;
+    shop.expect(&["--switch", "--watch=0"], 0, "Switched").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn an_import_of_the_released_format_can_only_be_abandoned() {
+    let shop = Move::prepare(SMALL).await;
+    drop(shop.following().await);
+    let downgrade = "SET default_transaction_read_only = off; COMMIT; \
+        DROP TABLE quorate_import.dump, quorate_import.comparisons; \
+        ALTER TABLE quorate_import.state DROP is_amending, DROP late_write; \
+        UPDATE quorate_import.state SET version = 1";
+    rows(&mut shop.target().await, downgrade).await;
+    shop.expect(&["--follow"], 1, "or run --abandon and start again").await;
+    abandon(&shop).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn the_clusters_own_database_is_writable_after_an_abandoned_import() {
+    let mut shop = Move::prepare("").await;
+    let server = &mut connect(shop.postgres.port).await;
+    rows(server, SMALL).await;
+    shop.source_url = shop.source_url.replace("/shop", "/postgres");
+    let cluster = url(shop.cluster.nodes[0].port);
+    shop.spawn(&["--follow", "--url", &cluster]).until("Following").await;
+    shop.expect(&["--abandon", "--url", &cluster], 0, "Drop the copied objects").await;
+    rows(&mut shop.cluster.connect(0).await, "DROP TABLE t, log").await;
 }

@@ -41,3 +41,29 @@ async fn old_passwords_and_skipped_roles_stay_behind() {
         "SELECT rolname FROM pg_authid WHERE rolname ~ '^u_' AND rolpassword <> '' ORDER BY 1";
     assert_eq!(rows(&mut shop.target().await, sql).await, ["u_kept", "u_set"]);
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_role_that_is_stronger_in_quorate_passes_nothing_on() {
+    let schema = "CREATE ROLE boss; GRANT boss TO mover, clerk; CREATE VIEW mine AS TABLE t; \
+        CREATE FUNCTION peek(n int) RETURNS int SECURITY DEFINER RETURN n; \
+        ALTER VIEW mine OWNER TO boss; ALTER FUNCTION peek OWNER TO boss";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    rows(&mut shop.cluster.connect(0).await, "CREATE ROLE boss SUPERUSER").await;
+    let gains =
+        ["ROLE boss gains SUPERUSER", "VIEW public.mine", "public.peek(integer)", "ROLE clerk"];
+    shop.fails_with(&["--check"], &gains).await;
+    shop.fails_with(&["--follow"], &gains).await;
+
+    let source = &mut shop.source().await;
+    let correction =
+        "ALTER VIEW mine SET (security_invoker); DROP FUNCTION peek; REVOKE boss FROM clerk";
+    rows(source, correction).await;
+    shop.spawn(&["--follow"]).until("ROLE boss gains").await.until("Following").await;
+    let is_member = "SELECT count(*) FROM pg_auth_members WHERE roleid = 'boss'::regrole";
+    assert_eq!(rows(&mut shop.target().await, is_member).await, ["0"]);
+
+    rows(source, "CREATE VIEW later AS TABLE t; ALTER VIEW later OWNER TO boss").await;
+    shop.fails_with(&["--switch"], &["VIEW public.later"]).await;
+    shop.expect(&["--switch", "--watch=0", "--allow-stronger-role=boss"], 0, "Switched").await;
+}

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use sql_tests::cluster::rows;
+use sql_tests::cluster::{eventually, rows};
 use sql_tests::programs::output;
 
 use super::{Move, SMALL, shop_url};
@@ -22,7 +22,9 @@ async fn postgresql_gets_each_write_after_the_switch_once() {
     let shop = Move::prepare(&format!("{SMALL}; {ORDERS}")).await;
     let _follower = shop.following().await;
     rows(&mut shop.source().await, ORDER).await;
-    shop.expect(&["--switch", "--way-back", "--watch=0"], 0, "CREATE SUBSCRIPTION").await;
+    let printed = output(shop.command(&["--switch", "--way-back", "--watch=0"])).await;
+    assert!(printed.contains("CREATE SUBSCRIPTION"), "{printed}");
+    let undo = printed.lines().find(|line| line.contains("ALTER DATABASE")).unwrap();
     let changes = "UPDATE log SET n = -n; TRUNCATE t; SELECT setval('restarted', 50, false)";
     rows(&mut shop.target().await, &format!("{ORDER}; {changes}")).await;
 
@@ -30,13 +32,40 @@ async fn postgresql_gets_each_write_after_the_switch_once() {
     let blocks = returning.split("```").filter_map(|block| block.strip_prefix("sh\n"));
     let script = Vec::from_iter(blocks.flat_map(str::lines).map(str::trim_start)).join("\n");
     let mut shell = Command::new("bash");
-    shell.args(["-eo", "pipefail", "-c", &script]);
-    shell.env("FROM", &shop.source_url).env("TO", shop_url(shop.cluster.nodes[0].port));
+    let program = r#"quorate() { shift; "$PROGRAM" "$@"; }"#;
+    shell.args(["-eo", "pipefail", "-c", &format!("{program}\n{script}")]);
+    shell.env("PROGRAM", shop.command(&[]).get_program()).env("UNDO", undo.trim());
+    shell.env("FROM", shop_url(shop.postgres.port)).env("TO", shop_url(shop.cluster.nodes[0].port));
     output(shell).await;
 
     shop.assert_equal().await;
-    rows(&mut shop.source().await, ORDER).await;
+    rows(&mut shop.clerk().await.unwrap(), ORDER).await;
     let target = &mut shop.target().await;
     assert!(target.query(ORDER).await.is_err());
     assert_eq!(rows(target, "SELECT count(*) FROM pg_replication_slots").await, ["0"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn no_table_stops_the_way_back_and_the_comparison_names_what_it_has_missed() {
+    let schema = "CREATE TABLE events (body json); INSERT INTO events VALUES ('1'); \
+        CREATE POLICY every ON t USING (true); \
+        ALTER TABLE t OWNER TO clerk, ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; \
+        GRANT clerk TO mover";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    shop.expect(&["--check"], 0, "public.events is left out: it has no key").await;
+    drop(shop.following().await);
+    let printed = output(shop.command(&["--switch", "--way-back", "--watch=0"])).await;
+    assert!(printed.contains("leaves out public.events"), "{printed}");
+    let subscribe = printed.lines().find(|line| line.contains("CREATE SUBSCRIPTION")).unwrap();
+    let source = &mut shop.source().await;
+    rows(source, "SET default_transaction_read_only = off").await;
+    rows(source, &subscribe.replace("URL", &shop_url(shop.cluster.nodes[0].port))).await;
+    shop.expect(&["--compare-back"], 0, "All 3 rows are equal").await;
+
+    let changes = "UPDATE events SET body = '2'; UPDATE t SET n = 1; CREATE TABLE later (n int)";
+    rows(&mut shop.target().await, changes).await;
+    eventually("the way back", async || rows(source, "SELECT sum(n) FROM t").await == ["2"]).await;
+    let missed = ["public.events differs", "TABLE public.later is missing"];
+    assert!(!shop.fails_with(&["--compare-back"], &missed).await.contains("public.t "));
 }
