@@ -9,14 +9,17 @@ use quorate_sql_types::{Oid, Type};
 use super::Findings;
 
 /// With these words, code can see the name of a type, or the message of an error that has one.
-const TYPE_PROBES: [&str; 7] = [
+const TYPE_PROBES: [&str; 4] = ["pg_typeof", "regclass", "regtype", "sqlerrm"];
+/// The same for the items of GET STACKED DIAGNOSTICS. Elsewhere these are ordinary names.
+const ERROR_ITEMS: [&str; 8] = [
+    "column_name",
+    "constraint_name",
     "message_text",
     "pg_datatype_name",
     "pg_exception_detail",
-    "pg_typeof",
-    "regclass",
-    "regtype",
-    "sqlerrm",
+    "pg_exception_hint",
+    "schema_name",
+    "table_name",
 ];
 const ROUTINE_PROBES: [&str; 4] = ["pg_context", "pg_exception_context", "regproc", "regprocedure"];
 const COLLATION_PROBES: [&str; 2] = ["pg_collation_for", "regcollation"];
@@ -49,7 +52,8 @@ impl Findings {
             probes.iter().any(|word| texts.effective_names.contains(*word))
                 || (is_possible && texts.words.contains("execute"))
         };
-        let prints_types = has_any(&TYPE_PROBES);
+        let prints_types =
+            has_any(&TYPE_PROBES) || (has_any(&["stacked"]) && has_any(&ERROR_ITEMS));
         let prints_search_objects = has_any(&["get_current_ts_config"])
             || SEARCH_ALIASES.iter().any(|word| texts.converted_names.contains(*word))
             || (is_possible && has_any(&SEARCH_ALIASES));
