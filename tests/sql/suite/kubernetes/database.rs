@@ -75,10 +75,10 @@ async fn a_released_database_with_own_secrets_upgrades() {
         let db = &Release::install("old").await;
         sql(db, FILL).await;
         db.roll("image=new").await;
-        until_answer(db, LEVELS, "1,2").await;
+        until_answer(db, LEVELS, "1,3").await;
         db.roll("image=released").await;
         db.roll("image=new,sql.holdFormatLevel=0").await;
-        until_answer(db, LEVELS, "2,2").await;
+        until_answer(db, LEVELS, "3,3").await;
         assert_eq!(sql(db, SUM).await, "5050");
     })
     .await;
