@@ -1,18 +1,19 @@
 //! The applied state of all replicas, for readers on any thread.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
-use quorate_engine::{Reader, View, Writer, Written};
+use quorate_engine::{Read as _, Reader, View, Writer, Written};
 use quorate_raft::EntryId;
 use quorate_range_mvcc::{Journal, RangeState};
 use quorate_range_placement::{Descriptor, FormatLevel, MergeRole, RangeId, Span};
 
 use crate::error::HostError;
 use crate::history::History;
-use crate::record::{Record, read_rows};
+use crate::record::{Record, stored_spans};
 use crate::tombstone::Proof;
 
 /// A replica at one moment of the apply order.
@@ -58,6 +59,9 @@ struct Replicas {
     applied: BTreeMap<RangeId, Applied>,
     /// Their indexes say nothing about the entries of their range's leader.
     forked: BTreeSet<RangeId>,
+    /// The replicas that were fenced at the start, and the engine's lost keys at that time.
+    fenced: BTreeMap<RangeId, Arc<Descriptor>>,
+    lost: Vec<Range<Bytes>>,
 }
 
 impl States {
@@ -89,9 +93,29 @@ impl States {
         from: &[u8],
         bytes: usize,
     ) -> Result<Option<Bytes>, HostError> {
-        let Some((applied, view)) = self.view(range) else { return Ok(None) };
-        let rows = read_rows(&view, range, &applied.descriptor.span, from, bytes)?;
-        Ok(rows.last().map(|(last, _)| Span::of_key(last).end))
+        let replicas = self.replicas.read().expect("no holder panics");
+        let shown = replicas.applied.get(&range).map(|applied| &applied.descriptor);
+        let Some(descriptor) = shown.or(replicas.fenced.get(&range)) else { return Ok(None) };
+        let mut tables = stored_spans(range, &descriptor.span).into_iter();
+        let Some(table) = tables.find(|table| *from < *table.end) else { return Ok(None) };
+        let start = from.max(&table.start);
+        // A salvage handles one file, so a fenced replica can have more damage between its gaps.
+        let end = match replicas.lost.iter().find(|gap| *start < *gap.end) {
+            Some(gap) if *gap.start <= *start => return Ok(Some(gap.end.clone())),
+            Some(gap) => (&gap.start).min(&table.end).clone(),
+            None => table.end.clone(),
+        };
+        let view = self.reader.view();
+        drop(replicas);
+        let mut read_bytes = 0;
+        for row in view.scan(start, &end) {
+            let (key, value) = row?;
+            read_bytes += key.len() + value.len();
+            if read_bytes >= bytes {
+                return Ok(Some(Span::of_key(&key).end));
+            }
+        }
+        Ok(Some(end))
     }
 
     /// For the applier, which alone publishes, and so needs no lock.
@@ -158,12 +182,11 @@ impl States {
     }
 
     /// Hides these replicas from readers, until a publication names them as changed.
-    pub(crate) fn hide(&self, ranges: &BTreeSet<RangeId>) {
-        self.replicas
-            .write()
-            .expect("no holder panics")
-            .applied
-            .retain(|range, _| !ranges.contains(range));
+    pub(crate) fn hide(&self, ranges: &BTreeSet<RangeId>, lost: Vec<Range<Bytes>>) {
+        let replicas = &mut *self.replicas.write().expect("no holder panics");
+        let hidden = replicas.applied.extract_if(.., |range, _| ranges.contains(range));
+        replicas.fenced = hidden.map(|(range, applied)| (range, applied.descriptor)).collect();
+        replicas.lost = lost;
     }
 
     /// Shows readers all writes so far, and the records that those have changed.

@@ -177,12 +177,10 @@ pub fn assess(nodes: &BTreeMap<NodeNumber, Inventory>) -> Assessment {
         let has_quorum =
             |worst| best.has_quorum(nodes, |node| logs.get(&(range, node)) <= Some(&worst));
         let keeps_quorum = has_quorum(LogState::Repairing);
-        // Two replicas that forget different keys would differ, so each round must choose the same.
-        let voters = all.iter().filter(|copy| copy.descriptor.id == range && best.has_voter(copy));
-        let kept = voters.min_by_key(|copy| copy.node).filter(|_| keeps_quorum).unwrap_or(&best);
+        let kept = if keeps_quorum { best.voter_to_keep(&all, nodes) } else { best };
         let condition = kept.condition(nodes);
+        conflict = conflict.or(condition.as_ref().err().copied());
         if !keeps_quorum {
-            conflict = conflict.or(condition.as_ref().err().copied());
             let learners = match &condition {
                 Ok(Condition::Repaired(intact)) => intact.clone(),
                 _ => Vec::new(),
@@ -284,9 +282,30 @@ impl Survivor {
         }
     }
 
-    fn has_voter(&self, other: &Self) -> bool {
-        let replica = other.descriptor.replica_on(other.node);
-        self.electorates.iter().flatten().any(|voter| Some(*voter) == replica)
+    /// The voter of its range whose rows the others should get. Two replicas that forget different keys
+    /// would differ, so each round must choose the same.
+    fn voter_to_keep<'a>(
+        &'a self,
+        all: &[&'a Self],
+        nodes: &BTreeMap<NodeNumber, Inventory>,
+    ) -> &'a Self {
+        let range = self.descriptor.id;
+        if nodes.values().all(|inventory| !inventory.damaged.contains_key(&range)) {
+            return self;
+        }
+        let is_voter = |copy: &&Self| {
+            let replica = copy.descriptor.replica_on(copy.node);
+            copy.descriptor.id == range
+                && self.electorates.iter().flatten().any(|voter| Some(*voter) == replica)
+        };
+        let damage = |copy: &Self| nodes[&copy.node].damaged.get(&range);
+        let discarded = damage(self).map_or(0, |latest| latest.discarded);
+        let rank = |copy: &&Self| {
+            // Such a replica would need a snapshot, which no damaged one gives.
+            let is_too_old = copy.last_index < discarded;
+            (is_too_old, damage(copy).map(|damage| !damage.keys.is_empty()), copy.node)
+        };
+        all.iter().copied().filter(is_voter).min_by_key(rank).unwrap_or(self)
     }
 
     fn is_being_forced(&self) -> bool {

@@ -12,6 +12,8 @@ use crate::start;
 /// The engine cannot compress it.
 const MARK: &str = "Zq7Kx2Wv9Jm4Ty6Rp8Ln3Hs5Gu";
 
+const LOST_KEYS: &str = "Damage has destroyed these keys";
+
 /// The table files with this text, each with its offset.
 fn places(node: &Node, text: &str) -> Vec<(PathBuf, u64)> {
     let files = fs::read_dir(node.data_directory().join("ranges/data")).unwrap();
@@ -52,10 +54,11 @@ async fn a_cluster_gives_up_its_damaged_rows_and_takes_them_again() {
     // No read has met the damage yet.
     until("the dry run", async || run(cluster.admin("recover")).await.status == Some(0)).await;
     let plan = run(cluster.admin("recover")).await.stdout;
-    let (_, lost_keys) = plan.split_once("Damage has destroyed these keys").expect(&plan);
-    assert!(lost_keys.lines().nth(1).unwrap().contains("orders"), "{plan}");
+    assert!(plan.contains(LOST_KEYS), "{plan}");
     let ended = run(cluster.admin("recover 2 3 --accept-data-loss")).await;
     assert_eq!(ended.status, Some(0), "{}", ended.stderr);
+    let (_, lost_keys) = ended.stdout.rsplit_once(LOST_KEYS).unwrap();
+    assert!(lost_keys.lines().nth(1).unwrap().contains("orders"), "{}", ended.stdout);
 
     let session = &mut cluster.connect(0).await;
     let left: u32 = rows(session, "SELECT count(note) FROM orders").await[0].parse().unwrap();

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::client::{Client, say};
 use super::flags::RecoverFlags;
-use super::recovery_cost::{Cost, Estimate, NamedLoss, Repairs, Report};
+use super::recovery_cost::{Cost, Estimate, LostKeys, NamedLoss, Repairs, Report};
 use super::words::{counted, listed};
 use super::{Order, Refusal, check_numbers, doctor};
 use crate::error::{NodeError, join};
@@ -209,6 +209,25 @@ async fn plan(client: &mut Client, flags: &RecoverFlags) -> Result<Estimate, Nod
     client.ask(&Order::Recover(Action::Plan, lost.clone())).await
 }
 
+/// Prints what the plan has not shown.
+fn say_news(plan: &Estimate, done: &Estimate) {
+    // A survivor may apply a split that its log had, and so reveal another range.
+    for loss in &done.cost.report.losses {
+        let is_same = |known: &NamedLoss| {
+            known == loss || (loss.range.is_some() && known.range == loss.range)
+        };
+        if !plan.cost.report.losses.iter().any(is_same) {
+            say(format_args!("Also found: {loss}"));
+        }
+    }
+    // More damage may have shown. And the tables have their names only once the catalog serves.
+    let [planned, emptied] =
+        [plan, done].map(|estimate| Some(&estimate.repairs.as_ref()?.lost_keys));
+    if let Some(keys) = emptied.filter(|keys| !keys.is_empty() && Some(*keys) != planned) {
+        say(LostKeys(keys).to_string().trim_end());
+    }
+}
+
 pub(crate) async fn run(flags: &RecoverFlags) -> Result<(), NodeError> {
     let mut client = Client::new(&flags.cluster)?;
     let estimate = plan(&mut client, flags).await?;
@@ -222,10 +241,7 @@ pub(crate) async fn run(flags: &RecoverFlags) -> Result<(), NodeError> {
     say(&estimate);
     if flags.accept_data_loss {
         let done: Estimate = client.ask(&Order::Recover(Action::Apply, plan.lost.clone())).await?;
-        // A survivor may apply a split that its log had, and so reveal another range.
-        for loss in done.cost.report.losses.iter().filter(|loss| !plan.losses.contains(loss)) {
-            say(format_args!("Also found: {loss}"));
-        }
+        say_news(&estimate, &done);
         say(format_args!(
             "Recovered: the cluster has given up {lost}. Check the tables above, and add new nodes \
              (docs/sql/recovery.md)."

@@ -79,7 +79,7 @@ impl fmt::Display for Estimate {
             };
             writeln!(f, "  {loss}{remark}")?;
         }
-        write_lost_keys(f, lost_keys)?;
+        write!(f, "{}", LostKeys(lost_keys))?;
         let tables = BTreeSet::from_iter(losses.iter().flat_map(|loss| &loss.keys.tables));
         if !tables.is_empty() {
             writeln!(f, "May lose writes: {}", printable(&join(&Vec::from_iter(tables), ", ")))?;
@@ -107,16 +107,21 @@ impl fmt::Display for Estimate {
     }
 }
 
-fn write_lost_keys(f: &mut fmt::Formatter<'_>, lost_keys: &[SpanName]) -> fmt::Result {
-    if !lost_keys.is_empty() {
-        writeln!(f, "Damage has destroyed these keys, which become empty:")?;
+/// Some whole lines, or none.
+pub(super) struct LostKeys<'a>(pub(super) &'a [SpanName]);
+
+impl fmt::Display for LostKeys<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.0.is_empty() {
+            writeln!(f, "Damage has destroyed these keys, which become empty:")?;
+        }
+        for SpanName { tables, start, end } in self.0 {
+            let owners = if tables.is_empty() { "no known table".into() } else { abridged(tables) };
+            let [owners, start, end] = [&owners, start, end].map(|name| printable(name));
+            writeln!(f, "  {owners}: {start} to {end}")?;
+        }
+        Ok(())
     }
-    for SpanName { tables, start, end } in lost_keys {
-        let owners = if tables.is_empty() { "no known table".into() } else { abridged(tables) };
-        let [owners, start, end] = [&owners, start, end].map(|name| printable(name));
-        writeln!(f, "  {owners}: {start} to {end}")?;
-    }
-    Ok(())
 }
 
 impl fmt::Display for NamedLoss {

@@ -132,6 +132,16 @@ fn a_range_with_a_quorum_forgets_keys_only_if_all_its_copies_are_damaged() {
     assert_eq!(assess(&nodes).losses, []);
     nodes.get_mut(&NodeNumber(2)).unwrap().damaged.insert(RangeId(2), Damage::default());
     let found = assess(&nodes);
+    // Node 2 has lost only old versions.
+    assert_eq!(found.losses[0].condition, Condition::Incomplete(Vec::new()));
+    assert_eq!(found.remedies, [Remedy::Forget { range: RangeId(2), node: NodeNumber(2) }]);
+}
+
+#[test]
+fn a_damaged_voter_that_cannot_catch_up_is_not_kept() {
+    let mut nodes = with_damaged_copy(6, &[1, 2, 3]);
+    nodes.get_mut(&NodeNumber(2)).unwrap().damaged.insert(RangeId(2), Damage::default());
+    let found = assess(&nodes);
     assert_eq!(found.losses[0].condition, Condition::Incomplete(vec![Span::new("k", "l")]));
     assert_eq!(found.remedies, [Remedy::Forget { range: RangeId(2), node: NodeNumber(1) }]);
 }

@@ -28,7 +28,7 @@ impl Applier {
         let owned =
             damaged.iter().flat_map(|record| stored_spans(record.id(), &record.descriptor.span));
         self.delete_lost_keys_outside(owned.collect());
-        self.states.hide(&BTreeSet::from_iter(fenced.keys().copied()));
+        self.states.hide(&BTreeSet::from_iter(fenced.keys().copied()), lost);
         fenced
     }
 
