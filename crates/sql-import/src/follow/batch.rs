@@ -29,6 +29,14 @@ struct Insertion {
     row: Row,
     /// Only a table without a key can have several.
     copies: u64,
+    /// The source's order tends to be the key's, in which the copy writes fastest.
+    arrival: usize,
+}
+
+impl Insertion {
+    fn single(row: Row) -> Self {
+        Self { row, copies: 1, arrival: 0 }
+    }
 }
 
 pub(super) struct Batch<'a> {
@@ -50,16 +58,16 @@ impl<'a> Batch<'a> {
     /// Returns the bytes that it has fetched from the copy, and now holds too.
     pub(super) async fn add(&mut self, target: &mut Session, change: Change) -> Result<usize> {
         match change {
-            Change::Insert(new) => self.insert(new),
+            Change::Insert(new) => self.insert(Identity::of(self.table, &new), new),
             Change::Delete(old) => self.delete(Identity::of(self.table, &old)),
             Change::Update { old, new } => return self.update(target, old, new).await,
         }
         Ok(0)
     }
 
-    fn insert(&mut self, row: Row) {
-        let identity = Identity::of(self.table, &row);
-        self.insertions.entry(identity).or_insert(Insertion { row, copies: 0 }).copies += 1;
+    fn insert(&mut self, identity: Identity, row: Row) {
+        let first = Insertion { row, copies: 0, arrival: self.insertions.len() };
+        self.insertions.entry(identity).or_insert(first).copies += 1;
     }
 
     fn delete(&mut self, identity: Identity) {
@@ -79,6 +87,7 @@ impl<'a> Batch<'a> {
     ) -> Result<usize> {
         let table = self.table;
         let identity = Identity::of(table, old.as_ref().unwrap_or(&new));
+        let keeps_identity = old.is_none();
         // Look for omitted values: in the old identity, then in this batch, then in the copy.
         for (place, field) in old.into_iter().flatten().enumerate() {
             if new[place] == Field::Unchanged
@@ -98,8 +107,9 @@ impl<'a> Batch<'a> {
             complete(&mut new, &mut patch);
         }
         let fetched = self.fetch_unchanged(target, &identity, &mut new).await?;
+        let next = if keeps_identity { identity.clone() } else { Identity::of(table, &new) };
         self.delete(identity);
-        self.insert(new);
+        self.insert(next, new);
         Ok(fetched)
     }
 
@@ -165,7 +175,9 @@ impl<'a> Batch<'a> {
             let replaced = insertions.extract_if(.., |identity, Insertion { row, .. }| {
                 bytes_of(row) <= STATEMENT_BYTES_MAX && deletions.remove(identity).is_some()
             });
-            replacements.extend(replaced.map(|(_, insertion)| insertion.row));
+            let mut replaced = Vec::from_iter(replaced.map(|(_, insertion)| insertion));
+            replaced.sort_unstable_by_key(|insertion| insertion.arrival);
+            replacements.extend(replaced.into_iter().map(|insertion| insertion.row));
         }
         self.run_deletions(target, &Vec::from_iter(deletions)).await?;
         let mut insertions = Vec::from_iter(insertions.into_values());
@@ -173,7 +185,7 @@ impl<'a> Batch<'a> {
             if !self.try_updates(target, statements::update_all(table, rows), rows.len()).await? {
                 let identities = rows.iter().map(|row| (Identity::of(table, row), 1));
                 self.run_deletions(target, &Vec::from_iter(identities)).await?;
-                insertions.extend(rows.iter().map(|row| Insertion { row: row.clone(), copies: 1 }));
+                insertions.extend(rows.iter().map(|row| Insertion::single(row.clone())));
             }
         }
         self.run_patches(target, patches).await?;
@@ -211,7 +223,7 @@ impl<'a> Batch<'a> {
                 let identity = Identity::of(table, &row);
                 self.fetch_unchanged(target, &identity, &mut row).await?;
                 self.run_deletions(target, &[(identity, 1)]).await?;
-                self.run_insertions(target, vec![Insertion { row, copies: 1 }]).await?;
+                self.run_insertions(target, vec![Insertion::single(row)]).await?;
             }
         }
         Ok(())
@@ -234,7 +246,7 @@ impl<'a> Batch<'a> {
             return Ok(());
         }
         let mut lines = Vec::new();
-        for Insertion { row, copies } in insertions {
+        for Insertion { row, copies, .. } in insertions {
             (0..copies).for_each(|_| statements::write_line(&row, &mut lines));
         }
         target.start_copy(&format!("COPY {} FROM STDIN", self.table.with_columns())).await?;

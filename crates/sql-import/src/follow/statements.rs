@@ -23,10 +23,12 @@ impl Identity {
     pub(super) fn of(table: &Table, row: &Row) -> Self {
         let value = |place: usize| constant(&table.columns[place], &row[place]);
         if !table.key.is_empty() {
-            return Self {
-                value: format!("({})", list(table.key.iter().copied().map(value))),
-                hint: None,
-            };
+            let mut key = String::from("(");
+            for &place in &table.key {
+                key.push_str(if key.len() > 1 { ", " } else { "" });
+                key.push_str(&value(place));
+            }
+            return Self { value: key + ")", hint: None };
         }
         let hint = hint_place(table).filter(|&place| row[place] != Field::Null).map(value);
         let hashes = row.iter().map(|field| field.text().map_or("-".into(), hash));
