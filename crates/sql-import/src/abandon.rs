@@ -50,7 +50,7 @@ async fn with_copy(import: &Import<'_>, publication: &Publication) -> Result<()>
     publication.remove(import).await?;
     let target = &mut import.target.open().await?;
     way_back::drop_slot(target).await?;
-    // Any other copy is dropped. Until then, nobody should take it for complete.
+    // Any other copy is dropped. Until then, no application should write to it.
     if import.target.database() == MAINTENANCE {
         target.query(&format!("ALTER DATABASE {MAINTENANCE} RESET {READ_ONLY}")).await?;
     }

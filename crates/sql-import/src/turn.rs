@@ -86,7 +86,7 @@ impl Turn {
         }
     }
 
-    /// Keeps the turn for work that yields to nobody.
+    /// Keeps the turn for work that yields to no other command.
     pub(crate) async fn during(&self, work: impl Future<Output = Result<()>>) -> Result<()> {
         tokio::select! {
             result = Box::pin(work) => result,

@@ -100,7 +100,7 @@ impl Challenge {
 
 /// Whether a client ties its login to the TLS session.
 pub enum Binding {
-    /// It cannot, or is told not to.
+    /// It cannot, or its settings disable it.
     Declined,
     /// It would, but has received no offer. A server that has made one refuses the login.
     NotOffered,
