@@ -9,20 +9,24 @@ use testkit::process::{run, until};
 
 use crate::start;
 
-/// The engine cannot compress it.
+/// The engine cannot compress these.
 const MARK: &str = "Zq7Kx2Wv9Jm4Ty6Rp8Ln3Hs5Gu";
+const LATER_MARK: &str = "Bc1Df0Eg8Ia7Mo5Nq3Uw2Xy4Vk";
 
 const LOST_KEYS: &str = "Damage has destroyed these keys";
 
-/// The table files with this text, each with its offset.
+/// Each file and offset at which a table of the engine has this text.
 fn places(node: &Node, text: &str) -> Vec<(PathBuf, u64)> {
-    let files = fs::read_dir(node.data_directory().join("ranges/data")).unwrap();
-    let place = |path: PathBuf| {
-        let content = fs::read(&path).ok()?;
-        let offset = content.windows(text.len()).position(|bytes| bytes == text.as_bytes())?;
-        Some((path, offset as u64))
-    };
-    files.filter_map(|file| place(file.ok()?.path())).collect()
+    let mut places = Vec::new();
+    for file in fs::read_dir(node.data_directory().join("ranges/data")).unwrap() {
+        let path = file.unwrap().path();
+        // A compaction may have removed it.
+        let content = fs::read(&path).unwrap_or_default();
+        let windows = (0..).zip(content.windows(text.len()));
+        let offsets = windows.filter(|(_, bytes)| *bytes == text.as_bytes());
+        places.extend(offsets.map(|(offset, _)| (path.clone(), offset)));
+    }
+    places
 }
 
 #[tokio::test]
@@ -36,12 +40,10 @@ async fn a_cluster_gives_up_its_damaged_rows_and_takes_them_again() {
     );
     rows(session, "CREATE TABLE orders (id int PRIMARY KEY, code int UNIQUE, note bytea)").await;
     rows(session, &fill).await;
-    // Until its intents are resolved, the row is not in its place.
-    until("the resolution", async || {
-        rows(&mut cluster.connect(0).await, "UPDATE orders SET note = note WHERE id = 1500").await;
-        cluster.nodes.iter().all(|node| places(node, MARK).len() > 1)
-    })
-    .await;
+    // The first flush may have only the row's intent.
+    until("a flush", async || !places(&cluster.nodes[0], MARK).is_empty()).await;
+    rows(session, &format!("CREATE TABLE later AS SELECT '{LATER_MARK}' AS mark")).await;
+    until("the next flush", async || !places(&cluster.nodes[0], LATER_MARK).is_empty()).await;
     for node in &mut cluster.nodes {
         node.running().terminate();
         node.running().ended().await;
