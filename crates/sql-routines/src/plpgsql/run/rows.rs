@@ -18,6 +18,29 @@ pub(super) fn outdated_catalog(results: &Results, runtime: &dyn Runtime) -> Opti
     results.catalog.as_ref().filter(|planned| !runtime.catalog().has_rows_of(planned)).cloned()
 }
 
+/// Fails if a field with a value was dropped, and a new one has its name. The code would take the new
+/// field's NULL for that value.
+fn check_replaced_fields(value: &Value, former: &Shapes, present: &Shapes) -> Result<()> {
+    let parts = match value {
+        Value::Array(array) => array.elements(),
+        Value::Record(record) => {
+            if let Some((old, new)) = former.of_type(record.ty).zip(present.of_type(record.ty)) {
+                for ((id, name), field) in
+                    old.column_ids.iter().zip(&*old.names).zip(&record.values)
+                {
+                    if !field.is_null() && !new.column_ids.contains(id) && new.names.contains(name)
+                    {
+                        return Err(changed_type(record.ty));
+                    }
+                }
+            }
+            &record.values
+        }
+        _ => return Ok(()),
+    };
+    parts.iter().try_for_each(|part| check_replaced_fields(part, former, present))
+}
+
 impl Machine<'_> {
     /// Forgets all bindings if the catalog, the search path or the role has changed.
     #[inline]
@@ -98,6 +121,9 @@ impl Machine<'_> {
             if scope.catalog.definitions_within(promised).iter().any(|oid| former(*oid).is_some()) {
                 return Err(changed_type(promised));
             }
+        }
+        for value in self.frame.values() {
+            check_replaced_fields(value, &self.bindings.shapes, present)?;
         }
         let reshape = |value: &Value| scope.catalog.reshaped(value, &former, scope.format);
         let values = self.frame.values().iter().map(reshape).collect::<Result<Vec<_>>>()?;
