@@ -44,6 +44,8 @@ fn statistics_match_their_samples() {
 #[test]
 fn every_type_that_leaves_a_process_has_a_sample() {
     let exempt = [
+        // Only in support bundles, which no program reads.
+        "range_node::Event",
         // Travels as text.
         "range_placement::Release",
         // Travels as `SerialForm`.
