@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::quote::{list, literal};
 use crate::{Import, ImportError, Result, dump};
 
-/// Their labels: first those of `--skip`, and later also those that follow from them.
+/// The labels of the skipped objects. `--skip` names the first, and their parts are added later.
 pub(crate) struct Skips(RefCell<BTreeSet<String>>);
 
 impl Skips {

@@ -207,7 +207,7 @@ impl Work<'_> {
         Ok(Some(late))
     }
 
-    /// Open transactions come first: one that ends meanwhile is then in the slot or the catalog.
+    /// Looks at open transactions first. If a transaction ends meanwhile, it is then in the slot or the catalog.
     async fn find_late_write(&mut self) -> Result<Option<String>> {
         let writer = fence::open_writer(&mut self.source).await?;
         let tables = state::tables(&mut self.source, &mut self.target).await?;

@@ -131,7 +131,7 @@ pub(crate) async fn report(
     Ok(())
 }
 
-/// `--compare-back`: compares all tables as they are now, also those that the way back leaves out.
+/// `--compare-back`: compares all tables as they are now, even if the way back leaves them out.
 pub(crate) async fn compare_all(import: &Import<'_>) -> Result<()> {
     let shapes = format!(
         "SELECT format('TABLE %s.%s', nspname, relname), coalesce(attname, '') FROM pg_class c \

@@ -1,7 +1,7 @@
 //! `quorate sql doctor --bundle`: one file with what a helper needs to know about a cluster.
 //!
-//! Its owner passes it on, so each part is one that holds no secret and no row by construction. The
-//! log is not among them: it has statements, and errors that quote values.
+//! Operators send the bundle to others, so it has only parts that cannot hold a secret or a row. The
+//! log is left out: it has statements, and errors that quote values.
 
 use std::collections::VecDeque;
 use std::fs::File;

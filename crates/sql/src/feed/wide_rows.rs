@@ -52,7 +52,7 @@ impl<'a> Room<'a> {
         Ok(Some(row))
     }
 
-    /// Gives room to the values of the row, the smallest first, and reads the spilled ones that get some.
+    /// Gives room to the values of the row, the smallest first, and reads each spilled value that fits.
     pub(super) fn fill(
         &mut self,
         side: Side,

@@ -55,8 +55,8 @@ pub(super) fn from_other_tables(source: &mut Catalog, root: Oid, notices: &mut V
     }
 }
 
-/// Whether a trigger of this table is the copy of one that an ancestor of `root` has. DETACH PARTITION
-/// removes those at every level, and ATTACH PARTITION refuses a table that has their names.
+/// Whether this table has inherited a trigger from an ancestor of `root`. DETACH PARTITION
+/// removes such triggers at every level, and ATTACH PARTITION refuses a table that has their names.
 fn comes_from_above(source: &Catalog, table: &Table, trigger: Oid, root: Oid) -> bool {
     let Some(tie) = table.inheritance_of(trigger) else { return false };
     let parent = table.parent().and_then(|parent| source.table(parent));
