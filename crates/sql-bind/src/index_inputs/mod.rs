@@ -20,6 +20,7 @@ use quorate_sql_types::{Oid, Type, split_identifiers};
 
 use self::printed_names::{Certainty, PrintedObject};
 pub(crate) use self::session::SessionInfluence;
+pub use self::session::printable_search_objects;
 
 /// With these words, a body can tell that an enum lacks a label.
 const LABEL_PROBES: [&str; 11] = [

@@ -11,19 +11,14 @@ use super::Findings;
 /// With these words, code can see the name of a type, or the message of an error that has one.
 const TYPE_PROBES: [&str; 4] = ["pg_typeof", "regclass", "regtype", "sqlerrm"];
 /// The same for the items of GET STACKED DIAGNOSTICS. Elsewhere these are ordinary names.
-const ERROR_ITEMS: [&str; 8] = [
-    "column_name",
-    "constraint_name",
-    "message_text",
-    "pg_datatype_name",
-    "pg_exception_detail",
-    "pg_exception_hint",
-    "schema_name",
-    "table_name",
-];
+const MESSAGE_ITEMS: [&str; 3] = ["message_text", "pg_exception_detail", "pg_exception_hint"];
+/// These items never have a schema before the name, so only a rename changes them.
+const NAME_ITEMS: [&str; 5] =
+    ["column_name", "constraint_name", "pg_datatype_name", "schema_name", "table_name"];
 const ROUTINE_PROBES: [&str; 4] = ["pg_context", "pg_exception_context", "regproc", "regprocedure"];
 const COLLATION_PROBES: [&str; 2] = ["pg_collation_for", "regcollation"];
-/// Code usually passes a value of these types to text search, and prints none.
+/// Code usually passes a value of these types to text search, and prints none. If it does so
+/// unforeseen, the index refuses: see [`printable_search_objects`](super::printable_search_objects).
 const SEARCH_ALIASES: [&str; 2] = ["regconfig", "regdictionary"];
 
 /// How much evidence it takes. A needless rebuild costs once, and an unused index with each query.
@@ -52,8 +47,8 @@ impl Findings {
             probes.iter().any(|word| texts.effective_names.contains(*word))
                 || (is_possible && texts.words.contains("execute"))
         };
-        let prints_types =
-            has_any(&TYPE_PROBES) || (has_any(&["stacked"]) && has_any(&ERROR_ITEMS));
+        let reads_item = has_any(&MESSAGE_ITEMS) || (is_possible && has_any(&NAME_ITEMS));
+        let prints_types = has_any(&TYPE_PROBES) || (has_any(&["stacked"]) && reads_item);
         let prints_search_objects = has_any(&["get_current_ts_config"])
             || SEARCH_ALIASES.iter().any(|word| texts.converted_names.contains(*word))
             || (is_possible && has_any(&SEARCH_ALIASES));
@@ -75,10 +70,15 @@ impl Findings {
         objects.chain(extensions).filter_map(locate).collect()
     }
 
-    /// Whether a statement that the code builds can print a name. Its objects are unknown.
+    /// Whether the code can print the name of an object that a built statement uses, and that is
+    /// therefore unknown. The statement can print it, or its result or error can reveal it.
     pub(super) fn builds_probe(&self) -> bool {
+        let has = |word: &&str| {
+            self.bodies.has_in_string(word) || self.texts.effective_names.contains(*word)
+        };
         let mut probes = TYPE_PROBES.iter().chain(&ROUTINE_PROBES).chain(&COLLATION_PROBES);
-        self.bodies.words.contains("execute") && probes.any(|word| self.bodies.has_in_string(word))
+        self.bodies.words.contains("execute")
+            && (probes.any(has) || (has(&"stacked") && MESSAGE_ITEMS.iter().any(has)))
     }
 
     pub(super) fn has_type_of(&self, extension: &Extension) -> bool {

@@ -3,6 +3,8 @@
 //! Applications often declare a function IMMUTABLE although it reads the session's zone. The index runs it
 //! with the default settings. So a session with other settings must not take the keys for its own results.
 
+use std::collections::BTreeSet;
+
 use quorate_sql_functions::{Entry, entry_with_oid, extensions_with, function_oids};
 use quorate_sql_plan::FormatSet;
 use quorate_sql_schema::{
@@ -25,22 +27,15 @@ impl SessionInfluence {
     pub(crate) fn on(catalog: &Catalog, table: &Table, index: &Index, path: &SearchPath) -> Self {
         let mut influence = Self::default();
         for routine in called_by(index, catalog) {
-            let mut search = Search::new(catalog, table, Depth::WrittenNames);
-            search.pending.push(routine.oid);
-            let is_open = |ty: Type| ty.category() == Category::Pseudo;
-            if routine.inputs().any(|input| is_open(input.ty)) {
-                search.add_arguments(index);
-            }
-            let found = search.finish();
+            let found = findings_for(routine, catalog, table, index);
             // A SET clause holds in the session as in the index, also for the routines that this one calls.
             let mut formats = found.formats();
             for setting in routine.settings.iter().filter(|setting| leaves_nothing_open(setting)) {
                 formats = formats - FormatSet::named(&setting.name);
             }
             influence.formats = influence.formats | formats;
-            influence.finds_other_functions |=
-                routine.settings.iter().all(|setting| setting.name != "search_path")
-                    && (found.has_rival_in(path, catalog) || found.prints_name_in(path, catalog));
+            influence.finds_other_functions |= uses_callers_path(routine)
+                && (found.has_rival_in(path, catalog) || found.prints_name_in(path, catalog));
             let user = if routine.is_security_definer { Some(routine.owner) } else { path.user };
             // In a session, each SECURITY DEFINER on the way changes the user again.
             let definers = found.inputs.objects.values().filter_map(|object| match object {
@@ -53,6 +48,32 @@ impl SessionInfluence {
         }
         influence
     }
+}
+
+/// The objects of text search whose names the index's routines may print without a SET clause for the
+/// search path. A session that would print them otherwise does not use the index.
+pub fn printable_search_objects(catalog: &Catalog, table: &Table, index: &Index) -> BTreeSet<Oid> {
+    let database = catalog.database_with(table.schema).unwrap_or_default();
+    let mut printable = BTreeSet::new();
+    for routine in called_by(index, catalog).filter(|routine| uses_callers_path(routine)) {
+        let found = findings_for(routine, catalog, table, index);
+        let printed = found.printed_objects(catalog, database, Certainty::Likely);
+        printable.extend(printed.iter().map(|object| object.oid));
+    }
+    printable
+}
+
+fn findings_for(routine: &Routine, catalog: &Catalog, table: &Table, index: &Index) -> Findings {
+    let mut search = Search::new(catalog, table, Depth::WrittenNames);
+    search.pending.push(routine.oid);
+    if routine.inputs().any(|input| input.ty.category() == Category::Pseudo) {
+        search.add_arguments(index);
+    }
+    search.finish()
+}
+
+fn uses_callers_path(routine: &Routine) -> bool {
+    routine.settings.iter().all(|setting| setting.name != "search_path")
 }
 
 /// `DateStyle` has two halves, and a value with one of them keeps the session's other half.

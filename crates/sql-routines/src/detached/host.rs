@@ -43,6 +43,9 @@ impl FormatContext for Detached {
 
     fn object_name(&self, ty: Type, oid: Oid) -> Option<String> {
         self.check_followed(self.object_behind(ty, oid)).ok()?;
+        if let Type::REGCONFIG | Type::REGDICTIONARY = ty {
+            self.check_printable(oid).ok()?;
+        }
         self.viewer().object_name(ty, oid)
     }
 

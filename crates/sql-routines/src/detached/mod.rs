@@ -14,10 +14,11 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
 
+use quorate_sql_bind::{index_inputs, printable_search_objects};
 use quorate_sql_exec::{Context, SequenceValues, evaluate};
 use quorate_sql_plan::expr::Expr;
 use quorate_sql_resources::{Account, Budget, FilesInMemory, Share};
-use quorate_sql_schema::{Catalog, Index, Pending, Routine, Table, oids};
+use quorate_sql_schema::{Catalog, Index, Object, Pending, Routine, Table, oids};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, stack, work};
 
 use self::settings::Settings;
@@ -41,6 +42,8 @@ pub struct Detached {
     catalog: Arc<Catalog>,
     /// The objects whose changes rebuild the index. `None` if no result is stored.
     followed: Option<BTreeSet<Oid>>,
+    /// See [`printable_search_objects`]. It matters only if results are stored.
+    printable: BTreeSet<Oid>,
     /// The table's. SECURITY DEFINER does not change it.
     owner: Oid,
     /// All combinations so far. The place of each is its scope's version.
@@ -68,6 +71,7 @@ impl Detached {
         Self {
             catalog: Arc::clone(catalog),
             followed: None,
+            printable: BTreeSet::new(),
             owner: table.owner,
             known_settings: vec![Settings::fixed(catalog, table)],
             calls: Vec::new(),
@@ -81,9 +85,18 @@ impl Detached {
 
     /// The same for stored keys. A routine can then use only the objects that the index follows.
     pub fn for_index(catalog: &Arc<Catalog>, table: &Table, index: &Index) -> Self {
-        let inputs = || quorate_sql_bind::index_inputs(catalog, table, index).objects.into_keys();
-        let followed = catalog.index_calls_routine(index).then(|| inputs().collect());
-        Self { followed, ..Self::new(catalog, table) }
+        let mut detached = Self::new(catalog, table);
+        if catalog.index_calls_routine(index) {
+            let objects = index_inputs(catalog, table, index).objects;
+            let is_for_search = |object: &Object| {
+                matches!(object, Object::SearchConfiguration(_) | Object::SearchDictionary(_))
+            };
+            if objects.values().any(is_for_search) {
+                detached.printable = printable_search_objects(catalog, table, index);
+            }
+            detached.followed = Some(objects.into_keys().collect());
+        }
+        detached
     }
 
     /// The value of an expression on a row. Only a checkpoint can end an endless loop.
@@ -114,6 +127,21 @@ impl Detached {
         Err(self.insist(refusal(&format!("the object \"{}\"", header.name)).with_hint(
             "The index would not notice its changes. Name it in the function's body, or add its \
              schema to the function's SET search_path clause.",
+        )))
+    }
+
+    /// A session omits the schema of a name if its search path has that. It would get another result than
+    /// the index, and so miss rows.
+    fn check_printable(&self, search_object: Oid) -> Result<()> {
+        let is_safe = self.followed.is_none()
+            || search_object < oids::FIRST_FREE
+            || self.present().get("search_path").is_some()
+            || self.printable.contains(&search_object);
+        let Some(header) = self.catalog.header(search_object).filter(|_| !is_safe) else {
+            return Ok(());
+        };
+        Err(self.insist(refusal(&format!("the name of \"{}\" as a text", header.name)).with_hint(
+            "That text depends on the search path. Give the function a SET search_path clause.",
         )))
     }
 
