@@ -128,6 +128,11 @@ impl Array {
         &self.elements
     }
 
+    /// The same, for changes that keep the type of each.
+    pub fn elements_mut(&mut self) -> &mut [Value] {
+        &mut self.elements
+    }
+
     /// The dimensions, outermost first.
     pub fn dimensions(&self) -> &[Dimension] {
         &self.dimensions

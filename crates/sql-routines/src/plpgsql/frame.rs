@@ -8,6 +8,7 @@ use quorate_sql_schema::{Catalog, SystemColumn};
 use quorate_sql_types::{ARRAY_DIMENSIONS_MAX, Array, Result, SqlError, Type, Value};
 use quorate_sql_types::{changed_type, check_size, work};
 
+use super::dropped::DroppedFields;
 use super::error;
 use super::program::{FOUND, Program, SlotType};
 use super::shape::Shape;
@@ -24,6 +25,7 @@ pub(super) struct Frame<'a> {
     sizes: Vec<usize>,
     /// The sum of the sizes.
     bytes: usize,
+    pub(super) dropped: DroppedFields,
 }
 
 impl<'a> Frame<'a> {
@@ -35,7 +37,8 @@ impl<'a> Frame<'a> {
         let (count, size) = (program.slots.len(), size_of::<Value>());
         let (mut values, sizes) = (vec![Value::Null; count], vec![size; count]);
         values[FOUND] = Value::Bool(false);
-        Self { program, catalog, values, shapes, sizes, bytes: count * size }
+        let dropped = DroppedFields::default();
+        Self { program, catalog, values, shapes, sizes, bytes: count * size, dropped }
     }
 
     pub(super) fn values(&self) -> &[Value] {
@@ -43,7 +46,7 @@ impl<'a> Frame<'a> {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.dropped.bytes()
     }
 
     pub(super) fn set_found(&mut self, found: bool) {
@@ -87,6 +90,7 @@ impl<'a> Frame<'a> {
             _ => {}
         }
         self.values[slot] = value;
+        self.dropped.forget(slot);
         self.resize(slot, size);
         Ok(())
     }
@@ -132,7 +136,9 @@ impl<'a> Frame<'a> {
         work::read(added);
         check_row_size(size)?;
         check_record_depth(&value)?;
-        *field = value;
+        if let Value::Record(_) | Value::Array(_) = std::mem::replace(field, value) {
+            self.dropped.forget_nested(slot);
+        }
         self.resize(slot, size);
         Ok(())
     }
@@ -155,6 +161,7 @@ impl<'a> Frame<'a> {
         check_size(size)?;
         let length = array.elements().len();
         let former = array.set_element(subscripts, value)?;
+        self.dropped.forget_nested(slot);
         let new_places = (array.elements().len() - length) * size_of::<Value>();
         self.resize(slot, (size + new_places).saturating_sub(former.memory_size()));
         Ok(())

@@ -28,6 +28,7 @@
 
 mod bindings;
 mod compile;
+mod dropped;
 mod frame;
 mod loaded;
 mod names;

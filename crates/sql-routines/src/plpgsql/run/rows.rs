@@ -8,6 +8,7 @@ use quorate_sql_types::{Oid, Record, Result, Type, Value, changed_type};
 
 use super::Machine;
 use crate::plpgsql::bindings::Bindings;
+use crate::plpgsql::dropped::Change;
 use crate::plpgsql::error;
 use crate::plpgsql::program::Targets;
 use crate::plpgsql::shape::{Field, Shape, Shapes};
@@ -16,29 +17,6 @@ use crate::{Results, Runtime};
 /// The catalog under which a query was planned, if definitions have changed since.
 pub(super) fn outdated_catalog(results: &Results, runtime: &dyn Runtime) -> Option<Arc<Catalog>> {
     results.catalog.as_ref().filter(|planned| !runtime.catalog().has_rows_of(planned)).cloned()
-}
-
-/// Fails if a field with a value was dropped, and a new one has its name. The code would take the new
-/// field's NULL for that value.
-fn check_replaced_fields(value: &Value, former: &Shapes, present: &Shapes) -> Result<()> {
-    let parts = match value {
-        Value::Array(array) => array.elements(),
-        Value::Record(record) => {
-            if let Some((old, new)) = former.of_type(record.ty).zip(present.of_type(record.ty)) {
-                for ((id, name), field) in
-                    old.column_ids.iter().zip(&*old.names).zip(&record.values)
-                {
-                    if !field.is_null() && !new.column_ids.contains(id) && new.names.contains(name)
-                    {
-                        return Err(changed_type(record.ty));
-                    }
-                }
-            }
-            &record.values
-        }
-        _ => return Ok(()),
-    };
-    parts.iter().try_for_each(|part| check_replaced_fields(part, former, present))
 }
 
 impl Machine<'_> {
@@ -122,11 +100,12 @@ impl Machine<'_> {
                 return Err(changed_type(promised));
             }
         }
-        for value in self.frame.values() {
-            check_replaced_fields(value, &self.bindings.shapes, present)?;
-        }
         let reshape = |value: &Value| scope.catalog.reshaped(value, &former, scope.format);
-        let values = self.frame.values().iter().map(reshape).collect::<Result<Vec<_>>>()?;
+        let mut values = self.frame.values().iter().map(reshape).collect::<Result<Vec<_>>>()?;
+        // Storing a value would forget the variable's dropped fields.
+        let mut dropped = std::mem::take(&mut self.frame.dropped);
+        dropped.save(self.frame.values(), Change { former: &self.bindings.shapes, present });
+        dropped.restore(&mut values, present, scope.format)?;
         for (slot, value) in values.into_iter().enumerate() {
             if let Some(shape) = &mut self.frame.shapes[slot] {
                 *shape = Arc::clone(present.of_type(shape.ty).unwrap_or(shape));
@@ -135,6 +114,7 @@ impl Machine<'_> {
                 self.frame.store(slot, value)?;
             }
         }
+        self.frame.dropped = dropped;
         Ok(())
     }
 
