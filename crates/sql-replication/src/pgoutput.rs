@@ -10,7 +10,8 @@ use quorate_sql_feed::{Side, SpilledValues};
 use quorate_sql_schema::{Catalog, Message, Operation, Table, oids};
 use quorate_sql_store::{Lsn, PlainFormat};
 use quorate_sql_types::{
-    self as types, FormatSettings, Oid, Result, Type, Typmod, Value, binary, check_sent_size, text,
+    self as types, FormatSettings, Oid, Result, Type, Typmod, Value, binary, check_sent_size,
+    pieces, text,
 };
 
 use crate::position::transaction_id;
@@ -245,10 +246,12 @@ impl Encoder {
                 out.put_u8(b'n');
                 continue;
             }
+            let ty = table.columns[position].ty;
             let read = spilled.map(|values| values.read(side, position)).transpose()?.flatten();
             match read.as_ref().unwrap_or(&row[position]) {
                 Value::Unread(_) => out.put_u8(UNCHANGED_VALUE),
-                value => self.put_value(value, table.columns[position].ty, out)?,
+                value if pieces::can_grow(value, ty) => self.put_in_pieces(value, ty, out)?,
+                value => self.put_value(value, ty, out)?,
             }
             check_sent_size(self.spool.open_bytes() + out.len())?;
             if out.len() > PART_BYTES {
@@ -271,6 +274,39 @@ impl Encoder {
         let length = (out.len() - start) as u32;
         out[start - 4..start].copy_from_slice(&length.to_be_bytes());
         Ok(())
+    }
+
+    /// Like `put_value`, in little memory. The length comes first, so a long value is printed twice.
+    fn put_in_pieces(&mut self, value: &Value, ty: Type, out: &mut Vec<u8>) -> Result<()> {
+        let format = PlainFormat::with_settings(&self.catalog, self.format.clone());
+        let (is_binary, encoding) = (self.is_binary, self.format.client_encoding);
+        let print = |sink: pieces::Sink<'_>| {
+            if is_binary {
+                return pieces::binary(value, ty, &format, sink);
+            }
+            pieces::text(value, ty, &format, &mut |piece| {
+                sink(&encoding.encode(text::from_utf8(piece)?)?)
+            })
+        };
+        out.put_u8(if is_binary { b'b' } else { b't' });
+        out.put_u32(0);
+        let (start, mut length) = (out.len(), 0);
+        print(&mut |piece| {
+            length += piece.len();
+            if length <= PART_BYTES {
+                out.put_slice(piece);
+            }
+            check_sent_size(length)
+        })?;
+        out[start - 4..start].copy_from_slice(&(length as u32).to_be_bytes());
+        if length <= PART_BYTES {
+            return Ok(());
+        }
+        out.truncate(start);
+        print(&mut |piece| {
+            out.put_slice(piece);
+            if out.len() > PART_BYTES { self.spool.append(&std::mem::take(out)) } else { Ok(()) }
+        })
     }
 }
 

@@ -35,6 +35,7 @@ pub use array::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX, Array, Dimension, Slic
 pub use base::bits::Bits;
 pub use base::collated::Collated;
 pub use base::enums::{EnumLabel, EnumValue, labels_of};
+pub use base::pieces;
 pub use base::record::Record;
 pub use base::unread::LargeRef;
 pub use collation::{Collating, Collation, CollationId};

@@ -65,13 +65,7 @@ impl Operations for ArrayOps {
     fn write_binary(array: &Arc<Array>, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
         let start = out.len();
         let element = element_of(io.ty)?;
-        out.extend((array.dimensions().len() as i32).to_be_bytes());
-        out.extend(i32::from(array.elements().iter().any(Value::is_null)).to_be_bytes());
-        out.extend(element.oid().to_be_bytes());
-        for dimension in array.dimensions() {
-            out.extend(dimension.length.to_be_bytes());
-            out.extend(dimension.lower.to_be_bytes());
-        }
+        write_binary_header(array, element, out);
         for value in array.elements() {
             write_field(value, element, io.context, out)?;
             check_size(out.len() - start)?;
@@ -117,7 +111,17 @@ impl Operations for ArrayOps {
     }
 }
 
-fn element_of(ty: Type) -> Result<Type> {
+pub(super) fn write_binary_header(array: &Array, element: Type, out: &mut Vec<u8>) {
+    out.extend((array.dimensions().len() as i32).to_be_bytes());
+    out.extend(i32::from(array.elements().iter().any(Value::is_null)).to_be_bytes());
+    out.extend(element.oid().to_be_bytes());
+    for dimension in array.dimensions() {
+        out.extend(dimension.length.to_be_bytes());
+        out.extend(dimension.lower.to_be_bytes());
+    }
+}
+
+pub(super) fn element_of(ty: Type) -> Result<Type> {
     ty.element().ok_or_else(|| SqlError::internal(format!("{ty} is not an array")))
 }
 

@@ -155,7 +155,27 @@ pub(super) fn write_array(
     context: &dyn FormatContext,
     out: &mut Vec<u8>,
 ) -> Result<()> {
-    let (start, dimensions) = (out.len(), array.dimensions());
+    let start = out.len();
+    write_around_elements(array, ty, out, |element, out| {
+        let from = out.len();
+        output(element, ty.element().unwrap_or(ty), context, out)?;
+        if element.is_null() {
+            out.extend(b"NULL");
+        } else if needs_quotes(&out[from..], *b"{}") || out[from..].eq_ignore_ascii_case(b"null") {
+            quote(out, from, b'\\');
+        }
+        check_size(out.len() - start)
+    })
+}
+
+/// Appends the bounds, braces and commas.
+pub(super) fn write_around_elements(
+    array: &Array,
+    ty: Type,
+    out: &mut Vec<u8>,
+    mut write_element: impl FnMut(&Value, &mut Vec<u8>) -> Result<()>,
+) -> Result<()> {
+    let dimensions = array.dimensions();
     let depth = if is_vector(ty) { 0 } else { dimensions.len().max(1) };
     if !is_vector(ty) && dimensions.iter().any(|dimension| dimension.lower != 1) {
         dimensions.iter().for_each(|d| put(out, format_args!("[{}:{}]", d.lower, d.upper())));
@@ -174,23 +194,18 @@ pub(super) fn write_array(
             out.push(if is_vector(ty) { b' ' } else { b',' });
             out.extend(std::iter::repeat_n(b'{', ended));
         }
-        let from = out.len();
-        output(element, ty.element().unwrap_or(ty), context, out)?;
-        if element.is_null() {
-            out.extend(b"NULL");
-        } else if needs_quotes(&out[from..], *b"{}") || out[from..].eq_ignore_ascii_case(b"null") {
-            quote(out, from, b'\\');
-        }
-        check_size(out.len() - start)?;
+        write_element(element, out)?;
     }
     out.extend(std::iter::repeat_n(b'}', depth));
     Ok(())
 }
 
 pub(super) fn needs_quotes(text: &[u8], brackets: [u8; 2]) -> bool {
-    let special =
-        |byte: &u8| b"\"\\,".contains(byte) || brackets.contains(byte) || is_space((*byte).into());
-    text.is_empty() || text.iter().any(special)
+    text.is_empty() || text.iter().any(|byte| is_special(*byte, brackets))
+}
+
+pub(super) fn is_special(byte: u8, brackets: [u8; 2]) -> bool {
+    b"\"\\,".contains(&byte) || brackets.contains(&byte) || is_space(byte.into())
 }
 
 pub(super) fn quote(out: &mut Vec<u8>, from: usize, escape_of_quote: u8) {

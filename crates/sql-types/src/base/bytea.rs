@@ -138,7 +138,7 @@ pub fn write_hex(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
 }
 
-fn write_bytea(bytes: &[u8], form: ByteaOutput, out: &mut Vec<u8>) {
+pub(super) fn write_bytea(bytes: &[u8], form: ByteaOutput, out: &mut Vec<u8>) {
     if form == ByteaOutput::Hex {
         out.extend(b"\\x");
         return write_hex(bytes, out);

@@ -3,6 +3,8 @@
 use std::fmt;
 
 use super::{Jsonb, Kind, Node};
+use crate::pieces::Sink;
+use crate::work::PIECE_BYTES;
 use crate::{Result, check_size, work};
 
 /// Appends a string with JSON's quotes and escapes.
@@ -53,6 +55,28 @@ impl Node<'_> {
         self.print(Some(0), &mut out).map(|()| out)
     }
 
+    /// As [`Node::to_text`], in little memory and without a limit on the size.
+    pub(crate) fn print_in_pieces(self, sink: Sink<'_>) -> Result<()> {
+        match self.scalar_text() {
+            _ if self.size() <= PIECE_BYTES => sink(self.to_text()?.as_bytes()),
+            Some(text) if self.kind() == Kind::String => quote_in_pieces(text, sink),
+            Some(text) => sink(text.as_bytes()),
+            None => {
+                let is_object = self.kind() == Kind::Object;
+                sink(if is_object { b"{" } else { b"[" })?;
+                for (place, item) in self.items().enumerate() {
+                    match place {
+                        0 => {}
+                        _ if is_object && place % 2 == 1 => sink(b": ")?,
+                        _ => sink(b", ")?,
+                    }
+                    item.print_in_pieces(sink)?;
+                }
+                sink(if is_object { b"}" } else { b"]" })
+            }
+        }
+    }
+
     fn print(self, level: Option<usize>, out: &mut String) -> Result<()> {
         match self.scalar_text() {
             Some(text) if self.kind() == Kind::String => quote(text, out),
@@ -80,6 +104,18 @@ impl Node<'_> {
         }
         check_size(out.len())
     }
+}
+
+fn quote_in_pieces(mut text: &str, sink: Sink<'_>) -> Result<()> {
+    sink(b"\"")?;
+    while !text.is_empty() {
+        let (piece, rest) = text.split_at(text.floor_char_boundary(PIECE_BYTES));
+        let mut quoted = String::new();
+        quote(piece, &mut quoted);
+        sink(&quoted.as_bytes()[1..quoted.len() - 1])?;
+        text = rest;
+    }
+    sink(b"\"")
 }
 
 fn new_line(level: Option<usize>, out: &mut String) {

@@ -4,6 +4,7 @@ mod arithmetic; // numeric and the calendar, against plain models
 mod collations;
 mod find; // searches in long strings
 mod forms; // fuzzing of the text and binary forms
+mod pieces; // printing in little memory
 mod row_types; // the same for composite values
 mod samples;
 mod stored; // rows and keys

@@ -143,3 +143,26 @@ async fn a_value_that_grows_as_json_does_not_block_a_feed() {
     );
     assert_eq!(rows(session, &feed).await, ["t", "t", "t", "f", "f"]);
 }
+
+/// An element takes a few bytes in the row, and its label 63.
+#[tokio::test]
+async fn a_value_that_grows_as_text_does_not_block_a_slot() {
+    const ELEMENTS: usize = 300_000;
+    let cluster = start(1, &["--memory=128MiB"]).await;
+    let session = &mut cluster.connect(0).await;
+    let label = "x".repeat(63);
+    let schema = format!(
+        "CREATE TYPE label AS ENUM ('{label}'); CREATE PUBLICATION p FOR ALL TABLES;
+         CREATE TABLE t (id int PRIMARY KEY, labels label[], few int[])"
+    );
+    rows(session, &schema).await;
+    rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
+    let labels = format!("array_fill(enum_first(NULL::label), '{{{ELEMENTS}}}')");
+    rows(session, &format!("INSERT INTO t VALUES (1, {labels}, '{{1,NULL}}')")).await;
+
+    let mut consumer = Consumer::connect(cluster.nodes[0].port).await;
+    consumer.start("p").await.unwrap();
+    let found = changes(&mut consumer).await.join("; ");
+    let found = found.replace(&vec![label; ELEMENTS].join(","), "labels");
+    assert_eq!(found, "I N(1,{labels},{1,NULL})");
+}
