@@ -18,14 +18,17 @@ use crate::league::NUMBERS;
 
 const CHECK: &str = "SELECT found.* FROM pg_class, quorate.check_table(oid) found \
     WHERE relkind IN ('r', 'm') AND relpersistence <> 't' AND oid >= 16384";
+const ATTEMPTS_MAX: u32 = 100;
 
 /// Panics at a finding in the first database, at a difference, or at a duplicate in a unique index.
 pub(crate) async fn check_indexes(service: &Arc<Service>) -> Result<()> {
     let mut session = Session::open(service, Login::new("postgres")).await?;
+    let mut attempts = 0;
     let findings = loop {
+        attempts += 1;
         match Box::pin(session.query(CHECK)).await {
             // Another client has dropped a table since the listing.
-            Err(error) if error.code == SqlState::UNDEFINED_TABLE => {}
+            Err(error) if error.code == SqlState::UNDEFINED_TABLE && attempts < ATTEMPTS_MAX => {}
             answer => break answer?.rows,
         }
     };
