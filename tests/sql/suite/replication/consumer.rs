@@ -10,6 +10,7 @@ pub(crate) struct Consumer {
     pub(crate) connection: Connection,
     /// That of the last message.
     pub(crate) position: u64,
+    pub(crate) is_binary: bool,
 }
 
 impl Consumer {
@@ -18,7 +19,7 @@ impl Consumer {
         target.parameters.insert("replication".into(), "database".into());
         target.parameters.insert("user".into(), user.into());
         target.password = Some("secret".into());
-        Ok(Self { connection: Connection::open(&target).await?, position: 0 })
+        Ok(Self { connection: Connection::open(&target).await?, position: 0, is_binary: false })
     }
 
     pub(crate) async fn connect(port: u16) -> Self {
@@ -28,9 +29,10 @@ impl Consumer {
     /// Streams from the slot `s`, at the last position.
     pub(crate) async fn start(&mut self, publications: &str) -> Result<(), ClientError> {
         let command = format!(
-            "START_REPLICATION SLOT s LOGICAL {:X}/{:X} (proto_version '1', messages 'true', publication_names '{publications}')",
+            "START_REPLICATION SLOT s LOGICAL {:X}/{:X} (proto_version '1', messages 'true', binary '{}', publication_names '{publications}')",
             self.position >> 32,
-            self.position as u32
+            self.position as u32,
+            self.is_binary
         );
         self.connection.send(&Frontend::Query(Query::new(command)))?;
         match self.connection.receive().await? {
@@ -105,12 +107,13 @@ fn column(data: &mut Bytes) -> String {
 }
 
 fn field(data: &mut Bytes) -> String {
-    let length = match data.get_u8() {
+    let (kind, length) = match data.get_u8() {
         b'n' => return "null".into(),
         b'u' => return "unchanged".into(),
-        _ => data.get_u32(),
+        kind => (kind, data.get_u32()),
     };
-    String::from_utf8(data.split_to(length as usize).into()).unwrap()
+    let bytes = data.split_to(length as usize);
+    if kind == b'b' { format!("{length} bytes") } else { String::from_utf8(bytes.into()).unwrap() }
 }
 
 fn string(data: &mut Bytes) -> String {

@@ -98,8 +98,11 @@ async fn a_stream_has_the_encoding_of_its_connection() {
     let mut target: Target = url(port).parse().unwrap();
     target.parameters.insert("replication".into(), "database".into());
     target.parameters.insert("client_encoding".into(), "latin1".into());
-    let mut consumer =
-        Consumer { connection: Connection::open(&target).await.unwrap(), position: 0 };
+    let mut consumer = Consumer {
+        connection: Connection::open(&target).await.unwrap(),
+        position: 0,
+        is_binary: false,
+    };
     consumer.start("p").await.unwrap();
     assert_eq!(consumer.transaction().await, ["R public.café d(né)", "I N(é)"]);
 }
