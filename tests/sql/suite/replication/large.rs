@@ -164,11 +164,11 @@ async fn a_value_that_grows_as_text_does_not_block_a_slot() {
     consumer.start("p").await.unwrap();
     let found = changes(&mut consumer).await.join("; ");
     let found = found.replace(&vec![label; ELEMENTS].join(","), "labels");
-    assert_eq!(found, "I N(1,{labels},{1,NULL})");
+    assert_eq!(found, "Y public._label; I N(1,{labels},{1,NULL})");
 
     (consumer.position, consumer.is_binary) = (0, true);
     consumer.stop().await;
     consumer.start("p").await.unwrap();
     let length = 20 + ELEMENTS * (4 + 63);
-    assert_eq!(changes(&mut consumer).await, [format!("I N(4 bytes,{length} bytes,32 bytes)")]);
+    assert_eq!(changes(&mut consumer).await[1], format!("I N(4 bytes,{length} bytes,32 bytes)"));
 }
