@@ -101,6 +101,11 @@ pub trait Runtime: Send {
 
     /// Sends a message to the client, if `client_min_messages` admits it.
     fn notice(&mut self, notice: Notice) -> Pending<'_, ()>;
+
+    /// Whether no notice reaches a client or the log.
+    fn drops_notices(&self) -> bool {
+        false
+    }
 }
 
 /// A statement with its cached plan. Only its runtime knows the content.

@@ -112,8 +112,13 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Follows needs and names in turn, until neither leads to a further object.
     fn finish(mut self) -> Findings {
+        self.follow();
+        self.found
+    }
+
+    /// Follows needs and names in turn, until neither leads to a further object.
+    fn follow(&mut self) {
         while !self.pending.is_empty() {
             while let Some(oid) = self.pending.pop() {
                 self.visit(oid);
@@ -125,7 +130,6 @@ impl<'a> Search<'a> {
             let objects = &self.found.inputs.objects;
             self.pending.retain(|oid| !objects.contains_key(oid));
         }
-        self.found
     }
 
     fn visit(&mut self, oid: Oid) {
@@ -265,16 +269,9 @@ impl<'a> Search<'a> {
     }
 
     fn add_name(&mut self, oid: Oid, schema: &Schema, name: &str) {
-        let is_built_in = |kind| {
-            self.catalog.search_object_named(self.database, kind, oids::PG_CATALOG, name).is_some()
-        };
         // An extension is no object.
         let rivals_built_in = self.catalog.object(ObjectId::Oid(oid)).is_none()
-            || name.starts_with("pg_")
-            || !function_oids(name).is_empty()
-            || Type::ALL.iter().any(|ty| ty.name() == name)
-            || matches!(self.catalog.member(oid), Some(Object::NamedCollation(_)))
-            || [SearchKind::Configuration, SearchKind::Dictionary].into_iter().any(is_built_in);
+            || has_built_in_name(self.catalog, self.database, oid, name);
         let schema = if self.is_path_of_owner(schema) { "$user" } else { &schema.name };
         let (name, schema) = (name.to_owned(), schema.to_owned());
         self.found.inputs.names.insert(InputName { name, schema, oid, rivals_built_in });
@@ -288,9 +285,7 @@ impl<'a> Search<'a> {
             .any(|name| self.found.texts.names_without_constant.contains(*name))
             || self.found.types.iter().any(|ty| quorate_sql_schema::names_search_objects(*ty))
                 && !self.found.bodies.words.is_empty();
-        let search_objects = catalog.members().filter(|member| {
-            matches!(member, Object::SearchConfiguration(_) | Object::SearchDictionary(_))
-        });
+        let search_objects = catalog.members().filter(|member| is_search_object(member));
         for header in search_objects.filter_map(Object::header) {
             let schema = header.parent.and_then(|oid| catalog.schema(oid));
             let Some(schema) = schema.filter(|own| own.database == Some(self.database)) else {
@@ -306,6 +301,21 @@ impl<'a> Search<'a> {
             }
         }
     }
+}
+
+/// Whether a built-in object could have the name of this one.
+fn has_built_in_name(catalog: &Catalog, database: Oid, oid: Oid, name: &str) -> bool {
+    let is_built_in =
+        |kind| catalog.search_object_named(database, kind, oids::PG_CATALOG, name).is_some();
+    name.starts_with("pg_")
+        || !function_oids(name).is_empty()
+        || Type::ALL.iter().any(|ty| ty.name() == name)
+        || matches!(catalog.member(oid), Some(Object::NamedCollation(_)))
+        || [SearchKind::Configuration, SearchKind::Dictionary].into_iter().any(is_built_in)
+}
+
+fn is_search_object(object: &Object) -> bool {
+    matches!(object, Object::SearchConfiguration(_) | Object::SearchDictionary(_))
 }
 
 /// A row can name any configuration. If all of them counted, any role could lock the table by changing its own.

@@ -21,6 +21,15 @@ const COLLATION_PROBES: [&str; 2] = ["pg_collation_for", "regcollation"];
 /// unforeseen, the index refuses: see [`printable_search_objects`](super::printable_search_objects).
 const SEARCH_ALIASES: [&str; 2] = ["regconfig", "regdictionary"];
 
+/// The values of these types print as names, with the word that a cast to each would have.
+const ALIASES: [(Type, &str); 5] = [
+    (Type::REGCLASS, "regclass"),
+    (Type::REGCOLLATION, "regcollation"),
+    (Type::REGPROC, "regproc"),
+    (Type::REGPROCEDURE, "regprocedure"),
+    (Type::REGTYPE, "regtype"),
+];
+
 /// How much evidence it takes. A needless rebuild costs once, and an unused index with each query.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Certainty {
@@ -34,35 +43,58 @@ pub(super) struct PrintedObject<'a> {
     pub(super) schema: &'a Schema,
 }
 
+/// Which kinds of names the code can print.
+#[derive(Default, PartialEq, Eq)]
+pub(super) struct PrintedKinds {
+    pub(super) types: bool,
+    pub(super) routines: bool,
+    pub(super) collations: bool,
+    pub(super) search_objects: bool,
+}
+
 impl Findings {
+    pub(super) fn printed_kinds(&self, certainty: Certainty) -> PrintedKinds {
+        let texts = &self.texts;
+        let is_possible = certainty == Certainty::Possible;
+        let has_values = |word: &str| {
+            let mut aliases = ALIASES.iter().filter(|(_, name)| *name == word);
+            aliases.any(|(alias, _)| self.types.iter().any(|ty| ty.leaf() == *alias))
+        };
+        let has_any = |probes: &[&str]| {
+            probes.iter().any(|word| texts.effective_names.contains(*word) || has_values(word))
+                || (is_possible && texts.words.contains("execute"))
+        };
+        let reads_item = has_any(&MESSAGE_ITEMS) || (is_possible && has_any(&NAME_ITEMS));
+        let routines = has_any(&ROUTINE_PROBES);
+        PrintedKinds {
+            // The context of an error has the types of each routine's parameters.
+            types: has_any(&TYPE_PROBES) || (has_any(&["stacked"]) && reads_item) || routines,
+            routines,
+            collations: has_any(&COLLATION_PROBES),
+            // Functions such as `ts_debug` return them without a word that would tell.
+            search_objects: is_possible
+                || has_any(&["get_current_ts_config"])
+                || SEARCH_ALIASES.iter().any(|word| texts.converted_names.contains(*word)),
+        }
+    }
+
     pub(super) fn printed_objects<'a>(
         &self,
         catalog: &'a Catalog,
         database: Oid,
         certainty: Certainty,
     ) -> Vec<PrintedObject<'a>> {
-        let texts = &self.texts;
-        let is_possible = certainty == Certainty::Possible;
-        let has_any = |probes: &[&str]| {
-            probes.iter().any(|word| texts.effective_names.contains(*word))
-                || (is_possible && texts.words.contains("execute"))
-        };
-        let reads_item = has_any(&MESSAGE_ITEMS) || (is_possible && has_any(&NAME_ITEMS));
-        let prints_types = has_any(&TYPE_PROBES) || (has_any(&["stacked"]) && reads_item);
-        let prints_search_objects = has_any(&["get_current_ts_config"])
-            || SEARCH_ALIASES.iter().any(|word| texts.converted_names.contains(*word))
-            || (is_possible && has_any(&SEARCH_ALIASES));
+        let kinds = self.printed_kinds(certainty);
         let is_printed = |object: &&Object| match object {
-            Object::Routine(_) => has_any(&ROUTINE_PROBES),
-            Object::NamedCollation(_) => has_any(&COLLATION_PROBES),
-            Object::SearchConfiguration(_) | Object::SearchDictionary(_) => prints_search_objects,
-            // The context of an error has the types of each routine's parameters.
-            _ => prints_types || has_any(&ROUTINE_PROBES),
+            Object::Routine(_) => kinds.routines,
+            Object::NamedCollation(_) => kinds.collations,
+            Object::SearchConfiguration(_) | Object::SearchDictionary(_) => kinds.search_objects,
+            _ => kinds.types,
         };
         let objects = self.inputs.objects.values().filter(is_printed).filter_map(Object::header);
         let objects = objects.filter_map(|header| Some((header.oid, header.name, header.parent?)));
         let installed = catalog.database(database).into_iter().flat_map(|own| &own.extensions);
-        let extensions = installed.filter(|extension| prints_types && self.has_type_of(extension));
+        let extensions = installed.filter(|extension| kinds.types && self.has_type_of(extension));
         let extensions = extensions.map(|own| (own.oid, &*own.name, own.schema));
         let locate = |(oid, name, schema): (Oid, &str, Oid)| {
             Some(PrintedObject { oid, name: name.to_owned(), schema: catalog.schema(schema)? })

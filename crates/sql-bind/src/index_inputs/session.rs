@@ -12,8 +12,8 @@ use quorate_sql_schema::{
 };
 use quorate_sql_types::{Category, Oid, Type};
 
-use super::printed_names::Certainty;
-use super::{Depth, Findings, Search};
+use super::printed_names::{Certainty, PrintedKinds};
+use super::{Depth, Findings, Search, has_built_in_name, is_search_object};
 
 #[derive(Default)]
 pub(crate) struct SessionInfluence {
@@ -51,7 +51,7 @@ impl SessionInfluence {
 }
 
 /// The objects of text search whose names the index's routines may print without a SET clause for the
-/// search path. A session that would print them otherwise does not use the index.
+/// search path. A session whose path has their schema does not use the index.
 pub fn printable_search_objects(catalog: &Catalog, table: &Table, index: &Index) -> BTreeSet<Oid> {
     let database = catalog.database_with(table.schema).unwrap_or_default();
     let mut printable = BTreeSet::new();
@@ -66,7 +66,11 @@ pub fn printable_search_objects(catalog: &Catalog, table: &Table, index: &Index)
 fn findings_for(routine: &Routine, catalog: &Catalog, table: &Table, index: &Index) -> Findings {
     let mut search = Search::new(catalog, table, Depth::WrittenNames);
     search.pending.push(routine.oid);
-    if routine.inputs().any(|input| input.ty.category() == Category::Pseudo) {
+    search.follow();
+    // An argument can have any type, or lead to the name of any object that the index uses.
+    if routine.inputs().any(|input| input.ty.category() == Category::Pseudo)
+        || search.found.printed_kinds(Certainty::Likely) != PrintedKinds::default()
+    {
         search.add_arguments(index);
     }
     search.finish()
@@ -131,6 +135,21 @@ impl Findings {
         let printed = self.printed_objects(catalog, path.database, Certainty::Likely);
         self.builds_probe()
             || printed.iter().any(|object| path.schemas.contains(&object.schema.oid))
+            || path
+                .schemas
+                .iter()
+                .take_while(|schema| **schema != oids::PG_CATALOG)
+                .any(|schema| self.hides_printed_built_in(*schema, path.database, catalog))
+    }
+
+    /// A hidden built-in object prints with its schema. Any code may print one of text search.
+    fn hides_printed_built_in(&self, schema: Oid, database: Oid, catalog: &Catalog) -> bool {
+        let prints_names = self.printed_kinds(Certainty::Likely) != PrintedKinds::default();
+        let can_hide =
+            |oid: &Oid| prints_names || catalog.member(*oid).is_some_and(is_search_object);
+        let headers = catalog.user_oids(schema).filter(can_hide);
+        let mut headers = headers.filter_map(|oid| catalog.header(oid));
+        headers.any(|own| has_built_in_name(catalog, database, own.oid, own.name))
     }
 
     /// Whether a name without a schema can lead a body in quotes to an object in this schema.
@@ -162,13 +181,19 @@ impl Findings {
         database: Oid,
         catalog: &Catalog,
     ) -> bool {
-        if self.path.is_empty() || self.bodies.words.is_empty() {
+        if self.path.is_empty() {
             return false;
         }
+        let printed = self.printed_objects(catalog, database, Certainty::Likely);
+        let search_objects = catalog.members().filter(|member| is_search_object(member));
+        // Under a SET clause, the code may print the name of any object of text search.
+        let mut printed = BTreeSet::from_iter(printed.iter().map(|object| object.schema.oid));
+        printed.extend(search_objects.filter_map(|object| object.header()?.parent));
+        let matters = |schema: &Oid| printed.contains(schema) || self.can_find_in(*schema, catalog);
         let names = Vec::from_iter(self.path.iter().cloned());
         let schemas_of = |user: Oid| {
             let schemas = catalog.search_path(database, user, "", &names).schemas;
-            Vec::from_iter(schemas.into_iter().filter(|schema| self.can_find_in(*schema, catalog)))
+            Vec::from_iter(schemas.into_iter().filter(matters))
         };
         let of_index = schemas_of(table.owner);
         match user {

@@ -196,4 +196,8 @@ impl Runtime for Detached {
     fn notice(&mut self, _: Notice) -> Pending<'_, ()> {
         Box::pin(async { Ok(()) })
     }
+
+    fn drops_notices(&self) -> bool {
+        true
+    }
 }

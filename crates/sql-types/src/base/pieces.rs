@@ -16,7 +16,7 @@ use crate::{binary, check_sent_size, text};
 /// Receives the pieces in order. In the text form, each has whole characters.
 pub type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<()>;
 
-/// Whether a value's printed form can be much larger than the value. Others come in one piece.
+/// Whether a value's printed form can be much larger than the value. Any other value is one piece.
 pub fn can_grow(value: &Value, ty: Type) -> bool {
     match value {
         Value::Array(_) => !is_vector(ty.base()),

@@ -38,7 +38,12 @@ impl Machine<'_> {
         let mut message = raise.format.first().cloned();
         if let Some(message) = &mut message {
             for (argument, after) in raise.arguments.iter().zip(&raise.format[1..]) {
-                let text = self.text(argument).await?;
+                // An index refuses to print some names, which is needless if nobody sees them.
+                let text = if raise.severity.is_some() && self.runtime.drops_notices() {
+                    self.evaluate(argument).await.map(|_| None)?
+                } else {
+                    self.text(argument).await?
+                };
                 message.extend([text.as_deref().unwrap_or("<NULL>"), after]);
                 check_size(message.len())?;
             }
