@@ -164,15 +164,26 @@ impl Catalog {
     /// Gives all rows inside a value the present columns of their types. New ones are NULL.
     ///
     /// # Errors
-    /// If a field has got another type, which cannot read its text.
+    /// If a field has got another type, which cannot read its text. 40001 if that type has a domain.
     pub fn reshaped(
         &self,
         value: &Value,
         former: FormerColumns<'_>,
         format: &dyn FormatContext,
     ) -> Result<Value> {
+        self.reshaped_with(value, former, format, &|_, ty| Err(changed_type(ty)))
+    }
+
+    /// Like [`Self::reshaped`], for a caller that can check domains. It gets each converted field that has one.
+    pub fn reshaped_with(
+        &self,
+        value: &Value,
+        former: FormerColumns<'_>,
+        format: &dyn FormatContext,
+        check_domains: &dyn Fn(&Value, Type) -> Result<()>,
+    ) -> Result<Value> {
         work::spend(1);
-        let reshape = |part: &Value| self.reshaped(part, former, format);
+        let reshape = |part: &Value| self.reshaped_with(part, former, format, check_domains);
         let record = match value {
             Value::Array(array) => return Ok(array.map(&reshape)?.into()),
             Value::Record(record) => record,
@@ -199,7 +210,12 @@ impl Catalog {
             }
             Ok(place) => {
                 let written = text::to_string(&values[place], record.types[place], format)?;
-                text::input(&written, column.ty, column.typmod, format)
+                let converted = text::input(&written, column.ty, column.typmod, format)?;
+                if self.definitions_within(column.ty).iter().any(|oid| self.domain(*oid).is_some())
+                {
+                    check_domains(&converted, column.ty)?;
+                }
+                Ok(converted)
             }
         };
         let fields = relation.columns().iter().map(field).collect::<Result<_>>()?;

@@ -128,11 +128,6 @@ impl Array {
         &self.elements
     }
 
-    /// The same, for changes that keep the type of each.
-    pub fn elements_mut(&mut self) -> &mut [Value] {
-        &mut self.elements
-    }
-
     /// The dimensions, outermost first.
     pub fn dimensions(&self) -> &[Dimension] {
         &self.dimensions

@@ -8,8 +8,8 @@ use quorate_sql_schema::{Catalog, SystemColumn};
 use quorate_sql_types::{ARRAY_DIMENSIONS_MAX, Array, Result, SqlError, Type, Value};
 use quorate_sql_types::{changed_type, check_size, work};
 
-use super::dropped::DroppedFields;
 use super::error;
+use super::former::FormerFields;
 use super::program::{FOUND, Program, SlotType};
 use super::shape::Shape;
 
@@ -17,7 +17,8 @@ pub(super) struct Frame<'a> {
     pub(super) program: &'a Program,
     /// The rows in its values have the columns of this catalog.
     pub(super) catalog: Arc<Catalog>,
-    /// By slot. It is the row on which simple expressions are evaluated.
+    /// By slot. It is the row on which simple expressions are evaluated. Once a variable has former
+    /// fields, the slots double: see [`Program::hidden_slot`].
     values: Vec<Value>,
     /// By slot. A variable of the type `record` has none until it gets a row.
     pub(super) shapes: Vec<Option<Arc<Shape>>>,
@@ -25,7 +26,6 @@ pub(super) struct Frame<'a> {
     sizes: Vec<usize>,
     /// The sum of the sizes.
     bytes: usize,
-    pub(super) dropped: DroppedFields,
 }
 
 impl<'a> Frame<'a> {
@@ -37,8 +37,7 @@ impl<'a> Frame<'a> {
         let (count, size) = (program.slots.len(), size_of::<Value>());
         let (mut values, sizes) = (vec![Value::Null; count], vec![size; count]);
         values[FOUND] = Value::Bool(false);
-        let dropped = DroppedFields::default();
-        Self { program, catalog, values, shapes, sizes, bytes: count * size, dropped }
+        Self { program, catalog, values, shapes, sizes, bytes: count * size }
     }
 
     pub(super) fn values(&self) -> &[Value] {
@@ -46,7 +45,7 @@ impl<'a> Frame<'a> {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.bytes + self.dropped.bytes()
+        self.bytes
     }
 
     pub(super) fn set_found(&mut self, found: bool) {
@@ -90,9 +89,35 @@ impl<'a> Frame<'a> {
             _ => {}
         }
         self.values[slot] = value;
-        self.dropped.forget(slot);
         self.resize(slot, size);
+        if self.has_former_fields(slot) {
+            self.set_former_fields(slot, FormerFields::default());
+        }
         Ok(())
+    }
+
+    #[inline]
+    fn has_former_fields(&self, slot: usize) -> bool {
+        self.shapes.get(self.program.hidden_slot(slot)).is_some_and(Option::is_some)
+    }
+
+    pub(super) fn former_fields(&self, slot: usize) -> FormerFields {
+        let hidden = self.program.hidden_slot(slot);
+        let Some(Some(shape)) = self.shapes.get(hidden) else { return FormerFields::default() };
+        FormerFields::of(shape, &self.values[hidden])
+    }
+
+    pub(super) fn set_former_fields(&mut self, slot: usize, fields: FormerFields) {
+        let (shape, row) = fields.into_row().unzip();
+        if shape.is_none() && !self.has_former_fields(slot) {
+            return;
+        }
+        let (count, hidden) = (2 * self.program.slots.len(), self.program.hidden_slot(slot));
+        self.values.resize(count, Value::Null);
+        self.shapes.resize(count, None);
+        self.sizes.resize(count, 0);
+        (self.shapes[hidden], self.values[hidden]) = (shape.map(Arc::new), row.into());
+        self.resize(hidden, self.values[hidden].memory_size());
     }
 
     /// Like `store`. An array that the caller still holds is not measured.
@@ -136,10 +161,12 @@ impl<'a> Frame<'a> {
         work::read(added);
         check_row_size(size)?;
         check_record_depth(&value)?;
-        if let Value::Record(_) | Value::Array(_) = std::mem::replace(field, value) {
-            self.dropped.forget_nested(slot);
-        }
+        *field = value;
         self.resize(slot, size);
+        if self.has_former_fields(slot) {
+            let others = self.former_fields(slot).without(&self.shape(slot)?.names[position]);
+            self.set_former_fields(slot, others);
+        }
         Ok(())
     }
 
@@ -161,7 +188,6 @@ impl<'a> Frame<'a> {
         check_size(size)?;
         let length = array.elements().len();
         let former = array.set_element(subscripts, value)?;
-        self.dropped.forget_nested(slot);
         let new_places = (array.elements().len() - length) * size_of::<Value>();
         self.resize(slot, (size + new_places).saturating_sub(former.memory_size()));
         Ok(())
@@ -203,6 +229,21 @@ impl<'a> Frame<'a> {
             .zip(position)
             .map(|(name, position)| VariableField { name: name.into(), position });
         Ok(Variable { slot, field, ty, typmod, collation, fields })
+    }
+
+    /// Like `describe`, for reading. A former field hides a column of its name.
+    pub(super) fn describe_source(&self, slot: usize, field: Option<&str>) -> Result<Variable> {
+        let former = field.and_then(|name| self.describe_former(slot, name));
+        former.map_or_else(|| self.describe(slot, field), Ok)
+    }
+
+    pub(super) fn describe_former(&self, slot: usize, name: &str) -> Option<Variable> {
+        let slot = self.program.hidden_slot(slot);
+        let shape = self.shapes.get(slot)?.as_ref()?;
+        let position = shape.names.iter().position(|own| own == name)?;
+        let SlotType { ty, typmod, collation } = shape.field(position);
+        let field = Some(VariableField { name: name.into(), position });
+        Some(Variable { slot, field, ty, typmod, collation, fields: Vec::new() })
     }
 
     pub(super) fn read(&self, variable: &Variable) -> Value {

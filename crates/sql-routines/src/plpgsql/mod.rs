@@ -28,7 +28,7 @@
 
 mod bindings;
 mod compile;
-mod dropped;
+mod former;
 mod frame;
 mod loaded;
 mod names;

@@ -75,6 +75,19 @@ impl From<&Column> for SlotType {
     }
 }
 
+impl Program {
+    /// Where a frame keeps a variable's [former fields](super::former).
+    #[inline]
+    pub(super) fn hidden_slot(&self, slot: usize) -> usize {
+        self.slots.len() + slot
+    }
+
+    /// The variable that this slot belongs to, also if it is hidden.
+    pub(super) fn variable_of(&self, slot: usize) -> usize {
+        slot % self.slots.len()
+    }
+}
+
 pub(super) struct Step {
     pub(super) instruction: Instruction,
     pub(super) location: Location,

@@ -43,7 +43,7 @@ impl Variables for View<'_> {
         };
         match &name[found.parts_used..] {
             [] => self.frame.describe(found.slot, None).map(Some),
-            [field] => self.frame.describe(found.slot, Some(field)).map(Some),
+            [field] => self.frame.describe_source(found.slot, Some(field)).map(Some),
             _ => Ok(None),
         }
     }
@@ -62,7 +62,10 @@ impl Variables for View<'_> {
     fn still_has(&self, variable: &Variable) -> bool {
         let field = variable.field.as_ref().map(|field| field.name.as_str());
         let present = match self.access {
-            Access::Names(_) => self.frame.describe(variable.slot, field).ok(),
+            Access::Names(_) => self
+                .frame
+                .describe_source(self.frame.program.variable_of(variable.slot), field)
+                .ok(),
             Access::Using(_) => self.numbered(variable.slot),
         };
         present.as_ref() == Some(variable)
@@ -110,8 +113,9 @@ pub(super) fn output_targets(plan: &Plan, program: &Program) -> Result<Targets> 
             let problem = "is an output parameter but corresponding argument is not writable";
             return Err(error!(SYNTAX_ERROR, "procedure parameter {name} {problem}"));
         };
-        program.slots[*slot].check_writable()?;
-        Ok(Target { slot: *slot, field: field.as_ref().map(|field| field.name.clone()) })
+        let slot = program.variable_of(*slot);
+        program.slots[slot].check_writable()?;
+        Ok(Target { slot, field: field.as_ref().map(|field| field.name.clone()) })
     });
     targets.collect::<Result<_>>().map(Targets::List)
 }

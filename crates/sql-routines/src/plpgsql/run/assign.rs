@@ -110,7 +110,10 @@ impl Machine<'_> {
             _ => shape.nulls(),
         };
         row[position] = value;
-        self.assign_composite(slot, Some(row), &shape).await
+        let others = self.frame.former_fields(slot).without(field);
+        self.assign_composite(slot, Some(row), &shape).await?;
+        self.frame.set_former_fields(slot, others);
+        Ok(())
     }
 
     /// Without a row, all targets or fields become NULL.

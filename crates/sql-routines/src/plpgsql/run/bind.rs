@@ -6,7 +6,7 @@ use quorate_sql_bind::{Destination, Parameters, bind_conversion, bind_simple};
 use quorate_sql_functions::Role;
 use quorate_sql_parser::ast::{self, ExprKind};
 use quorate_sql_plan::expr::{Op, Var};
-use quorate_sql_types::{Result, SqlError, Type};
+use quorate_sql_types::{Result, SqlError, Type, changed_type};
 
 use super::Machine;
 use crate::plpgsql::bindings::{Binding, Bound, Conversion, SeenRecord, Store};
@@ -82,7 +82,9 @@ impl Machine<'_> {
         if let Destination::Variable(variable, _) = destination {
             slots.push(variable.slot);
         }
-        slots.retain(|slot| self.program.slots[*slot].declared.ty == Type::RECORD);
+        // A hidden slot changes its shape too.
+        let declared = |slot: usize| self.program.slots.get(slot).map(|own| own.declared.ty);
+        slots.retain(|slot| declared(*slot).is_none_or(|ty| ty == Type::RECORD));
         slots.dedup();
         let seen = |slot: usize| SeenRecord { slot, shape: self.frame.shapes[slot].clone() };
         Ok(Some(Bound {
@@ -120,6 +122,11 @@ impl Machine<'_> {
             }));
         }
         let variable = self.frame.describe(slot, target.field.as_deref())?;
+        let former = target.field.as_ref().and_then(|name| self.frame.describe_former(slot, name));
+        if former.is_some() && !part.steps.is_empty() {
+            // The other parts of the new value would come from the wrong column.
+            return Err(changed_type(self.frame.shape(slot)?.ty));
+        }
         let bound = self.bind(plain, Destination::Variable(&variable, part), parameters)?;
         Ok(bound.map(|mut bound| {
             let store = match variable.field {

@@ -1,5 +1,6 @@
 //! Finds the shapes of rows, and follows their changes during a call.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use quorate_sql_plan::ResultColumn;
@@ -8,8 +9,8 @@ use quorate_sql_types::{Oid, Record, Result, Type, Value, changed_type};
 
 use super::Machine;
 use crate::plpgsql::bindings::Bindings;
-use crate::plpgsql::dropped::Change;
 use crate::plpgsql::error;
+use crate::plpgsql::former::FormerFields;
 use crate::plpgsql::program::Targets;
 use crate::plpgsql::shape::{Field, Shape, Shapes};
 use crate::{Results, Runtime};
@@ -100,21 +101,39 @@ impl Machine<'_> {
                 return Err(changed_type(promised));
             }
         }
-        let reshape = |value: &Value| scope.catalog.reshaped(value, &former, scope.format);
-        let mut values = self.frame.values().iter().map(reshape).collect::<Result<Vec<_>>>()?;
-        // Storing a value would forget the variable's dropped fields.
-        let mut dropped = std::mem::take(&mut self.frame.dropped);
-        dropped.save(self.frame.values(), Change { former: &self.bindings.shapes, present });
-        dropped.restore(&mut values, present, scope.format)?;
-        for (slot, value) in values.into_iter().enumerate() {
+        let unchecked = RefCell::new(Vec::new());
+        let check_later = |value: &Value, ty| {
+            unchecked.borrow_mut().push((value.clone(), ty));
+            Ok(())
+        };
+        let reshape =
+            |value: &Value| scope.catalog.reshaped_with(value, &former, scope.format, &check_later);
+        // No variable changes unless all can.
+        let mut variables = Vec::new();
+        for (slot, old) in self.frame.values()[..self.program.slots.len()].iter().enumerate() {
+            let (mut value, mut fields) = (reshape(old)?, self.frame.former_fields(slot));
+            if let Value::Record(row) = old
+                && let Some(old_shape) = self.bindings.shapes.of_type(row.ty)
+                && let Some(shape) = present.of_type(row.ty)
+            {
+                fields.add_lost(FormerFields::of(old_shape, old), shape);
+                fields.convert(reshape)?;
+                fields.restore(&mut value, shape);
+            }
+            variables.push((value, fields));
+        }
+        for (value, ty) in unchecked.into_inner() {
+            self.runtime.host().check_domains(value, ty)?;
+        }
+        for (slot, (value, fields)) in variables.into_iter().enumerate() {
             if let Some(shape) = &mut self.frame.shapes[slot] {
                 *shape = Arc::clone(present.of_type(shape.ty).unwrap_or(shape));
             }
             if !value.is_null() {
                 self.frame.store(slot, value)?;
             }
+            self.frame.set_former_fields(slot, fields);
         }
-        self.frame.dropped = dropped;
         Ok(())
     }
 

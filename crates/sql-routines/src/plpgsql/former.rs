@@ -1,0 +1,89 @@
+//! The fields that a variable's row has lost to a migration during the call.
+//!
+//! Code names a field, and expects the value that it has put there. If the column is dropped or renamed,
+//! and another gets its name, `row.name` must not silently mean the new one. So the field keeps its name,
+//! type and value until the code assigns it or the whole row, as in PostgreSQL.
+//!
+//! The frame stores these fields as a row in a hidden slot, so expressions read them like any others.
+
+use std::sync::Arc;
+
+use quorate_sql_schema::ColumnId;
+use quorate_sql_types::{Result, Type, Value};
+
+use super::program::SlotType;
+use super::shape::{Field, Shape};
+
+#[derive(Default)]
+pub(super) struct FormerFields(Vec<FormerField>);
+
+struct FormerField {
+    column: ColumnId,
+    name: String,
+    declared: SlotType,
+    value: Value,
+}
+
+impl FormerFields {
+    /// All fields of a row.
+    pub(super) fn of(shape: &Shape, row: &Value) -> Self {
+        let Value::Record(row) = row else { return Self::default() };
+        let fields = shape.column_ids.iter().zip(&row.values).enumerate();
+        let fields = fields.map(|(position, (column, value))| FormerField {
+            column: *column,
+            name: shape.names[position].clone(),
+            declared: shape.fields[position],
+            value: value.clone(),
+        });
+        Self(fields.collect())
+    }
+
+    /// The inverse of [`Self::of`]. `None` if there is no field.
+    pub(super) fn into_row(self) -> Option<(Shape, Value)> {
+        self.0.first()?;
+        let fields = self.0.iter().map(|own| Field { name: &own.name, declared: own.declared });
+        let column_ids = self.0.iter().map(|field| field.column).collect();
+        let shape = Shape { column_ids, ..Shape::new(Type::RECORD, fields) };
+        let row = shape.row(self.0.into_iter().map(|field| field.value).collect());
+        Some((shape, row))
+    }
+
+    pub(super) fn without(mut self, name: &str) -> Self {
+        self.0.retain(|field| field.name != name);
+        self
+    }
+
+    /// Adds the fields of a row whose names no longer mean their columns. An older field keeps its name.
+    pub(super) fn add_lost(&mut self, row: Self, present: &Shape) {
+        for field in row.0.into_iter().filter(|field| field.position_in(present).is_none()) {
+            if self.0.iter().all(|older| older.name != field.name) {
+                self.0.push(field);
+            }
+        }
+    }
+
+    pub(super) fn convert(&mut self, convert: impl Fn(&Value) -> Result<Value>) -> Result<()> {
+        self.0.iter_mut().try_for_each(|field| convert(&field.value).map(|new| field.value = new))
+    }
+
+    /// Moves the fields whose columns a rollback has brought back into the row.
+    pub(super) fn restore(&mut self, row: &mut Value, present: &Shape) {
+        let Value::Record(row) = row else { return };
+        self.0.retain_mut(|field| {
+            let is_back = |position: &usize| present.fields[*position] == field.declared;
+            let Some(position) = field.position_in(present).filter(is_back) else { return true };
+            // A column that was only renamed has kept its value, or got a newer one.
+            if let Some(own @ Value::Null) = Arc::make_mut(row).values.get_mut(position) {
+                *own = std::mem::take(&mut field.value);
+            }
+            false
+        });
+    }
+}
+
+impl FormerField {
+    fn position_in(&self, shape: &Shape) -> Option<usize> {
+        let position = shape.column_ids.binary_search(&self.column).ok()?;
+        (shape.names[position] == self.name).then_some(position)
+    }
+}
