@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use quorate_range_mvcc::{
     Command, Decision, Direction, Outcome, Step, StoredKey, Target, TransactionId, TransactionMeta,
-    Verdict,
+    VALUE_BYTES_MAX, Verdict,
 };
 use quorate_range_placement::{RangeId, Span, Timestamp};
 
@@ -148,28 +148,33 @@ impl Leader<'_> {
     }
 
     async fn settle_intents(&self, intents: OwnedIntents) -> Result<(), Failure> {
-        let verdict = Verdict::Decided(match self.node.settle(&intents.owner).await {
+        let decision = match self.node.settle(&intents.owner).await {
             // Collection has resolved these intents, so the entry finds none. Only a forced recovery
             // from an old replica brings them back, and they would block their keys for ever.
             Err(Failure::Retry) if self.node.is_forgotten(&intents.owner).await => {
                 Decision::Aborted
             }
             settled => settled?,
-        });
+        };
         let (id, mut keys) = (intents.owner.id, intents.keys);
         while !keys.is_empty() {
-            let count = match verdict {
-                Verdict::Decided(Decision::Aborted) => keys.len(),
-                _ => self.count_for_one_commit(&keys)?,
-            };
-            let (verdict, target) = (verdict.clone(), Target::Keys(keys.drain(..count).collect()));
+            let count = self.count_for_one_entry(&decision, &keys)?;
+            let verdict = Verdict::Decided(decision.clone());
+            let target = Target::Keys(keys.drain(..count).collect());
             self.propose(Command::Resolve { id, verdict, target }, Urgency::Lazy).await?;
         }
         Ok(())
     }
 
-    /// How many of these keys one entry may commit. Only their coordinator knew the sizes of the rows.
-    fn count_for_one_commit(&self, keys: &[Bytes]) -> Result<usize, Failure> {
+    /// How many of these keys one entry may resolve. Only their coordinator knew the sizes of the rows.
+    pub(super) fn count_for_one_entry(
+        &self,
+        decision: &Decision,
+        keys: &[Bytes],
+    ) -> Result<usize, Failure> {
+        if *decision == Decision::Aborted || keys.len() <= REWRITTEN_BYTES / VALUE_BYTES_MAX {
+            return Ok(keys.len());
+        }
         let view = self.view()?;
         let (store, mut bytes) = (view.store(), 0);
         for (count, key) in (1..).zip(keys) {

@@ -142,11 +142,23 @@ impl Leader<'_> {
 
     /// Takes the locks of claims, and resolves the decided intents on their keys.
     async fn clear_way(&self, wants: &[Want]) -> Result<(), Failure> {
-        self.resolve_ahead(self.acquire(wants).await?.decided);
+        let mut decided = self.acquire(wants).await?.decided;
+        for (&id, DecidedIntents { decision, keys }) in &mut decided {
+            // Wide rows take turns, so that a full write buffer can hold the next ones back.
+            while let count = self.count_for_one_entry(decision, keys)?
+                && count < keys.len()
+            {
+                let verdict = Verdict::Decided(decision.clone());
+                let target = Target::Keys(keys.drain(..count).collect());
+                self.propose(Command::Resolve { id, verdict, target }, Urgency::Lazy).await?;
+            }
+        }
+        self.resolve_ahead(decided);
         Ok(())
     }
 
-    /// The caller's entry follows in the log, so it need not wait for these entries.
+    /// The caller's entry follows in the log, so it need not wait for these entries. The rows of each
+    /// transaction must fit into one.
     pub(super) fn resolve_ahead(&self, decided: BTreeMap<TransactionId, DecidedIntents>) {
         for (id, intents) in decided {
             let (verdict, target) =

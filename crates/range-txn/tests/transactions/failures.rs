@@ -245,6 +245,34 @@ fn a_sweep_commits_few_wide_rows_in_each_entry() {
 }
 
 #[test]
+fn a_writer_commits_few_wide_rows_of_a_dead_coordinator_in_each_entry() {
+    run(async |cluster| {
+        let keys =
+            Vec::from_iter((0..12).map(|number| bytes::Bytes::from(format!("x{number:02}"))));
+        for key in &keys {
+            let mut writer = cluster.begin(1);
+            writer.put_blind(key.clone(), vec![b'x'; 1 << 20]).await.unwrap();
+            writer.commit().await.unwrap();
+        }
+        let mut deleter = cluster.writing(1, "a=1").await;
+        for key in &keys {
+            deleter.write_covered(key.clone(), None).await.unwrap();
+        }
+        let _held = cluster.hold("1<2 Commit");
+        cluster.start(deleter.commit()).await;
+        cluster.kill(1);
+        cluster.take_events();
+        let mut writer = cluster.begin(2);
+        for key in &keys {
+            writer.write_covered(key.clone(), None).await.unwrap();
+        }
+        writer.commit().await.unwrap();
+        let events = cluster.take_events();
+        assert_eq!(events.matches("r3 lazy Resolve").count(), 3, "{events}");
+    });
+}
+
+#[test]
 fn a_dropped_commit_is_atomic_and_leaves_nothing() {
     for (event, expected) in [("1<3 Prepare", ""), ("1>2 Commit", ""), ("1<2 Commit", "a=1 x=1")] {
         run(async |cluster| {
