@@ -73,12 +73,13 @@ impl Attempts {
     /// Gives more time to a range that is probably only slow.
     pub(crate) fn extend(
         &mut self,
-        shared: &Shared,
+        shared: &Arc<Shared>,
         range: Unavailable,
     ) -> Result<(), Unavailable> {
-        if !range.has_quorum() || self.extensions == Unavailable::EXTENSIONS_MAX {
+        if !range.may_be_slow() || self.extensions == Unavailable::EXTENSIONS_MAX {
             return Err(range);
         }
+        shared.search_for_damage(&range);
         self.extensions += 1;
         self.deadline = shared.runtime.now_ms() + Unavailable::EXTENSION_MS;
         Ok(())

@@ -81,6 +81,10 @@ impl Environment for NodeEnvironment {
         self.0.known().unavailable(descriptor)
     }
 
+    fn search_for_damage(&self, range: &Unavailable) {
+        self.0.search_for_damage(range);
+    }
+
     fn call(
         &self,
         node: NodeNumber,

@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use quorate_range_host::Request;
-use quorate_range_placement::recovery::Damage;
-use quorate_range_placement::{FormatLevel, NodeNumber, RangeId};
+use quorate_range_placement::recovery::{Damage, Inventory};
+use quorate_range_placement::{FormatLevel, NodeNumber, RangeId, Unavailable};
 use serde::{Deserialize, Serialize};
 
 use crate::node::AdminError;
@@ -19,15 +20,21 @@ use crate::survey::PAGE_MS_MAX;
 
 /// Bytes that a node reads without a pause.
 const SLICE_BYTES: usize = 1 << 20;
-/// Milliseconds without a question after which a node no longer trusts what it has read.
+/// Milliseconds without a verification after which a node no longer trusts what it has read.
 const VALID_MS: u64 = 3_600_000;
+/// Silent ranges whose voters a node asks about at a time.
+const SUSPECTS_MAX: usize = 64;
+/// Milliseconds for which it relies on their answers. A waiting request looks at least once meanwhile.
+const SUSPECTED_MS: u64 = 2 * Unavailable::EXTENSION_MS;
 
 /// What a node knows about its replicas.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Inspection {
     pub(crate) damaged: BTreeMap<RangeId, Damage>,
     /// The replicas that it has yet to read.
     pub(crate) unread: usize,
+    /// Whether a copy from another node is replacing a damaged replica.
+    pub(crate) is_repairing: bool,
 }
 
 #[derive(Default)]
@@ -36,39 +43,87 @@ pub(crate) struct Inspector {
     unread: BTreeSet<RangeId>,
     intact: BTreeSet<RangeId>,
     asked_at: u64,
-    /// The number of damaged replicas in the last answer.
+    /// The number of replicas that a start would have fenced, at the last answer.
     reported: usize,
 }
 
 impl Shared {
-    /// Lets a node read these replicas, unless it has. A node of 0.4.0 reads and reports nothing.
+    /// Lets a node read these replicas, unless it has. Returns `None` for a node of 0.4.0, which can
+    /// neither do that nor describe its damage.
     pub(crate) async fn inspection_of(
         self: &Arc<Self>,
         node: NodeNumber,
         ranges: Vec<RangeId>,
-    ) -> Result<Inspection, AdminError> {
+    ) -> Result<Option<Inspection>, AdminError> {
         if self.roster().level < FormatLevel::THREE
             && self.release_of(node).await.ok_or(AdminError::Silent(node))?.known
                 < FormatLevel::THREE
         {
-            return Ok(Inspection::default());
+            return Ok(None);
         }
         match self.ask(node, Question::Inspect(ranges), PAGE_MS_MAX).await {
-            Some(Reply::Inspection(inspection)) => Ok(inspection),
+            Some(Reply::Inspection(inspection)) => Ok(Some(inspection)),
             _ => Err(AdminError::Silent(node)),
         }
     }
 
+    /// The replicas that a node of 0.4.0 hides from readers. They are fenced, or half replaced.
+    pub(crate) async fn hidden_replicas(
+        self: &Arc<Self>,
+        node: NodeNumber,
+        inventory: &Inventory,
+    ) -> Result<Vec<RangeId>, AdminError> {
+        if !self.report_of(node).await.ok_or(AdminError::Silent(node))?.is_catching_up {
+            return Ok(Vec::new());
+        }
+        let ranges = inventory.replicas.iter().map(|replica| replica.descriptor.id);
+        let questions =
+            ranges.clone().map(|it| self.ask(node, Question::Describe(it), PAGE_MS_MAX));
+        let replies = join_all(Vec::from_iter(questions)).await;
+        Ok(ranges
+            .zip(replies)
+            .filter_map(|(range, reply)| reply.is_none().then_some(range))
+            .collect())
+    }
+
+    /// Asks the voters of a silent range whether any has an intact copy. If not, its requests stop
+    /// waiting, and their error names the remedy.
+    pub(crate) fn search_for_damage(self: &Arc<Self>, silent: &Unavailable) {
+        let (mut known, range, voters) = (self.learn(), silent.range, silent.nodes.clone());
+        // So an overloaded range with a local replica causes no further calls.
+        let has_intact_copy = known.replicas.get(&range).is_some_and(|own| !own.is_fenced);
+        if has_intact_copy
+            || known.suspects.len() >= SUSPECTS_MAX
+            || known.suspects.contains_key(&range)
+        {
+            return;
+        }
+        known.suspects.insert(range, false);
+        drop(known);
+        self.spawn(async move |shared| {
+            let questions = voters.into_iter().map(|node| shared.inspection_of(node, Vec::new()));
+            let answers = join_all(Vec::from_iter(questions)).await;
+            let is_damaged = answers.iter().all(
+                |answer| matches!(answer, Ok(Some(found)) if found.damaged.contains_key(&range)),
+            );
+            shared.learn().suspects.insert(range, is_damaged);
+            shared.runtime.sleep(SUSPECTED_MS).await;
+            shared.learn().suspects.remove(&range);
+        });
+    }
+
     pub(crate) async fn inspect(self: &Arc<Self>, ranges: Vec<RangeId>) -> Option<Inspection> {
-        let damaged = self.request(Request::Inventory).await.ok()?.damaged;
+        let inventory = self.request(Request::Inventory).await.ok()?;
+        let fenced = inventory.damaged.len() + inventory.absorbing_damage().count();
+        let Inventory { damaged, is_repairing, .. } = inventory;
         // A recovery ends by opening the data again, which must not bring a fence back.
-        if damaged.len() < lock(&self.inspector).reported {
+        if fenced < lock(&self.inspector).reported {
             self.request(Request::Flush).await.ok()?;
         }
         let now = self.runtime.now_ms();
         let Inspector { unread, intact, asked_at, reported } = &mut *lock(&self.inspector);
-        *reported = damaged.len();
-        if now > std::mem::replace(asked_at, now) + VALID_MS {
+        *reported = fenced;
+        if !ranges.is_empty() && now > std::mem::replace(asked_at, now) + VALID_MS {
             intact.clear();
         }
         let was_idle = unread.is_empty();
@@ -76,7 +131,7 @@ impl Shared {
         if was_idle && !unread.is_empty() {
             self.spawn(Self::read_replicas);
         }
-        Some(Inspection { damaged, unread: unread.len() })
+        Some(Inspection { damaged, unread: unread.len(), is_repairing })
     }
 
     async fn read_replicas(self: Arc<Self>) {

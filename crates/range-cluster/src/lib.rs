@@ -42,6 +42,7 @@ mod health;
 mod inspection;
 mod levels;
 mod load;
+mod loans;
 mod merges;
 mod node;
 mod own_calls;

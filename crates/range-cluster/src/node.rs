@@ -91,6 +91,17 @@ pub enum AdminError {
     /// A recovery cannot choose a copy.
     #[error(transparent)]
     Conflict(#[from] quorate_range_placement::recovery::Conflict),
+    /// A recovery needs to know what an older node has lost.
+    #[error(
+        "the copy of range {range} on node {node} is damaged or incomplete, and that node's release \
+         cannot tell which rows it has. Upgrade node {node}, and repeat the command"
+    )]
+    OldDamage {
+        /// The range.
+        range: RangeId,
+        /// The node.
+        node: NodeNumber,
+    },
     /// A recovery has stopped with this many ranges left.
     #[error("{0} ranges have not recovered: check the logs of the nodes, and repeat the recovery")]
     Unrecovered(usize),
@@ -245,6 +256,7 @@ impl Node {
 
     /// Lets the other nodes read their copies of the ranges that a recovery would force. Returns how many
     /// are still unread, so repeat it until that is 0. A node that meets damage is silent for a moment.
+    /// If all copies of a range are damaged, they then fill each other's gaps as far as they can.
     ///
     /// # Errors
     /// Unless exactly these nodes are silent.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
-use quorate_range_host::Proof;
+use quorate_range_host::{LoanAnswer, LoanStep, Proof};
 use quorate_range_placement::{Descriptor, NodeNumber, RangeId};
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +37,8 @@ pub(crate) enum Question {
     Treat(Box<Treatment>),
     /// Reports its damage, and searches these replicas for more. Since format level 3.
     Inspect(Vec<RangeId>),
+    /// Only for a node that has reported damage in this range, and so knows format level 3.
+    Loan(RangeId, LoanStep),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -47,6 +49,8 @@ pub(crate) enum Reply {
     Sum(Sum),
     Holdings(Box<Holdings>),
     Inspection(Inspection),
+    /// `None` if the replica refuses the step.
+    Loan(Option<LoanAnswer>),
 }
 
 impl Shared {
@@ -76,6 +80,7 @@ impl Shared {
                 return Some(Reply::Holdings(self.holdings(from).await?.into()));
             }
             Question::Inspect(ranges) => return self.inspect(ranges).await.map(Reply::Inspection),
+            Question::Loan(range, step) => return self.serve_loan(range, step).await,
             Question::FlushMerge { left, right } => self.flush_merge(left, &right).await?,
             Question::InheritLoad(range, load) => self.loads.inherit(range, load),
             Question::Treat(treatment) => self.treat(*treatment).await?,

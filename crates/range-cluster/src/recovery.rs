@@ -3,13 +3,16 @@
 //! The system range comes first, and excludes the lost nodes. No other range is forced before every
 //! survivor has stopped talking to them.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use quorate_range_host::{Command, Request};
-use quorate_range_placement::recovery::{Assessment, Inventory, Loss, Remedy, assess};
+use quorate_range_placement::recovery::{
+    Assessment, Condition, Damage, Inventory, Loss, Remedy, assess,
+};
 use quorate_range_placement::system::{self, NodeRefusal, Recovery};
 use quorate_range_placement::{
     Descriptor, FormatLevel, NodeNumber, RangeId, ReplicaId, Roster, Span, Timestamp,
@@ -23,8 +26,10 @@ use crate::survey::{PAGE_MS_MAX, PAGE_REPLICAS_MAX};
 
 /// Milliseconds between two rounds.
 const ROUND_MS: u64 = 200;
-/// Rounds without fewer losses after which the recovery gives up.
+/// Rounds without fewer losses after which the recovery gives up. Those of a repair do not count.
 const ROUNDS_MAX: u32 = 150;
+/// The same with those rounds, which make about 25 minutes. A transfer may fail again and again.
+const REPAIR_ROUNDS_MAX: u32 = 7500;
 /// Remedies in one round.
 const REMEDIES_MAX: usize = 512;
 /// By how much the lost nodes may have raised a version or ID beyond all that survivors know. Terms get
@@ -59,6 +64,8 @@ pub(crate) enum Treatment {
 /// What all survivors have.
 struct Findings {
     inventories: BTreeMap<NodeNumber, Inventory>,
+    /// The damaged replicas on nodes of 0.4.0. The inventories have all their keys as lost.
+    hidden: Vec<(RangeId, NodeNumber)>,
     recovery: Recovery,
     /// Whether all of them have excluded the lost nodes.
     is_fenced: bool,
@@ -69,7 +76,60 @@ struct Findings {
 impl Findings {
     fn assess(&self) -> Result<Assessment, AdminError> {
         let assessment = assess(&self.inventories);
+        let needs_rows = |range| {
+            assessment.conflict.is_some_and(|conflict| conflict.range == range)
+                || assessment
+                    .losses
+                    .iter()
+                    .any(|loss| loss.range == Some(range) && loss.condition != Condition::Intact)
+        };
+        if let Some(&(range, node)) = self.hidden.iter().find(|(range, _)| needs_rows(*range)) {
+            return Err(AdminError::OldDamage { range, node });
+        }
         assessment.conflict.map_or(Ok(assessment), |conflict| Err(conflict.into()))
+    }
+
+    /// The nodes that can describe their damage in this range, with the latest log first.
+    fn damaged_copies(&self, range: RangeId) -> Vec<NodeNumber> {
+        let all = self.inventories.values().filter(|it| it.damaged.contains_key(&range));
+        let mut copies = Vec::from_iter(all.flat_map(|it| &it.replicas));
+        copies.retain(|it| it.descriptor.id == range && !self.hidden.contains(&(range, it.node)));
+        copies.sort_by_key(|it| Reverse((it.last_term, it.last_index)));
+        copies.iter().map(|it| it.node).collect()
+    }
+
+    /// Rises while an intact learner catches up, which it must before it can repair a range.
+    fn applied_by_learners(&self) -> u64 {
+        let damaged =
+            BTreeSet::from_iter(self.inventories.values().flat_map(|it| it.damaged.keys()));
+        let replicas = self.inventories.values().flat_map(|it| &it.replicas);
+        replicas.filter(|it| damaged.contains(&it.descriptor.id)).map(|it| it.applied).sum()
+    }
+}
+
+/// Decides when a recovery gives up.
+#[derive(Default)]
+struct Patience {
+    fewest_losses: Option<usize>,
+    applied: u64,
+    rounds: u32,
+    idle_rounds: u32,
+}
+
+impl Patience {
+    fn count_round(&mut self, findings: &Findings, losses: usize) -> Result<(), AdminError> {
+        if self.fewest_losses.is_none_or(|fewest| losses < fewest) {
+            *self = Self { fewest_losses: Some(losses), ..Self::default() };
+        }
+        let applied = findings.applied_by_learners();
+        let is_repairing = std::mem::replace(&mut self.applied, applied) < applied
+            || findings.inventories.values().any(|inventory| inventory.is_repairing);
+        self.rounds += 1;
+        self.idle_rounds = if is_repairing { 0 } else { self.idle_rounds + 1 };
+        if self.idle_rounds > ROUNDS_MAX || self.rounds > REPAIR_ROUNDS_MAX {
+            return Err(AdminError::Unrecovered(losses));
+        }
+        Ok(())
     }
 }
 
@@ -78,14 +138,27 @@ impl Shared {
         self: &Arc<Self>,
         lost: &[NodeNumber],
     ) -> Result<usize, AdminError> {
-        let inventories = self.examine(lost).await?.inventories;
-        let losses = assess(&inventories).losses;
+        let findings = self.examine(lost).await?;
+        let Assessment { losses, conflict, .. } = assess(&findings.inventories);
         let endangered = BTreeSet::from_iter(losses.iter().filter_map(|loss| loss.range));
-        let inspections = inventories.iter().map(|(&node, inventory)| {
+        let inspections = findings.inventories.iter().map(|(&node, inventory)| {
             let ranges = inventory.replicas.iter().map(|replica| replica.descriptor.id);
             self.inspection_of(node, ranges.filter(|range| endangered.contains(range)).collect())
         });
-        Ok(try_join_all(inspections).await?.iter().map(|found| found.unread).sum())
+        let unread =
+            try_join_all(inspections).await?.iter().flatten().map(|found| found.unread).sum();
+        if unread > 0 {
+            return Ok(unread);
+        }
+        let incomplete =
+            losses.iter().filter(|it| matches!(it.condition, Condition::Incomplete(_)));
+        let ranges = incomplete.filter_map(|loss| loss.range).chain(conflict.map(|it| it.range));
+        let mut changed = 0;
+        for range in Vec::from_iter(ranges) {
+            changed +=
+                usize::from(self.combine_copies(range, &findings.damaged_copies(range)).await?);
+        }
+        Ok(changed)
     }
 
     pub(crate) async fn plan_recovery(
@@ -99,16 +172,11 @@ impl Shared {
         self: &Arc<Self>,
         lost: &[NodeNumber],
     ) -> Result<Vec<Loss>, AdminError> {
-        let (mut losses, mut proposed) = (Vec::new(), None);
-        let (mut remaining, mut rounds) = (usize::MAX, 0);
+        let (mut losses, mut proposed, mut patience) = (Vec::new(), None, Patience::default());
         loop {
             let findings = self.examine(lost).await?;
             let now = findings.assess()?;
-            rounds = if now.losses.len() < remaining { 0 } else { rounds + 1 };
-            remaining = remaining.min(now.losses.len());
-            if rounds == ROUNDS_MAX {
-                return Err(AdminError::Unrecovered(now.losses.len()));
-            }
+            patience.count_round(&findings, now.losses.len())?;
             // Nodes answer at different moments, so one round can miss a range that is moving.
             if proposed.replace(now.remedies.clone()).as_ref() == Some(&now.remedies) {
                 let is_system_lost = now.remedies.iter().any(Remedy::is_for_system);
@@ -164,6 +232,7 @@ impl Shared {
         let nodes =
             Vec::from_iter(roster.members().map(|it| it.number).filter(|it| !lost.contains(it)));
         let all = try_join_all(nodes.iter().map(|&node| self.holdings_with_damage(node))).await?;
+        let (all, hidden): (Vec<_>, Vec<_>) = all.into_iter().unzip();
         all.iter().for_each(|it| self.learn_roster(&it.roster));
         if let Some(&node) = all.iter().flat_map(|it| &it.peers).find(|it| lost.contains(it)) {
             return Err(AdminError::NotLost(node));
@@ -196,6 +265,7 @@ impl Shared {
             },
             is_fenced: all.iter().all(|it| excludes_all(&it.roster, lost)),
             version: version + COUNT_MARGIN,
+            hidden: hidden.concat(),
             inventories: nodes.into_iter().zip(all.into_iter().map(|it| it.inventory)).collect(),
         })
     }
@@ -213,13 +283,24 @@ impl Shared {
         Ok(level)
     }
 
+    /// Also returns its part of [`Findings::hidden`].
     async fn holdings_with_damage(
         self: &Arc<Self>,
         node: NodeNumber,
-    ) -> Result<Holdings, AdminError> {
+    ) -> Result<(Holdings, Vec<(RangeId, NodeNumber)>), AdminError> {
         let mut holdings = self.all_holdings(node).await?;
-        holdings.inventory.damaged = self.inspection_of(node, Vec::new()).await?.damaged;
-        Ok(holdings)
+        let inventory = &mut holdings.inventory;
+        if let Some(found) = self.inspection_of(node, Vec::new()).await? {
+            (inventory.damaged, inventory.is_repairing) = (found.damaged, found.is_repairing);
+            return Ok((holdings, Vec::new()));
+        }
+        let hidden = self.hidden_replicas(node, inventory).await?;
+        for replica in inventory.replicas.iter().filter(|it| hidden.contains(&it.descriptor.id)) {
+            let damage =
+                Damage { keys: vec![replica.descriptor.span.clone()], ..Damage::default() };
+            inventory.damaged.insert(replica.descriptor.id, damage);
+        }
+        Ok((holdings, hidden.into_iter().map(|range| (range, node)).collect()))
     }
 
     pub(crate) async fn all_holdings(

@@ -83,6 +83,8 @@ pub(crate) struct Knowledge {
     pub(crate) divergent: BTreeSet<RangeId>,
     /// See [`Node::forks`](crate::Node::forks).
     pub(crate) forks: BTreeMap<RangeId, BTreeSet<NodeNumber>>,
+    /// The silent ranges that this node has just asked about, and whether all their copies are damaged.
+    pub(crate) suspects: BTreeMap<RangeId, bool>,
     pub(crate) roster: Arc<Roster>,
     pub(crate) release: Release,
     /// The highest format level that all members have offered.
@@ -156,7 +158,9 @@ impl Knowledge {
             Some(Sickness::Withdrawn(part)) => Some(part.symptom()),
             _ => None,
         };
-        Unavailable { range: range.id, nodes: range.voters().collect(), missing, own_sickness }
+        let (nodes, is_damaged) =
+            (range.voters().collect(), self.suspects.get(&range.id) == Some(&true));
+        Unavailable { range: range.id, nodes, missing, own_sickness, is_damaged }
     }
 }
 
@@ -193,6 +197,7 @@ impl Shared {
             attended_merges: BTreeSet::new(),
             divergent: BTreeSet::new(),
             forks: BTreeMap::new(),
+            suspects: BTreeMap::new(),
             roster: roster.clone().into(),
             release: config.release.clone(),
             offered_by_all: FormatLevel::ONE,

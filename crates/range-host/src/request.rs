@@ -16,6 +16,7 @@ use quorate_replica::repair::Report;
 use crate::checkpoint::Checkpoint;
 use crate::command::{Outcome, Proposal};
 use crate::host::DoubtedReplica;
+use crate::loan::{LoanAnswer, LoanStep};
 use crate::tombstone::Proof;
 
 /// Takes the result of a request. It is dropped without one if the node stops.
@@ -51,6 +52,8 @@ pub enum Request {
     Force { range: RangeId, version: u64, recovery: Recovery, learners: Vec<NodeNumber> },
     /// Lets a fenced replica continue without its lost keys. **No other replica may do so too.**
     Forget { range: RangeId, recovery: Recovery },
+    /// Lets a fenced replica take part in a loan. It continues once it has no gap left.
+    Loan { range: RangeId, step: LoanStep, reply: Reply<LoanAnswer> },
     /// Creates an empty range. **It replaces any other range with these keys.**
     Create { descriptor: Descriptor, recovery: Recovery },
     /// Lists the replicas that may be outdated copies.
@@ -183,6 +186,7 @@ pub enum News {
     Installed { range: RangeId, from: NodeNumber },
     Fenced(RangeId),
     Healed { range: RangeId, from: NodeNumber },
+    Filled(RangeId),
     Unfenced(RangeId),
     LogDamaged(quorate_wal::WalError),
     CopyRestored(quorate_wal::Repair),
@@ -200,6 +204,7 @@ impl News {
             self,
             Self::Installed { .. }
                 | Self::Healed { .. }
+                | Self::Filled(_)
                 | Self::Replaced { .. }
                 | Self::Repair { report: Report::LogRestored, .. }
         )
@@ -212,8 +217,13 @@ impl fmt::Display for News {
             Self::Installed { range, from } => {
                 write!(f, "range {range}: installed a snapshot from node {from}")
             }
-            Self::Fenced(range) => {
-                write!(f, "range {range}: the damaged replica waits for a copy from another node")
+            Self::Fenced(range) => write!(
+                f,
+                "range {range}: the damaged replica waits for a copy from another node. If none has an \
+                 intact one, run `quorate sql recover --damaged`"
+            ),
+            Self::Filled(range) => {
+                write!(f, "range {range}: repaired the damaged replica with rows from other nodes")
             }
             Self::Healed { range, from } => {
                 write!(f, "range {range}: replaced the damaged replica by a copy from node {from}")

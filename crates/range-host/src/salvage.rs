@@ -1,15 +1,14 @@
 //! Drops the damaged blocks of a table, while the node's data is closed.
 //!
 //! The engine records the keys that those blocks can have held, and refuses to read them. Every later
-//! start fences the replicas with such keys, until a snapshot has replaced their rows.
-//! The log does not change, so they keep their terms, votes and entries.
+//! start fences the replicas with such keys, until a snapshot has replaced their rows, or an operator
+//! has given the keys up. The log does not change, so they keep their terms, votes and entries.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_engine::{Engine, EngineError};
-use quorate_raft::NodeId;
 use quorate_range_placement::{RangeId, Span, system};
 
 use crate::error::HostError;
@@ -24,8 +23,6 @@ pub enum SalvageError {
     UnknownExtent,
     #[error("the replacement of single replicas needs format level 2")]
     OldLevel,
-    #[error("range {0} has no other copy")]
-    OnlyCopy(RangeId),
     #[error(transparent)]
     Failed(HostError),
 }
@@ -49,7 +46,7 @@ impl From<EngineError> for SalvageError {
 /// # Errors
 /// If the disk fails, or only a replacement of all the node's data can help.
 pub fn salvage(setup: &Setup, damage: &HostError) -> Result<Vec<RangeId>, SalvageError> {
-    let Setup { disk, directory, process, config, .. } = setup;
+    let Setup { disk, directory, config, .. } = setup;
     let file = damage.damaged_engine_file().ok_or(SalvageError::UnknownExtent)?;
     let engine = Engine::open(Arc::clone(disk), &directory.join("data"), config.engine)?;
     let mut records = Record::load_all(&engine.writer)?;
@@ -63,12 +60,6 @@ pub fn salvage(setup: &Setup, damage: &HostError) -> Result<Vec<RangeId>, Salvag
         return Err(SalvageError::UnknownExtent);
     }
     records.retain(|record| record.has_rows_in(salvage.lost_spans()));
-    let is_only_copy = |record: &&Record| {
-        record.applied.configuration.is_sole_voter(NodeId(record.replica_on(process.node).into()))
-    };
-    if let Some(record) = records.iter().find(is_only_copy) {
-        return Err(SalvageError::OnlyCopy(record.id()));
-    }
     salvage.commit()?;
     Ok(records.iter().map(Record::id).collect())
 }

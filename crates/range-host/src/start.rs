@@ -153,7 +153,7 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
         host.begin_doubt();
     }
     applier.records().for_each(|record| host.start_flushed(record));
-    applier.fence_damaged_replicas().into_iter().for_each(|(range, keys)| host.fence(range, keys));
+    applier.fence_damaged_replicas().into_iter().for_each(|(range, lost)| host.fence(range, lost));
     if applier.buffered_bytes() > 0 {
         // Lost keys without a replica were deleted, and the node may have no other write.
         host.flush_within(1);

@@ -100,7 +100,8 @@ impl States {
         let Some(table) = tables.find(|table| *from < *table.end) else { return Ok(None) };
         let start = from.max(&table.start);
         // A salvage handles one file, so a fenced replica can have more damage between its gaps.
-        let end = match replicas.lost.iter().find(|gap| *start < *gap.end) {
+        // One that is shown again has rows in its former gaps.
+        let end = match replicas.lost.iter().find(|gap| shown.is_none() && *start < *gap.end) {
             Some(gap) if *gap.start <= *start => return Ok(Some(gap.end.clone())),
             Some(gap) => (&gap.start).min(&table.end).clone(),
             None => table.end.clone(),

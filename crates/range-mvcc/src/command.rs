@@ -145,7 +145,7 @@ impl Command {
         }
     }
 
-    fn claims(&self) -> &[Claim] {
+    pub(crate) fn claims(&self) -> &[Claim] {
         match self {
             Self::CommitOne { commit, .. } => &commit.claims,
             Self::Prepare(prepare) => &prepare.claims,

@@ -26,6 +26,13 @@ impl StoredKey {
     pub(crate) fn is_within(&self, span: &Span) -> bool {
         Table::of(&self.0).is_some_and(|table| span.contains(&table.user_key(&self.0)))
     }
+
+    /// The engine's keys that its collection can delete.
+    pub(crate) fn collected_spans(&self) -> impl Iterator<Item = Span> + use<> {
+        let is_vacancy = Table::of(&self.0) == Some(Table::Vacant);
+        let head = is_vacancy.then(|| Span::of_key(&Table::Heads.key(&self.0[1..])));
+        head.into_iter().chain([Span::of_key(&self.0)])
+    }
 }
 
 /// A part of the garbage in a span.

@@ -40,7 +40,7 @@ pub use key_state::{KeyState, Version};
 pub use layout::{StorageError, StoredRows, append_postcard, stored_spans};
 pub use load::{LOADED, Load, LoadRow};
 pub use lookup::Finder;
-pub use loss::{forget_lost_keys, lost_keys};
+pub use loss::{batched_keys, forget_lost_keys, keys_of_lost_intents, lost_keys};
 pub use read::{Fate, Filter, OwnWrites, Page, Query, Row, RowRef, Selection};
 pub use scan::{Direction, is_single_key};
 pub use split::{SplitPoint, split, split_point, stored_bytes};

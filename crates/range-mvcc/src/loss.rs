@@ -1,13 +1,16 @@
-//! Lets a range continue without the rows that a salvage has lost.
+//! Tells which rows a salvage has lost and which of them another replica can lend, and lets a range
+//! continue without the rest.
 
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_engine::Writer;
+use quorate_engine::{Read, Writer};
 use quorate_range_placement::Span;
 
-use crate::RangeState;
-use crate::layout::Table;
+use crate::layout::{Table, record_key};
+use crate::{
+    Command, RangeState, StorageError, Store, StoredKey, Target, TransactionMeta, stored_spans,
+};
 
 /// The parts of these spans of the engine that lie in one table of a range.
 fn lost_in(table: Table, span: &Span, lost: &[Range<Bytes>]) -> Vec<Span> {
@@ -18,11 +21,77 @@ fn lost_in(table: Table, span: &Span, lost: &[Range<Bytes>]) -> Vec<Span> {
     lost.iter().map(within).filter(|part| !part.is_empty()).collect()
 }
 
+/// Those parts as the keys of a range. The table must have no suffix.
+fn keys_lost_in(table: Table, span: &Span, lost: &[Range<Bytes>]) -> Vec<Span> {
+    let keys =
+        |stored: &Span| Span::new(table.user_key(&stored.start), table.user_key(&stored.end));
+    lost_in(table, span, lost).iter().map(keys).collect()
+}
+
 /// The keys of a range whose newest versions lie in these spans of the engine.
 pub fn lost_keys(span: &Span, lost: &[Range<Bytes>]) -> Vec<Span> {
-    let user_key = |stored: &Bytes| Table::Heads.user_key(stored);
-    let heads = lost_in(Table::Heads, span, lost);
-    heads.iter().map(|stored| Span::new(user_key(&stored.start), user_key(&stored.end))).collect()
+    keys_lost_in(Table::Heads, span, lost)
+}
+
+/// The other keys that can have had an intent there. If that was committed, they show the version
+/// before it.
+pub fn keys_of_lost_intents(span: &Span, state: &RangeState, lost: &[Range<Bytes>]) -> Vec<Span> {
+    let mut keys = keys_lost_in(Table::Intents, span, lost);
+    if let Some(last) = keys_lost_in(Table::Batches, span, lost).pop().filter(|_| state.has_batches)
+    {
+        // A batch is stored under its last key, so its first one is unknown.
+        let batched = Span::new(span.start.clone(), last.end);
+        batched.remove_from(&mut keys);
+        keys.insert(0, batched);
+    }
+    lost_keys(span, lost).iter().for_each(|emptied| emptied.remove_from(&mut keys));
+    keys
+}
+
+/// A span around the keys of all batches of a range, if it has any.
+pub fn batched_keys(
+    writer: &Writer,
+    span: &Span,
+    state: &RangeState,
+) -> Result<Option<Span>, StorageError> {
+    if !lost_in(Table::Batches, span, &writer.lost_spans()).is_empty() {
+        return Ok(state.has_batches.then(|| span.clone()));
+    }
+    let Span { start, end } = Table::Batches.span(span);
+    let first = Store::new(writer, span, state).search_batch(&span.start)?;
+    let last = writer.scan_back(&start, &end).next().transpose()?;
+    Ok(first.zip(last).map(|(first, (last, _))| Span {
+        start: Bytes::copy_from_slice(first.first_key()),
+        ..Span::of_key(&Table::Batches.user_key(&last))
+    }))
+}
+
+impl Command {
+    /// Spans of the engine with all that it can change, whatever its outcome. The exception is a stored
+    /// batch: a command on one of its keys can change the rows of all others.
+    pub fn changed_spans(&self) -> Vec<Span> {
+        fn of_keys<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> Vec<Span> {
+            keys.into_iter().flat_map(|key| stored_spans(&Span::of_key(key))).collect()
+        }
+        let record = |meta: &TransactionMeta| vec![Span::of_key(&record_key(meta))];
+        let claimed = of_keys(self.claims().iter().map(|claim| &claim.key));
+        match self {
+            Self::CommitOne { commit, .. } => [claimed, record(&commit.meta)].concat(),
+            Self::Prepare(_) => claimed,
+            Self::Commit { meta, keys, .. } => [of_keys(keys), record(meta)].concat(),
+            Self::Abort(meta) | Self::Push { meta, .. } => record(meta),
+            Self::Resolve { target: Target::Keys(keys), .. } => of_keys(keys),
+            Self::Resolve { target: Target::Span { span, .. }, .. } | Self::Erase { span, .. } => {
+                stored_spans(span)
+            }
+            Self::ResolveAll(parts) => of_keys(parts.iter().flat_map(|part| &part.keys)),
+            Self::Load(load) => of_keys(load.rows.iter().map(|row| &row.key)),
+            Self::Collect { garbage, .. } => {
+                garbage.iter().flat_map(StoredKey::collected_spans).collect()
+            }
+            Self::Fence(_) | Self::Ban { .. } => Vec::new(),
+        }
+    }
 }
 
 /// Empties the lost keys of a range. Lost intents and records cut their transactions short, as the

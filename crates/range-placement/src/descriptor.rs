@@ -142,6 +142,9 @@ pub struct Unavailable {
     /// The stall for which the asking node counts as down. The other nodes are then not at fault.
     #[serde(skip)]
     pub own_sickness: Option<&'static str>,
+    /// Whether all its voters have just said that their copies are damaged.
+    #[serde(skip)]
+    pub is_damaged: bool,
 }
 
 impl Unavailable {
@@ -154,6 +157,11 @@ impl Unavailable {
     /// Whether most of its nodes answer.
     pub fn has_quorum(&self) -> bool {
         self.missing.len() * 2 < self.nodes.len()
+    }
+
+    /// Whether waiting may help.
+    pub fn may_be_slow(&self) -> bool {
+        self.has_quorum() && !self.is_damaged
     }
 }
 
@@ -171,6 +179,12 @@ impl fmt::Display for Unavailable {
         };
         let kind = if self.range == RangeId::SYSTEM { " (the system range)" } else { "" };
         write!(f, "range {}{kind} on {} ", self.range, list(&self.nodes))?;
+        if self.is_damaged {
+            return write!(
+                f,
+                "has no intact copy: run `quorate sql recover --damaged` (docs/sql/recovery.md)"
+            );
+        }
         if self.has_quorum() {
             let share = if self.missing.is_empty() { "its nodes" } else { "most of its nodes" };
             return write!(f, "does not answer, although {share} do: check their disks and logs");

@@ -32,6 +32,18 @@ pub struct Inventory {
     /// Its replicas that have lost rows. It travels apart, because 0.4.0 does not know it.
     #[serde(skip)]
     pub damaged: BTreeMap<RangeId, Damage>,
+    /// Whether a copy from another node is replacing a damaged replica. It travels apart too.
+    #[serde(skip)]
+    pub is_repairing: bool,
+}
+
+impl Inventory {
+    /// Its replicas that are merging with a damaged right neighbour.
+    pub fn absorbing_damage(&self) -> impl Iterator<Item = RangeId> {
+        let is_damaged = |right| self.damaged.contains_key(&right);
+        let lefts = self.replicas.iter().filter(move |left| left.absorbs().is_some_and(is_damaged));
+        lefts.map(|left| left.descriptor.id)
+    }
 }
 
 /// What a damaged replica lacks.
@@ -39,6 +51,10 @@ pub struct Inventory {
 pub struct Damage {
     /// The keys whose present values it has lost.
     pub keys: Vec<Span>,
+    /// The other keys whose intents it has lost, and so perhaps their last commit.
+    pub outdated: Vec<Span>,
+    /// Whether it has been told to forget its lost keys, and is about to do so.
+    pub is_accepted: bool,
     /// The index of the last entry that its log has discarded.
     pub discarded: u64,
 }
@@ -106,6 +122,8 @@ pub struct Loss {
     pub survivor: Option<NodeNumber>,
     /// What becomes of damage in that copy.
     pub condition: Condition,
+    /// If that copy stays incomplete, the keys that may show a value from before their last commit.
+    pub outdated: Vec<Span>,
 }
 
 /// The state of the copy from which a range continues.
@@ -122,7 +140,7 @@ pub enum Condition {
 
 impl Loss {
     fn of_all_keys(range: Option<RangeId>, span: Span) -> Self {
-        Self { range, span, survivor: None, condition: Condition::Intact }
+        Self { range, span, survivor: None, condition: Condition::Intact, outdated: Vec::new() }
     }
 }
 
@@ -155,6 +173,7 @@ pub fn assess(nodes: &BTreeMap<NodeNumber, Inventory>) -> Assessment {
     let mut best = BTreeMap::new();
     best.extend(all.iter().map(|&it| (it.descriptor.id, it)));
     let logs = BTreeMap::from_iter(all.iter().map(|it| ((it.descriptor.id, it.node), it.log)));
+    let merging = undecided_merges(nodes);
     let mut ranges = all.clone();
     keep_latest(&mut ranges, |it| &it.descriptor, |it| it.applied);
 
@@ -187,19 +206,23 @@ pub fn assess(nodes: &BTreeMap<NodeNumber, Inventory>) -> Assessment {
             };
             forced.push(Remedy::Force { range, node: best.node, learners });
         } else if matches!(condition, Ok(Condition::Incomplete(_))) {
-            forced.push(Remedy::Forget { range, node: kept.node });
+            // The merge comes first. It may take this copy's rows, or those of another.
+            if !nodes[&kept.node].replicas.iter().any(|left| left.absorbs() == Some(range)) {
+                forced.push(Remedy::Forget { range, node: kept.node });
+            }
         } else if best.is_being_forced() {
             is_settled = false;
         } else if latest.is_suspended || is_abandoned {
             let range = Arc::clone(&latest.descriptor);
             resumed.push(Remedy::Resume { range, end: span.end.clone() });
-        } else if has_quorum(LogState::Whole) {
+        } else if has_quorum(LogState::Whole) && !merging.contains(&range) {
             // Otherwise a later round shows how the repairs have ended.
             continue;
         }
         let condition = condition.unwrap_or_default();
         let survivor = Some(if condition == Condition::Intact { best.node } else { kept.node });
-        losses.push(Loss { range: Some(range), span, survivor, condition });
+        let outdated = kept.outdated_keys(&condition, nodes);
+        losses.push(Loss { range: Some(range), span, survivor, condition, outdated });
     }
     fill_gaps(&spans, &all, &mut losses, &mut resumed);
     if forced.first().is_some_and(Remedy::is_for_system) {
@@ -207,6 +230,15 @@ pub fn assess(nodes: &BTreeMap<NodeNumber, Inventory>) -> Assessment {
     }
     let remedies = if forced.is_empty() && is_settled { resumed } else { forced };
     Assessment { losses, remedies, conflict }
+}
+
+/// The left halves that run again, and have yet to take or leave the rows of a damaged right half. A
+/// start would fence them again.
+fn undecided_merges(nodes: &BTreeMap<NodeNumber, Inventory>) -> Vec<RangeId> {
+    let undecided = nodes.values().flat_map(|inventory| {
+        inventory.absorbing_damage().filter(|left| !inventory.damaged.contains_key(left))
+    });
+    undecided.collect()
 }
 
 /// Adds the keys outside these spans.
@@ -261,8 +293,9 @@ impl Survivor {
         };
         // A node that has missed a split or a merge has the keys under another ID.
         let has_keys = |other: &Self| {
-            other.descriptor.id == range
-                || damage.keys.iter().any(|keys| other.descriptor.span.overlaps(keys))
+            let overlaps = damage.keys.iter().any(|keys| other.descriptor.span.overlaps(keys));
+            // The right half of a pending merge is no older form of this range.
+            other.descriptor.id == range || (overlaps && !self.looks_after(other.descriptor.id))
         };
         let intact = Vec::from_iter(nodes.values().flat_map(|inventory| {
             let is_intact = |other: &Self| !inventory.damaged.contains_key(&other.descriptor.id);
@@ -303,9 +336,32 @@ impl Survivor {
         let rank = |copy: &&Self| {
             // Such a replica would need a snapshot, which no damaged one gives.
             let is_too_old = copy.last_index < discarded;
-            (is_too_old, damage(copy).map(|damage| !damage.keys.is_empty()), copy.node)
+            let cost = damage(copy).map(|Damage { keys, outdated, .. }| {
+                let takes_damage = nodes[&copy.node].absorbing_damage().any(|left| left == range);
+                // Entries that it applies without the lost rows can have other outcomes.
+                (!keys.is_empty(), takes_damage, !outdated.is_empty(), Reverse(copy.applied))
+            });
+            (!damage(copy).is_some_and(|damage| damage.is_accepted), is_too_old, cost, copy.node)
         };
         all.iter().copied().filter(is_voter).min_by_key(rank).unwrap_or(self)
+    }
+
+    fn outdated_keys(
+        &self,
+        condition: &Condition,
+        nodes: &BTreeMap<NodeNumber, Inventory>,
+    ) -> Vec<Span> {
+        match (condition, nodes[&self.node].damaged.get(&self.descriptor.id)) {
+            (Condition::Incomplete(_), Some(damage)) => damage.outdated.clone(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn absorbs(&self) -> Option<RangeId> {
+        match &self.merge {
+            Some(MergeRole::Absorbing(right)) => Some(right.id),
+            _ => None,
+        }
     }
 
     fn is_being_forced(&self) -> bool {

@@ -59,6 +59,17 @@ impl Span {
         let (start, end) = ((&self.start).max(&other.start), (&self.end).min(&other.end));
         (start < end).then(|| Self::new(start.clone(), end.clone()))
     }
+
+    /// Takes its keys out of these spans, which must ascend and not overlap.
+    pub fn remove_from(&self, spans: &mut Vec<Self>) {
+        let first = spans.partition_point(|span| span.end <= self.start);
+        let end = spans.partition_point(|span| span.start < self.end);
+        if first < end && !self.is_empty() {
+            let before = Self::new(spans[first].start.clone(), self.start.clone());
+            let after = Self::new(self.end.clone(), spans[end - 1].end.clone());
+            spans.splice(first..end, [before, after].into_iter().filter(|span| !span.is_empty()));
+        }
+    }
 }
 
 impl fmt::Debug for Span {

@@ -129,6 +129,7 @@ impl Survey {
             nodes: range.voters().collect(),
             missing,
             own_sickness: None,
+            is_damaged: false,
         }
     }
 

@@ -189,9 +189,10 @@ impl<'a> Call<'a> {
     /// Gives more time to a range that is probably only slow.
     fn extend_deadline(&mut self, route: &Route) -> Result<(), Unavailable> {
         let range = self.node.environment.unavailable(&route.descriptor);
-        if !range.has_quorum() || self.extensions == Unavailable::EXTENSIONS_MAX {
+        if !range.may_be_slow() || self.extensions == Unavailable::EXTENSIONS_MAX {
             return Err(range);
         }
+        self.node.environment.search_for_damage(&range);
         self.extensions += 1;
         self.deadline_ms = self.node.now_ms() + Unavailable::EXTENSION_MS;
         Ok(())

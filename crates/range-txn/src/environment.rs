@@ -56,6 +56,10 @@ pub trait Environment: Send + Sync + 'static {
     /// Describes a range that did not answer.
     fn unavailable(&self, descriptor: &Descriptor) -> Unavailable;
 
+    /// Starts to find out whether this silent range has an intact copy. A later
+    /// [`unavailable`](Self::unavailable) has the answer.
+    fn search_for_damage(&self, _range: &Unavailable) {}
+
     /// Runs [`Transactions::serve`](crate::Transactions::serve) on a node, at most once.
     ///
     /// Has no timeout. Fails if a frame is lost, or the peer restarts or is silent for 500 ms. A

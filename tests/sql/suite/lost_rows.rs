@@ -3,14 +3,16 @@
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
+use std::time::Duration;
 
-use sql_tests::cluster::{Node, rows};
-use testkit::process::{run, until};
+use sql_tests::cluster::{Cluster, Node, rows, url};
+use testkit::process::{run, until, until_within};
 
-use crate::start;
+use crate::{Connection, start};
 
 /// The engine cannot compress these.
 const MARK: &str = "Zq7Kx2Wv9Jm4Ty6Rp8Ln3Hs5Gu";
+const OTHER_MARK: &str = "Hd5Sw9Ct3Lz7Pf1Bk8Yj2Ar6Ox";
 const LATER_MARK: &str = "Bc1Df0Eg8Ia7Mo5Nq3Uw2Xy4Vk";
 
 const LOST_KEYS: &str = "Damage has destroyed these keys";
@@ -29,35 +31,68 @@ fn places(node: &Node, text: &str) -> Vec<(PathBuf, u64)> {
     places
 }
 
-#[tokio::test]
-#[ignore = "slow"]
-async fn a_cluster_gives_up_its_damaged_rows_and_takes_them_again() {
-    let mut cluster = start(3, &[]).await;
+/// Skips the rows that exist.
+fn fill() -> String {
+    format!(
+        "INSERT INTO orders SELECT n, -n, CASE n WHEN 1500 THEN '{MARK}' WHEN 2500 THEN '{OTHER_MARK}' \
+         ELSE sha256(int4send(n)) END FROM generate_series(1, 3000) n ON CONFLICT DO NOTHING"
+    )
+}
+
+/// Stopped nodes, whose files have the table `orders`.
+async fn with_orders(count: usize) -> Cluster {
+    let mut cluster = start(count, &[]).await;
     let session = &mut cluster.connect(0).await;
-    let fill = format!(
-        "INSERT INTO orders SELECT n, -n, CASE n WHEN 1500 THEN '{MARK}' ELSE sha256(int4send(n)) END \
-         FROM generate_series(1, 3000) n ON CONFLICT DO NOTHING"
-    );
     rows(session, "CREATE TABLE orders (id int PRIMARY KEY, code int UNIQUE, note bytea)").await;
-    rows(session, &fill).await;
+    rows(session, &fill()).await;
     // The first flush may have only the row's intent.
-    until("a flush", async || !places(&cluster.nodes[0], MARK).is_empty()).await;
+    until_flushed(&cluster, MARK).await;
     rows(session, &format!("CREATE TABLE later AS SELECT '{LATER_MARK}' AS mark")).await;
-    until("the next flush", async || !places(&cluster.nodes[0], LATER_MARK).is_empty()).await;
+    until_flushed(&cluster, LATER_MARK).await;
     for node in &mut cluster.nodes {
         node.running().terminate();
         node.running().ended().await;
     }
-    for (path, offset) in places(&cluster.nodes[0], MARK) {
+    cluster
+}
+
+async fn until_flushed(cluster: &Cluster, text: &str) {
+    until("a flush", async || cluster.nodes.iter().all(|it| !places(it, text).is_empty())).await;
+}
+
+fn damage(node: &Node, text: &str) {
+    for (path, offset) in places(node, text) {
         OpenOptions::new().write(true).open(path).unwrap().write_all_at(b"!", offset).unwrap();
     }
+}
+
+/// Repeats the query while nodes meet their damage, and close their sessions.
+async fn until_advised(cluster: &Cluster, sql: &str) {
+    until_within(Duration::from_mins(1), "the advice", async || {
+        let address = url(cluster.nodes[0].port).parse().unwrap();
+        let Ok(mut session) = Connection::open(&address).await else { return false };
+        let error = session.query(sql).await.err().expect("no copy has all rows").to_string();
+        error.contains("has no intact copy: run `quorate sql recover --damaged`")
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_cluster_gives_up_its_damaged_rows_and_takes_them_again() {
+    let mut cluster = with_orders(3).await;
+    damage(&cluster.nodes[0], MARK);
     cluster.start_node(0);
 
     // No read has met the damage yet.
     until("the dry run", async || run(cluster.admin("recover")).await.status == Some(0)).await;
     let plan = run(cluster.admin("recover")).await.stdout;
     assert!(plan.contains(LOST_KEYS), "{plan}");
-    let ended = run(cluster.admin("recover 2 3 --accept-data-loss")).await;
+    give_up_and_refill(&cluster, "recover 2 3 --accept-data-loss").await;
+}
+
+async fn give_up_and_refill(cluster: &Cluster, command: &str) {
+    let ended = run(cluster.admin(command)).await;
     assert_eq!(ended.status, Some(0), "{}", ended.stderr);
     let (_, lost_keys) = ended.stdout.rsplit_once(LOST_KEYS).unwrap();
     assert!(lost_keys.lines().nth(1).unwrap().contains("orders"), "{}", ended.stdout);
@@ -68,7 +103,69 @@ async fn a_cluster_gives_up_its_damaged_rows_and_takes_them_again() {
     let problems = "SELECT DISTINCT problem FROM quorate.check_table('orders')";
     assert_eq!(rows(session, problems).await, ["stray entry"]);
     rows(session, "REINDEX INDEX CONCURRENTLY orders_code_key").await;
-    rows(session, &fill).await;
+    rows(session, &fill()).await;
+    assert_eq!(rows(session, "SELECT count(note) FROM orders").await, ["3000"]);
+    crate::check::find_nothing(cluster, 0).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_single_node_outlives_damage_and_serves_its_other_tables() {
+    let mut cluster = with_orders(1).await;
+    damage(&cluster.nodes[0], MARK);
+    cluster.start_node(0);
+    until_advised(&cluster, "SELECT count(note) FROM orders").await;
+    cluster.until_ready().await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "INSERT INTO later VALUES ('more')").await;
+    assert_eq!(rows(session, "SELECT count(*) FROM later").await, ["2"]);
+    let doctor = run(cluster.admin("doctor")).await.stdout;
+    assert!(doctor.contains("no intact copy"), "{doctor}");
+    let plan = run(cluster.admin("recover --damaged")).await.stdout;
+    assert!(plan.contains(LOST_KEYS), "{plan}");
+    give_up_and_refill(&cluster, "recover --damaged --accept-data-loss").await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn copies_with_damage_in_different_rows_lose_none() {
+    let mut cluster = with_orders(3).await;
+    for (index, text) in [MARK, OTHER_MARK, MARK].into_iter().enumerate() {
+        damage(&cluster.nodes[index], text);
+        cluster.start_node(index);
+    }
+    until_advised(&cluster, "SELECT count(note) FROM orders").await;
+    let ended = run(cluster.admin("recover --damaged")).await;
+    assert_eq!(ended.status, Some(0), "{}", ended.stderr);
+    assert!(ended.stdout.contains("have repaired each other"), "{}", ended.stdout);
+    assert!(ended.stdout.contains("nothing to recover"), "{}", ended.stdout);
+    let session = &mut cluster.connect(0).await;
     assert_eq!(rows(session, "SELECT count(note) FROM orders").await, ["3000"]);
     crate::check::find_nothing(&cluster, 0).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_recovery_lists_the_keys_of_lost_intents() {
+    let mut cluster = start(1, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE TABLE orders (id int PRIMARY KEY, note bytea)").await;
+    // The transaction outgrows its buffer.
+    let insert = format!(
+        "BEGIN; INSERT INTO orders SELECT n, CASE n WHEN 1500 THEN '{MARK}' \
+         ELSE sha512(int4send(n)) END FROM generate_series(1, 60000) n"
+    );
+    rows(session, &insert).await;
+    until_flushed(&cluster, MARK).await;
+    let other = &mut cluster.connect(0).await;
+    rows(other, &format!("CREATE TABLE later AS SELECT '{LATER_MARK}' AS mark")).await;
+    until_flushed(&cluster, LATER_MARK).await;
+    cluster.nodes[0].kill();
+    damage(&cluster.nodes[0], MARK);
+    cluster.start_node(0);
+    until_advised(&cluster, "SELECT count(note) FROM orders").await;
+    let ended = run(cluster.admin("recover --damaged --accept-data-loss")).await;
+    let (_, keys) = ended.stdout.rsplit_once("OLDER VALUE").expect(&ended.stdout);
+    assert!(keys.lines().nth(1).unwrap().contains("orders"), "{}", ended.stdout);
+    assert_eq!(rows(&mut cluster.connect(0).await, "SELECT count(*) FROM orders").await, ["0"]);
 }

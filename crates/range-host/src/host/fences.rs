@@ -7,53 +7,92 @@
 //! A fenced replica may still win an election, because it may have the only log with all committed
 //! entries. It then passes those on, and hands the leadership over.
 //!
-//! If no copy is intact, the fence stays until an operator's recovery accepts the loss.
+//! If no copy is intact, the fence stays until an operator's recovery fills the gaps with the
+//! [rows of the other copies](crate::LoanStep), or accepts the loss.
 
 use std::collections::BTreeMap;
 
 use quorate_range_placement::recovery::Damage;
 use quorate_range_placement::system::Recovery;
-use quorate_range_placement::{MergeRole, RangeId, Span};
+use quorate_range_placement::{MergeRole, RangeId};
 use quorate_replica::repair::{Mending, RepairEvent};
 
 use super::Host;
+use crate::loan::{LoanAnswer, LoanStep};
 use crate::record::Record;
-use crate::request::News;
+use crate::request::{News, Refusal, Reply};
 use crate::states::Applied;
-use crate::workers::ApplyJob;
+use crate::workers::{ApplyJob, FileJob};
 
 /// What a recovery needs to know and to tell about the fenced replicas. Entries of others mean nothing.
 #[derive(Default)]
 pub(super) struct Fences {
-    lost_keys: BTreeMap<RangeId, Vec<Span>>,
-    /// The replicas that shall continue without their lost keys.
-    accepted: BTreeMap<RangeId, Recovery>,
+    damage: BTreeMap<RangeId, Damage>,
+    /// The replicas that continue at the next review. With a recovery, they forget their lost keys.
+    ending: BTreeMap<RangeId, Option<Recovery>>,
 }
 
 impl Host {
     /// Lets a fenced replica continue without its lost keys, at the next review.
     pub(super) fn accept_loss(&mut self, range: RangeId, recovery: Recovery) {
         if self.groups.wake(range).is_some_and(|group| group.is_fenced) {
-            self.fences.accepted.insert(range, recovery);
+            self.fences.ending.entry(range).or_insert(Some(recovery));
         }
+    }
+
+    pub(super) fn serve_loan(&mut self, range: RangeId, step: LoanStep, reply: Reply<LoanAnswer>) {
+        // On a fork, the same index can stand for other rows.
+        let is_trusted = !self.is_doubted(range) && !self.forks.contains_key(&range);
+        let stays_fenced = is_trusted && !self.fences.ending.contains_key(&range);
+        let fenced = self
+            .groups
+            .get(range)
+            .filter(|group| stays_fenced && group.is_fenced && group.after_installation.is_none());
+        match (fenced.map(|group| group.node()), step) {
+            (Some(node), LoanStep::Compare { after, through, spans })
+                if [after, through].iter().all(|&id| node.entry_ids().contains(id))
+                    && after.index < through.index
+                    && through.index <= node.status().durable =>
+            {
+                let (from, through) = (after.index.next(), through.index);
+                self.file_job(FileJob::Compare { range, from, through, spans, reply });
+            }
+            (None, _) | (_, LoanStep::Compare { .. }) => drop(reply.send(Err(Refusal::Moved))),
+            (Some(_), step) => self.queue_apply(ApplyJob::Loan(range, step, reply)),
+        }
+    }
+
+    pub(super) fn gaps_filled(&mut self, range: RangeId, rest: Option<Damage>) {
+        if let Some(damage) = rest {
+            self.fences.damage.insert(range, damage);
+        } else if self.groups.wake(range).is_some_and(|group| group.is_fenced) {
+            self.fences.damage.remove(&range);
+            self.fences.ending.insert(range, None);
+            self.review_fence(range);
+        }
+    }
+
+    /// Whether a fenced replica is receiving or installing a snapshot.
+    pub(super) fn is_replacing_damage(&self) -> bool {
+        let receiver = self.intake.opened_range().and_then(|range| self.groups.get(range));
+        receiver.is_some_and(|group| group.is_fenced)
     }
 
     /// The replicas that have lost rows, and have no copy yet.
     pub(super) fn damaged_replicas(&self) -> BTreeMap<RangeId, Damage> {
-        let damage = |(&range, keys): (&RangeId, &Vec<Span>)| {
+        let damage = |(&range, lost): (&RangeId, &Damage)| {
             let group = self.groups.get(range).filter(|group| group.is_fenced)?;
             let discarded = group.node().status().compacted.index.0;
-            group
-                .after_installation
-                .is_none()
-                .then(|| (range, Damage { keys: keys.clone(), discarded }))
+            let is_accepted = self.fences.ending.contains_key(&range);
+            let damage = Damage { discarded, is_accepted, ..lost.clone() };
+            group.after_installation.is_none().then_some((range, damage))
         };
-        self.fences.lost_keys.iter().filter_map(damage).collect()
+        self.fences.damage.iter().filter_map(damage).collect()
     }
 
     /// Call it before the replica's first event.
-    pub(crate) fn fence(&mut self, range: RangeId, lost_keys: Vec<Span>) {
-        self.fences.lost_keys.insert(range, lost_keys);
+    pub(crate) fn fence(&mut self, range: RangeId, damage: Damage) {
+        self.fences.damage.insert(range, damage);
         let group = self.groups.wake(range).expect("the replica runs");
         group.is_fenced = true;
         group.raft.lack_state();
@@ -74,21 +113,39 @@ impl Host {
     pub(super) fn review_fence(&mut self, range: RangeId) {
         let group = self.groups.running(range);
         let mending = if !group.is_fenced || group.after_installation.is_some() {
-            self.fences.accepted.remove(&range);
+            self.fences.ending.remove(&range);
             Mending::Done
         } else if !self.intake.is_receiving(range)
-            && let Some(recovery) = self.fences.accepted.remove(&range)
+            && let Some(recovery) = self.fences.ending.remove(&range)
         {
             group.is_fenced = false;
+            self.report(if recovery.is_some() {
+                News::Unfenced(range)
+            } else {
+                News::Filled(range)
+            });
             self.queue_apply(ApplyJob::Unfence(range, recovery));
             // Until that flush, a crash brings the fence back.
             self.flush_within(1);
-            self.report(News::Unfenced(range));
             Mending::Done
         } else {
+            self.try_next_successor(range);
             Mending::Lost
         };
         self.repair_event(range, RepairEvent::StateWorked(mending));
+    }
+
+    /// Raft would ask the same voter each time, and a fenced one ignores that. Before the end of a merge,
+    /// no snapshot heals it either, and only an intact leader can end the merge.
+    fn try_next_successor(&mut self, range: RangeId) {
+        let group = self.groups.running(range);
+        let Some(asked) = group.successor.filter(|_| group.leads()) else { return };
+        let is_peer = |node: &_| *node != self.process.node && self.reachable.contains(node);
+        let next =
+            group.descriptor.voters().filter(is_peer).min_by_key(|&node| (node <= asked, node));
+        if next.is_some() {
+            self.transfer(range, next);
+        }
     }
 
     /// Whether this snapshot must wait for the end of a merge whose right half is fenced. The merge may

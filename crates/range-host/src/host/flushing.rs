@@ -202,6 +202,7 @@ impl Host {
                 self.start_right_half(left.descriptor, left.last.index, &right);
             }
             Lifecycle::Stranded(left) => self.strand(left),
+            Lifecycle::Filled(range, damage) => self.gaps_filled(range, damage),
             Lifecycle::Removed(tombstone) => self.removed(&tombstone),
             Lifecycle::Checked(checkpoint) => {
                 self.outputs.notices.push(Notice::Checked(checkpoint));

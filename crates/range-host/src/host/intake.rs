@@ -122,8 +122,8 @@ impl Intake {
         }
     }
 
-    pub(super) fn has_record(&self) -> bool {
-        self.current.as_ref().is_some_and(|receiving| receiving.opened.is_some())
+    pub(super) fn opened_range(&self) -> Option<RangeId> {
+        Some(self.current.as_ref()?.opened.as_ref()?.0.id())
     }
 
     pub(super) fn is_receiving(&self, range: RangeId) -> bool {

@@ -264,6 +264,7 @@ impl Host {
                 self.force(range, version, recovery, &learners);
             }
             Request::Forget { range, recovery } => self.accept_loss(range, recovery),
+            Request::Loan { range, step, reply } => self.serve_loan(range, step, reply),
             Request::Create { descriptor, recovery } => self.create(descriptor, recovery),
             Request::Doubts(reply) => drop(reply.send(Ok(self.doubted_replicas()))),
             Request::Waive(members) => self.waive(members),

@@ -48,7 +48,8 @@ impl Host {
             }
         });
         let (removed, damaged) = (self.removals.replicas.clone(), self.damaged_replicas());
-        Inventory { replicas: replicas.collect(), removed, damaged }
+        let is_repairing = self.is_replacing_damage();
+        Inventory { replicas: replicas.collect(), removed, damaged, is_repairing }
     }
 
     /// The operator acts as the leader of a new term, and appends two entries. The first takes effect
@@ -102,7 +103,7 @@ impl Host {
         drop(local);
         if is_taken
             || self.creating.is_some()
-            || self.intake.has_record()
+            || self.intake.opened_range().is_some()
             || !self.is_cleared_for(&descriptor)
         {
             return;

@@ -2,6 +2,7 @@
 
 mod installation;
 mod lifecycle;
+mod loans;
 mod losses;
 mod shares;
 
@@ -13,6 +14,7 @@ use bytes::Bytes;
 use quorate_engine::{Sealed, View, Writer};
 use quorate_raft::{Entry, EntryId, LogIndex, NodeId, Payload};
 use quorate_range_mvcc as mvcc;
+use quorate_range_placement::recovery::Damage;
 use quorate_range_placement::system::{self, Recovery};
 use quorate_range_placement::{Descriptor, MergeRole, NodeNumber, RangeId, ReplicaId};
 
@@ -25,6 +27,7 @@ use crate::command::{Command, Guarded, Outcome};
 use crate::config::Config;
 use crate::error::HostError;
 use crate::flush_count::FlushCount;
+use crate::loan::{LoanAnswer, LoanStep};
 use crate::record::Record;
 use crate::request::{Refusal, Reply};
 use crate::snapshot_file::{SnapshotFiles, SnapshotName};
@@ -56,8 +59,10 @@ pub(crate) enum ApplyJob {
         from: Bytes,
     },
     Create(Box<Record>, Recovery),
-    /// Shows a fenced replica to readers again, with the rows that it has left.
-    Unfence(RangeId, Recovery),
+    /// Shows a fenced replica to readers again, with the rows that it has left. Without a recovery, it
+    /// has all.
+    Unfence(RangeId, Option<Recovery>),
+    Loan(RangeId, LoanStep, Reply<LoanAnswer>),
     /// Fixes a view of a range for a peer.
     Export {
         range: RangeId,
@@ -101,6 +106,8 @@ pub(crate) enum Lifecycle {
     Checked(Checkpoint),
     /// It cannot apply its next entry, and ignores all entries until it has a snapshot.
     Stranded(Applied),
+    /// A loan may have filled gaps of this replica. Without damage, it has none left.
+    Filled(RangeId, Option<Damage>),
 }
 
 /// What a flush stores about a range.
@@ -240,14 +247,12 @@ impl Applier {
                     self.create(*record, recovery)?;
                     ApplyDone::Copied(Copying::Complete)
                 }
-                ApplyJob::Unfence(range, _) if self.stranded.contains(&range) => {
-                    return Err(HostError::Mismatch(range));
-                }
                 ApplyJob::Unfence(range, recovery) => {
-                    self.forget_lost_keys(range, recovery)?;
-                    let replica = self.record(range).map(Record::summary);
-                    self.unpublished.extend(replica.is_some().then_some(range));
-                    ApplyDone::Applied { replica, bytes: 0 }
+                    ApplyDone::Applied { replica: self.unfence(range, recovery)?, bytes: 0 }
+                }
+                ApplyJob::Loan(range, step, reply) => {
+                    let _ = reply.send(self.serve_loan(range, step)?.ok_or(Refusal::Moved));
+                    ApplyDone::Applied { replica: None, bytes: 0 }
                 }
                 ApplyJob::Export { range, to, transfer } => {
                     ApplyDone::Exported { to, transfer, export: self.export(range) }
@@ -372,7 +377,8 @@ impl Applier {
     }
 
     fn export(&mut self, range: RangeId) -> Option<Arc<Export>> {
-        let copy = self.records.contains_key(&range).then(|| self.copy_of(range))?;
+        let has_rows = self.record(range).is_some_and(|record| !self.may_absorb_damage(record));
+        let copy = has_rows.then(|| self.copy_of(range))?;
         self.states.view(range).map(|_| copy)
     }
 

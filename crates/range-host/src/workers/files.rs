@@ -12,6 +12,7 @@ use quorate_wal::shared::SharedReader;
 
 use super::Export;
 use crate::error::HostError;
+use crate::loan::{LoanAnswer, remove_changes};
 use crate::message::{LogDescription, Message, Transfer};
 use crate::record::{Record, read_rows};
 use crate::request::{News, Refusal, Reply, SplitAt};
@@ -30,6 +31,14 @@ pub(crate) enum FileJob {
         through: LogIndex,
     },
     Mend(RangeId, Entry),
+    /// Answers [`LoanStep::Compare`](crate::LoanStep::Compare) for the first of these entries.
+    Compare {
+        range: RangeId,
+        from: LogIndex,
+        through: LogIndex,
+        spans: Vec<Span>,
+        reply: Reply<LoanAnswer>,
+    },
     /// Searches the next segment of the log for damage.
     Scrub,
     ReadRows {
@@ -100,6 +109,14 @@ impl FileWorker {
                     false => RepairEvent::EntriesUnusable { through: entry.id.index },
                 };
                 self.done.push(FileDone::Repair(range, event));
+            }
+            FileJob::Compare { range, from, through, mut spans, reply } => {
+                let entries =
+                    self.read(range, from, through, ANSWER_BYTES, None)?.unwrap_or_default();
+                entries.iter().try_for_each(|entry| remove_changes(entry, &mut spans))?;
+                let answer =
+                    entries.last().map(|last| LoanAnswer::Unchanged { through: last.id, spans });
+                let _ = reply.send(answer.ok_or(Refusal::Moved));
             }
             FileJob::Scrub => self.scrub()?,
             FileJob::ReadRows { to, transfer, export, from, bytes } => {

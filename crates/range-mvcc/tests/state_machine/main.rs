@@ -6,7 +6,7 @@ mod script;
 mod streams;
 
 use bytes::Bytes;
-use quorate_range_mvcc::{Store, split_point, stored_bytes};
+use quorate_range_mvcc::{Store, keys_of_lost_intents, split_point, stored_bytes};
 use quorate_range_placement::Span;
 
 use script::Runner;
@@ -65,4 +65,15 @@ fn a_commit_in_one_round_checks_a_bounded_number_of_keys() {
     runner.execute(&format!("commit_one id=1 at=2{rows}"));
     let output = runner.execute("commit_one id=2 at=4 snapshot=3 reads='k..l' 'a=1'");
     assert!(output.contains("ReadsUnchecked"), "{output}");
+}
+
+#[test]
+fn lost_intents_name_the_keys_that_may_lack_a_commit() {
+    let mut runner = Runner::new();
+    let lost = [("\x10d", "\x10e"), ("\x11z", "\x12f"), ("\x13p", "\x13q")];
+    let lost = lost.map(|(start, end)| Bytes::from(start)..Bytes::from(end));
+    let keys = |runner: &Runner| keys_of_lost_intents(&Span::new("b", "x"), &runner.state, &lost);
+    assert_eq!(keys(&runner), [Span::new("b", "d"), Span::new("e", "f")]);
+    runner.execute("prepare_batch id=1 'g=1' 'p=1'");
+    assert_eq!(keys(&runner), [Span::new("b", "d"), Span::new("e", "q")]);
 }

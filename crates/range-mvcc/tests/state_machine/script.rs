@@ -1,7 +1,7 @@
 //! The language of the scripts. A step is `'key=value'`, `'key-'` for a deletion, or `key` for a lock.
 //! The settings of a command hold for all its steps. The tag `[bytes]` also prints its encoding.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use quorate_engine::{Config, Engine, Read, Writer};
 use quorate_range_mvcc::{
     Change, Claim, Command, CommitOne, Decision, Direction, Epoch, Expect, Filter, Journal,
     LockMode, Outcome, Prepare, Query, RangeState, Record, Seen, Selection, Sequence, Step, Store,
-    StoredKey, Target, TransactionId, TransactionMeta, Verdict, Void, apply, split, stored_bytes,
+    StoredKey, Target, TransactionId, TransactionMeta, Verdict, Void, apply, batched_keys, split,
+    stored_bytes, stored_spans,
 };
 use quorate_range_placement::{FormatLevel, NodeNumber, Process, Span, Timestamp};
 
@@ -83,10 +84,18 @@ impl Runner {
 
     fn apply(&mut self, command: &Command) -> String {
         let before = (self.engine_rows(), self.state.clone());
+        let batched = batched_keys(&self.engine.writer, &self.span, &self.state).unwrap();
         let outcome =
             apply(&mut self.engine.writer, &self.span, &mut self.state, &Journal::new(0), command)
                 .unwrap();
         self.engine.writer.publish();
+        // Damaged replicas lend each other all other rows.
+        let announced =
+            [command.changed_spans(), batched.iter().flat_map(stored_spans).collect()].concat();
+        let [old, new] = [before.0.clone(), self.engine_rows()].map(BTreeSet::from_iter);
+        for (key, _) in old.symmetric_difference(&new) {
+            assert!(announced.iter().any(|span| span.contains(key)), "{key:?} changes unannounced");
+        }
         if self.span == Span::all() {
             assert_eq!(
                 self.state.bytes(),

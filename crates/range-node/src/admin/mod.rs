@@ -87,7 +87,9 @@ impl Order {
     fn timeout(&self) -> Duration {
         match self {
             Self::Describe => hello::TIMEOUT,
-            Self::Recover(recover::Action::Apply, _) => Duration::from_mins(30),
+            Self::Recover(recover::Action::Apply, _) | Self::VerifySurvivors(_) => {
+                Duration::from_mins(30)
+            }
             _ => Duration::from_mins(1),
         }
     }

@@ -78,24 +78,19 @@ pub(super) async fn serve(
     }
     let (mut damaged, mut repaired, mut lost_keys) = (Vec::new(), Vec::new(), Vec::new());
     for loss in &losses {
-        let Some((range, survivor)) = loss.range.zip(loss.survivor) else { continue };
-        let is_fenced =
-            matches!(fenced.get(&survivor), Some(Ok(ranges)) if ranges.contains(&range));
+        let Some(range) = loss.range else { continue };
         match &loss.condition {
             Condition::Repaired(_) => repaired.push(range),
             Condition::Incomplete(keys) => {
                 damaged.push(range);
                 lost_keys.extend_from_slice(keys);
             }
-            // A survivor of 0.4.0 does not tell which keys it has lost.
-            Condition::Intact if is_fenced => {
-                damaged.push(range);
-                lost_keys.push(loss.span.clone());
-            }
             Condition::Intact => {}
         }
     }
-    let repairs = Some(Repairs { repaired, lost_keys: shared.guest.name_spans(&lost_keys) });
+    let outdated = Vec::from_iter(losses.iter().flat_map(|loss| loss.outdated.iter().cloned()));
+    let [lost_keys, outdated_keys] = [lost_keys, outdated].map(|it| shared.guest.name_spans(&it));
+    let repairs = Some(Repairs { repaired, lost_keys, outdated_keys });
     let spans = Vec::from_iter(losses.iter().map(|loss| loss.span.clone()));
     let names = shared.guest.name_spans(&spans);
     let losses = losses.iter().zip(names);
@@ -206,7 +201,14 @@ async fn plan(client: &mut Client, flags: &RecoverFlags) -> Result<Estimate, Nod
         return Ok(first);
     }
     verify(client, lost).await?;
-    client.ask(&Order::Recover(Action::Plan, lost.clone())).await
+    let second: Estimate = client.ask(&Order::Recover(Action::Plan, lost.clone())).await?;
+    let mut repaired = first.cost.damaged;
+    repaired.retain(|range| !second.cost.damaged.contains(range));
+    if !repaired.is_empty() {
+        let ranges = listed("range", &repaired);
+        say(format_args!("The damaged copies of {ranges} have repaired each other."));
+    }
+    Ok(second)
 }
 
 /// Prints what the plan has not shown.
@@ -222,9 +224,9 @@ fn say_news(plan: &Estimate, done: &Estimate) {
     }
     // More damage may have shown. And the tables have their names only once the catalog serves.
     let [planned, emptied] =
-        [plan, done].map(|estimate| Some(&estimate.repairs.as_ref()?.lost_keys));
-    if let Some(keys) = emptied.filter(|keys| !keys.is_empty() && Some(*keys) != planned) {
-        say(LostKeys(keys).to_string().trim_end());
+        [plan, done].map(|estimate| Some(LostKeys(estimate.repairs.as_ref()?).to_string()));
+    if let Some(keys) = emptied.filter(|keys| !keys.is_empty() && Some(keys) != planned.as_ref()) {
+        say(keys.trim_end());
     }
 }
 

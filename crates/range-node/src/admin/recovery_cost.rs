@@ -52,13 +52,15 @@ pub(super) struct Repairs {
     pub(super) repaired: Vec<RangeId>,
     /// The keys that become empty in the others.
     pub(super) lost_keys: Vec<SpanName>,
+    /// The keys there that may show a value from before their last commit.
+    pub(super) outdated_keys: Vec<SpanName>,
 }
 
 impl fmt::Display for Estimate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Report { lost, losses, .. } = &self.cost.report;
         let none = Repairs::default();
-        let Repairs { repaired, lost_keys } = self.repairs.as_ref().unwrap_or(&none);
+        let repairs @ Repairs { repaired, lost_keys, .. } = self.repairs.as_ref().unwrap_or(&none);
         match (&lost[..], &losses[..]) {
             ([], _) => writeln!(f, "These ranges have no intact copy:")?,
             (_, []) => {
@@ -79,7 +81,7 @@ impl fmt::Display for Estimate {
             };
             writeln!(f, "  {loss}{remark}")?;
         }
-        write!(f, "{}", LostKeys(lost_keys))?;
+        write!(f, "{}", LostKeys(repairs))?;
         let tables = BTreeSet::from_iter(losses.iter().flat_map(|loss| &loss.keys.tables));
         if !tables.is_empty() {
             writeln!(f, "May lose writes: {}", printable(&join(&Vec::from_iter(tables), ", ")))?;
@@ -108,17 +110,25 @@ impl fmt::Display for Estimate {
 }
 
 /// Some whole lines, or none.
-pub(super) struct LostKeys<'a>(pub(super) &'a [SpanName]);
+pub(super) struct LostKeys<'a>(pub(super) &'a Repairs);
 
 impl fmt::Display for LostKeys<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.0.is_empty() {
-            writeln!(f, "Damage has destroyed these keys, which become empty:")?;
-        }
-        for SpanName { tables, start, end } in self.0 {
-            let owners = if tables.is_empty() { "no known table".into() } else { abridged(tables) };
-            let [owners, start, end] = [&owners, start, end].map(|name| printable(name));
-            writeln!(f, "  {owners}: {start} to {end}")?;
+        let lists = [
+            ("Damage has destroyed these keys, which become empty", &self.0.lost_keys),
+            (
+                "These keys may have lost their last write, and show an OLDER VALUE",
+                &self.0.outdated_keys,
+            ),
+        ];
+        for (heading, keys) in lists.into_iter().filter(|(_, keys)| !keys.is_empty()) {
+            writeln!(f, "{heading}:")?;
+            for SpanName { tables, start, end } in keys {
+                let owners =
+                    if tables.is_empty() { "no known table".into() } else { abridged(tables) };
+                let [owners, start, end] = [&owners, start, end].map(|name| printable(name));
+                writeln!(f, "  {owners}: {start} to {end}")?;
+            }
         }
         Ok(())
     }
@@ -156,10 +166,10 @@ mod tests {
         let keys = SpanName { tables: vec![name()], start: name(), end: name() };
         let losses = vec![NamedLoss { range: None, keys, has_first_key: false, survivor: None }];
         let report = Report { lost: vec![NodeNumber(2)], losses, is_interrupted: false };
-        let lost_keys = vec![SpanName { tables: vec![name()], start: name(), end: name() }];
-        let repairs = Some(Repairs { repaired: vec![], lost_keys });
+        let keys = || vec![SpanName { tables: vec![name()], start: name(), end: name() }];
+        let repairs = Some(Repairs { repaired: vec![], lost_keys: keys(), outdated_keys: keys() });
         let text = Estimate { cost: Cost { report, damaged: vec![] }, repairs }.to_string();
-        assert_eq!(text.matches("a\\nb").count(), 8);
+        assert_eq!(text.matches("a\\nb").count(), 11);
     }
 
     #[test]

@@ -150,6 +150,7 @@ fn a_lost_quorum_names_the_range_and_its_missing_nodes() {
         nodes: nodes.into(),
         missing: nodes[1..].into(),
         own_sickness: None,
+        is_damaged: false,
     };
     assert_eq!(lost.to_string(), "range 7 on nodes 1, 2, 3 has no quorum: cannot reach nodes 2, 3");
 }
@@ -162,4 +163,19 @@ fn a_recovery_outranks_all_that_the_abandoned_nodes_decide() {
     Arc::make_mut(&mut abandoned.system).configuration = 9;
     assert_eq!(recovered.updated_by(&abandoned), None);
     assert_eq!(abandoned.updated_by(&recovered), Some(recovered));
+}
+
+#[test]
+fn a_span_leaves_others_exactly_their_remaining_keys() {
+    let span = |start: u8, end: u8| Span::new(vec![start], vec![end]);
+    let whole = vec![span(1, 3), span(3, 4), span(6, 9)];
+    for cut in (0..11).flat_map(|start| (0..11).map(move |end| span(start, end))) {
+        let mut rest = whole.clone();
+        cut.remove_from(&mut rest);
+        assert!(rest.is_sorted() && !rest.iter().any(Span::is_empty), "{cut:?}");
+        for key in 0..11 {
+            let count = |spans: &[Span]| spans.iter().filter(|it| it.contains(&[key])).count();
+            assert_eq!(count(&rest), if cut.contains(&[key]) { 0 } else { count(&whole) });
+        }
+    }
 }

@@ -97,7 +97,7 @@ fn with_damaged_copy(discarded: u64, voters: &[u64]) -> BTreeMap<NodeNumber, Inv
     let latest = Survivor { last_index: 9, ..replica(2, Span::all(), voters) };
     let mut nodes =
         nodes([Survivor { node: NodeNumber(2), last_index: 5, ..latest.clone() }, latest]);
-    let damage = Damage { keys: vec![Span::new("k", "l")], discarded };
+    let damage = Damage { keys: vec![Span::new("k", "l")], discarded, ..Damage::default() };
     nodes.get_mut(&NodeNumber(1)).unwrap().damaged.insert(RangeId(2), damage);
     nodes
 }
@@ -144,4 +144,13 @@ fn a_damaged_voter_that_cannot_catch_up_is_not_kept() {
     let found = assess(&nodes);
     assert_eq!(found.losses[0].condition, Condition::Incomplete(vec![Span::new("k", "l")]));
     assert_eq!(found.remedies, [Remedy::Forget { range: RangeId(2), node: NodeNumber(1) }]);
+}
+
+#[test]
+fn the_copy_that_was_told_to_forget_stays_the_choice() {
+    let mut nodes = with_damaged_copy(6, &[1, 2, 3]);
+    let damage = Damage { is_accepted: true, ..Damage::default() };
+    nodes.get_mut(&NodeNumber(2)).unwrap().damaged.insert(RangeId(2), damage);
+    let remedies = assess(&nodes).remedies;
+    assert_eq!(remedies, [Remedy::Forget { range: RangeId(2), node: NodeNumber(2) }]);
 }

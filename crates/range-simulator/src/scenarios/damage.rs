@@ -11,12 +11,12 @@ use crate::world::open_engine;
 const ROWS: usize = 24;
 const SALVAGES: &str = "salvages: done";
 
-fn keys(prefix: &str) -> impl Iterator<Item = Bytes> {
+pub(super) fn keys(prefix: &str) -> impl Iterator<Item = Bytes> {
     (0..ROWS).map(move |number| format!("{prefix}{number:02}").into())
 }
 
 /// The first row of the second half.
-fn middle(prefix: &str) -> Bytes {
+pub(super) fn middle(prefix: &str) -> Bytes {
     keys(prefix).nth(ROWS / 2).unwrap()
 }
 
@@ -41,7 +41,7 @@ impl Scene {
     }
 
     /// Flushes rows, and then deletes or overwrites each. So a dropped block can revive old values.
-    fn write_twice(&mut self, prefix: &str) -> Checked {
+    pub(super) fn write_twice(&mut self, prefix: &str) -> Checked {
         for writes in [[Write::Put; 2], [Write::Put, Write::Delete]] {
             let steps = keys(prefix).zip(writes.into_iter().cycle());
             let steps = steps.map(|(key, write)| Step::WriteBlind(write, key));
@@ -51,7 +51,7 @@ impl Scene {
         Ok(())
     }
 
-    fn await_flush(&mut self) -> Checked {
+    pub(super) fn await_flush(&mut self) -> Checked {
         let interval_ms = self.settings.host.flush_interval_ms;
         self.run_for((interval_ms + 200) * MS)
     }
@@ -90,7 +90,7 @@ impl Scene {
     }
 
     /// Ends like a seed, and checks that no engine still has lost keys.
-    fn finish_healed(&mut self) -> Checked {
+    pub(super) fn finish_healed(&mut self) -> Checked {
         self.finish()?;
         self.await_flush()?;
         for node in self.nodes() {
@@ -103,11 +103,11 @@ impl Scene {
 }
 
 impl World {
-    fn count(&self, name: &str) -> u64 {
+    pub(super) fn count(&self, name: &str) -> u64 {
         self.journal.counters.borrow().get(name)
     }
 
-    fn fenced(&self, node: NodeNumber) -> Vec<RangeId> {
+    pub(super) fn fenced(&self, node: NodeNumber) -> Vec<RangeId> {
         let replicas = self.node(node).into_iter().flat_map(|node| node.status().replicas);
         replicas.filter(|replica| replica.is_fenced).map(|replica| replica.descriptor.id).collect()
     }
@@ -331,7 +331,7 @@ fn a_range_without_an_intact_copy_keeps_its_rows_for_a_recovery() -> Checked {
     scene.expect_gap(&lost_keys)
 }
 
-fn lost_keys(losses: &[Loss], range: RangeId) -> Vec<Span> {
+pub(super) fn lost_keys(losses: &[Loss], range: RangeId) -> Vec<Span> {
     match &losses.iter().find(|loss| loss.range == Some(range)).unwrap().condition {
         Condition::Incomplete(keys) => keys.clone(),
         other => panic!("range {range} is {other:?}"),
@@ -340,8 +340,12 @@ fn lost_keys(losses: &[Loss], range: RangeId) -> Vec<Span> {
 
 impl Scene {
     /// Exactly these keys are gone, and show no older version. They can be written again.
-    fn expect_gap(&mut self, lost_keys: &[Span]) -> Checked {
-        let written = ["a", "m", "x"].into_iter().flat_map(|prefix| keys(prefix).step_by(2));
+    pub(super) fn expect_gap(&mut self, lost_keys: &[Span]) -> Checked {
+        self.expect_gap_among(&["a", "m", "x"], lost_keys)
+    }
+
+    pub(super) fn expect_gap_among(&mut self, prefixes: &[&str], lost_keys: &[Span]) -> Checked {
+        let written = prefixes.iter().flat_map(|prefix| keys(prefix).step_by(2));
         let kept = written.filter(|key| !lost_keys.iter().any(|lost| lost.contains(key)));
         assert_eq!(self.restart_history()?, Vec::from_iter(kept));
         let node = self.any_node();
@@ -351,9 +355,10 @@ impl Scene {
     }
 
     /// Repeats the verification as the command does, and restarts each node that meets damage.
-    fn verify_survivors(&mut self, lost: &'static [NodeNumber]) -> Checked {
+    pub(super) fn verify_survivors(&mut self, lost: &'static [NodeNumber]) -> Checked {
         for _ in 0..100 {
-            let round = self.spawn(N2, async |client| client.node.verify_survivors(lost).await);
+            let node = *self.nodes().last().unwrap();
+            let round = self.spawn(node, async |client| client.node.verify_survivors(lost).await);
             if self.join(&round)? == Some(Ok(0)) {
                 return Ok(());
             }
@@ -433,17 +438,10 @@ fn a_block_that_can_hold_the_records_or_tombstones_is_not_dropped() -> Checked {
 }
 
 #[test]
-fn no_block_is_dropped_at_level_1_or_from_the_only_copy() -> Checked {
-    let old_program = levels::with_old_program(large_log(3));
-    for (settings, obstacle) in [
-        (old_program, "the replacement of single replicas needs format level 2"),
-        (large_log(1), "range 3 has no other copy"),
-    ] {
-        let (mut scene, _) = Scene::thirds(settings, 0)?;
-        scene.damage(N1, "m");
-        expect_refusal(scene, obstacle)?;
-    }
-    Ok(())
+fn no_block_is_dropped_at_level_1() -> Checked {
+    let (mut scene, _) = Scene::thirds(levels::with_old_program(large_log(3)), 0)?;
+    scene.damage(N1, "m");
+    expect_refusal(scene, "the replacement of single replicas needs format level 2")
 }
 
 /// Regression test: under steady writes, the only intact copy stayed in memory for a minute.

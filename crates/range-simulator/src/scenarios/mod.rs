@@ -11,6 +11,7 @@ mod damage;
 mod forks;
 mod guards;
 mod levels;
+mod lost_rows;
 mod merges;
 mod moves;
 mod overload;

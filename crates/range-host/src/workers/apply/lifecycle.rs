@@ -96,7 +96,13 @@ impl Applier {
         if !self.records.get(&right.id).is_some_and(|it| it.is_frozen_in(right.generation + 1)) {
             return Err(HostError::Mismatch(right.id));
         }
-        let right = self.bury(right.id, Rows::Inherited);
+        let mut right = self.bury(right.id, Rows::Inherited);
+        // With lost keys in that half, only a recovery lets the left one apply entries.
+        quorate_range_mvcc::forget_lost_keys(
+            &mut self.writer,
+            &right.descriptor.span,
+            &mut right.state,
+        );
         let left = self.running(range);
         left.state.absorb(&right.state);
         left.merge = None;

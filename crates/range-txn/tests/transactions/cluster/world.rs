@@ -207,7 +207,13 @@ impl Environment for Host {
         let mut state = self.world.state();
         let leader = state.reports_quorums.then(|| state.range(descriptor.id).leader);
         let nodes = Vec::from_iter(leader.filter(|&it| it != NO_NODE).map(NodeNumber));
-        Unavailable { range: descriptor.id, nodes, missing: Vec::new(), own_sickness: None }
+        Unavailable {
+            range: descriptor.id,
+            nodes,
+            missing: Vec::new(),
+            own_sickness: None,
+            is_damaged: false,
+        }
     }
 
     fn call(&self, to: NodeNumber, request: Request) -> Task<Result<Response, Unreachable>> {

@@ -1,0 +1,135 @@
+//! Lets the damaged copies of a range fill each other's gaps, before a recovery gives up any key.
+//!
+//! A copy borrows only the keys that no entry between its applied index and the lender's can change. So
+//! it ends up with exactly the bytes that it had before the damage, and a loan needs no consent.
+
+use std::sync::Arc;
+
+use quorate_range_host::{LOAN_SPANS_MAX, LoanAnswer, LoanStep, Remnant, Request};
+use quorate_range_placement::{NodeNumber, RangeId, Span};
+
+use crate::node::AdminError;
+use crate::questions::{Question, Reply};
+use crate::shared::Shared;
+
+/// Milliseconds that a node has for one step, which can include a flush.
+const STEP_MS_MAX: u64 = 30_000;
+
+/// A fenced replica, and its node.
+type Party = (NodeNumber, Remnant);
+
+impl Shared {
+    /// Lets one copy after the other borrow, until one is whole. The others then fetch its rows as
+    /// usual. Returns whether any gap has shrunk.
+    pub(crate) async fn combine_copies(
+        self: &Arc<Self>,
+        range: RangeId,
+        nodes: &[NodeNumber],
+    ) -> Result<bool, AdminError> {
+        let mut has_lent = false;
+        for &borrower in nodes {
+            for &lender in nodes.iter().filter(|&&lender| lender != borrower) {
+                let Some(own) = self.remnant_on(borrower, range).await? else { break };
+                if let Some(other) = self.remnant_on(lender, range).await? {
+                    let spans = self.lendable(range, &own, &other).await?;
+                    has_lent |= self.lend(range, &own, &other, spans).await?;
+                }
+            }
+            if has_lent && self.remnant_on(borrower, range).await?.is_none() {
+                break;
+            }
+        }
+        Ok(has_lent)
+    }
+
+    async fn remnant_on(
+        self: &Arc<Self>,
+        node: NodeNumber,
+        range: RangeId,
+    ) -> Result<Option<Party>, AdminError> {
+        Ok(match self.loan_step(node, range, LoanStep::Describe).await? {
+            Some(LoanAnswer::Described(remnant)) => Some((node, remnant)),
+            _ => None,
+        })
+    }
+
+    /// The parts of the borrower's gaps in which the lender provably has the lost bytes.
+    async fn lendable(
+        self: &Arc<Self>,
+        range: RangeId,
+        borrower: &Party,
+        lender: &Party,
+    ) -> Result<Vec<Span>, AdminError> {
+        let shared =
+            borrower.1.lost.iter().flat_map(|gap| {
+                lender.1.intact.iter().filter_map(|intact| intact.intersection(gap))
+            });
+        let mut spans = Vec::from_iter(shared.take(LOAN_SPANS_MAX));
+        let mut parties = [borrower, lender];
+        parties.sort_by_key(|(_, remnant)| remnant.applied.index);
+        let [(behind, earlier), (ahead, later)] = parties;
+        let (mut after, through) = (earlier.applied, later.applied);
+        if after != through {
+            // The entries name the keys of any later batch.
+            earlier.batched.iter().for_each(|batched| batched.remove_from(&mut spans));
+        }
+        // One log may have missed the entries, and the other may have discarded them.
+        for &node in [behind, ahead] {
+            while after != through
+                && !spans.is_empty()
+                && let step = (LoanStep::Compare { after, through, spans: spans.clone() })
+                && let Some(LoanAnswer::Unchanged { through: compared, spans: unchanged }) =
+                    self.loan_step(node, range, step).await?
+            {
+                (after, spans) = (compared, unchanged);
+            }
+        }
+        Ok(if after == through { spans } else { Vec::new() })
+    }
+
+    /// Copies the rows of these spans, a slice at a time. Returns whether the borrower took any.
+    async fn lend(
+        self: &Arc<Self>,
+        range: RangeId,
+        (borrower, own): &Party,
+        (lender, other): &Party,
+        mut spans: Vec<Span>,
+    ) -> Result<bool, AdminError> {
+        let mut has_lent = false;
+        while !spans.is_empty() {
+            let step = LoanStep::Lend { at: other.applied, spans: spans.clone() };
+            let Some(LoanAnswer::Lent(parts)) = self.loan_step(*lender, range, step).await? else {
+                break;
+            };
+            parts.iter().for_each(|part| part.span.remove_from(&mut spans));
+            let step = LoanStep::Take { at: own.applied, parts };
+            if self.loan_step(*borrower, range, step).await?.is_none() {
+                break;
+            }
+            has_lent = true;
+        }
+        Ok(has_lent)
+    }
+
+    /// Returns `None` if the node refuses it.
+    async fn loan_step(
+        self: &Arc<Self>,
+        node: NodeNumber,
+        range: RangeId,
+        step: LoanStep,
+    ) -> Result<Option<LoanAnswer>, AdminError> {
+        match self.ask(node, Question::Loan(range, step), STEP_MS_MAX).await {
+            Some(Reply::Loan(answer)) => Ok(answer),
+            _ => Err(AdminError::Silent(node)),
+        }
+    }
+
+    pub(crate) async fn serve_loan(&self, range: RangeId, step: LoanStep) -> Option<Reply> {
+        let answer = self.request(|reply| Request::Loan { range, step, reply }).await.ok();
+        // A restart must not lose keys that the operator was never shown.
+        if matches!(answer, Some(LoanAnswer::Taken)) {
+            self.request(Request::Flush).await.ok()?;
+        }
+        Some(Reply::Loan(answer))
+    }
+}

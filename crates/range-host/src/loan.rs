@@ -1,0 +1,86 @@
+//! What the fenced replicas of a range tell each other, to fill their gaps.
+//!
+//! All replicas apply the same entries, so two of them have the same bytes under each key of the engine
+//! that no entry between their applied indexes can change. A fenced replica applies nothing, so its index
+//! stands still. All spans here are ascending keys of the engine.
+
+use bytes::Bytes;
+use quorate_raft::{Entry, EntryId, Payload};
+use quorate_range_mvcc::stored_spans;
+use quorate_range_placement::{KEY_END, Span};
+use serde::{Deserialize, Serialize};
+
+use crate::command::{Command, Guarded};
+use crate::error::HostError;
+
+/// Spans in one list. With the longest keys, they fill half a frame. Further ones are not lent.
+pub const LOAN_SPANS_MAX: usize = 1024;
+
+/// A request to a fenced replica.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum LoanStep {
+    /// Asks what it has left.
+    Describe,
+    /// Asks which parts of the spans the entries after `after` cannot change. The answer may cover only
+    /// the first of those up to `through`. Refused unless its log has both.
+    Compare { after: EntryId, through: EntryId, spans: Vec<Span> },
+    /// Asks for the first rows in the spans. Refused unless it has applied exactly `at`.
+    Lend { at: EntryId, spans: Vec<Span> },
+    /// Fills gaps with the rows that they had at `at`. Refused unless it has applied exactly that.
+    Take { at: EntryId, parts: Vec<LoanPart> },
+}
+
+/// The answer to the [`LoanStep`] in the same place.
+#[derive(Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the steps describe them")]
+pub enum LoanAnswer {
+    Described(Remnant),
+    Unchanged { through: EntryId, spans: Vec<Span> },
+    Lent(Vec<LoanPart>),
+    Taken,
+}
+
+/// What is left of a fenced replica.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Remnant {
+    /// The last entry that it has applied.
+    pub applied: EntryId,
+    /// Its gaps.
+    pub lost: Vec<Span>,
+    /// What it can lend.
+    pub intact: Vec<Span>,
+    /// What a later entry can change without naming it, because it belongs to a batch of intents.
+    pub batched: Vec<Span>,
+}
+
+/// A span with all its rows.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LoanPart {
+    /// The span.
+    pub span: Span,
+    /// Its keys and values. Without any, the span is known to be empty.
+    pub rows: Vec<(Bytes, Bytes)>,
+}
+
+/// Takes all that the entry can change out of the spans.
+pub(crate) fn remove_changes(entry: &Entry, spans: &mut Vec<Span>) -> Result<(), HostError> {
+    let Payload::Command { data, .. } = &entry.payload else { return Ok(()) };
+    let changed = match Guarded::decode(data)?.command {
+        Command::Data(command) => command.changed_spans(),
+        // Another log changes these keys from here on, and a merge can bring them back.
+        Command::Split { key, .. } | Command::Resume { end: key, .. } => {
+            stored_spans(&Span::new(key, KEY_END))
+        }
+        // A forced replica may have forgotten keys before it applied `Suspend`.
+        Command::System(_) | Command::Suspend => vec![Span::all()],
+        Command::Merge(_) | Command::Check | Command::CorrectSize(_) | Command::RaiseLevel(_) => {
+            Vec::new()
+        }
+    };
+    for span in changed {
+        span.remove_from(spans);
+        spans.truncate(LOAN_SPANS_MAX);
+    }
+    Ok(())
+}

@@ -1,0 +1,322 @@
+//! Ranges without an intact copy: what their clients see, and which rows a recovery saves.
+
+use quorate_range_cluster::{AdminError, Lane};
+use quorate_range_placement::recovery::Condition;
+use quorate_range_placement::{FormatLevel, Release, Span};
+
+use super::damage::{keys, lost_keys, middle};
+use super::*;
+use crate::world::Program;
+
+const ADVICE: &str = "has no intact copy: run `quorate sql recover --damaged`";
+/// The rows of [`Scene::wide_middle`]. The second range has those from `m` to `s`.
+const PREFIXES: &[&str] = &["a", "m", "p", "s", "x"];
+
+impl Scene {
+    /// Like [`Scene::thirds`], with more rows in the second range, which it returns.
+    fn wide_middle(mut settings: Settings) -> Checked<(Self, RangeId)> {
+        // A flush amid a prefix's rows could put the middle one into a block with foreign keys.
+        settings.host.flush_bytes = 64 << 10;
+        let (mut scene, [_, range, _]) = Self::thirds(settings, 0)?;
+        ["p", "s"].into_iter().try_for_each(|prefix| scene.write_twice(prefix))?;
+        Ok((scene, range))
+    }
+
+    /// Stops the node, and drops the block with the middle row of the prefix.
+    fn drop_block(&mut self, node: NodeNumber, prefix: &str) -> Checked {
+        self.damage(node, prefix);
+        self.salvage_rotten_block(node)
+    }
+
+    fn restart_all(&mut self) -> Checked {
+        self.heal()?;
+        self.run_for(3000 * MS)
+    }
+
+    /// Unlike the checks at the end, it needs no history that explains the rows.
+    fn compare_replicas(&mut self) -> Checked {
+        self.settle()?;
+        let nodes = Vec::from_iter(self.running().cloned());
+        nodes.iter().try_for_each(|node| self.replicas.check_all_rows(node))
+    }
+
+    fn expect_advice(&mut self, node: NodeNumber, script: Script) -> Checked {
+        let began = self.now();
+        let error = self.run(node, script)?.unwrap_err().to_string();
+        assert!(error.contains(ADVICE), "{error}");
+        assert!(self.now() - began < 6000 * MS);
+        Ok(())
+    }
+}
+
+#[test]
+fn damage_in_the_only_copy_stops_only_its_range() -> Checked {
+    let (mut scene, [_, range, _]) = Scene::thirds(large_log(1), 0)?;
+    scene.damage(N1, "m");
+    scene.start(N1)?;
+    let read = scene.spawn(N1, async |client| client.run(get("m12")).await);
+    assert!(scene.join(&read)?.is_none());
+    scene.start(N1)?;
+    scene.run_for(1000 * MS)?;
+    assert_eq!(scene.fenced(N1), [range]);
+    assert!(scene.has_logged("quorate sql recover --damaged"));
+    scene.put(N1, &["a00", "x00"])?;
+    // An intact row could be outdated, since the replica applies nothing.
+    for key in ["m12", "m22"] {
+        scene.expect_advice(N1, get(key))?;
+    }
+    scene.lose(&[])?;
+    scene.verify_survivors(&[])?;
+    let losses = scene.force_recovery()?;
+    assert_eq!(scene.count("stops: damaged table"), 1);
+    scene.expect_gap(&lost_keys(&losses, range))
+}
+
+#[test]
+fn every_node_names_the_remedy_for_a_range_without_an_intact_copy() -> Checked {
+    let (mut scene, [_, range, _]) = Scene::thirds(large_log(4), 0)?;
+    [N1, N2, N3].into_iter().try_for_each(|node| scene.drop_block(node, "m"))?;
+    scene.restart_all()?;
+    assert!(scene.replica(N4, range).is_none());
+    scene.expect_advice(N4, get("m00"))?;
+    scene.expect_advice(N2, get("m00"))
+}
+
+#[test]
+fn copies_with_damage_in_different_places_repair_each_other() -> Checked {
+    let (mut scene, range) = Scene::wide_middle(large_log(3))?;
+    // No copy has all that another one lacks.
+    for (node, prefixes) in [(N1, ["m", "p"]), (N2, ["p", "s"]), (N3, ["s", "m"])] {
+        prefixes.into_iter().try_for_each(|prefix| scene.drop_block(node, prefix))?;
+    }
+    scene.restart_all()?;
+    assert!(scene.nodes().into_iter().all(|node| scene.fenced(node) == [range]));
+    scene.verify_survivors(&[])?;
+    assert_eq!(scene.call(N1, async |client| client.node.plan_recovery(&[]).await)?, Ok(vec![]));
+    scene.insist(N2, &single(Step::Scan(Span::all(), Default::default())))?;
+    scene.finish_healed()
+}
+
+/// Node 3 has the rows that the others have lost, but has not applied the deletion of some of them, and of
+/// these keys. Also returns the deleted keys that the others have lost.
+fn with_copy_behind(also_deleted: &[&'static str]) -> Checked<(Scene, RangeId, Vec<Span>)> {
+    // The block with `m12` has at least one of them.
+    const NEIGHBOURS: [&str; 2] = ["m11", "m13"];
+    let (mut scene, range) = Scene::wide_middle(large_log(3))?;
+    scene.put(N1, &NEIGHBOURS)?;
+    scene.await_flush()?;
+    scene.drop_block(N3, "p")?;
+    let deleted = NEIGHBOURS.iter().chain(also_deleted);
+    let steps = deleted.map(|&key| Step::WriteBlind(Write::Delete, key.into()));
+    scene.insist(N1, &Script::new(Isolation::ReadCommitted, steps))?;
+    scene.await_flush()?;
+    [N1, N2].into_iter().try_for_each(|node| scene.drop_block(node, "m"))?;
+    scene.restart_all()?;
+    let plan = scene.call(N1, async |client| client.node.plan_recovery(&[]).await)?.unwrap();
+    let lost = lost_keys(&plan, range);
+    let mut changed = NEIGHBOURS.map(|key| Span::of_key(key.as_bytes())).to_vec();
+    changed.retain(|key| lost.iter().any(|keys| keys.covers(key)));
+    assert_ne!(changed, []);
+    Ok((scene, range, changed))
+}
+
+#[test]
+fn a_copy_that_is_behind_takes_unchanged_rows_and_catches_up() -> Checked {
+    let (mut scene, ..) = with_copy_behind(&[])?;
+    scene.verify_survivors(&[])?;
+    assert_eq!(scene.call(N1, async |client| client.node.plan_recovery(&[]).await)?, Ok(vec![]));
+    scene.insist(N2, &single(Step::Scan(Span::all(), Default::default())))?;
+    scene.finish_healed()
+}
+
+#[test]
+fn a_copy_that_is_behind_lends_no_row_that_has_changed() -> Checked {
+    let (mut scene, range, changed) = with_copy_behind(&["p12"])?;
+    scene.lose(&[])?;
+    scene.verify_survivors(&[])?;
+    let losses = scene.force_recovery()?;
+    assert_eq!(lost_keys(&losses, range), changed);
+    scene.expect_gap_among(PREFIXES, &[Span::of_key(b"p12")])
+}
+
+#[test]
+fn damaged_survivors_without_a_quorum_repair_each_other() -> Checked {
+    const LOST: &[NodeNumber] = &[N3, N4, N5];
+    let (mut scene, range) = Scene::wide_middle(with_planner(large_log(5)))?;
+    scene.set_policy(|policy| policy.default.replicas = 5)?;
+    scene.settle()?;
+    scene.await_flush()?;
+    scene.black_out();
+    scene.drop_block(N1, "m")?;
+    scene.drop_block(N2, "p")?;
+    scene.lose(LOST)?;
+    scene.restart_all()?;
+    scene.verify_survivors(LOST)?;
+    let losses = scene.force_recovery()?;
+    let loss = losses.iter().find(|loss| loss.range == Some(range)).unwrap();
+    assert!(!matches!(loss.condition, Condition::Incomplete(_)), "{loss:?}");
+    scene.expect_gap_among(PREFIXES, &[])
+}
+
+#[test]
+fn a_recovery_lists_the_keys_of_two_damaged_files() -> Checked {
+    let (mut scene, range) = Scene::wide_middle(large_log(3))?;
+    scene.damage(N3, "m");
+    scene.damage(N3, "s");
+    scene.lose(&[N1, N2])?;
+    scene.start(N3)?;
+    scene.verify_survivors(&[N1, N2])?;
+    assert_eq!(scene.count("salvages: done"), 2);
+    let lost = lost_keys(&scene.force_recovery()?, range);
+    assert!(["m", "s"].iter().all(|it| lost.iter().any(|keys| keys.contains(&middle(it)))));
+    scene.expect_gap_among(PREFIXES, &lost)?;
+    assert_eq!(scene.count("stops: damaged table"), 2);
+    Ok(())
+}
+
+/// How far a merge has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// Node 2 has not flushed its beginning.
+    Begun,
+    Flushed,
+    Committed,
+}
+
+/// All nodes stop within a merge of the ranges with `a` and `m`, and lose these blocks.
+fn damaged_in_merge(stage: Stage, blocks: &[(NodeNumber, &str)]) -> Checked<(Scene, RangeId)> {
+    let (mut scene, [_, right, _]) = Scene::thirds(large_log(3), 0)?;
+    let merge = scene.freeze(right)?;
+    if stage == Stage::Flushed {
+        scene.stall_tasks(N1, LONG);
+        scene.stall(N2, Lane::Flush, 0);
+        scene.run_for(100 * MS)?;
+    } else if stage == Stage::Committed {
+        scene.stall(N2, Lane::Flush, 0);
+        assert_eq!(scene.join(&merge)?, Some(Ok(())));
+    }
+    scene.black_out();
+    blocks.iter().try_for_each(|&(node, prefix)| scene.drop_block(node, prefix))?;
+    scene.restart_all()?;
+    scene.lose(&[])?;
+    Ok((scene, right))
+}
+
+/// The left half has no intact copy. Only the node from which it continues has lost right rows too.
+const LEFT_AND_ONE_RIGHT: &[(NodeNumber, &str)] = &[(N1, "a"), (N1, "m"), (N2, "a"), (N3, "a")];
+
+#[test]
+fn a_cancelled_merge_leaves_the_right_half_its_rows() -> Checked {
+    let (mut scene, _) = damaged_in_merge(Stage::Begun, LEFT_AND_ONE_RIGHT)?;
+    let mut lost = lost_keys(&scene.force_recovery()?, FIRST);
+    lost.retain(|keys| keys.end < "m");
+    scene.compare_replicas()?;
+    scene.expect_gap(&lost)
+}
+
+#[test]
+fn a_committed_merge_takes_the_rows_of_an_intact_right_half() -> Checked {
+    let (mut scene, _) = damaged_in_merge(Stage::Committed, LEFT_AND_ONE_RIGHT)?;
+    scene.verify_survivors(&[])?;
+    let lost = lost_keys(&scene.force_recovery()?, FIRST);
+    assert!(lost.iter().all(|keys| keys.end < "m"), "{lost:?}");
+    scene.expect_gap(&lost)
+}
+
+/// The only copy of the left half that has lost no row of its own has lost some of the right half.
+#[test]
+fn a_left_half_forgets_no_key_of_a_right_half_that_it_does_not_take() -> Checked {
+    let blocks = [(N1, "m"), (N2, "a"), (N3, "a")];
+    let (mut scene, _) = damaged_in_merge(Stage::Flushed, &blocks)?;
+    scene.verify_survivors(&[])?;
+    assert_eq!(scene.call(N1, async |client| client.node.plan_recovery(&[]).await)?, Ok(vec![]));
+    scene.compare_replicas()?;
+    scene.expect_gap(&[])
+}
+
+/// The halves would continue from different nodes, which have lost different keys.
+#[test]
+fn replicas_agree_after_a_merge_without_an_intact_right_half() -> Checked {
+    for stage in [Stage::Begun, Stage::Flushed, Stage::Committed] {
+        let (mut scene, right) = damaged_in_merge(stage, &[(N1, "m"), (N2, "m"), (N3, "m")])?;
+        let losses = scene.force_recovery()?;
+        scene.compare_replicas()?;
+        let rows = scene.restart_history()?;
+        let lost = lost_keys(&losses, if stage == Stage::Committed { FIRST } else { right });
+        let is_lost = |key: &Bytes| lost.iter().any(|keys| keys.contains(key));
+        assert!(keys("m").step_by(2).all(|key| rows.contains(&key) != is_lost(&key)));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_recovery_waits_for_a_slow_repair() -> Checked {
+    const LOST: &[NodeNumber] = &[N3, N4, N5];
+    let (mut scene, range) = Scene::wide_middle(with_planner(large_log(5)))?;
+    scene.set_policy(|policy| policy.default.replicas = 5)?;
+    scene.settle()?;
+    scene.kill(N2);
+    scene.insist(N1, &Script::put([Bytes::from("m00")]))?;
+    scene.await_flush()?;
+    scene.drop_block(N1, "m")?;
+    scene.lose(LOST)?;
+    scene.restart_all()?;
+    let (began, recovery) =
+        (scene.now(), scene.spawn(N2, async |client| client.node.recover(LOST).await));
+    while scene.now() < began + 34_000 * MS {
+        scene.stall(N1, Lane::Files, 3800 * MS);
+        scene.run_for(3801 * MS)?;
+    }
+    assert_eq!(scene.fenced(N1), [range]);
+    scene.join(&recovery)?.unwrap().unwrap();
+    scene.force_recovery()?;
+    scene.expect_gap_among(PREFIXES, &[])
+}
+
+#[test]
+fn a_damaged_copy_on_an_older_node_does_not_count_as_intact() -> Checked {
+    const LOST: &[NodeNumber] = &[N3, N4, N5];
+    let mut settings = with_planner(large_log(5));
+    let level = FormatLevel::TWO;
+    settings.cluster.release = Release { known: level, offered: level, ..Release::current() };
+    let (mut scene, range) = Scene::wide_middle(settings)?;
+    scene.set_policy(|policy| policy.default.replicas = 5)?;
+    scene.settle()?;
+    assert!(scene.replace_program(N2, Program::New, LONG));
+    scene.insist(N1, &Script::put([Bytes::from("m00")]))?;
+    scene.await_flush()?;
+    scene.drop_block(N1, "m")?;
+    scene.lose(LOST)?;
+    scene.start(N1)?;
+    scene.stall(N1, Lane::Files, LONG);
+    scene.start(N2)?;
+    scene.run_for(1000 * MS)?;
+    let refusal = scene.call(N2, async |client| client.node.recover(LOST).await)?;
+    assert_eq!(refusal, Err(AdminError::OldDamage { range, node: N1 }));
+    assert!(scene.replace_program(N1, Program::New, 0));
+    scene.restart_all()?;
+    scene.force_recovery()?;
+    scene.expect_gap_among(PREFIXES, &[])
+}
+
+#[test]
+fn the_only_copy_of_the_system_range_begins_again_and_costs_no_row() -> Checked {
+    let (mut scene, _) = Scene::thirds(large_log(1), 0)?;
+    (0..40).try_for_each(|number| scene.split(format!("y{number:0100}")).map(drop))?;
+    scene.run_for(1000 * MS)?;
+    scene.put(N1, &["a00"])?;
+    scene.await_flush()?;
+    scene.kill(N1);
+    let system = quorate_range_placement::system::stored_span();
+    let engine = crate::world::open_engine(scene.storage(N1).disk.fork()).unwrap();
+    let rows = quorate_engine::Read::scan(&engine.writer, &system.start, &system.end);
+    let (key, _) = rows.map(Result::unwrap).nth(20).unwrap();
+    scene.storage(N1).rot_block(&key, &system);
+    scene.salvage_rotten_block(N1)?;
+    scene.start(N1)?;
+    scene.expect_advice(N1, Script::put([Bytes::from("a00")]))?;
+    scene.lose(&[])?;
+    scene.verify_survivors(&[])?;
+    scene.force_recovery()?;
+    scene.expect_gap(&[])
+}
