@@ -202,12 +202,14 @@ fn damaged_in_merge(stage: Stage, blocks: &[(NodeNumber, &str)]) -> Checked<(Sce
     Ok((scene, right))
 }
 
-/// The left half has no intact copy. Only the node from which it continues has lost right rows too.
+/// The left half has no intact copy. Only node 1 has lost right rows too.
 const LEFT_AND_ONE_RIGHT: &[(NodeNumber, &str)] = &[(N1, "a"), (N1, "m"), (N2, "a"), (N3, "a")];
 
 #[test]
 fn a_cancelled_merge_leaves_the_right_half_its_rows() -> Checked {
     let (mut scene, _) = damaged_in_merge(Stage::Begun, LEFT_AND_ONE_RIGHT)?;
+    // Node 1 opens its data again before a snapshot has replaced its right half.
+    scene.stall(N1, Lane::Files, LONG);
     let mut lost = lost_keys(&scene.force_recovery()?, FIRST);
     lost.retain(|keys| keys.end < "m");
     scene.compare_replicas()?;
@@ -263,9 +265,9 @@ fn a_recovery_waits_for_a_slow_repair() -> Checked {
     scene.restart_all()?;
     let (began, recovery) =
         (scene.now(), scene.spawn(N2, async |client| client.node.recover(LOST).await));
-    while scene.now() < began + 34_000 * MS {
-        scene.stall(N1, Lane::Files, 3800 * MS);
-        scene.run_for(3801 * MS)?;
+    while scene.now() < began + 44_000 * MS {
+        scene.stall(N1, Lane::Files, 5000 * MS);
+        scene.run_for(5001 * MS)?;
     }
     assert_eq!(scene.fenced(N1), [range]);
     scene.join(&recovery)?.unwrap().unwrap();
