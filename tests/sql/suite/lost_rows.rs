@@ -15,6 +15,7 @@ const MARK: &str = "Zq7Kx2Wv9Jm4Ty6Rp8Ln3Hs5Gu";
 const OTHER_MARK: &str = "Hd5Sw9Ct3Lz7Pf1Bk8Yj2Ar6Ox";
 const LATER_MARK: &str = "Bc1Df0Eg8Ia7Mo5Nq3Uw2Xy4Vk";
 
+const ADVICE: &str = "has no intact copy: run `quorate sql recover --damaged`";
 const LOST_KEYS: &str = "Damage has destroyed these keys";
 
 /// Each file and offset at which a table of the engine has this text.
@@ -39,9 +40,8 @@ fn fill() -> String {
     )
 }
 
-/// Stopped nodes, whose files have the table `orders`.
-async fn with_orders(count: usize) -> Cluster {
-    let mut cluster = start(count, &[]).await;
+/// Stops the nodes once their files have the table `orders`.
+async fn with_orders(mut cluster: Cluster) -> Cluster {
     let session = &mut cluster.connect(0).await;
     rows(session, "CREATE TABLE orders (id int PRIMARY KEY, code int UNIQUE, note bytea)").await;
     rows(session, &fill()).await;
@@ -66,13 +66,21 @@ fn damage(node: &Node, text: &str) {
     }
 }
 
-/// Repeats the query while nodes meet their damage, and close their sessions.
-async fn until_advised(cluster: &Cluster, sql: &str) {
+/// Reads `orders` again and again, while nodes meet their damage, and close their sessions.
+async fn until_advised(cluster: &Cluster) {
+    let sql = "SELECT count(note) FROM orders";
     until_within(Duration::from_mins(1), "the advice", async || {
         let address = url(cluster.nodes[0].port).parse().unwrap();
-        let Ok(mut session) = Connection::open(&address).await else { return false };
-        let error = session.query(sql).await.err().expect("no copy has all rows").to_string();
-        error.contains("has no intact copy: run `quorate sql recover --damaged`")
+        let query = async { Connection::open(&address).await?.query(sql).await };
+        match query.await {
+            // If the range has the catalog, the login fails, with the advice in its detail.
+            Err(error) => format!("{error:?}").contains(ADVICE),
+            // A scan can get its pages from different leaders, and so avoid all damage.
+            Ok(answer) => {
+                assert_eq!(answer.rows, [[Some("3000".to_owned())]]);
+                false
+            }
+        }
     })
     .await;
 }
@@ -80,7 +88,7 @@ async fn until_advised(cluster: &Cluster, sql: &str) {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_cluster_gives_up_its_damaged_rows_and_takes_them_again() {
-    let mut cluster = with_orders(3).await;
+    let mut cluster = with_orders(start(3, &[]).await).await;
     damage(&cluster.nodes[0], MARK);
     cluster.start_node(0);
 
@@ -111,10 +119,10 @@ async fn give_up_and_refill(cluster: &Cluster, command: &str) {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_single_node_outlives_damage_and_serves_its_other_tables() {
-    let mut cluster = with_orders(1).await;
+    let mut cluster = with_orders(start(1, &["--range-max-bytes", "64KiB"]).await).await;
     damage(&cluster.nodes[0], MARK);
     cluster.start_node(0);
-    until_advised(&cluster, "SELECT count(note) FROM orders").await;
+    until_advised(&cluster).await;
     cluster.until_ready().await;
     let session = &mut cluster.connect(0).await;
     rows(session, "INSERT INTO later VALUES ('more')").await;
@@ -129,12 +137,12 @@ async fn a_single_node_outlives_damage_and_serves_its_other_tables() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn copies_with_damage_in_different_rows_lose_none() {
-    let mut cluster = with_orders(3).await;
+    let mut cluster = with_orders(start(3, &[]).await).await;
     for (index, text) in [MARK, OTHER_MARK, MARK].into_iter().enumerate() {
         damage(&cluster.nodes[index], text);
         cluster.start_node(index);
     }
-    until_advised(&cluster, "SELECT count(note) FROM orders").await;
+    until_advised(&cluster).await;
     let ended = run(cluster.admin("recover --damaged")).await;
     assert_eq!(ended.status, Some(0), "{}", ended.stderr);
     assert!(ended.stdout.contains("have repaired each other"), "{}", ended.stdout);
@@ -163,7 +171,7 @@ async fn a_recovery_lists_the_keys_of_lost_intents() {
     cluster.nodes[0].kill();
     damage(&cluster.nodes[0], MARK);
     cluster.start_node(0);
-    until_advised(&cluster, "SELECT count(note) FROM orders").await;
+    until_advised(&cluster).await;
     let ended = run(cluster.admin("recover --damaged --accept-data-loss")).await;
     let (_, keys) = ended.stdout.rsplit_once("OLDER VALUE").expect(&ended.stdout);
     assert!(keys.lines().nth(1).unwrap().contains("orders"), "{}", ended.stdout);
