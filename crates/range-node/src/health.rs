@@ -74,7 +74,7 @@ pub(crate) fn reasons(state: &State, guest: &dyn Guest, question: Question) -> V
 
 fn missing_copies(replacement: Replacement) -> Option<String> {
     let progress = match replacement {
-        Replacement::Done => return None,
+        Replacement::Done | Replacement::Blocked { .. } => return None,
         Replacement::Unknown => String::new(),
         Replacement::Missing { ranges } => format!(" ({} left)", counted(ranges, "range")),
     };

@@ -29,7 +29,11 @@ pub(crate) enum Replacement {
     Missing {
         ranges: usize,
     },
-    /// Nothing that the cluster can copy now.
+    /// Only copies that the cluster cannot make now. Clients may come, but no other node may stop.
+    Blocked {
+        ranges: usize,
+    },
+    /// Nothing.
     #[default]
     Done,
 }
@@ -49,6 +53,8 @@ struct Shortfall {
     ranges: usize,
     /// Whether others may lack one, but cannot get it now.
     has_blocked: bool,
+    /// The ranges that cannot get a copy now, and still have a voter on the lost disk.
+    stuck: usize,
 }
 
 impl Duty {
@@ -83,11 +89,14 @@ impl Duty {
         let growth = steps.filter(|step| matches!(step.action, Action::Move { add: Some(_), .. }));
         let growing = BTreeSet::from_iter(growth.map(|step| step.range.id));
 
-        let mut shortfall = Shortfall { ranges: 0, has_blocked: !survey.gaps.is_empty() };
+        let mut shortfall =
+            Shortfall { has_blocked: !survey.gaps.is_empty(), ..Shortfall::default() };
         for report in &survey.ranges {
             let range = &*report.descriptor;
             let gets_copy = if range.voters().any(|node| predecessors.contains(&node)) {
-                report.leader.is_some() && !blocked.contains(&range.id)
+                let can_copy = report.leader.is_some() && !blocked.contains(&range.id);
+                shortfall.stuck += usize::from(!can_copy);
+                can_copy
             } else if self.follows_recovery
                 && range.voters().count() < planner::rule_of(survey, range).replicas
             {
@@ -113,10 +122,13 @@ impl Duty {
                     shared.state().replacement = Replacement::Missing { ranges };
                 }
                 Some(Shortfall { has_blocked: true, .. }) if Instant::now() < patient_until => {}
-                Some(_) => {
+                Some(Shortfall { stuck, .. }) => {
                     // A later lack of voters has another cause, such as a new rule.
                     self.follows_recovery = false;
-                    shared.state().replacement = Replacement::Done;
+                    shared.state().replacement = match stuck {
+                        0 => Replacement::Done,
+                        ranges => Replacement::Blocked { ranges },
+                    };
                 }
             }
             let ranges = u32::try_from(survey.ranges.len()).unwrap_or(u32::MAX);
@@ -192,10 +204,18 @@ mod tests {
     }
 
     #[test]
+    fn a_copy_that_waits_for_another_node_is_still_owed() {
+        let mut without_quorum = survey(&[1, 2, 3]);
+        without_quorum.nodes.insert(NodeNumber(2), Presence::Silent(0));
+        let stuck = |own| Duty { own, follows_recovery: false }.shortfall(&without_quorum);
+        assert_eq!([NEW, NodeNumber(1)].map(|own| stuck(own).unwrap().stuck), [2, 0]);
+    }
+
+    #[test]
     fn after_a_recovery_it_waits_for_the_missing_voters() {
         let duty = Duty { own: NEW, follows_recovery: true };
         for (voters, ranges) in [(&[1][..], 2), (&[1, 4], 2), (&[1, 2, 4], 0)] {
-            let expected = Shortfall { ranges, has_blocked: false };
+            let expected = Shortfall { ranges, has_blocked: false, stuck: 0 };
             assert_eq!(duty.shortfall(&survey(voters)), Some(expected));
         }
         assert_eq!(missing(NEW, &survey(&[1])), Some(0));

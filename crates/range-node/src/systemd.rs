@@ -8,6 +8,7 @@ use quorate_process::notify::{self, Notice};
 use quorate_range_placement::NodeState;
 use tokio::time::sleep;
 
+use crate::admin::words::counted;
 use crate::health::{self, Question};
 use crate::replacement::Replacement;
 use crate::shared::{Shared, State};
@@ -53,7 +54,16 @@ impl Progress {
 impl Told {
     fn update(mut self, shared: &Shared) -> Self {
         let state = shared.state().clone();
-        let reasons = health::reasons(&state, &*shared.guest, Question::Readiness);
+        let mut reasons = health::reasons(&state, &*shared.guest, Question::Readiness);
+        // `/readyz` passes over these for the sake of clients. The end of a start routes none, and
+        // cannot be taken back when the obstacle goes.
+        if let Replacement::Blocked { ranges } = state.replacement {
+            reasons.push(format!(
+                "the lost copies of {} cannot be replaced: stop no other node, and see \
+                 `quorate sql doctor`",
+                counted(ranges, "range")
+            ));
+        }
         let status = if reasons.is_empty() { "ready".into() } else { reasons.join("; ") };
         let mut notices =
             Vec::from_iter((status != self.status).then_some(Notice::Status(&status)));
@@ -76,12 +86,13 @@ impl Told {
     }
 }
 
-/// A timeout stops the node. That would interrupt a decommission, a recovery, or the deletions that
-/// relieve a full disk.
+/// A timeout stops the node. That would interrupt a decommission, a recovery, the deletions that
+/// relieve a full disk, or the service of the ranges that it has got.
 fn is_needed_unready(state: &State) -> bool {
     let Some(node) = state.serving_node() else { return false };
     let (roster, own) = (node.roster(), node.process().node);
-    roster.recovered < roster.version.recoveries
+    matches!(state.replacement, Replacement::Blocked { .. })
+        || roster.recovered < roster.version.recoveries
         || roster.node(own).is_some_and(|record| record.state == NodeState::Decommissioning)
         || node.status().nodes.get(&own).is_some_and(|peer| peer.is_disk_full)
 }

@@ -71,6 +71,33 @@ async fn a_node_with_a_new_disk_is_ready_when_the_next_can_stop() {
     assert_eq!(cluster.nodes[2].metric("replicas").await, 2);
 }
 
+/// The new node is in a zone that the table excludes.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_start_does_not_return_while_a_lost_copy_has_no_place() {
+    let mut cluster = waiting(3, &[]);
+    for index in 0..3 {
+        cluster.nodes[index].kill();
+        cluster.nodes[index].flags.push(format!("--zone=z{index}"));
+        cluster.start_node(index);
+    }
+    let mut cluster = cluster.init().await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE TABLE t (id int PRIMARY KEY) WITH (zones = 'z0,z1,z2')").await;
+    let has_range = "SELECT count(*) > 2 FROM quorate.ranges";
+    testkit::process::until("the split", async || rows(session, has_range).await == ["t"]).await;
+    lose_disk(&mut cluster, 2);
+    cluster.nodes[2].flags = vec!["--zone=other".into()];
+    let manager = Manager::restart(&mut cluster, 2);
+    let notices = manager.until("cannot be replaced: stop no other node").await;
+    assert!(!notices.contains("READY"), "{notices}");
+    cluster.until_ready().await;
+    rows(session, "ALTER TABLE t RESET (zones)").await;
+    manager.until("READY=1").await;
+    cluster.nodes[1].kill();
+    rows(session, "INSERT INTO t VALUES (1)").await;
+}
+
 #[tokio::test]
 async fn a_start_returns_before_init_and_survives_a_reload() {
     let mut cluster = waiting(2, &[]);
