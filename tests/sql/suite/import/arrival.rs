@@ -1,7 +1,6 @@
 //! What `--check` accepts arrives.
 
-use sql_tests::cluster::{eventually, rows};
-use testkit::processor;
+use sql_tests::cluster::rows;
 
 use super::{Move, SMALL};
 
@@ -85,51 +84,19 @@ async fn a_url_of_a_managed_service_works_through_the_fence() {
     shop.assert_clean().await;
 }
 
-/// The goal is twice, which an unoptimised build does not reliably meet. This only guards against a
-/// return to deletions and insertions.
-///
-/// `QUORATE_ROWS` sets another size. The two tables are equal, and take turns to even out the
-/// storage's background work.
+/// Deletions and insertions, or a statement for each row, would cost several times as much.
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
-async fn following_an_update_costs_less_than_three_times_the_update() {
-    let count: u32 = std::env::var("QUORATE_ROWS").map_or(20_000, |rows| rows.parse().unwrap());
-    let create = |name| {
-        format!(
-            "CREATE TABLE {name} (id int PRIMARY KEY, n int, name text, at timestamptz); \
-             INSERT INTO {name} SELECT id, 0, 'name ' || id, now() FROM generate_series(1, {count}) id; \
-             CREATE INDEX ON {name} (name)"
-        )
-    };
-    let schema = format!("{}; {}", create("followed"), create("direct"));
-    let mut shop = Move::prepare(&schema).await;
-    let follower = shop.following().await;
-    let processes = [shop.cluster.nodes[0].running().id(), follower.child.id().unwrap()];
-    let spent = || processes.map(|id| processor::time(id).unwrap().as_secs_f64());
-    let (source, target) = (&mut shop.source().await, &mut shop.target().await);
-    rows(target, "SET default_transaction_read_only = off").await;
-    let (mut direct, mut node, mut import) = (0.0, 0.0, 0.0);
-    for round in 1..=3 {
-        let start = spent();
-        rows(target, "UPDATE direct SET n = n + 1").await;
-        // Reading the rows waits for the end of the commit's work.
-        rows(target, "SELECT sum(n) FROM direct").await;
-        let middle = spent();
-        rows(source, "UPDATE followed SET n = n + 1").await;
-        let end = rows(source, "SELECT pg_current_wal_lsn()").await.remove(0);
-        let is_applied = format!("SELECT confirmed_flush_lsn >= '{end}' FROM pg_replication_slots");
-        eventually("the update", async || rows(source, &is_applied).await == ["t"]).await;
-        assert_eq!(
-            rows(target, "SELECT sum(n) FROM followed").await,
-            [(round * count).to_string()]
-        );
-        let end = spent();
-        direct += middle[0] - start[0];
-        node += end[0] - middle[0];
-        import += end[1] - middle[1];
-    }
-    println!(
-        "processor seconds for {count} rows: {direct:.1} direct, {node:.1} + {import:.1} followed"
-    );
-    assert!(node + import < 3.0 * direct);
+async fn an_update_of_many_rows_arrives_as_few_updates() {
+    let schema = "CREATE TABLE followed (id int PRIMARY KEY, n int, name text, at timestamptz); \
+        INSERT INTO followed SELECT id, 0, 'name ' || id, now() FROM generate_series(1, 10000) id; \
+        CREATE INDEX ON followed (name)";
+    let shop = Move::prepare(schema).await;
+    let (_follower, target) = (shop.following().await, &mut shop.target().await);
+    rows(target, "SELECT pg_stat_statements_reset()").await;
+    rows(&mut shop.source().await, "UPDATE followed SET n = n + 1").await;
+    shop.until_copied("SELECT n FROM followed WHERE id = 10000", "1").await;
+    let writes = "SELECT split_part(query, ' ', 1), sum(calls), sum(rows) FROM pg_stat_statements \
+        WHERE query ~ 'public[.]followed' GROUP BY 1";
+    assert_eq!(rows(target, writes).await, ["UPDATE|2|10000"]);
 }
