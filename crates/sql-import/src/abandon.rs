@@ -5,7 +5,7 @@ use crate::publication::Publication;
 use crate::state::{self, Phase, State};
 use crate::switch::report_fence;
 use crate::turn::{self, Turn};
-use crate::{Import, ImportError, Result, fence, way_back};
+use crate::{Import, ImportError, Result, fence, slot, way_back};
 
 pub(crate) async fn run(import: &Import<'_>, publication: &Publication) -> Result<()> {
     let owner = publication.owner(&mut import.source.open().await?).await?;
@@ -20,7 +20,8 @@ pub(crate) async fn run(import: &Import<'_>, publication: &Publication) -> Resul
     if has_copy {
         return Turn::wait(import).await?.during(with_copy(import, publication)).await;
     }
-    if owner.is_none() {
+    // The user may have dropped the publication, to let blocked updates through.
+    if owner.is_none() && !slot::exists(import, &publication.name).await? {
         import.report("No import is under way.");
         return Ok(());
     }

@@ -32,6 +32,7 @@ mod state;
 mod switch;
 mod table;
 mod turn;
+mod unpublished;
 mod waits;
 mod way_back;
 

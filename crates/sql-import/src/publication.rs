@@ -143,16 +143,23 @@ impl Publication {
         let sql = format!(
             "SELECT c.oid::regclass, coalesce((SELECT format('USING INDEX %I', i.relname) \
                  FROM pg_class i WHERE i.relnamespace = n.oid AND i.relname = value->>1), \
-               CASE value->>0 WHEN 'd' THEN 'DEFAULT' ELSE 'NOTHING' END) \
+               CASE value->>0 WHEN 'd' THEN 'DEFAULT' ELSE 'NOTHING' END), \
+               (SELECT min(pubname::text) FROM pg_publication_tables JOIN pg_publication USING (pubname) \
+                 WHERE schemaname = nspname AND tablename = c.relname AND (pubupdate OR pubdelete)) \
              FROM jsonb_each({}) JOIN pg_class c ON c.oid::text = key AND relreplident = 'f' \
-             JOIN pg_namespace n ON n.oid = c.relnamespace \
-             WHERE NOT EXISTS (SELECT FROM pg_publication_tables JOIN pg_publication USING (pubname) \
-               WHERE schemaname = nspname AND tablename = c.relname AND (pubupdate OR pubdelete))",
+             JOIN pg_namespace n ON n.oid = c.relnamespace",
             self.notes()
         );
-        for [table, identity] in source.rows(&sql).await? {
+        for [table, identity, other] in source.rows(&sql).await? {
             let sql = format!("ALTER TABLE ONLY {table} REPLICA IDENTITY {identity}");
-            alter_gently(import, source, &table, &sql).await?;
+            if other.is_empty() {
+                alter_gently(import, source, &table, &sql).await?;
+            } else {
+                import.report(format_args!(
+                    "Warning: {table} keeps REPLICA IDENTITY FULL, because the publication {other} \
+                     could block its updates otherwise. To undo that, run: {sql};"
+                ));
+            }
         }
         source.alter(&format!("DROP PUBLICATION {name}")).await
     }

@@ -72,6 +72,11 @@ pub(crate) async fn create(import: &Import<'_>, name: &str) -> Result<Position> 
     Ok(Snapshot::of_new_slot(import, open_sender(import).await?, &slot).await?.position)
 }
 
+pub(crate) async fn exists(import: &Import<'_>, name: &str) -> Result<bool> {
+    let sql = format!("EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '{name}')");
+    import.source.open().await?.holds(&sql).await
+}
+
 pub(crate) async fn remove(import: &Import<'_>, name: &str) -> Result<()> {
     match open_sender(import).await?.query(&format!("DROP_REPLICATION_SLOT {name} WAIT")).await {
         Err(error) if error.sqlstate() == Some("42704") => Ok(()),

@@ -24,8 +24,9 @@ const TABLES: &str = "CREATE SCHEMA quorate_import; \
     CREATE TABLE quorate_import.comparisons (id bigint PRIMARY KEY, file text, columns text, \
       membership text, ended_at timestamptz DEFAULT now()); \
     CREATE TABLE quorate_import.steps (number int PRIMARY KEY, stage text, label text, sql text); \
-    CREATE TABLE quorate_import.tables (id bigint PRIMARY KEY, copied_at text); \
+    CREATE TABLE quorate_import.tables (id bigint PRIMARY KEY, copied_at text, mark text); \
     CREATE TABLE quorate_import.definitions (name text, hash text); \
+    CREATE TABLE quorate_import.settings (reset text PRIMARY KEY); \
     CREATE TABLE quorate_import.roles (name text PRIMARY KEY, password_digest text)";
 const ROWS_PER_INSERT: usize = 50;
 

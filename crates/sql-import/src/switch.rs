@@ -16,6 +16,7 @@ use crate::side::APPLICATION;
 use crate::state::{self, Phase};
 use crate::table::Table;
 use crate::turn::Turn;
+use crate::unpublished::{self, Marks};
 use crate::{Import, ImportError, Result, copy, fence, rewrites, roles, schema, slot, way_back};
 
 /// The writers stop only after a round of catching up that was this short.
@@ -72,15 +73,20 @@ impl Work<'_> {
         handover.set(Handover::Fenced);
         let pause = async {
             fence::raise(&mut self.source, self.publication).await?;
+            let marks = Marks::current(&mut self.source, &tables).await?;
             self.drain(follower).await?;
             self.copy_the_rest(follower, &tables, &mut sequences).await?;
+            if roles::describe(import, &mut self.source).await? != copied_roles {
+                roles::copy(import, &mut self.source, &mut self.target).await?;
+            }
             way_back::create_slot(import, &mut self.target).await?;
             self.open_copy(follower).await?;
+            marks.record(&mut self.target).await?;
             // Another command would lift the fence. From here on, it would wait for the commit.
             if !turn.is_held().await {
                 return Err(ImportError::Disturbed("the switch has lost its lock".into()));
             }
-            self.check_silence(follower).await?;
+            self.check_silence(follower, &tables).await?;
             let drift = definitions.check_fenced(&mut self.source).await?;
             self.check_calm(drift, &tables).await
         };
@@ -153,18 +159,31 @@ impl Work<'_> {
         self.target.query(&sql).await.map(drop)
     }
 
-    /// A client can override the fence. Its write is then either still open, or in the slot.
-    async fn check_silence(&mut self, follower: &mut Follower<'_>) -> Result<()> {
+    /// A client can override the fence. Its write is then either still open, or has left a trace.
+    async fn check_silence(&mut self, follower: &mut Follower<'_>, tables: &[Table]) -> Result<()> {
         let mut writer = fence::open_writer(&mut self.source).await?;
         if writer.is_none() {
-            let end = slot::mark(&mut self.source).await?;
-            writer = follower.first_change(end).await?.map(|table| format!("a client of {table}"));
+            let changed = self.first_change(follower, tables).await?;
+            writer = changed.map(|table| format!("a client of {table}"));
         }
         writer.map_or(Ok(()), |writer| {
             Err(ImportError::Refused(format!(
                 "not switched: {writer} still writes to PostgreSQL. Stop it, and repeat --switch"
             )))
         })
+    }
+
+    /// Names a table with a committed change that the copy lacks.
+    async fn first_change(
+        &mut self,
+        follower: &mut Follower<'_>,
+        tables: &[Table],
+    ) -> Result<Option<String>> {
+        let end = slot::mark(&mut self.source).await?;
+        match follower.first_change(end).await? {
+            None => unpublished::first_change(&mut self.source, &mut self.target, tables).await,
+            found => Ok(found),
+        }
     }
 
     /// Sessions from before the switch would stay read-only. Later ones belong to the application,
@@ -211,8 +230,7 @@ impl Work<'_> {
     async fn find_late_write(&mut self) -> Result<Option<String>> {
         let writer = fence::open_writer(&mut self.source).await?;
         let tables = state::tables(&mut self.source, &mut self.target).await?;
-        let end = slot::mark(&mut self.source).await?;
-        if let Some(table) = self.follower(&tables).await?.first_change(end).await? {
+        if let Some(table) = self.first_change(&mut self.follower(&tables).await?, &tables).await? {
             return Ok(Some(format!(
                 "a client still writes to PostgreSQL. Quorate lacks its change of {table}"
             )));

@@ -105,3 +105,42 @@ async fn the_import_is_no_synchronous_standby() {
     shop.fails_with(&["--check"], &["would count as a synchronous standby"]).await;
     shop.fails_with(&["--follow"], &["commits would wait for the import"]).await;
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_late_write_to_an_unlogged_table_is_found() {
+    let shop = Move::prepare(SHOP).await;
+    drop(shop.following().await);
+    let write = "BEGIN READ WRITE; INSERT INTO cache VALUES (1); COMMIT";
+    let (switch, blocker) = shop.stalled_switch(&["--switch", "--watch=0"]).await;
+    rows(&mut shop.source().await, write).await;
+    drop(blocker);
+    switch.ends(1, "a client of public.cache").await;
+
+    drop(shop.spawn(&["--switch", "--watch=600"]).until("Switched").await);
+    rows(&mut shop.source().await, "BEGIN READ WRITE; UPDATE cache SET visit = 11; COMMIT").await;
+    shop.expect(&["--switch", "--watch=0"], 5, "its change of public.cache").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_slot_is_abandoned_without_its_publication_and_its_copy() {
+    let shop = Move::prepare("CREATE TABLE t (id int PRIMARY KEY)").await;
+    drop(shop.following().await);
+    let source = &mut shop.source().await;
+    let emergency = rows(source, "SELECT 'DROP PUBLICATION ' || pubname FROM pg_publication").await;
+    rows(source, &emergency[0]).await;
+    rows(&mut shop.cluster.connect(0).await, "DROP DATABASE shop (FORCE)").await;
+    shop.expect(&["--abandon"], 0, "Abandoned").await;
+    shop.assert_clean().await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn an_identity_that_must_stay_is_named() {
+    let shop = Move::prepare(SMALL).await;
+    drop(shop.following().await);
+    rows(&mut shop.source().await, "CREATE PUBLICATION events FOR ALL TABLES").await;
+    shop.expect(&["--abandon"], 0, "ALTER TABLE ONLY public.log REPLICA IDENTITY DEFAULT;").await;
+    rows(&mut shop.source().await, "DELETE FROM log").await;
+}
