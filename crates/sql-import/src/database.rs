@@ -135,6 +135,8 @@ pub(crate) struct Setting {
     pub(crate) role: String,
     pub(crate) name: String,
     pub(crate) sql: String,
+    /// The statement that undoes `sql`.
+    pub(crate) reset: String,
 }
 
 /// Lists the stored settings that apply in the source. Each statement affects only the copy, so
@@ -143,7 +145,7 @@ pub(crate) async fn settings(source: &mut Session, copy: &str) -> Result<Vec<Set
     let sql = format!(
         "SELECT rolname, unnest(setconfig) FROM pg_db_role_setting \
          LEFT JOIN pg_roles r ON r.oid = setrole WHERE setdatabase IN (0, {OWN_OID}) \
-         ORDER BY setdatabase"
+         ORDER BY setdatabase, setrole"
     );
     let settings = source.rows(&sql).await?.into_iter().filter_map(|[role, assignment]| {
         let (name, value) = assignment.split_once('=')?;
@@ -156,7 +158,8 @@ pub(crate) async fn settings(source: &mut Session, copy: &str) -> Result<Vec<Set
         let is_list = ["search_path", "temp_tablespaces"].contains(&name);
         let value = if is_list { names_as_literals(value) } else { literal(value) };
         let sql = format!("ALTER {subject} SET {} = {value}", identifier(name));
-        Some(Setting { role, name: name.into(), sql })
+        let reset = format!("ALTER {subject} RESET {}", identifier(name));
+        Some(Setting { role, name: name.into(), sql, reset })
     });
     Ok(settings.collect())
 }

@@ -14,7 +14,8 @@ pub(crate) const ADVICE: &str = "In PostgreSQL, give these objects another owner
 /// Each role with each of its attributes and groups. A superuser needs nothing else.
 const POWERS: &str = "SELECT rolname, word, '' FROM pg_roles, LATERAL (VALUES \
       (rolsuper, 'SUPERUSER'), (rolcreaterole, 'CREATEROLE'), (rolcreatedb, 'CREATEDB'), \
-      (rolreplication, 'REPLICATION'), (rolbypassrls, 'BYPASSRLS')) attributes (has, word) \
+      (rolreplication, 'REPLICATION'), (rolbypassrls, 'BYPASSRLS'), \
+      (rolcanlogin, 'LOGIN')) attributes (has, word) \
     WHERE has AND (word = 'SUPERUSER' OR NOT rolsuper) AND rolname !~ '^pg_' \
     UNION SELECT u.rolname, 'membership in ' || g.rolname, g.rolname::text FROM pg_auth_members \
       JOIN pg_roles g ON g.oid = roleid JOIN pg_roles u ON u.oid = member \
@@ -30,6 +31,11 @@ pub(crate) struct Gain {
 impl Gain {
     pub(crate) fn is_allowed(&self, import: &Import<'_>) -> bool {
         import.options.allow_stronger_role.contains(&self.role)
+    }
+
+    /// Neither a member nor a view gets a role's right to log in.
+    pub(crate) fn can_pass_on(&self) -> bool {
+        self.powers != ["LOGIN"]
     }
 
     /// Without borrowers, only a user who can already log in to Quorate as this role has its powers.
@@ -53,19 +59,28 @@ pub(crate) async fn find(
     own: &[String],
 ) -> Result<Vec<Gain>> {
     let ordinary = source.column("SELECT rolname FROM pg_roles WHERE NOT rolsuper").await?;
+    let all = source.column("SELECT rolname FROM pg_roles WHERE rolname !~ '^pg_'").await?;
     let (before, mut gained) = (source.rows::<3>(POWERS).await?, BTreeMap::<_, Vec<_>>::new());
     for row in target.rows::<3>(POWERS).await?.into_iter().filter(|row| !before.contains(row)) {
         let [role, power, group] = row;
-        if ordinary.contains(&role) && !own.contains(&role) && !own.contains(&group) {
+        // A member that only Quorate has would get the group's rights on the copy.
+        let is_stranger = !all.contains(&role) && all.contains(&group);
+        if (ordinary.contains(&role) || is_stranger)
+            && !own.contains(&role)
+            && !own.contains(&group)
+        {
             gained.entry(role).or_default().push(power);
         }
     }
     let mut gains = Vec::new();
     for (role, mut powers) in gained {
-        let mut borrowers = source.column(&borrowers_of(&role)).await?;
-        borrowers.retain(|label| !import.skips.has(label));
         powers.sort();
-        gains.push(Gain { role, powers, borrowers });
+        let mut gain = Gain { role, powers, borrowers: Vec::new() };
+        if gain.can_pass_on() {
+            gain.borrowers = source.column(&borrowers_of(&gain.role)).await?;
+            gain.borrowers.retain(|label| !import.skips.has(label));
+        }
+        gains.push(gain);
     }
     Ok(gains)
 }

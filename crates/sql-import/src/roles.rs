@@ -1,8 +1,17 @@
 //! Copies roles, with their memberships and settings.
 
+use std::collections::BTreeSet;
+
 use crate::quote::{identifier, literal};
 use crate::side::Session;
 use crate::{Import, ImportError, Result, database, gains, state};
+
+/// Version 16 has added two options, and a row for each grantor.
+const MEMBERSHIPS: &str = "SELECT g.rolname, u.rolname, 'ADMIN ' || bool_or(admin_option) \
+      || ', INHERIT ' || bool_or(coalesce((to_jsonb(m)->>'inherit_option')::bool, u.rolinherit)) \
+      || ', SET ' || bool_or(coalesce((to_jsonb(m)->>'set_option')::bool, true)) \
+    FROM pg_auth_members m JOIN pg_roles g ON g.oid = roleid JOIN pg_roles u ON u.oid = member \
+    GROUP BY 1, 2 ORDER BY 1, 2";
 
 pub(crate) struct Role {
     /// Not quoted.
@@ -72,6 +81,15 @@ pub(crate) async fn read(source: &mut Session) -> Result<Vec<Role>> {
     Ok(roles.collect())
 }
 
+/// All that [`copy`] takes from the source, to tell whether it has changed.
+pub(crate) async fn describe(import: &Import<'_>, source: &mut Session) -> Result<Vec<String>> {
+    let mut lines = Vec::from_iter(read(source).await?.iter().map(Role::definition));
+    lines.extend(source.rows::<3>(MEMBERSHIPS).await?.into_flattened());
+    let settings = database::settings(source, import.target.database()).await?;
+    lines.extend(settings.into_iter().map(|setting| setting.sql));
+    Ok(lines)
+}
+
 /// Keeps a switch without `--skip` from creating the roles that the user has left out.
 pub(crate) async fn record_skipped(import: &Import<'_>, target: &mut Session) -> Result<()> {
     for label in import.options.skip.iter().filter(|label| label.starts_with("ROLE ")) {
@@ -93,7 +111,7 @@ async fn check_gains(
             return Err(ImportError::Refused(format!("in Quorate, {gain}\n{}", gains::ADVICE)));
         }
         import.report(format_args!("Warning: in Quorate, {gain}"));
-        if !gain.is_allowed(import) {
+        if gain.can_pass_on() && !gain.is_allowed(import) {
             closed.push(gain.role);
         }
     }
@@ -139,7 +157,28 @@ pub(crate) async fn copy(
         target.query(&sql).await.map_err(|error| error.during(format!("copy ROLE {name}")))?;
     }
     copy_memberships(import, &own, &closed, source, target).await?;
-    for setting in database::settings(source, import.target.database()).await? {
+    copy_settings(import, source, target).await
+}
+
+/// Also resets the copied settings that the source no longer has. The user's own ones stay.
+async fn copy_settings(
+    import: &Import<'_>,
+    source: &mut Session,
+    target: &mut Session,
+) -> Result<()> {
+    let settings = database::settings(source, import.target.database()).await?;
+    let resets = BTreeSet::from_iter(settings.iter().map(|setting| &setting.reset));
+    for reset in target.column("SELECT reset FROM quorate_import.settings").await? {
+        if !resets.contains(&reset) {
+            try_to(import, target, &format!("run {reset}"), &reset).await?;
+            let sql =
+                format!("DELETE FROM quorate_import.settings WHERE reset = {}", literal(&reset));
+            target.query(&sql).await?;
+        }
+    }
+    let rows = resets.iter().map(|reset| format!("({})", literal(reset)));
+    state::insert(target, "settings", rows, "ON CONFLICT DO NOTHING").await?;
+    for setting in &settings {
         let subject = if setting.role.is_empty() { "the database" } else { &setting.role };
         try_to(import, target, &format!("set {} for {subject}", setting.name), &setting.sql)
             .await?;
@@ -172,12 +211,6 @@ async fn copy_memberships(
     source: &mut Session,
     target: &mut Session,
 ) -> Result<()> {
-    // Version 16 has added two options, and a row for each grantor.
-    const MEMBERSHIPS: &str = "SELECT g.rolname, u.rolname, 'ADMIN ' || bool_or(admin_option) \
-          || ', INHERIT ' || bool_or(coalesce((to_jsonb(m)->>'inherit_option')::bool, u.rolinherit)) \
-          || ', SET ' || bool_or(coalesce((to_jsonb(m)->>'set_option')::bool, true)) \
-        FROM pg_auth_members m JOIN pg_roles g ON g.oid = roleid JOIN pg_roles u ON u.oid = member \
-        GROUP BY 1, 2";
     let (mut wanted, present) = (source.rows(MEMBERSHIPS).await?, target.rows(MEMBERSHIPS).await?);
     wanted.retain(|[group, _, _]| !closed.contains(group));
     for [group, member, _] in present.iter().filter(|row| !wanted.contains(row)) {

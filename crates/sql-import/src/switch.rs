@@ -58,6 +58,7 @@ impl Work<'_> {
     ) -> Result<()> {
         // All that takes long comes before the pause.
         let (import, tables) = (self.import, self.tables().await?);
+        let copied_roles = roles::describe(import, &mut self.source).await?;
         roles::copy(import, &mut self.source, &mut self.target).await?;
         let (follower, mut sequences) = (&mut self.follower(&tables).await?, Sequences::default());
         self.drain(follower).await?;
