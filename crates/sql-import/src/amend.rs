@@ -1,4 +1,4 @@
-//! Follows the DDL that leaves the copied rows valid: new objects, indexes and rights.
+//! Follows the DDL that leaves the copied rows valid: new objects, indexes, rights and dropped tables.
 //!
 //! The difference between the stored dump and a new one becomes steps. They commit together with the
 //! new dump, so the next command completes an interrupted amendment.
@@ -30,6 +30,9 @@ impl Work<'_> {
         let (mut old, mut new) = (state::dump(target).await?, entries.clone());
         old.retain(|entry| !import.skips.has(&entry.label));
         new.retain(|entry| !import.skips.has(&entry.label));
+        state::claim_amendment(target).await?;
+        self.remove_departed(&stored.departed(&current), &current, &mut old).await?;
+        let Self { import, source, target, .. } = self;
         let mut steps = plan(&old, &new);
         if stored.0.get(DATABASE_ACCESS) != current.0.get(DATABASE_ACCESS) {
             steps.push(early_step(
@@ -51,8 +54,10 @@ impl Work<'_> {
         added.retain(|table| !known.contains(&table.oid));
         self.publication.create(import, id, &added).await?;
         state::record_tables(&mut self.target, &added).await?;
+        copy::published(import, &mut self.source, &mut self.target).await?;
         let tables = self.tables().await?;
-        copy::published(import, &mut self.target, &tables).await?;
+        // An interrupted amendment may have created one.
+        self.suspend_triggers().await?;
         // A new unique index or partition fits only the rows from after its creation.
         self.drain(&mut self.follower(&tables).await?).await?;
         schema::create(import, &mut self.target, Stage::Indexes).await?;
@@ -97,6 +102,9 @@ fn plan(old: &[Entry], new: &[Entry]) -> Vec<Entry> {
             steps.push(entry.clone());
         }
     }
+    for entry in new.iter().filter(is_new) {
+        close_routine(&mut steps, entry);
+    }
     let changed = old.iter().filter(is_gone).chain(new.iter().filter(is_new));
     steps.extend(replace_rights(old, new, changed));
     steps
@@ -105,23 +113,35 @@ fn plan(old: &[Entry], new: &[Entry]) -> Vec<Entry> {
     steps
 }
 
+/// Every user can call a new routine by default, and the copy already has rows. So if these rights
+/// exclude PUBLIC, the step that creates the routine does too.
+fn close_routine(steps: &mut [Entry], rights: &Entry) {
+    let Some(object) = grants::object_of(rights) else { return };
+    let revocation = format!("REVOKE ALL ON {object} FROM PUBLIC;");
+    if !rights.sql.contains(&revocation) {
+        return;
+    }
+    let ownership = format!("\nALTER {object} OWNER TO ");
+    for step in steps.iter_mut().filter(|step| step.sql.contains(&ownership)) {
+        step.sql += &revocation;
+    }
+}
+
 /// One step for each object, since a revocation on a table also affects its columns.
 fn replace_rights<'a>(
     old: &[Entry],
     new: &[Entry],
     changed: impl Iterator<Item = &'a Entry>,
 ) -> Vec<Entry> {
-    let object =
-        |entry: &Entry| entry.label.starts_with("ACL ").then(|| grants::object_of(entry))?;
     let mut steps = BTreeMap::new();
     for entry in changed {
-        if let Some(object) = object(entry) {
+        if let Some(object) = grants::object_of(entry) {
             steps.entry(object).or_insert_with(|| early_step(&entry.label, String::new()));
         }
     }
     let reversals = old.iter().rev().map(|entry| (entry, grants::undo([entry])));
     for (entry, sql) in reversals.chain(new.iter().map(|entry| (entry, entry.sql.clone()))) {
-        if let Some(step) = object(entry).and_then(|object| steps.get_mut(&object)) {
+        if let Some(step) = grants::object_of(entry).and_then(|object| steps.get_mut(&object)) {
             step.sql += &sql;
         }
     }

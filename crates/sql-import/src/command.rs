@@ -289,7 +289,11 @@ impl Command<'_> {
         let definitions = Definitions::stored(target).await?;
         let drift = self.check_schema(&mut self.import.source.open().await?, &definitions).await?;
         match outcome {
-            Err(error) if drift == Drift::Amendable && can_amend(target).await? => {
+            // The next attempt lists the source's tables again.
+            Err(error)
+                if drift == Drift::Amendable
+                    && (error.misses_source_table() || can_amend(target).await?) =>
+            {
                 Err(ImportError::Disturbed(format!("the schema has changed: {error}")))
             }
             outcome => outcome,

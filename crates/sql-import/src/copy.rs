@@ -48,8 +48,13 @@ impl Worker {
         table: &Table,
         progress: &Progress,
     ) -> Result<()> {
-        if !snapshot.begin_reading(&mut self.source, table).await? {
-            return self.source.query("COMMIT").await.map(drop);
+        let is_readable = match snapshot.begin_reading(&mut self.source, table).await {
+            // It has been dropped. A failure would interrupt the other tables.
+            Err(error) if error.misses_source_table() => false,
+            begun => begun?,
+        };
+        if !is_readable {
+            return self.source.query("ROLLBACK").await.map(drop);
         }
         let record = format!(
             "UPDATE quorate_import.tables SET copied_at = '{}' WHERE id = {} AND copied_at IS NULL",
@@ -90,11 +95,11 @@ impl Worker {
 /// meanwhile needs another round, with a new snapshot.
 pub(crate) async fn published(
     import: &Import<'_>,
+    source: &mut Session,
     target: &mut Session,
-    tables: &[Table],
 ) -> Result<()> {
-    let mut missing = tables.to_vec();
     loop {
+        let mut missing = state::tables(source, target).await?;
         let copies = state::copies(target).await?;
         missing.retain(|table| {
             table.tracking != Tracking::AtSwitch && !copies.contains_key(&table.oid)
@@ -124,7 +129,7 @@ pub(crate) async fn unpublished(import: &Import<'_>, tables: &[Table], claim: &s
     }
     let mut worker = Worker::open(import).await?;
     state::claim(&mut worker.target, claim).await?;
-    empty(&mut worker.target, &tables).await?;
+    empty(&mut worker.target, &Vec::from_iter(tables.iter().map(|table| &table.name))).await?;
     for table in tables {
         let copied = worker.transfer(table, &Progress::default()).await;
         copied.map_err(|error| error.during(format!("copy {}", table.name)))?;
@@ -134,13 +139,13 @@ pub(crate) async fn unpublished(import: &Import<'_>, tables: &[Table], claim: &s
 
 /// Removes all rows within a transaction. TRUNCATE refuses a table that has deferred checks, or
 /// that a table outside the list references.
-pub(crate) async fn empty(target: &mut Session, tables: &[&Table]) -> Result<()> {
-    let names = list(tables.iter().map(|table| &table.name));
+pub(crate) async fn empty(target: &mut Session, tables: &[&String]) -> Result<()> {
+    let names = list(tables.iter().copied());
     match target.query(&format!("SAVEPOINT emptying; TRUNCATE {names}")).await {
         Err(error) if matches!(error.sqlstate(), Some("0A000" | "55006")) => {
             target.query("ROLLBACK TO emptying").await?;
             for table in tables {
-                target.query(&format!("DELETE FROM {}", table.name)).await?;
+                target.query(&format!("DELETE FROM {table}")).await?;
             }
         }
         result => drop(result?),

@@ -8,8 +8,11 @@ use crate::{ImportError, Result};
 
 /// The name of the hash that the fence changes.
 pub(crate) const DATABASE_ACCESS: &str = "the rights on the database";
+/// Precedes the name of each table that has rows. The hash is that of its OID.
+const TABLE: &str = "the table ";
+const PARTITION: &str = "the partition ";
 /// The starts of the names whose hashes may change.
-const AMENDABLE: [&str; 2] = ["the indexes of ", "the rights on "];
+const AMENDABLE: [&str; 4] = ["the indexes of ", "the rights on ", "the comments on ", TABLE];
 /// The only new object that the copy cannot get.
 const LARGE_OBJECT: &str = "a large object";
 const CHANGES_SHOWN_MAX: usize = 5;
@@ -53,9 +56,40 @@ impl Definitions {
         self.drift(&current)
     }
 
+    /// The quoted name of each table, with the hash of its OID.
+    fn tables(&self) -> impl Iterator<Item = (&str, &String)> {
+        self.0.iter().filter_map(|(name, oid)| Some((name.strip_prefix(TABLE)?, oid)))
+    }
+
+    /// Whether a table, a view or a sequence has this quoted name.
+    pub(crate) fn has_relation(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
+    /// The tables that are gone, and not merely renamed. A new one may have the same name.
+    pub(crate) fn dropped(&self, current: &Self) -> BTreeSet<String> {
+        let remaining = BTreeSet::from_iter(current.tables().map(|(_, oid)| oid));
+        let gone = self.tables().filter(|(_, oid)| !remaining.contains(oid));
+        gone.map(|(name, _)| name.into()).collect()
+    }
+
+    /// The dropped tables, and the partitions that have left their place.
+    pub(crate) fn departed(&self, current: &Self) -> BTreeSet<String> {
+        let detached = self.tables().filter(|&(name, oid)| {
+            let place = format!("{PARTITION}{name}");
+            current.0.get(&format!("{TABLE}{name}")) == Some(oid)
+                && self.0.get(&place).is_some_and(|hash| current.0.get(&place) != Some(hash))
+        });
+        detached.map(|(name, _)| name.into()).chain(self.dropped(current)).collect()
+    }
+
     pub(crate) fn drift(&self, current: &Self) -> Result<Drift> {
+        let departed = self.departed(current);
         let mut names = BTreeSet::from_iter(self.0.keys().chain(current.0.keys()));
-        names.retain(|name| !AMENDABLE.iter().any(|start| name.starts_with(start)));
+        names.retain(|name| {
+            !AMENDABLE.iter().any(|start| name.starts_with(start))
+                && !departed.contains(name.strip_prefix(PARTITION).unwrap_or(name))
+        });
         let changes =
             names.into_iter().filter_map(|name| match (self.0.get(name), current.0.get(name)) {
                 (None, _) => (name == LARGE_OBJECT).then(|| format!("{name} was created")),

@@ -1,14 +1,20 @@
 -- A hash for each object of the schema. Raw columns need no lock, unlike pg_get_viewdef and its
 -- relatives. VACUUM, TRUNCATE, REINDEX and the import's own changes leave these columns alone.
 -- Indexes, rights and the bounds of a partition have their own names, because they may change.
+-- Roles count by name, as in the copy. A sequence counts for the table that owns it, and goes with that.
+-- A cast to regclass would print a number for a table that is dropped during this query.
 WITH schemas AS (
     SELECT * FROM pg_namespace WHERE nspname !~ '^pg_' AND nspname <> 'information_schema'
 ), relations AS (
-    SELECT c.* FROM pg_class c JOIN schemas n ON n.oid = relnamespace
+    SELECT c.*, format('%I.%I', nspname, relname) AS name, coalesce(refobjid, c.oid) AS whole
+    FROM pg_class c JOIN schemas n ON n.oid = relnamespace
+    LEFT JOIN pg_depend ON relkind = 'S' AND classid = 'pg_class'::regclass AND objid = c.oid
+        AND refclassid = 'pg_class'::regclass AND deptype IN ('a', 'i')
     WHERE relkind NOT IN ('i', 'I') AND relrewrite = 0
 ), parts (relation, prefix, part) AS (
-    SELECT oid, '', ROW(oid, relpersistence, relowner, relrowsecurity, relforcerowsecurity,
+    SELECT oid, '', ROW(oid, name, relpersistence, relowner::regrole, relrowsecurity, relforcerowsecurity,
         CASE relkind WHEN 'v' THEN reloptions END)::text FROM relations
+    UNION ALL SELECT oid, 'the table ', oid::text FROM relations WHERE relkind = 'r'
     UNION ALL SELECT attrelid, '', ROW(attnum, attname, atttypid, atttypmod, attcollation,
         attnotnull, attidentity, attgenerated)::text
         FROM pg_attribute WHERE attrelid >= 16384 AND attnum > 0 AND NOT attisdropped
@@ -18,13 +24,14 @@ WITH schemas AS (
     UNION ALL SELECT tgrelid, CASE tgparentid WHEN 0 THEN '' ELSE 'the partition ' END, t::text
         FROM pg_trigger t WHERE NOT tgisinternal
     UNION ALL SELECT ev_class, '', md5(ev_action) FROM pg_rewrite WHERE ev_class >= 16384
-    UNION ALL SELECT polrelid, '', p::text FROM pg_policy p
+    UNION ALL SELECT polrelid, '', ROW(p, polroles::regrole[])::text FROM pg_policy p
     UNION ALL SELECT seqrelid, '', s::text FROM pg_sequence s
     UNION ALL SELECT inhrelid, CASE WHEN relispartition THEN 'the partition ' ELSE '' END,
         ROW(i, relpartbound)::text FROM pg_inherits i JOIN relations ON oid = inhrelid
-    UNION ALL SELECT indrelid, 'the indexes of ', ROW(relname, indisunique, indkey, indclass, indoption,
+    UNION ALL SELECT indrelid, 'the indexes of ', ROW(relname, relam, indisunique, indkey, indclass,
+        indcollation, indoption, to_jsonb(i)->'indnullsnotdistinct',
         regexp_replace(concat(indexprs, indpred), ':\w*(location|list_start|list_end) -?\d+', '', 'g'))::text
-        FROM pg_index JOIN pg_class ON oid = indexrelid WHERE indisvalid
+        FROM pg_index i JOIN pg_class ON oid = indexrelid WHERE indisvalid
     UNION ALL SELECT oid, 'the rights on ', relacl::text FROM relations WHERE relacl IS NOT NULL
     UNION ALL SELECT attrelid, 'the rights on ', ROW(attnum, attacl)::text
         FROM pg_attribute WHERE attacl IS NOT NULL
@@ -33,16 +40,24 @@ WITH schemas AS (
 ), types AS (
     SELECT t.* FROM pg_type t JOIN schemas n ON n.oid = typnamespace
 ), objects (name, part) AS (
-    SELECT prefix || relation::regclass::text, part FROM parts JOIN relations ON oid = relation
-    UNION ALL SELECT 'the routine ' || oid::regprocedure, (to_jsonb(p) - 'proacl')::text FROM routines p
-    UNION ALL SELECT 'the type ' || t.oid::regtype, ROW(to_jsonb(t) - 'typacl',
+    SELECT prefix || whole.name, part FROM parts JOIN relations own ON own.oid = relation
+        JOIN relations whole ON whole.oid = own.whole
+    UNION ALL SELECT 'the routine ' || oid::regprocedure,
+        ROW(to_jsonb(p) - 'proacl', proowner::regrole)::text FROM routines p
+    UNION ALL SELECT 'the type ' || t.oid::regtype, ROW(to_jsonb(t) - 'typacl', typowner::regrole,
         ARRAY(SELECT enumlabel FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder),
         ARRAY(SELECT oid FROM pg_constraint WHERE contypid = t.oid ORDER BY 1))::text
         FROM types t WHERE typtype IN ('d', 'e', 'r')
-    UNION ALL SELECT 'the schema ' || nspname, ROW(oid, nspowner)::text FROM schemas
+    UNION ALL SELECT 'the schema ' || nspname, ROW(oid, nspowner::regrole)::text FROM schemas
     UNION ALL SELECT 'the rights on routines', ROW(oid, proacl)::text FROM routines WHERE proacl IS NOT NULL
     UNION ALL SELECT 'the rights on types', ROW(oid, typacl)::text FROM types WHERE typacl IS NOT NULL
     UNION ALL SELECT 'the rights on schemas', ROW(oid, nspacl)::text FROM schemas
+    UNION ALL SELECT 'the rights on built-in objects', ROW(oid, acl)::text FROM (
+        SELECT oid, proacl FROM pg_proc UNION ALL SELECT oid, relacl FROM pg_class
+        UNION ALL SELECT oid, lanacl FROM pg_language UNION ALL SELECT oid, nspacl FROM pg_namespace
+    ) built_in (oid, acl) WHERE oid < 16384 AND acl IS NOT NULL
+    UNION ALL SELECT 'the comments on objects', d::text FROM pg_description d
+        WHERE objoid >= 16384 AND classoid <> 'pg_publication'::regclass
     UNION ALL SELECT 'the extension ' || extname, extversion FROM pg_extension
     UNION ALL SELECT 'the collation ' || collname, oid::text FROM pg_collation WHERE oid >= 16384
     UNION ALL SELECT 'the set of casts', c::text FROM pg_cast c WHERE oid >= 16384
@@ -52,8 +67,8 @@ WITH schemas AS (
         FROM pg_ts_config_map m WHERE mapcfg >= 16384
     UNION ALL SELECT 'the rights on future objects', a::text FROM pg_default_acl a
     UNION ALL SELECT 'a large object', '' WHERE EXISTS (SELECT FROM pg_largeobject_metadata)
-    UNION ALL SELECT 'the rights on the database', ROW(datdba, a)::text
-        FROM pg_database, aclexplode(coalesce(datacl, acldefault('d', datdba))) a
+    UNION ALL SELECT 'the rights on the database', ROW(datdba::regrole, a)::text
+        FROM pg_database, unnest(coalesce(datacl, acldefault('d', datdba))) a
         WHERE datname = current_database()
 )
 SELECT name, md5(string_agg(part, ',' ORDER BY part COLLATE "C")) FROM objects GROUP BY name

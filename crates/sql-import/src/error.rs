@@ -83,6 +83,15 @@ impl ImportError {
         }
     }
 
+    /// Whether a statement has named a table that the source no longer has.
+    pub(crate) fn misses_source_table(&self) -> bool {
+        match self {
+            Self::Client { server: Server::Source, error } => error.sqlstate() == Some("42P01"),
+            Self::During { error, .. } => error.misses_source_table(),
+            _ => false,
+        }
+    }
+
     /// Whether another attempt can succeed without the user's help.
     pub(crate) fn is_passing(&self) -> bool {
         match self {

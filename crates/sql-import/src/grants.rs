@@ -14,7 +14,14 @@ struct Statement<'a> {
 
 /// The object whose rights an entry sets.
 pub(crate) fn object_of(entry: &Entry) -> Option<String> {
-    statements(&entry.sql).pop().map(|statement| statement.object)
+    let statement = entry.label.starts_with("ACL ").then(|| statements(&entry.sql).pop())??;
+    Some(statement.object)
+}
+
+/// The same if that is a table, a view or a sequence, as a quoted name.
+pub(crate) fn relation_of(entry: &Entry) -> Option<String> {
+    let object = object_of(entry)?;
+    object.strip_prefix("TABLE ").or_else(|| object.strip_prefix("SEQUENCE ")).map(Into::into)
 }
 
 /// The statements that undo these entries.
@@ -70,7 +77,7 @@ mod tests {
             SET SESSION AUTHORIZATION r;
             GRANT SELECT(x) ON TABLE s."a TO b;" TO PUBLIC;
             RESET SESSION AUTHORIZATION;"#;
-        let entry = Entry { label: String::new(), sql: sql.into(), stage: Stage::Tables };
+        let entry = Entry { label: "ACL TABLE".into(), sql: sql.into(), stage: Stage::Tables };
         assert_eq!(object_of(&entry).unwrap(), r#"TABLE s."a TO b;""#);
         let expected = r#"SET SESSION AUTHORIZATION r;
             REVOKE SELECT(x) ON TABLE s."a TO b;" FROM PUBLIC CASCADE;

@@ -9,6 +9,7 @@ mod compare;
 mod copy;
 mod database;
 mod definitions;
+mod departures;
 mod dump;
 mod effects;
 mod error;

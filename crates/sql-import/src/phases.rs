@@ -116,7 +116,7 @@ impl Work<'_> {
     }
 
     async fn copy_rows(&mut self, tables: &[Table]) -> Result<()> {
-        copy::published(self.import, &mut self.target, tables).await?;
+        copy::published(self.import, &mut self.source, &mut self.target).await?;
         self.import.report("Building indexes.");
         schema::create(self.import, &mut self.target, Stage::Indexes).await?;
         // After an interruption, the tables come from several snapshots. Foreign keys need one.
@@ -127,15 +127,21 @@ impl Work<'_> {
 
     /// Also collects the statistics of these tables.
     pub(crate) async fn create_links(&mut self, tables: &[Table]) -> Result<()> {
-        let Self { import, source, target, .. } = self;
+        self.empty_dropped().await?;
+        let Self { import, target, .. } = self;
         import.report("Collecting statistics.");
         for table in tables {
             target.query(&format!("ANALYZE {}", table.name)).await?;
         }
         import.report("Creating foreign keys and triggers.");
         schema::create(import, target, Stage::Links).await?;
-        for trigger in schema::eager_triggers(source, target).await? {
-            target.query(&trigger.suspend).await?;
+        self.suspend_triggers().await
+    }
+
+    /// Keeps all triggers from firing for the import's writes.
+    pub(crate) async fn suspend_triggers(&mut self) -> Result<()> {
+        for trigger in schema::eager_triggers(&mut self.source, &mut self.target).await? {
+            self.target.query(&trigger.suspend).await?;
         }
         Ok(())
     }
@@ -181,6 +187,7 @@ impl Work<'_> {
                 self.source.query("COMMIT").await?;
             }
             if !differences.is_empty() {
+                rewrites::distrust_comparisons(&mut self.target).await?;
                 return Err(ImportError::Differs(differences.join("\n")));
             }
             open = truncated;
@@ -200,7 +207,7 @@ impl Work<'_> {
     }
 
     pub(crate) async fn follower<'t>(&self, tables: &'t [Table]) -> Result<Follower<'t>> {
-        Follower::open(self.import, &self.publication.name, tables).await
+        Follower::open(self.import, self.publication, tables).await
     }
 
     /// Applies all commits so far.

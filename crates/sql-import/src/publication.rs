@@ -1,6 +1,7 @@
 //! The import's publication in the source. Its comment records, as JSON, what the import has
 //! changed there. So the source can be restored even if the copy is lost.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -105,10 +106,16 @@ impl Publication {
         source: &mut Session,
         tables: &'a [Table],
     ) -> Result<Vec<&'a Table>> {
-        let sql = format!("SELECT prrelid FROM pg_publication_rel WHERE prpubid = {}", self.oid());
-        let members = source.column(&sql).await?;
+        // A table that has just been dropped is not missing.
+        let sql = format!("SELECT oid FROM pg_class WHERE relkind = 'r' EXCEPT {}", self.members());
+        let outsiders = BTreeSet::from_iter(source.column(&sql).await?);
         let followed = tables.iter().filter(|table| table.tracking != Tracking::AtSwitch);
-        Ok(followed.filter(|table| !members.contains(&table.oid.to_string())).collect())
+        Ok(followed.filter(|table| outsiders.contains(&table.oid.to_string())).collect())
+    }
+
+    /// A query for the OIDs of its tables.
+    pub(crate) fn members(&self) -> String {
+        format!("SELECT prrelid FROM pg_publication_rel WHERE prpubid = {}", self.oid())
     }
 
     /// Fails if DDL has taken the identity of published tables. It first removes them from the

@@ -72,6 +72,11 @@ pub(crate) async fn suspects(
     Ok(suspects.map(|(oid, _)| oid).collect())
 }
 
+/// After a difference, `--reuse-comparison` must not rely on earlier results.
+pub(crate) async fn distrust_comparisons(target: &mut Session) -> Result<()> {
+    target.query("UPDATE quorate_import.comparisons SET ended_at = NULL").await.map(drop)
+}
+
 /// The OIDs of the tables that were found equal this recently.
 pub(crate) async fn compared_within(target: &mut Session, age: Duration) -> Result<BTreeSet<u32>> {
     let sql = format!(

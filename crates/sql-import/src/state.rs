@@ -1,6 +1,6 @@
 //! What the import has done. It is stored in the copy, and commits together with the work.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::database::{self, READ_ONLY};
 use crate::definitions::Definitions;
@@ -116,6 +116,13 @@ impl State {
     }
 }
 
+/// Begins the transaction that [`begin_amendment`] commits.
+pub(crate) async fn claim_amendment(target: &mut Session) -> Result<()> {
+    let sql = "UPDATE quorate_import.state SET is_amending = true \
+        WHERE NOT is_amending AND phase <> 'Switched'";
+    claim(target, sql).await
+}
+
 /// Replaces the stored schema, together with the steps that lead to it.
 pub(crate) async fn begin_amendment(
     target: &mut Session,
@@ -123,9 +130,6 @@ pub(crate) async fn begin_amendment(
     dump: &[Entry],
     definitions: &Definitions,
 ) -> Result<()> {
-    let sql = "UPDATE quorate_import.state SET is_amending = true \
-        WHERE NOT is_amending AND phase <> 'Switched'";
-    claim(target, sql).await?;
     target.query("DELETE FROM quorate_import.dump; DELETE FROM quorate_import.definitions").await?;
     store_schema(target, steps, dump, definitions).await?;
     target.query("COMMIT").await.map(drop)
@@ -201,9 +205,20 @@ pub(crate) async fn record_tables(target: &mut Session, tables: &[Table]) -> Res
     insert(target, "tables", tables.iter().map(|table| format!("({})", table.oid)), "").await
 }
 
-/// Describes the recorded tables.
+/// Forgets all other tables.
+pub(crate) async fn keep_tables(target: &mut Session, tables: &[Table]) -> Result<()> {
+    let oids = list(tables.iter().map(|table| table.oid.to_string()));
+    let others = format!("WHERE id <> ALL ('{{{oids}}}')");
+    let sql = format!(
+        "DELETE FROM quorate_import.tables {others}; DELETE FROM quorate_import.comparisons {others}"
+    );
+    target.query(&sql).await.map(drop)
+}
+
+/// Describes the recorded tables that the source still has.
 pub(crate) async fn tables(source: &mut Session, target: &mut Session) -> Result<Vec<Table>> {
-    let recorded = target.column("SELECT id FROM quorate_import.tables").await?;
+    let recorded =
+        BTreeSet::from_iter(target.column("SELECT id FROM quorate_import.tables").await?);
     let mut tables = table::describe(source).await?;
     tables.retain(|table| recorded.contains(&table.oid.to_string()));
     Ok(tables)

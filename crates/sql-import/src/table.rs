@@ -1,7 +1,7 @@
 //! Describes the source's tables.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Result;
 use crate::compare::reprint;
@@ -118,6 +118,9 @@ pub(crate) async fn describe(source: &mut Session) -> Result<Vec<Table>> {
         tables.insert(oid, table);
     }
     add_columns(source, &from, &mut tables).await?;
+    // A table that was dropped between the two queries would seem to have no columns.
+    let remaining = BTreeSet::from_iter(source.column(&format!("SELECT c.oid FROM {from}")).await?);
+    tables.retain(|oid, _| remaining.contains(oid));
     let mut tables = Vec::from_iter(tables.into_values());
     tables.sort_by_key(|table| Reverse(table.bytes));
     Ok(tables)

@@ -9,7 +9,7 @@ mod message;
 mod statements;
 mod stream;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
@@ -18,8 +18,9 @@ use self::batch::Batch;
 use self::layout::Layout;
 use self::message::{Change, Field, Message};
 use self::stream::Stream;
+use crate::publication::Publication;
 use crate::side::Session;
-use crate::slot::Position;
+use crate::slot::{self, Position};
 use crate::table::Table;
 use crate::{Import, ImportError, Result, Server, copy, state};
 
@@ -42,6 +43,8 @@ pub(crate) struct Follower<'a> {
     stream: Stream,
     target: Session,
     tables: BTreeMap<u32, Followed<'a>>,
+    /// The OIDs in the publication at the start. The slot also has earlier changes of dropped tables.
+    published: BTreeSet<u32>,
     /// What the copy has committed.
     applied: Position,
     /// What it will have after the next commit.
@@ -55,7 +58,14 @@ pub(crate) struct Follower<'a> {
 }
 
 impl<'a> Follower<'a> {
-    pub(crate) async fn open(import: &Import<'_>, slot: &str, tables: &'a [Table]) -> Result<Self> {
+    pub(crate) async fn open(
+        import: &Import<'_>,
+        publication: &Publication,
+        tables: &'a [Table],
+    ) -> Result<Self> {
+        let mut sender = slot::open_sender(import).await?;
+        let published = sender.column(&publication.members()).await?;
+        let published = published.iter().map(|oid| sender.parse(oid)).collect::<Result<_>>()?;
         let mut target = import.target.open_writer().await?;
         let applied = target.value("SELECT applied FROM quorate_import.state").await?;
         let copies = state::copies(&mut target).await?;
@@ -64,9 +74,10 @@ impl<'a> Follower<'a> {
             Some((table.oid, Followed { batch: Batch::new(table), copied_at, layout: None }))
         });
         Ok(Self {
-            stream: Stream::open(import, slot, applied).await?,
+            stream: Stream::open(sender, &publication.name, applied).await?,
             target,
             tables: tables.collect(),
+            published,
             applied,
             received: applied,
             arriving: None,
@@ -148,6 +159,8 @@ impl<'a> Follower<'a> {
             }
             // All earlier commits have arrived, so `step` can stop ahead of this transaction.
             Message::Begin(commit) => (self.received, self.arriving) = (commit, Some(commit)),
+            Message::Relation { oid, .. } | Message::Change { oid, .. } if self.is_dropped(oid) => {
+            }
             Message::Relation { oid, columns } => {
                 let followed = find(&mut self.tables, oid)?;
                 followed.layout = Some(Layout::new(followed.batch.table, &columns)?);
@@ -157,6 +170,10 @@ impl<'a> Follower<'a> {
             Message::Remark => {}
         }
         Ok(())
+    }
+
+    fn is_dropped(&self, oid: u32) -> bool {
+        !self.tables.contains_key(&oid) && !self.published.contains(&oid)
     }
 
     async fn change(&mut self, oid: u32, change: Change) -> Result<()> {
@@ -175,10 +192,13 @@ impl<'a> Follower<'a> {
     async fn truncate(&mut self, oids: &[u32]) -> Result<()> {
         let mut tables = Vec::new();
         for &oid in oids {
+            if self.is_dropped(oid) {
+                continue;
+            }
             let Followed { batch, copied_at, .. } = find(&mut self.tables, oid)?;
             if self.arriving.ok_or(UNREADABLE)? >= *copied_at {
                 *batch = Batch::new(batch.table);
-                tables.push(batch.table);
+                tables.push(&batch.table.name);
             }
         }
         if tables.is_empty() {

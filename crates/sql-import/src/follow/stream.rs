@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use crate::side::Session;
 use crate::slot::{self, Position};
-use crate::{Import, ImportError, Result};
+use crate::{ImportError, Result};
 
 /// The previous reader's process ends shortly after its connection.
 const RELEASE_POLL: Duration = Duration::from_millis(20);
@@ -34,8 +34,7 @@ enum Reply {
 }
 
 impl Stream {
-    pub(super) async fn open(import: &Import<'_>, name: &str, start: Position) -> Result<Self> {
-        let mut sender = slot::open_sender(import).await?;
+    pub(super) async fn open(mut sender: Session, name: &str, start: Position) -> Result<Self> {
         if let Some(setting) = sender.column(slot::SYNCHRONOUS).await?.pop() {
             return Err(ImportError::Refused(format!(
                 "with {setting}, commits would wait for the import. {}",

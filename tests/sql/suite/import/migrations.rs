@@ -2,7 +2,7 @@
 
 use sql_tests::cluster::rows;
 
-use super::{Move, SHOP};
+use super::{Move, SHOP, SMALL};
 
 /// Each right with its grantor, also where it is a default.
 const RIGHTS: &str = "SELECT name, grantor::regrole, grantee::regrole, privilege_type, is_grantable \
@@ -62,4 +62,39 @@ async fn a_follower_takes_on_partitions_indexes_and_grants() {
     let rights = "SELECT has_database_privilege('app', 'shop', 'TEMPORARY'), \
         has_database_privilege('app', 'shop', 'CONNECT')";
     assert_eq!(rows(&mut shop.target().await, rights).await, ["f|t"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn small_changes_of_indexes_and_comments_arrive() {
+    let shop = Move::prepare(&format!("{SMALL}; CREATE UNIQUE INDEX once ON log (n)")).await;
+    drop(shop.following().await);
+    let source = &mut shop.source().await;
+    rows(source, "COMMENT ON TABLE t IS '@omit'").await;
+    shop.expect(&["--compare"], 0, "rows are equal").await;
+    assert_eq!(
+        rows(&mut shop.target().await, "SELECT obj_description('t'::regclass)").await,
+        ["@omit"]
+    );
+    rows(source, "DROP INDEX once; CREATE UNIQUE INDEX once ON log (n) NULLS NOT DISTINCT").await;
+    shop.switch().await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_trigger_of_an_interrupted_amendment_does_not_fire() {
+    let shop = Move::prepare(SMALL).await;
+    drop(shop.following().await);
+    let migration = "CREATE TABLE orders (id int PRIMARY KEY); \
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql \
+          AS 'BEGIN INSERT INTO public.log VALUES (NEW.id); RETURN NEW; END'; \
+        CREATE TRIGGER note AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION note(); \
+        ALTER TABLE orders ENABLE ALWAYS TRIGGER note; \
+        CREATE EVENT TRIGGER refused ON sql_drop EXECUTE FUNCTION nothing()";
+    let nothing = "CREATE FUNCTION nothing() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'";
+    rows(&mut shop.source().await, &format!("{nothing}; {migration}")).await;
+    let skip = "--skip=FUNCTION public.nothing()";
+    shop.expect(&["--compare", skip], 1, "--skip 'EVENT TRIGGER refused'").await;
+    rows(&mut shop.source().await, "INSERT INTO orders VALUES (1)").await;
+    shop.expect(&["--compare", "--skip=EVENT TRIGGER refused"], 0, "rows are equal").await;
 }

@@ -3,6 +3,7 @@
 mod arrival;
 mod check;
 mod compare;
+mod departures;
 mod endings;
 mod harm;
 mod interruptions;

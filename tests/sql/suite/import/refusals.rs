@@ -13,10 +13,12 @@ async fn abandon(shop: &Move) {
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
 async fn ddl_stops_the_import_but_not_the_application() {
-    let shop = Move::prepare(&format!("{SMALL}; CREATE TABLE u ()")).await;
+    let shop =
+        Move::prepare(&format!("{SMALL}; CREATE TABLE u (); CREATE VIEW w AS TABLE u")).await;
     for (sql, message) in [
         ("ALTER TABLE t ADD x int; UPDATE t SET x = 1", "public.t was altered"),
-        ("DROP TABLE u", "public.u was dropped"),
+        ("ALTER TABLE u RENAME TO v", "public.u was dropped"),
+        ("DROP TABLE v CASCADE", "public.w was dropped"),
         ("ALTER TABLE log ADD CHECK (n > 0)", "public.log was altered"),
         ("ALTER TABLE t DROP CONSTRAINT t_pkey", "identity of public.t is gone"),
         ("SELECT lo_create(0)", "a large object was created"),
@@ -135,4 +137,14 @@ async fn the_clusters_own_database_is_writable_after_an_abandoned_import() {
     shop.spawn(&["--follow", "--url", &cluster]).until("Following").await;
     shop.expect(&["--abandon", "--url", &cluster], 0, "Drop the copied objects").await;
     rows(&mut shop.cluster.connect(0).await, "DROP TABLE t, log").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_known_difference_outweighs_an_earlier_comparison() {
+    let shop = Move::prepare(SMALL).await;
+    drop(shop.following().await);
+    rows(&mut shop.target().await, "BEGIN READ WRITE; DELETE FROM t WHERE id = 1; COMMIT").await;
+    shop.expect(&["--compare"], 1, "the copy differs").await;
+    shop.expect(&["--switch", "--watch=0", "--reuse-comparison=3600"], 1, "the copy differs").await;
 }

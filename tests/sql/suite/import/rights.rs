@@ -2,6 +2,7 @@
 
 use sql_tests::cluster::rows;
 
+use super::interruptions::until_blocked;
 use super::{Move, SMALL};
 
 #[tokio::test]
@@ -66,4 +67,73 @@ async fn a_role_that_is_stronger_in_quorate_passes_nothing_on() {
     rows(source, "CREATE VIEW later AS TABLE t; ALTER VIEW later OWNER TO boss").await;
     shop.fails_with(&["--switch"], &["VIEW public.later"]).await;
     shop.expect(&["--switch", "--watch=0", "--allow-stronger-role=boss"], 0, "Switched").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_new_role_with_the_name_of_the_owner_gets_nothing() {
+    let schema = "CREATE ROLE boss ROLE mover; ALTER TABLE t OWNER TO boss";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    drop(shop.following().await);
+    rows(&mut shop.source().await, "ALTER ROLE boss RENAME TO owner; CREATE USER boss").await;
+    shop.expect(&["--switch", "--watch=0"], 1, "public.t was altered").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn roles_lose_their_settings_and_groups_up_to_the_pause() {
+    let schema = "CREATE ROLE admins ROLE clerk; ALTER ROLE clerk SET app.is_admin = 'yes'; \
+        CREATE MATERIALIZED VIEW slow AS SELECT 1";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    drop(shop.following().await);
+    let (source, target) = (&mut shop.source().await, &mut shop.target().await);
+    rows(source, "ALTER ROLE clerk RESET app.is_admin").await;
+    rows(target, "BEGIN READ WRITE; ALTER ROLE clerk IN DATABASE shop SET app.own = 1; COMMIT")
+        .await;
+    rows(target, "BEGIN; TABLE slow").await;
+    let switch = shop.spawn(&["--switch", "--watch=0"]);
+    until_blocked(&mut shop.target().await, "REFRESH").await;
+    rows(source, "REVOKE admins FROM clerk").await;
+    rows(target, "COMMIT").await;
+    switch.ends(0, "").await;
+    let sql = "SELECT pg_has_role('clerk', 'admins', 'MEMBER'), setconfig FROM pg_db_role_setting \
+        WHERE setrole = 'clerk'::regrole";
+    assert_eq!(rows(&mut shop.target().await, sql).await, ["f|{app.own=1}"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_new_routine_is_never_open_to_all() {
+    let shop = Move::prepare(SMALL).await;
+    drop(shop.following().await);
+    let migration = "CREATE FUNCTION peek(id int) RETURNS bigint SECURITY DEFINER \
+          RETURN (SELECT count(*) FROM t); \
+        REVOKE ALL ON FUNCTION peek FROM PUBLIC; CREATE TABLE rooms (price money)";
+    rows(&mut shop.source().await, migration).await;
+    shop.expect(&["--compare"], 1, "--skip 'TABLE public.rooms'").await;
+    let sql = "SELECT has_function_privilege('clerk', 'peek(int)', 'EXECUTE')";
+    assert_eq!(rows(&mut shop.target().await, sql).await, ["f"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_revocation_on_a_built_in_object_is_not_passed_over() {
+    let shop = Move::prepare(SMALL).await;
+    drop(shop.following().await);
+    rows(&mut shop.source().await, "REVOKE ALL ON FUNCTION pg_sleep FROM PUBLIC").await;
+    shop.expect(&["--switch", "--watch=0"], 1, "pg_sleep").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn logins_and_members_that_only_quorate_has_are_named() {
+    let schema = "CREATE ROLE readers ROLE clerk; CREATE VIEW mine AS TABLE t; \
+        ALTER VIEW mine OWNER TO readers";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    let roles = "CREATE USER readers; CREATE USER stranger IN ROLE readers";
+    rows(&mut shop.cluster.connect(0).await, roles).await;
+    let follower = shop.spawn(&["--follow"]).until("ROLE readers gains LOGIN").await;
+    follower.until("ROLE stranger gains membership in readers").await.until("Following").await;
+    let is_member = "SELECT pg_has_role('clerk', 'readers', 'MEMBER')";
+    assert_eq!(rows(&mut shop.target().await, is_member).await, ["t"]);
 }

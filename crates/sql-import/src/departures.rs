@@ -1,0 +1,131 @@
+//! Follows the drop of a table, and the detachment of a partition.
+//!
+//! DETACH changes a table's keys, triggers and identities in ways that differ between versions. So
+//! the copy drops such a table too, and the amendment then imports it as a new one.
+
+use std::collections::BTreeSet;
+
+use crate::definitions::Definitions;
+use crate::dump::{self, Entry};
+use crate::phases::Work;
+use crate::quote::{list, literal};
+use crate::side::Session;
+use crate::{ImportError, Result, copy, grants, state};
+
+const NAMES_PER_QUERY: usize = 500;
+/// Their names as in labels.
+const SEQUENCES: &str = "SELECT format('%s.%s', nspname, relname) FROM pg_class \
+    JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'S'";
+
+impl Work<'_> {
+    /// Drops the tables within the amendment's transaction, and takes them out of the `old` dump.
+    pub(crate) async fn remove_departed(
+        &mut self,
+        departed: &BTreeSet<String>,
+        current: &Definitions,
+        old: &mut Vec<Entry>,
+    ) -> Result<()> {
+        if departed.is_empty() {
+            return Ok(());
+        }
+        let mut remaining = self.tables().await?;
+        remaining.retain(|table| !departed.contains(&table.name));
+        state::keep_tables(&mut self.target, &remaining).await?;
+        let names = existing(&mut self.target, departed).await?;
+        for name in &names {
+            self.import.report(format_args!("  DROP TABLE {name}"));
+            let labels = drop_keys_to_ancestors(&mut self.target, name).await?;
+            old.retain(|entry| !labels.contains(&entry.label));
+        }
+        drop_tables(&mut self.target, &names).await?;
+
+        let returning = departed.iter().filter(|name| current.has_relation(name));
+        let returning = Vec::from_iter(returning.cloned());
+        if !returning.is_empty() {
+            let parts = dump::of_tables(self.import, &returning).await?;
+            let labels = BTreeSet::from_iter(parts.into_iter().map(|part| part.label));
+            old.retain(|entry| !labels.contains(&entry.label));
+        }
+        // An owned sequence has gone with its table, and a new one can have its name.
+        let sequences = BTreeSet::from_iter(self.target.column(SEQUENCES).await?);
+        old.retain(|entry| {
+            let name = entry.label.strip_prefix("SEQUENCE ");
+            name.is_none_or(|name| sequences.contains(name.trim_start_matches("OWNED BY ")))
+        });
+        let relations = BTreeSet::from_iter(old.iter().filter_map(grants::relation_of));
+        let present = existing(&mut self.target, &relations).await?;
+        old.retain(|entry| grants::relation_of(entry).is_none_or(|name| present.contains(&name)));
+        Ok(())
+    }
+
+    /// A dropped table gets no more changes, and stays in the copy until the next amendment. Without
+    /// its rows, and at a position after its drop, the copy satisfies all foreign keys again.
+    pub(crate) async fn empty_dropped(&mut self) -> Result<()> {
+        let (stored, mut emptied) = (Definitions::stored(&mut self.target).await?, BTreeSet::new());
+        loop {
+            let tables = self.tables().await?;
+            let mut dropped = stored.dropped(&Definitions::current(&mut self.source).await?);
+            for table in &tables {
+                dropped.remove(&table.name);
+            }
+            let names = existing(&mut self.target, &(&dropped - &emptied)).await?;
+            if names.is_empty() {
+                return Ok(());
+            }
+            self.suspend_triggers().await?;
+            let mut follower = self.follower(&tables).await?;
+            let writer = &mut self.import.target.open_writer().await?;
+            state::claim(writer, &follower.claim()).await?;
+            copy::empty(writer, &Vec::from_iter(&names)).await?;
+            writer.query("COMMIT").await?;
+            self.drain(&mut follower).await?;
+            emptied = dropped;
+        }
+    }
+}
+
+/// Those of the relations that the copy has. It lacks the skipped ones.
+async fn existing(target: &mut Session, names: &BTreeSet<String>) -> Result<BTreeSet<String>> {
+    let mut found = BTreeSet::new();
+    for names in Vec::from_iter(names).chunks(NAMES_PER_QUERY) {
+        let names = list(names.iter().map(|name| literal(name)));
+        let sql = format!(
+            "SELECT name FROM unnest(ARRAY[{names}]::text[]) name WHERE to_regclass(name) IS NOT NULL"
+        );
+        found.extend(target.column(&sql).await?);
+    }
+    Ok(found)
+}
+
+/// The copy is behind the source, so other rows may still reference a partition. Returns the labels of
+/// the dropped foreign keys and their comments, which the amendment must create again.
+async fn drop_keys_to_ancestors(target: &mut Session, partition: &str) -> Result<Vec<String>> {
+    let sql = format!(
+        "SELECT format('ALTER TABLE %I.%I DROP CONSTRAINT %I', nspname, relname, conname), \
+           format('FK CONSTRAINT %s.%s %s', nspname, relname, conname), \
+           format('COMMENT CONSTRAINT %s.%I ON %I', nspname, conname, relname) \
+         FROM pg_constraint JOIN pg_class c ON c.oid = conrelid \
+         JOIN pg_namespace n ON n.oid = relnamespace \
+         WHERE contype = 'f' AND conparentid = 0 AND confrelid <> {table} \
+           AND confrelid IN (SELECT relid::oid FROM pg_partition_ancestors({table}))",
+        table = format_args!("{}::regclass", literal(partition))
+    );
+    let mut labels = Vec::new();
+    for [statement, key, comment] in target.rows(&sql).await? {
+        target.query(&statement).await?;
+        labels.extend([key, comment]);
+    }
+    Ok(labels)
+}
+
+async fn drop_tables(target: &mut Session, names: &BTreeSet<String>) -> Result<()> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    match target.query(&format!("DROP TABLE {}", list(names))).await {
+        Err(error) if error.sqlstate() == Some("2BP01") => Err(ImportError::SchemaChanged(
+            format!("{} was detached or dropped, but other objects depend on it", list(names)),
+        )),
+        dropped => dropped.map(drop),
+    }
+}

@@ -1,0 +1,117 @@
+//! Dropped tables and detached partitions do not restart a move.
+
+use sql_tests::cluster::rows;
+
+use super::interruptions::until_blocked;
+use super::{Move, SMALL};
+
+/// Foreign keys lead to the partitions, and from them.
+const DAYS: &str = r#"CREATE TABLE days (id int PRIMARY KEY, t int REFERENCES t) PARTITION BY LIST (id);
+    CREATE TABLE "Mon day" PARTITION OF days FOR VALUES IN (1);
+    CREATE TABLE tuesday PARTITION OF days FOR VALUES IN (2);
+    CREATE TABLE wednesday PARTITION OF days FOR VALUES IN (3);
+    CREATE TABLE thursday PARTITION OF days FOR VALUES IN (4);
+    CREATE INDEX ON days (t); CREATE TABLE notes (day int REFERENCES days ON DELETE CASCADE);
+    COMMENT ON CONSTRAINT notes_day_fkey ON notes IS 'kept';
+    CREATE TABLE staging (id serial PRIMARY KEY);
+    GRANT SELECT ON ALL TABLES IN SCHEMA public TO clerk; GRANT USAGE ON staging_id_seq TO clerk;
+    INSERT INTO days VALUES (1, 1), (2, 2), (3, 2), (4, 2); INSERT INTO notes VALUES (1), (2), (3)"#;
+const DROP_MONDAY: &str = r#"UPDATE days SET t = t; DELETE FROM notes WHERE day = 1;
+    ALTER TABLE days DETACH PARTITION "Mon day"; DROP TABLE "Mon day"; DELETE FROM t WHERE id = 1"#;
+
+impl Move {
+    async fn assert_same_tables(&self) {
+        let sql = "SELECT relname, relispartition, relacl, ARRAY(SELECT contype FROM pg_constraint \
+              WHERE conrelid = c.oid AND confrelid = 't'::regclass), \
+            ARRAY(SELECT obj_description(oid, 'pg_constraint') FROM pg_constraint \
+              WHERE conrelid = c.oid AND conname = 'notes_day_fkey') \
+            FROM pg_class c WHERE relnamespace = 'public'::regnamespace ORDER BY 1";
+        assert_eq!(
+            rows(&mut self.target().await, sql).await,
+            rows(&mut self.source().await, sql).await
+        );
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_follower_takes_on_dropped_and_detached_tables() {
+    let shop = Move::prepare(&format!("{SMALL}; {DAYS}")).await;
+    let (follower, source) = (shop.following().await, &mut shop.source().await);
+    rows(source, DROP_MONDAY).await;
+    drop(follower.until(r#"DROP TABLE public."Mon day""#).await.until("Following:").await);
+
+    // The copy has yet to apply the deletion of the notes, and the last changes of each table.
+    let migration = "DELETE FROM notes; INSERT INTO staging DEFAULT VALUES; TRUNCATE staging, log; \
+        DROP TABLE staging; ALTER TABLE days DETACH PARTITION wednesday; DROP TABLE wednesday; \
+        CREATE TABLE wednesday PARTITION OF days FOR VALUES IN (3, 5); INSERT INTO days VALUES (5, 2); \
+        ALTER TABLE days DETACH PARTITION thursday; INSERT INTO thursday VALUES (6, 2)";
+    rows(source, migration).await;
+    rows(source, "ALTER TABLE days DETACH PARTITION tuesday CONCURRENTLY").await;
+    shop.expect(&["--compare"], 0, "rows are equal").await;
+    shop.assert_same_tables().await;
+
+    rows(source, "UPDATE thursday SET id = -id; DROP TABLE tuesday").await;
+    shop.switch().await;
+    shop.assert_same_tables().await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn the_first_copy_outlasts_dropped_tables() {
+    // The largest tables are copied first.
+    let sizes = r#"INSERT INTO log SELECT generate_series(1, 300); ANALYZE;
+        UPDATE pg_class SET relpages = 9 WHERE relname = 'Mon day'"#;
+    let shop = Move::prepare(&format!("{SMALL}; {DAYS}; {sizes}")).await;
+    // An open transaction holds back the slot, until the copy of `log` can be blocked.
+    let source = &mut shop.source().await;
+    rows(source, "BEGIN; SELECT txid_current()").await;
+    let follower = shop.spawn(&["--follow", "--jobs=1"]).until("older transactions").await;
+    let blocker = &mut shop.target().await;
+    rows(blocker, "BEGIN; TABLE log").await;
+    rows(source, "COMMIT").await;
+    until_blocked(&mut shop.target().await, "TRUNCATE public.log").await;
+    // One table has been copied, and the other has not. `t` gets a later snapshot than both.
+    rows(source, DROP_MONDAY).await;
+    rows(source, "ALTER TABLE days DETACH PARTITION thursday; DROP TABLE thursday").await;
+    rows(source, "VACUUM FULL t").await;
+    rows(blocker, "COMMIT").await;
+    let _follower = follower.until("Following:").await;
+    shop.switch().await;
+    shop.assert_same_tables().await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_detached_partition_with_a_view_ends_the_import() {
+    let shop = Move::prepare(&format!("{SMALL}; {DAYS}; CREATE VIEW v AS TABLE thursday")).await;
+    drop(shop.following().await);
+    rows(&mut shop.source().await, "ALTER TABLE days DETACH PARTITION thursday").await;
+    shop.expect(&["--switch"], 1, "other objects depend on it").await;
+    shop.assert_clean().await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn other_objects_take_the_names_of_dropped_ones() {
+    let shop = Move::prepare(&format!("{SMALL}; CREATE TABLE jobs (id serial PRIMARY KEY)")).await;
+    drop(shop.following().await);
+    let migration = "DROP TABLE jobs, log; CREATE TABLE log (n int) PARTITION BY LIST (n); \
+        CREATE SEQUENCE jobs_id_seq START 7";
+    rows(&mut shop.source().await, migration).await;
+    shop.switch().await;
+    shop.assert_same_tables().await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_table_can_go_before_it_is_published() {
+    let shop = Move::prepare(SMALL).await;
+    let source = &mut shop.source().await;
+    rows(source, "BEGIN; TABLE log").await;
+    let follower = shop.spawn(&["--follow"]).until("that uses public.log").await;
+    rows(source, "DROP TABLE log; COMMIT").await;
+    drop(follower.until("Following:").await);
+    shop.switch().await;
+    shop.assert_same_tables().await;
+}
