@@ -67,7 +67,7 @@ WITH schemas AS (
         FROM pg_ts_config_map m WHERE mapcfg >= 16384
     UNION ALL SELECT 'the rights on future objects', a::text FROM pg_default_acl a
     UNION ALL SELECT 'a large object', '' WHERE EXISTS (SELECT FROM pg_largeobject_metadata)
-    UNION ALL SELECT 'the rights on the database', ROW(datdba::regrole, a)::text
+    UNION ALL SELECT 'the rights on the database', ROW(datdba::regrole, datconnlimit, a)::text
         FROM pg_database, unnest(coalesce(datacl, acldefault('d', datdba))) a
         WHERE datname = current_database()
 )

@@ -66,7 +66,7 @@ async fn a_follower_takes_on_partitions_indexes_and_grants() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
-async fn small_changes_of_indexes_and_comments_arrive() {
+async fn small_changes_of_comments_indexes_and_limits_arrive() {
     let shop = Move::prepare(&format!("{SMALL}; CREATE UNIQUE INDEX once ON log (n)")).await;
     drop(shop.following().await);
     let source = &mut shop.source().await;
@@ -77,7 +77,11 @@ async fn small_changes_of_indexes_and_comments_arrive() {
         ["@omit"]
     );
     rows(source, "DROP INDEX once; CREATE UNIQUE INDEX once ON log (n) NULLS NOT DISTINCT").await;
+    shop.expect(&["--compare"], 0, "Following changes of the schema").await;
+    rows(source, "ALTER DATABASE shop CONNECTION LIMIT 70").await;
     shop.switch().await;
+    let limit = "SELECT datconnlimit FROM pg_database WHERE datname = 'shop'";
+    assert_eq!(rows(&mut shop.target().await, limit).await, ["70"]);
 }
 
 #[tokio::test]
