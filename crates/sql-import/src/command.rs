@@ -12,6 +12,7 @@ use crate::definitions::{Definitions, Drift};
 use crate::flags::Action;
 use crate::phases::{self, Work};
 use crate::publication::Publication;
+use crate::role_map::RoleMap;
 use crate::side::{Session, Side};
 use crate::skips::Skips;
 use crate::state::{Phase, State};
@@ -62,6 +63,7 @@ pub async fn run(
         target: Side { server: Server::Target, address: cluster }.in_database(&copy),
         options,
         skips: Skips::new(&options.skip),
+        role_map: RoleMap::parse(&options.map_role)?,
         has_given_way: Cell::new(false),
         output,
     };

@@ -126,7 +126,7 @@ pub(crate) async fn properties(
              CASE WHEN is_grantable THEN 'WITH GRANT OPTION' END), ';') FROM aclexplode(datacl)) \
          FROM pg_database WHERE datname = current_database()"
     );
-    Ok(revocations + &source.row::<3>(&sql).await?.join(";"))
+    Ok(revocations + &import.role_map.translate(&source.row::<3>(&sql).await?.join(";")))
 }
 
 /// A default for the sessions of the database.
@@ -141,7 +141,11 @@ pub(crate) struct Setting {
 
 /// Lists the stored settings that apply in the source. Each statement affects only the copy, so
 /// the cluster's other databases keep their behaviour. Later ones take precedence.
-pub(crate) async fn settings(source: &mut Session, copy: &str) -> Result<Vec<Setting>> {
+pub(crate) async fn settings(
+    import: &Import<'_>,
+    source: &mut Session,
+    copy: &str,
+) -> Result<Vec<Setting>> {
     let sql = format!(
         "SELECT rolname, unnest(setconfig) FROM pg_db_role_setting \
          LEFT JOIN pg_roles r ON r.oid = setrole WHERE setdatabase IN (0, {OWN_OID}) \
@@ -149,14 +153,18 @@ pub(crate) async fn settings(source: &mut Session, copy: &str) -> Result<Vec<Set
     );
     let settings = source.rows(&sql).await?.into_iter().filter_map(|[role, assignment]| {
         let (name, value) = assignment.split_once('=')?;
+        let role = import.role_map.name(&role);
         let subject = match role.as_str() {
             // The import uses this one itself.
             "" if name == READ_ONLY => return None,
             "" => format!("DATABASE {}", identifier(copy)),
             role => format!("ROLE {} IN DATABASE {}", identifier(role), identifier(copy)),
         };
-        let is_list = ["search_path", "temp_tablespaces"].contains(&name);
-        let value = if is_list { names_as_literals(value) } else { literal(value) };
+        let value = match name {
+            "search_path" | "temp_tablespaces" => names_as_literals(value),
+            "role" => literal(&import.role_map.name(value)),
+            _ => literal(value),
+        };
         let sql = format!("ALTER {subject} SET {} = {value}", identifier(name));
         let reset = format!("ALTER {subject} RESET {}", identifier(name));
         Some(Setting { role, name: name.into(), sql, reset })

@@ -66,6 +66,9 @@ pub(crate) async fn read(import: &Import<'_>) -> Result<Vec<Entry>> {
         };
         entries.push(Entry { stage: own_stage, ..entry });
     }
+    for entry in &mut entries {
+        entry.sql = import.role_map.translate(&entry.sql);
+    }
     entries.sort_by_key(|entry| entry.stage);
     Ok(entries)
 }

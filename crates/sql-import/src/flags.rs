@@ -19,6 +19,9 @@ pub struct ImportOptions {
     /// Leave out an object, named as in the output, such as 'EXTENSION pgaudit'. Can be repeated.
     #[arg(long, value_name = "OBJECT")]
     pub(crate) skip: Vec<String>,
+    /// Give a role another name in Quorate, as in postgres=owner. Later commands remember it. Can be repeated.
+    #[arg(long, value_name = "OLD=NEW")]
+    pub(crate) map_role: Vec<String>,
     /// Accept that this role has more rights in Quorate than in PostgreSQL. Can be repeated.
     #[arg(long, value_name = "ROLE")]
     pub(crate) allow_stronger_role: Vec<String>,

@@ -9,7 +9,8 @@ use crate::side::Session;
 use crate::table::USER_SCHEMA;
 use crate::{Import, Result};
 
-pub(crate) const ADVICE: &str = "In PostgreSQL, give these objects another owner, and revoke these \
+pub(crate) const ADVICE: &str = "Start the import with --map-role NAME=OTHER, so that the role gets \
+    another name in Quorate. Or give these objects another owner in PostgreSQL, and revoke these \
     memberships. To accept the wider rights, add --allow-stronger-role NAME to each command.";
 /// Each role with each of its attributes and groups. A superuser needs nothing else.
 const POWERS: &str = "SELECT rolname, word, '' FROM pg_roles, LATERAL (VALUES \
@@ -17,7 +18,7 @@ const POWERS: &str = "SELECT rolname, word, '' FROM pg_roles, LATERAL (VALUES \
       (rolreplication, 'REPLICATION'), (rolbypassrls, 'BYPASSRLS'), \
       (rolcanlogin, 'LOGIN')) attributes (has, word) \
     WHERE has AND (word = 'SUPERUSER' OR NOT rolsuper) AND rolname !~ '^pg_' \
-    UNION SELECT u.rolname, 'membership in ' || g.rolname, g.rolname::text FROM pg_auth_members \
+    UNION SELECT u.rolname, 'membership in ', g.rolname::text FROM pg_auth_members \
       JOIN pg_roles g ON g.oid = roleid JOIN pg_roles u ON u.oid = member \
     WHERE NOT u.rolsuper AND u.rolname !~ '^pg_'";
 
@@ -58,9 +59,15 @@ pub(crate) async fn find(
     target: &mut Session,
     own: &[String],
 ) -> Result<Vec<Gain>> {
-    let ordinary = source.column("SELECT rolname FROM pg_roles WHERE NOT rolsuper").await?;
-    let all = source.column("SELECT rolname FROM pg_roles WHERE rolname !~ '^pg_'").await?;
-    let (before, mut gained) = (source.rows::<3>(POWERS).await?, BTreeMap::<_, Vec<_>>::new());
+    let name = import.role_map.expression("rolname");
+    let ordinary =
+        source.column(&format!("SELECT {name} FROM pg_roles WHERE NOT rolsuper")).await?;
+    let all =
+        source.column(&format!("SELECT {name} FROM pg_roles WHERE rolname !~ '^pg_'")).await?;
+    let (mut before, mut gained) = (source.rows::<3>(POWERS).await?, BTreeMap::<_, Vec<_>>::new());
+    for [role, _, group] in &mut before {
+        (*role, *group) = (import.role_map.name(role), import.role_map.name(group));
+    }
     for row in target.rows::<3>(POWERS).await?.into_iter().filter(|row| !before.contains(row)) {
         let [role, power, group] = row;
         // A member that only Quorate has would get the group's rights on the copy.
@@ -69,7 +76,7 @@ pub(crate) async fn find(
             && !own.contains(&role)
             && !own.contains(&group)
         {
-            gained.entry(role).or_default().push(power);
+            gained.entry(role).or_default().push(power + &group);
         }
     }
     let mut gains = Vec::new();
@@ -77,7 +84,7 @@ pub(crate) async fn find(
         powers.sort();
         let mut gain = Gain { role, powers, borrowers: Vec::new() };
         if gain.can_pass_on() {
-            gain.borrowers = source.column(&borrowers_of(&gain.role)).await?;
+            gain.borrowers = source.column(&borrowers_of(&name, &gain.role)).await?;
             gain.borrowers.retain(|label| !import.skips.has(label));
         }
         gains.push(gain);
@@ -86,8 +93,9 @@ pub(crate) async fn find(
 }
 
 /// The import's own user is a member only for the move, so it just loses that membership.
-fn borrowers_of(role: &str) -> String {
-    let role = format!("(SELECT oid FROM pg_roles WHERE rolname = {})", literal(role));
+/// `name` is the expression for a role's name in the copy.
+fn borrowers_of(name: &str, role: &str) -> String {
+    let role = format!("(SELECT oid FROM pg_roles WHERE {name} = {})", literal(role));
     format!(
         "SELECT format('%s %s.%s', kind, nspname, name) FROM ( \
            SELECT CASE relkind WHEN 'v' THEN 'VIEW' ELSE 'MATERIALIZED VIEW' END, relname::text, \
@@ -100,7 +108,7 @@ fn borrowers_of(role: &str) -> String {
            FROM pg_proc WHERE prosecdef AND proowner = {role}) o (kind, name, schema, class, id) \
          JOIN pg_namespace n ON n.oid = schema WHERE {USER_SCHEMA} AND NOT EXISTS ( \
            SELECT FROM pg_depend WHERE classid = class AND objid = id AND deptype = 'e') \
-         UNION SELECT 'ROLE ' || rolname FROM pg_auth_members JOIN pg_roles u ON u.oid = member \
+         UNION SELECT 'ROLE ' || {name} FROM pg_auth_members JOIN pg_roles u ON u.oid = member \
          WHERE roleid = {role} AND NOT rolsuper AND rolname <> session_user ORDER BY 1"
     )
 }

@@ -23,6 +23,7 @@ mod phases;
 mod publication;
 mod quote;
 mod rewrites;
+mod role_map;
 mod roles;
 mod schema;
 mod sequences;
@@ -43,6 +44,7 @@ use std::fmt::Display;
 pub use crate::command::run;
 pub use crate::error::ImportError;
 pub use crate::flags::ImportOptions;
+use crate::role_map::RoleMap;
 pub use crate::side::Server;
 use crate::side::Side;
 use crate::skips::Skips;
@@ -56,6 +58,7 @@ struct Import<'a> {
     target: Side,
     options: &'a ImportOptions,
     skips: Skips,
+    role_map: RoleMap,
     /// Whether the import has just ended one of its own sessions, to free a lock in the source.
     has_given_way: Cell<bool>,
     output: &'a dyn Fn(&str),

@@ -40,6 +40,7 @@ pub(crate) async fn read_schema(
     if Definitions::current(source).await? != definitions {
         return Err(ImportError::Disturbed("the schema has changed during its dump".into()));
     }
+    import.role_map.check(source).await?;
     Ok((dumped?, definitions))
 }
 

@@ -57,7 +57,7 @@ impl Role {
     }
 }
 
-pub(crate) async fn read(source: &mut Session) -> Result<Vec<Role>> {
+pub(crate) async fn read(import: &Import<'_>, source: &mut Session) -> Result<Vec<Role>> {
     let sees_hashes = source.holds("has_table_privilege('pg_authid', 'SELECT')").await?;
     let table = if sees_hashes { "pg_authid" } else { "pg_roles" };
     let sql = format!(
@@ -76,6 +76,7 @@ pub(crate) async fn read(source: &mut Session) -> Result<Vec<Role>> {
             _ if hash.starts_with("md5") => Password::Md5,
             _ => Password::Scram(hash),
         };
+        let name = import.role_map.name(&name);
         Role { name, password, can_login: can_login == "t", attributes }
     });
     Ok(roles.collect())
@@ -83,9 +84,9 @@ pub(crate) async fn read(source: &mut Session) -> Result<Vec<Role>> {
 
 /// All that [`copy`] takes from the source, to tell whether it has changed.
 pub(crate) async fn describe(import: &Import<'_>, source: &mut Session) -> Result<Vec<String>> {
-    let mut lines = Vec::from_iter(read(source).await?.iter().map(Role::definition));
+    let mut lines = Vec::from_iter(read(import, source).await?.iter().map(Role::definition));
     lines.extend(source.rows::<3>(MEMBERSHIPS).await?.into_flattened());
-    let settings = database::settings(source, import.target.database()).await?;
+    let settings = database::settings(import, source, import.target.database()).await?;
     lines.extend(settings.into_iter().map(|setting| setting.sql));
     Ok(lines)
 }
@@ -125,7 +126,8 @@ pub(crate) async fn copy(
     source: &mut Session,
     target: &mut Session,
 ) -> Result<()> {
-    let mut roles = read(source).await?;
+    import.role_map.check(source).await?;
+    let mut roles = read(import, source).await?;
     import.skips.extend(state::skipped(target).await?);
     roles.retain(|role| !import.skips.has(&format!("ROLE {}", role.name)));
     remove_old_passwords(import, &roles, target).await?;
@@ -166,7 +168,7 @@ async fn copy_settings(
     source: &mut Session,
     target: &mut Session,
 ) -> Result<()> {
-    let settings = database::settings(source, import.target.database()).await?;
+    let settings = database::settings(import, source, import.target.database()).await?;
     let resets = BTreeSet::from_iter(settings.iter().map(|setting| &setting.reset));
     for reset in target.column("SELECT reset FROM quorate_import.settings").await? {
         if !resets.contains(&reset) {
@@ -212,6 +214,9 @@ async fn copy_memberships(
     target: &mut Session,
 ) -> Result<()> {
     let (mut wanted, present) = (source.rows(MEMBERSHIPS).await?, target.rows(MEMBERSHIPS).await?);
+    for [group, member, _] in &mut wanted {
+        (*group, *member) = (import.role_map.name(group), import.role_map.name(member));
+    }
     wanted.retain(|[group, _, _]| !closed.contains(group));
     for [group, member, _] in present.iter().filter(|row| !wanted.contains(row)) {
         if own.contains(group) || own.contains(member) {

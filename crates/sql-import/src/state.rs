@@ -27,6 +27,7 @@ const TABLES: &str = "CREATE SCHEMA quorate_import; \
     CREATE TABLE quorate_import.tables (id bigint PRIMARY KEY, copied_at text, mark text); \
     CREATE TABLE quorate_import.definitions (name text, hash text); \
     CREATE TABLE quorate_import.settings (reset text PRIMARY KEY); \
+    CREATE TABLE quorate_import.role_map (old_name text PRIMARY KEY, new_name text); \
     CREATE TABLE quorate_import.roles (name text PRIMARY KEY, password_digest text)";
 const ROWS_PER_INSERT: usize = 50;
 
@@ -92,6 +93,9 @@ impl State {
                 import.target.database()
             )));
         }
+        if import.options.action() != Action::Abandon {
+            import.role_map.adopt(&mut target).await?;
+        }
         Ok(Some(Self { id, phase }))
     }
 
@@ -110,6 +114,7 @@ impl State {
             literal(&source)
         );
         let id = target.value(&sql).await?;
+        import.role_map.record(target).await?;
         store_schema(target, entries, entries, definitions).await?;
         target.query("COMMIT").await?;
         Ok(Self { id, phase: Phase::Schema })

@@ -22,6 +22,12 @@ pub(super) async fn check_requirements(
             import.target.address.user().into(),
         );
     }
+    import.role_map.check(source).await?;
+    let roles = source.column("SELECT rolname FROM pg_roles").await?;
+    for name in import.role_map.old_names().into_iter().filter(|name| !roles.contains(name)) {
+        let problem = "PostgreSQL lacks these roles.";
+        findings.add(Verdict::Fails, problem, "Correct --map-role.", format!("ROLE {name}"));
+    }
     for gain in gains::find(import, source, &mut cluster, &[]).await? {
         if gain.stops(import) {
             let problem = "These roles have more rights in Quorate, and would pass them on.";

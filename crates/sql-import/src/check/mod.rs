@@ -16,6 +16,7 @@ use self::findings::{Findings, Verdict};
 use self::rehearsal::Rehearsal;
 use self::sizes::Measured;
 use crate::dump::{self, Entry};
+use crate::quote::literal;
 use crate::side::Session;
 use crate::table::{self, Table};
 use crate::{Import, ImportError, Result, effects, waits};
@@ -67,6 +68,7 @@ async fn examine(import: &Import<'_>, findings: &mut Findings) -> Result<()> {
     source::check_differences(import, source, &tables, findings).await?;
     source::check_way_back(source, &tables, findings).await?;
     let entries = read_schema(import, findings).await?;
+    find_old_names(import, &entries, findings);
     let can_rehearse = cluster::check_requirements(import, source, findings).await?;
 
     import.report("Measuring all rows.");
@@ -114,6 +116,21 @@ async fn read_schema(import: &Import<'_>, findings: &mut Findings) -> Result<Vec
             Ok(Vec::new())
         }
         entries => entries,
+    }
+}
+
+/// A condition such as `current_user <> 'postgres'` changes its meaning for a mapped role.
+fn find_old_names(import: &Import<'_>, entries: &[Entry], findings: &mut Findings) {
+    for name in import.role_map.old_names() {
+        let text = literal(&name);
+        for Entry { label, .. } in entries.iter().filter(|entry| entry.sql.contains(&text)) {
+            findings.add(
+                Verdict::Differs,
+                "These objects have a mapped role's old name as text, which stays as it is.",
+                "If it stands for the role, make them work with both names before the import.",
+                format!("{label}: {text}"),
+            );
+        }
     }
 }
 

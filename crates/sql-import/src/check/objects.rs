@@ -13,7 +13,7 @@ const UNDEFINED: [&str; 4] = ["42P01", "42704", "42883", "3F000"];
 impl Rehearsal<'_> {
     pub(super) async fn try_roles(&mut self) -> Result<()> {
         let existing = self.target.column("SELECT rolname FROM pg_roles").await?;
-        for role in roles::read(self.source).await? {
+        for role in roles::read(self.import, self.source).await? {
             let label = format!("ROLE {}", role.name);
             if self.import.skips.has(&label) || role.name == self.import.target.address.user() {
                 continue;

@@ -18,7 +18,7 @@ const TEST_WITHOUT: &str = "Test the application without them.";
 impl Rehearsal<'_> {
     /// Tries the settings of the database and of roles, which the import copies.
     pub(super) async fn try_settings(&mut self) -> Result<()> {
-        for setting in database::settings(self.source, self.database).await? {
+        for setting in database::settings(self.import, self.source, self.database).await? {
             if let Some(refusal) = self.attempt(&setting.sql).await? {
                 let holder = if setting.role.is_empty() { "the database" } else { &setting.role };
                 let subject = format!("{} of {holder}: {refusal}", setting.name);
@@ -30,8 +30,8 @@ impl Rehearsal<'_> {
 
     /// Compares the settings of both servers, which the import does not copy.
     pub(super) async fn compare_defaults(&mut self) -> Result<()> {
-        let mut copied = database::settings(self.source, self.database).await?;
-        let user = self.import.source.address.user();
+        let mut copied = database::settings(self.import, self.source, self.database).await?;
+        let user = self.import.role_map.name(self.import.source.address.user());
         copied.retain(|setting| setting.role.is_empty() || setting.role == user);
         let ours = self.target.rows::<2>(DEFAULTS).await?;
         for [name, value] in self.source.rows(DEFAULTS).await? {

@@ -1,5 +1,7 @@
 //! No user gets more in the copy than in the source.
 
+use std::collections::BTreeSet;
+
 use sql_tests::cluster::rows;
 
 use super::interruptions::until_blocked;
@@ -136,4 +138,39 @@ async fn logins_and_members_that_only_quorate_has_are_named() {
     follower.until("ROLE stranger gains membership in readers").await.until("Following").await;
     let is_member = "SELECT pg_has_role('clerk', 'readers', 'MEMBER')";
     assert_eq!(rows(&mut shop.target().await, is_member).await, ["t"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_mapped_role_keeps_its_rights_and_gains_none() {
+    let schema = "CREATE ROLE boss ROLE mover, clerk; ALTER DATABASE shop OWNER TO boss; \
+        ALTER ROLE boss SET app.own = 1; ALTER ROLE clerk SET role = boss; \
+        CREATE VIEW mine AS TABLE t; ALTER VIEW mine OWNER TO boss; GRANT SELECT ON t TO boss; \
+        ALTER DEFAULT PRIVILEGES FOR ROLE boss GRANT SELECT ON TABLES TO clerk; \
+        ALTER TABLE t ENABLE ROW LEVEL SECURITY; \
+        CREATE POLICY first ON t TO boss, mover USING (id = 1 AND current_schema <> 'boss')";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    rows(&mut shop.cluster.connect(0).await, "CREATE ROLE boss SUPERUSER").await;
+    shop.expect(&["--follow", "--map-role=boss=clerk"], 1, "PostgreSQL has a role clerk").await;
+    shop.expect(&["--follow", "--map-role=bos=chief"], 1, "PostgreSQL lacks these roles").await;
+    shop.expect(&["--check", "--map-role=boss=chief"], 0, "POLICY public.t first: 'boss'").await;
+    shop.spawn(&["--follow", "--map-role=boss=chief"]).until("Following").await;
+    shop.expect(&["--compare", "--map-role=boss=other"], 1, "without this --map-role").await;
+
+    let source = &mut shop.source().await;
+    rows(source, "SET ROLE boss; CREATE TABLE later (id int PRIMARY KEY); RESET ROLE").await;
+    rows(source, "CREATE USER chief").await;
+    shop.expect(&["--switch"], 1, "PostgreSQL has a role chief").await;
+    rows(source, "DROP USER chief").await;
+    shop.switch().await;
+    let target = &mut shop.target().await;
+    let roles = "SELECT concat_ws(' ', relname, relowner::regrole, item) FROM pg_class \
+          LEFT JOIN unnest(relacl) item ON true WHERE relnamespace = 'public'::regnamespace \
+        UNION SELECT datdba::regrole::text FROM pg_database WHERE datname = 'shop' \
+        UNION SELECT defaclrole::regrole || ' default' FROM pg_default_acl \
+        UNION SELECT setrole::regrole || setconfig::text FROM pg_db_role_setting WHERE setrole > 0 \
+        UNION SELECT roleid::regrole || ' of clerk' FROM pg_auth_members WHERE member = 'clerk'::regrole";
+    let theirs = rows(source, roles).await.into_iter().map(|row| row.replace("boss", "chief"));
+    assert_eq!(BTreeSet::from_iter(rows(target, roles).await), theirs.collect());
+    assert_eq!(rows(target, "SELECT id FROM mine").await, ["1"]);
 }
