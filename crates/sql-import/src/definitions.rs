@@ -11,8 +11,11 @@ pub(crate) const DATABASE_ACCESS: &str = "the rights on the database";
 /// Precedes the name of each table that has rows. The hash is that of its OID.
 const TABLE: &str = "the table ";
 const PARTITION: &str = "the partition ";
-/// The starts of the names whose hashes may change.
-const AMENDABLE: [&str; 4] = ["the indexes of ", "the rights on ", "the comments on ", TABLE];
+/// The starts of the names that go with a table, if the table's own name follows.
+const PARTS: [&str; 3] = ["", PARTITION, "the publishing of "];
+/// The starts of the names whose hashes may change. The copy has no event triggers to drop.
+const AMENDABLE: [&str; 5] =
+    ["the indexes of ", "the rights on ", "the comments on ", "the event triggers", TABLE];
 /// The only new object that the copy cannot get.
 const LARGE_OBJECT: &str = "a large object";
 const CHANGES_SHOWN_MAX: usize = 5;
@@ -88,7 +91,10 @@ impl Definitions {
         let mut names = BTreeSet::from_iter(self.0.keys().chain(current.0.keys()));
         names.retain(|name| {
             !AMENDABLE.iter().any(|start| name.starts_with(start))
-                && !departed.contains(name.strip_prefix(PARTITION).unwrap_or(name))
+                && !PARTS
+                    .iter()
+                    .filter_map(|start| name.strip_prefix(start))
+                    .any(|table| departed.contains(table))
         });
         let changes =
             names.into_iter().filter_map(|name| match (self.0.get(name), current.0.get(name)) {

@@ -11,6 +11,8 @@ WITH schemas AS (
     LEFT JOIN pg_depend ON relkind = 'S' AND classid = 'pg_class'::regclass AND objid = c.oid
         AND refclassid = 'pg_class'::regclass AND deptype IN ('a', 'i')
     WHERE relkind NOT IN ('i', 'I') AND relrewrite = 0
+), publications AS (
+    SELECT * FROM pg_publication WHERE pubname !~ '^quorate_import_'
 ), parts (relation, prefix, part) AS (
     SELECT oid, '', ROW(oid, name, relpersistence, relowner::regrole, relrowsecurity, relforcerowsecurity,
         CASE relkind WHEN 'v' THEN reloptions END)::text FROM relations
@@ -25,6 +27,8 @@ WITH schemas AS (
         FROM pg_trigger t WHERE NOT tgisinternal
     UNION ALL SELECT ev_class, '', md5(ev_action) FROM pg_rewrite WHERE ev_class >= 16384
     UNION ALL SELECT polrelid, '', ROW(p, polroles::regrole[])::text FROM pg_policy p
+    UNION ALL SELECT prrelid, 'the publishing of ', (to_jsonb(r) - 'oid')::text
+        FROM pg_publication_rel r JOIN publications p ON p.oid = prpubid
     UNION ALL SELECT seqrelid, '', s::text FROM pg_sequence s
     UNION ALL SELECT inhrelid, CASE WHEN relispartition THEN 'the partition ' ELSE '' END,
         ROW(i, relpartbound)::text FROM pg_inherits i JOIN relations ON oid = inhrelid
@@ -58,6 +62,11 @@ WITH schemas AS (
     ) built_in (oid, acl) WHERE oid < 16384 AND acl IS NOT NULL
     UNION ALL SELECT 'the comments on objects', d::text FROM pg_description d
         WHERE objoid >= 16384 AND classoid <> 'pg_publication'::regclass
+    UNION ALL SELECT 'the publication ' || pubname, p::text FROM publications p
+    UNION ALL SELECT 'the event triggers', oid::text FROM pg_event_trigger
+    UNION ALL SELECT 'the operator ' || oid::regoperator, o::text FROM pg_operator o WHERE oid >= 16384
+    UNION ALL SELECT 'the dictionary ' || dictname, d::text FROM pg_ts_dict d
+        JOIN schemas n ON n.oid = dictnamespace
     UNION ALL SELECT 'the extension ' || extname, extversion FROM pg_extension
     UNION ALL SELECT 'the collation ' || collname, oid::text FROM pg_collation WHERE oid >= 16384
     UNION ALL SELECT 'the set of casts', c::text FROM pg_cast c WHERE oid >= 16384

@@ -13,9 +13,15 @@ use crate::side::Session;
 use crate::{ImportError, Result, copy, grants, state};
 
 const NAMES_PER_QUERY: usize = 500;
-/// Their names as in labels.
-const SEQUENCES: &str = "SELECT format('%s.%s', nspname, relname) FROM pg_class \
-    JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'S'";
+/// Objects of these kinds go with a table, but a dump of that table need not have them.
+const DEPENDENT_KINDS: [&str; 2] = ["SEQUENCE ", "PUBLICATION TABLE "];
+/// The labels of such objects.
+const DEPENDENTS: &str = "SELECT format('%s %s.%s', kind, nspname, relname) \
+    FROM unnest(ARRAY['SEQUENCE', 'SEQUENCE OWNED BY']) kind, \
+      pg_class JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'S' \
+    UNION ALL SELECT format('PUBLICATION TABLE %s.%s %s', nspname, pubname, relname) \
+    FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid \
+    JOIN pg_class c ON c.oid = prrelid JOIN pg_namespace n ON n.oid = relnamespace";
 
 impl Work<'_> {
     /// Drops the tables within the amendment's transaction, and takes them out of the `old` dump.
@@ -46,11 +52,10 @@ impl Work<'_> {
             let labels = BTreeSet::from_iter(parts.into_iter().map(|part| part.label));
             old.retain(|entry| !labels.contains(&entry.label));
         }
-        // An owned sequence has gone with its table, and a new one can have its name.
-        let sequences = BTreeSet::from_iter(self.target.column(SEQUENCES).await?);
-        old.retain(|entry| {
-            let name = entry.label.strip_prefix("SEQUENCE ");
-            name.is_none_or(|name| sequences.contains(name.trim_start_matches("OWNED BY ")))
+        let dependents = BTreeSet::from_iter(self.target.column(DEPENDENTS).await?);
+        old.retain(|Entry { label, .. }| {
+            dependents.contains(label)
+                || !DEPENDENT_KINDS.iter().any(|kind| label.starts_with(kind))
         });
         let relations = BTreeSet::from_iter(old.iter().filter_map(grants::relation_of));
         let present = existing(&mut self.target, &relations).await?;

@@ -102,3 +102,24 @@ async fn a_trigger_of_an_interrupted_amendment_does_not_fire() {
     rows(&mut shop.source().await, "INSERT INTO orders VALUES (1)").await;
     shop.expect(&["--compare", "--skip=EVENT TRIGGER refused"], 0, "rows are equal").await;
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn publications_and_event_triggers_are_not_passed_over() {
+    let schema = "CREATE TABLE days (id int PRIMARY KEY) PARTITION BY LIST (id); \
+        CREATE TABLE monday PARTITION OF days DEFAULT; CREATE PUBLICATION events FOR TABLE monday; \
+        CREATE FUNCTION nothing() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    shop.spawn(&["--follow", "--skip=FUNCTION public.nothing()"]).until("Following").await;
+    let source = &mut shop.source().await;
+    rows(source, "CREATE EVENT TRIGGER audit ON sql_drop EXECUTE FUNCTION nothing()").await;
+    shop.expect(&["--compare"], 1, "--skip 'EVENT TRIGGER audit'").await;
+
+    rows(source, "ALTER PUBLICATION events ADD TABLE t; ALTER TABLE days DETACH PARTITION monday")
+        .await;
+    shop.expect(&["--compare", "--skip=EVENT TRIGGER audit"], 0, "rows are equal").await;
+    let members = "SELECT tablename FROM pg_publication_tables ORDER BY 1";
+    assert_eq!(rows(&mut shop.target().await, members).await, ["monday", "t"]);
+    rows(source, "ALTER PUBLICATION events DROP TABLE t").await;
+    shop.expect(&["--switch"], 1, "the publishing of public.t was dropped").await;
+}
