@@ -85,6 +85,7 @@ pub async fn run(
         has_begun: Cell::new(state.is_some()),
         handover: Cell::new(Handover::NotBegun),
         late_write: RefCell::new(None),
+        blamed: RefCell::new(None),
     };
     command.admit(state.as_ref()).await?;
     // It outlives an interrupted attempt, so that its fence is lifted within the turn.
@@ -117,6 +118,8 @@ struct Command<'a> {
     handover: Cell<Handover>,
     /// It must survive an attempt that fails after it has removed the stored state.
     late_write: RefCell<Option<String>>,
+    /// The source's schema when DDL was last taken for the cause of an error.
+    blamed: RefCell<Option<Definitions>>,
 }
 
 impl Command<'_> {
@@ -258,7 +261,8 @@ impl Command<'_> {
 
     async fn act(&self, work: &mut Work<'_>, state: &State, turn: &Turn) -> Result<Outcome> {
         let mut definitions = Definitions::stored(&mut work.target).await?;
-        self.check_schema(&mut work.source, &definitions).await?;
+        let current = Definitions::current(&mut work.source).await?;
+        self.check_schema(&mut work.source, &definitions, &current).await?;
         if state.phase >= Phase::Comparison {
             definitions = self.guarded(work.amend(&state.id)).await?;
         }
@@ -288,23 +292,32 @@ impl Command<'_> {
             return outcome;
         }
         let target = &mut self.import.target.open().await?;
-        let definitions = Definitions::stored(target).await?;
-        let drift = self.check_schema(&mut self.import.source.open().await?, &definitions).await?;
+        let source = &mut self.import.source.open().await?;
+        let (stored, current) =
+            (Definitions::stored(target).await?, Definitions::current(source).await?);
+        let drift = self.check_schema(source, &stored, &current).await?;
+        // A second failure with the same schema has another cause, and would repeat without end.
+        let is_suspect =
+            drift == Drift::Amendable && self.blamed.borrow().as_ref() != Some(&current);
         match outcome {
             // The next attempt lists the source's tables again.
             Err(error)
-                if drift == Drift::Amendable
-                    && (error.misses_source_table() || can_amend(target).await?) =>
+                if is_suspect && (error.misses_source_table() || can_amend(target).await?) =>
             {
+                self.blamed.replace(Some(current));
                 Err(ImportError::Disturbed(format!("the schema has changed: {error}")))
             }
             outcome => outcome,
         }
     }
 
-    async fn check_schema(&self, source: &mut Session, definitions: &Definitions) -> Result<Drift> {
-        let drift = definitions.check(source).await;
-        self.publication.check_identities(source).await.and(drift)
+    async fn check_schema(
+        &self,
+        source: &mut Session,
+        stored: &Definitions,
+        current: &Definitions,
+    ) -> Result<Drift> {
+        self.publication.check_identities(source).await.and(stored.drift(current))
     }
 
     /// Returns when the copy needs an amendment, or a table another comparison.
@@ -317,8 +330,7 @@ impl Command<'_> {
             sleep(pause).await;
             let begun = Instant::now();
             let current = Definitions::current(source).await?;
-            let drift =
-                self.publication.check_identities(source).await.and(definitions.drift(&current))?;
+            let drift = self.check_schema(source, definitions, &current).await?;
             if seen.as_ref() != Some(&current) {
                 (seen, seen_since) = (Some(current), begun);
             }

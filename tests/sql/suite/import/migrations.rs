@@ -123,3 +123,13 @@ async fn publications_and_event_triggers_are_not_passed_over() {
     rows(source, "ALTER PUBLICATION events DROP TABLE t").await;
     shop.expect(&["--switch"], 1, "the publishing of public.t was dropped").await;
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn an_amendment_that_cannot_begin_is_not_repeated() {
+    let shop = Move::prepare(SMALL).await;
+    drop(shop.following().await);
+    rows(&mut shop.source().await, "CREATE INDEX ON t (n)").await;
+    let output = shop.fails_with(&["--compare", "--pg-dump=/missing"], &["cannot run"]).await;
+    assert_eq!(output.matches("Trying again").count(), 1, "{output}");
+}

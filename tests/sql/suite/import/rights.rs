@@ -160,7 +160,7 @@ async fn a_mapped_role_keeps_its_rights_and_gains_none() {
     let source = &mut shop.source().await;
     rows(source, "SET ROLE boss; CREATE TABLE later (id int PRIMARY KEY); RESET ROLE").await;
     rows(source, "CREATE USER chief").await;
-    shop.expect(&["--switch"], 1, "PostgreSQL has a role chief").await;
+    shop.expect(&["--follow"], 1, "PostgreSQL has a role chief").await;
     rows(source, "DROP USER chief").await;
     shop.switch().await;
     let target = &mut shop.target().await;
