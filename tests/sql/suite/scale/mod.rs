@@ -4,6 +4,7 @@
 mod backup;
 mod clients;
 mod feeds;
+mod following;
 mod growth;
 mod idle;
 mod written;
