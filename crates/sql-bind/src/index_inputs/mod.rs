@@ -15,7 +15,7 @@ use quorate_sql_schema::{
     Catalog, Index, IndexInputs, InputName, Object, ObjectId, Privileges, Routine, RoutineBody,
     Schema, StoredSql, Table,
 };
-use quorate_sql_schema::{RoutineSetting, SearchKind, oids};
+use quorate_sql_schema::{Header, RoutineSetting, SearchKind, oids};
 use quorate_sql_types::{Oid, Type, split_identifiers};
 
 use self::printed_names::{Certainty, PrintedObject};
@@ -42,9 +42,10 @@ pub fn index_inputs(catalog: &Catalog, table: &Table, index: &Index) -> IndexInp
     let mut search = Search::new(catalog, table, Depth::ComputedNames);
     search.add_arguments(index);
     let database = search.database;
-    let found = search.finish();
-    let printed = found.printed_objects(catalog, database, Certainty::Possible);
-    let Findings { mut inputs, texts, .. } = found;
+    search.follow();
+    let printed = search.found.printed_objects(catalog, database, Certainty::Possible);
+    search.add_hiding_names(&printed);
+    let Findings { mut inputs, texts, .. } = search.found;
     inputs.has_failing_rows = index.is_ready() && index.may_lack_rows();
     inputs.counts_missing_labels = LABEL_PROBES.iter().any(|word| texts.words.contains(*word));
     for PrintedObject { oid, name, schema } in printed {
@@ -275,6 +276,28 @@ impl<'a> Search<'a> {
         let schema = if self.is_path_of_owner(schema) { "$user" } else { &schema.name };
         let (name, schema) = (name.to_owned(), schema.to_owned());
         self.found.inputs.names.insert(InputName { name, schema, oid, rivals_built_in });
+    }
+
+    /// A name prints with its schema if the search path finds another object by it.
+    fn add_hiding_names(&mut self, printed: &[PrintedObject<'_>]) {
+        let catalog = self.catalog;
+        if self.found.path.is_empty() {
+            return;
+        }
+        let kinds = self.found.printed_kinds(Certainty::Possible);
+        for schema in catalog.schemas(self.database) {
+            if schema.is_temporary() || !self.is_in_path(schema) {
+                continue;
+            }
+            let oids = catalog.user_oids(schema.oid).filter(|oid| kinds.can_hide(*oid, catalog));
+            for Header { oid, name, .. } in oids.filter_map(|oid| catalog.header(oid)) {
+                if printed.iter().any(|object| object.name == name)
+                    || has_built_in_name(catalog, self.database, oid, name)
+                {
+                    self.add_name(oid, schema, name);
+                }
+            }
+        }
     }
 
     /// Code names a configuration or a dictionary in a string, or converts any text to one.

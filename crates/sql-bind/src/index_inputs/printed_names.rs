@@ -3,7 +3,7 @@
 //! Such a result changes with a rename. It also depends on the search path, because a printed name lacks
 //! its schema if the path has that.
 
-use quorate_sql_schema::{Catalog, Extension, Object, Schema};
+use quorate_sql_schema::{Catalog, Extension, Object, Schema, names_search_objects};
 use quorate_sql_types::{Oid, Type};
 
 use super::Findings;
@@ -20,6 +20,8 @@ const COLLATION_PROBES: [&str; 2] = ["pg_collation_for", "regcollation"];
 /// Code usually passes a value of these types to text search, and prints none. If it does so
 /// unforeseen, the index refuses: see [`printable_search_objects`](super::printable_search_objects).
 const SEARCH_ALIASES: [&str; 2] = ["regconfig", "regdictionary"];
+/// The other ways to get such a value.
+const SEARCH_SOURCES: [&str; 3] = ["execute", "get_current_ts_config", "ts_debug"];
 
 /// The values of these types print as names, with the word that a cast to each would have.
 const ALIASES: [(Type, &str); 5] = [
@@ -52,7 +54,28 @@ pub(super) struct PrintedKinds {
     pub(super) search_objects: bool,
 }
 
+impl PrintedKinds {
+    /// Whether this object is of a kind that can hide a printed one.
+    pub(super) fn can_hide(&self, oid: Oid, catalog: &Catalog) -> bool {
+        match catalog.member(oid) {
+            Some(Object::NamedCollation(_)) => self.collations,
+            Some(Object::SearchConfiguration(_) | Object::SearchDictionary(_)) => {
+                self.search_objects
+            }
+            _ if catalog.routine(oid).is_some() => self.routines,
+            _ => self.types,
+        }
+    }
+}
+
 impl Findings {
+    /// Whether the code can have a value of `regconfig` or `regdictionary`.
+    pub(super) fn has_search_values(&self) -> bool {
+        let mut sources = SEARCH_ALIASES.iter().chain(&SEARCH_SOURCES);
+        sources.any(|word| self.texts.words.contains(*word))
+            || self.types.iter().any(|ty| names_search_objects(*ty))
+    }
+
     pub(super) fn printed_kinds(&self, certainty: Certainty) -> PrintedKinds {
         let texts = &self.texts;
         let is_possible = certainty == Certainty::Possible;
@@ -71,8 +94,7 @@ impl Findings {
             types: has_any(&TYPE_PROBES) || (has_any(&["stacked"]) && reads_item) || routines,
             routines,
             collations: has_any(&COLLATION_PROBES),
-            // Functions such as `ts_debug` return them without a word that would tell.
-            search_objects: is_possible
+            search_objects: (is_possible && self.has_search_values())
                 || has_any(&["get_current_ts_config"])
                 || SEARCH_ALIASES.iter().any(|word| texts.converted_names.contains(*word)),
         }

@@ -36,6 +36,7 @@ impl SessionInfluence {
             influence.formats = influence.formats | formats;
             influence.finds_other_functions |= uses_callers_path(routine)
                 && (found.has_rival_in(path, catalog) || found.prints_name_in(path, catalog));
+            influence.finds_other_functions |= found.has_temporary_rival(path, catalog);
             let user = if routine.is_security_definer { Some(routine.owner) } else { path.user };
             // In a session, each SECURITY DEFINER on the way changes the user again.
             let definers = found.inputs.objects.values().filter_map(|object| match object {
@@ -142,14 +143,24 @@ impl Findings {
                 .any(|schema| self.hides_printed_built_in(*schema, path.database, catalog))
     }
 
-    /// A hidden built-in object prints with its schema. Any code may print one of text search.
+    /// A hidden built-in object prints with its schema.
     fn hides_printed_built_in(&self, schema: Oid, database: Oid, catalog: &Catalog) -> bool {
-        let prints_names = self.printed_kinds(Certainty::Likely) != PrintedKinds::default();
-        let can_hide =
-            |oid: &Oid| prints_names || catalog.member(*oid).is_some_and(is_search_object);
-        let headers = catalog.user_oids(schema).filter(can_hide);
-        let mut headers = headers.filter_map(|oid| catalog.header(oid));
+        let search_objects = self.has_search_values();
+        let kinds = PrintedKinds { search_objects, ..self.printed_kinds(Certainty::Likely) };
+        let oids = catalog.user_oids(schema).filter(|oid| kinds.can_hide(*oid, catalog));
+        let mut headers = oids.filter_map(|oid| catalog.header(oid));
         headers.any(|own| has_built_in_name(catalog, database, own.oid, own.name))
+    }
+
+    /// The temporary schema comes first in a search for a type, also under a SET clause.
+    fn has_temporary_rival(&self, path: &SearchPath, catalog: &Catalog) -> bool {
+        let prints_types = |_: &Oid| self.printed_kinds(Certainty::Possible).types;
+        let Some(schema) = path.temporary.filter(prints_types) else { return false };
+        let printed = self.printed_objects(catalog, path.database, Certainty::Possible);
+        catalog.user_oids(schema).filter_map(|oid| catalog.header(oid)).any(|own| {
+            printed.iter().any(|object| object.name == own.name)
+                || has_built_in_name(catalog, path.database, own.oid, own.name)
+        })
     }
 
     /// Whether a name without a schema can lead a body in quotes to an object in this schema.
@@ -188,7 +199,9 @@ impl Findings {
         let search_objects = catalog.members().filter(|member| is_search_object(member));
         // Under a SET clause, the code may print the name of any object of text search.
         let mut printed = BTreeSet::from_iter(printed.iter().map(|object| object.schema.oid));
-        printed.extend(search_objects.filter_map(|object| object.header()?.parent));
+        if self.has_search_values() {
+            printed.extend(search_objects.filter_map(|object| object.header()?.parent));
+        }
         let matters = |schema: &Oid| printed.contains(schema) || self.can_find_in(*schema, catalog);
         let names = Vec::from_iter(self.path.iter().cloned());
         let schemas_of = |user: Oid| {
