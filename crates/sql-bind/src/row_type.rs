@@ -75,7 +75,8 @@ impl<'a> Binder<'a> {
         }
         let former =
             |oid| Some(self.text.stored?.known_columns(oid)?.iter().map(|own| own.id).collect());
-        self.scope.catalog.reshaped(value, &former, self.scope.format)
+        // As in PostgreSQL, no domain judges a stored constant again.
+        self.scope.catalog.reshaped_with(value, &former, self.scope.format, &|_, _| Ok(()))
     }
 
     /// Converts a record field by field.

@@ -111,7 +111,9 @@ impl Bindings {
     #[inline]
     pub(super) fn simple(&self, expression: &Expression, frame: &Frame<'_>) -> Option<&Arc<Bound>> {
         let Binding::Simple(bound) = &self.expressions[expression.id] else { return None };
-        bound.records.iter().all(|seen| frame.shapes[seen.slot] == seen.shape).then_some(bound)
+        // The binding can come from a call whose frame had hidden slots.
+        let is_kept = |seen: &SeenRecord| frame.shapes.get(seen.slot) == Some(&seen.shape);
+        bound.records.iter().all(is_kept).then_some(bound)
     }
 }
 

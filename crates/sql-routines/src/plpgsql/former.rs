@@ -48,14 +48,24 @@ impl FormerFields {
         Some((shape, row))
     }
 
-    pub(super) fn without(mut self, name: &str) -> Self {
-        self.0.retain(|field| field.name != name);
-        self
+    /// Follows an assignment to a field of the row. A former name of its column gets the value too.
+    pub(super) fn note_assignment(&mut self, shape: &Shape, position: usize, value: &Value) {
+        self.0.retain_mut(|field| {
+            if field.name == shape.names[position] {
+                return false;
+            }
+            if shape.column_ids.get(position) != Some(&field.column) {
+                return true;
+            }
+            field.value = value.clone();
+            field.declared = shape.fields[position];
+            true
+        });
     }
 
     /// Adds the fields of a row whose names no longer mean their columns. An older field keeps its name.
     pub(super) fn add_lost(&mut self, row: Self, present: &Shape) {
-        for field in row.0.into_iter().filter(|field| field.position_in(present).is_none()) {
+        for field in row.0.into_iter().filter(|field| field.is_lost_in(present)) {
             if self.0.iter().all(|older| older.name != field.name) {
                 self.0.push(field);
             }
@@ -82,6 +92,13 @@ impl FormerFields {
 }
 
 impl FormerField {
+    /// NULL is not converted to a column's new domain, so its first use must check the domain.
+    fn is_lost_in(&self, shape: &Shape) -> bool {
+        let Some(position) = self.position_in(shape) else { return true };
+        let ty = shape.types[position];
+        self.value.is_null() && ty != self.declared.ty && ty != ty.base()
+    }
+
     fn position_in(&self, shape: &Shape) -> Option<usize> {
         let position = shape.column_ids.binary_search(&self.column).ok()?;
         (shape.names[position] == self.name).then_some(position)

@@ -110,10 +110,9 @@ impl Machine<'_> {
             _ => shape.nulls(),
         };
         row[position] = value;
-        let others = self.frame.former_fields(slot).without(field);
+        let former = self.frame.former_fields(slot);
         self.assign_composite(slot, Some(row), &shape).await?;
-        self.frame.set_former_fields(slot, others);
-        Ok(())
+        self.frame.keep_former_fields(slot, former, position)
     }
 
     /// Without a row, all targets or fields become NULL.

@@ -112,12 +112,14 @@ impl Machine<'_> {
         let mut variables = Vec::new();
         for (slot, old) in self.frame.values()[..self.program.slots.len()].iter().enumerate() {
             let (mut value, mut fields) = (reshape(old)?, self.frame.former_fields(slot));
-            if let Value::Record(row) = old
-                && let Some(old_shape) = self.bindings.shapes.of_type(row.ty)
-                && let Some(shape) = present.of_type(row.ty)
-            {
+            let row_type = if let Value::Record(row) = old { row.ty } else { Type::RECORD };
+            let shape = present.of_type(row_type);
+            if let Some((old_shape, shape)) = self.bindings.shapes.of_type(row_type).zip(shape) {
                 fields.add_lost(FormerFields::of(old_shape, old), shape);
-                fields.convert(reshape)?;
+            }
+            // Former fields outlive the variable's own row type.
+            fields.convert(reshape)?;
+            if let Some(shape) = shape {
                 fields.restore(&mut value, shape);
             }
             variables.push((value, fields));
