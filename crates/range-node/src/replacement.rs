@@ -89,8 +89,9 @@ impl Duty {
         let growth = steps.filter(|step| matches!(step.action, Action::Move { add: Some(_), .. }));
         let growing = BTreeSet::from_iter(growth.map(|step| step.range.id));
 
-        let mut shortfall =
-            Shortfall { has_blocked: !survey.gaps.is_empty(), ..Shortfall::default() };
+        // A range that no node reports may be the one that still names the lost disk.
+        let stuck = if predecessors.is_empty() { 0 } else { survey.gaps.len() };
+        let mut shortfall = Shortfall { ranges: 0, has_blocked: !survey.gaps.is_empty(), stuck };
         for report in &survey.ranges {
             let range = &*report.descriptor;
             let gets_copy = if range.voters().any(|node| predecessors.contains(&node)) {
@@ -209,6 +210,11 @@ mod tests {
         without_quorum.nodes.insert(NodeNumber(2), Presence::Silent(0));
         let stuck = |own| Duty { own, follows_recovery: false }.shortfall(&without_quorum);
         assert_eq!([NEW, NodeNumber(1)].map(|own| stuck(own).unwrap().stuck), [2, 0]);
+
+        let mut unreported = survey(&[1, 2, 4]);
+        unreported.gaps.extend(unreported.ranges.pop().map(|range| range.descriptor.span.clone()));
+        let duty = Duty { own: NEW, follows_recovery: false };
+        assert_eq!(duty.shortfall(&unreported).unwrap().stuck, 1);
     }
 
     #[test]
