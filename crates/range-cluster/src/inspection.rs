@@ -22,6 +22,8 @@ use crate::survey::PAGE_MS_MAX;
 const SLICE_BYTES: usize = 1 << 20;
 /// Milliseconds without a verification after which a node no longer trusts what it has read.
 const VALID_MS: u64 = 3_600_000;
+/// Questions to one node of 0.4.0 at a time.
+const QUESTIONS_MAX: usize = 64;
 /// Silent ranges whose voters a node asks about at a time.
 const SUSPECTS_MAX: usize = 64;
 /// Milliseconds for which it relies on their answers. A waiting request looks at least once meanwhile.
@@ -55,16 +57,19 @@ impl Shared {
         node: NodeNumber,
         ranges: Vec<RangeId>,
     ) -> Result<Option<Inspection>, AdminError> {
-        if self.roster().level < FormatLevel::THREE
-            && self.release_of(node).await.ok_or(AdminError::Silent(node))?.known
-                < FormatLevel::THREE
-        {
+        if !self.reports_damage(node).await? {
             return Ok(None);
         }
         match self.ask(node, Question::Inspect(ranges), PAGE_MS_MAX).await {
             Some(Reply::Inspection(inspection)) => Ok(Some(inspection)),
             _ => Err(AdminError::Silent(node)),
         }
+    }
+
+    async fn reports_damage(self: &Arc<Self>, node: NodeNumber) -> Result<bool, AdminError> {
+        Ok(self.roster().level >= FormatLevel::THREE
+            || self.release_of(node).await.ok_or(AdminError::Silent(node))?.known
+                >= FormatLevel::THREE)
     }
 
     /// The replicas that a node of 0.4.0 hides from readers. They are fenced, or half replaced.
@@ -76,14 +81,16 @@ impl Shared {
         if !self.report_of(node).await.ok_or(AdminError::Silent(node))?.is_catching_up {
             return Ok(Vec::new());
         }
-        let ranges = inventory.replicas.iter().map(|replica| replica.descriptor.id);
-        let questions =
-            ranges.clone().map(|it| self.ask(node, Question::Describe(it), PAGE_MS_MAX));
-        let replies = join_all(Vec::from_iter(questions)).await;
-        Ok(ranges
-            .zip(replies)
-            .filter_map(|(range, reply)| reply.is_none().then_some(range))
-            .collect())
+        let mut hidden = Vec::new();
+        for replicas in inventory.replicas.chunks(QUESTIONS_MAX) {
+            let questions = replicas.iter().map(async |replica| {
+                let range = replica.descriptor.id;
+                let reply = self.ask(node, Question::Describe(range), PAGE_MS_MAX).await;
+                reply.is_none().then_some(range)
+            });
+            hidden.extend(join_all(Vec::from_iter(questions)).await.into_iter().flatten());
+        }
+        Ok(hidden)
     }
 
     /// Asks the voters of a silent range whether any has an intact copy. If not, its requests stop
@@ -101,15 +108,18 @@ impl Shared {
         known.suspects.insert(range, false);
         drop(known);
         self.spawn(async move |shared| {
-            let questions = voters.into_iter().map(|node| shared.inspection_of(node, Vec::new()));
-            let answers = join_all(Vec::from_iter(questions)).await;
-            let is_damaged = answers.iter().all(
-                |answer| matches!(answer, Ok(Some(found)) if found.damaged.contains_key(&range)),
-            );
+            let questions = voters.into_iter().map(|node| shared.is_fenced_on(node, range));
+            let is_damaged = !join_all(Vec::from_iter(questions)).await.contains(&false);
             shared.learn().suspects.insert(range, is_damaged);
             shared.runtime.sleep(SUSPECTED_MS).await;
             shared.learn().suspects.remove(&range);
         });
+    }
+
+    /// False also if the node cannot tell.
+    async fn is_fenced_on(self: &Arc<Self>, node: NodeNumber, range: RangeId) -> bool {
+        self.reports_damage(node).await == Ok(true)
+            && self.ask(node, Question::IsFenced(range), PAGE_MS_MAX).await.is_some()
     }
 
     pub(crate) async fn inspect(self: &Arc<Self>, ranges: Vec<RangeId>) -> Option<Inspection> {

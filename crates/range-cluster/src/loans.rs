@@ -1,7 +1,8 @@
 //! Lets the damaged copies of a range fill each other's gaps, before a recovery gives up any key.
 //!
 //! A copy borrows only the keys that no entry between its applied index and the lender's can change. So
-//! it ends up with exactly the bytes that it had before the damage, and a loan needs no consent.
+//! it ends up with exactly the bytes that it had before the damage, and a loan needs no consent. Keys that
+//! the lender has forgotten in an earlier recovery are lent as empty: the operator has accepted that loss.
 
 use std::sync::Arc;
 
@@ -15,8 +16,10 @@ use crate::shared::Shared;
 /// Milliseconds that a node has for one step, which can include a flush.
 const STEP_MS_MAX: u64 = 30_000;
 
-/// A fenced replica, and its node.
-type Party = (NodeNumber, Remnant);
+struct FencedCopy {
+    node: NodeNumber,
+    remnant: Remnant,
+}
 
 impl Shared {
     /// Lets one copy after the other borrow, until one is whole. The others then fetch its rows as
@@ -42,13 +45,28 @@ impl Shared {
         Ok(has_lent)
     }
 
+    /// Returns whether these copies are still damaged, and stay so until they get a snapshot. Only then
+    /// may another one forget its lost keys: a dry run can be combining them at this moment.
+    pub(crate) async fn close_loans(
+        self: &Arc<Self>,
+        range: RangeId,
+        nodes: &[NodeNumber],
+    ) -> bool {
+        for &node in nodes {
+            if !matches!(self.loan_step(node, range, LoanStep::Close).await, Ok(Some(_))) {
+                return false;
+            }
+        }
+        true
+    }
+
     async fn remnant_on(
         self: &Arc<Self>,
         node: NodeNumber,
         range: RangeId,
-    ) -> Result<Option<Party>, AdminError> {
+    ) -> Result<Option<FencedCopy>, AdminError> {
         Ok(match self.loan_step(node, range, LoanStep::Describe).await? {
-            Some(LoanAnswer::Described(remnant)) => Some((node, remnant)),
+            Some(LoanAnswer::Described(remnant)) => Some(FencedCopy { node, remnant }),
             _ => None,
         })
     }
@@ -57,24 +75,23 @@ impl Shared {
     async fn lendable(
         self: &Arc<Self>,
         range: RangeId,
-        borrower: &Party,
-        lender: &Party,
+        borrower: &FencedCopy,
+        lender: &FencedCopy,
     ) -> Result<Vec<Span>, AdminError> {
-        let shared =
-            borrower.1.lost.iter().flat_map(|gap| {
-                lender.1.intact.iter().filter_map(|intact| intact.intersection(gap))
-            });
+        let shared = borrower.remnant.lost.iter().flat_map(|gap| {
+            lender.remnant.intact.iter().filter_map(|intact| intact.intersection(gap))
+        });
         let mut spans = Vec::from_iter(shared.take(LOAN_SPANS_MAX));
-        let mut parties = [borrower, lender];
-        parties.sort_by_key(|(_, remnant)| remnant.applied.index);
-        let [(behind, earlier), (ahead, later)] = parties;
-        let (mut after, through) = (earlier.applied, later.applied);
+        let mut copies = [borrower, lender];
+        copies.sort_by_key(|copy| copy.remnant.applied.index);
+        let [behind, ahead] = copies;
+        let (mut after, through) = (behind.remnant.applied, ahead.remnant.applied);
         if after != through {
             // The entries name the keys of any later batch.
-            earlier.batched.iter().for_each(|batched| batched.remove_from(&mut spans));
+            behind.remnant.batched.iter().for_each(|batched| batched.remove_from(&mut spans));
         }
         // One log may have missed the entries, and the other may have discarded them.
-        for &node in [behind, ahead] {
+        for node in [behind.node, ahead.node] {
             while after != through
                 && !spans.is_empty()
                 && let step = (LoanStep::Compare { after, through, spans: spans.clone() })
@@ -91,19 +108,20 @@ impl Shared {
     async fn lend(
         self: &Arc<Self>,
         range: RangeId,
-        (borrower, own): &Party,
-        (lender, other): &Party,
+        borrower: &FencedCopy,
+        lender: &FencedCopy,
         mut spans: Vec<Span>,
     ) -> Result<bool, AdminError> {
         let mut has_lent = false;
         while !spans.is_empty() {
-            let step = LoanStep::Lend { at: other.applied, spans: spans.clone() };
-            let Some(LoanAnswer::Lent(parts)) = self.loan_step(*lender, range, step).await? else {
+            let step = LoanStep::Lend { at: lender.remnant.applied, spans: spans.clone() };
+            let Some(LoanAnswer::Lent(parts)) = self.loan_step(lender.node, range, step).await?
+            else {
                 break;
             };
             parts.iter().for_each(|part| part.span.remove_from(&mut spans));
-            let step = LoanStep::Take { at: own.applied, parts };
-            if self.loan_step(*borrower, range, step).await?.is_none() {
+            let step = LoanStep::Take { at: borrower.remnant.applied, parts };
+            if self.loan_step(borrower.node, range, step).await?.is_none() {
                 break;
             }
             has_lent = true;

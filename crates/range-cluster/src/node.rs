@@ -256,7 +256,8 @@ impl Node {
 
     /// Lets the other nodes read their copies of the ranges that a recovery would force. Returns how many
     /// are still unread, so repeat it until that is 0. A node that meets damage is silent for a moment.
-    /// If all copies of a range are damaged, they then fill each other's gaps as far as they can.
+    /// If all copies of a range are damaged, they then fill each other's gaps as far as they can, and
+    /// each range that has changed by that counts too.
     ///
     /// # Errors
     /// Unless exactly these nodes are silent.

@@ -39,6 +39,8 @@ pub(crate) enum Question {
     Inspect(Vec<RangeId>),
     /// Only for a node that has reported damage in this range, and so knows format level 3.
     Loan(RangeId, LoanStep),
+    /// Gets an answer only if that is so. Since format level 3.
+    IsFenced(RangeId),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -81,6 +83,9 @@ impl Shared {
             }
             Question::Inspect(ranges) => return self.inspect(ranges).await.map(Reply::Inspection),
             Question::Loan(range, step) => return self.serve_loan(range, step).await,
+            Question::IsFenced(range) => {
+                self.known().replicas.get(&range)?.is_fenced.then_some(())?;
+            }
             Question::FlushMerge { left, right } => self.flush_merge(left, &right).await?,
             Question::InheritLoad(range, load) => self.loads.inherit(range, load),
             Question::Treat(treatment) => self.treat(*treatment).await?,

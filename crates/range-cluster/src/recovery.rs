@@ -68,7 +68,7 @@ struct Findings {
     hidden: Vec<(RangeId, NodeNumber)>,
     recovery: Recovery,
     /// Whether all of them have excluded the lost nodes.
-    is_fenced: bool,
+    has_excluded_lost: bool,
     /// Above every term, generation and configuration.
     version: u64,
 }
@@ -99,11 +99,13 @@ impl Findings {
     }
 
     /// Rises while an intact learner catches up, which it must before it can repair a range.
-    fn applied_by_learners(&self) -> u64 {
-        let damaged =
-            BTreeSet::from_iter(self.inventories.values().flat_map(|it| it.damaged.keys()));
-        let replicas = self.inventories.values().flat_map(|it| &it.replicas);
-        replicas.filter(|it| damaged.contains(&it.descriptor.id)).map(|it| it.applied).sum()
+    fn applied_by_learners(&self, losses: &[Loss]) -> u64 {
+        let repaired =
+            losses.iter().filter(|loss| matches!(loss.condition, Condition::Repaired(_)));
+        let ranges = BTreeSet::from_iter(repaired.filter_map(|loss| loss.range));
+        let replicas = self.inventories.values().flat_map(|inventory| &inventory.replicas);
+        let learners = replicas.filter(|replica| ranges.contains(&replica.descriptor.id));
+        learners.map(|replica| replica.applied).sum()
     }
 }
 
@@ -117,11 +119,11 @@ struct Patience {
 }
 
 impl Patience {
-    fn count_round(&mut self, findings: &Findings, losses: usize) -> Result<(), AdminError> {
+    fn count_round(&mut self, findings: &Findings, losses: &[Loss]) -> Result<(), AdminError> {
+        let (applied, losses) = (findings.applied_by_learners(losses), losses.len());
         if self.fewest_losses.is_none_or(|fewest| losses < fewest) {
             *self = Self { fewest_losses: Some(losses), ..Self::default() };
         }
-        let applied = findings.applied_by_learners();
         let is_repairing = std::mem::replace(&mut self.applied, applied) < applied
             || findings.inventories.values().any(|inventory| inventory.is_repairing);
         self.rounds += 1;
@@ -176,15 +178,15 @@ impl Shared {
         loop {
             let findings = self.examine(lost).await?;
             let now = findings.assess()?;
-            patience.count_round(&findings, now.losses.len())?;
+            patience.count_round(&findings, &now.losses)?;
             // Nodes answer at different moments, so one round can miss a range that is moving.
             if proposed.replace(now.remedies.clone()).as_ref() == Some(&now.remedies) {
                 let is_system_lost = now.remedies.iter().any(Remedy::is_for_system);
-                if now.losses.is_empty() && findings.is_fenced {
+                if now.losses.is_empty() && findings.has_excluded_lost {
                     break;
                 }
                 add_losses(&mut losses, now.losses);
-                if !findings.is_fenced {
+                if !findings.has_excluded_lost {
                     self.announce_losses(&findings).await;
                 }
                 let has_begun = self.is_recovering() && excludes_all(&self.roster(), lost);
@@ -192,7 +194,7 @@ impl Shared {
                     // The next round repeats it, if the system range is still electing its leader.
                     let _ =
                         self.change_system(system::Command::BeginRecovery(findings.recovery)).await;
-                } else if is_system_lost || findings.is_fenced {
+                } else if is_system_lost || findings.has_excluded_lost {
                     let remedies = now.remedies.into_iter().take(REMEDIES_MAX);
                     join_all(remedies.map(|remedy| self.apply(remedy, &findings))).await;
                     proposed = None;
@@ -263,7 +265,7 @@ impl Shared {
                 limit: Timestamp::of_unix_ms(latest.unix_ms() + CLOCK_MARGIN_MS),
                 last_range: RangeId(last_range + COUNT_MARGIN),
             },
-            is_fenced: all.iter().all(|it| excludes_all(&it.roster, lost)),
+            has_excluded_lost: all.iter().all(|it| excludes_all(&it.roster, lost)),
             version: version + COUNT_MARGIN,
             hidden: hidden.concat(),
             inventories: nodes.into_iter().zip(all.into_iter().map(|it| it.inventory)).collect(),
@@ -358,7 +360,12 @@ impl Shared {
             Remedy::Force { range, node, learners } => {
                 (vec![node], Treatment::ForceAndRepair { range, version, recovery, learners })
             }
-            Remedy::Forget { range, node } => (vec![node], Treatment::Forget { range, recovery }),
+            Remedy::Forget { range, node } => {
+                let mut others = findings.damaged_copies(range);
+                others.retain(|&other| other != node);
+                self.close_loans(range, &others).await.then_some(())?;
+                (vec![node], Treatment::Forget { range, recovery })
+            }
             Remedy::Resume { range, end } => {
                 (range.voters().collect(), Treatment::Resume { range, end, generation: version })
             }

@@ -29,6 +29,9 @@ pub enum LoanStep {
     Lend { at: EntryId, spans: Vec<Span> },
     /// Fills gaps with the rows that they had at `at`. Refused unless it has applied exactly that.
     Take { at: EntryId, parts: Vec<LoanPart> },
+    /// Makes its node refuse all further rows, until it opens its data again. Refused if the replica is
+    /// already whole.
+    Close,
 }
 
 /// The answer to the [`LoanStep`] in the same place.
@@ -39,6 +42,7 @@ pub enum LoanAnswer {
     Unchanged { through: EntryId, spans: Vec<Span> },
     Lent(Vec<LoanPart>),
     Taken,
+    Closed,
 }
 
 /// What is left of a fenced replica.

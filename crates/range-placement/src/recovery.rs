@@ -64,14 +64,20 @@ pub struct Damage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "range {range}: the copy on node {damaged} is damaged, and the intact copy on node {outdated} is \
-     too old to repair it. Stop one of the two nodes, and name it as lost too. Without node {damaged} \
-     you lose the later writes, and without node {outdated} the damaged rows"
+     {}. Stop one of the two nodes, and name it as lost too. Without node {damaged} \
+     you lose the later writes, and without node {outdated} the damaged rows",
+    Self::REASON
 )]
 #[expect(missing_docs, reason = "the message describes the fields")]
 pub struct Conflict {
     pub range: RangeId,
     pub damaged: NodeNumber,
     pub outdated: NodeNumber,
+}
+
+impl Conflict {
+    /// The part of the message by which a command knows it. Refusals travel as text.
+    pub const REASON: &str = "too old to repair it";
 }
 
 /// A replica, with the end of its log.

@@ -154,6 +154,57 @@ async fn copies_with_damage_in_different_rows_lose_none() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn damaged_copies_repair_each_other_beside_an_intact_one_that_is_too_old() {
+    let mut cluster = with_orders(start(3, &["--memory", "256MiB"]).await).await;
+    (0..2).for_each(|index| cluster.start_node(index));
+    let address = url(cluster.nodes[0].port).parse().unwrap();
+    until("a session", async || Connection::open(&address).await.is_ok()).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE TABLE padding (filler text)").await;
+    for _ in 0..8 {
+        let insert = "INSERT INTO padding SELECT repeat('x', 1500) FROM generate_series(1, 3000)";
+        rows(session, insert).await;
+    }
+    // Nodes that are short of disk space discard the entries that the third one lacks.
+    for node in &mut cluster.nodes[..2] {
+        node.kill();
+        let mut command = node.command();
+        node.spawn(command.args(["--memory=256MiB", "--disk-reserve=10000GiB"]));
+    }
+    let log_bytes = |node: &Node| -> u64 {
+        let files = fs::read_dir(node.data_directory().join("ranges/log")).unwrap();
+        files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
+    };
+    let are_short = async || cluster.nodes[..2].iter().all(|node| log_bytes(node) < 30 << 20);
+    until_within(Duration::from_mins(1), "short logs", are_short).await;
+    for (index, text) in [MARK, OTHER_MARK].into_iter().enumerate() {
+        cluster.nodes[index].kill();
+        damage(&cluster.nodes[index], text);
+        cluster.start_node(index);
+    }
+    until_within(Duration::from_mins(1), "two fences", async || {
+        let query = async { Connection::open(&address).await?.query("TABLE orders").await };
+        let _meets_damage = query.await;
+        (0..2).all(|index| cluster.log(index).contains("waits for a copy"))
+    })
+    .await;
+    cluster.start_node(2);
+    until("the conflict", async || {
+        let refusal = run(cluster.admin("recover --damaged --no-verify")).await.stderr;
+        refusal.contains("too old to repair it")
+    })
+    .await;
+
+    until("the repair", async || {
+        run(cluster.admin("recover --damaged")).await.stdout.contains("have repaired each other")
+    })
+    .await;
+    let session = &mut cluster.connect(0).await;
+    assert_eq!(rows(session, "SELECT count(note) FROM orders").await, ["3000"]);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn a_recovery_lists_the_keys_of_lost_intents() {
     let mut cluster = start(1, &[]).await;
     let session = &mut cluster.connect(0).await;

@@ -41,13 +41,13 @@ impl Host {
     }
 
     pub(super) fn serve_loan(&mut self, range: RangeId, step: LoanStep, reply: Reply<LoanAnswer>) {
-        // On a fork, the same index can stand for other rows.
-        let is_trusted = !self.is_doubted(range) && !self.forks.contains_key(&range);
-        let stays_fenced = is_trusted && !self.fences.ending.contains_key(&range);
-        let fenced = self
-            .groups
-            .get(range)
-            .filter(|group| stays_fenced && group.is_fenced && group.after_installation.is_none());
+        let fenced = self.groups.get(range).filter(|group| {
+            // On a fork, the same index can stand for other rows. A copy of a disk may still find one.
+            let is_trusted = !group.node().is_doubtful() && !self.forks.contains_key(&range);
+            let stays_fenced =
+                !self.fences.ending.contains_key(&range) && group.after_installation.is_none();
+            group.is_fenced && stays_fenced && (is_trusted || matches!(step, LoanStep::Close))
+        });
         match (fenced.map(|group| group.node()), step) {
             (Some(node), LoanStep::Compare { after, through, spans })
                 if [after, through].iter().all(|&id| node.entry_ids().contains(id))

@@ -143,6 +143,7 @@ pub(crate) struct Applier {
     pub(crate) is_doubtful: bool,
     /// See [`Lifecycle::Stranded`].
     stranded: BTreeSet<RangeId>,
+    loans: loans::Loans,
     states: States,
     snapshots: SnapshotFiles,
     installation: Option<Installation>,
@@ -175,6 +176,7 @@ impl Applier {
             unsealed: BTreeSet::new(),
             is_doubtful: false,
             stranded: BTreeSet::new(),
+            loans: loans::Loans::default(),
             states,
             snapshots,
             installation: None,

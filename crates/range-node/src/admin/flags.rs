@@ -20,8 +20,8 @@ pub enum AdminCommand {
     Decommission(Box<DecommissionFlags>),
     /// Give up lost nodes, so that ranges without a quorum serve again
     ///
-    /// This can lose acknowledged writes. Without --accept-data-loss, it changes nothing, and lists
-    /// the tables and keys at risk. All other nodes must run.
+    /// This can lose acknowledged writes. Without --accept-data-loss, it gives up nothing: it repairs
+    /// damaged copies from each other, and lists the tables and keys at risk. All other nodes must run.
     #[command(verbatim_doc_comment)]
     Recover(Box<RecoverFlags>),
     /// Find what is wrong with the cluster, and what to do

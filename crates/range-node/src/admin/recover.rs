@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use quorate_range_cluster::{AdminError, Node};
-use quorate_range_placement::recovery::{Condition, Loss};
+use quorate_range_placement::recovery::{Condition, Conflict, Loss};
 use quorate_range_placement::{NodeNumber, NodeRecord, RangeId, Roster};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -189,7 +189,21 @@ async fn verify(client: &mut Client, lost: &[NodeNumber]) -> Result<(), NodeErro
 
 /// The plan comes first in any case: if the recovery is interrupted, its repetition finds less.
 async fn plan(client: &mut Client, flags: &RecoverFlags) -> Result<Estimate, NodeError> {
-    let first: Estimate = client.ask(&Order::Recover(Action::Plan, flags.nodes.clone())).await?;
+    let order = Order::Recover(Action::Plan, flags.nodes.clone());
+    let first: Estimate = match client.ask(&order).await {
+        // The damaged copies may repair each other, and then need no older one.
+        Err(NodeError::Refused(Refusal::Failed(reason)))
+            if reason.contains(Conflict::REASON) && !flags.no_verify =>
+        {
+            // This fails at once for a silent node that the command has not named.
+            client.ask::<usize>(&Order::VerifySurvivors(flags.nodes.clone())).await?;
+            verify(client, &flags.nodes).await?;
+            let estimate = client.ask(&order).await?;
+            say("The damaged copies have repaired each other.");
+            estimate
+        }
+        result => result?,
+    };
     client.announce();
     let Report { lost, losses, .. } = &first.cost.report;
     if flags.accept_data_loss && flags.nodes.is_empty() && !lost.is_empty() {
@@ -256,7 +270,7 @@ pub(crate) async fn run(flags: &RecoverFlags) -> Result<(), NodeError> {
         say(format_args!("No recovery is needed: use `quorate sql decommission {numbers}`."));
     } else if plan.lost.is_empty() {
         say(format_args!(
-            "This was a dry run, and nothing was changed. If you have a recent backup, restore that \
+            "This was a dry run, and nothing was given up. If you have a recent backup, restore that \
              instead.\nOtherwise run `quorate sql recover {numbers} --accept-data-loss` with the \
              same flags."
         ));

@@ -102,6 +102,13 @@ impl fmt::Display for Estimate {
         if emptied.into_iter().any(|loss| loss.has_first_key) {
             writeln!(f, "Without the catalog, ALL DATABASES, TABLES AND ROLES ARE LOST.")?;
         }
+        if !self.cost.damaged.is_empty() {
+            writeln!(
+                f,
+                "A damaged range repeats its last writes without the lost rows. So a transaction from \
+                 about the last minute before the damage may be undone, or take effect although it failed."
+            )?;
+        }
         write!(
             f,
             "A transaction that wrote to these ranges may remain in part, also in other tables."

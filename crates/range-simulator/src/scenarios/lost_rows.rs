@@ -1,5 +1,6 @@
 //! Ranges without an intact copy: what their clients see, and which rows a recovery saves.
 
+use quorate_founding::mark::Files;
 use quorate_range_cluster::{AdminError, Lane};
 use quorate_range_placement::recovery::Condition;
 use quorate_range_placement::{FormatLevel, Release, Span};
@@ -94,6 +95,46 @@ fn copies_with_damage_in_different_places_repair_each_other() -> Checked {
     scene.verify_survivors(&[])?;
     assert_eq!(scene.call(N1, async |client| client.node.plan_recovery(&[]).await)?, Ok(vec![]));
     scene.insist(N2, &single(Step::Scan(Span::all(), Default::default())))?;
+    scene.finish_healed()
+}
+
+#[test]
+fn a_dry_run_beside_a_recovery_leaves_equal_replicas() -> Checked {
+    for delay_ms in [200, 400, 600, 800] {
+        let (mut scene, _) = Scene::wide_middle(large_log(3))?;
+        for (node, prefix) in [(N1, "m"), (N2, "p"), (N3, "s")] {
+            scene.drop_block(node, prefix)?;
+        }
+        scene.restart_all()?;
+        scene.lose(&[])?;
+        let recovery = scene.spawn(N1, async |client| client.node.recover(&[]).await);
+        scene.run_for(delay_ms * MS)?;
+        // The first round only starts to read the replicas.
+        for _ in 0..3 {
+            let _dry_run =
+                scene.call(N2, async |client| client.node.verify_survivors(&[]).await)?;
+            scene.run_for(30 * MS)?;
+        }
+        scene.join(&recovery)?;
+        scene.force_recovery()?;
+        scene.compare_replicas()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_damaged_copy_in_a_moved_directory_lends_its_rows() -> Checked {
+    let (mut scene, _) = Scene::wide_middle(large_log(3))?;
+    for (node, prefix) in [(N1, "m"), (N2, "p"), (N3, "m")] {
+        scene.drop_block(node, prefix)?;
+    }
+    scene.restart_all()?;
+    let image = scene.copy_disk(N2);
+    scene.start_copy(image, Files::Copied);
+    scene.run_for(4000 * MS)?;
+    scene.verify_survivors(&[])?;
+    assert_eq!(scene.call(N1, async |client| client.node.plan_recovery(&[]).await)?, Ok(vec![]));
+    scene.insist(N1, &single(Step::Scan(Span::all(), Default::default())))?;
     scene.finish_healed()
 }
 

@@ -1,5 +1,7 @@
 //! Lends the rows of a fenced replica, and fills its gaps with those of another.
 
+use std::collections::BTreeSet;
+
 use quorate_engine::Read as _;
 use quorate_range_mvcc as mvcc;
 use quorate_range_placement::{RangeId, Span};
@@ -9,6 +11,15 @@ use crate::error::HostError;
 use crate::loan::{LOAN_SPANS_MAX, LoanAnswer, LoanPart, LoanStep, Remnant};
 use crate::record::{Record, stored_spans};
 
+/// Keeps one copy from becoming whole while another forgets its lost keys. Both would continue, with
+/// different rows.
+#[derive(Default)]
+pub(super) struct Loans {
+    is_closed: bool,
+    /// The replicas whose last gap a loan has filled. The host may not know that yet.
+    repaired: BTreeSet<RangeId>,
+}
+
 impl Applier {
     /// Returns `None` if the step is refused. The replica must be fenced.
     pub(super) fn serve_loan(
@@ -16,6 +27,10 @@ impl Applier {
         range: RangeId,
         step: LoanStep,
     ) -> Result<Option<LoanAnswer>, HostError> {
+        if matches!(step, LoanStep::Close) {
+            self.loans.is_closed = true;
+            return Ok((!self.loans.repaired.contains(&range)).then_some(LoanAnswer::Closed));
+        }
         let Some(record) = self.applying(range).filter(|record| record.replacing.is_none()) else {
             return Ok(None);
         };
@@ -31,7 +46,9 @@ impl Applier {
             {
                 Some(LoanAnswer::Lent(self.lend(spans)?))
             }
-            LoanStep::Take { at, parts } if at == own.applied && parts.iter().all(fits) => {
+            LoanStep::Take { at, parts }
+                if !self.loans.is_closed && at == own.applied && parts.iter().all(fits) =>
+            {
                 self.fill(parts);
                 Some(LoanAnswer::Taken)
             }
@@ -82,7 +99,9 @@ impl Applier {
         }
         let mut after = self.damaged_replicas();
         for range in before.into_keys() {
-            self.report(Lifecycle::Filled(range, after.remove(&range)));
+            let rest = after.remove(&range);
+            self.loans.repaired.extend(rest.is_none().then_some(range));
+            self.report(Lifecycle::Filled(range, rest));
         }
     }
 }

@@ -60,9 +60,9 @@ fn without_intact_copy(facts: &Facts<'_>) -> Option<Finding> {
     let ranges = select(facts, |range| facts.lacks_intact_copy(&range.descriptor))?;
     Some(Finding::failure(
         format!("no intact copy of {ranges} is left: all replicas have lost rows to damage"),
-        "waiting does not help. Keep all data directories, and restore a backup into a new \
-         cluster. Or list and give up the lost rows with `quorate sql recover --damaged` \
-         (docs/sql/recovery.md)",
+        "waiting does not help. Keep all data directories, and run `quorate sql recover --damaged`. It \
+         combines the copies, and lists the rows that none has. Give those up, or restore a backup \
+         into a new cluster (docs/sql/recovery.md)",
     ))
 }
 
