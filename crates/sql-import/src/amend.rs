@@ -30,7 +30,7 @@ impl Work<'_> {
         let (mut old, mut new) = (state::dump(target).await?, entries.clone());
         old.retain(|entry| !import.skips.has(&entry.label));
         new.retain(|entry| !import.skips.has(&entry.label));
-        state::claim_amendment(target).await?;
+        state::begin_amendment(target).await?;
         self.remove_departed(&stored.departed(&current), &current, &mut old).await?;
         let Self { import, source, target, .. } = self;
         let mut steps = plan(&old, &new);
@@ -40,7 +40,7 @@ impl Work<'_> {
                 database::properties(import, source, target).await?,
             ));
         }
-        state::begin_amendment(target, &steps, &entries, &current).await?;
+        state::commit_plan(target, &steps, &entries, &current).await?;
         self.complete_amendment(id).await?;
         Ok(current)
     }

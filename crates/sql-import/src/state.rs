@@ -24,7 +24,7 @@ const TABLES: &str = "CREATE SCHEMA quorate_import; \
     CREATE TABLE quorate_import.comparisons (id bigint PRIMARY KEY, file text, columns text, \
       membership text, ended_at timestamptz DEFAULT now()); \
     CREATE TABLE quorate_import.steps (number int PRIMARY KEY, stage text, label text, sql text); \
-    CREATE TABLE quorate_import.tables (id bigint PRIMARY KEY, copied_at text, mark text); \
+    CREATE TABLE quorate_import.tables (id bigint PRIMARY KEY, copied_at text, fingerprint text); \
     CREATE TABLE quorate_import.definitions (name text, hash text); \
     CREATE TABLE quorate_import.settings (reset text PRIMARY KEY); \
     CREATE TABLE quorate_import.role_map (old_name text PRIMARY KEY, new_name text); \
@@ -121,15 +121,15 @@ impl State {
     }
 }
 
-/// Begins the transaction that [`begin_amendment`] commits.
-pub(crate) async fn claim_amendment(target: &mut Session) -> Result<()> {
+/// Begins the transaction that [`commit_plan`] commits.
+pub(crate) async fn begin_amendment(target: &mut Session) -> Result<()> {
     let sql = "UPDATE quorate_import.state SET is_amending = true \
         WHERE NOT is_amending AND phase <> 'Switched'";
     claim(target, sql).await
 }
 
 /// Replaces the stored schema, together with the steps that lead to it.
-pub(crate) async fn begin_amendment(
+pub(crate) async fn commit_plan(
     target: &mut Session,
     steps: &[Entry],
     dump: &[Entry],

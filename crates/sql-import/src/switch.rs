@@ -16,7 +16,7 @@ use crate::side::APPLICATION;
 use crate::state::{self, Phase};
 use crate::table::Table;
 use crate::turn::Turn;
-use crate::unpublished::{self, Marks};
+use crate::unpublished::{self, Fingerprints};
 use crate::{Import, ImportError, Result, copy, fence, rewrites, roles, schema, slot, way_back};
 
 /// The writers stop only after a round of catching up that was this short.
@@ -74,7 +74,7 @@ impl Work<'_> {
         handover.set(Handover::Fenced);
         let pause = async {
             fence::raise(&mut self.source, self.publication).await?;
-            let marks = Marks::current(&mut self.source, &tables).await?;
+            let fingerprints = Fingerprints::current(&mut self.source, &tables).await?;
             self.drain(follower).await?;
             self.copy_the_rest(follower, &tables, &mut sequences).await?;
             if roles::describe(import, &mut self.source).await? != copied_roles {
@@ -82,7 +82,7 @@ impl Work<'_> {
             }
             way_back::create_slot(import, &mut self.target).await?;
             self.open_copy(follower).await?;
-            marks.record(&mut self.target).await?;
+            fingerprints.record(&mut self.target).await?;
             // Another command would lift the fence. From here on, it would wait for the commit.
             if !turn.is_held().await {
                 return Err(ImportError::Disturbed("the switch has lost its lock".into()));

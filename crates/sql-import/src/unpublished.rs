@@ -7,42 +7,44 @@ use crate::side::Session;
 use crate::table::{Table, Tracking};
 
 /// For each such table's OID, a summary of its row versions. Every committed write changes it.
-pub(crate) struct Marks(BTreeMap<u32, String>);
+pub(crate) struct Fingerprints(BTreeMap<u32, String>);
 
-impl Marks {
+impl Fingerprints {
     pub(crate) async fn current(source: &mut Session, tables: &[Table]) -> Result<Self> {
-        let mut marks = BTreeMap::new();
+        let mut fingerprints = BTreeMap::new();
         for table in tables.iter().filter(|table| table.tracking == Tracking::AtSwitch) {
             let sql = format!(
                 "SELECT concat(count(*), '/', sum(xmin::text::bigint)) FROM ONLY {}",
                 table.name
             );
-            marks.insert(table.oid, source.value(&sql).await?);
+            fingerprints.insert(table.oid, source.value(&sql).await?);
         }
-        Ok(Self(marks))
+        Ok(Self(fingerprints))
     }
 
     /// They must be older than the last copy of the tables.
     pub(crate) async fn record(&self, target: &mut Session) -> Result<()> {
-        for (oid, mark) in &self.0 {
-            let sql = format!("UPDATE quorate_import.tables SET mark = '{mark}' WHERE id = {oid}");
+        for (oid, fingerprint) in &self.0 {
+            let sql = format!(
+                "UPDATE quorate_import.tables SET fingerprint = '{fingerprint}' WHERE id = {oid}"
+            );
             target.query(&sql).await?;
         }
         Ok(())
     }
 }
 
-/// Names a table that has changed since its recorded mark.
+/// Names a table that has changed since its recorded fingerprint.
 pub(crate) async fn first_change(
     source: &mut Session,
     target: &mut Session,
     tables: &[Table],
 ) -> Result<Option<String>> {
-    let Marks(current) = Marks::current(source, tables).await?;
-    let sql = "SELECT id, mark FROM quorate_import.tables WHERE mark IS NOT NULL";
-    for [oid, mark] in target.rows(sql).await? {
+    let Fingerprints(current) = Fingerprints::current(source, tables).await?;
+    let sql = "SELECT id, fingerprint FROM quorate_import.tables WHERE fingerprint IS NOT NULL";
+    for [oid, fingerprint] in target.rows(sql).await? {
         let oid = target.parse(&oid)?;
-        if current.get(&oid).is_some_and(|now| *now != mark) {
+        if current.get(&oid).is_some_and(|now| *now != fingerprint) {
             return Ok(tables
                 .iter()
                 .find(|table| table.oid == oid)
