@@ -40,8 +40,7 @@ impl Work<'_> {
         let names = existing(&mut self.target, departed).await?;
         for name in &names {
             self.import.report(format_args!("  DROP TABLE {name}"));
-            let labels = drop_keys_to_ancestors(&mut self.target, name).await?;
-            old.retain(|entry| !labels.contains(&entry.label));
+            self.drop_keys_to_ancestors(name, old).await?;
         }
         drop_tables(&mut self.target, &names).await?;
 
@@ -52,7 +51,8 @@ impl Work<'_> {
             let labels = BTreeSet::from_iter(parts.into_iter().map(|part| part.label));
             old.retain(|entry| !labels.contains(&entry.label));
         }
-        let dependents = BTreeSet::from_iter(self.target.column(DEPENDENTS).await?);
+        let dependents = self.target.column(DEPENDENTS).await?;
+        let dependents = BTreeSet::from_iter(dependents.iter().map(|text| dump::as_label(text)));
         old.retain(|Entry { label, .. }| {
             dependents.contains(label)
                 || !DEPENDENT_KINDS.iter().any(|kind| label.starts_with(kind))
@@ -60,6 +60,37 @@ impl Work<'_> {
         let relations = BTreeSet::from_iter(old.iter().filter_map(grants::relation_of));
         let present = existing(&mut self.target, &relations).await?;
         old.retain(|entry| grants::relation_of(entry).is_none_or(|name| present.contains(&name)));
+        Ok(())
+    }
+
+    /// The copy is behind the source, so other rows may still reference a partition. The keys and
+    /// their comments leave the `old` dump too, so that the amendment creates them again.
+    async fn drop_keys_to_ancestors(
+        &mut self,
+        partition: &str,
+        old: &mut Vec<Entry>,
+    ) -> Result<()> {
+        let sql = format!(
+            "SELECT format('ALTER TABLE %I.%I DROP CONSTRAINT %I', nspname, relname, conname), \
+               format('FK CONSTRAINT %s.%s %s', nspname, relname, conname), \
+               format('COMMENT CONSTRAINT %s.%I ON %I', nspname, conname, relname) \
+             FROM pg_constraint JOIN pg_class c ON c.oid = conrelid \
+             JOIN pg_namespace n ON n.oid = relnamespace \
+             WHERE contype = 'f' AND conparentid = 0 AND confrelid <> {table} \
+               AND confrelid IN (SELECT relid::oid FROM pg_partition_ancestors({table}))",
+            table = format_args!("{}::regclass", literal(partition))
+        );
+        for [statement, key, comment] in self.target.rows(&sql).await? {
+            let [key, comment] = [key, comment].map(|text| dump::as_label(&text));
+            if !self.import.skips.has(&key) && old.iter().all(|entry| entry.label != key) {
+                return Err(ImportError::SchemaChanged(format!(
+                    "{partition} was detached or dropped, and the copy would lose {key}, which \
+                     its dump lacks"
+                )));
+            }
+            self.target.query(&statement).await?;
+            old.retain(|entry| entry.label != key && entry.label != comment);
+        }
         Ok(())
     }
 
@@ -100,27 +131,6 @@ async fn existing(target: &mut Session, names: &BTreeSet<String>) -> Result<BTre
         found.extend(target.column(&sql).await?);
     }
     Ok(found)
-}
-
-/// The copy is behind the source, so other rows may still reference a partition. Returns the labels of
-/// the dropped foreign keys and their comments, which the amendment must create again.
-async fn drop_keys_to_ancestors(target: &mut Session, partition: &str) -> Result<Vec<String>> {
-    let sql = format!(
-        "SELECT format('ALTER TABLE %I.%I DROP CONSTRAINT %I', nspname, relname, conname), \
-           format('FK CONSTRAINT %s.%s %s', nspname, relname, conname), \
-           format('COMMENT CONSTRAINT %s.%I ON %I', nspname, conname, relname) \
-         FROM pg_constraint JOIN pg_class c ON c.oid = conrelid \
-         JOIN pg_namespace n ON n.oid = relnamespace \
-         WHERE contype = 'f' AND conparentid = 0 AND confrelid <> {table} \
-           AND confrelid IN (SELECT relid::oid FROM pg_partition_ancestors({table}))",
-        table = format_args!("{}::regclass", literal(partition))
-    );
-    let mut labels = Vec::new();
-    for [statement, key, comment] in target.rows(&sql).await? {
-        target.query(&statement).await?;
-        labels.extend([key, comment]);
-    }
-    Ok(labels)
 }
 
 async fn drop_tables(target: &mut Session, names: &BTreeSet<String>) -> Result<()> {

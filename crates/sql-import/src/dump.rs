@@ -42,6 +42,11 @@ pub(crate) fn is_index(label: &str) -> bool {
     label.starts_with("INDEX ") && !label.starts_with("INDEX ATTACH ")
 }
 
+/// `pg_dump` names each object in a comment, so it replaces the line ends in a name.
+pub(crate) fn as_label(text: &str) -> String {
+    text.replace(['\n', '\r'], " ")
+}
+
 /// Returns the objects in the order of their creation.
 pub(crate) async fn read(import: &Import<'_>) -> Result<Vec<Entry>> {
     let mut entries = split(&run(import, &["--section=pre-data".into()]).await?);

@@ -13,7 +13,7 @@ use crate::rewrites::{self, Versions};
 use crate::side::Session;
 use crate::slot::{self, Position, Snapshot};
 use crate::state::{self, Phase, State};
-use crate::table::{self, Table, Tracking};
+use crate::table::{self, LABEL, Table, Tracking};
 use crate::{
     Import, ImportError, Result, check, compare, copy, database, dump, effects, roles, schema,
     way_back,
@@ -108,9 +108,11 @@ impl Work<'_> {
 
     /// The source's tables that the copy has. An earlier command may have skipped some.
     pub(crate) async fn created_tables(&mut self) -> Result<Vec<Table>> {
-        let sql = "SELECT format('TABLE %s.%s', nspname, relname) FROM pg_class \
-            JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'r'";
-        let labels = BTreeSet::from_iter(self.target.column(sql).await?);
+        let sql = format!(
+            "SELECT {LABEL} FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace \
+             WHERE relkind = 'r'"
+        );
+        let labels = BTreeSet::from_iter(self.target.column(&sql).await?);
         let mut tables = table::describe(&mut self.source).await?;
         tables.retain(|table| labels.contains(&table.label));
         Ok(tables)

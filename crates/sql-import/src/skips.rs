@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use crate::quote::{list, literal};
+use crate::table::LABEL;
 use crate::{Import, ImportError, Result, dump};
 
 /// The labels of the skipped objects. `--skip` names the first, and their parts are added later.
@@ -11,13 +12,13 @@ pub(crate) struct Skips(RefCell<BTreeSet<String>>);
 
 impl Skips {
     pub(crate) fn new(labels: &[String]) -> Self {
-        Self(RefCell::new(labels.iter().cloned().collect()))
+        Self(RefCell::new(labels.iter().map(|label| dump::as_label(label)).collect()))
     }
 
     /// Whether this object is left out, or the object of this comment.
     pub(crate) fn has(&self, label: &str) -> bool {
-        let labels = self.0.borrow();
-        labels.contains(label)
+        let (labels, label) = (self.0.borrow(), dump::as_label(label));
+        labels.contains(&label)
             || label.strip_prefix("COMMENT ").is_some_and(|object| labels.contains(object))
     }
 
@@ -36,7 +37,7 @@ impl Skips {
         let sql = format!(
             "SELECT DISTINCT coalesce(relid, c.oid::regclass) FROM pg_class c \
              JOIN pg_namespace n ON n.oid = relnamespace LEFT JOIN pg_partition_tree(c.oid) ON true \
-             WHERE relkind IN ('r', 'p') AND format('TABLE %s.%s', nspname, relname) IN ({tables})"
+             WHERE relkind IN ('r', 'p') AND {LABEL} IN ({tables})"
         );
         let names = import.source.open().await?.column(&sql).await?;
         if names.is_empty() {

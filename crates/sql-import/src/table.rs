@@ -13,6 +13,8 @@ pub(crate) const USER_SCHEMA: &str = "n.nspname !~ '^pg_' AND n.nspname <> 'info
 /// A condition on `pg_class c`.
 pub(crate) const NOT_OF_EXTENSION: &str = "NOT EXISTS (SELECT FROM pg_depend e \
     WHERE e.classid = 'pg_class'::regclass AND e.objid = c.oid AND e.deptype = 'e')";
+/// The label of a row of `pg_class` and `pg_namespace`. See [`crate::dump::as_label`].
+pub(crate) const LABEL: &str = r"translate(format('TABLE %s.%s', nspname, relname), E'\n\r', '  ')";
 
 /// A table that has rows: a partition, but not its parent.
 #[derive(Clone, Debug)]
@@ -87,7 +89,7 @@ pub(crate) async fn describe(source: &mut Session) -> Result<Vec<Table>> {
              AND g.attnum = ANY (k.indkey) AND g.attgenerated <> '')"
     );
     let of_tables = format!(
-        "SELECT c.oid, format('%I.%I', nspname, relname), format('TABLE %s.%s', nspname, relname), \
+        "SELECT c.oid, format('%I.%I', nspname, relname), {LABEL}, \
            CASE WHEN relpersistence = 'u' THEN 'switch' \
              WHEN k.indrelid IS NOT NULL AND relreplident IN ('d', 'i') THEN 'slot' \
              WHEN EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated = 'v') \

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::quote::{list, literal};
 use crate::side::Session;
-use crate::table::{self, NOT_OF_EXTENSION, Table, Tracking, USER_SCHEMA};
+use crate::table::{self, LABEL, NOT_OF_EXTENSION, Table, Tracking, USER_SCHEMA};
 use crate::{Import, ImportError, Result, compare};
 
 const PUBLICATION: &str = "quorate_way_back";
@@ -134,7 +134,7 @@ pub(crate) async fn report(
 /// `--compare-back`: compares all tables as they are now, even if the way back leaves them out.
 pub(crate) async fn compare_all(import: &Import<'_>) -> Result<()> {
     let shapes = format!(
-        "SELECT format('TABLE %s.%s', nspname, relname), coalesce(attname, '') FROM pg_class c \
+        "SELECT {LABEL}, coalesce(attname, '') FROM pg_class c \
          JOIN pg_namespace n ON n.oid = relnamespace \
          LEFT JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped \
          WHERE relkind = 'r' AND {USER_SCHEMA} AND nspname NOT IN ('quorate', 'quorate_import') \

@@ -6,6 +6,7 @@ use crate::Result;
 use crate::dump::Entry;
 use crate::quote::literal;
 use crate::roles::{self, Password};
+use crate::table::LABEL;
 
 /// A missing table, type or other object, function, and schema.
 const UNDEFINED: [&str; 4] = ["42P01", "42704", "42883", "3F000"];
@@ -96,7 +97,7 @@ impl Rehearsal<'_> {
         let columns = format!(
             "SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute \
              JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace \
-             WHERE format('TABLE %s.%s', nspname, relname) = {} \
+             WHERE {LABEL} = {} \
                AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
             literal(label)
         );

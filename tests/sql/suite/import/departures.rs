@@ -5,14 +5,15 @@ use sql_tests::cluster::rows;
 use super::interruptions::until_blocked;
 use super::{Move, SMALL};
 
-/// Foreign keys lead to the partitions, and from them.
+/// Foreign keys lead to the partitions, and from them. A dump's labels lack the line ends of names.
 const DAYS: &str = r#"CREATE TABLE days (id int PRIMARY KEY, t int REFERENCES t) PARTITION BY LIST (id);
     CREATE TABLE "Mon day" PARTITION OF days FOR VALUES IN (1);
     CREATE TABLE tuesday PARTITION OF days FOR VALUES IN (2);
     CREATE TABLE wednesday PARTITION OF days FOR VALUES IN (3);
     CREATE TABLE thursday PARTITION OF days FOR VALUES IN (4);
-    CREATE INDEX ON days (t); CREATE TABLE notes (day int REFERENCES days ON DELETE CASCADE);
-    COMMENT ON CONSTRAINT notes_day_fkey ON notes IS 'kept';
+    CREATE INDEX ON days (t); CREATE SEQUENCE U&"two\000Alines";
+    CREATE TABLE notes (day int CONSTRAINT U&"day\000Akey" REFERENCES days ON DELETE CASCADE);
+    COMMENT ON CONSTRAINT U&"day\000Akey" ON notes IS 'kept';
     CREATE TABLE staging (id serial PRIMARY KEY);
     GRANT SELECT ON ALL TABLES IN SCHEMA public TO clerk; GRANT USAGE ON staging_id_seq TO clerk;
     INSERT INTO days VALUES (1, 1), (2, 2), (3, 2), (4, 2); INSERT INTO notes VALUES (1), (2), (3)"#;
@@ -24,7 +25,7 @@ impl Move {
         let sql = "SELECT relname, relispartition, relacl, ARRAY(SELECT contype FROM pg_constraint \
               WHERE conrelid = c.oid AND confrelid = 't'::regclass), \
             ARRAY(SELECT obj_description(oid, 'pg_constraint') FROM pg_constraint \
-              WHERE conrelid = c.oid AND conname = 'notes_day_fkey') \
+              WHERE conrelid = c.oid AND conname ~ '^day.key$' AND conparentid = 0) \
             FROM pg_class c WHERE relnamespace = 'public'::regnamespace ORDER BY 1";
         assert_eq!(
             rows(&mut self.target().await, sql).await,
