@@ -26,6 +26,7 @@ impl RoleMap {
                 Some((old, new)) if !is_ordinary(old) || !is_ordinary(new) => {
                     "a name is empty, reserved or too long"
                 }
+                Some((_, "quorate")) => "\"$user\" in the search path would find Quorate's schema",
                 Some((old, new)) if !taken.insert(old) || !taken.insert(new) => {
                     "a name appears twice"
                 }
@@ -70,18 +71,31 @@ impl RoleMap {
         translated + &sql[copied..]
     }
 
-    /// Fails if two of the source's roles would become one, which would have the rights of both.
+    /// Fails if a new name would change a role's rights, or the tables that it finds.
     pub(crate) async fn check(&self, source: &mut Session) -> Result<()> {
-        let new = list(self.0.borrow().values().map(|name| literal(name)));
-        if new.is_empty() {
-            return Ok(());
+        let names = self.0.borrow().clone();
+        for (old, new) in &names {
+            let [old_text, new_text] = [old, new].map(|name| literal(name));
+            // The two roles would become one, with the rights of both.
+            if source.holds(&format!("{new_text} IN (SELECT rolname FROM pg_roles)")).await? {
+                return Err(ImportError::Refused(format!(
+                    "PostgreSQL has a role {new}, so --map-role cannot give that name to another"
+                )));
+            }
+            let sql = format!(
+                "SELECT nspname FROM pg_namespace WHERE nspname IN ({old_text}, {new_text})"
+            );
+            if let Some(schema) = source.column(&sql).await?.pop() {
+                let choice =
+                    if schema == *new { "another new name" } else { "no --map-role for it" };
+                return Err(ImportError::Refused(format!(
+                    "PostgreSQL has a schema {schema}, so \"$user\" in the search path of the role \
+                     {old} would find other tables after --map-role {old}={new}. Rename the \
+                     schema, or start with {choice}"
+                )));
+            }
         }
-        let sql = format!("SELECT rolname FROM pg_roles WHERE rolname IN ({new})");
-        source.column(&sql).await?.pop().map_or(Ok(()), |name| {
-            Err(ImportError::Refused(format!(
-                "PostgreSQL has a role {name}, so --map-role cannot give that name to another"
-            )))
-        })
+        Ok(())
     }
 
     /// Lets later commands do without the flag.
@@ -99,9 +113,13 @@ impl RoleMap {
         if given.iter().all(|(old, new)| stored.get(old) == Some(new)) {
             return Ok(());
         }
-        Err(ImportError::Refused(
-            "the import has begun without this --map-role: leave it out, or start again".into(),
-        ))
+        let begun = match list(stored.iter().map(|(old, new)| format!("{old}={new}"))) {
+            names if names.is_empty() => "without --map-role".into(),
+            names => format!("with --map-role {names}"),
+        };
+        Err(ImportError::Refused(format!(
+            "the import has begun {begun}: leave out the flag, or start again"
+        )))
     }
 }
 
@@ -169,7 +187,8 @@ mod tests {
     #[test]
     fn no_two_roles_become_one() {
         let long = format!("a={}", "b".repeat(NAME_BYTES_MAX + 1));
-        for value in ["a", "a=", "a=a", "a=public", "a=pg_monitor", &long, "a=y", "x=b", "y=b"] {
+        let reserved = ["a=public", "a=pg_monitor", "a=quorate"];
+        for value in ["a", "a=", "a=a", &long, "a=y", "x=b", "y=b"].into_iter().chain(reserved) {
             assert!(map(&["x=y", value]).is_err(), "{value}");
         }
     }

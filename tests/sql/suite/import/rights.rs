@@ -153,15 +153,22 @@ async fn a_mapped_role_keeps_its_rights_and_gains_none() {
     rows(&mut shop.cluster.connect(0).await, "CREATE ROLE boss SUPERUSER").await;
     shop.expect(&["--follow", "--map-role=boss=clerk"], 1, "PostgreSQL has a role clerk").await;
     shop.expect(&["--follow", "--map-role=bos=chief"], 1, "PostgreSQL lacks these roles").await;
+    let source = &mut shop.source().await;
+    rows(source, "CREATE SCHEMA boss").await;
+    for action in ["--check", "--follow"] {
+        shop.expect(&[action, "--map-role=boss=chief"], 1, "PostgreSQL has a schema boss").await;
+    }
+    rows(source, "DROP SCHEMA boss").await;
     shop.expect(&["--check", "--map-role=boss=chief"], 0, "POLICY public.t first: 'boss'").await;
     shop.spawn(&["--follow", "--map-role=boss=chief"]).until("Following").await;
-    shop.expect(&["--compare", "--map-role=boss=other"], 1, "without this --map-role").await;
+    shop.expect(&["--compare", "--map-role=boss=other"], 1, "with --map-role boss=chief").await;
 
-    let source = &mut shop.source().await;
     rows(source, "SET ROLE boss; CREATE TABLE later (id int PRIMARY KEY); RESET ROLE").await;
     rows(source, "CREATE USER chief").await;
     shop.expect(&["--follow"], 1, "PostgreSQL has a role chief").await;
-    rows(source, "DROP USER chief").await;
+    rows(source, "DROP USER chief; CREATE SCHEMA chief").await;
+    shop.expect(&["--switch"], 1, "PostgreSQL has a schema chief").await;
+    rows(source, "ALTER SCHEMA chief RENAME TO staff").await;
     shop.switch().await;
     let target = &mut shop.target().await;
     let roles = "SELECT concat_ws(' ', relname, relowner::regrole, item) FROM pg_class \
