@@ -63,14 +63,19 @@ WITH schemas AS (
     UNION ALL SELECT 'the comments on objects', d::text FROM pg_description d
         WHERE objoid >= 16384 AND classoid <> 'pg_publication'::regclass
     UNION ALL SELECT 'the publication ' || pubname, p::text FROM publications p
+    -- Version 14 lacks this catalog, so only its dependencies can be read.
+    UNION ALL SELECT format('the publishing of the schema %I in %I', nspname, pubname), ''
+        FROM pg_depend of_schema JOIN pg_depend of_publication USING (classid, objid)
+        JOIN schemas n ON of_schema.refclassid = 'pg_namespace'::regclass AND n.oid = of_schema.refobjid
+        JOIN publications p ON of_publication.refclassid = 'pg_publication'::regclass
+            AND p.oid = of_publication.refobjid
+        WHERE classid = to_regclass('pg_publication_namespace')
     UNION ALL SELECT 'the event triggers', oid::text FROM pg_event_trigger
     UNION ALL SELECT 'the operator ' || oid::regoperator, o::text FROM pg_operator o WHERE oid >= 16384
-    UNION ALL SELECT 'the dictionary ' || dictname, d::text FROM pg_ts_dict d
-        JOIN schemas n ON n.oid = dictnamespace
     UNION ALL SELECT 'the extension ' || extname, extversion FROM pg_extension
     UNION ALL SELECT 'the collation ' || collname, oid::text FROM pg_collation WHERE oid >= 16384
-    UNION ALL SELECT 'the set of casts', c::text FROM pg_cast c WHERE oid >= 16384
-    UNION ALL SELECT 'the set of operators', oid::text FROM pg_operator WHERE oid >= 16384
+    UNION ALL SELECT format('the cast from %s to %s', castsource::regtype, casttarget::regtype),
+        c::text FROM pg_cast c WHERE oid >= 16384
     UNION ALL SELECT 'the dictionary ' || dictname, d::text FROM pg_ts_dict d WHERE oid >= 16384
     UNION ALL SELECT 'the search configuration ' || mapcfg::regconfig, m::text
         FROM pg_ts_config_map m WHERE mapcfg >= 16384

@@ -126,6 +126,24 @@ async fn publications_and_event_triggers_are_not_passed_over() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_publication_gains_a_schema_but_cannot_lose_one() {
+    // The second extension adds operators to those of the first.
+    let schema = "CREATE EXTENSION citext; CREATE PUBLICATION events FOR TABLES IN SCHEMA public";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    drop(shop.following().await);
+    let source = &mut shop.source().await;
+    let migration = "CREATE EXTENSION ltree; CREATE SCHEMA s; \
+        CREATE TABLE s.t (id int PRIMARY KEY); ALTER PUBLICATION events ADD TABLES IN SCHEMA s";
+    rows(source, migration).await;
+    shop.expect(&["--compare"], 0, "rows are equal").await;
+    let members = "SELECT tablename FROM pg_publication_tables WHERE schemaname = 's'";
+    assert_eq!(rows(&mut shop.target().await, members).await, ["t"]);
+    rows(source, "ALTER PUBLICATION events DROP TABLES IN SCHEMA public").await;
+    shop.expect(&["--switch"], 1, "the schema public in events was dropped").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
 async fn an_amendment_that_cannot_begin_is_not_repeated() {
     let shop = Move::prepare(SMALL).await;
     drop(shop.following().await);
