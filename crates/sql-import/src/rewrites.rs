@@ -63,11 +63,15 @@ pub(crate) async fn suspects(
     let sql = "SELECT id, file, columns, membership FROM quorate_import.comparisons";
     let compared = Versions::read(target, sql).await?;
     let current = Versions::current(source, publication).await?;
-    let suspects = compared.0.into_iter().filter(|(oid, then)| {
-        current.0.get(oid).is_none_or(|now| {
+    // A dropped table has left the publication too. This query comes last, so it misses no drop.
+    let existing = source.column("SELECT oid FROM pg_class WHERE relkind = 'r'").await?;
+    let existing = BTreeSet::from_iter(existing);
+    let suspects = compared.0.into_iter().filter(|(oid, then)| match current.0.get(oid) {
+        Some(now) => {
             now.file != then.file && now.columns != then.columns
                 || now.membership != then.membership
-        })
+        }
+        None => existing.contains(&oid.to_string()),
     });
     Ok(suspects.map(|(oid, _)| oid).collect())
 }

@@ -39,7 +39,12 @@ impl Move {
 async fn a_follower_takes_on_dropped_and_detached_tables() {
     let shop = Move::prepare(&format!("{SMALL}; {DAYS}")).await;
     let (follower, source) = (shop.following().await, &mut shop.source().await);
-    rows(source, DROP_MONDAY).await;
+    // The amendment must wait for the end of the migration.
+    let migration = format!(
+        "BEGIN; {DROP_MONDAY}; CREATE TABLE later (id int PRIMARY KEY); COMMIT; \
+         SELECT pg_sleep(4); ALTER TABLE later ADD n int"
+    );
+    rows(source, &migration).await;
     drop(follower.until(r#"DROP TABLE public."Mon day""#).await.until("Following:").await);
 
     // The copy has yet to apply the deletion of the notes, and the last changes of each table.
