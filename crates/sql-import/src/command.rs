@@ -15,7 +15,7 @@ use crate::publication::Publication;
 use crate::role_map::RoleMap;
 use crate::side::{Session, Side};
 use crate::skips::Skips;
-use crate::state::{Phase, State};
+use crate::state::{self, Phase, State};
 use crate::switch::Handover;
 use crate::turn::{self, Turn};
 use crate::{
@@ -300,6 +300,13 @@ impl Command<'_> {
         let is_suspect =
             drift == Drift::Amendable && self.blamed.borrow().as_ref() != Some(&current);
         match outcome {
+            Err(error)
+                if drift == Drift::Amendable
+                    && error.is_violation()
+                    && !can_amend(target).await? =>
+            {
+                Err(leave_outdated_work(target, error).await?)
+            }
             // The next attempt lists the source's tables again.
             Err(error)
                 if is_suspect && (error.misses_source_table() || can_amend(target).await?) =>
@@ -361,6 +368,26 @@ impl Command<'_> {
             failure = guard => failure,
         }
     }
+}
+
+/// The first copy or an amendment has met rows that only the source's later DDL allows. Repeating
+/// it would fail forever, and keep the slot. Returns the error that replaces the `violation`.
+async fn leave_outdated_work(target: &mut Session, violation: ImportError) -> Result<ImportError> {
+    let is_step = matches!(violation, ImportError::Step { .. });
+    let stages = target.column("SELECT DISTINCT stage FROM quorate_import.steps").await?;
+    // Revocations and drops belong to the first stage, and no dump could bring them back.
+    // The refresh of a view is no stored step, but the user can skip it.
+    if stages.iter().any(|stage| stage == "Tables") || is_step && stages.is_empty() {
+        return Ok(violation);
+    }
+    if is_step || target.holds("is_amending FROM quorate_import.state").await? {
+        state::postpone_steps(target).await?;
+        return Ok(ImportError::Disturbed("some rows need newer changes of the schema".into()));
+    }
+    Ok(ImportError::SchemaChanged(format!(
+        "DDL during the first copy, such as the drop of a partition or a unique index, has allowed \
+         rows that the copy refuses ({violation})"
+    )))
 }
 
 /// The first copy and an earlier amendment must be complete.

@@ -2,20 +2,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use md5::{Digest as _, Md5};
+
 use crate::quote::list;
 use crate::side::Session;
+use crate::table::Table;
 use crate::{ImportError, Result};
 
 /// The name of the hash that the fence changes.
 pub(crate) const DATABASE_ACCESS: &str = "the rights on the database";
+/// Only the copy has this name, so the source differs from it until the next amendment.
+pub(crate) const POSTPONED_STEPS: &str = "the postponed steps";
 /// Precedes the name of each table that has rows. The hash is that of its OID.
 const TABLE: &str = "the table ";
 const PARTITION: &str = "the partition ";
 /// The starts of the names that go with a table, if the table's own name follows.
 const PARTS: [&str; 3] = ["", PARTITION, "the publishing of "];
 /// The starts of the names whose hashes may change. The copy has no event triggers to drop.
-const AMENDABLE: [&str; 5] =
-    ["the indexes of ", "the rights on ", "the comments on ", "the event triggers", TABLE];
+const AMENDABLE: [&str; 6] = [
+    "the indexes of ",
+    "the rights on ",
+    "the comments on ",
+    "the event triggers",
+    TABLE,
+    POSTPONED_STEPS,
+];
 /// The only new object that the copy cannot get.
 const LARGE_OBJECT: &str = "a large object";
 const CHANGES_SHOWN_MAX: usize = 5;
@@ -62,6 +73,12 @@ impl Definitions {
     /// The quoted name of each table, with the hash of its OID.
     fn tables(&self) -> impl Iterator<Item = (&str, &String)> {
         self.0.iter().filter_map(|(name, oid)| Some((name.strip_prefix(TABLE)?, oid)))
+    }
+
+    /// Whether they have this very table, and not an earlier one of its name.
+    pub(crate) fn has_table(&self, Table { name, oid, .. }: &Table) -> bool {
+        let hash = u128::from_be_bytes(Md5::digest(oid.to_string()).into());
+        self.0.get(&format!("{TABLE}{name}")) == Some(&format!("{hash:032x}"))
     }
 
     /// Whether a table, a view or a sequence has this quoted name.

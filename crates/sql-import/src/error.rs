@@ -30,6 +30,14 @@ pub enum ImportError {
         /// The cause.
         error: Box<ImportError>,
     },
+    /// Quorate has refused an object of the schema.
+    #[error("{error}\nTo continue without it, add --skip '{label}'. To give up, run --abandon")]
+    Step {
+        /// Its name for `--skip`.
+        label: String,
+        /// The cause.
+        error: Box<ImportError>,
+    },
     /// A precondition does not hold. The text says what to do.
     #[error("{0}")]
     Refused(String),
@@ -75,10 +83,17 @@ impl ImportError {
         Self::During { task, error: Box::new(self) }
     }
 
+    pub(crate) fn in_step(self, label: &str) -> Self {
+        match self.during(format!("create {label}")) {
+            error if error.is_passing() => error,
+            error => Self::Step { label: label.into(), error: Box::new(error) },
+        }
+    }
+
     pub(crate) fn sqlstate(&self) -> Option<&str> {
         match self {
             Self::Client { error, .. } => error.sqlstate(),
-            Self::During { error, .. } => error.sqlstate(),
+            Self::During { error, .. } | Self::Step { error, .. } => error.sqlstate(),
             _ => None,
         }
     }
@@ -90,6 +105,12 @@ impl ImportError {
             Self::During { error, .. } => error.misses_source_table(),
             _ => false,
         }
+    }
+
+    /// Whether rows have violated a foreign key, a unique index or the bounds of a partition. The
+    /// source's rows can do that to a copy that lacks its latest DDL.
+    pub(crate) fn is_violation(&self) -> bool {
+        matches!(self.sqlstate(), Some("23503" | "23505" | "23514"))
     }
 
     /// Whether another attempt can succeed without the user's help.

@@ -106,15 +106,17 @@ impl Work<'_> {
         state::begin_rows(&mut self.target, &tables, start).await
     }
 
-    /// The source's tables that the copy has. An earlier command may have skipped some.
+    /// The source's tables that the copy has. An earlier command may have skipped some, and a
+    /// table that has replaced another since the dump must wait for the next amendment.
     pub(crate) async fn created_tables(&mut self) -> Result<Vec<Table>> {
         let sql = format!(
             "SELECT {LABEL} FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace \
              WHERE relkind = 'r'"
         );
         let labels = BTreeSet::from_iter(self.target.column(&sql).await?);
+        let stored = Definitions::stored(&mut self.target).await?;
         let mut tables = table::describe(&mut self.source).await?;
-        tables.retain(|table| labels.contains(&table.label));
+        tables.retain(|table| labels.contains(&table.label) && stored.has_table(table));
         Ok(tables)
     }
 

@@ -3,7 +3,7 @@
 use crate::dump::{Stage, is_index};
 use crate::quote::{identifier, literal};
 use crate::side::Session;
-use crate::{Import, ImportError, Result, jobs, state};
+use crate::{Import, Result, jobs, state};
 
 /// Runs the remaining steps of a stage. Each deletes itself in its own transaction.
 pub(crate) async fn create(import: &Import<'_>, target: &mut Session, stage: Stage) -> Result<()> {
@@ -43,12 +43,7 @@ async fn run(
         if stage != Stage::Tables {
             import.report(format_args!("  {label}"));
         }
-        target.query(sql).await.map_err(|error| match error.during(format!("create {label}")) {
-            error if error.is_passing() => error,
-            error => ImportError::Refused(format!(
-                "{error}\nTo continue without it, add --skip '{label}'. To give up, run --abandon"
-            )),
-        })?;
+        target.query(sql).await.map_err(|error| error.in_step(label))?;
     }
     target.query("COMMIT").await.map(drop)
 }
@@ -102,7 +97,7 @@ pub(crate) async fn refresh_views(import: &Import<'_>, source: &mut Session) -> 
         if exists && !import.skips.has(&label) {
             import.report(format_args!("  {label}"));
             let refreshed = target.query(&format!("REFRESH MATERIALIZED VIEW {view}")).await;
-            refreshed.map_err(|error| error.during(format!("create {label}")))?;
+            refreshed.map_err(|error| error.in_step(&label))?;
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::database::{self, READ_ONLY};
-use crate::definitions::Definitions;
+use crate::definitions::{Definitions, POSTPONED_STEPS};
 use crate::dump::{Entry, Stage};
 use crate::flags::Action;
 use crate::quote::{identifier, list, literal};
@@ -138,6 +138,19 @@ pub(crate) async fn commit_plan(
     target.query("DELETE FROM quorate_import.dump; DELETE FROM quorate_import.definitions").await?;
     store_schema(target, steps, dump, definitions).await?;
     target.query("COMMIT").await.map(drop)
+}
+
+/// Ends any amendment, and leaves the remaining steps to the next. That finds their objects missing
+/// from the stored dump, and creates those that the source still has.
+pub(crate) async fn postpone_steps(target: &mut Session) -> Result<()> {
+    claim(target, "UPDATE quorate_import.state SET is_amending = false WHERE phase <> 'Switched'")
+        .await?;
+    let sql = format!(
+        "WITH postponed AS (DELETE FROM quorate_import.steps RETURNING label) \
+         DELETE FROM quorate_import.dump WHERE label IN (SELECT label FROM postponed); \
+         INSERT INTO quorate_import.definitions VALUES ('{POSTPONED_STEPS}', ''); COMMIT"
+    );
+    target.query(&sql).await.map(drop)
 }
 
 async fn store_schema(

@@ -121,3 +121,48 @@ async fn a_table_can_go_before_it_is_published() {
     shop.switch().await;
     shop.assert_same_tables().await;
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn an_interrupted_amendment_outlasts_later_migrations() {
+    let shop = Move::prepare(&format!("{SMALL}; {DAYS}")).await;
+    drop(shop.following().await);
+    let source = &mut shop.source().await;
+    rows(source, &format!("{DROP_MONDAY}; CREATE TABLE rooms (price money)")).await;
+    shop.expect(&["--compare"], 1, "--skip 'TABLE public.rooms'").await;
+    let migration = "DROP TABLE rooms, staging; CREATE TABLE staging (line text PRIMARY KEY); \
+        CREATE TABLE friday PARTITION OF days FOR VALUES IN (5); INSERT INTO staging VALUES ('a'); \
+        INSERT INTO days VALUES (5, 2); INSERT INTO notes VALUES (5)";
+    rows(source, migration).await;
+    shop.expect(&["--compare", "--skip=TABLE public.rooms"], 0, "rows are equal").await;
+    shop.switch().await;
+    shop.assert_same_tables().await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn the_first_copy_awaits_a_new_partition_for_its_keys() {
+    let shop = Move::prepare(&format!("{SMALL}; {DAYS}")).await;
+    let source = &mut shop.source().await;
+    rows(source, "BEGIN; SELECT txid_current()").await;
+    let follower = shop.spawn(&["--follow"]).until("older transactions").await;
+    let migration = "CREATE TABLE friday PARTITION OF days FOR VALUES IN (5); \
+        INSERT INTO days VALUES (5, 2); INSERT INTO notes VALUES (5); COMMIT";
+    rows(source, migration).await;
+    drop(follower.until("need newer changes").await.until("Following:").await);
+    shop.switch().await;
+    shop.assert_same_tables().await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_row_in_the_place_of_a_dropped_partition_ends_the_first_copy() {
+    let others = "CREATE TABLE others PARTITION OF days DEFAULT";
+    let shop = Move::prepare(&format!("{SMALL}; {DAYS}; {others}")).await;
+    let source = &mut shop.source().await;
+    rows(source, "BEGIN; SELECT txid_current()").await;
+    let follower = shop.spawn(&["--follow"]).until("older transactions").await;
+    rows(source, &format!("{DROP_MONDAY}; INSERT INTO days VALUES (1, 2); COMMIT")).await;
+    follower.ends(1, "DDL during the first copy").await;
+    shop.assert_clean().await;
+}
