@@ -31,9 +31,11 @@ impl Work<'_> {
         old.retain(|entry| !import.skips.has(&entry.label));
         new.retain(|entry| !import.skips.has(&entry.label));
         state::begin_amendment(target).await?;
-        self.remove_departed(&stored.departed(&current), &current, &mut old).await?;
-        let Self { import, source, target, .. } = self;
+        let departed = stored.departed(&current);
+        self.remove_departed(&departed, &current, &mut old).await?;
         let mut steps = plan(&old, &new);
+        steps.extend(self.restore_identities(&departed).await?);
+        let Self { import, source, target, .. } = self;
         if stored.0.get(DATABASE_ACCESS) != current.0.get(DATABASE_ACCESS) {
             steps.push(early_step(
                 "ACL DATABASE",

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::definitions::Definitions;
-use crate::dump::{self, Entry};
+use crate::dump::{self, Entry, Stage};
 use crate::phases::Work;
 use crate::quote::{list, literal};
 use crate::side::Session;
@@ -92,6 +92,26 @@ impl Work<'_> {
             old.retain(|entry| entry.label != key && entry.label != comment);
         }
         Ok(())
+    }
+
+    /// The dump of a detached partition shows the REPLICA IDENTITY FULL that the import has set.
+    /// Returns the steps that give it its own identity in the copy.
+    pub(crate) async fn restore_identities(
+        &mut self,
+        departed: &BTreeSet<String>,
+    ) -> Result<Vec<Entry>> {
+        let mut replaced = self.publication.replaced_identities(&mut self.source).await?;
+        replaced.retain(|[table, ..]| departed.contains(table));
+        let steps = replaced.into_iter().map(|[table, identity, _]| Entry {
+            label: dump::as_label(&format!("REPLICA IDENTITY {table}")),
+            sql: format!("ALTER TABLE IF EXISTS ONLY {table} REPLICA IDENTITY {identity}"),
+            stage: if identity.starts_with("USING INDEX ") {
+                Stage::Indexes
+            } else {
+                Stage::Tables
+            },
+        });
+        Ok(steps.collect())
     }
 
     /// A dropped table gets no more changes, and stays in the copy until the next amendment. Without

@@ -138,15 +138,12 @@ impl Publication {
         Err(ImportError::SchemaChanged(format!("the replica identity of {tables} is gone")))
     }
 
-    /// Drops the slot, restores the replica identities, and drops the publication.
-    pub(crate) async fn remove(&self, import: &Import<'_>) -> Result<()> {
-        let (source, name) = (&mut import.source.open().await?, &self.name);
-        slot::remove(import, name).await?;
-        if self.owner(source).await?.is_none() {
-            return Ok(());
-        }
-        // A publication of inserts needs no identity. A publication of the user may by now.
-        source.alter(&format!("ALTER PUBLICATION {name} SET (publish = 'insert')")).await?;
+    /// Each table that the import has given REPLICA IDENTITY FULL, with its own identity, and any
+    /// publication of its updates.
+    pub(crate) async fn replaced_identities(
+        &self,
+        source: &mut Session,
+    ) -> Result<Vec<[String; 3]>> {
         let sql = format!(
             "SELECT c.oid::regclass, coalesce((SELECT format('USING INDEX %I', i.relname) \
                  FROM pg_class i WHERE i.relnamespace = n.oid AND i.relname = value->>1), \
@@ -157,7 +154,23 @@ impl Publication {
              JOIN pg_namespace n ON n.oid = c.relnamespace",
             self.notes()
         );
-        for [table, identity, other] in source.rows(&sql).await? {
+        source.rows(&sql).await
+    }
+
+    /// Drops the slot, restores the replica identities, and drops the publication.
+    pub(crate) async fn remove(&self, import: &Import<'_>) -> Result<()> {
+        let (source, name) = (&mut import.source.open().await?, &self.name);
+        // The import drops its slot first, so this publication was dropped by hand.
+        if self.owner(source).await?.is_none() && slot::exists(import, name).await? {
+            warn_of_full_identities(import, source).await?;
+        }
+        slot::remove(import, name).await?;
+        if self.owner(source).await?.is_none() {
+            return Ok(());
+        }
+        // A publication of inserts needs no identity. A publication of the user may by now.
+        source.alter(&format!("ALTER PUBLICATION {name} SET (publish = 'insert')")).await?;
+        for [table, identity, other] in self.replaced_identities(source).await? {
             let sql = format!("ALTER TABLE ONLY {table} REPLICA IDENTITY {identity}");
             if other.is_empty() {
                 alter_gently(import, source, &table, &sql).await?;
@@ -170,6 +183,20 @@ impl Publication {
         }
         source.alter(&format!("DROP PUBLICATION {name}")).await
     }
+}
+
+async fn warn_of_full_identities(import: &Import<'_>, source: &mut Session) -> Result<()> {
+    let sql = "SELECT oid::regclass::text FROM pg_class \
+        WHERE relkind = 'r' AND relreplident = 'f' ORDER BY 1";
+    let tables = source.column(sql).await?.join(", ");
+    if !tables.is_empty() {
+        import.report(format_args!(
+            "Warning: the import's publication is gone, with its record of the replica identities. \
+             These tables keep REPLICA IDENTITY FULL: {tables}. For each that did not have it \
+             before, run ALTER TABLE ... REPLICA IDENTITY DEFAULT."
+        ));
+    }
+    Ok(())
 }
 
 /// Runs DDL once the table is free. The first lock blocks no reader or writer, and so can wait

@@ -100,13 +100,18 @@ async fn a_detached_partition_with_a_view_ends_the_import() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
 async fn other_objects_take_the_names_of_dropped_ones() {
-    let shop = Move::prepare(&format!("{SMALL}; CREATE TABLE jobs (id serial PRIMARY KEY)")).await;
+    let schema = "CREATE TABLE jobs (id serial PRIMARY KEY); \
+        CREATE TABLE events (n int) PARTITION BY LIST (n); \
+        CREATE TABLE keyless PARTITION OF events DEFAULT";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
     drop(shop.following().await);
     let migration = "DROP TABLE jobs, log; CREATE TABLE log (n int) PARTITION BY LIST (n); \
-        CREATE SEQUENCE jobs_id_seq START 7";
+        CREATE SEQUENCE jobs_id_seq START 7; ALTER TABLE events DETACH PARTITION keyless";
     rows(&mut shop.source().await, migration).await;
     shop.switch().await;
     shop.assert_same_tables().await;
+    let identity = "SELECT relreplident FROM pg_class WHERE relname = 'keyless'";
+    assert_eq!(rows(&mut shop.target().await, identity).await, ["d"]);
 }
 
 #[tokio::test]

@@ -125,13 +125,14 @@ async fn a_late_write_to_an_unlogged_table_is_found() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
 async fn a_slot_is_abandoned_without_its_publication_and_its_copy() {
-    let shop = Move::prepare("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let shop = Move::prepare(SMALL).await;
     drop(shop.following().await);
     let source = &mut shop.source().await;
     let emergency = rows(source, "SELECT 'DROP PUBLICATION ' || pubname FROM pg_publication").await;
     rows(source, &emergency[0]).await;
     rows(&mut shop.cluster.connect(0).await, "DROP DATABASE shop (FORCE)").await;
-    shop.expect(&["--abandon"], 0, "Abandoned").await;
+    shop.expect(&["--abandon"], 0, "keep REPLICA IDENTITY FULL: public.log.").await;
+    rows(source, "ALTER TABLE log REPLICA IDENTITY DEFAULT").await;
     shop.assert_clean().await;
 }
 
