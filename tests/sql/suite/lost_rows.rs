@@ -171,11 +171,12 @@ async fn damaged_copies_repair_each_other_beside_an_intact_one_that_is_too_old()
         let mut command = node.command();
         node.spawn(command.args(["--memory=256MiB", "--disk-reserve=10000GiB"]));
     }
-    let log_bytes = |node: &Node| -> u64 {
+    let segments = |node: &Node| {
         let files = fs::read_dir(node.data_directory().join("ranges/log")).unwrap();
-        files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
+        let paths = files.map(|file| file.unwrap().path());
+        paths.filter(|path| path.extension().is_some_and(|kind| kind == "segment")).count()
     };
-    let are_short = async || cluster.nodes[..2].iter().all(|node| log_bytes(node) < 30 << 20);
+    let are_short = async || cluster.nodes[..2].iter().all(|node| segments(node) == 1);
     until_within(Duration::from_mins(1), "short logs", are_short).await;
     for (index, text) in [MARK, OTHER_MARK].into_iter().enumerate() {
         cluster.nodes[index].kill();

@@ -87,7 +87,8 @@ fn fenced_replicas(facts: &Facts<'_>, record: &NodeRecord, name: &str) -> Option
     })?;
     Some(Finding::failure(
         format!("{name} has a damaged copy of {ranges}"),
-        "stop no node, and start any that is down: it fetches an intact copy by itself",
+        "stop no node, and start any that is down: it fetches an intact copy by itself. If it \
+         gets none, run `quorate sql recover --damaged`",
     ))
 }
 
