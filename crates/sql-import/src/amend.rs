@@ -105,7 +105,7 @@ fn plan(old: &[Entry], new: &[Entry]) -> Vec<Entry> {
         }
     }
     for entry in new.iter().filter(is_new) {
-        close_routine(&mut steps, entry);
+        grants::close_routine(&mut steps, entry);
     }
     let changed = old.iter().filter(is_gone).chain(new.iter().filter(is_new));
     steps.extend(replace_rights(old, new, changed));
@@ -113,20 +113,6 @@ fn plan(old: &[Entry], new: &[Entry]) -> Vec<Entry> {
         .extend(attachments.into_iter().chain(later).chain(new.iter().filter(is_default).cloned()));
     steps.retain(|step| !step.sql.is_empty());
     steps
-}
-
-/// Every user can call a new routine by default, and the copy already has rows. So if these rights
-/// exclude PUBLIC, the step that creates the routine does too.
-fn close_routine(steps: &mut [Entry], rights: &Entry) {
-    let Some(object) = grants::object_of(rights) else { return };
-    let revocation = format!("REVOKE ALL ON {object} FROM PUBLIC;");
-    if !rights.sql.contains(&revocation) {
-        return;
-    }
-    let ownership = format!("\nALTER {object} OWNER TO ");
-    for step in steps.iter_mut().filter(|step| step.sql.contains(&ownership)) {
-        step.sql += &revocation;
-    }
 }
 
 /// One step for each object, since a revocation on a table also affects its columns.

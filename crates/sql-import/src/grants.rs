@@ -65,6 +65,20 @@ fn parse<'a>(words: &[&str], grantor: Option<&'a str>) -> Option<Statement<'a>> 
     Some(Statement { object: words[on + 1..].join(" "), grantor, reversal })
 }
 
+/// Every user can call a new routine by default, and the copy may have rows before its rights. So if these rights
+/// exclude PUBLIC, the step that creates the routine does too.
+pub(crate) fn close_routine(steps: &mut [Entry], rights: &Entry) {
+    let Some(object) = object_of(rights) else { return };
+    let revocation = format!("REVOKE ALL ON {object} FROM PUBLIC;");
+    if !rights.sql.contains(&revocation) {
+        return;
+    }
+    let ownership = format!("\nALTER {object} OWNER TO ");
+    for step in steps.iter_mut().filter(|step| step.sql.contains(&ownership)) {
+        step.sql += &revocation;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

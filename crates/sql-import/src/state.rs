@@ -10,7 +10,7 @@ use crate::quote::{identifier, list, literal};
 use crate::side::Session;
 use crate::slot::{self, Position};
 use crate::table::{self, Table};
-use crate::{Import, ImportError, Result, Server};
+use crate::{Import, ImportError, Result, Server, grants};
 
 /// Of the tables below, and of the query for definitions.
 const VERSION: &str = "2";
@@ -115,7 +115,11 @@ impl State {
         );
         let id = target.value(&sql).await?;
         import.role_map.record(target).await?;
-        store_schema(target, entries, entries, definitions).await?;
+        let mut steps = entries.to_vec();
+        for entry in entries {
+            grants::close_routine(&mut steps, entry);
+        }
+        store_schema(target, &steps, entries, definitions).await?;
         target.query("COMMIT").await?;
         Ok(Self { id, phase: Phase::Schema })
     }

@@ -181,3 +181,22 @@ async fn a_mapped_role_keeps_its_rights_and_gains_none() {
     assert_eq!(BTreeSet::from_iter(rows(target, roles).await), theirs.collect());
     assert_eq!(rows(target, "SELECT id FROM mine").await, ["1"]);
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_routine_stays_closed_while_the_first_copy_postpones_its_rights() {
+    // pg_dump creates this routine after the key that it needs, and its rights last.
+    let schema = "CREATE TABLE codes (id int PRIMARY KEY, code text); \
+        CREATE UNIQUE INDEX one_code ON codes (code); INSERT INTO codes VALUES (1, 'secret'); \
+        CREATE FUNCTION all_codes() RETURNS SETOF text SECURITY DEFINER \
+          BEGIN ATOMIC SELECT code FROM codes GROUP BY id; END; \
+        REVOKE ALL ON FUNCTION all_codes FROM PUBLIC";
+    let shop = Move::prepare(schema).await;
+    let source = &mut shop.source().await;
+    rows(source, "BEGIN; SELECT txid_current()").await;
+    let follower = shop.spawn(&["--follow"]).until("older transactions").await;
+    rows(source, "DROP INDEX one_code; INSERT INTO codes VALUES (2, 'secret'); COMMIT").await;
+    drop(follower.until("need newer changes").await);
+    let sql = "SELECT has_function_privilege('clerk', 'all_codes()', 'EXECUTE')";
+    assert_eq!(rows(&mut shop.target().await, sql).await, ["f"]);
+}
