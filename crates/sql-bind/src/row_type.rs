@@ -75,7 +75,7 @@ impl<'a> Binder<'a> {
         }
         let former =
             |oid| Some(self.text.stored?.known_columns(oid)?.iter().map(|own| own.id).collect());
-        // As in PostgreSQL, no domain judges a stored constant again.
+        // Like any literal, it is checked against its domains at each use.
         self.scope.catalog.reshaped_with(value, &former, self.scope.format, &|_, _| Ok(()))
     }
 

@@ -48,19 +48,17 @@ impl FormerFields {
         Some((shape, row))
     }
 
-    /// Follows an assignment to a field of the row. A former name of its column gets the value too.
+    /// Follows an assignment to a field of the row.
     pub(super) fn note_assignment(&mut self, shape: &Shape, position: usize, value: &Value) {
-        self.0.retain_mut(|field| {
-            if field.name == shape.names[position] {
-                return false;
-            }
-            if shape.column_ids.get(position) != Some(&field.column) {
-                return true;
-            }
-            field.value = value.clone();
-            field.declared = shape.fields[position];
-            true
-        });
+        if let Some(own) = self.0.iter().position(|field| field.name == shape.names[position]) {
+            self.0.remove(own);
+            return;
+        }
+        // The code knows the column by its new name, so the former name gets the value too.
+        let column = shape.column_ids.get(position);
+        for field in self.0.iter_mut().filter(|field| Some(&field.column) == column) {
+            (field.value, field.declared) = (value.clone(), shape.fields[position]);
+        }
     }
 
     /// Adds the fields of a row whose names no longer mean their columns. An older field keeps its name.
