@@ -29,8 +29,7 @@ pub enum LoanStep {
     Lend { at: EntryId, spans: Vec<Span> },
     /// Fills gaps with the rows that they had at `at`. Refused unless it has applied exactly that.
     Take { at: EntryId, parts: Vec<LoanPart> },
-    /// Makes its node refuse all further rows, until it opens its data again. Refused if the replica is
-    /// already whole.
+    /// Makes it refuse further rows, until its node opens its data again. Refused if it is already whole.
     Close,
 }
 

@@ -15,7 +15,8 @@ use crate::record::{Record, stored_spans};
 /// different rows.
 #[derive(Default)]
 pub(super) struct Loans {
-    is_closed: bool,
+    /// The replicas that take no more rows.
+    closed: BTreeSet<RangeId>,
     /// The replicas whose last gap a loan has filled. The host may not know that yet.
     repaired: BTreeSet<RangeId>,
 }
@@ -28,7 +29,7 @@ impl Applier {
         step: LoanStep,
     ) -> Result<Option<LoanAnswer>, HostError> {
         if matches!(step, LoanStep::Close) {
-            self.loans.is_closed = true;
+            self.loans.closed.insert(range);
             return Ok((!self.loans.repaired.contains(&range)).then_some(LoanAnswer::Closed));
         }
         let Some(record) = self.applying(range).filter(|record| record.replacing.is_none()) else {
@@ -47,13 +48,19 @@ impl Applier {
                 Some(LoanAnswer::Lent(self.lend(spans)?))
             }
             LoanStep::Take { at, parts }
-                if !self.loans.is_closed && at == own.applied && parts.iter().all(fits) =>
+                if !self.is_closed(range) && at == own.applied && parts.iter().all(fits) =>
             {
                 self.fill(parts);
                 Some(LoanAnswer::Taken)
             }
             _ => None,
         })
+    }
+
+    /// The rows of a frozen right half can also make its left half whole.
+    fn is_closed(&self, range: RangeId) -> bool {
+        let absorbs = |left: RangeId| self.record(left).and_then(Record::absorbs) == Some(range);
+        self.loans.closed.iter().any(|&closed| closed == range || absorbs(closed))
     }
 
     fn remnant(&self, record: &Record) -> Result<Remnant, HostError> {
