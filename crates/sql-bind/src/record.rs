@@ -94,7 +94,7 @@ impl<'a> Binder<'a> {
     pub(crate) fn expansion(&mut self, expr: &ast::Expr) -> Result<Option<Vec<Column<'a>>>> {
         match &expr.kind {
             ExprKind::Star(Some(table)) if let Some(row) = self.row_variable(table)? => {
-                self.field_columns(&row).map(Some)
+                self.star_columns(&row).map(Some)
             }
             ExprKind::Star(table) => {
                 let mut columns = self.star(table.as_deref(), expr.position)?;
@@ -105,15 +105,25 @@ impl<'a> Binder<'a> {
             }
             ExprKind::Field(record, None) => {
                 let record = self.expr(record)?;
-                self.field_columns(&record).map(Some)
+                self.star_columns(&record).map(Some)
             }
             _ => Ok(None),
         }
     }
 
+    fn star_columns(&mut self, record: &Expr) -> Result<Vec<Column<'a>>> {
+        let mut columns = self.field_columns(record)?;
+        for column in &mut columns {
+            if let Some(field) = self.variable_field(record, &column.name)? {
+                column.expr = field;
+            }
+        }
+        Ok(columns)
+    }
+
     pub(crate) fn field(&mut self, record: &ast::Expr, name: &str) -> Result<Expr> {
         let record = self.expr(record)?;
-        self.field_named(&record, name)
+        self.variable_field(&record, name)?.map_or_else(|| self.field_named(&record, name), Ok)
     }
 
     pub(crate) fn field_named(&mut self, record: &Expr, name: &str) -> Result<Expr> {

@@ -22,6 +22,11 @@ pub trait Variables: Sync {
     /// Resolves `$1`, which has the place 0, and the following.
     fn numbered(&self, place: usize) -> Option<Variable>;
 
+    /// What `row.name` means, if the routine has a variable for each field of this row.
+    fn field_of(&self, _row: &Variable, _name: &str) -> Option<Variable> {
+        None
+    }
+
     /// Decides between a variable and a column of the same name.
     fn conflict(&self) -> VariableConflict;
 
@@ -184,6 +189,20 @@ impl Binder<'_> {
         let chosen = choose(found, &parts, variables, || self.entry(table).is_ok());
         let row = chosen.map_err(at(table.position))?.map(|row| self.variable(row)).transpose()?;
         Ok(row.map(|row| Expr { position: table.position, ..row }))
+    }
+
+    /// Makes `(row).name` and `row.*` mean the same as `row.name`, which keeps its value if a migration
+    /// replaces the column during the call. `None` unless the record is a variable of a row type.
+    pub(crate) fn variable_field(&mut self, record: &Expr, name: &str) -> Result<Option<Expr>> {
+        let (Op::Parameter(place), Some(variables)) = (&record.op, self.variables()) else {
+            return Ok(None);
+        };
+        // The names of an anonymous record can repeat.
+        let row = self.plan.variables.get(*place).filter(|row| row.ty != Type::RECORD);
+        let Some(field) = row.and_then(|row| variables.field_of(row, name)) else {
+            return Ok(None);
+        };
+        Ok(Some(Expr { position: record.position, ..self.variable(field)? }))
     }
 
     fn has_field(&self, ty: Type, name: &str) -> bool {

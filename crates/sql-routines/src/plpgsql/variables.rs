@@ -55,6 +55,11 @@ impl Variables for View<'_> {
         }
     }
 
+    fn field_of(&self, row: &Variable, name: &str) -> Option<Variable> {
+        let is_whole_row = matches!(self.access, Access::Names(_)) && row.field.is_none();
+        is_whole_row.then(|| self.frame.describe_source(row.slot, Some(name)).ok())?
+    }
+
     fn conflict(&self) -> VariableConflict {
         self.frame.program.conflict
     }
