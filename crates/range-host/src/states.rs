@@ -100,7 +100,7 @@ impl States {
         let Some(table) = tables.find(|table| *from < *table.end) else { return Ok(None) };
         let start = from.max(&table.start);
         // A salvage handles one file, so a fenced replica can have more damage between its gaps.
-        // One that is shown again has rows in its former gaps.
+        // A replica that is shown again has rows in its former gaps.
         let end = match replicas.lost.iter().find(|gap| shown.is_none() && *start < *gap.end) {
             Some(gap) if *gap.start <= *start => return Ok(Some(gap.end.clone())),
             Some(gap) => (&gap.start).min(&table.end).clone(),

@@ -38,7 +38,7 @@ impl Machine<'_> {
         let mut message = raise.format.first().cloned();
         if let Some(message) = &mut message {
             for (argument, after) in raise.arguments.iter().zip(&raise.format[1..]) {
-                // An index refuses to print some names, which is needless if nobody sees them.
+                // An index refuses to print some names, which is needless for a dropped notice.
                 let text = if raise.severity.is_some() && self.runtime.drops_notices() {
                     self.evaluate(argument).await.map(|_| None)?
                 } else {
