@@ -73,8 +73,11 @@ pub(crate) fn close_routine(steps: &mut [Entry], rights: &Entry) {
     if !rights.sql.contains(&revocation) {
         return;
     }
-    let ownership = format!("\nALTER {object} OWNER TO ");
-    for step in steps.iter_mut().filter(|step| step.sql.contains(&ownership)) {
+    // The rights on an aggregate call it a function.
+    let names = [object.to_string(), object.replacen("FUNCTION ", "AGGREGATE ", 1)];
+    let ownerships = names.map(|name| format!("\nALTER {name} OWNER TO "));
+    let creates = |step: &Entry| ownerships.iter().any(|line| step.sql.contains(line));
+    for step in steps.iter_mut().filter(|step| creates(step)) {
         step.sql += &revocation;
     }
 }

@@ -110,10 +110,12 @@ async fn a_new_routine_is_never_open_to_all() {
     drop(shop.following().await);
     let migration = "CREATE FUNCTION peek(id int) RETURNS bigint SECURITY DEFINER \
           RETURN (SELECT count(*) FROM t); \
-        REVOKE ALL ON FUNCTION peek FROM PUBLIC; CREATE TABLE rooms (price money)";
+        CREATE AGGREGATE total(int) (SFUNC = int4pl, STYPE = int); \
+        REVOKE ALL ON FUNCTION peek, total FROM PUBLIC; CREATE TABLE rooms (price money)";
     rows(&mut shop.source().await, migration).await;
     shop.expect(&["--compare"], 1, "--skip 'TABLE public.rooms'").await;
-    let sql = "SELECT has_function_privilege('clerk', 'peek(int)', 'EXECUTE')";
+    let sql = "SELECT has_function_privilege('clerk', 'peek(int)', 'EXECUTE') \
+        OR has_function_privilege('clerk', 'total(int)', 'EXECUTE')";
     assert_eq!(rows(&mut shop.target().await, sql).await, ["f"]);
 }
 
