@@ -159,7 +159,9 @@ impl<'a> Binder<'a> {
         let fields = self.fields_of(record).filter(|_| record.ty.is_row()).unwrap_or_default();
         let place = fields.iter().position(|field| field.name == call.name.name);
         let place = place.filter(|_| resolve_function(&call.name.name, &[record.ty]).is_err());
-        place.map(|place| self.select_field(record, place, &fields[place])).transpose()
+        let Some(place) = place else { return Ok(None) };
+        let field = self.variable_field(record, &call.name.name)?;
+        field.map_or_else(|| self.select_field(record, place, &fields[place]), Ok).map(Some)
     }
 
     pub(crate) fn field_columns(&mut self, record: &Expr) -> Result<Vec<Column<'a>>> {

@@ -4,7 +4,7 @@ use quorate_sql_parser::ast::QualifiedName;
 use quorate_sql_plan::expr::{Derivation, Expr, Op};
 use quorate_sql_plan::{Plan, RecordField, RoutineCall, Variable};
 use quorate_sql_print::Term;
-use quorate_sql_schema::{Catalog, StoredSql, Transition};
+use quorate_sql_schema::{Catalog, ColumnId, StoredSql, Transition};
 use quorate_sql_types::{Oid, Result, Type, Value};
 
 use crate::names::ambiguous;
@@ -22,8 +22,9 @@ pub trait Variables: Sync {
     /// Resolves `$1`, which has the place 0, and the following.
     fn numbered(&self, place: usize) -> Option<Variable>;
 
-    /// What `row.name` means, if the routine has a variable for each field of this row.
-    fn field_of(&self, _row: &Variable, _name: &str) -> Option<Variable> {
+    /// What `row.name` means, if the routine has a variable for each field of this row, and the
+    /// column that has given it its value.
+    fn field_of(&self, _row: &Variable, _name: &str) -> Option<(Variable, ColumnId)> {
         None
     }
 
@@ -199,9 +200,13 @@ impl Binder<'_> {
         };
         // The names of an anonymous record can repeat.
         let row = self.plan.variables.get(*place).filter(|row| row.ty != Type::RECORD);
-        let Some(field) = row.and_then(|row| variables.field_of(row, name)) else {
+        let Some((field, column)) = row.and_then(|row| variables.field_of(row, name)) else {
             return Ok(None);
         };
+        // A column that was only renamed keeps its value in its own place.
+        if self.attributes(record.ty).iter().any(|own| own.id == column && own.name != name) {
+            return Ok(None);
+        }
         Ok(Some(Expr { position: record.position, ..self.variable(field)? }))
     }
 

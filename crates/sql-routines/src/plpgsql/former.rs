@@ -48,17 +48,9 @@ impl FormerFields {
         Some((shape, row))
     }
 
-    /// Follows an assignment to a field of the row.
-    pub(super) fn note_assignment(&mut self, shape: &Shape, position: usize, value: &Value) {
-        if let Some(own) = self.0.iter().position(|field| field.name == shape.names[position]) {
-            self.0.remove(own);
-            return;
-        }
-        // The code knows the column by its new name, so the former name gets the value too.
-        let column = shape.column_ids.get(position);
-        for field in self.0.iter_mut().filter(|field| Some(&field.column) == column) {
-            (field.value, field.declared) = (value.clone(), shape.fields[position]);
-        }
+    pub(super) fn without(mut self, name: &str) -> Self {
+        self.0.retain(|field| field.name != name);
+        self
     }
 
     /// Adds the fields of a row whose names no longer mean their columns. An older field keeps its name.
@@ -75,13 +67,15 @@ impl FormerFields {
     }
 
     /// Moves the fields whose columns a rollback has brought back into the row.
-    pub(super) fn restore(&mut self, row: &mut Value, present: &Shape) {
+    pub(super) fn restore(&mut self, row: &mut Value, earlier: &Shape, present: &Shape) {
         let Value::Record(row) = row else { return };
         self.0.retain_mut(|field| {
             let is_back = |position: &usize| present.fields[*position] == field.declared;
             let Some(position) = field.position_in(present).filter(is_back) else { return true };
             // A column that was only renamed has kept its value, or got a newer one.
-            if let Some(own @ Value::Null) = Arc::make_mut(row).values.get_mut(position) {
+            if !earlier.column_ids.contains(&field.column)
+                && let Some(own) = Arc::make_mut(row).values.get_mut(position)
+            {
                 *own = std::mem::take(&mut field.value);
             }
             false

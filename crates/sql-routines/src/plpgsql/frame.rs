@@ -164,24 +164,9 @@ impl<'a> Frame<'a> {
         *field = value;
         self.resize(slot, size);
         if self.has_former_fields(slot) {
-            self.keep_former_fields(slot, self.former_fields(slot), position)?;
+            let others = self.former_fields(slot).without(&self.shape(slot)?.names[position]);
+            self.set_former_fields(slot, others);
         }
-        Ok(())
-    }
-
-    /// Gives a variable the former fields that it had before an assignment to one field.
-    pub(super) fn keep_former_fields(
-        &mut self,
-        slot: usize,
-        mut fields: FormerFields,
-        assigned: usize,
-    ) -> Result<()> {
-        if let Value::Record(row) = &self.values[slot]
-            && let Some(value) = row.values.get(assigned)
-        {
-            fields.note_assignment(self.shape(slot)?, assigned, value);
-        }
-        self.set_former_fields(slot, fields);
         Ok(())
     }
 

@@ -110,9 +110,10 @@ impl Machine<'_> {
             _ => shape.nulls(),
         };
         row[position] = value;
-        let former = self.frame.former_fields(slot);
+        let others = self.frame.former_fields(slot).without(field);
         self.assign_composite(slot, Some(row), &shape).await?;
-        self.frame.keep_former_fields(slot, former, position)
+        self.frame.set_former_fields(slot, others);
+        Ok(())
     }
 
     /// Without a row, all targets or fields become NULL.

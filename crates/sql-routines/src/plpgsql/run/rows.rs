@@ -113,14 +113,14 @@ impl Machine<'_> {
         for (slot, old) in self.frame.values()[..self.program.slots.len()].iter().enumerate() {
             let (mut value, mut fields) = (reshape(old)?, self.frame.former_fields(slot));
             let row_type = if let Value::Record(row) = old { row.ty } else { Type::RECORD };
-            let shape = present.of_type(row_type);
-            if let Some((old_shape, shape)) = self.bindings.shapes.of_type(row_type).zip(shape) {
+            let shapes = self.bindings.shapes.of_type(row_type).zip(present.of_type(row_type));
+            if let Some((old_shape, shape)) = shapes {
                 fields.add_lost(FormerFields::of(old_shape, old), shape);
             }
             // Former fields outlive the variable's own row type.
             fields.convert(reshape)?;
-            if let Some(shape) = shape {
-                fields.restore(&mut value, shape);
+            if let Some((old_shape, shape)) = shapes {
+                fields.restore(&mut value, old_shape, shape);
             }
             variables.push((value, fields));
         }
