@@ -194,7 +194,8 @@ mod tests {
         let survivor = Some(NodeNumber(1));
         assert!(summary(survivor, vec![]).contains("May lose writes: t\nA transaction"));
         assert!(summary(survivor, vec![RangeId::FIRST]).contains(
-            "SOME ROWS ARE LOST\nMay lose writes: t\nWill lose rows of any age: t\nA transaction"
+            "SOME ROWS ARE LOST\nMay lose writes: t\nWill lose rows of any age: t\nA damaged range \
+             repeats its last writes"
         ));
     }
 }
