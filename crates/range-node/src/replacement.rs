@@ -89,7 +89,7 @@ impl Duty {
         let growth = steps.filter(|step| matches!(step.action, Action::Move { add: Some(_), .. }));
         let growing = BTreeSet::from_iter(growth.map(|step| step.range.id));
 
-        // A range that no node reports may be the one that still names the lost disk.
+        // A range that no node reports may still name the lost disk.
         let stuck = if predecessors.is_empty() { 0 } else { survey.gaps.len() };
         let mut shortfall = Shortfall { ranges: 0, has_blocked: !survey.gaps.is_empty(), stuck };
         for report in &survey.ranges {

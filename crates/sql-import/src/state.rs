@@ -144,8 +144,8 @@ pub(crate) async fn commit_plan(
     target.query("COMMIT").await.map(drop)
 }
 
-/// Ends any amendment, and leaves the remaining steps to the next. That finds their objects missing
-/// from the stored dump, and creates those that the source still has.
+/// Ends any amendment, and leaves the remaining steps to the next. The stored dump then lacks their
+/// objects, so that amendment creates each object that the source still has.
 pub(crate) async fn postpone_steps(target: &mut Session) -> Result<()> {
     claim(target, "UPDATE quorate_import.state SET is_amending = false WHERE phase <> 'Switched'")
         .await?;
