@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use quorate_range_host::{LOAN_SPANS_MAX, LoanAnswer, LoanStep, Remnant, Request};
+use quorate_range_placement::recovery::{Condition, Loss};
 use quorate_range_placement::{NodeNumber, RangeId, Span};
 
 use crate::node::AdminError;
@@ -58,6 +59,24 @@ impl Shared {
             }
         }
         true
+    }
+
+    /// If the surviving copy stays incomplete, lists the keys of the transactions that it will undo.
+    pub(crate) async fn add_undone_keys(
+        self: &Arc<Self>,
+        loss: &mut Loss,
+    ) -> Result<(), AdminError> {
+        if let (Some(range), Some(node), Condition::Incomplete(_)) =
+            (loss.range, loss.survivor, &loss.condition)
+            && range != RangeId::SYSTEM
+            && let Some(LoanAnswer::Undone(undone)) =
+                self.loan_step(node, range, LoanStep::Foresee).await?
+        {
+            undone.iter().for_each(|span| span.remove_from(&mut loss.outdated));
+            loss.outdated.extend(undone);
+            loss.outdated.sort();
+        }
+        Ok(())
     }
 
     async fn remnant_on(

@@ -35,8 +35,6 @@ const REMEDIES_MAX: usize = 512;
 /// By how much the lost nodes may have raised a version or ID beyond all that survivors know. Terms get
 /// the same margin, although the campaigns of a data range can skip more.
 const COUNT_MARGIN: u64 = 10_000;
-/// The same for the milliseconds of timestamps.
-const CLOCK_MARGIN_MS: u64 = 60_000;
 
 /// A page of a node's inventory, with all else that the system range may have lost.
 #[derive(Debug, Serialize, Deserialize)]
@@ -167,7 +165,11 @@ impl Shared {
         self: &Arc<Self>,
         lost: &[NodeNumber],
     ) -> Result<Vec<Loss>, AdminError> {
-        Ok(self.examine(lost).await?.assess()?.losses)
+        let mut losses = self.examine(lost).await?.assess()?.losses;
+        for loss in &mut losses {
+            self.add_undone_keys(loss).await?;
+        }
+        Ok(losses)
     }
 
     pub(crate) async fn recover(
@@ -185,7 +187,7 @@ impl Shared {
                 if now.losses.is_empty() && findings.has_excluded_lost {
                     break;
                 }
-                add_losses(&mut losses, now.losses);
+                self.add_losses(&mut losses, now.losses).await?;
                 if !findings.has_excluded_lost {
                     self.announce_losses(&findings).await;
                 }
@@ -206,6 +208,24 @@ impl Shared {
             self.change_system(system::Command::EndRecovery).await?;
         }
         Ok(losses)
+    }
+
+    /// A forced range may split, and so reveal further losses.
+    async fn add_losses(
+        self: &Arc<Self>,
+        known: &mut Vec<Loss>,
+        found: Vec<Loss>,
+    ) -> Result<(), AdminError> {
+        for mut loss in found {
+            let place = (&loss.span.start, loss.range);
+            if let Err(at) =
+                known.binary_search_by(|other| (&other.span.start, other.range).cmp(&place))
+            {
+                self.add_undone_keys(&mut loss).await?;
+                known.insert(at, loss);
+            }
+        }
+        Ok(())
     }
 
     /// A doubtful survivor waits for the lost nodes, and other doubtful ones wait for it. No release
@@ -262,7 +282,7 @@ impl Shared {
             recovery: Recovery {
                 roster: roster.into(),
                 lost: lost.to_vec(),
-                limit: Timestamp::of_unix_ms(latest.unix_ms() + CLOCK_MARGIN_MS),
+                limit: Timestamp::of_unix_ms(latest.unix_ms() + Recovery::CLOCK_MARGIN_MS),
                 last_range: RangeId(last_range + COUNT_MARGIN),
             },
             has_excluded_lost: all.iter().all(|it| excludes_all(&it.roster, lost)),
@@ -410,11 +430,4 @@ impl Shared {
 
 fn excludes_all(roster: &Roster, lost: &[NodeNumber]) -> bool {
     lost.iter().all(|&node| roster.excludes(node))
-}
-
-/// A forced range may split, and so reveal further losses.
-fn add_losses(known: &mut Vec<Loss>, found: Vec<Loss>) {
-    known.extend(found);
-    known.sort_by(|a, b| (&a.span.start, a.range).cmp(&(&b.span.start, b.range)));
-    known.dedup_by(|a, b| (&a.span.start, a.range) == (&b.span.start, b.range));
 }

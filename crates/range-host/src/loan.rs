@@ -2,7 +2,7 @@
 //!
 //! All replicas apply the same entries, so two of them have the same bytes under each key of the engine
 //! that no entry between their applied indexes can change. A fenced replica applies nothing, so its index
-//! stands still. All spans here are ascending keys of the engine.
+//! stands still. All spans here are ascending. Except in [`LoanAnswer::Undone`], they are keys of the engine.
 
 use bytes::Bytes;
 use quorate_raft::{Entry, EntryId, Payload};
@@ -31,6 +31,8 @@ pub enum LoanStep {
     Take { at: EntryId, parts: Vec<LoanPart> },
     /// Makes it refuse further rows, until its node opens its data again. Refused if it is already whole.
     Close,
+    /// Asks which other keys would miss a write of its log, if it continued without its lost keys.
+    Foresee,
 }
 
 /// The answer to the [`LoanStep`] in the same place.
@@ -42,6 +44,7 @@ pub enum LoanAnswer {
     Lent(Vec<LoanPart>),
     Taken,
     Closed,
+    Undone(Vec<Span>),
 }
 
 /// What is left of a fenced replica.

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The parts of these spans of the engine that lie in one table of a range.
-fn lost_in(table: Table, span: &Span, lost: &[Range<Bytes>]) -> Vec<Span> {
+pub(crate) fn lost_in(table: Table, span: &Span, lost: &[Range<Bytes>]) -> Vec<Span> {
     let Span { start, end } = table.span(span);
     let within = |keys: &Range<Bytes>| {
         Span::new((&keys.start).max(&start).clone(), (&keys.end).min(&end).clone())

@@ -128,7 +128,7 @@ pub struct Loss {
     pub survivor: Option<NodeNumber>,
     /// What becomes of damage in that copy.
     pub condition: Condition,
-    /// If that copy stays incomplete, the keys that may show a value from before their last commit.
+    /// If that copy stays incomplete, the keys that may miss their last commits.
     pub outdated: Vec<Span>,
 }
 
@@ -212,8 +212,11 @@ pub fn assess(nodes: &BTreeMap<NodeNumber, Inventory>) -> Assessment {
             };
             forced.push(Remedy::Force { range, node: best.node, learners });
         } else if matches!(condition, Ok(Condition::Incomplete(_))) {
-            // The merge comes first. It may take this copy's rows, or those of another.
-            if !nodes[&kept.node].replicas.iter().any(|left| left.absorbs() == Some(range)) {
+            if (kept.last_term, kept.last_index) < (best.last_term, best.last_index) {
+                // It needs all entries, to tell which of them depend on its lost rows.
+                is_settled = false;
+            } else if !nodes[&kept.node].replicas.iter().any(|left| left.absorbs() == Some(range)) {
+                // The merge comes first. It may take this copy's rows, or those of another.
                 forced.push(Remedy::Forget { range, node: kept.node });
             }
         } else if best.is_being_forced() {
@@ -342,10 +345,22 @@ impl Survivor {
         let rank = |copy: &&Self| {
             // Such a replica would need a snapshot, which no damaged one gives.
             let is_too_old = copy.last_index < discarded;
+            // Its entries could give it another right half than the other nodes have.
+            let has_missed_split = all.iter().any(|other| {
+                other.descriptor.id == range
+                    && other.applied > copy.applied
+                    && other.descriptor.span.end < copy.descriptor.span.end
+            });
             let cost = damage(copy).map(|Damage { keys, outdated, .. }| {
                 let takes_damage = nodes[&copy.node].absorbing_damage().any(|left| left == range);
                 // Entries that it applies without the lost rows can have other outcomes.
-                (!keys.is_empty(), takes_damage, !outdated.is_empty(), Reverse(copy.applied))
+                (
+                    has_missed_split,
+                    !keys.is_empty(),
+                    takes_damage,
+                    !outdated.is_empty(),
+                    Reverse(copy.applied),
+                )
             });
             (!damage(copy).is_some_and(|damage| damage.is_accepted), is_too_old, cost, copy.node)
         };

@@ -206,6 +206,29 @@ async fn damaged_copies_repair_each_other_beside_an_intact_one_that_is_too_old()
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn a_recovery_undoes_and_lists_the_last_writes_that_used_a_lost_row() {
+    let mut cluster = with_orders(start(1, &[]).await).await;
+    cluster.start_node(0);
+    cluster.until_ready().await;
+    let session = &mut cluster.connect(0).await;
+    let update = "UPDATE orders SET code = 1 WHERE id = 1500";
+    rows(session, &format!("BEGIN; INSERT INTO orders VALUES (9001); {update}; COMMIT")).await;
+    session.query("INSERT INTO orders VALUES (1500), (9002)").await.unwrap_err();
+    rows(session, "INSERT INTO orders VALUES (9003)").await;
+    cluster.nodes[0].kill();
+    damage(&cluster.nodes[0], MARK);
+    cluster.start_node(0);
+    until_advised(&cluster).await;
+    let ended = run(cluster.admin("recover --damaged --accept-data-loss")).await;
+    let session = &mut cluster.connect(0).await;
+    let new_rows = rows(session, "SELECT id FROM orders WHERE id > 9000").await;
+    assert_eq!(new_rows, ["9003"], "{}", ended.stdout);
+    let (_, keys) = ended.stdout.rsplit_once("OLDER VALUE").expect(&ended.stdout);
+    assert!(keys.contains("9001") && !keys.contains("9003"), "{}", ended.stdout);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn a_recovery_lists_the_keys_of_lost_intents() {
     let mut cluster = start(1, &[]).await;
     let session = &mut cluster.connect(0).await;

@@ -46,7 +46,8 @@ impl Host {
             let is_trusted = !group.node().is_doubtful() && !self.forks.contains_key(&range);
             let stays_fenced =
                 !self.fences.ending.contains_key(&range) && group.after_installation.is_none();
-            group.is_fenced && stays_fenced && (is_trusted || matches!(step, LoanStep::Close))
+            let moves_no_rows = matches!(step, LoanStep::Close | LoanStep::Foresee);
+            group.is_fenced && stays_fenced && (is_trusted || moves_no_rows)
         });
         match (fenced.map(|group| group.node()), step) {
             (Some(node), LoanStep::Compare { after, through, spans })
@@ -112,10 +113,13 @@ impl Host {
     /// Tells the repair whether the replica still needs a snapshot. It asks twice a second.
     pub(super) fn review_fence(&mut self, range: RangeId) {
         let group = self.groups.running(range);
+        // The applier reads the unapplied entries from the disk.
+        let is_log_written = group.node().status().durable >= group.node().status().last.index;
         let mending = if !group.is_fenced || group.after_installation.is_some() {
             self.fences.ending.remove(&range);
             Mending::Done
         } else if !self.intake.is_receiving(range)
+            && is_log_written
             && let Some(recovery) = self.fences.ending.remove(&range)
         {
             group.is_fenced = false;

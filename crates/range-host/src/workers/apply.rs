@@ -17,6 +17,7 @@ use quorate_range_mvcc as mvcc;
 use quorate_range_placement::recovery::Damage;
 use quorate_range_placement::system::{self, Recovery};
 use quorate_range_placement::{Descriptor, MergeRole, NodeNumber, RangeId, ReplicaId};
+use quorate_wal::shared::SharedReader;
 
 pub(crate) use self::installation::Copying;
 use self::installation::Installation;
@@ -216,6 +217,7 @@ impl Applier {
     pub(super) fn work(
         &mut self,
         mut jobs: Vec<ApplyJob>,
+        log: &SharedReader,
         pool: &dyn Pool,
     ) -> Result<Vec<ApplyDone>, HostError> {
         let mut answers = self.apply_in_shares(&mut jobs, pool)?;
@@ -250,10 +252,10 @@ impl Applier {
                     ApplyDone::Copied(Copying::Complete)
                 }
                 ApplyJob::Unfence(range, recovery) => {
-                    ApplyDone::Applied { replica: self.unfence(range, recovery)?, bytes: 0 }
+                    ApplyDone::Applied { replica: self.unfence(range, recovery, log)?, bytes: 0 }
                 }
                 ApplyJob::Loan(range, step, reply) => {
-                    let _ = reply.send(self.serve_loan(range, step)?.ok_or(Refusal::Moved));
+                    let _ = reply.send(self.serve_loan(range, step, log)?.ok_or(Refusal::Moved));
                     ApplyDone::Applied { replica: None, bytes: 0 }
                 }
                 ApplyJob::Export { range, to, transfer } => {

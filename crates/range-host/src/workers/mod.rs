@@ -7,7 +7,7 @@ mod log;
 
 use quorate_engine::{Flusher, Maintained};
 use quorate_wal::Prepared;
-use quorate_wal::shared::SharedWal;
+use quorate_wal::shared::{SharedReader, SharedWal};
 
 pub(crate) use self::apply::{
     Applier, ApplyDone, ApplyJob, Copying, Export, Flush, Lifecycle, Stored,
@@ -124,7 +124,7 @@ pub struct Worker(Box<Kind>);
 #[allow(clippy::large_enum_variant, reason = "a node has four, each in a box")]
 enum Kind {
     Log(SharedWal),
-    Apply(Applier),
+    Apply(Applier, SharedReader),
     Flush(Flusher, CountFile),
     Files(FileWorker),
 }
@@ -147,7 +147,8 @@ impl Worker {
         count_file: CountFile,
         files: FileWorker,
     ) -> [Self; 4] {
-        [Kind::Log(log), Kind::Apply(apply), Kind::Flush(flush, count_file), Kind::Files(files)]
+        let apply = Kind::Apply(apply, log.reader());
+        [Kind::Log(log), apply, Kind::Flush(flush, count_file), Kind::Files(files)]
             .map(|kind| Self(Box::new(kind)))
     }
 
@@ -166,8 +167,8 @@ impl Worker {
                 let done = log::work(log, of_lane!(jobs, Work::Log))?;
                 Results::Log { done, log_bytes: log.bytes() }
             }
-            Kind::Apply(applier) => {
-                let done = applier.work(of_lane!(jobs, Work::Apply).collect(), pool)?;
+            Kind::Apply(applier, log) => {
+                let done = applier.work(of_lane!(jobs, Work::Apply).collect(), log, pool)?;
                 Results::Apply { done, buffered_bytes: applier.buffered_bytes() }
             }
             Kind::Flush(flusher, count_file) => match <[Job; 1]>::try_from(jobs) {
@@ -202,7 +203,7 @@ impl Worker {
                 Maintained::More => Idle::More,
                 Maintained::Done => Idle::Done,
             },
-            Kind::Apply(_) | Kind::Files(_) => Idle::Done,
+            Kind::Apply(..) | Kind::Files(_) => Idle::Done,
         })
     }
 }

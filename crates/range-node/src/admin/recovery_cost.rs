@@ -52,7 +52,7 @@ pub(super) struct Repairs {
     pub(super) repaired: Vec<RangeId>,
     /// The keys that become empty in the others.
     pub(super) lost_keys: Vec<SpanName>,
-    /// The keys there that may show a value from before their last commit.
+    /// The keys there that may miss their last commits.
     pub(super) outdated_keys: Vec<SpanName>,
 }
 
@@ -102,13 +102,6 @@ impl fmt::Display for Estimate {
         if emptied.into_iter().any(|loss| loss.has_first_key) {
             writeln!(f, "Without the catalog, ALL DATABASES, TABLES AND ROLES ARE LOST.")?;
         }
-        if !self.cost.damaged.is_empty() {
-            writeln!(
-                f,
-                "A damaged range repeats its last writes without the lost rows. So a transaction from \
-                 about the last minute before the damage may be undone, or take effect although it failed."
-            )?;
-        }
         write!(
             f,
             "A transaction that wrote to these ranges may remain in part, also in other tables."
@@ -124,7 +117,7 @@ impl fmt::Display for LostKeys<'_> {
         let lists = [
             ("Damage has destroyed these keys, which become empty", &self.0.lost_keys),
             (
-                "These keys may have lost their last write, and show an OLDER VALUE",
+                "These keys may have lost their last writes, and show an OLDER VALUE",
                 &self.0.outdated_keys,
             ),
         ];
@@ -194,8 +187,7 @@ mod tests {
         let survivor = Some(NodeNumber(1));
         assert!(summary(survivor, vec![]).contains("May lose writes: t\nA transaction"));
         assert!(summary(survivor, vec![RangeId::FIRST]).contains(
-            "SOME ROWS ARE LOST\nMay lose writes: t\nWill lose rows of any age: t\nA damaged range \
-             repeats its last writes"
+            "SOME ROWS ARE LOST\nMay lose writes: t\nWill lose rows of any age: t\nA transaction"
         ));
     }
 }

@@ -53,6 +53,16 @@ pub struct Recovery {
     pub last_range: RangeId,
 }
 
+impl Recovery {
+    /// The milliseconds by which the lost nodes may have raised timestamps beyond all that survivors know.
+    pub const CLOCK_MARGIN_MS: u64 = 60_000;
+
+    /// The last millisecond that the clock or the data of any survivor shows.
+    pub fn latest_timestamp(&self) -> Timestamp {
+        Timestamp::of_unix_ms(self.limit.unix_ms().saturating_sub(Self::CLOCK_MARGIN_MS))
+    }
+}
+
 impl Roster {
     pub(super) fn change(&mut self, change: &NodeChange) -> Result<(), NodeRefusal> {
         match *change {

@@ -215,6 +215,82 @@ fn a_recovery_lists_the_keys_of_two_damaged_files() -> Checked {
     Ok(())
 }
 
+/// Runs these transactions after the last flush, and then drops the block with `m12` on all nodes.
+fn with_unapplied_writes(
+    nodes: usize,
+    write: impl FnOnce(&mut Scene) -> Checked,
+) -> Checked<(Scene, RangeId)> {
+    let (mut scene, range) = Scene::wide_middle(large_log(nodes))?;
+    scene.nodes().into_iter().for_each(|node| scene.stall(node, Lane::Flush, LONG));
+    write(&mut scene)?;
+    scene.black_out();
+    scene.nodes().into_iter().try_for_each(|node| scene.drop_block(node, "m"))?;
+    scene.restart_all()?;
+    scene.lose(&[])?;
+    Ok((scene, range))
+}
+
+impl Scene {
+    /// Returns whether the transaction has committed.
+    fn insert(&mut self, keys: &[&'static str]) -> Checked<bool> {
+        let steps = keys.iter().map(|&key| Step::WriteBlind(Write::Insert, key.into()));
+        Ok(self.run(N1, Script::new(Isolation::ReadCommitted, steps))?.is_ok())
+    }
+
+    /// Accepts the loss. Returns the keys that may miss a write, and the rows with the prefix `t`.
+    fn recover_writes(&mut self, range: RangeId) -> Checked<(Vec<Span>, Vec<Bytes>)> {
+        let plan = self.call(N1, async |client| client.node.plan_recovery(&[]).await)?.unwrap();
+        let [planned, reported] = [plan, self.force_recovery()?].map(|losses| {
+            losses.into_iter().find(|loss| loss.range == Some(range)).unwrap().outdated
+        });
+        assert_eq!(planned, reported);
+        self.compare_replicas()?;
+        let mut rows = self.restart_history()?;
+        rows.retain(|key| key.starts_with(b"t"));
+        Ok((reported, rows))
+    }
+}
+
+#[test]
+fn a_failed_insert_does_not_commit_without_its_lost_duplicate() -> Checked {
+    for nodes in [1, 3] {
+        let (mut scene, range) = with_unapplied_writes(nodes, |scene| {
+            assert!(!scene.insert(&["m12", "t1"])?);
+            scene.put(N1, &["m12", "t2"])?;
+            // Its duplicate is intact, but will be undone.
+            assert!(!scene.insert(&["t2", "t3"])?);
+            assert!(scene.insert(&["t4"])?);
+            scene.put(N1, &["t5"])
+        })?;
+        let (listed, rows) = scene.recover_writes(range)?;
+        assert_eq!(rows, ["t4", "t5"]);
+        assert_eq!(listed, [b"t1", b"t2", b"t3"].map(|key| Span::of_key(key)));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_split_beside_the_damage_undoes_no_transaction() -> Checked {
+    let (mut scene, range) = with_unapplied_writes(3, |scene| {
+        scene.put(N1, &["t1"])?;
+        scene.split("p")?;
+        scene.put(N1, &["t2"])
+    })?;
+    assert_eq!(scene.recover_writes(range)?, (vec![], vec!["t1".into(), "t2".into()]));
+    Ok(())
+}
+
+#[test]
+fn damaged_keys_that_were_split_off_take_no_failed_insert() -> Checked {
+    let (mut scene, range) = with_unapplied_writes(3, |scene| {
+        scene.split("m02")?;
+        assert!(!scene.insert(&["m12", "t1"])?);
+        Ok(())
+    })?;
+    assert_eq!(scene.recover_writes(range)?, (vec![Span::new("m", "x")], vec![]));
+    Ok(())
+}
+
 /// How far a merge has come.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {

@@ -78,6 +78,11 @@ impl SharedReader {
         }
     }
 
+    /// The index of the group's last durable entry; 0 for an unknown group.
+    pub fn last_index(&self, group: GroupId) -> LogIndex {
+        self.state().groups.get(&group).map_or(LogIndex(0), |found| found.index().last().index)
+    }
+
     /// The numbers of the segments that are in use.
     pub fn segments(&self) -> RangeInclusive<u32> {
         let segments = &self.state().segments;

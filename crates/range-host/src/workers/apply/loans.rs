@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use quorate_engine::Read as _;
 use quorate_range_mvcc as mvcc;
 use quorate_range_placement::{RangeId, Span};
+use quorate_wal::shared::SharedReader;
 
 use super::{Applier, Lifecycle};
 use crate::error::HostError;
@@ -27,6 +28,7 @@ impl Applier {
         &mut self,
         range: RangeId,
         step: LoanStep,
+        log: &SharedReader,
     ) -> Result<Option<LoanAnswer>, HostError> {
         if matches!(step, LoanStep::Close) {
             self.loans.closed.insert(range);
@@ -53,6 +55,7 @@ impl Applier {
                 self.fill(parts);
                 Some(LoanAnswer::Taken)
             }
+            LoanStep::Foresee => Some(LoanAnswer::Undone(self.undone_keys(record, log)?)),
             _ => None,
         })
     }

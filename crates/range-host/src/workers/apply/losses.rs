@@ -2,15 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_raft::{GroupId, Payload};
 use quorate_range_mvcc as mvcc;
 use quorate_range_placement::recovery::Damage;
 use quorate_range_placement::system::{self, Recovery};
 use quorate_range_placement::{MergeRole, RangeId, Span};
+use quorate_wal::WalError;
+use quorate_wal::shared::SharedReader;
 
 use super::Applier;
+use crate::command::{Command, Guarded, MergeStep};
 use crate::error::HostError;
 use crate::record::{Record, stored_spans};
 use crate::states::Applied;
+
+/// The spans of undone keys that an operator sees for one range.
+const UNDONE_SPANS_MAX: usize = 256;
 
 impl Applier {
     /// Hides the replicas that need a snapshot from readers, and returns them with their lost keys. Call
@@ -52,18 +59,24 @@ impl Applier {
         &mut self,
         range: RangeId,
         recovery: Option<Recovery>,
+        log: &SharedReader,
     ) -> Result<Option<Applied>, HostError> {
         if self.stranded.contains(&range) {
             return Err(HostError::Mismatch(range));
         }
-        recovery.map_or(Ok(()), |recovery| self.forget_lost_keys(range, recovery))?;
+        recovery.map_or(Ok(()), |recovery| self.forget_lost_keys(range, recovery, log))?;
         let replica = self.record(range).map(Record::summary);
         self.unpublished.extend(replica.is_some().then_some(range));
         Ok(replica)
     }
 
     /// Empties the lost keys of a replica for a recovery. It must apply no entry before.
-    fn forget_lost_keys(&mut self, range: RangeId, recovery: Recovery) -> Result<(), HostError> {
+    fn forget_lost_keys(
+        &mut self,
+        range: RangeId,
+        recovery: Recovery,
+        log: &SharedReader,
+    ) -> Result<(), HostError> {
         if range == RangeId::SYSTEM {
             // Its rows depend on each other, so it begins again, like a system range without a survivor.
             let Span { start, end } = system::stored_span();
@@ -71,10 +84,62 @@ impl Applier {
             return self.found_system_range(recovery);
         }
         // A frozen right neighbour keeps its loss. If the merge is cancelled, it may have intact peers.
-        if let Some(Record { descriptor, state, .. }) = self.records.get_mut(&range) {
-            mvcc::forget_lost_keys(&mut self.writer, &descriptor.span, state);
+        let Some(record) = self.record(range) else { return Ok(()) };
+        let replay = self.replay(record, log)?;
+        let state = &mut self.records.get_mut(&range).expect("it was just read").state;
+        Ok(replay.accept_loss(&mut self.writer, state, recovery.latest_timestamp())?)
+    }
+
+    /// The keys that would miss a write, if the replica forgot its lost keys now.
+    pub(super) fn undone_keys(
+        &self,
+        record: &Record,
+        log: &SharedReader,
+    ) -> Result<Vec<Span>, HostError> {
+        let mut spans = self.replay(record, log)?.undone_spans(UNDONE_SPANS_MAX);
+        // If all transactions are undone, so are those on the keys that a merge adds.
+        if spans == [record.descriptor.span.clone()] {
+            spans.extend(self.frozen_half_of(record).map(|right| right.descriptor.span.clone()));
         }
-        Ok(())
+        Ok(spans)
+    }
+
+    /// Reads all entries that a fenced replica has yet to apply.
+    fn replay(&self, record: &Record, log: &SharedReader) -> Result<mvcc::Replay, HostError> {
+        let mut replay =
+            mvcc::Replay::new(&record.descriptor.span, &record.state, self.writer.lost_spans());
+        let group = GroupId(record.id().0);
+        let mut next = record.applied.last.index.next();
+        while next <= log.last_index(group) {
+            let last = log.last_index(group);
+            let entries = match log.read(group, next, last, self.config.slice_bytes) {
+                Ok(entries) => entries,
+                // A new leader has just replaced the uncommitted end of the log.
+                Err(WalError::OutOfRange { .. }) if log.last_index(group) < last => continue,
+                // A peer may still supply such an entry, and its effect is unknown.
+                Err(WalError::OutOfRange { .. } | WalError::Corrupt { .. }) => {
+                    replay.undo_all();
+                    break;
+                }
+                Err(error) => return Err(error.into()),
+            };
+            for entry in entries {
+                next = entry.id.index.next();
+                let Payload::Command { data, .. } = &entry.payload else { continue };
+                match Guarded::decode(data)? {
+                    Guarded { term, .. } if term != entry.id.term => {}
+                    Guarded { command: Command::Data(command), .. } => replay.add(&command),
+                    Guarded { command: Command::Split { key, .. }, .. } => replay.add_split(&key),
+                    Guarded { command: Command::Merge(MergeStep::Commit { .. }), .. } => {
+                        if let Some(right) = self.frozen_half_of(record) {
+                            replay.add_merge(&right.descriptor.span, &right.state);
+                        }
+                    }
+                    Guarded { .. } => {}
+                }
+            }
+        }
+        Ok(replay)
     }
 
     /// No snapshot may ever come for keys without a replica, so their loss ends here.
