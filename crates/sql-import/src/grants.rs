@@ -73,10 +73,13 @@ pub(crate) fn close_routine(steps: &mut [Entry], rights: &Entry) {
     if !rights.sql.contains(&revocation) {
         return;
     }
-    // The rights on an aggregate call it a function.
-    let names = [object.to_string(), object.replacen("FUNCTION ", "AGGREGATE ", 1)];
-    let ownerships = names.map(|name| format!("\nALTER {name} OWNER TO "));
-    let creates = |step: &Entry| ownerships.iter().any(|line| step.sql.contains(line));
+    let ownership = format!("\nALTER {object} OWNER TO ");
+    // An aggregate's statements spell it in another way than its rights, but its label has the same types.
+    let aggregate = dump::as_label(&object).replacen("FUNCTION ", "AGGREGATE ", 1).replace('"', "");
+    let creates = |step: &Entry| {
+        step.sql.contains(&ownership)
+            || step.label.replace('"', "").replace("(*)", "()") == aggregate
+    };
     for step in steps.iter_mut().filter(|step| creates(step)) {
         step.sql += &revocation;
     }

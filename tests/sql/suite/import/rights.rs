@@ -111,12 +111,15 @@ async fn a_new_routine_is_never_open_to_all() {
     let migration = "CREATE FUNCTION peek(id int) RETURNS bigint SECURITY DEFINER \
           RETURN (SELECT count(*) FROM t); \
         CREATE AGGREGATE total(int) (SFUNC = int4pl, STYPE = int); \
-        REVOKE ALL ON FUNCTION peek, total FROM PUBLIC; CREATE TABLE rooms (price money)";
+        CREATE AGGREGATE \"Named\"(amount int) (SFUNC = int4pl, STYPE = int); \
+        CREATE AGGREGATE tally(*) (SFUNC = int8inc, STYPE = bigint, INITCOND = 0); \
+        CREATE AGGREGATE joined(VARIADIC int[]) (SFUNC = array_cat, STYPE = int[]); \
+        REVOKE ALL ON FUNCTION peek, total, \"Named\", tally, joined FROM PUBLIC; CREATE TABLE rooms (price money)";
     rows(&mut shop.source().await, migration).await;
     shop.expect(&["--compare"], 1, "--skip 'TABLE public.rooms'").await;
-    let sql = "SELECT has_function_privilege('clerk', 'peek(int)', 'EXECUTE') \
-        OR has_function_privilege('clerk', 'total(int)', 'EXECUTE')";
-    assert_eq!(rows(&mut shop.target().await, sql).await, ["f"]);
+    let sql = "SELECT has_function_privilege('clerk', oid, 'EXECUTE') FROM pg_proc \
+        WHERE proname IN ('peek', 'total', 'Named', 'tally', 'joined')";
+    assert_eq!(rows(&mut shop.target().await, sql).await, ["f"; 5]);
 }
 
 #[tokio::test]
