@@ -4,7 +4,7 @@ use quorate_sql_parser::ast::QualifiedName;
 use quorate_sql_plan::expr::{Derivation, Expr, Op};
 use quorate_sql_plan::{Plan, RecordField, RoutineCall, Variable};
 use quorate_sql_print::Term;
-use quorate_sql_schema::{Catalog, ColumnId, StoredSql, Transition};
+use quorate_sql_schema::{Catalog, Column, ColumnId, StoredSql, Transition};
 use quorate_sql_types::{Oid, Result, Type, Value};
 
 use crate::names::ambiguous;
@@ -22,9 +22,9 @@ pub trait Variables: Sync {
     /// Resolves `$1`, which has the place 0, and the following.
     fn numbered(&self, place: usize) -> Option<Variable>;
 
-    /// What `row.name` means, if the routine has a variable for each field of this row, and the
-    /// column that has given it its value.
-    fn field_of(&self, _row: &Variable, _name: &str) -> Option<(Variable, ColumnId)> {
+    /// The field of this row that stands for the column, if the routine has a variable for each field, and
+    /// the column that has given it its value. `None` if the row has the column under another name.
+    fn field_of(&self, _row: &Variable, _column: &Column) -> Option<(Variable, ColumnId)> {
         None
     }
 
@@ -192,19 +192,23 @@ impl Binder<'_> {
         Ok(row.map(|row| Expr { position: table.position, ..row }))
     }
 
-    /// Makes `(row).name` and `row.*` mean the same as `row.name`, which keeps its value if a migration
-    /// replaces the column during the call. `None` unless the record is a variable of a row type.
+    /// Gives `(row).name` and `row.*` the value of a dropped column, if a migration has added another of its
+    /// name during the call. `None` unless the record is a variable of a row type.
     pub(crate) fn variable_field(&mut self, record: &Expr, name: &str) -> Result<Option<Expr>> {
         let (Op::Parameter(place), Some(variables)) = (&record.op, self.variables()) else {
             return Ok(None);
         };
         // The names of an anonymous record can repeat.
         let row = self.plan.variables.get(*place).filter(|row| row.ty != Type::RECORD);
-        let Some((field, column)) = row.and_then(|row| variables.field_of(row, name)) else {
+        let columns = self.attributes(record.ty);
+        let named = columns.iter().find(|column| column.name == name);
+        let Some((field, column)) =
+            row.zip(named).and_then(|(row, named)| variables.field_of(row, named))
+        else {
             return Ok(None);
         };
         // A column that was only renamed keeps its value in its own place.
-        if self.attributes(record.ty).iter().any(|own| own.id == column && own.name != name) {
+        if columns.iter().any(|own| own.id == column && own.name != name) {
             return Ok(None);
         }
         Ok(Some(Expr { position: record.position, ..self.variable(field)? }))

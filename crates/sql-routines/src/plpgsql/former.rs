@@ -9,11 +9,15 @@
 use std::sync::Arc;
 
 use quorate_sql_schema::ColumnId;
-use quorate_sql_types::{Result, Type, Value};
+use quorate_sql_types::{Result, Type, Value, changed_type};
 
 use super::program::SlotType;
 use super::shape::{Field, Shape};
 
+/// No column has this ID.
+const NO_COLUMN: ColumnId = 0;
+
+/// Oldest first. A name can repeat, and then means the first of its fields.
 #[derive(Default)]
 pub(super) struct FormerFields(Vec<FormerField>);
 
@@ -48,15 +52,28 @@ impl FormerFields {
         Some((shape, row))
     }
 
-    pub(super) fn without(mut self, name: &str) -> Self {
-        self.0.retain(|field| field.name != name);
-        self
+    /// Follows an assignment to a field of the row. Fails if the code may mean another column by that name.
+    pub(super) fn assign(&mut self, shape: &Shape, position: usize, value: &Value) -> Result<()> {
+        let (name, column) = (&shape.names[position], shape.column_ids.get(position));
+        if let Some(meant) = self.0.iter().find(|field| field.name == *name)
+            && Some(&meant.column) != column
+            && shape.column_ids.contains(&meant.column)
+        {
+            return Err(changed_type(shape.ty));
+        }
+        self.0.retain(|field| field.name != *name);
+        // The column's earlier names must not keep its old value.
+        for field in self.0.iter_mut().filter(|field| Some(&field.column) == column) {
+            (field.declared, field.value) = (shape.fields[position], value.clone());
+        }
+        Ok(())
     }
 
-    /// Adds the fields of a row whose names no longer mean their columns. An older field keeps its name.
+    /// Adds the fields of a row whose names no longer mean their columns.
     pub(super) fn add_lost(&mut self, row: Self, present: &Shape) {
         for field in row.0.into_iter().filter(|field| field.is_lost_in(present)) {
-            if self.0.iter().all(|older| older.name != field.name) {
+            if !self.0.iter().any(|older| older.name == field.name && older.column == field.column)
+            {
                 self.0.push(field);
             }
         }
@@ -69,17 +86,33 @@ impl FormerFields {
     /// Moves the fields whose columns a rollback has brought back into the row.
     pub(super) fn restore(&mut self, row: &mut Value, earlier: &Shape, present: &Shape) {
         let Value::Record(row) = row else { return };
-        self.0.retain_mut(|field| {
+        let mut restored = Vec::<FormerField>::new();
+        for mut field in std::mem::take(&mut self.0) {
             let is_back = |position: &usize| present.fields[*position] == field.declared;
-            let Some(position) = field.position_in(present).filter(is_back) else { return true };
-            // A column that was only renamed has kept its value, or got a newer one.
-            if !earlier.column_ids.contains(&field.column)
-                && let Some(own) = Arc::make_mut(row).values.get_mut(position)
-            {
-                *own = std::mem::take(&mut field.value);
+            match field.position_in(present).filter(is_back) {
+                Some(position) => {
+                    // A column that was only renamed has kept its value.
+                    if !earlier.column_ids.contains(&field.column)
+                        && let Some(own) = Arc::make_mut(row).values.get_mut(position)
+                    {
+                        *own = std::mem::take(&mut field.value);
+                    }
+                    restored.push(field);
+                }
+                None if restored.iter().any(|older| older.name == field.name) => {}
+                None => self.0.push(field),
             }
-            false
-        });
+        }
+        // After a rollback, a new column can get the ID of an undone column.
+        for field in &mut self.0 {
+            if present.column_ids.contains(&field.column)
+                && !earlier.column_ids.contains(&field.column)
+                && field.position_in(present).is_none()
+                && restored.iter().all(|back| back.column != field.column)
+            {
+                field.column = NO_COLUMN;
+            }
+        }
     }
 }
 

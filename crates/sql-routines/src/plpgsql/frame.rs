@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_plan::expr::{check_record_depth, check_row_size, null_subscript};
 use quorate_sql_plan::{Variable, VariableField};
-use quorate_sql_schema::{Catalog, SystemColumn};
+use quorate_sql_schema::{Catalog, ColumnId, SystemColumn};
 use quorate_sql_types::{ARRAY_DIMENSIONS_MAX, Array, Result, SqlError, Type, Value};
 use quorate_sql_types::{changed_type, check_size, work};
 
@@ -152,6 +152,7 @@ impl<'a> Frame<'a> {
             let shape = self.shape(slot)?;
             self.store(slot, shape.row(shape.nulls()))?;
         }
+        let former = self.former_fields_after(slot, position, &value)?;
         let record = match &mut self.values[slot] {
             Value::Record(record) if position < record.values.len() => Arc::make_mut(record),
             _ => return Err(changed_type(self.program.slots[slot].declared.ty)),
@@ -163,11 +164,32 @@ impl<'a> Frame<'a> {
         check_record_depth(&value)?;
         *field = value;
         self.resize(slot, size);
-        if self.has_former_fields(slot) {
-            let others = self.former_fields(slot).without(&self.shape(slot)?.names[position]);
-            self.set_former_fields(slot, others);
-        }
+        former.into_iter().for_each(|fields| self.set_former_fields(slot, fields));
         Ok(())
+    }
+
+    /// The variable's former fields once this field is assigned, if it has any now.
+    #[inline]
+    pub(super) fn former_fields_after(
+        &self,
+        slot: usize,
+        position: usize,
+        value: &Value,
+    ) -> Result<Option<FormerFields>> {
+        if !self.has_former_fields(slot) {
+            return Ok(None);
+        }
+        let mut fields = self.former_fields(slot);
+        fields.assign(self.shape(slot)?, position, value).map(|()| Some(fields))
+    }
+
+    /// Whether the variable has a value for this column under another name.
+    pub(super) fn knows_by_other_name(&self, slot: usize, column: ColumnId, name: &str) -> bool {
+        let shapes = [slot, self.program.hidden_slot(slot)].map(|slot| self.shapes.get(slot));
+        shapes.into_iter().flatten().flatten().any(|shape| {
+            let mut fields = shape.column_ids.iter().zip(shape.names.iter());
+            fields.any(|(id, own)| *id == column && own != name)
+        })
     }
 
     /// The value has the type of the elements. The array is copied only if it is shared.

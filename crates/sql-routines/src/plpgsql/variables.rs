@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_bind::{TransitionTable, VariableConflict, Variables};
 use quorate_sql_plan::{Plan, Variable};
-use quorate_sql_schema::{Catalog, ColumnId};
+use quorate_sql_schema::{Catalog, Column, ColumnId};
 use quorate_sql_types::{Result, Value};
 
 use super::error;
@@ -55,10 +55,12 @@ impl Variables for View<'_> {
         }
     }
 
-    fn field_of(&self, row: &Variable, name: &str) -> Option<(Variable, ColumnId)> {
+    fn field_of(&self, row: &Variable, column: &Column) -> Option<(Variable, ColumnId)> {
         let is_whole_row = matches!(self.access, Access::Names(_)) && row.field.is_none();
-        let field =
-            is_whole_row.then(|| self.frame.describe_source(row.slot, Some(name)).ok())??;
+        if !is_whole_row || self.frame.knows_by_other_name(row.slot, column.id, &column.name) {
+            return None;
+        }
+        let field = self.frame.describe_source(row.slot, Some(&column.name)).ok()?;
         let shape = self.frame.shapes[field.slot].as_ref()?;
         let column = *shape.column_ids.get(field.field.as_ref()?.position)?;
         Some((field, column))

@@ -109,10 +109,10 @@ impl Machine<'_> {
             Value::Record(record) if record.types == shape.types => record.values.clone(),
             _ => shape.nulls(),
         };
+        let former = self.frame.former_fields_after(slot, position, &value)?;
         row[position] = value;
-        let others = self.frame.former_fields(slot).without(field);
         self.assign_composite(slot, Some(row), &shape).await?;
-        self.frame.set_former_fields(slot, others);
+        self.frame.set_former_fields(slot, former.unwrap_or_default());
         Ok(())
     }
 
