@@ -62,21 +62,27 @@ impl Shared {
     }
 
     /// If the surviving copy stays incomplete, lists the keys of the transactions that it will undo.
+    /// Returns whether it has answered.
     pub(crate) async fn add_undone_keys(
         self: &Arc<Self>,
         loss: &mut Loss,
-    ) -> Result<(), AdminError> {
+    ) -> Result<bool, AdminError> {
         if let (Some(range), Some(node), Condition::Incomplete(_)) =
             (loss.range, loss.survivor, &loss.condition)
             && range != RangeId::SYSTEM
             && let Some(LoanAnswer::Undone(undone)) =
                 self.loan_step(node, range, LoanStep::Foresee).await?
         {
-            undone.iter().for_each(|span| span.remove_from(&mut loss.outdated));
-            loss.outdated.extend(undone);
+            for span in undone {
+                if !loss.outdated.iter().any(|listed| listed.covers(&span)) {
+                    span.remove_from(&mut loss.outdated);
+                    loss.outdated.push(span);
+                }
+            }
             loss.outdated.sort();
+            return Ok(true);
         }
-        Ok(())
+        Ok(false)
     }
 
     async fn remnant_on(

@@ -217,12 +217,13 @@ impl Shared {
         found: Vec<Loss>,
     ) -> Result<(), AdminError> {
         for mut loss in found {
+            // The survivor's log can grow until it forgets its keys.
+            let has_undone_keys = self.add_undone_keys(&mut loss).await?;
             let place = (&loss.span.start, loss.range);
-            if let Err(at) =
-                known.binary_search_by(|other| (&other.span.start, other.range).cmp(&place))
-            {
-                self.add_undone_keys(&mut loss).await?;
-                known.insert(at, loss);
+            match known.binary_search_by(|other| (&other.span.start, other.range).cmp(&place)) {
+                Ok(at) if has_undone_keys => known[at].outdated = loss.outdated,
+                Ok(_) => {}
+                Err(at) => known.insert(at, loss),
             }
         }
         Ok(())
@@ -359,7 +360,15 @@ impl Shared {
 
     /// The next round shows whether it has worked.
     async fn apply(self: &Arc<Self>, remedy: Remedy, findings: &Findings) -> Option<()> {
-        let (version, recovery) = (findings.version, findings.recovery.clone());
+        let (version, mut recovery) = (findings.version, findings.recovery.clone());
+        if let Remedy::Force { range, node, .. } | Remedy::Forget { range, node } = remedy
+            && range != RangeId::SYSTEM
+            && findings.inventories[&node].damaged.contains_key(&range)
+        {
+            // The replica may refuse all earlier transactions, and a survivor's clock can be ahead.
+            let now = self.timestamp().await.ok()?;
+            recovery.limit = Timestamp::of_unix_ms(now.unix_ms() + Recovery::CLOCK_MARGIN_MS);
+        }
         // Always the same node, so that a repeated attempt cannot create a second range.
         let creator = ReplicaId {
             node: *findings.inventories.keys().next()?,

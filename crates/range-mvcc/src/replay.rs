@@ -5,7 +5,7 @@
 //! and an operator can repeat a write more easily than find a write that failed. So a transaction that
 //! depends on a lost row is undone, and its keys are listed. Those keys are then in doubt too.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -15,12 +15,16 @@ use quorate_range_placement::{KEY_END, Span, Timestamp};
 use crate::layout::{Table, record_key};
 use crate::loss::{forget_lost_keys, lost_in};
 use crate::{
-    Command, Decision, RangeState, Record, StorageError, Store, TransactionId, TransactionMeta,
-    keys_of_lost_intents, lost_keys,
+    Claim, Command, Decision, LockMode, RangeState, Record, StorageError, Store, TransactionId,
+    TransactionMeta, keys_of_lost_intents, lost_keys,
 };
 
 /// The transactions and keys that a replay tells apart. Beyond them, it undoes all transactions.
 const TRACKED_MAX: usize = 4 << 20;
+/// Beyond this many undone keys, the list has one span for each table or index.
+const SINGLE_KEYS_MAX: usize = 40;
+/// The start of a key that names its table or index.
+const OWNER_BYTES: usize = 5;
 
 /// The effect of a range's unapplied commands, if it continues without its lost rows.
 pub struct Replay {
@@ -33,8 +37,11 @@ pub struct Replay {
     stored_until: Timestamp,
     /// Whether old versions are lost. Transactions from before `stored_until` are then refused.
     lacks_history: bool,
+    /// The keys that undone transactions have written.
     undone_keys: BTreeSet<Bytes>,
-    aborted: Vec<TransactionMeta>,
+    /// The keys that they have only locked, with the strongest mode. Only a conflicting lock depends on that.
+    undone_locks: BTreeMap<Bytes, LockMode>,
+    aborted: BTreeMap<TransactionId, TransactionMeta>,
     /// The transactions whose commit has had its first outcome again.
     repeated: BTreeSet<TransactionId>,
     latest_start: Timestamp,
@@ -51,7 +58,8 @@ impl Replay {
             lacks_history: !lost_in(Table::History, span, &lost).is_empty(),
             lost,
             undone_keys: BTreeSet::new(),
-            aborted: Vec::new(),
+            undone_locks: BTreeMap::new(),
+            aborted: BTreeMap::new(),
             repeated: BTreeSet::new(),
             latest_start: Timestamp::ZERO,
             undoes_all: false,
@@ -60,36 +68,38 @@ impl Replay {
 
     /// Adds the next command of the log.
     pub fn add(&mut self, command: &Command) {
-        let mut claimed = command.claims().iter().map(|claim| &claim.key);
+        let meets_doubt = command.claims().iter().any(|claim| self.doubts_claim(claim));
         match command {
             Command::CommitOne { commit, .. } => {
                 self.note_start(commit.meta.start);
-                if self.depends_on_lost_past(&commit.meta)
-                    || claimed.clone().any(|key| self.doubts_key(key))
+                if meets_doubt
+                    || self.depends_on_lost_past(&commit.meta)
                     || commit.reads.iter().any(|read| self.doubts_span(read))
                 {
-                    self.abort(&commit.meta, claimed);
-                } else if !self.undoes_all {
+                    self.abort(&commit.meta);
+                    self.undo_claims(&commit.claims);
+                } else {
                     self.repeated.insert(commit.meta.id);
                 }
             }
             // It may be refused this time. If it succeeds instead, the log still has the decision.
             Command::Prepare(prepare) => {
                 self.note_start(prepare.meta.start);
-                if self.is_too_old(prepare.meta.start) || claimed.any(|key| self.doubts_key(key)) {
-                    self.undo(prepare.claims.iter().map(|claim| &claim.key));
+                if meets_doubt || self.is_too_old(prepare.meta.start) {
+                    self.undo_claims(&prepare.claims);
                 }
             }
             Command::Commit { meta, keys, .. } => {
                 self.note_start(meta.start);
-                if self.depends_on_lost_past(meta) {
-                    self.abort(meta, keys.iter());
+                if self.depends_on_lost_past(meta) || self.aborted.contains_key(&meta.id) {
+                    self.abort(meta);
+                    self.undone_keys.extend(keys.iter().cloned());
                 }
             }
             Command::Load(load) => {
                 self.note_start(load.start);
                 if self.is_too_old(load.start) {
-                    self.undo(load.rows.iter().map(|row| &row.key));
+                    self.undone_keys.extend(load.rows.iter().map(|row| row.key.clone()));
                 }
             }
             // These decide nothing by a row, or treat each key by itself.
@@ -102,7 +112,8 @@ impl Replay {
             | Command::Ban { .. }
             | Command::Erase { .. } => {}
         }
-        if self.undone_keys.len() + self.aborted.len() + self.repeated.len() > TRACKED_MAX {
+        let keys = self.undone_keys.len() + self.undone_locks.len();
+        if self.undoes_all || keys + self.aborted.len() + self.repeated.len() > TRACKED_MAX {
             self.undo_all();
         }
     }
@@ -110,7 +121,8 @@ impl Replay {
     /// Adds a split. Another log has the later commands for the keys from `key` on, and this node may
     /// not have that log.
     pub fn add_split(&mut self, key: &Bytes) {
-        if self.lacks_history || self.doubts_span(&Span::new(key.clone(), KEY_END)) {
+        let has_locks = self.undone_locks.range::<Bytes, _>(key..).next().is_some();
+        if self.lacks_history || has_locks || self.doubts_span(&Span::new(key.clone(), KEY_END)) {
             self.undo_all();
         }
     }
@@ -126,7 +138,7 @@ impl Replay {
     /// Undoes every transaction of the log, because some commands are unknown.
     pub fn undo_all(&mut self) {
         self.undoes_all = true;
-        (self.undone_keys, self.aborted, self.repeated) = Default::default();
+        (self.undone_keys, self.undone_locks, self.aborted, self.repeated) = Default::default();
     }
 
     /// At most `spans_max` ascending spans around the keys that may miss a write. Lost keys are left out.
@@ -137,10 +149,16 @@ impl Replay {
         let emptied = lost_keys(&self.span, &self.lost);
         let mut keys = Vec::from_iter(&self.undone_keys);
         keys.retain(|key| !emptied.iter().any(|span| span.contains(key)));
-        let groups = keys.chunks(keys.len().div_ceil(spans_max).max(1));
         let around =
             |keys: &[&Bytes]| Span { start: keys[0].clone(), ..Span::of_key(keys[keys.len() - 1]) };
-        groups.map(around).collect()
+        let is_short = keys.len() <= SINGLE_KEYS_MAX;
+        let tables = keys
+            .chunk_by(|one, next| !is_short && one.get(..OWNER_BYTES) == next.get(..OWNER_BYTES));
+        let spans = Vec::from_iter(tables.map(around));
+        let groups = spans.chunks(spans.len().div_ceil(spans_max).max(1));
+        groups
+            .map(|group| Span::new(group[0].start.clone(), group[group.len() - 1].end.clone()))
+            .collect()
     }
 
     /// Empties the lost keys, and makes the range refuse the undone transactions. No transaction may have
@@ -158,7 +176,7 @@ impl Replay {
             state.horizon = state.horizon.max(now).max(Timestamp(self.latest_start.0 + 1));
         }
         let mut store = Store::new(writer, &self.span, state);
-        for meta in &self.aborted {
+        for meta in self.aborted.values() {
             if let (slot, Record::Pending { .. }) = store.load_record(meta)? {
                 store.put_record(slot, meta, &Record::Decided(Decision::Aborted));
             }
@@ -171,8 +189,11 @@ impl Replay {
         self.latest_start = self.latest_start.max(start);
     }
 
-    fn doubts_key(&self, key: &Bytes) -> bool {
-        self.undone_keys.contains(key) || self.unknown.iter().any(|span| span.contains(key))
+    fn doubts_claim(&self, Claim { key, steps }: &Claim) -> bool {
+        let conflicts = |mode: &LockMode| steps.iter().any(|step| step.mode.conflicts_with(*mode));
+        self.undone_keys.contains(key)
+            || self.undone_locks.get(key).is_some_and(conflicts)
+            || self.unknown.iter().any(|span| span.contains(key))
     }
 
     fn doubts_span(&self, span: &Span) -> bool {
@@ -197,21 +218,24 @@ impl Replay {
         self.is_too_old(meta.start) || (meta.start <= self.stored_until && has_lost_record())
     }
 
-    fn abort<'a>(&mut self, meta: &TransactionMeta, keys: impl Iterator<Item = &'a Bytes>) {
+    fn abort(&mut self, meta: &TransactionMeta) {
         // An abort would also undo an earlier attempt, on which later commands rely. And after a merge, the
         // record can belong to keys that the range does not have yet.
         if self.repeated.contains(&meta.id) || !self.span.contains(&meta.home) {
             self.undo_all();
         }
-        if !self.undoes_all {
-            self.aborted.push(meta.clone());
-            self.undo(keys);
-        }
+        self.aborted.insert(meta.id, meta.clone());
     }
 
-    fn undo<'a>(&mut self, keys: impl Iterator<Item = &'a Bytes>) {
-        if !self.undoes_all {
-            self.undone_keys.extend(keys.cloned());
+    fn undo_claims(&mut self, claims: &[Claim]) {
+        for claim in claims {
+            if claim.is_write() {
+                self.undone_keys.insert(claim.key.clone());
+            } else {
+                let strongest =
+                    self.undone_locks.entry(claim.key.clone()).or_insert(LockMode::KeyShare);
+                *strongest = claim.steps.iter().map(|step| step.mode).fold(*strongest, Ord::max);
+            }
         }
     }
 }

@@ -120,6 +120,14 @@ async fn give_up_and_refill(cluster: &Cluster, command: &str) {
 #[ignore = "slow"]
 async fn a_single_node_outlives_damage_and_serves_its_other_tables() {
     let mut cluster = with_orders(start(1, &["--range-max-bytes", "64KiB"]).await).await;
+    // The damaged row must share its range with no other table, and a busy node splits late.
+    cluster.start_node(0);
+    cluster.until_ready().await;
+    let session = &mut cluster.connect(0).await;
+    let largest = "SELECT max(bytes) <= 65536 FROM quorate.ranges";
+    until("the splits", async || rows(session, largest).await == ["t"]).await;
+    cluster.nodes[0].running().terminate();
+    cluster.nodes[0].running().ended().await;
     damage(&cluster.nodes[0], MARK);
     cluster.start_node(0);
     until_advised(&cluster).await;
@@ -225,6 +233,30 @@ async fn a_recovery_undoes_and_lists_the_last_writes_that_used_a_lost_row() {
     assert_eq!(new_rows, ["9003"], "{}", ended.stdout);
     let (_, keys) = ended.stdout.rsplit_once("OLDER VALUE").expect(&ended.stdout);
     assert!(keys.contains("9001") && !keys.contains("9003"), "{}", ended.stdout);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_recovery_warns_of_an_undone_migration_and_the_check_finds_its_values() {
+    let mut cluster = with_orders(start(1, &[]).await).await;
+    cluster.start_node(0);
+    cluster.until_ready().await;
+    let session = &mut cluster.connect(0).await;
+    let update = "UPDATE orders SET code = 1 WHERE id = 1500";
+    rows(session, &format!("BEGIN; ALTER TABLE later ADD extra text; {update}; COMMIT")).await;
+    rows(session, "INSERT INTO later VALUES ('new', 'text')").await;
+    cluster.nodes[0].kill();
+    damage(&cluster.nodes[0], MARK);
+    cluster.start_node(0);
+    until_advised(&cluster).await;
+    let plan = run(cluster.admin("recover --damaged")).await.stdout;
+    assert!(plan.contains("THE LAST SCHEMA CHANGES"), "{plan}");
+    run(cluster.admin("recover --damaged --accept-data-loss")).await;
+    let session = &mut cluster.connect(0).await;
+    let problems = "SELECT problem FROM quorate.check_table('later')";
+    assert_eq!(rows(session, problems).await, ["stray value"]);
+    rows(session, "UPDATE later SET mark = mark; ALTER TABLE later ADD other bigint").await;
+    assert_eq!(rows(session, "SELECT count(other) FROM later").await, ["0"]);
 }
 
 #[tokio::test]

@@ -11,6 +11,9 @@ use crate::error::join;
 use crate::guest::SpanName;
 use crate::{hello, printable};
 
+/// How a [`SpanName`] lists the keys that hold definitions and rights.
+const CATALOG: &str = "the catalog";
+
 /// A node's answer to [`Order::Recover`](super::Order::Recover).
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Estimate {
@@ -117,7 +120,7 @@ impl fmt::Display for LostKeys<'_> {
         let lists = [
             ("Damage has destroyed these keys, which become empty", &self.0.lost_keys),
             (
-                "These keys may have lost their last writes, and show an OLDER VALUE",
+                "These keys may have lost their last writes, and show an OLDER VALUE or no row",
                 &self.0.outdated_keys,
             ),
         ];
@@ -129,6 +132,13 @@ impl fmt::Display for LostKeys<'_> {
                 let [owners, start, end] = [&owners, start, end].map(|name| printable(name));
                 writeln!(f, "  {owners}: {start} to {end}")?;
             }
+        }
+        if self.0.outdated_keys.iter().any(|keys| keys.tables.iter().any(|name| name == CATALOG)) {
+            writeln!(
+                f,
+                "THE LAST SCHEMA CHANGES AND REVOCATIONS MAY BE UNDONE. Any table may then lose the rows \
+                 that were written since. Check all tables and rights."
+            )?;
         }
         Ok(())
     }

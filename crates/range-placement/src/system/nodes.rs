@@ -57,7 +57,7 @@ impl Recovery {
     /// The milliseconds by which the lost nodes may have raised timestamps beyond all that survivors know.
     pub const CLOCK_MARGIN_MS: u64 = 60_000;
 
-    /// The last millisecond that the clock or the data of any survivor shows.
+    /// The last millisecond that the survivors know. For a damaged data range, the system range has issued it.
     pub fn latest_timestamp(&self) -> Timestamp {
         Timestamp::of_unix_ms(self.limit.unix_ms().saturating_sub(Self::CLOCK_MARGIN_MS))
     }

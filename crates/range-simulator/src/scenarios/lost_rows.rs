@@ -1,9 +1,12 @@
 //! Ranges without an intact copy: what their clients see, and which rows a recovery saves.
 
+use std::iter::once;
+
 use quorate_founding::mark::Files;
 use quorate_range_cluster::{AdminError, Lane};
 use quorate_range_placement::recovery::Condition;
 use quorate_range_placement::{FormatLevel, Release, Span};
+use quorate_range_txn::{LockMode, Wait};
 
 use super::damage::{keys, lost_keys, middle};
 use super::*;
@@ -266,6 +269,25 @@ fn a_failed_insert_does_not_commit_without_its_lost_duplicate() -> Checked {
         assert_eq!(rows, ["t4", "t5"]);
         assert_eq!(listed, [b"t1", b"t2", b"t3"].map(|key| Span::of_key(key)));
     }
+    Ok(())
+}
+
+#[test]
+fn a_shared_lock_spreads_no_doubt() -> Checked {
+    let (mut scene, range) = with_unapplied_writes(1, |scene| {
+        for keys in [["m12", "t1"], ["t2", "t3"]] {
+            let parent = Step::Lock("s00".into(), LockMode::KeyShare, Wait::Block);
+            let children = keys.map(|key| Step::WriteBlind(Write::Put, key.into()));
+            scene
+                .run(N1, Script::new(Isolation::ReadCommitted, once(parent).chain(children)))?
+                .unwrap();
+        }
+        Ok(())
+    })?;
+    assert_eq!(
+        scene.recover_writes(range)?,
+        (vec![Span::of_key(b"t1")], vec!["t2".into(), "t3".into()])
+    );
     Ok(())
 }
 

@@ -57,7 +57,8 @@ impl FormerFields {
         let (name, column) = (&shape.names[position], shape.column_ids.get(position));
         if let Some(meant) = self.0.iter().find(|field| field.name == *name)
             && Some(&meant.column) != column
-            && shape.column_ids.contains(&meant.column)
+            && (shape.column_ids.contains(&meant.column)
+                || self.0.iter().any(|field| Some(&field.column) == column && field.name != *name))
         {
             return Err(changed_type(shape.ty));
         }

@@ -25,6 +25,8 @@ pub enum Problem {
     WrongType,
     /// A column with NOT NULL has a NULL.
     ForbiddenNull,
+    /// A row has a value for a column that a recovery has removed from the catalog.
+    StrayValue,
     /// A large value lacks pieces.
     DamagedValue,
     /// Pieces belong to no row.
@@ -53,6 +55,7 @@ impl Problem {
             Self::MisplacedRow => "misplaced row",
             Self::WrongType => "wrong type",
             Self::ForbiddenNull => "forbidden null",
+            Self::StrayValue => "stray value",
             Self::DamagedValue => "damaged value",
             Self::StrayPieces => "stray pieces",
             Self::MissingEntry => "missing entry",
@@ -74,6 +77,7 @@ impl Problem {
             Self::WrongType | Self::ForbiddenNull | Self::DamagedValue => format!(
                 "Set the column {object} and any other wrong column in one UPDATE, or delete the row."
             ),
+            Self::StrayValue => "Before you add a column, UPDATE the row: set any column to itself.".into(),
             Self::StrayPieces => {
                 "They only take space. A copy of the table leaves them behind.".into()
             }

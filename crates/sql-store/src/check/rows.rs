@@ -11,7 +11,7 @@ use crate::SqlTransaction;
 use crate::errors::{Attempt, Fault};
 use crate::format::keys::{self, Shelf};
 use crate::format::large;
-use crate::format::row::{Handle, Projection, RowId};
+use crate::format::row::{Handle, Projection, RowId, has_unknown_column};
 
 pub(super) struct RowCheck {
     projection: Projection,
@@ -62,6 +62,10 @@ impl RowCheck {
         if keys::row(table, row.id, &row.values) != row.key {
             let (table, detail) = (findings.qualified(&table.name), "A search by key misses it.");
             findings.add(Problem::MisplacedRow, &table, Some(&row.values), detail)?;
+        }
+        if has_unknown_column(table, &stored.value)? {
+            let (table, detail) = (findings.qualified(&table.name), "A new column would show it.");
+            findings.add(Problem::StrayValue, &table, Some(&row.values), detail)?;
         }
         for position in 0..table.columns.len() {
             if row.values[position].as_unread().is_none() {

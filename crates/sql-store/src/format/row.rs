@@ -75,6 +75,13 @@ pub(crate) fn without_revision(mut stored: &[u8]) -> Result<Bytes> {
     Ok(bytes.into())
 }
 
+/// Whether a row has values beyond the last column ID that its table has handed out.
+pub(crate) fn has_unknown_column(table: &Table, mut stored: &[u8]) -> Result<bool> {
+    Header::take(&mut stored)?;
+    let known = usize::from(table.last_column.unsigned_abs());
+    Ok(codec::skip_up_to(known, stored).is_ok_and(|rest| !rest.is_empty()))
+}
+
 /// The positions of the columns in an entry.
 fn covered(table: &Table, index: &Index) -> impl Iterator<Item = usize> {
     (0..table.columns.len()).filter(|position| table.covers(index, *position))
