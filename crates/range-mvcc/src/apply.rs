@@ -3,6 +3,8 @@
 use quorate_engine::Writer;
 use quorate_range_placement::{Span, Timestamp};
 
+use crate::intent_keys::IntentKeys;
+use crate::layout::Table;
 use crate::lookup::Found;
 use crate::{
     Command, CommitOne, Decision, Direction, Intent, Journal, KeyState, Outcome, RangeState,
@@ -31,6 +33,10 @@ pub fn apply(
         return Ok(Outcome::Refused(Refusal::OutsideRange));
     }
     let mut store = Store::new(writer, span, state);
+    if store.state.intent_keys.is_search_due() {
+        let intents = store.scan_rows(Table::Intents, span, Direction::Forward);
+        store.state.intent_keys = IntentKeys::search(intents);
+    }
     let outcome = match store.execute(command) {
         Ok(outcome) => outcome,
         Err(Stop::Refused(refusal)) => Outcome::Refused(refusal),

@@ -226,7 +226,7 @@ pub(crate) fn decode_start<'a, T: DeserializeOwned>(
 pub(crate) fn locate_newest(head: &[u8]) -> Option<(Timestamp, Range<usize>)> {
     // Every scanned row passes here, and postcard takes several times as long.
     let mut input = head.strip_prefix(&[FORMAT])?;
-    let at = Timestamp(take_varint(&mut input)?);
+    let at = take_timestamp(&mut input)?;
     input = input.strip_prefix(&[POSTCARD_SOME])?;
     let length = usize::try_from(take_varint(&mut input)?).ok()?;
     let start = head.len() - input.len();
@@ -237,8 +237,27 @@ pub(crate) fn locate_newest(head: &[u8]) -> Option<(Timestamp, Range<usize>)> {
 #[inline]
 pub(crate) fn locate_deletion(head: &[u8]) -> Option<Timestamp> {
     let mut input = head.strip_prefix(&[FORMAT])?;
-    let at = Timestamp(take_varint(&mut input)?);
+    let at = take_timestamp(&mut input)?;
     (input.first() == Some(&POSTCARD_NONE)).then_some(at)
+}
+
+/// A present timestamp takes nine bytes. They are joined without a loop.
+#[inline]
+fn take_timestamp(input: &mut &[u8]) -> Option<Timestamp> {
+    const CONTINUED: u64 = 0x8080_8080_8080_8080;
+    let Some((low, [high @ ..0x80, rest @ ..])) = input.split_first_chunk() else {
+        return take_varint(input).map(Timestamp);
+    };
+    let low = u64::from_le_bytes(*low);
+    if low & CONTINUED != CONTINUED {
+        return take_varint(input).map(Timestamp);
+    }
+    *input = rest;
+    // Each step closes the gaps within pairs of groups: of 7 bits, of 14, and of 28.
+    let low = low & 0x007f_007f_007f_007f | (low & 0x7f00_7f00_7f00_7f00) >> 1;
+    let low = low & 0x0000_3fff_0000_3fff | (low & 0x3fff_0000_3fff_0000) >> 2;
+    let low = low & 0x0000_0000_0fff_ffff | (low & 0x0fff_ffff_0000_0000) >> 4;
+    Some(Timestamp(low | u64::from(*high) << 56))
 }
 
 #[inline]
@@ -259,4 +278,22 @@ pub(crate) fn take_varint(input: &mut &[u8]) -> Option<u64> {
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timestamp_of_any_length_is_read_as_postcard_wrote_it() {
+        for pattern in [u64::MAX, 0xa5c3_96f0_1e78_d24b, 1 << 63] {
+            for number in (0..u64::BITS).map(|shift| pattern >> shift) {
+                let mut bytes = Vec::new();
+                append_postcard(&mut bytes, &(number, [1_u8; 9]));
+                let mut input = &bytes[..];
+                assert_eq!(take_timestamp(&mut input), Some(Timestamp(number)));
+                assert_eq!(input, [1; 9]);
+            }
+        }
+    }
 }

@@ -7,6 +7,7 @@ mod changes;
 mod command;
 mod garbage;
 mod intent;
+mod intent_keys;
 mod journal;
 mod key_state;
 mod layout;

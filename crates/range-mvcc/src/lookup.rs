@@ -102,7 +102,10 @@ impl<D: Deref<Target: Read>> Finder<'_, D> {
 
     /// The size counts only the separate intents.
     pub(crate) fn find_intents(&mut self, key: &[u8]) -> Result<Found<Vec<Intent>>, StorageError> {
-        let mut intents = self.separate.find(key)?;
+        let mut intents = Found::default();
+        if self.store.state.intent_keys.may_have(key) {
+            intents = self.separate.find(key)?;
+        }
         if let Some(batch) = self.batches.first_from(self.store, key)?
             && let Some(claim) = batch.claim(key)
         {

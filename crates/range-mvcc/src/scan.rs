@@ -178,9 +178,12 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
         span: &'a Span,
         direction: Direction,
     ) -> Result<Keys<'a, Vec<Intent>>, StorageError> {
-        let entries = self.scan_with_tombstones::<Vec<Intent>>(Table::Intents, span, direction);
-        let separate =
-            Box::new(entries.map(|entry| entry.map(|(key, it)| (key, it.unwrap_or_default()))));
+        let separate: Keys<'a, Vec<Intent>> = if self.state.intent_keys.may_have_any(span) {
+            let entries = self.scan_with_tombstones::<Vec<Intent>>(Table::Intents, span, direction);
+            Box::new(entries.map(|entry| entry.map(|(key, it)| (key, it.unwrap_or_default()))))
+        } else {
+            Box::new(std::iter::empty())
+        };
         if !self.state.has_batches {
             return Ok(separate);
         }

@@ -8,6 +8,7 @@ use quorate_range_placement::{FormatLevel, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::Pass;
+use crate::intent_keys::IntentKeys;
 
 /// Small and replicated. The host stores it with the descriptor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +26,8 @@ pub struct RangeState {
     /// At most one for each node.
     pub(crate) bans: Arc<[Pass]>,
     pub(crate) level: FormatLevel,
+    /// Only in memory.
+    pub(crate) intent_keys: IntentKeys,
 }
 
 impl RangeState {
@@ -77,7 +80,9 @@ impl RangeState {
             has_batches,
             bans,
             level,
+            intent_keys,
         } = other;
+        self.intent_keys.absorb(intent_keys);
         self.horizon = self.horizon.max(*horizon);
         self.collected = self.collected.max(*collected);
         self.last_commit_one = self.last_commit_one.max(*last_commit_one);

@@ -69,7 +69,10 @@ impl<'a, D: Deref<Target: Read>> Store<'a, D> {
 
     /// The intents on a key.
     pub fn intents(&mut self, key: &Bytes) -> Result<Vec<Intent>, StorageError> {
-        let mut intents = self.load(Table::Intents.key(key))?.1.unwrap_or_default();
+        let mut intents = Vec::new();
+        if self.state.intent_keys.may_have(key) {
+            intents = self.load(Table::Intents.key(key))?.1.unwrap_or_default();
+        }
         if let Some(batch) = self.batch_from(key)?
             && let Some(claim) = batch.claim(key)
         {
@@ -171,8 +174,10 @@ impl Store<'_, &mut Writer> {
     pub(crate) fn put_intents(&mut self, key: &[u8], former_bytes: usize, intents: &[Intent]) {
         if !intents.is_empty() {
             self.put_in(Table::Intents, key, former_bytes, &intents);
+            self.state.intent_keys.add(key);
         } else if former_bytes > 0 {
             self.remove(&Table::Intents.key(key), former_bytes);
+            self.state.intent_keys.remove(key);
         }
     }
 

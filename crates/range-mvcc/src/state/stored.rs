@@ -7,6 +7,7 @@ use quorate_range_placement::{FormatLevel, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::Pass;
+use crate::intent_keys::IntentKeys;
 
 const LEVEL_SHIFT: u32 = u64::BITS - u8::BITS;
 const BYTES_MAX: u64 = (1 << LEVEL_SHIFT) - 1;
@@ -34,6 +35,7 @@ impl From<super::RangeState> for RangeState {
             has_batches,
             bans,
             level,
+            intent_keys: _,
         } = state;
         let bytes = u64::from(level.to_spare_byte()) << LEVEL_SHIFT | bytes.min(BYTES_MAX);
         Self { horizon, collected, last_commit_one, newest_version, bytes, has_batches, bans }
@@ -51,6 +53,7 @@ impl From<RangeState> for super::RangeState {
             has_batches: stored.has_batches,
             bans: stored.bans,
             level: FormatLevel::from_spare_byte((stored.bytes >> LEVEL_SHIFT) as u8),
+            intent_keys: IntentKeys::default(),
         }
     }
 }
