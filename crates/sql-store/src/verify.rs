@@ -74,7 +74,7 @@ impl SqlTransaction {
 
     /// Whether the transaction has locked or written a row of this table.
     pub(crate) fn has_touched(&self, table: &Table) -> bool {
-        self.inner.has_steps_in(&keys::all_of(table.storage))
+        self.inner.has_steps() && self.inner.has_steps_in(&keys::all_of(table.storage))
     }
 
     /// Follows the access to one row by its key, in a table that the transaction had touched before.

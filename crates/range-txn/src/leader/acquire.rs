@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_channel::oneshot::{Canceled, Receiver};
 use futures_util::future::{Either, select};
-use quorate_range_mvcc::{Claim, Decision, LockMode, Query, Row, Selection, TransactionId};
+use quorate_range_mvcc::{
+    Claim, Decision, KeyState, LockMode, Query, Row, Selection, TransactionId,
+};
 use quorate_range_placement::{FormatLevel, Span};
 
 use super::{Leader, Ticket};
@@ -32,6 +34,13 @@ pub(super) enum Forecasts {
     Ignore,
 }
 
+/// The state of a request's only key.
+pub(super) struct FilteredKey {
+    state: KeyState,
+    /// The last entry that its view had.
+    applied: u64,
+}
+
 struct Queued {
     index: usize,
     granted: Receiver<()>,
@@ -54,7 +63,11 @@ impl Leader<'_> {
     pub(super) async fn lock(&self, request: &LockRequest) -> Result<Reply, Failure> {
         let key = &request.want.key;
         if let Some(filter) = &request.filter {
-            let stored = self.stored(self.view()?.store().key_state(key))?.newest().clone();
+            let view = self.view()?;
+            let state = self.stored(view.store().key_state(key))?;
+            let stored = state.newest().clone();
+            self.filtered.get_or_init(|| Box::new(FilteredKey { state, applied: view.applied }));
+            drop(view);
             if !Row::committed(key, stored).is_some_and(|row| filter.matches(&row)) {
                 // No commit checks this result, and an intent may already be committed.
                 let (spans, selection) = (vec![Span::of_key(key)], Selection::Rows(filter.clone()));
@@ -115,7 +128,10 @@ impl Leader<'_> {
         let mut finder = store.finder(wants.iter().map(|want| &want.key[..]));
         let (mut grants, mut bytes) = (Vec::with_capacity(wants.len()), 0);
         for Want { key, ticket } in wants {
-            let mut state = self.stored(finder.key_state(key))?;
+            let mut state = match self.filtered.get() {
+                Some(filtered) if filtered.applied == view.applied => filtered.state.clone(),
+                _ => self.stored(finder.key_state(key))?,
+            };
             for (id, intents) in &decided {
                 state.assume(*id, &intents.decision);
             }

@@ -15,13 +15,15 @@ mod sweep;
 mod tables;
 mod write;
 
+use std::sync::OnceLock;
+
 pub use lock_table::{LockTable, MovedLock, Ticket};
 use quorate_range_mvcc::{Command, Outcome, Pass, Refusal, StorageError};
 use quorate_range_placement::{Redirect, ReplicaId};
 pub(crate) use sweep::start_sweepers;
 pub(crate) use tables::Tables;
 
-use self::acquire::Forecasts;
+use self::acquire::{FilteredKey, Forecasts};
 use crate::message::{Failure, Header, Operation, ReadTerms, Reply};
 use crate::node::Node;
 use crate::{Leadership, ProposeError, RangeView, Urgency};
@@ -33,9 +35,15 @@ pub(crate) struct Leader<'a> {
     header: Header,
     /// Whether the caller will confirm the term of the grants.
     has_witnesses: bool,
+    /// The key that a lock's filter has read. The grant need not read it again.
+    filtered: OnceLock<Box<FilteredKey>>,
 }
 
 impl<'a> Leader<'a> {
+    fn new(node: &'a Node, leadership: Leadership, header: Header) -> Self {
+        Self { node, leadership, header, has_witnesses: false, filtered: OnceLock::new() }
+    }
+
     fn of(node: &'a Node, header: Header, operation: &Operation) -> Result<Self, Failure> {
         let leadership = node.environment.leadership(header.range);
         let Some(leadership) = leadership.filter(|led| operation.is_within(&led.descriptor.span))
@@ -45,7 +53,7 @@ impl<'a> Leader<'a> {
         if !matches!(operation, Operation::Load(_)) {
             node.activity.note();
         }
-        Ok(Self { node, leadership, header, has_witnesses: false })
+        Ok(Self::new(node, leadership, header))
     }
 
     pub(crate) async fn serve_read(

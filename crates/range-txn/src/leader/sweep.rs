@@ -84,7 +84,7 @@ impl Node {
             }
             span.start = cursors.remove(&range).unwrap_or(span.start);
             let header = Header { range, witness: None, wait_ms: 0 };
-            let leader = Leader { node: self, leadership, header, has_witnesses: false };
+            let leader = Leader::new(self, leadership, header);
             if !span.is_empty()
                 && let Ok(Some(stop)) = leader.sweep(span).await
             {
