@@ -74,8 +74,8 @@ impl Execution {
 
     /// Takes those of the running trigger, for a cursor that another routine may read.
     pub fn keep_transition_tables(&mut self, host: &dyn Host) {
-        self.state.old_table = host.transition_rows(Transition::Old).ok();
-        self.state.new_table = host.transition_rows(Transition::New).ok();
+        self.state.stores.old_table = host.transition_rows(Transition::Old).ok();
+        self.state.stores.new_table = host.transition_rows(Transition::New).ok();
     }
 
     /// The next rows, at least one, or `None` at the end. The first call makes all changes.

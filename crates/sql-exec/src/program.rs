@@ -71,7 +71,7 @@ pub(crate) fn compile(
             code.calls.push(Call { function, args, filter });
         }
     }
-    let bytes = postcard::to_extend(&SentProgram(code), vec![VERSION]).map_err(|_| malformed())?;
+    let bytes = SentProgram(code).encode()?;
     Ok(Some(if scan.aggregate.is_some() {
         Pushed::Aggregate(bytes)
     } else {
@@ -93,8 +93,16 @@ pub(crate) fn compile_values(
             .for_each(|expr| flatten(expr, row, &ColumnMap::IDENTITY, evaluator, &mut list));
         list
     });
-    let program = SentProgram(Code { filter, keys, calls: Vec::new() });
-    postcard::to_extend(&program, vec![VERSION]).map_err(|_| malformed())
+    SentProgram(Code { filter, keys, calls: Vec::new() }).encode()
+}
+
+impl SentProgram {
+    fn encode(&self) -> Result<Vec<u8>> {
+        // Most programs fit, and then need no second allocation.
+        let mut bytes = Vec::with_capacity(128);
+        bytes.push(VERSION);
+        postcard::to_extend(self, bytes).map_err(|_| malformed())
+    }
 }
 
 fn flatten(
@@ -174,7 +182,7 @@ struct Loaded {
 }
 
 /// Most lists are empty, or one column. They need no copy.
-#[inline]
+#[inline(always)]
 fn values_of<'a>(
     exprs: &[Expr],
     row: &'a [Value],

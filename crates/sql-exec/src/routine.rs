@@ -69,12 +69,15 @@ impl Run<'_> {
             self.state.steps += CALL_STEPS;
             return self.host.call_routine(&call, arguments, self.storage).await;
         };
-        let last = self.state.fixed_calls.get(&place);
+        let last = self.state.stores.fixed_calls.get(&place);
         if let Some(result) = last.and_then(|last| last.result_for(&arguments)) {
             return Ok(result);
         }
         let result = self.host.call_routine(&call, arguments.clone(), self.storage).await?;
-        self.state.fixed_calls.insert(place, Remembered::new(arguments, &result, self.host)?);
+        self.state
+            .stores
+            .fixed_calls
+            .insert(place, Remembered::new(arguments, &result, self.host)?);
         Ok(result)
     }
 

@@ -1,7 +1,8 @@
 //! What all operators of a statement share: the current row, and the evaluation of expressions.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::ops::{Deref, DerefMut};
+use std::sync::{Arc, LazyLock};
 use std::vec;
 
 use quorate_sql_functions::Effect;
@@ -32,7 +33,6 @@ const LARGE_VALUE_BYTES: usize = 4 << 10;
 pub(crate) struct State {
     pub(crate) row: Variables,
     pub(crate) parameters: Vec<Value>,
-    lists_memory: Reservation,
     /// The work since the last yield.
     pub(crate) steps: usize,
     pub(crate) rows_affected: u64,
@@ -46,6 +46,19 @@ pub(crate) struct State {
     pub(crate) measured: Vec<Measured>,
     /// The sum of `rows_read` in `measured`.
     pub(crate) claimed_reads: u64,
+    /// Whether a partition has got another storage than the plan knows.
+    pub(crate) leaves_are_replaced: bool,
+    /// Whether a range has shown that this node has missed no new partition.
+    pub(crate) has_confirmed_absence: bool,
+    /// The rest of a batch of COPY.
+    pub(crate) fed: vec::IntoIter<Row>,
+    pub(crate) stores: OnDemand,
+}
+
+/// What only some statements keep.
+#[derive(Default)]
+pub(crate) struct Stores {
+    lists_memory: Reservation,
     /// By the subquery's place in the plan.
     pub(crate) subqueries: BTreeMap<usize, Remembered>,
     /// By the place among the plan's fixed calls.
@@ -66,16 +79,29 @@ pub(crate) struct State {
     /// By the last variable of a change, and a leaf that its rows have reached.
     pub(crate) leaf_changes: BTreeMap<(Var, Oid), Arc<LeafChange>>,
     pub(crate) leaves_memory: Reservation,
-    /// Whether a partition has got another storage than the plan knows.
-    pub(crate) leaves_are_replaced: bool,
-    /// Whether a range has shown that this node has missed no new partition.
-    pub(crate) has_confirmed_absence: bool,
     /// Values that an INSERT has drawn ahead, by sequence.
     pub(crate) drawn: BTreeMap<Oid, vec::IntoIter<i64>>,
-    /// The rest of a batch of COPY.
-    pub(crate) fed: vec::IntoIter<Row>,
     /// For each variable, the last large value that was computed or read for it.
     pub(crate) large_values: BTreeMap<Var, Reservation>,
+}
+
+/// Exists from its first change on, so that other statements neither build nor drop it.
+#[derive(Default)]
+pub(crate) struct OnDemand(Option<Box<Stores>>);
+
+impl Deref for OnDemand {
+    type Target = Stores;
+
+    fn deref(&self) -> &Stores {
+        static EMPTY: LazyLock<Stores> = LazyLock::new(Stores::default);
+        self.0.as_deref().unwrap_or_else(|| &EMPTY)
+    }
+}
+
+impl DerefMut for OnDemand {
+    fn deref_mut(&mut self) -> &mut Stores {
+        self.0.get_or_insert_default()
+    }
 }
 
 impl State {
@@ -180,7 +206,7 @@ impl Run<'_> {
         self.state.parameters.truncate(self.plan.parameters.len());
         for list in &self.plan.lists {
             let mut value = self.value(list).await?;
-            self.state.lists_memory.grow(value.memory_size(), self.host.share())?;
+            self.state.stores.lists_memory.grow(value.memory_size(), self.host.share())?;
             if let Some(array) = value.as_array() {
                 // Unlike a plain sort, the sorter yields.
                 let mut sorter = Sorter::by_first(1);
@@ -240,8 +266,9 @@ impl Run<'_> {
     }
 
     async fn identity(&mut self, sequence: Oid) -> Result<Value> {
-        if self.state.drawn.get(&sequence).is_none_or(|values| values.len() == 0) {
+        if self.state.stores.drawn.get(&sequence).is_none_or(|values| values.len() == 0) {
             self.state
+                .stores
                 .drawn
                 .insert(sequence, self.storage.identity_values(sequence, 1).await?.into_iter());
         }
@@ -284,6 +311,7 @@ impl Run<'_> {
             let bytes = if expr.args.is_empty() { 0 } else { value.memory_size() };
             if bytes >= LARGE_VALUE_BYTES {
                 self.state
+                    .stores
                     .large_values
                     .entry(*var)
                     .or_default()

@@ -36,7 +36,7 @@ impl Run<'_> {
         arguments: Vec<Value>,
     ) -> Result<Value> {
         self.pace().await;
-        if let Some(last) = self.state.subqueries.get(&reference.id)
+        if let Some(last) = self.state.stores.subqueries.get(&reference.id)
             && !reference.is_volatile
             && let Some(result) = last.result_for(&arguments)
         {
@@ -55,7 +55,10 @@ impl Run<'_> {
                 self.any(tree, subquery.kind).await?
             }
         };
-        self.state.subqueries.insert(reference.id, Remembered::new(arguments, &result, self.host)?);
+        self.state
+            .stores
+            .subqueries
+            .insert(reference.id, Remembered::new(arguments, &result, self.host)?);
         Ok(result)
     }
 

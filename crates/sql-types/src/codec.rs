@@ -154,6 +154,7 @@ pub fn skip(input: &mut &[u8]) -> Result<()> {
 }
 
 /// Skips this many values, or all if there are fewer.
+#[inline]
 pub fn skip_up_to(count: usize, mut input: &[u8]) -> Result<&[u8]> {
     for _ in 0..count {
         if input.is_empty() {

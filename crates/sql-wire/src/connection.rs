@@ -57,7 +57,12 @@ impl Connection {
                     self.request_memory = admission.hand_over(room);
                     self.input.buffer = BytesMut::from(&self.input.buffer[..]);
                 }
-                return Ok(incoming);
+                return Ok(match incoming {
+                    Incoming::Request(Request::Bind(bind)) => {
+                        Incoming::Request(self.input.complete_series(bind))
+                    }
+                    other => other,
+                });
             }
             self.write_queue().await?;
             let large = self.input.announced_bytes().filter(|&bytes| bytes > SMALL_BYTES_MAX);

@@ -1,19 +1,20 @@
 //! Splits a client's bytes into messages, and decodes them.
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use pgwire::messages::copy::CopyFail;
-use pgwire::messages::extendedquery::{self, Close, Describe, Execute, Parse};
-use pgwire::messages::simplequery::Query;
 use pgwire::messages::{DecodeContext, Message};
-use quorate_sql::{Bind, Format, Formats, Named, Request};
+use quorate_sql::{Bind, Named, Request, Series};
 use quorate_sql_types::text::from_utf8;
-use quorate_sql_types::{Encoding, Result, SqlError, SqlState, truncate_name};
+use quorate_sql_types::{Encoding, Result, SqlError, SqlState};
 
+use crate::fields::{Fields, malformed};
 use crate::violation;
 
 /// A letter, and a length that counts itself.
 const HEADER_BYTES: usize = 5;
 const SYNC: &[u8] = b"S\0\0\0\x04";
+/// These concern the unnamed portal, and all its rows.
+const DESCRIBE: &[u8] = b"D\0\0\0\x06P\0";
+const EXECUTE: &[u8] = b"E\0\0\0\x09\0\0\0\0\0";
 
 #[derive(Debug)]
 pub(crate) enum Incoming {
@@ -86,9 +87,29 @@ impl Input {
         if self.buffer.len() < HEADER_BYTES + length {
             return Ok(None);
         }
-        self.buffer.advance(HEADER_BYTES);
-        let body = self.buffer.split_to(length);
-        Ok(Some(self.decode(letter, body).unwrap_or_else(|error| failed(letter, error))))
+        let end = HEADER_BYTES + length;
+        let decoded = if letter == b'B' {
+            // The parameters share the buffer.
+            let message = self.buffer.split_to(end).freeze();
+            self.bind(&message).map(|bind| Incoming::Request(Request::Bind(bind)))
+        } else {
+            let decoded = self.decode(letter, end);
+            self.buffer.advance(end);
+            decoded
+        };
+        Ok(Some(decoded.unwrap_or_else(|error| failed(letter, error))))
+    }
+
+    /// Joins a Bind with the messages that run its portal, if they have arrived.
+    pub(crate) fn complete_series(&mut self, bind: Bind) -> Request {
+        let after_describe = self.buffer.strip_prefix(DESCRIBE);
+        let after_execute = after_describe.unwrap_or(&self.buffer).strip_prefix(EXECUTE);
+        let Some(rest) = after_execute.filter(|_| bind.portal.is_empty()) else {
+            return Request::Bind(bind);
+        };
+        let (describes, is_last) = (after_describe.is_some(), rest.starts_with(SYNC));
+        self.buffer.advance(self.buffer.len() - rest.len());
+        Request::Series(Series { bind, describes, is_last })
     }
 
     /// Fails the announced message, and skips its bytes as they arrive.
@@ -103,62 +124,49 @@ impl Input {
         Incoming::CopyData(data.freeze())
     }
 
-    /// Like [`read`], for strings in the client's encoding.
-    fn read<T: Message>(&self, body: BytesMut, strings: usize) -> Result<T> {
-        if !self.encoding.needs_conversion() {
-            return read(body, strings);
-        }
-        let (mut converted, mut rest) = (BytesMut::with_capacity(body.len()), &body[..]);
-        for _ in 0..strings {
-            let Some(end) = rest.iter().position(|&byte| byte == 0) else { break };
-            converted.extend_from_slice(self.encoding.decode(&rest[..end])?.as_bytes());
-            converted.extend_from_slice(&[0]);
-            rest = &rest[end + 1..];
-        }
-        converted.extend_from_slice(rest);
-        read(converted, strings)
+    fn bind(&self, message: &Bytes) -> Result<Bind> {
+        let mut fields = Fields { rest: &message[HEADER_BYTES..], encoding: self.encoding };
+        let bind = Bind {
+            portal: fields.name()?,
+            statement: fields.name()?,
+            parameter_formats: fields.formats()?,
+            parameters: fields
+                .list(|list| Ok(list.value()?.map(|value| message.slice_ref(value))))?,
+            result_formats: fields.formats()?,
+        };
+        fields.end().map(|()| bind)
     }
 
-    fn decode(&self, letter: u8, body: BytesMut) -> Result<Incoming> {
-        Ok(Incoming::Request(match letter {
-            b'Q' => Request::Query(self.read::<Query>(body, 1)?.query),
-            b'P' => {
-                let parse: Parse = self.read(body, 2)?;
-                Request::Parse { name: name(parse.name), text: parse.query, types: parse.type_oids }
-            }
-            b'B' => {
-                let bind: extendedquery::Bind = self.read(body, 2)?;
-                Request::Bind(Bind {
-                    portal: name(bind.portal_name),
-                    statement: name(bind.statement_name),
-                    parameters: bind.parameters,
-                    parameter_formats: formats(&bind.parameter_format_codes)?,
-                    result_formats: formats(&bind.result_column_format_codes)?,
-                })
-            }
-            b'D' => Request::Describe(
-                self.read(body, 1).and_then(|it: Describe| named(it.target_type, it.name))?,
-            ),
-            b'C' => Request::Close(
-                self.read(body, 1).and_then(|it: Close| named(it.target_type, it.name))?,
-            ),
+    /// Decodes the first message of the buffer, which ends at `end`.
+    fn decode(&self, letter: u8, end: usize) -> Result<Incoming> {
+        let mut fields = Fields { rest: &self.buffer[HEADER_BYTES..end], encoding: self.encoding };
+        let request = match letter {
+            b'Q' => Request::Query(fields.text()?),
+            b'P' => Request::Parse {
+                name: fields.name()?,
+                text: fields.text()?,
+                types: fields.list(|list| list.bytes().map(u32::from_be_bytes))?,
+            },
+            b'D' => Request::Describe(named(&mut fields)?),
+            b'C' => Request::Close(named(&mut fields)?),
             b'E' => {
-                let execute: Execute = self.read(body, 1)?;
-                let rows_max = u64::try_from(execute.max_rows).ok().filter(|&rows| rows > 0);
-                Request::Execute {
-                    portal: name(execute.name),
-                    rows_max: rows_max.unwrap_or(u64::MAX),
-                    is_last: self.buffer.starts_with(SYNC),
-                }
+                let (portal, rows_max) = (fields.name()?, i32::from_be_bytes(fields.bytes()?));
+                let rows_max = u64::try_from(rows_max).ok().filter(|&rows| rows > 0);
+                let is_last = self.buffer[end..].starts_with(SYNC);
+                Request::Execute { portal, rows_max: rows_max.unwrap_or(u64::MAX), is_last }
             }
-            b'S' => Request::Sync,
+            b'S' => return Ok(Incoming::Request(Request::Sync)),
             b'H' => return Ok(Incoming::Flush),
             b'X' => return Ok(Incoming::Terminate),
             b'c' => return Ok(Incoming::CopyDone),
-            b'f' => return Ok(Incoming::CopyFail(self.read::<CopyFail>(body, 1)?.message)),
-            b'p' => return Ok(Incoming::Password(body)),
+            b'f' => {
+                let reason = fields.text()?;
+                return fields.end().map(|()| Incoming::CopyFail(reason));
+            }
+            b'p' => return Ok(Incoming::Password(fields.rest.into())),
             _ => return Err(SqlError::unsupported("a function call outside a statement")),
-        }))
+        };
+        fields.end().map(|()| Incoming::Request(request))
     }
 }
 
@@ -167,42 +175,24 @@ fn failed(letter: u8, error: SqlError) -> Incoming {
     Incoming::Request(if expects_ready { Request::BadQuery(error) } else { Request::Bad(error) })
 }
 
-/// Decodes a body that begins with this many strings. The library would replace invalid UTF-8, and
-/// ignore what follows a zero byte. Either would run another statement than the client meant.
+/// Decodes a message of the login that begins with this many strings. The library would replace invalid UTF-8, and
+/// ignore what follows a zero byte. Either would log in another user than the client meant.
 pub(crate) fn read<T: Message>(mut body: BytesMut, strings: usize) -> Result<T> {
     let mut parts = body.splitn(strings + 1, |&byte| byte == 0);
     parts.by_ref().take(strings).try_for_each(|string| from_utf8(string).map(drop))?;
     let (has_strings, length) = (parts.next().is_some(), 4 + body.len());
     match T::decode_body(&mut body, length, &DecodeContext::default()) {
         Ok(message) if has_strings && body.is_empty() => Ok(message),
-        _ => Err(violation("invalid message format")),
+        _ => Err(malformed()),
     }
 }
 
-fn name(name: Option<String>) -> String {
-    let mut name = name.unwrap_or_default();
-    name.truncate(truncate_name(&name).len());
-    name.shrink_to_fit();
-    name
-}
-
-fn named(kind: u8, given: Option<String>) -> Result<Named> {
-    match kind {
-        b'S' => Ok(Named::Statement(name(given))),
-        b'P' => Ok(Named::Portal(name(given))),
-        _ => Err(violation(format_args!("invalid message subtype {kind}"))),
+fn named(fields: &mut Fields<'_>) -> Result<Named> {
+    match fields.bytes()? {
+        [b'S'] => fields.name().map(Named::Statement),
+        [b'P'] => fields.name().map(Named::Portal),
+        [kind] => Err(violation(format_args!("invalid message subtype {kind}"))),
     }
-}
-
-fn formats(codes: &[i16]) -> Result<Formats> {
-    let format = |code: &i16| match code {
-        0 => Ok(Format::Text),
-        1 => Ok(Format::Binary),
-        _ => Err(SqlError::invalid_parameter(format!("unsupported format code: {code}"))),
-    };
-    // Most clients say "text", which needs no allocation.
-    let codes = if codes == [0] { &[] } else { codes };
-    codes.iter().map(format).collect::<Result<_>>().map(Formats)
 }
 
 #[cfg(test)]
@@ -240,6 +230,27 @@ mod tests {
         ] {
             let bytes = [message(b'Q', body), message(b'H', b"")].concat();
             assert_eq!(describe(&bytes, 7).unwrap(), format!("{code}Flush"));
+        }
+    }
+
+    #[test]
+    fn a_bind_takes_only_the_messages_that_run_its_whole_unnamed_portal() {
+        let limited = message(b'E', b"\0\0\0\0\x02");
+        for (portal, following, expected, bytes_left) in [
+            ("", [DESCRIBE, EXECUTE, SYNC].concat(), Some((true, true)), SYNC.len()),
+            ("", EXECUTE.to_vec(), Some((false, false)), 0),
+            ("", [DESCRIBE, &limited].concat(), None, DESCRIBE.len() + limited.len()),
+            ("", EXECUTE[..9].to_vec(), None, 9),
+            ("p", EXECUTE.to_vec(), None, EXECUTE.len()),
+        ] {
+            let mut input = Input::new(64);
+            input.buffer.extend_from_slice(&following);
+            let joined =
+                match input.complete_series(Bind { portal: portal.into(), ..Bind::default() }) {
+                    Request::Series(series) => Some((series.describes, series.is_last)),
+                    _ => None,
+                };
+            assert_eq!((joined, input.buffer.len()), (expected, bytes_left));
         }
     }
 

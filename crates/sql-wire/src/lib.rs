@@ -5,6 +5,7 @@ mod admission;
 mod authentication;
 mod connection;
 mod failed_logins;
+mod fields;
 mod incoming;
 mod outgoing;
 mod registry;

@@ -77,7 +77,7 @@ pub(crate) struct Environment {
     pub(crate) block: Option<Block>,
     /// Has the table locks of Parse and Bind until a statement begins. It then becomes the transaction,
     /// unless the session has turned to the past.
-    pub(crate) lock_holder: Option<SqlTransaction>,
+    pub(crate) lock_holder: Option<Box<SqlTransaction>>,
     pub(crate) portals: BTreeMap<String, Portal>,
     /// Numbers the portals, so that a rollback finds the newer ones.
     pub(crate) portals_opened: u64,

@@ -38,6 +38,8 @@ pub enum Request {
         /// needs fewer messages between nodes.
         is_last: bool,
     },
+    /// The usual way to run a prepared statement, in one step.
+    Series(Series),
     /// Forgets a statement or a portal.
     Close(Named),
     /// Ends a series of the requests above, and commits it outside a transaction block.
@@ -61,6 +63,26 @@ pub struct Bind {
     pub parameter_formats: Formats,
     /// The formats of the result.
     pub result_formats: Formats,
+}
+
+/// `Bind` of the unnamed portal, perhaps `Describe`, and `Execute` of all its rows.
+#[derive(Debug)]
+pub struct Series {
+    /// The statement and its arguments.
+    pub bind: Bind,
+    /// Whether it has `Describe`.
+    pub describes: bool,
+    /// As in [`Request::Execute`].
+    pub is_last: bool,
+}
+
+impl Series {
+    pub(crate) fn into_requests(self) -> impl Iterator<Item = Request> {
+        let Self { bind, describes, is_last } = self;
+        let describe = describes.then(|| Request::Describe(Named::Portal(String::new())));
+        let execute = Request::Execute { portal: String::new(), rows_max: u64::MAX, is_last };
+        [Some(Request::Bind(bind)), describe, Some(execute)].into_iter().flatten()
+    }
 }
 
 /// An object of the session.

@@ -47,7 +47,7 @@ impl Draw {
         } else {
             run.storage.identity_values(sequence, rows * self.count).await?
         };
-        run.state.drawn.insert(sequence, values.into_iter());
+        run.state.stores.drawn.insert(sequence, values.into_iter());
         Ok(())
     }
 }
@@ -193,7 +193,7 @@ impl Writer<'_> {
                 window.note_row(run.storage.round_trips() - round_trips);
                 for (sequence, value) in expected {
                     if run.host.sequences().current.get(&sequence) != Some(&value) {
-                        run.state.drawn.remove(&sequence);
+                        run.state.stores.drawn.remove(&sequence);
                         later_demand = ONE_ROW;
                     }
                 }
@@ -211,7 +211,7 @@ impl Writer<'_> {
 /// What `currval` returns for each sequence after the next row, unless a routine uses it too.
 fn last_values(draws: &BTreeMap<Oid, Draw>, run: &Run<'_>) -> Vec<(Oid, i64)> {
     let last = |(sequence, draw): (&Oid, &Draw)| {
-        Some((*sequence, *run.state.drawn.get(sequence)?.as_slice().get(draw.count - 1)?))
+        Some((*sequence, *run.state.stores.drawn.get(sequence)?.as_slice().get(draw.count - 1)?))
     };
     draws.iter().filter_map(last).collect()
 }

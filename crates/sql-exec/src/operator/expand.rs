@@ -39,7 +39,7 @@ impl Expanding {
                 let value = match set {
                     Set::Computed(rows) => rows.next().transpose()?,
                     Set::Stored(position) => {
-                        next_value(run.state.stored_sets.entry(*var).or_default(), position)?
+                        next_value(run.state.stores.stored_sets.entry(*var).or_default(), position)?
                     }
                     Set::Feed(feed) => {
                         let record = feed.next().await?;
@@ -100,9 +100,9 @@ impl Expanding {
                     (rows, row_size(&arguments) + state_bytes)
                 }
                 _ if expand.stored.contains(var) => {
-                    if !run.state.stored_sets.contains_key(var) {
+                    if !run.state.stores.stored_sets.contains_key(var) {
                         let rows = run.routine_rows(expr).await?;
-                        run.state.stored_sets.insert(*var, rows);
+                        run.state.stores.stored_sets.insert(*var, rows);
                     }
                     self.sets.push(Set::Stored(BufferPosition::default()));
                     continue;
@@ -133,12 +133,12 @@ impl Expanding {
 
 /// A built-in set can be huge, so the statement keeps its arguments in place of its rows.
 async fn stored_arguments(var: Var, call: &Expr, run: &mut Run<'_>) -> Result<Vec<Value>> {
-    if let Some(stored) = run.state.stored_sets.get_mut(&var) {
+    if let Some(stored) = run.state.stores.stored_sets.get_mut(&var) {
         return Ok(stored.next(&mut BufferPosition::default())?.unwrap_or_default());
     }
     let (arguments, mut stored) = (run.values(&call.args).await?, RowBuffer::default());
     stored.add(arguments.clone(), run)?;
-    run.state.stored_sets.insert(var, stored);
+    run.state.stores.stored_sets.insert(var, stored);
     Ok(arguments)
 }
 

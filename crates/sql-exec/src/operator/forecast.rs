@@ -153,7 +153,7 @@ impl<'a> Guesser<'a> {
     fn inserted_value(&mut self, position: usize, expr: &Expr, run: &mut Run<'_>) -> Option<Value> {
         if let Some((sequence, _)) = drawn_sequence(expr) {
             let place = next_place(&mut self.used_values, sequence);
-            let value = run.state.drawn.get(&sequence)?.as_slice().get(place)?;
+            let value = run.state.stores.drawn.get(&sequence)?.as_slice().get(place)?;
             return expr.ty.base().is_integer().then_some(Value::Int(*value));
         }
         if !self.is_in_key[position] && calls_function(expr) {
@@ -271,7 +271,7 @@ impl Writer<'_> {
         for pair in upserts.into_iter().zip(existing) {
             let (Forecast::Upsert { table, row, .. }, Some(old)) = pair else { continue };
             run.pace().await;
-            let leaf = run.state.leaf_changes.get(&(change.new.last(), table.oid)).cloned();
+            let leaf = run.state.stores.leaf_changes.get(&(change.new.last(), table.oid)).cloned();
             let stored = leaf.as_ref().map_or(change, |leaf| &leaf.change);
             run.state.row.load_stored(stored, change.old, old);
             run.state.row.load_stored(stored, update.excluded, row);

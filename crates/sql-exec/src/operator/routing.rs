@@ -129,7 +129,7 @@ async fn planned(
     run: &mut Run<'_>,
 ) -> Result<Arc<LeafChange>> {
     let key = (change.new.last(), leaf.table.oid);
-    if let Some(known) = run.state.leaf_changes.get(&key) {
+    if let Some(known) = run.state.stores.leaf_changes.get(&key) {
         return Ok(Arc::clone(known));
     }
     let table = open_leaf(leaf, TableLock::RowExclusive, run).await?;
@@ -138,8 +138,8 @@ async fn planned(
     if !planned.routines.is_empty() {
         run.host.check_execute(&planned.routines)?;
     }
-    run.state.leaves_memory.grow(LEAF_CHANGE_BYTES, run.host.share())?;
-    run.state.leaf_changes.insert(key, Arc::clone(&planned));
+    run.state.stores.leaves_memory.grow(LEAF_CHANGE_BYTES, run.host.share())?;
+    run.state.stores.leaf_changes.insert(key, Arc::clone(&planned));
     Ok(planned)
 }
 

@@ -145,6 +145,7 @@ pub(super) async fn wanted_keys(scan: &Scan, run: &mut Run<'_>) -> Result<Wanted
     if scan.access == Access::Lookup {
         return Ok(run
             .state
+            .stores
             .lookups
             .remove(&scan.lookup_id())
             .expect("the lookup has prepared its keys"));

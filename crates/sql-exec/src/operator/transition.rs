@@ -87,8 +87,8 @@ pub(super) fn scan(
     run: &mut Run<'_>,
 ) -> Result<bool> {
     let kept = match scan.side {
-        Transition::Old => run.state.old_table.clone(),
-        Transition::New => run.state.new_table.clone(),
+        Transition::Old => run.state.stores.old_table.clone(),
+        Transition::New => run.state.stores.new_table.clone(),
     };
     let rows = kept.map_or_else(|| run.host.transition_rows(scan.side), Ok)?;
     let row = work::lock(&rows).next(position)?;

@@ -192,7 +192,23 @@ impl AggregateState {
     }
 
     /// Adds a row. Aggregates skip NULL, unless they build arrays or documents.
+    #[inline]
     pub fn update(&mut self, arguments: &[Value], context: &dyn FormatContext) -> Result<()> {
+        // Counts and sums of integers are most of the work of scans, and need no call.
+        match (self.kind, &mut self.memory, arguments) {
+            (Kind::Count, Memory::Folded(_), []) => {}
+            (Kind::Sum | Kind::Average, Memory::Folded(Value::Int(sum)), [Value::Int(next)])
+                if sum.checked_add(*next).is_some() =>
+            {
+                *sum += next;
+            }
+            _ => return self.update_any(arguments, context),
+        }
+        self.count += 1;
+        Ok(())
+    }
+
+    fn update_any(&mut self, arguments: &[Value], context: &dyn FormatContext) -> Result<()> {
         let value = arguments.first().unwrap_or(&Value::Bool(true));
         let is_skipped = match self.memory {
             Memory::List { .. } | Memory::Json(_) | Memory::Standing(_) => false,

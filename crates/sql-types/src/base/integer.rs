@@ -7,7 +7,7 @@ use super::{Io, Operations};
 use crate::binary::{int4, int8, take};
 use crate::codec::{INT, SMALL_INT, put_numbers, signed};
 use crate::key::{KeyReader, put_integer};
-use crate::text::{number, put};
+use crate::text::number;
 use crate::{Result, Type, Value};
 
 pub(crate) struct IntegerOps;
@@ -29,7 +29,7 @@ impl Operations for IntegerOps {
     }
 
     fn write_text(number: &i64, _: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
-        put(out, format_args!("{number}"));
+        out.extend_from_slice(itoa::Buffer::new().format(*number).as_bytes());
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::{Buf as _, BytesMut};
+use memchr::{memchr2, memchr3};
 use quorate_sql_types::{Result, SENT_BYTES_MAX, SqlError, SqlState};
 
 use super::dialect::{Dialect, ESCAPES, SIGNATURE, Syntax};
@@ -120,11 +121,15 @@ impl<'a> Reader<'a> {
     fn take_line(&mut self) -> Result<Option<BytesMut>> {
         let &Dialect { syntax, quote, escape, .. } = self.dialect;
         let (quote, escape) = if syntax == Syntax::Csv { (quote, escape) } else { (b'\\', b'\\') };
-        let is_special =
-            |&byte: &u8| byte == b'\n' || byte == b'\r' || byte == quote || byte == escape;
+        let find_special = |bytes: &[u8]| {
+            if quote == escape {
+                return memchr3(b'\n', b'\r', quote, bytes);
+            }
+            bytes.iter().position(|byte| [b'\n', b'\r', quote, escape].contains(byte))
+        };
         loop {
             let rest = &self.input[self.searched..];
-            self.searched += rest.iter().position(is_special).unwrap_or(rest.len());
+            self.searched += find_special(rest).unwrap_or(rest.len());
             let ending: &[u8] = match self.input[self.searched..] {
                 // The next byte may change the meaning of a special one.
                 [] | [_] if !self.has_all_input => return Ok(None),
@@ -164,7 +169,7 @@ impl<'a> Reader<'a> {
     fn text_field(&mut self, line: &[u8]) -> Result<usize> {
         let (mut rest, delimiter) = (line, self.dialect.delimiter);
         loop {
-            let plain = rest.iter().position(|&byte| byte == delimiter || byte == b'\\');
+            let plain = memchr2(delimiter, b'\\', rest);
             let (plain, special) = rest.split_at(plain.unwrap_or(rest.len()));
             self.row.extend_from_slice(plain);
             let (byte, after) = match special {

@@ -13,8 +13,8 @@ use super::{LogLine, secrets};
 use crate::cache::Source;
 use crate::environment::Environment;
 use crate::options::is_on;
-use crate::runner::PortalState;
-use crate::{Named, Request};
+use crate::runner::{Portal, PortalState};
+use crate::{Named, Request, Series};
 
 /// The work that a duration covers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,7 +63,9 @@ impl Environment {
             }
             // The last statement stands for its transaction.
             Request::Sync => return Some(Stage::Commit),
-            Request::Bind(bind) => (text_of(&bind.statement), Some(Stage::Bind)),
+            Request::Bind(bind) | Request::Series(Series { bind, .. }) => {
+                (text_of(&bind.statement), Some(Stage::Bind))
+            }
             Request::Describe(Named::Statement(name)) => (text_of(name), None),
             _ => (None, None),
         };
@@ -72,20 +74,30 @@ impl Environment {
     }
 
     fn log_execution(&mut self, name: &str) {
-        let Some(portal) = self.portals.get(name) else { return self.log.set_subject(None) };
-        if let PortalState::Bound { statement, parameters, .. } = &portal.state
-            && let Some(source) = &statement.source
-        {
-            let mut subject = self.subject_of(source);
-            if self.log_settings().needs_parameters() {
-                subject.keep_parameters(parameters, &statement.prepared.parameters);
-            }
-            self.log.subject = Some(subject);
-            self.log_statement(&source.statement);
-        } else {
+        let portal = self.portals.get(name);
+        let source = portal.and_then(Portal::bound_source).cloned();
+        self.log.subject = portal.and_then(|portal| self.subject_of_portal(portal));
+        source.inspect(|source| self.log_statement(&source.statement));
+    }
+
+    /// The same for a portal that the session does not list.
+    pub(crate) fn log_execution_of(&mut self, portal: &Portal) {
+        self.log.subject = self.subject_of_portal(portal);
+        portal.bound_source().inspect(|source| self.log_statement(&source.statement));
+    }
+
+    fn subject_of_portal(&self, portal: &Portal) -> Option<Subject> {
+        let (PortalState::Bound { statement, parameters, .. }, Some(source)) =
+            (&portal.state, portal.bound_source())
+        else {
             // The unnamed portal keeps no text, and is usually the latest statement.
-            self.log.set_subject(portal.text.as_ref().or(self.query.as_ref()));
+            return portal.text.as_ref().or(self.query.as_ref()).map(Subject::new);
+        };
+        let mut subject = self.subject_of(source);
+        if self.log_settings().needs_parameters() {
+            subject.keep_parameters(parameters, &statement.prepared.parameters);
         }
+        Some(subject)
     }
 
     fn subject_of(&self, source: &Source) -> Subject {
@@ -160,6 +172,10 @@ impl Environment {
         if self.log_settings().replication_commands {
             self.log_event("replication command", &self.with_subject(self.log_line(), 0));
         }
+    }
+
+    pub(crate) fn logs_durations(&self) -> bool {
+        self.log_settings().needs_times()
     }
 
     /// Call it before the step enters its transaction.

@@ -53,7 +53,7 @@ pub(crate) struct Runner<'a> {
 /// A runner's access to the storage's transaction.
 pub(crate) enum Slot<'a> {
     /// It may begin and end transactions.
-    Own(&'a mut Option<SqlTransaction>),
+    Own(&'a mut Option<Box<SqlTransaction>>),
     /// It runs inside another statement.
     Borrowed(&'a mut SqlTransaction),
 }
@@ -61,21 +61,21 @@ pub(crate) enum Slot<'a> {
 impl Slot<'_> {
     pub(crate) fn as_ref(&self) -> Option<&SqlTransaction> {
         match self {
-            Self::Own(transaction) => transaction.as_ref(),
+            Self::Own(transaction) => transaction.as_deref(),
             Self::Borrowed(transaction) => Some(transaction),
         }
     }
 
     pub(crate) fn as_mut(&mut self) -> Option<&mut SqlTransaction> {
         match self {
-            Self::Own(transaction) => transaction.as_mut(),
+            Self::Own(transaction) => transaction.as_deref_mut(),
             Self::Borrowed(transaction) => Some(transaction),
         }
     }
 
     fn get_or_insert_with(
         &mut self,
-        begin: impl FnOnce() -> SqlTransaction,
+        begin: impl FnOnce() -> Box<SqlTransaction>,
     ) -> &mut SqlTransaction {
         match self {
             Self::Own(transaction) => transaction.get_or_insert_with(begin),
@@ -83,7 +83,7 @@ impl Slot<'_> {
         }
     }
 
-    fn take(&mut self) -> Option<SqlTransaction> {
+    fn take(&mut self) -> Option<Box<SqlTransaction>> {
         let Self::Own(transaction) = self else { panic!("a statement outlives its transaction") };
         transaction.take()
     }
@@ -108,7 +108,7 @@ impl Runner<'_> {
 
     /// Lets the next step see the latest catalog and settings.
     pub(crate) fn refresh(&mut self) {
-        let own = self.transaction.as_ref().or(self.environment.lock_holder.as_ref());
+        let own = self.transaction.as_ref().or(self.environment.lock_holder.as_deref());
         self.environment.own_rows = own.map(SqlTransaction::own_rows).unwrap_or_default();
         let own = own.map(|transaction| Arc::clone(transaction.catalog()));
         self.environment.follow(own.unwrap_or_else(|| self.environment.service.store.catalog()));

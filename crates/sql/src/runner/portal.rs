@@ -20,8 +20,9 @@ use super::rows::Rows;
 use super::scroll::{Past, Position};
 use super::statement::{Invocation, Outcome, Place};
 use super::statements::reserve_for;
+use crate::cache::Source;
 use crate::environment::Environment;
-use crate::{Bind, Client, Format, Formats, Response};
+use crate::{Bind, Client, Format, Formats, Response, Series};
 
 /// For each session. Each can hold a batch of rows.
 const PORTALS_MAX: usize = 1000;
@@ -62,6 +63,15 @@ pub(crate) enum State {
 impl Portal {
     pub(crate) fn running_plan(&self) -> Option<&Arc<Plan>> {
         if let State::Started(rows) = &self.state { rows.running_plan() } else { None }
+    }
+
+    /// Its statement, until that runs.
+    pub(crate) fn bound_source(&self) -> Option<&Arc<Source>> {
+        if let State::Bound { statement, .. } = &self.state {
+            statement.source.as_ref()
+        } else {
+            None
+        }
     }
 
     /// The scans of partitions that it can still start, also to move backwards.
@@ -126,7 +136,18 @@ impl Runner<'_> {
         state: State,
         bytes: usize,
     ) -> Result<&mut Portal> {
-        if !name.is_empty() && self.environment.portals.contains_key(&name) {
+        let portal = self.new_portal(&name, formats, state, bytes)?;
+        Ok(self.environment.portals.entry(name).insert_entry(portal).into_mut())
+    }
+
+    fn new_portal(
+        &mut self,
+        name: &str,
+        formats: Formats,
+        state: State,
+        bytes: usize,
+    ) -> Result<Portal> {
+        if !name.is_empty() && self.environment.portals.contains_key(name) {
             let message = format!("cursor \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message));
         }
@@ -138,10 +159,10 @@ impl Runner<'_> {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let own_bytes = if name.is_empty() { 0 } else { PORTAL_BYTES };
-        let memory = reserve_for(&name, own_bytes + bytes, &self.environment.share)?;
+        let memory = reserve_for(name, own_bytes + bytes, &self.environment.share)?;
         self.environment.portals_opened += 1;
         let number = self.environment.portals_opened;
-        let portal = Portal {
+        Ok(Portal {
             number,
             formats,
             is_held: false,
@@ -152,8 +173,7 @@ impl Runner<'_> {
             created: self.environment.statement_time,
             state,
             memory,
-        };
-        Ok(self.environment.portals.entry(name).insert_entry(portal).into_mut())
+        })
     }
 
     /// A portal leaves the session while it runs, so an interrupt closes it.
@@ -161,7 +181,31 @@ impl Runner<'_> {
         self.environment.portals.remove(name).ok_or_else(|| missing(name))
     }
 
-    pub(crate) async fn bind(&mut self, bind: Bind) -> Result<()> {
+    pub(crate) async fn bind(&mut self, mut bind: Bind) -> Result<()> {
+        let portal = self.bound_portal(&mut bind).await?;
+        self.environment.portals.insert(bind.portal, portal);
+        Ok(())
+    }
+
+    /// The session lists the portal only if it outlasts its statement.
+    pub(crate) async fn run_series(
+        &mut self,
+        mut series: Series,
+        place: Place,
+        client: &mut dyn Client,
+    ) -> Result<()> {
+        let portal = self.bound_portal(&mut series.bind).await?;
+        self.environment.portals.remove("");
+        client.send(Response::Bound);
+        self.environment.outbox.send(client);
+        if series.describes {
+            self.describe(&portal, client)?;
+        }
+        self.environment.log_execution_of(&portal);
+        self.run_portal(series.bind.portal, portal, u64::MAX, place, client).await
+    }
+
+    async fn bound_portal(&mut self, bind: &mut Bind) -> Result<Portal> {
         let statement = self.current_statement(&bind.statement)?;
         let prepared = &statement.prepared;
         let (given, needed) = (bind.parameters.len(), prepared.parameters.len());
@@ -179,11 +223,11 @@ impl Runner<'_> {
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
         }
         let has_user_type = prepared.parameters.iter().any(|ty| ty.is_user_defined());
-        let parameters = match self.decode_parameters(&bind, &prepared.parameters) {
+        let parameters = match self.decode_parameters(bind, &prepared.parameters) {
             // Only the current catalog can prove that an enum lacks a label.
             Err(_) if has_user_type => {
                 Box::pin(self.confirm_catalog()).await?;
-                self.decode_parameters(&bind, &prepared.parameters)?
+                self.decode_parameters(bind, &prepared.parameters)?
             }
             decoded => decoded?,
         };
@@ -193,8 +237,10 @@ impl Runner<'_> {
         let bytes = source_bytes + row_size(&parameters);
         let text = prepared.text.as_ref().filter(|_| !bind.portal.is_empty()).cloned();
         let state = State::Bound { statement, parameters, catalog };
-        self.open_portal(bind.portal, bind.result_formats, state, bytes)?.text = text;
-        Ok(())
+        let formats = std::mem::take(&mut bind.result_formats);
+        let mut portal = self.new_portal(&bind.portal, formats, state, bytes)?;
+        portal.text = text;
+        Ok(portal)
     }
 
     fn decode_parameters(&self, bind: &Bind, types: &[Type]) -> Result<Vec<Value>> {
@@ -218,7 +264,10 @@ impl Runner<'_> {
     }
 
     pub(crate) fn describe_portal(&self, name: &str, client: &mut dyn Client) -> Result<()> {
-        let portal = self.environment.portals.get(name).ok_or_else(|| missing(name))?;
+        self.describe(self.environment.portals.get(name).ok_or_else(|| missing(name))?, client)
+    }
+
+    fn describe(&self, portal: &Portal, client: &mut dyn Client) -> Result<()> {
         match portal.columns() {
             Some(columns) => self.environment.send_columns(columns, &portal.formats, client)?,
             None => client.send(Response::NoColumns),
@@ -320,7 +369,19 @@ impl Runner<'_> {
         if known.is_some_and(|portal| portal.position.can_scroll()) {
             return Box::pin(self.execute_scrollable(&name, rows_max, client)).await;
         }
-        let (mut portal, mut measured) = (self.take_portal(&name)?, None);
+        let portal = self.take_portal(&name)?;
+        self.run_portal(name, portal, rows_max, place, client).await
+    }
+
+    async fn run_portal(
+        &mut self,
+        name: String,
+        mut portal: Portal,
+        rows_max: u64,
+        place: Place,
+        client: &mut dyn Client,
+    ) -> Result<()> {
+        let mut measured = None;
         let outcome = match std::mem::replace(&mut portal.state, State::Finished) {
             State::Failed | State::Finished => {
                 self.environment.portals.insert(name.clone(), portal);
@@ -366,7 +427,11 @@ impl Runner<'_> {
                 let tag = (sent < rows_max && !rows.is_feed_drained()).then(|| rows.tag(sent));
                 portal.position.pass(sent);
                 portal.state = State::Started(rows);
-                if self.environment.block.is_some() {
+                let is_closing = name.is_empty()
+                    && tag.is_some()
+                    && place == Place::Alone
+                    && self.is_in_implicit_transaction();
+                if self.environment.block.is_some() && !is_closing {
                     self.charge_plan(&mut portal)?;
                     self.environment.portals.insert(name, portal);
                 }

@@ -112,7 +112,7 @@ impl Runner<'_> {
 
     pub(crate) async fn confirm_catalog(&mut self) -> Result<()> {
         self.enter_read_mode().await?;
-        match self.transaction.as_mut().or(self.environment.lock_holder.as_mut()) {
+        match self.transaction.as_mut().or(self.environment.lock_holder.as_deref_mut()) {
             Some(transaction) => drop(transaction.confirm_catalog().await?),
             None => drop(self.environment.service.store.confirmed_catalog().await?),
         }

@@ -38,7 +38,7 @@ enum Origin {
 }
 
 /// The rows after the batch.
-#[expect(clippy::large_enum_variant, reason = "`Rows` is boxed, and usually running")]
+#[allow(clippy::large_enum_variant, reason = "`Rows` is boxed, and usually running")]
 enum Supply {
     /// Without `paused`, this is the transaction's running statement.
     Running {
@@ -63,6 +63,10 @@ pub(crate) fn text_columns(names: &[&str]) -> Vec<ResultColumn> {
         origin: None,
     };
     names.iter().map(column).collect()
+}
+
+fn counted_tag(command: &str, rows: u64) -> Cow<'static, str> {
+    [command, itoa::Buffer::new().format(rows)].concat().into()
 }
 
 /// The number of rows at the end of a command's tag, or zero.
@@ -151,13 +155,13 @@ impl Rows {
     pub(crate) fn tag(&self, sent: u64) -> Cow<'static, str> {
         match &self.origin {
             Origin::Command { tag, .. } => tag.clone(),
-            Origin::Query { plan, affected } => Cow::Owned(match plan.command {
-                Command::Select => format!("SELECT {sent}"),
-                Command::Insert => format!("INSERT 0 {affected}"),
-                Command::Update => format!("UPDATE {affected}"),
-                Command::Delete => format!("DELETE {affected}"),
-                Command::Merge => format!("MERGE {affected}"),
-            }),
+            Origin::Query { plan, affected } => match plan.command {
+                Command::Select => counted_tag("SELECT ", sent),
+                Command::Insert => counted_tag("INSERT 0 ", *affected),
+                Command::Update => counted_tag("UPDATE ", *affected),
+                Command::Delete => counted_tag("DELETE ", *affected),
+                Command::Merge => counted_tag("MERGE ", *affected),
+            },
         }
     }
 }

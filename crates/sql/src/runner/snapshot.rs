@@ -35,7 +35,7 @@ impl Runner<'_> {
             let message = format!("database \"{name}\" did not exist at the moment of this read");
             return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
         }
-        self.transaction.get_or_insert_with(|| past);
+        self.transaction.get_or_insert_with(|| Box::new(past));
         Ok(())
     }
 

@@ -5,20 +5,20 @@
 //! makes it again.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use quorate_sql_catalog::{Sink, emit};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_resources::{Need, Reservation, Share};
-use quorate_sql_schema::Row;
+use quorate_sql_schema::{Row, SearchPath};
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Type, Value};
 
 use crate::cache::{Declared, Key, Source};
 use crate::environment::Environment;
 
 /// About the memory of a statement apart from its texts: its entry, and the heads of its allocations.
-const ENTRY_BYTES: usize = 256;
+const ENTRY_BYTES: usize = 320;
 
 /// A statement with the types that its client relies on.
 #[derive(Default)]
@@ -32,6 +32,9 @@ pub(crate) struct Prepared {
     /// The whole PREPARE, unless the protocol has made it.
     pub(crate) command: Option<Arc<String>>,
     pub(crate) time: Option<Timestamp>,
+    /// Its key in the cache, under the path of its first lookup. Hashing the text would cost each run more
+    /// than finding the plan.
+    pub(crate) key: OnceLock<(SearchPath, Key)>,
     pub(crate) generic_plans: AtomicU64,
     pub(crate) custom_plans: AtomicU64,
 }
@@ -142,7 +145,7 @@ impl PreparedStatements {
         name: &str,
         environment: &Environment,
     ) -> Result<Option<Arc<Source>>> {
-        let Prepared { text: Some(text), declared, .. } = &**self.get(name)? else {
+        let Prepared { text: Some(text), declared, key, .. } = &**self.get(name)? else {
             return Ok(None);
         };
         if let Some(Latest { source, .. }) = &self.latest
@@ -150,8 +153,10 @@ impl PreparedStatements {
         {
             return Ok(Some(Arc::clone(source)));
         }
-        let service = &environment.service;
-        let key = Key::of_any_length(text, declared, &environment.path);
+        let Environment { service, path, .. } = environment;
+        let hash = || Key::of_any_length(text, declared, path);
+        let (first_path, first_key) = key.get_or_init(|| (path.clone(), hash()));
+        let key = if first_path == path { *first_key } else { hash() };
         if let Some(source) = service.cache.get(key, text, declared) {
             return Ok(Some(source));
         }

@@ -63,10 +63,10 @@ impl Environment {
     }
 
     /// The holder of the table locks so far, or else a new transaction.
-    pub(super) fn take_transaction(&mut self) -> SqlTransaction {
+    pub(super) fn take_transaction(&mut self) -> Box<SqlTransaction> {
         let holder = self.lock_holder.take();
         holder.unwrap_or_else(|| {
-            self.connection.begin(&self.share, self.settings.modes.isolation, self.user())
+            Box::new(self.connection.begin(&self.share, self.settings.modes.isolation, self.user()))
         })
     }
 }

@@ -34,7 +34,7 @@ pub struct Session {
     pub(crate) environment: Environment,
     phase: Phase,
     /// Present once a statement has needed it.
-    transaction: Option<SqlTransaction>,
+    transaction: Option<Box<SqlTransaction>>,
     /// The settings as the client knows them.
     reported: Option<Arc<Values>>,
 }

@@ -19,7 +19,7 @@ use crate::logging::Stage;
 use crate::routines::Running;
 use crate::runner::Place;
 use crate::service::count;
-use crate::{Cause, Client, Named, Request, Response};
+use crate::{Cause, Client, Named, Request, Response, Series};
 
 /// What runs under one `statement_timeout`.
 enum Step<'a> {
@@ -61,6 +61,10 @@ impl Session {
             Request::Parse { name, text, types } => {
                 self.guarded(Step::Parse { name, text: text.into(), types }, client).await
             }
+            // The log has a duration for each message.
+            Request::Series(series) if self.environment.logs_durations() => {
+                Box::pin(self.one_by_one(series, client)).await
+            }
             // An interrupt must not turn a commit that has succeeded into an error.
             Request::Sync if !self.runner().is_in_implicit_transaction() => Ok(()),
             request => self.guarded(Step::Request(request), client).await,
@@ -75,6 +79,13 @@ impl Session {
             self.send_ready(client);
         } else {
             self.share_encoding(client);
+        }
+        Ok(())
+    }
+
+    async fn one_by_one(&mut self, series: Series, client: &mut dyn Client) -> Result<()> {
+        for request in series.into_requests() {
+            self.guarded(Step::Request(request), client).await?;
         }
         Ok(())
     }
@@ -222,6 +233,7 @@ impl Session {
         }
         self.runner().refresh();
         self.share_encoding(client);
+        let place_of = |is_last| if is_last { Place::Alone } else { Place::InPipeline };
         let request = match step {
             Step::Statement(source, place) => {
                 return self.runner().answer(source, place, client).await;
@@ -245,8 +257,11 @@ impl Session {
                 self.runner().describe_portal(&name, client)?;
             }
             Request::Execute { portal, rows_max, is_last } => {
-                let place = if is_last { Place::Alone } else { Place::InPipeline };
-                self.runner().execute(portal, rows_max, place, client).await?;
+                self.runner().execute(portal, rows_max, place_of(is_last), client).await?;
+            }
+            Request::Series(series) => {
+                let place = place_of(series.is_last);
+                self.runner().run_series(series, place, client).await?;
             }
             Request::Close(named) => {
                 match named {
