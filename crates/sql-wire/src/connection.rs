@@ -56,6 +56,8 @@ impl Connection {
                 if let (Some(room), Some(admission)) = (self.room.take(), &self.admission) {
                     self.request_memory = admission.hand_over(room);
                     self.input.buffer = BytesMut::from(&self.input.buffer[..]);
+                    // It joins no series, so that its memory is free when the statement runs.
+                    return Ok(incoming);
                 }
                 return Ok(match incoming {
                     Incoming::Request(Request::Bind(bind)) => {

@@ -88,8 +88,8 @@ pub(crate) struct Environment {
 /// What the functions of one statement or request leave behind.
 #[derive(Default)]
 pub(crate) struct StepState {
-    /// Zero unless the session has a timeout, and the step is the first of a simple query.
-    pub(crate) parsing_time: Duration,
+    /// The part of its timeout that the parsing of its text, or the earlier messages of its series, have used.
+    pub(crate) time_used: Duration,
     /// The plans that it has made.
     pub(crate) plan_memory: Reservation,
     /// The last plan was made without a sample that exists.

@@ -262,6 +262,26 @@ async fn all_that_a_transaction_keeps_counts_and_it_can_always_end() {
     }
 }
 
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_large_bind_frees_its_message_before_the_statement_runs() {
+    let cluster = start(1, &["--memory=256MiB"]).await;
+    let session = &mut cluster.connect(0).await;
+    let sql = "SELECT sum(length(part)) FROM (SELECT array_agg($1::text || n) parts \
+               FROM generate_series(1, 4) n) whole, unnest(parts) part";
+    let parameters = vec![Some(vec![b'x'; 8 << 20].into())];
+    for message in [
+        Frontend::Parse(Parse::new(None, sql.into(), Vec::new())),
+        Frontend::Bind(Bind::new(None, None, Vec::new(), parameters, Vec::new())),
+        Frontend::Execute(Execute::new(None, 0)),
+        Frontend::Sync(Sync::new()),
+    ] {
+        session.send(&message).unwrap();
+    }
+    session.flush().await.unwrap();
+    assert_eq!(code(session.answer().await), "ok");
+}
+
 /// Asks for one row, as a driver with a fetch size does. Returns the SQLSTATE, or `ok`.
 async fn run_extended(session: &mut Connection, portal: &str, sql: &str) -> String {
     let portal = || Some(portal.to_owned());

@@ -84,7 +84,10 @@ impl Session {
     }
 
     async fn one_by_one(&mut self, series: Series, client: &mut dyn Client) -> Result<()> {
+        let began = self.environment.service.platform.clock();
         for request in series.into_requests() {
+            let now = self.environment.service.platform.clock();
+            self.environment.step.time_used = now.saturating_sub(began);
             self.guarded(Step::Request(request), client).await?;
         }
         Ok(())
@@ -209,9 +212,9 @@ impl Session {
 
     /// As in PostgreSQL, parsing a text counts towards the timeout of its first statement.
     pub(super) fn step_deadline(&self) -> Option<Deadline> {
-        let parsing_ms = self.environment.step.parsing_time.as_millis() as u64;
+        let used_ms = self.environment.step.time_used.as_millis() as u64;
         let timeout_ms = self.environment.settings.current.timeouts.statement;
-        self.deadline(timeout_ms.map(|ms| ms.saturating_sub(parsing_ms)), Cause::StatementTimeout)
+        self.deadline(timeout_ms.map(|ms| ms.saturating_sub(used_ms)), Cause::StatementTimeout)
     }
 
     /// Also returns the charge for the trees.
@@ -222,7 +225,7 @@ impl Session {
             .measure(|| self.environment.supervision.compute(deadline, || service.parse(text)));
         let (parsed, mut memory) = (parsed?, Reservation::default());
         memory.grow(bytes, &self.environment.share)?;
-        self.environment.step.parsing_time =
+        self.environment.step.time_used =
             began.map_or(Duration::ZERO, |began| service.platform.clock().saturating_sub(began));
         Ok((parsed, memory))
     }
