@@ -75,6 +75,13 @@ impl IntentKeys {
         }
     }
 
+    /// Follows a split. No command of this half would ever remove the other half's keys.
+    pub(crate) fn keep_within(&mut self, span: &Span) {
+        if let Self::Listed(keys) = self {
+            Arc::make_mut(keys).retain(|key| span.contains(key));
+        }
+    }
+
     /// Follows a merge.
     pub(crate) fn absorb(&mut self, other: &Self) {
         match other {
@@ -135,10 +142,12 @@ mod tests {
     }
 
     #[test]
-    fn a_merge_knows_no_more_than_its_halves() {
+    fn a_list_follows_merges_and_splits() {
         let mut left = listing(&["a"]);
         left.absorb(&listing(&["m"]));
         assert!(left.may_have(b"m") && !left.may_have(b"n"));
+        left.keep_within(&Span::new("b", "x"));
+        assert!(left.may_have(b"m") && !left.may_have(b"a"));
         left.absorb(&IntentKeys::default());
         assert!(left.may_have(b"n"));
     }

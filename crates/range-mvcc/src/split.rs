@@ -36,6 +36,7 @@ pub fn split(
     let whole = store.state;
     let mut side = |span: Span, bytes| {
         let mut store = Store::new(&mut *writer, &span, &RangeState { bytes, ..whole.clone() });
+        store.state.intent_keys.keep_within(&span);
         store.recheck_batches().map(|()| store.state)
     };
     *state = side(Span::new(span.start.clone(), key.clone()), left_bytes.min(whole.bytes))?;

@@ -34,8 +34,8 @@ pub(super) enum Forecasts {
     Ignore,
 }
 
-/// The state of a request's only key.
 pub(super) struct FilteredKey {
+    key: Bytes,
     state: KeyState,
     /// The last entry that its view had.
     applied: u64,
@@ -66,7 +66,9 @@ impl Leader<'_> {
             let view = self.view()?;
             let state = self.stored(view.store().key_state(key))?;
             let stored = state.newest().clone();
-            self.filtered.get_or_init(|| Box::new(FilteredKey { state, applied: view.applied }));
+            self.filtered.get_or_init(|| {
+                Box::new(FilteredKey { key: key.clone(), state, applied: view.applied })
+            });
             drop(view);
             if !Row::committed(key, stored).is_some_and(|row| filter.matches(&row)) {
                 // No commit checks this result, and an intent may already be committed.
@@ -129,7 +131,9 @@ impl Leader<'_> {
         let (mut grants, mut bytes) = (Vec::with_capacity(wants.len()), 0);
         for Want { key, ticket } in wants {
             let mut state = match self.filtered.get() {
-                Some(filtered) if filtered.applied == view.applied => filtered.state.clone(),
+                Some(filtered) if filtered.applied == view.applied && filtered.key == *key => {
+                    filtered.state.clone()
+                }
                 _ => self.stored(finder.key_state(key))?,
             };
             for (id, intents) in &decided {
