@@ -212,8 +212,7 @@ pub fn assess(nodes: &BTreeMap<NodeNumber, Inventory>) -> Assessment {
             };
             forced.push(Remedy::Force { range, node: best.node, learners });
         } else if matches!(condition, Ok(Condition::Incomplete(_))) {
-            if (kept.last_term, kept.last_index) < (best.last_term, best.last_index) {
-                // It needs all entries, to tell which of them depend on its lost rows.
+            if kept.must_catch_up(best, nodes) {
                 is_settled = false;
             } else if !nodes[&kept.node].replicas.iter().any(|left| left.absorbs() == Some(range)) {
                 // The merge comes first. It may take this copy's rows, or those of another.
@@ -365,6 +364,13 @@ impl Survivor {
             (!damage(copy).is_some_and(|damage| damage.is_accepted), is_too_old, cost, copy.node)
         };
         all.iter().copied().filter(is_voter).min_by_key(rank).unwrap_or(self)
+    }
+
+    /// Before it forgets its keys, it needs all entries, to tell which of them depend on its lost rows.
+    fn must_catch_up(&self, latest: &Self, nodes: &BTreeMap<NodeNumber, Inventory>) -> bool {
+        let damage = nodes[&self.node].damaged.get(&self.descriptor.id);
+        !damage.is_some_and(|damage| damage.is_accepted)
+            && (self.last_term, self.last_index) < (latest.last_term, latest.last_index)
     }
 
     fn outdated_keys(

@@ -134,7 +134,13 @@ fn a_range_with_a_quorum_forgets_keys_only_if_all_its_copies_are_damaged() {
     let found = assess(&nodes);
     // Node 2 has lost only old versions.
     assert_eq!(found.losses[0].condition, Condition::Incomplete(Vec::new()));
-    assert_eq!(found.remedies, [Remedy::Forget { range: RangeId(2), node: NodeNumber(2) }]);
+    // It must first get the entries that it lacks.
+    assert_eq!(found.remedies, []);
+    let Survivor { last_term, last_index, .. } = nodes[&NodeNumber(1)].replicas[0];
+    let behind = &mut nodes.get_mut(&NodeNumber(2)).unwrap().replicas[0];
+    (behind.last_term, behind.last_index) = (last_term, last_index);
+    let remedies = assess(&nodes).remedies;
+    assert_eq!(remedies, [Remedy::Forget { range: RangeId(2), node: NodeNumber(2) }]);
 }
 
 #[test]
