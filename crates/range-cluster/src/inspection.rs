@@ -66,7 +66,10 @@ impl Shared {
         }
     }
 
-    async fn reports_damage(self: &Arc<Self>, node: NodeNumber) -> Result<bool, AdminError> {
+    pub(crate) async fn reports_damage(
+        self: &Arc<Self>,
+        node: NodeNumber,
+    ) -> Result<bool, AdminError> {
         Ok(self.roster().level >= FormatLevel::THREE
             || self.release_of(node).await.ok_or(AdminError::Silent(node))?.known
                 >= FormatLevel::THREE)

@@ -64,6 +64,7 @@ mod timeline;
 mod timestamp_queue;
 mod timestamps;
 mod unnested;
+mod unresolved;
 mod watchdog;
 
 pub use quorate_range_host::{

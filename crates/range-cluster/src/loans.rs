@@ -73,13 +73,7 @@ impl Shared {
             && let Some(LoanAnswer::Undone(undone)) =
                 self.loan_step(node, range, LoanStep::Foresee).await?
         {
-            for span in undone {
-                if !loss.outdated.iter().any(|listed| listed.covers(&span)) {
-                    span.remove_from(&mut loss.outdated);
-                    loss.outdated.push(span);
-                }
-            }
-            loss.outdated.sort();
+            undone.into_iter().for_each(|span| span.add_to(&mut loss.outdated));
             return Ok(true);
         }
         Ok(false)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 use quorate_range_host::{LoanAnswer, LoanStep, Proof};
-use quorate_range_placement::{Descriptor, NodeNumber, RangeId};
+use quorate_range_placement::{Descriptor, NodeNumber, RangeId, Span};
 use serde::{Deserialize, Serialize};
 
 use crate::calls::{Answer, Call};
@@ -15,6 +15,7 @@ use crate::load::Load;
 use crate::recovery::{Holdings, Treatment};
 use crate::shared::Shared;
 use crate::survey::Page;
+use crate::unresolved::UnresolvedPage;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Question {
@@ -41,6 +42,11 @@ pub(crate) enum Question {
     Loan(RangeId, LoanStep),
     /// Gets an answer only if that is so. Since format level 3.
     IsFenced(RangeId),
+    /// Lists the write intents with records in `homes`, from this range on. Since format level 3.
+    Unresolved {
+        from: RangeId,
+        homes: Vec<Span>,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -53,6 +59,7 @@ pub(crate) enum Reply {
     Inspection(Inspection),
     /// `None` if the replica refuses the step.
     Loan(Option<LoanAnswer>),
+    Unresolved(UnresolvedPage),
 }
 
 impl Shared {
@@ -83,6 +90,9 @@ impl Shared {
             }
             Question::Inspect(ranges) => return self.inspect(ranges).await.map(Reply::Inspection),
             Question::Loan(range, step) => return self.serve_loan(range, step).await,
+            Question::Unresolved { from, homes } => {
+                return Some(Reply::Unresolved(self.unresolved_page(from, &homes).await));
+            }
             Question::IsFenced(range) => {
                 self.known().replicas.get(&range)?.is_fenced.then_some(())?;
             }

@@ -165,10 +165,8 @@ impl Shared {
         self: &Arc<Self>,
         lost: &[NodeNumber],
     ) -> Result<Vec<Loss>, AdminError> {
-        let mut losses = self.examine(lost).await?.assess()?.losses;
-        for loss in &mut losses {
-            self.add_undone_keys(loss).await?;
-        }
+        let (findings, mut losses) = (self.examine(lost).await?, Vec::new());
+        self.add_losses(&mut losses, findings.assess()?.losses, &findings).await?;
         Ok(losses)
     }
 
@@ -187,7 +185,7 @@ impl Shared {
                 if now.losses.is_empty() && findings.has_excluded_lost {
                     break;
                 }
-                self.add_losses(&mut losses, now.losses).await?;
+                self.add_losses(&mut losses, now.losses, &findings).await?;
                 if !findings.has_excluded_lost {
                     self.announce_losses(&findings).await;
                 }
@@ -215,7 +213,9 @@ impl Shared {
         self: &Arc<Self>,
         known: &mut Vec<Loss>,
         found: Vec<Loss>,
+        findings: &Findings,
     ) -> Result<(), AdminError> {
+        let mut new = Vec::new();
         for mut loss in found {
             // The survivor's log can grow until it forgets its keys.
             let has_undone_keys = self.add_undone_keys(&mut loss).await?;
@@ -223,9 +223,12 @@ impl Shared {
             match known.binary_search_by(|other| (&other.span.start, other.range).cmp(&place)) {
                 Ok(at) if has_undone_keys => known[at].outdated = loss.outdated,
                 Ok(_) => {}
-                Err(at) => known.insert(at, loss),
+                Err(_) => new.push(loss),
             }
         }
+        self.add_unresolved_keys(&mut new, findings.inventories.keys().copied()).await?;
+        known.append(&mut new);
+        known.sort_by_key(|loss| (loss.span.start.clone(), loss.range));
         Ok(())
     }
 

@@ -9,6 +9,7 @@ mod garbage;
 mod intent;
 mod intent_keys;
 mod journal;
+mod key_list;
 mod key_state;
 mod layout;
 mod load;
@@ -38,6 +39,7 @@ pub use command::{
 pub use garbage::{GarbagePage, StoredKey};
 pub use intent::{Change, Expect, Intent, LockMode, Seen, Step, prune};
 pub use journal::{Journal, JournalPosition};
+pub use key_list::KeyList;
 pub use key_state::{KeyState, Version};
 pub use layout::{StorageError, StoredRows, append_postcard, stored_spans};
 pub use load::{LOADED, Load, LoadRow};

@@ -22,7 +22,7 @@ pub(crate) fn lost_in(table: Table, span: &Span, lost: &[Range<Bytes>]) -> Vec<S
 }
 
 /// Those parts as the keys of a range. The table must have no suffix.
-fn keys_lost_in(table: Table, span: &Span, lost: &[Range<Bytes>]) -> Vec<Span> {
+pub(crate) fn keys_lost_in(table: Table, span: &Span, lost: &[Range<Bytes>]) -> Vec<Span> {
     let keys =
         |stored: &Span| Span::new(table.user_key(&stored.start), table.user_key(&stored.end));
     lost_in(table, span, lost).iter().map(keys).collect()

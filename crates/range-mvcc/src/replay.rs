@@ -13,18 +13,14 @@ use quorate_engine::Writer;
 use quorate_range_placement::{KEY_END, Span, Timestamp};
 
 use crate::layout::{Table, record_key};
-use crate::loss::{forget_lost_keys, lost_in};
+use crate::loss::{forget_lost_keys, keys_lost_in, lost_in};
 use crate::{
-    Claim, Command, Decision, LockMode, RangeState, Record, StorageError, Store, TransactionId,
-    TransactionMeta, keys_of_lost_intents, lost_keys,
+    Claim, Command, Decision, Direction, Intent, KeyList, LockMode, RangeState, Record,
+    StorageError, Store, TransactionId, TransactionMeta, keys_of_lost_intents, lost_keys,
 };
 
 /// The transactions and keys that a replay tells apart. Beyond them, it undoes all transactions.
 const TRACKED_MAX: usize = 4 << 20;
-/// Beyond this many undone keys, the list has one span for each table or index.
-const SINGLE_KEYS_MAX: usize = 40;
-/// The start of a key that names its table or index.
-const OWNER_BYTES: usize = 5;
 
 /// The effect of a range's unapplied commands, if it continues without its lost rows.
 pub struct Replay {
@@ -42,6 +38,9 @@ pub struct Replay {
     /// The keys that they have only locked, with the strongest mode. Only a conflicting lock depends on that.
     undone_locks: BTreeMap<Bytes, LockMode>,
     aborted: BTreeMap<TransactionId, TransactionMeta>,
+    /// The write intents of the transactions that have a record here, until they commit again. Each may
+    /// still be resolved as committed, so no later command is in doubt because of them.
+    intents: BTreeMap<TransactionId, (TransactionMeta, KeyList)>,
     /// The transactions whose commit has had its first outcome again.
     repeated: BTreeSet<TransactionId>,
     latest_start: Timestamp,
@@ -60,10 +59,38 @@ impl Replay {
             undone_keys: BTreeSet::new(),
             undone_locks: BTreeMap::new(),
             aborted: BTreeMap::new(),
+            intents: BTreeMap::new(),
             repeated: BTreeSet::new(),
             latest_start: Timestamp::ZERO,
             undoes_all: false,
         }
+    }
+
+    /// Adds the intents that the range has stored. Only [`Self::undone_spans`] needs them.
+    pub fn add_stored_intents(
+        &mut self,
+        writer: &Writer,
+        state: &RangeState,
+    ) -> Result<(), StorageError> {
+        let span = self.span.clone();
+        let mut readable = vec![span.clone()];
+        for table in [Table::Intents, Table::Batches] {
+            for gap in keys_lost_in(table, &span, &self.lost) {
+                // The search for a batch begins at any key before it.
+                let start = if table == Table::Batches { &span.start } else { &gap.start };
+                Span::new(start.clone(), gap.end).remove_from(&mut readable);
+            }
+        }
+        let store = Store::new(writer, &span, state);
+        for keys in &readable {
+            for entry in store.scan_intents(keys, Direction::Forward)? {
+                let (key, intents) = entry?;
+                if let Some(write) = intents.into_iter().find(Intent::is_write) {
+                    self.add_intent(&write.owner, &key);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Adds the next command of the log.
@@ -80,6 +107,7 @@ impl Replay {
                     self.undo_claims(&commit.claims);
                 } else {
                     self.repeated.insert(commit.meta.id);
+                    self.intents.remove(&commit.meta.id);
                 }
             }
             // It may be refused this time. If it succeeds instead, the log still has the decision.
@@ -88,12 +116,17 @@ impl Replay {
                 if meets_doubt || self.is_too_old(prepare.meta.start) {
                     self.undo_claims(&prepare.claims);
                 }
+                for claim in prepare.claims.iter().filter(|claim| claim.is_write()) {
+                    self.add_intent(&prepare.meta, &claim.key);
+                }
             }
             Command::Commit { meta, keys, .. } => {
                 self.note_start(meta.start);
                 if self.depends_on_lost_past(meta) || self.aborted.contains_key(&meta.id) {
                     self.abort(meta);
                     self.undone_keys.extend(keys.iter().cloned());
+                } else {
+                    self.intents.remove(&meta.id);
                 }
             }
             Command::Load(load) => {
@@ -141,24 +174,20 @@ impl Replay {
         (self.undone_keys, self.undone_locks, self.aborted, self.repeated) = Default::default();
     }
 
-    /// At most `spans_max` ascending spans around the keys that may miss a write. Lost keys are left out.
-    pub fn undone_spans(&self, spans_max: usize) -> Vec<Span> {
+    /// Ascending spans around the keys that may miss a write.
+    pub fn undone_spans(&self) -> Vec<Span> {
         if self.undoes_all {
             return vec![self.span.clone()];
         }
-        let emptied = lost_keys(&self.span, &self.lost);
-        let mut keys = Vec::from_iter(&self.undone_keys);
-        keys.retain(|key| !emptied.iter().any(|span| span.contains(key)));
-        let around =
-            |keys: &[&Bytes]| Span { start: keys[0].clone(), ..Span::of_key(keys[keys.len() - 1]) };
-        let is_short = keys.len() <= SINGLE_KEYS_MAX;
-        let tables = keys
-            .chunk_by(|one, next| !is_short && one.get(..OWNER_BYTES) == next.get(..OWNER_BYTES));
-        let spans = Vec::from_iter(tables.map(around));
-        let groups = spans.chunks(spans.len().div_ceil(spans_max).max(1));
-        groups
-            .map(|group| Span::new(group[0].start.clone(), group[group.len() - 1].end.clone()))
-            .collect()
+        let (emptied, mut list) = (lost_keys(&self.span, &self.lost), KeyList::default());
+        let is_emptied = |key: &Bytes| emptied.iter().any(|span| span.contains(key));
+        self.undone_keys.iter().filter(|key| !is_emptied(key)).for_each(|key| list.add(key));
+        for (owner, keys) in self.intents.values() {
+            if self.aborted.contains_key(&owner.id) || self.has_lost_record(owner) {
+                list.add_all(keys);
+            }
+        }
+        list.spans()
     }
 
     /// Empties the lost keys, and makes the range refuse the undone transactions. No transaction may have
@@ -183,6 +212,14 @@ impl Replay {
         }
         *state = store.state;
         Ok(())
+    }
+
+    fn add_intent(&mut self, owner: &TransactionMeta, key: &[u8]) {
+        if self.span.contains(&owner.home) {
+            let none = || (owner.clone(), KeyList::default());
+            let (_, keys) = self.intents.entry(owner.id).or_insert_with(none);
+            keys.add(key);
+        }
     }
 
     fn note_start(&mut self, start: Timestamp) {
@@ -211,11 +248,13 @@ impl Replay {
 
     /// A lost record may have said that the transaction was aborted.
     fn depends_on_lost_past(&self, meta: &TransactionMeta) -> bool {
-        let has_lost_record = || {
-            let key = Bytes::from(record_key(meta));
-            self.lost.iter().any(|gap| gap.contains(&key))
-        };
-        self.is_too_old(meta.start) || (meta.start <= self.stored_until && has_lost_record())
+        self.is_too_old(meta.start)
+            || (meta.start <= self.stored_until && self.has_lost_record(meta))
+    }
+
+    fn has_lost_record(&self, meta: &TransactionMeta) -> bool {
+        let key = Bytes::from(record_key(meta));
+        self.lost.iter().any(|gap| gap.contains(&key))
     }
 
     fn abort(&mut self, meta: &TransactionMeta) {

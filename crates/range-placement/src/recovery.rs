@@ -130,6 +130,8 @@ pub struct Loss {
     pub condition: Condition,
     /// If that copy stays incomplete, the keys that may miss their last commits.
     pub outdated: Vec<Span>,
+    /// The keys, in any range, with write intents whose transactions have their records here.
+    pub unresolved: Vec<Span>,
 }
 
 /// The state of the copy from which a range continues.
@@ -146,7 +148,8 @@ pub enum Condition {
 
 impl Loss {
     fn of_all_keys(range: Option<RangeId>, span: Span) -> Self {
-        Self { range, span, survivor: None, condition: Condition::Intact, outdated: Vec::new() }
+        let (outdated, unresolved) = Default::default();
+        Self { range, span, survivor: None, condition: Condition::Intact, outdated, unresolved }
     }
 }
 
@@ -230,7 +233,14 @@ pub fn assess(nodes: &BTreeMap<NodeNumber, Inventory>) -> Assessment {
         let condition = condition.unwrap_or_default();
         let survivor = Some(if condition == Condition::Intact { best.node } else { kept.node });
         let outdated = kept.outdated_keys(&condition, nodes);
-        losses.push(Loss { range: Some(range), span, survivor, condition, outdated });
+        losses.push(Loss {
+            range: Some(range),
+            span,
+            survivor,
+            condition,
+            outdated,
+            unresolved: Vec::new(),
+        });
     }
     fill_gaps(&spans, &all, &mut losses, &mut resumed);
     if forced.first().is_some_and(Remedy::is_for_system) {

@@ -60,6 +60,14 @@ impl Span {
         (start < end).then(|| Self::new(start.clone(), end.clone()))
     }
 
+    /// Adds its keys to these spans, which must ascend and not overlap. Adjacent spans stay apart.
+    pub fn add_to(self, spans: &mut Vec<Self>) {
+        if !spans.iter().any(|listed| listed.covers(&self)) {
+            self.remove_from(spans);
+            spans.insert(spans.partition_point(|span| span.start < self.start), self);
+        }
+    }
+
     /// Takes its keys out of these spans, which must ascend and not overlap.
     pub fn remove_from(&self, spans: &mut Vec<Self>) {
         let first = spans.partition_point(|span| span.end <= self.start);

@@ -347,10 +347,12 @@ impl Guest for SqlPort {
         };
         let catalog = service.store().local_catalog();
         let names = KeyNames::of(&catalog);
-        let named = spans.iter().map(|span| names.span(span));
-        named
-            .map(|it| SpanName { tables: it.contents, start: it.start_key, end: it.end_key })
-            .collect()
+        let name = |span| {
+            let mut name = names.span(span);
+            name.contents.extend(names.definition(span));
+            SpanName { tables: name.contents, start: name.start_key, end: name.end_key }
+        };
+        spans.iter().map(name).collect()
     }
 
     fn settings(&self) -> BTreeMap<String, String> {

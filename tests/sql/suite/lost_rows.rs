@@ -251,7 +251,8 @@ async fn a_recovery_warns_of_an_undone_migration_and_the_check_finds_its_values(
     until_advised(&cluster).await;
     let plan = run(cluster.admin("recover --damaged")).await.stdout;
     assert!(plan.contains("THE LAST SCHEMA CHANGES"), "{plan}");
-    run(cluster.admin("recover --damaged --accept-data-loss")).await;
+    let done = run(cluster.admin("recover --damaged --accept-data-loss")).await.stdout;
+    assert!(done.contains("the definition or the rights of table postgres.public.later"), "{done}");
     let session = &mut cluster.connect(0).await;
     let problems = "SELECT problem FROM quorate.check_table('later')";
     assert_eq!(rows(session, problems).await, ["stray value"]);

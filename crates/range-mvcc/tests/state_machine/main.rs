@@ -2,6 +2,7 @@
 
 mod large;
 mod levels;
+mod replay;
 mod script;
 mod streams;
 

@@ -78,11 +78,21 @@ impl Runner {
         goldenscript::generate(self, &format!("{line}\n---\n")).unwrap()
     }
 
+    /// Builds a command without applying it. No argument may have a space.
+    pub(crate) fn parse(&self, line: &str) -> Command {
+        let (name, rest) = line.split_once(' ').unwrap();
+        let (words, settings): (Vec<_>, Vec<_>) =
+            rest.split(' ').partition(|word| word.starts_with('\''));
+        let words = words.into_iter().map(|word| word.trim_matches('\'')).collect();
+        let settings = settings.into_iter().map(|word| word.split_once('=').unwrap()).collect();
+        self.command(name, &Arguments { words, settings })
+    }
+
     fn store(&self) -> Store<'_, &Writer> {
         Store::new(&self.engine.writer, &self.span, &self.state)
     }
 
-    fn apply(&mut self, command: &Command) -> String {
+    pub(crate) fn apply(&mut self, command: &Command) -> String {
         let before = (self.engine_rows(), self.state.clone());
         let batched = batched_keys(&self.engine.writer, &self.span, &self.state).unwrap();
         let outcome =

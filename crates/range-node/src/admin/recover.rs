@@ -88,7 +88,10 @@ pub(super) async fn serve(
             Condition::Intact => {}
         }
     }
-    let outdated = Vec::from_iter(losses.iter().flat_map(|loss| loss.outdated.iter().cloned()));
+    let mut outdated = Vec::new();
+    for keys in losses.iter().flat_map(|loss| loss.outdated.iter().chain(&loss.unresolved)) {
+        keys.clone().add_to(&mut outdated);
+    }
     let [lost_keys, outdated_keys] = [lost_keys, outdated].map(|it| shared.guest.name_spans(&it));
     let repairs = Some(Repairs { repaired, lost_keys, outdated_keys });
     let spans = Vec::from_iter(losses.iter().map(|loss| loss.span.clone()));

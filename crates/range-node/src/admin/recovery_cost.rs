@@ -55,7 +55,7 @@ pub(super) struct Repairs {
     pub(super) repaired: Vec<RangeId>,
     /// The keys that become empty in the others.
     pub(super) lost_keys: Vec<SpanName>,
-    /// The keys there that may miss their last commits.
+    /// The keys that may miss their last commits, also in other ranges.
     pub(super) outdated_keys: Vec<SpanName>,
 }
 
@@ -85,7 +85,8 @@ impl fmt::Display for Estimate {
             writeln!(f, "  {loss}{remark}")?;
         }
         write!(f, "{}", LostKeys(repairs))?;
-        let tables = BTreeSet::from_iter(losses.iter().flat_map(|loss| &loss.keys.tables));
+        let endangered = losses.iter().map(|loss| &loss.keys).chain(&repairs.outdated_keys);
+        let tables = BTreeSet::from_iter(endangered.flat_map(|keys| &keys.tables));
         if !tables.is_empty() {
             writeln!(f, "May lose writes: {}", printable(&join(&Vec::from_iter(tables), ", ")))?;
         }
@@ -136,8 +137,9 @@ impl fmt::Display for LostKeys<'_> {
         if self.0.outdated_keys.iter().any(|keys| keys.tables.iter().any(|name| name == CATALOG)) {
             writeln!(
                 f,
-                "THE LAST SCHEMA CHANGES AND REVOCATIONS MAY BE UNDONE. Any table may then lose the rows \
-                 that were written since. Check all tables and rights."
+                "THE LAST SCHEMA CHANGES AND REVOCATIONS MAY BE UNDONE. A table with an undone change can lose \
+                 the rows that were written since. Check the rights, and run `quorate sql check` before \
+                 you change a schema."
             )?;
         }
         Ok(())

@@ -160,3 +160,16 @@ fn the_copy_that_was_told_to_forget_stays_the_choice() {
     let remedies = assess(&nodes).remedies;
     assert_eq!(remedies, [Remedy::Forget { range: RangeId(2), node: NodeNumber(2) }]);
 }
+
+#[test]
+fn a_damaged_copy_that_has_missed_a_split_is_not_kept() {
+    let mut nodes = with_damaged_copy(5, &[1, 2, 3]);
+    // Its damage costs no row, so it would be the better choice.
+    nodes.get_mut(&NodeNumber(2)).unwrap().damaged.insert(RangeId(2), Damage::default());
+    let ahead =
+        Survivor { applied: 7, last_index: 9, ..replica(2, Span::new("", "p"), &[1, 2, 3]) };
+    let right = replica(3, Span::new("p", KEY_END), &[1, 2, 3]);
+    nodes.get_mut(&NodeNumber(1)).unwrap().replicas.splice(..1, [ahead, right]);
+    let remedies = assess(&nodes).remedies;
+    assert_eq!(remedies, [Remedy::Forget { range: RangeId(2), node: NodeNumber(1) }]);
+}

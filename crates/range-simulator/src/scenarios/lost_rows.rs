@@ -292,6 +292,30 @@ fn a_shared_lock_spreads_no_doubt() -> Checked {
 }
 
 #[test]
+fn a_recovery_lists_the_intents_of_an_undone_transaction_in_other_ranges() -> Checked {
+    for nodes in [1, 3] {
+        let (mut scene, range) = with_unapplied_writes(nodes, |scene| {
+            let steps = ["m12", "x99"].map(|key| Step::Write(Write::Put, key.into()));
+            let script = Script::new(Isolation::ReadCommitted, steps);
+            let commit = scene.spawn(N1, async |client| client.run(script).await);
+            // The nodes stop before the third range learns of the commit.
+            while commit.is_running() {
+                scene.run_for(10)?;
+            }
+            scene.join(&commit)?.unwrap().unwrap();
+            Ok(())
+        })?;
+        let plan = scene.call(N1, async |client| client.node.plan_recovery(&[]).await)?.unwrap();
+        for losses in [plan, scene.force_recovery()?] {
+            let loss = losses.iter().find(|loss| loss.range == Some(range)).unwrap();
+            assert_eq!(loss.unresolved, [Span::of_key(b"x99")]);
+        }
+        assert!(!scene.restart_history()?.contains(&Bytes::from("x99")));
+    }
+    Ok(())
+}
+
+#[test]
 fn a_split_beside_the_damage_undoes_no_transaction() -> Checked {
     let (mut scene, range) = with_unapplied_writes(3, |scene| {
         scene.put(N1, &["t1"])?;

@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
+use quorate_range_mvcc::is_single_key;
 use quorate_range_placement::{KEY_END, Span};
-use quorate_sql_schema::{Catalog, Index, IndexMethod, Relation, Rights, StorageId, Table};
+use quorate_sql_schema::{
+    Address, Catalog, Index, IndexMethod, ObjectId, Relation, Rights, SearchPath, StorageId, Table,
+};
 use quorate_sql_types::key::{self, Order};
 use quorate_sql_types::{FormatSettings, Oid, Type, quote_identifier};
 
@@ -82,6 +85,23 @@ impl<'a> KeyNames<'a> {
         let contents = own.chain(self.relations(span).map(|it| self.full_name(it))).collect();
         let name = |key| if span.is_empty() { "/system".to_owned() } else { self.key(key) };
         SpanName { contents, start_key: name(&span.start), end_key: name(&span.end) }
+    }
+
+    /// Says which object a key of the catalog defines, if the span has just that key.
+    pub fn definition(&self, span: &Span) -> Option<String> {
+        let oid = match keys::object_id(&span.start).filter(|_| is_single_key(span))? {
+            ObjectId::Oid(oid) | ObjectId::Properties(oid) => oid,
+            ObjectId::Settings => return Some("the settings".to_owned()),
+            ObjectId::Statistics(_) => return None,
+        };
+        let name = match self.catalog.relation(oid) {
+            Some(relation) => Some(format!("{} {}", relation.noun(), self.full_name(relation))),
+            None => self.catalog.describe(&SearchPath::default(), Address::of(oid)),
+        };
+        Some(match name {
+            Some(name) => format!("the definition or the rights of {name}"),
+            None => format!("a new or dropped object with OID {oid}"),
+        })
     }
 
     /// What the cluster itself keeps in a span.

@@ -16,9 +16,6 @@ use crate::error::HostError;
 use crate::record::{Record, stored_spans};
 use crate::states::Applied;
 
-/// The spans of undone keys that an operator sees for one range.
-const UNDONE_SPANS_MAX: usize = 256;
-
 impl Applier {
     /// Hides the replicas that need a snapshot from readers, and returns them with their lost keys. Call
     /// it at the start.
@@ -85,7 +82,7 @@ impl Applier {
         }
         // A frozen right neighbour keeps its loss. If the merge is cancelled, it may have intact peers.
         let Some(record) = self.record(range) else { return Ok(()) };
-        let replay = self.replay(record, log)?;
+        let replay = self.replay(self.begin_replay(record), record, log)?;
         let state = &mut self.records.get_mut(&range).expect("it was just read").state;
         Ok(replay.accept_loss(&mut self.writer, state, recovery.latest_timestamp())?)
     }
@@ -96,7 +93,12 @@ impl Applier {
         record: &Record,
         log: &SharedReader,
     ) -> Result<Vec<Span>, HostError> {
-        let mut spans = self.replay(record, log)?.undone_spans(UNDONE_SPANS_MAX);
+        let mut replay = self.begin_replay(record);
+        // Further damage must not stop the recovery, but then any key can have such an intent.
+        if replay.add_stored_intents(&self.writer, &record.state).is_err() {
+            replay.undo_all();
+        }
+        let mut spans = self.replay(replay, record, log)?.undone_spans();
         // If all transactions are undone, so are those on the keys that a merge adds.
         if spans == [record.descriptor.span.clone()] {
             spans.extend(self.frozen_half_of(record).map(|right| right.descriptor.span.clone()));
@@ -104,10 +106,17 @@ impl Applier {
         Ok(spans)
     }
 
-    /// Reads all entries that a fenced replica has yet to apply.
-    fn replay(&self, record: &Record, log: &SharedReader) -> Result<mvcc::Replay, HostError> {
-        let mut replay =
-            mvcc::Replay::new(&record.descriptor.span, &record.state, self.writer.lost_spans());
+    fn begin_replay(&self, record: &Record) -> mvcc::Replay {
+        mvcc::Replay::new(&record.descriptor.span, &record.state, self.writer.lost_spans())
+    }
+
+    /// Adds all entries that a fenced replica has yet to apply.
+    fn replay(
+        &self,
+        mut replay: mvcc::Replay,
+        record: &Record,
+        log: &SharedReader,
+    ) -> Result<mvcc::Replay, HostError> {
         let group = GroupId(record.id().0);
         let mut next = record.applied.last.index.next();
         while next <= log.last_index(group) {

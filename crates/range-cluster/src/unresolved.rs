@@ -1,0 +1,94 @@
+//! Finds the writes in intact ranges that a recovery can cost.
+//!
+//! An intent takes its outcome from its transaction's record. If the range with that record is turned back,
+//! the intent counts as aborted, although the client may have seen the commit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_range_mvcc::{Direction, KeyList, StorageError, Store};
+use quorate_range_placement::recovery::Loss;
+use quorate_range_placement::{NodeNumber, RangeId, Span};
+use serde::{Deserialize, Serialize};
+
+use crate::node::AdminError;
+use crate::questions::{Question, Reply};
+use crate::shared::Shared;
+
+/// The replicas that a node searches for one question.
+const PAGE_REPLICAS_MAX: usize = 64;
+/// Milliseconds that it has for them.
+const PAGE_MS_MAX: u64 = 30_000;
+
+/// The write intents in some replicas of a node.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct UnresolvedPage {
+    /// By the place, in the question, of the span that has their records.
+    keys: BTreeMap<usize, Vec<Span>>,
+    next: Option<RangeId>,
+}
+
+impl Shared {
+    /// Fills in [`Loss::unresolved`]. Call it before the ranges serve again, and resolve those intents.
+    pub(crate) async fn add_unresolved_keys(
+        self: &Arc<Self>,
+        losses: &mut [Loss],
+        survivors: impl Iterator<Item = NodeNumber>,
+    ) -> Result<(), AdminError> {
+        let homes = Vec::from_iter(losses.iter().map(|loss| loss.span.clone()));
+        if homes.iter().all(Span::is_empty) {
+            return Ok(());
+        }
+        for node in survivors {
+            let mut next = self.reports_damage(node).await?.then_some(RangeId::FIRST);
+            while let Some(from) = next {
+                let question = Question::Unresolved { from, homes: homes.clone() };
+                let Some(Reply::Unresolved(page)) = self.ask(node, question, PAGE_MS_MAX).await
+                else {
+                    return Err(AdminError::Silent(node));
+                };
+                for (place, keys) in page.keys {
+                    if let Some(loss) = losses.get_mut(place) {
+                        keys.into_iter().for_each(|span| span.add_to(&mut loss.unresolved));
+                    }
+                }
+                next = page.next;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn unresolved_page(&self, from: RangeId, homes: &[Span]) -> UnresolvedPage {
+        let replicas = self.states.all().into_iter().map(|replica| replica.descriptor.id);
+        let mut ranges = replicas.filter(|range| *range >= from);
+        let mut lists = BTreeMap::new();
+        for range in ranges.by_ref().take(PAGE_REPLICAS_MAX) {
+            // Damage must not stop the recovery. Other replicas of the range have the same intents.
+            let _damage = self.search_replica(range, homes, &mut lists);
+            self.runtime.sleep(1).await;
+        }
+        let keys = lists.into_iter().map(|(place, list)| (place, list.spans())).collect();
+        UnresolvedPage { keys, next: ranges.next() }
+    }
+
+    fn search_replica(
+        &self,
+        range: RangeId,
+        homes: &[Span],
+        lists: &mut BTreeMap<usize, KeyList>,
+    ) -> Result<(), StorageError> {
+        let Some((replica, rows)) = self.states.view(range) else { return Ok(()) };
+        let span = &replica.descriptor.span;
+        for entry in
+            Store::new(&rows, span, &replica.state).scan_intents(span, Direction::Forward)?
+        {
+            let (key, intents) = entry?;
+            if let Some(write) = intents.iter().find(|intent| intent.is_write())
+                && let Some(place) = homes.iter().position(|home| home.contains(&write.owner.home))
+            {
+                lists.entry(place).or_default().add(&key);
+            }
+        }
+        Ok(())
+    }
+}
