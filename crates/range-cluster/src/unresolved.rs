@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use quorate_range_mvcc::{Direction, KeyList, StorageError, Store};
 use quorate_range_placement::recovery::Loss;
-use quorate_range_placement::{NodeNumber, RangeId, Span};
+use quorate_range_placement::{Descriptor, NodeNumber, RangeId, Span};
 use serde::{Deserialize, Serialize};
 
 use crate::node::AdminError;
 use crate::questions::{Question, Reply};
 use crate::shared::Shared;
 
-/// The replicas that a node searches for one question.
-const PAGE_REPLICAS_MAX: usize = 64;
-/// Milliseconds that it has for them.
+/// Milliseconds after which a node searches no further replica for one question.
+const SEARCH_MS: u64 = 200;
+/// Milliseconds that it has for the answer.
 const PAGE_MS_MAX: u64 = 30_000;
 
 /// The write intents in some replicas of a node.
@@ -59,16 +59,24 @@ impl Shared {
     }
 
     pub(crate) async fn unresolved_page(&self, from: RangeId, homes: &[Span]) -> UnresolvedPage {
-        let replicas = self.states.all().into_iter().map(|replica| replica.descriptor.id);
-        let mut ranges = replicas.filter(|range| *range >= from);
-        let mut lists = BTreeMap::new();
-        for range in ranges.by_ref().take(PAGE_REPLICAS_MAX) {
-            // Damage must not stop the recovery. Other replicas of the range have the same intents.
-            let _damage = self.search_replica(range, homes, &mut lists);
+        let (mut page, mut lists) = (UnresolvedPage::default(), BTreeMap::new());
+        let deadline_ms = self.runtime.now_ms() + SEARCH_MS;
+        for replica in self.states.all().iter().filter(|replica| replica.descriptor.id >= from) {
+            let Descriptor { id, span, .. } = &*replica.descriptor;
+            if self.runtime.now_ms() > deadline_ms && *id > from {
+                page.next = Some(*id);
+                break;
+            }
+            // Damage must not stop the recovery, but then any key can have such an intent.
+            if self.search_replica(*id, homes, &mut lists).is_err() {
+                page.keys.entry(0).or_default().push(span.clone());
+            }
             self.runtime.sleep(1).await;
         }
-        let keys = lists.into_iter().map(|(place, list)| (place, list.spans())).collect();
-        UnresolvedPage { keys, next: ranges.next() }
+        for (place, list) in lists {
+            page.keys.entry(place).or_default().extend(list.spans());
+        }
+        page
     }
 
     fn search_replica(

@@ -243,8 +243,14 @@ async fn a_recovery_warns_of_an_undone_migration_and_the_check_finds_its_values(
     cluster.until_ready().await;
     let session = &mut cluster.connect(0).await;
     let update = "UPDATE orders SET code = 1 WHERE id = 1500";
+    rows(session, "CREATE TYPE mood AS ENUM ('old'); CREATE TABLE moods (list mood[])").await;
     rows(session, &format!("BEGIN; ALTER TABLE later ADD extra text; {update}; COMMIT")).await;
-    rows(session, "INSERT INTO later VALUES ('new', 'text')").await;
+    rows(session, "ALTER TYPE mood ADD VALUE 'new'").await;
+    rows(
+        session,
+        "INSERT INTO later VALUES ('new', 'text'); INSERT INTO moods VALUES ('{old}'), ('{new}')",
+    )
+    .await;
     cluster.nodes[0].kill();
     damage(&cluster.nodes[0], MARK);
     cluster.start_node(0);
@@ -256,6 +262,7 @@ async fn a_recovery_warns_of_an_undone_migration_and_the_check_finds_its_values(
     let session = &mut cluster.connect(0).await;
     let problems = "SELECT problem FROM quorate.check_table('later')";
     assert_eq!(rows(session, problems).await, ["stray value"]);
+    assert_eq!(rows(session, &problems.replace("later", "moods")).await, ["wrong type"]);
     rows(session, "UPDATE later SET mark = mark; ALTER TABLE later ADD other bigint").await;
     assert_eq!(rows(session, "SELECT count(other) FROM later").await, ["0"]);
 }

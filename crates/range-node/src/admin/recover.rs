@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::client::{Client, say};
 use super::flags::RecoverFlags;
-use super::recovery_cost::{Cost, Estimate, LostKeys, NamedLoss, Repairs, Report};
+use super::recovery_cost::{Cost, Estimate, LostKeys, NamedLoss, Repairs, Report, Summary};
 use super::words::{counted, listed};
 use super::{Order, Refusal, check_numbers, doctor};
 use crate::error::{NodeError, join};
@@ -240,10 +240,12 @@ fn say_news(plan: &Estimate, done: &Estimate) {
         }
     }
     // More damage may have shown. And the tables have their names only once the catalog serves.
-    let [planned, emptied] =
-        [plan, done].map(|estimate| Some(LostKeys(estimate.repairs.as_ref()?).to_string()));
-    if let Some(keys) = emptied.filter(|keys| !keys.is_empty() && Some(keys) != planned.as_ref()) {
-        say(keys.trim_end());
+    let [planned, actual] = [plan, done].map(|estimate| {
+        let keys = estimate.repairs.as_ref().map(|repairs| LostKeys(repairs).to_string());
+        format!("{}{}", keys.unwrap_or_default(), Summary(estimate))
+    });
+    if !actual.is_empty() && actual != planned {
+        say(actual.trim_end());
     }
 }
 

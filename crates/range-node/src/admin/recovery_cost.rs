@@ -63,7 +63,7 @@ impl fmt::Display for Estimate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Report { lost, losses, .. } = &self.cost.report;
         let none = Repairs::default();
-        let repairs @ Repairs { repaired, lost_keys, .. } = self.repairs.as_ref().unwrap_or(&none);
+        let repairs @ Repairs { repaired, .. } = self.repairs.as_ref().unwrap_or(&none);
         match (&lost[..], &losses[..]) {
             ([], _) => writeln!(f, "These ranges have no intact copy:")?,
             (_, []) => {
@@ -71,46 +71,82 @@ impl fmt::Display for Estimate {
             }
             _ => writeln!(f, "These ranges have no quorum without {}:", listed("node", lost))?,
         }
-        let is_damaged =
-            |it: &&NamedLoss| it.range.is_some_and(|it| self.cost.damaged.contains(&it));
         for loss in losses {
             let remark = match loss.range {
-                Some(RangeId::SYSTEM) if is_damaged(&loss) => {
+                Some(RangeId::SYSTEM) if self.is_damaged(loss) => {
                     ". That copy is damaged, so it is created again"
                 }
-                _ if is_damaged(&loss) => ". That copy is damaged, so SOME ROWS ARE LOST",
+                _ if self.is_damaged(loss) => ". That copy is damaged, so SOME ROWS ARE LOST",
                 Some(range) if repaired.contains(&range) => ". Another survivor repairs its damage",
                 _ => "",
             };
             writeln!(f, "  {loss}{remark}")?;
         }
-        write!(f, "{}", LostKeys(repairs))?;
-        let endangered = losses.iter().map(|loss| &loss.keys).chain(&repairs.outdated_keys);
-        let tables = BTreeSet::from_iter(endangered.flat_map(|keys| &keys.tables));
-        if !tables.is_empty() {
-            writeln!(f, "May lose writes: {}", printable(&join(&Vec::from_iter(tables), ", ")))?;
-        }
-        let emptied =
-            losses.iter().filter(|it| it.survivor.is_none() && it.range != Some(RangeId::SYSTEM));
-        // A node of 0.4.0 knows only the damaged ranges, and not their keys.
-        let damaged = losses.iter().filter(|loss| self.repairs.is_none() && is_damaged(loss));
-        let incomplete = emptied.clone().chain(damaged).map(|loss| &loss.keys).chain(lost_keys);
-        let tables = BTreeSet::from_iter(incomplete.flat_map(|keys| &keys.tables));
-        if !tables.is_empty() {
-            writeln!(
-                f,
-                "Will lose rows of any age: {}",
-                printable(&join(&Vec::from_iter(tables), ", "))
-            )?;
-        }
-        if emptied.into_iter().any(|loss| loss.has_first_key) {
-            writeln!(f, "Without the catalog, ALL DATABASES, TABLES AND ROLES ARE LOST.")?;
-        }
+        write!(f, "{}{}", LostKeys(repairs), Summary(self))?;
         write!(
             f,
             "A transaction that wrote to these ranges may remain in part, also in other tables."
         )
     }
+}
+
+impl Estimate {
+    fn is_damaged(&self, loss: &NamedLoss) -> bool {
+        loss.range.is_some_and(|range| self.cost.damaged.contains(&range))
+    }
+}
+
+/// All tables that may lose anything, in whole lines.
+pub(super) struct Summary<'a>(pub(super) &'a Estimate);
+
+impl fmt::Display for Summary<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Estimate { cost: Cost { report: Report { lost, losses, .. }, .. }, repairs } = self.0;
+        let outdated = repairs.iter().flat_map(|repairs| &repairs.outdated_keys);
+        let ranges = losses.iter().map(|loss| &loss.keys);
+        let emptied = losses
+            .iter()
+            .filter(|loss| loss.survivor.is_none() && loss.range != Some(RangeId::SYSTEM));
+        // A node of 0.4.0 knows only the damaged ranges, and not their keys.
+        let damaged = losses.iter().filter(|loss| repairs.is_none() && self.0.is_damaged(loss));
+        let destroyed = repairs.iter().flat_map(|repairs| &repairs.lost_keys);
+        let incomplete =
+            tables_of(emptied.clone().chain(damaged).map(|loss| &loss.keys).chain(destroyed));
+        for (heading, tables) in [
+            ("May lose writes", &tables_of(ranges.clone().chain(outdated.clone()))),
+            ("Will lose rows of any age", &incomplete),
+        ] {
+            if !tables.is_empty() {
+                writeln!(f, "{heading}: {}", printable(&join(&Vec::from_iter(tables), ", ")))?;
+            }
+        }
+        // If all nodes answer, a range has its whole log. But another one can lose the record of a DDL.
+        let may_lose_any_write = !lost.is_empty() || losses.len() > 1;
+        let has_catalog =
+            losses.iter().any(|loss| loss.has_first_key) || tables_of(ranges).contains(CATALOG);
+        if emptied.into_iter().any(|loss| loss.has_first_key) {
+            writeln!(f, "Without the catalog, ALL DATABASES, TABLES AND ROLES ARE LOST.")
+        } else if incomplete.contains(CATALOG) {
+            writeln!(
+                f,
+                "The damage is in the catalog, so ANY DATABASE, TABLE OR ROLE MAY VANISH, with all its \
+                 rows. Restore a backup instead if you can."
+            )
+        } else if (has_catalog && may_lose_any_write) || tables_of(outdated).contains(CATALOG) {
+            writeln!(
+                f,
+                "THE LAST SCHEMA CHANGES AND REVOCATIONS MAY BE UNDONE. Any table may then lose the rows \
+                 that were written since. Check all rights, and run `quorate sql check` before you change \
+                 a schema."
+            )
+        } else {
+            Ok(())
+        }
+    }
+}
+
+fn tables_of<'a>(spans: impl Iterator<Item = &'a SpanName>) -> BTreeSet<&'a str> {
+    spans.flat_map(|keys| &keys.tables).map(String::as_str).collect()
 }
 
 /// Some whole lines, or none.
@@ -133,14 +169,6 @@ impl fmt::Display for LostKeys<'_> {
                 let [owners, start, end] = [&owners, start, end].map(|name| printable(name));
                 writeln!(f, "  {owners}: {start} to {end}")?;
             }
-        }
-        if self.0.outdated_keys.iter().any(|keys| keys.tables.iter().any(|name| name == CATALOG)) {
-            writeln!(
-                f,
-                "THE LAST SCHEMA CHANGES AND REVOCATIONS MAY BE UNDONE. A table with an undone change can lose \
-                 the rows that were written since. Check the rights, and run `quorate sql check` before \
-                 you change a schema."
-            )?;
         }
         Ok(())
     }
@@ -182,6 +210,24 @@ mod tests {
         let repairs = Some(Repairs { repaired: vec![], lost_keys: keys(), outdated_keys: keys() });
         let text = Estimate { cost: Cost { report, damaged: vec![] }, repairs }.to_string();
         assert_eq!(text.matches("a\\nb").count(), 11);
+    }
+
+    #[test]
+    fn any_loss_in_the_catalog_warns_of_all_tables() {
+        let catalog =
+            || vec![SpanName { tables: vec![CATALOG.into()], ..SpanName::raw(&Span::all()) }];
+        let summary = |lost, lost_keys, outdated_keys| {
+            let (range, survivor) = (Some(RangeId::FIRST), Some(NodeNumber(1)));
+            let losses =
+                vec![NamedLoss { range, keys: catalog().remove(0), has_first_key: true, survivor }];
+            let report = Report { lost, losses, is_interrupted: false };
+            let repairs = Some(Repairs { repaired: vec![], lost_keys, outdated_keys });
+            Summary(&Estimate { cost: Cost { report, damaged: vec![] }, repairs }).to_string()
+        };
+        assert_eq!(summary(vec![], vec![], vec![]), "May lose writes: the catalog\n");
+        assert!(summary(vec![], catalog(), vec![]).contains("TABLE OR ROLE MAY VANISH"));
+        assert!(summary(vec![], vec![], catalog()).contains("Any table may then lose"));
+        assert!(summary(vec![NodeNumber(2)], vec![], vec![]).contains("Any table may then lose"));
     }
 
     #[test]

@@ -3,8 +3,10 @@
 use bytes::Bytes;
 use quorate_range_txn as txn;
 use quorate_sql_resources::Reservation;
-use quorate_sql_schema::{Row, Table};
-use quorate_sql_types::{CastContext, LargeRef, SqlState, Value, quote_identifier, work};
+use quorate_sql_schema::{Catalog, Row, Table};
+use quorate_sql_types::{
+    CastContext, LargeRef, SqlState, UserTypes, Value, quote_identifier, work,
+};
 
 use super::{Findings, Problem, Source};
 use crate::SqlTransaction;
@@ -147,10 +149,25 @@ fn check_value(
         (Problem::ForbiddenNull, "The column has NOT NULL.".to_owned())
     } else if !value.has_type(column.ty, &*source.catalog) {
         (Problem::WrongType, format!("The stored value is not of type {}.", column.ty))
+    } else if column.ty.leaf().is_user_defined() && has_unknown_label(value, &source.catalog) {
+        (Problem::WrongType, "The stored value has a label that its enum lacks.".to_owned())
     } else if let Err(error) = column.typmod.apply(value.clone(), CastContext::Assignment) {
         (Problem::WrongType, format!("The stored value does not fit: {}.", error.message))
     } else {
         return Ok(());
     };
     Ok(findings.add(problem, &quote_identifier(&column.name), Some(&row.values), &detail)?)
+}
+
+/// A recovery can undo ADD VALUE. The next new label would then take the place of the lost one.
+fn has_unknown_label(value: &Value, catalog: &Catalog) -> bool {
+    let any = |parts: &[Value]| parts.iter().any(|part| has_unknown_label(part, catalog));
+    match value {
+        Value::Enum(own) => !catalog.labels(own.ty).is_some_and(|labels| {
+            labels.binary_search_by(|label| label.key[..].cmp(&own.key)).is_ok()
+        }),
+        Value::Array(array) => any(array.elements()),
+        Value::Record(record) => any(&record.values),
+        _ => false,
+    }
 }

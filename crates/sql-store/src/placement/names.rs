@@ -89,7 +89,8 @@ impl<'a> KeyNames<'a> {
 
     /// Says which object a key of the catalog defines, if the span has just that key.
     pub fn definition(&self, span: &Span) -> Option<String> {
-        let oid = match keys::object_id(&span.start).filter(|_| is_single_key(span))? {
+        let id = keys::object_id(&span.start);
+        let oid = match id.filter(|_| is_single_key(span) && self.catalog.is_loaded())? {
             ObjectId::Oid(oid) | ObjectId::Properties(oid) => oid,
             ObjectId::Settings => return Some("the settings".to_owned()),
             ObjectId::Statistics(_) => return None,
