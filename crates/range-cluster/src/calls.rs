@@ -105,6 +105,8 @@ impl Attempts {
 
 impl Shared {
     /// Starts a call. It runs to its end, even if the caller loses interest.
+    ///
+    /// A brief call to this node begins at once, so the caller must hold no mutex.
     pub(crate) fn call(
         self: &Arc<Self>,
         node: NodeNumber,
@@ -115,7 +117,13 @@ impl Shared {
             self.order(Order::Call { node, call: Encoded::call(&call), reply });
         } else if let Some(range) = call.led_range() {
             let own = self.own_calls.begin(range, reply);
-            self.serve(call, |_, answer| own.answer(answer));
+            let is_brief = matches!(&call, Call::Transaction(request) if request.is_brief());
+            let mut task = self.task_for(call, |_, answer| own.answer(answer));
+            // A task of its own would cost as much as the call. It gets one only if it must wait, and
+            // its first poll there replaces the waker.
+            if !is_brief || (&mut task).now_or_never().is_none() {
+                self.runtime.spawn(task);
+            }
         } else {
             self.serve(call, |_, answer| drop(reply.send(answer)));
         }
@@ -128,7 +136,16 @@ impl Shared {
         call: Call,
         deliver: impl FnOnce(&Self, Answer) + Send + 'static,
     ) {
-        self.spawn(async move |shared| {
+        self.runtime.spawn(self.task_for(call, deliver));
+    }
+
+    fn task_for(
+        self: &Arc<Self>,
+        call: Call,
+        deliver: impl FnOnce(&Self, Answer) + Send + 'static,
+    ) -> txn::Task<()> {
+        let shared = Arc::clone(self);
+        Box::pin(async move {
             let moved = |range| Answer::Redirect(shared.redirect(range));
             // The rare calls are boxed, to keep this task small.
             let answer = match call {
@@ -150,6 +167,6 @@ impl Shared {
                 Call::Node(question) => Answer::Node(shared.answer(question).boxed().await),
             };
             deliver(&shared, answer);
-        });
+        })
     }
 }

@@ -29,6 +29,28 @@ impl Request {
         }
     }
 
+    /// Whether it takes only microseconds unless it must wait: a lock, or a read of a few rows.
+    pub fn is_brief(&self) -> bool {
+        /// A longer read gains from running beside its caller.
+        const ROWS_MAX: usize = 128;
+        let (Question::Range { operation, .. }
+        | Question::Read { operation, .. }
+        | Question::Lock { operation, .. }) = &self.0
+        else {
+            return false;
+        };
+        match operation {
+            Operation::Lock(_) => true,
+            Operation::LockAll(request) => request.wants.len() <= ROWS_MAX,
+            Operation::Read(query) => {
+                query.spans.len() <= ROWS_MAX
+                    && (query.rows_max <= ROWS_MAX
+                        || query.spans.iter().all(quorate_range_mvcc::is_single_key))
+            }
+            _ => false,
+        }
+    }
+
     /// The range and the first key or span, if it is a client's read or write.
     pub fn target(&self) -> Option<(RangeId, Span)> {
         let (Question::Range { header, operation }
