@@ -159,7 +159,7 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
     }
 
     /// Like [`read`](Self::read), but shows the rows to `sink` instead of returning them, which is
-    /// several times as fast. After an error of either kind, discard what the sink has seen.
+    /// faster. After an error of either kind, discard what the sink has seen.
     pub fn stream(
         &mut self,
         query: &Query,
@@ -180,8 +180,55 @@ struct PageReader<'a> {
     /// Gets the rows instead of `rows`.
     sink: Option<Sink<'a>>,
     rows: Vec<Row>,
+    /// They follow `rows`.
+    copies: Copies,
     unknown: Vec<TransactionMeta>,
     tally: Tally,
+}
+
+/// Small rows that share one allocation. Copying them costs less than a step of the engine for each.
+#[derive(Default)]
+struct Copies {
+    bytes: Vec<u8>,
+    rows: Vec<CopiedRow>,
+}
+
+struct CopiedRow {
+    key_end: usize,
+    value_end: usize,
+    version: Option<Timestamp>,
+}
+
+impl Copies {
+    /// The size of a key and its value.
+    const ROW_BYTES_MAX: usize = 512;
+    /// The room that the first row reserves for its neighbours.
+    const FIRST_ROWS: usize = 16;
+
+    #[inline]
+    fn push(&mut self, RowRef { key, value, version }: RowRef<'_>) {
+        if self.rows.is_empty() {
+            self.bytes.reserve(Self::FIRST_ROWS * (key.len() + value.len()));
+            self.rows.reserve(Self::FIRST_ROWS);
+        }
+        self.bytes.extend_from_slice(key);
+        let key_end = self.bytes.len();
+        self.bytes.extend_from_slice(value);
+        self.rows.push(CopiedRow { key_end, value_end: self.bytes.len(), version });
+    }
+
+    fn move_to(&mut self, rows: &mut Vec<Row>) {
+        if self.rows.is_empty() {
+            return;
+        }
+        // The buffer stays for the next rows, and the copy has no spare room.
+        let (bytes, mut start) = (Bytes::copy_from_slice(&self.bytes), 0);
+        self.bytes.clear();
+        rows.extend(self.rows.drain(..).map(|CopiedRow { key_end, value_end, version }| {
+            let key = bytes.slice(std::mem::replace(&mut start, value_end)..key_end);
+            Row { key, value: bytes.slice(key_end..value_end), version }
+        }));
+    }
 }
 
 /// What counts towards the limits of a page.
@@ -211,8 +258,8 @@ impl<'a> PageReader<'a> {
         survey: &'a mut Survey,
         sink: Option<Sink<'a>>,
     ) -> Self {
-        let (rows, unknown, tally) = Default::default();
-        Self { query, fates, survey, sink, rows, unknown, tally }
+        let (rows, copies, unknown, tally) = Default::default();
+        Self { query, fates, survey, sink, rows, copies, unknown, tally }
     }
 
     fn read<D: Deref<Target: Read>>(
@@ -286,18 +333,18 @@ impl<'a> PageReader<'a> {
         while let Some(mut stored) = walk.step()? {
             if let Some(row) = stored.take_settled_row(snapshot) {
                 self.pass_settled(span, row);
-                if self.sink.is_some() {
-                    walk.lend(snapshot, |settled| self.pass_lent(span, settled));
-                }
             } else if let Some(at) = stored.settled_deletion(snapshot) {
                 self.pass_deletion(&stored.key, at);
-                walk.lend(snapshot, |settled| self.pass_lent(span, settled));
             } else {
                 let (key, state) = stored.decode()?;
                 match self.pass(store, span, key, state)? {
                     None => continue,
                     last => return Ok(last),
                 }
+            }
+            if !self.tally.fills(query) {
+                walk.lend(snapshot, |settled| self.pass_lent(span, settled));
+                self.copies.move_to(&mut self.rows);
             }
             if self.tally.fills(query) {
                 return Ok(self.survey.last_key().map(Bytes::copy_from_slice));
@@ -306,19 +353,26 @@ impl<'a> PageReader<'a> {
         Ok(None)
     }
 
-    /// Returns whether it takes the key. Only a sink can use a row in place.
+    /// Returns whether it takes the key.
     #[inline]
     fn pass_lent(&mut self, span: &Span, settled: Settled<'_>) -> bool {
         if self.tally.fills(self.query) {
             return false;
         }
         match (settled, &mut self.sink) {
-            (Settled::Row(row), Some(sink)) => {
+            (Settled::Row(row), None)
+                if row.key.len() + row.value.len() > Copies::ROW_BYTES_MAX =>
+            {
+                return false;
+            }
+            (Settled::Row(row), sink) => {
                 self.survey.pass_live(span, self.query.direction, row.key);
                 self.tally.add(row);
-                sink(row);
+                match sink {
+                    Some(sink) => sink(row),
+                    None => self.copies.push(row),
+                }
             }
-            (Settled::Row(_), None) => return false,
             (Settled::Deletion { key, at }, _) => self.pass_deletion(key, at),
         }
         true
