@@ -18,6 +18,7 @@ mod node;
 mod page;
 mod read_call;
 mod receipts;
+mod sorted_map;
 mod transactions;
 mod witnesses;
 mod writers;

@@ -1,7 +1,5 @@
 //! The locks and writes that a transaction has not turned into intents.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use quorate_range_mvcc::{
     Change, Claim, Expect, LockMode, Seen, Sequence, Step, claim_bytes, prune,
@@ -9,6 +7,7 @@ use quorate_range_mvcc::{
 use quorate_range_placement::Span;
 
 use crate::call::Keyed;
+use crate::sorted_map::SortedMap;
 
 /// About the memory of an entry, without its key and steps.
 const KEY_OVERHEAD_BYTES: usize = 96;
@@ -16,7 +15,7 @@ const KEY_OVERHEAD_BYTES: usize = 96;
 #[derive(Clone, Default)]
 pub(super) struct Buffer {
     /// The steps of a key ascend by sequence, and are never empty.
-    steps: BTreeMap<Bytes, Vec<Step>>,
+    steps: SortedMap<Vec<Step>>,
     bytes: usize,
     /// Whether it has sorted bulk writes.
     pub(super) is_bulk: bool,
@@ -66,7 +65,7 @@ impl Buffer {
     }
 
     pub(super) fn contains(&self, key: &[u8]) -> bool {
-        self.steps.contains_key(key)
+        self.steps.get(key).is_some()
     }
 
     pub(super) fn key_count(&self) -> usize {
@@ -78,7 +77,9 @@ impl Buffer {
     }
 
     pub(super) fn claims(&self) -> Vec<Claim> {
-        self.claim_refs().map(Claim::from).collect()
+        let mut claims = Vec::with_capacity(self.key_count());
+        claims.extend(self.claim_refs().map(Claim::from));
+        claims
     }
 
     pub(super) fn claim_refs(&self) -> impl Iterator<Item = ClaimRef<'_>> {
@@ -92,7 +93,7 @@ impl Buffer {
         boundaries: impl FnOnce() -> Vec<Sequence>,
     ) {
         let key_bytes = key.len();
-        let steps = self.steps.entry(key).or_insert_with(|| Vec::with_capacity(1));
+        let steps = self.steps.get_or_insert_with(key, || Vec::with_capacity(1));
         self.bytes -= memory(key_bytes, steps);
         let may_replace = steps.last().is_some_and(|last| last.expect == Expect::Nothing);
         steps.push(step);
@@ -112,7 +113,7 @@ impl Buffer {
     }
 
     pub(super) fn has_any(&self, span: &Span) -> bool {
-        self.steps.range::<Bytes, _>(&span.start..&span.end).next().is_some()
+        self.steps.range(span).next().is_some()
     }
 
     /// One for each key that has a granted lock.
@@ -123,7 +124,7 @@ impl Buffer {
     }
 
     pub(super) fn has_locks(&self) -> bool {
-        self.steps.values().flatten().any(is_granted)
+        self.steps.iter().flat_map(|(_, steps)| steps).any(is_granted)
     }
 
     /// The last write of a key before a sequence.
@@ -158,7 +159,7 @@ impl Buffer {
         span: &Span,
         before: Sequence,
     ) -> impl Iterator<Item = (&Bytes, &Change)> {
-        let keys = self.steps.range::<Bytes, _>(&span.start..&span.end);
+        let keys = self.steps.range(span);
         keys.filter_map(move |(key, steps)| Some((key, last_write(steps, before)?)))
     }
 

@@ -111,6 +111,8 @@ pub struct Cursor {
 enum Output {
     /// Before the first page. Most scans end with it.
     Unknown,
+    /// Before the first of many pages.
+    Many,
     /// The next request may cover this many pages.
     Small {
         pages: usize,
@@ -130,7 +132,7 @@ impl Output {
             {
                 Self::Small { pages: (2 * self.pages()).min(REDUCED_PAGES_MAX) }
             }
-            (Batch::Rows(_), Self::Unknown) => Self::Small { pages: 1 },
+            (Batch::Rows(_), Self::Unknown | Self::Many) => Self::Small { pages: 1 },
             _ => Self::Large,
         }
     }
@@ -145,6 +147,15 @@ impl Cursor {
         self
     }
 
+    /// Says that one page will not suffice. So it takes its timestamp at once, and runs its program from
+    /// the first page on.
+    pub fn expect_many_pages(&mut self) {
+        if self.snapshot == Snapshot::IfNeeded {
+            self.snapshot = Snapshot::Statement;
+        }
+        self.output = Output::Many;
+    }
+
     /// Makes a new cursor show the same moment as another, which has returned a page.
     pub fn align_with(&mut self, other: &Self) {
         (self.snapshot, self.at, self.opened) = (other.snapshot, other.at, other.opened.clone());
@@ -152,7 +163,7 @@ impl Cursor {
 
     /// Whether it has got its timestamp, or returned a page without one.
     pub fn has_read(&self) -> bool {
-        self.at.is_some() || !matches!(self.output, Output::Unknown)
+        self.at.is_some() || !matches!(self.output, Output::Unknown | Output::Many)
     }
 
     /// Whether the program has made little of many pages.
@@ -480,7 +491,7 @@ impl Transaction {
     /// On this node, encoding a large output would cost more than passing the rows.
     fn prefers_rows(&self, cursor: &Cursor, route: &Route, query: &Query) -> bool {
         let local_view = || self.receipts.as_ref()?.local_view(&self.node, route, query);
-        !matches!(cursor.output, Output::Small { .. })
+        !matches!(cursor.output, Output::Small { .. } | Output::Many)
             && (route.leader == self.id.coordinator.node || local_view().is_some())
     }
 

@@ -10,6 +10,8 @@ use quorate_range_mvcc::{Intent, LockMode, Sequence, TransactionId, TransactionM
 use quorate_range_placement::Span;
 use serde::{Deserialize, Serialize};
 
+use crate::sorted_map::SortedMap;
+
 /// The locks of all ranges that a node leads. It is ordered by key, so a split moves nothing.
 ///
 /// - Locks decide only who waits. The log checks every commit, so a lost lock causes no anomaly.
@@ -19,7 +21,7 @@ use serde::{Deserialize, Serialize};
 /// - Every waiter conflicts with a holder or with an earlier waiter.
 #[derive(Debug, Default)]
 pub struct LockTable {
-    locks: BTreeMap<Bytes, Lock>,
+    locks: SortedMap<Lock>,
     owners: BTreeMap<TransactionId, Owner>,
     groups: Vec<groups::Group>,
 }
@@ -55,7 +57,7 @@ pub struct MovedLock {
 #[derive(Debug, Default)]
 struct Owner {
     /// Where it holds or waits.
-    keys: BTreeSet<Bytes>,
+    keys: SortedMap<()>,
     /// Known once a waiter has found one of its intents.
     meta: Option<TransactionMeta>,
 }
@@ -117,14 +119,14 @@ impl LockTable {
     /// Ends all tickets of a transaction.
     pub fn release(&mut self, id: TransactionId) {
         self.groups.retain(|group| group.0[0].ticket.id != id);
-        for key in self.owners.remove(&id).unwrap_or_default().keys {
-            self.remove(&key, id, |_| true);
+        for key in self.owners.remove(&id).unwrap_or_default().keys.keys() {
+            self.remove(key, id, |_| true);
         }
     }
 
     /// Ends the void tickets of a transaction, which restores its earlier modes.
     pub fn undo(&mut self, id: TransactionId, void: &Void) {
-        let keys = self.owners.get(&id).into_iter().flat_map(|owner| owner.keys.iter().cloned());
+        let keys = self.owners.get(&id).into_iter().flat_map(|owner| owner.keys.keys().cloned());
         self.undo_at(&Vec::from_iter(keys), id, void);
     }
 
@@ -168,7 +170,7 @@ impl LockTable {
         ticket: Ticket,
     ) -> impl Iterator<Item = (&Bytes, Option<TransactionId>)> {
         self.locks
-            .range::<Bytes, _>(&span.start..&span.end)
+            .range(span)
             .map(move |(key, lock)| (key, lock.obstacles(ticket, 0).next().map(|holder| holder.id)))
     }
 
@@ -200,16 +202,16 @@ impl LockTable {
 
     /// Whether a key of the span is locked.
     pub fn has_any(&self, span: &Span) -> bool {
-        self.locks.range::<Bytes, _>(&span.start..&span.end).next().is_some()
+        self.locks.range(span).next().is_some()
             || self.groups.iter().any(|group| group.has_any(span))
     }
 
     /// Removes the locks of a span, and cancels their waits.
     pub fn export(&mut self, span: &Span) -> Vec<MovedLock> {
         self.dissolve_groups_in(span);
-        let keys = span.start.clone()..span.end.clone();
         let mut moved = Vec::new();
-        for (key, lock) in Vec::from_iter(self.locks.extract_if(keys, |_, _| true)) {
+        for key in Vec::from_iter(self.locks.range(span).map(|(key, _)| key.clone())) {
+            let lock = self.locks.remove(&key).expect("it was just listed");
             lock.tickets().for_each(|ticket| self.leave(&key, ticket.id));
             let queue = lock.queue.iter().map(|waiter| waiter.ticket).collect();
             moved.push(MovedLock { key, holders: lock.holders, queue });
@@ -232,8 +234,11 @@ impl LockTable {
 
     fn enter(&mut self, key: &Bytes, id: TransactionId) -> &mut Lock {
         self.dissolve_group_at(key);
-        self.owners.entry(id).or_default().keys.insert(key.clone());
-        self.locks.entry(key.clone()).or_default()
+        let lock = self.locks.get_or_insert_with(key.clone(), Lock::default);
+        if lock.tickets().all(|ticket| ticket.id != id) {
+            self.owners.entry(id).or_default().keys.get_or_insert_with(key.clone(), || ());
+        }
+        lock
     }
 
     fn leave(&mut self, key: &Bytes, id: TransactionId) {
