@@ -52,8 +52,9 @@ impl<'a> Fields<'a> {
 
     /// `None` is NULL.
     pub(crate) fn value(&mut self) -> Result<Option<&'a [u8]>> {
-        let Ok(length) = usize::try_from(i32::from_be_bytes(self.bytes()?)) else {
-            return Ok(None);
+        let length = match i32::from_be_bytes(self.bytes()?) {
+            -1 => return Ok(None),
+            length => usize::try_from(length).map_err(|_| malformed())?,
         };
         self.rest.split_off(..length).map(Some).ok_or_else(malformed)
     }

@@ -234,6 +234,15 @@ mod tests {
     }
 
     #[test]
+    fn only_the_length_minus_one_means_null() {
+        for (length, outcome) in [(-1_i32, "[None]"), (-2, "invalid message format")] {
+            let body = [&b"\0\0\0\0\0\x01"[..], &length.to_be_bytes(), b"\0\0"].concat();
+            let decoded = describe(&message(b'B', &body), usize::MAX).unwrap();
+            assert!(decoded.contains(outcome), "{decoded}");
+        }
+    }
+
+    #[test]
     fn a_bind_takes_only_the_messages_that_run_its_whole_unnamed_portal() {
         let limited = message(b'E', b"\0\0\0\0\x02");
         for (portal, following, expected, bytes_left) in [
