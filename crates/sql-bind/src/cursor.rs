@@ -25,7 +25,7 @@ pub fn plan_cursor(
     let width = rows.columns.len();
     binder.add_handles(&mut rows);
     let mut plan = binder.finish(rows, context)?;
-    plan.columns.truncate(width);
+    std::sync::Arc::make_mut(&mut plan.columns).truncate(width);
     Ok(plan)
 }
 

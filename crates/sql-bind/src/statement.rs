@@ -151,7 +151,7 @@ impl<'a> Binder<'a> {
     }
 
     fn complete_outline(&mut self, rows: &mut Rows<'a>) -> Result<()> {
-        self.plan.columns = self.result_columns(rows)?;
+        self.plan.columns = self.result_columns(rows)?.into();
         for number in 1..=self.plan.parameters.len() {
             let ty = self.plan.parameters[number - 1];
             if ty == Type::UNKNOWN {

@@ -90,11 +90,17 @@ impl Run<'_> {
         match (effect, &arguments[..]) {
             _ if effect.is_strict() && arguments.iter().any(Value::is_null) => Ok(Value::Null),
             (Effect::NextVal, &[Value::Oid(sequence)]) => {
-                let value =
-                    match self.state.stores.drawn.get_mut(&sequence).and_then(Iterator::next) {
-                        Some(value) => value,
-                        None => self.storage.next_values(sequence, 1).await?[0],
-                    };
+                let value = match self
+                    .state
+                    .stores
+                    .make()
+                    .drawn
+                    .get_mut(&sequence)
+                    .and_then(Iterator::next)
+                {
+                    Some(value) => value,
+                    None => self.storage.next_values(sequence, 1).await?[0],
+                };
                 self.host.sequences().current.insert(sequence, value);
                 self.host.sequences().last_used = Some(sequence);
                 Ok(value.into())
@@ -102,7 +108,7 @@ impl Run<'_> {
             (Effect::SetVal, &[Value::Oid(sequence), Value::Int(value), ..]) => {
                 let is_called = arguments.get(2).and_then(Value::as_bool).unwrap_or(true);
                 self.storage.set_value(sequence, value, is_called).await?;
-                self.state.stores.drawn.remove(&sequence);
+                self.state.stores.make().drawn.remove(&sequence);
                 self.host.sequences().current.extend(is_called.then_some((sequence, value)));
                 Ok(value.into())
             }

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use quorate_sql_plan::tree::Kind;
-use quorate_sql_plan::{Command, Measured, Plan, Timing};
+use quorate_sql_plan::{Command, KeyAccess, Measured, Plan, Rule, Timing};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{Row, Transition};
 use quorate_sql_types::{Result, Value};
 
-use crate::operator::{Cursor, Demand, common, trigger};
-use crate::run::{Run, State};
+use crate::operator::page_output::{OpenPage, PageOutput};
+use crate::operator::{Cursor, Demand, by_key, common, trigger};
+use crate::run::{ROW_STEPS, Run, State};
 use crate::{BATCH_ROWS_MAX, Context, Host};
 
 /// A running statement. After an error, or if one of its futures is dropped, it must not be used
@@ -30,6 +31,47 @@ enum Progress {
     New,
     Running,
     Done,
+}
+
+/// The rows of one call of [`Execution::next`].
+struct Batch<'a> {
+    rows: Vec<Row>,
+    memory: &'a mut Reservation,
+}
+
+impl Batch<'_> {
+    fn has_room(&self, demand: Demand, run: &Run<'_>) -> bool {
+        self.rows.len() < demand.batch_rows() && !self.memory.is_full_batch(run.host.share())
+    }
+
+    fn push(&mut self, row: Row, run: &Run<'_>) -> Result<()> {
+        self.memory.grow(row_size(&row), run.host.share())?;
+        self.rows.push(row);
+        Ok(())
+    }
+
+    /// Continues with the page whose first row it has just got.
+    fn take_page(
+        &mut self,
+        output: &PageOutput,
+        root: &mut Cursor,
+        demand: Demand,
+        run: &mut Run<'_>,
+    ) -> Result<()> {
+        let OpenPage { page, mut rows_left } = output.open_page(root);
+        let places = (page.rest() > 0).then(|| page.places_of(&output.positions)).flatten();
+        let Some(places) = places else { return Ok(()) };
+        self.rows.reserve(page.rest().min(demand.batch_rows()));
+        while self.has_room(demand, run)
+            && rows_left.as_deref() != Some(&0)
+            && let Some(row) = page.take_places(&places)
+        {
+            rows_left.iter_mut().for_each(|rows| **rows -= 1);
+            run.state.steps += ROW_STEPS + row.len();
+            self.push(row, run)?;
+        }
+        Ok(())
+    }
 }
 
 impl Execution {
@@ -74,8 +116,8 @@ impl Execution {
 
     /// Takes those of the running trigger, for a cursor that another routine may read.
     pub fn keep_transition_tables(&mut self, host: &dyn Host) {
-        self.state.stores.old_table = host.transition_rows(Transition::Old).ok();
-        self.state.stores.new_table = host.transition_rows(Transition::New).ok();
+        self.state.stores.make().old_table = host.transition_rows(Transition::Old).ok();
+        self.state.stores.make().new_table = host.transition_rows(Transition::New).ok();
     }
 
     /// The next rows, at least one, or `None` at the end. The first call makes all changes.
@@ -104,16 +146,33 @@ impl Execution {
             // A row must not wait for the next one.
             self.demand = Demand::Likely(1);
         }
-        let (mut rows, memory) = (Vec::new(), &mut self.batch_memory);
-        while rows.len() < self.demand.batch_rows() && !memory.is_full_batch(run.host.share()) {
-            if !run.pull(&plan.main.root, &mut self.root, self.demand.less(rows.len())).await? {
-                self.progress = Progress::Done;
-                break;
+        let mut batch = Batch { rows: Vec::new(), memory: &mut self.batch_memory };
+        // EXPLAIN ANALYZE measures the operators.
+        let takes_shortcuts = run.state.measured.is_empty();
+        if takes_shortcuts
+            && plan.rules.allow(Rule::KeyAccess)
+            && let Some(access) = KeyAccess::of(plan)
+        {
+            if by_key::run(access, run).await? {
+                batch.push(run.values(&plan.main.outputs).await?, run)?;
             }
-            let row = run.values(&plan.main.outputs).await?;
-            memory.grow(row_size(&row), run.host.share())?;
-            rows.push(row);
+            self.progress = Progress::Done;
         }
+        let output = (takes_shortcuts && self.progress != Progress::Done)
+            .then(|| PageOutput::of(plan))
+            .flatten();
+        while self.progress != Progress::Done && batch.has_room(self.demand, run) {
+            if run.pull(&plan.main.root, &mut self.root, self.demand.less(batch.rows.len())).await?
+            {
+                batch.push(run.values(&plan.main.outputs).await?, run)?;
+                if let Some(output) = &output {
+                    batch.take_page(output, &mut self.root, self.demand, run)?;
+                }
+            } else {
+                self.progress = Progress::Done;
+            }
+        }
+        let rows = batch.rows;
         if runs_changes {
             Box::pin(common::complete_all(Timing::After, run)).await?;
         }

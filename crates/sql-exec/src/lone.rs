@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_sql_plan::expr::{Evaluator, Expr, Op, Vars};
 use quorate_sql_plan::tree::{Action, Change, Definition, KeyMatch, Kind, Scan};
-use quorate_sql_plan::{Plan, can_push};
+use quorate_sql_plan::{Plan, Rule, can_push};
 use quorate_sql_schema::{Operation, Row, Table};
 use quorate_sql_types::Value;
 
@@ -58,6 +58,7 @@ impl<'a> LonePlan<'a> {
         };
         let Kind::Scan(scan) = &source.kind else { return None };
         let is_plain = scan.is_point()
+            && plan.rules.allow(Rule::LoneChange)
             && scan.vars.range() == change.old.range()
             && change.old.range().end == change.new.first
             && !change.has_partitions()

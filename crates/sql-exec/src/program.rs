@@ -225,6 +225,10 @@ impl Program for Loaded {
         filter.iter().chain(keys).chain(in_calls).any(|expr| expr.reads(&|var| var.0 == position))
     }
 
+    fn has_filter(&self) -> bool {
+        !self.code.filter.is_empty()
+    }
+
     fn matches(&mut self, row: &[Value]) -> Result<bool> {
         let filter = &self.code.filter;
         Ok(filter.is_empty() || Evaluator::new(row, &[], &mut self.context).holds(filter)?)
@@ -246,6 +250,30 @@ impl Program for Loaded {
         for (call, state) in code.calls.iter().zip(&mut groups[group]) {
             if call.filter.is_empty() || evaluator.holds(&call.filter)? {
                 state.update(values_of(&call.args, row, scratch, evaluator)?, format)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn accumulate_all(&mut self, rows: &[&[Value]]) -> Result<()> {
+        let is_plain = |call: &Call<Vec<Expr>>| {
+            call.filter.is_empty()
+                && call.args.len() <= 1
+                && call.args.iter().all(|arg| arg.as_var().is_some())
+        };
+        let is_by_column = self.code.keys.is_empty() && self.code.calls.iter().all(is_plain);
+        // The first row creates the only group.
+        let (single, rest) =
+            rows.split_at(if is_by_column { rows.len().min(1) } else { rows.len() });
+        single.iter().try_for_each(|row| self.accumulate(row))?;
+        let Some((_, states)) = self.groups.first_mut().filter(|_| !rest.is_empty()) else {
+            return Ok(());
+        };
+        for (call, state) in self.code.calls.iter().zip(states) {
+            let columns =
+                call.args.first().and_then(Expr::as_var).map_or(0..0, |var| var.0..var.0 + 1);
+            for row in rest {
+                state.update(row.get(columns.clone()).ok_or_else(malformed)?, &self.format)?;
             }
         }
         Ok(())

@@ -76,6 +76,7 @@ impl Run<'_> {
         let result = self.host.call_routine(&call, arguments.clone(), self.storage).await?;
         self.state
             .stores
+            .make()
             .fixed_calls
             .insert(place, Remembered::new(arguments, &result, self.host)?);
         Ok(result)

@@ -1,15 +1,14 @@
 //! What all operators of a statement share: the current row, and the evaluation of expressions.
 
 use std::collections::BTreeMap;
-use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::vec;
 
 use quorate_sql_functions::Effect;
 use quorate_sql_plan::expr::{Evaluator, Expr, Request, Stop, Var, Vars, Wanted, check_row_size};
 use quorate_sql_plan::tree::{Change, Definition, LeafChange};
 use quorate_sql_plan::{Measured, Plan};
-use quorate_sql_resources::Reservation;
+use quorate_sql_resources::{OnDemand, Reservation, on_demand};
 use quorate_sql_schema::{Pending, Row, Storage};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, Value};
@@ -52,7 +51,7 @@ pub(crate) struct State {
     pub(crate) has_confirmed_absence: bool,
     /// The rest of a batch of COPY.
     pub(crate) fed: vec::IntoIter<Row>,
-    pub(crate) stores: OnDemand,
+    pub(crate) stores: OnDemand<Stores>,
 }
 
 /// What only some statements keep.
@@ -85,24 +84,7 @@ pub(crate) struct Stores {
     pub(crate) large_values: BTreeMap<Var, Reservation>,
 }
 
-/// Exists from its first change on, so that other statements neither build nor drop it.
-#[derive(Default)]
-pub(crate) struct OnDemand(Option<Box<Stores>>);
-
-impl Deref for OnDemand {
-    type Target = Stores;
-
-    fn deref(&self) -> &Stores {
-        static EMPTY: LazyLock<Stores> = LazyLock::new(Stores::default);
-        self.0.as_deref().unwrap_or_else(|| &EMPTY)
-    }
-}
-
-impl DerefMut for OnDemand {
-    fn deref_mut(&mut self) -> &mut Stores {
-        self.0.get_or_insert_default()
-    }
-}
+on_demand!(Stores);
 
 impl State {
     pub(crate) fn new(plan: &Plan, parameters: Vec<Value>) -> Self {
@@ -206,7 +188,7 @@ impl Run<'_> {
         self.state.parameters.truncate(self.plan.parameters.len());
         for list in &self.plan.lists {
             let mut value = self.value(list).await?;
-            self.state.stores.lists_memory.grow(value.memory_size(), self.host.share())?;
+            self.state.stores.make().lists_memory.grow(value.memory_size(), self.host.share())?;
             if let Some(array) = value.as_array() {
                 // Unlike a plain sort, the sorter yields.
                 let mut sorter = Sorter::by_first(1);
@@ -269,6 +251,7 @@ impl Run<'_> {
         if self.state.stores.drawn.get(&sequence).is_none_or(|values| values.len() == 0) {
             self.state
                 .stores
+                .make()
                 .drawn
                 .insert(sequence, self.storage.identity_values(sequence, 1).await?.into_iter());
         }
@@ -312,6 +295,7 @@ impl Run<'_> {
             if bytes >= LARGE_VALUE_BYTES {
                 self.state
                     .stores
+                    .make()
                     .large_values
                     .entry(*var)
                     .or_default()

@@ -57,6 +57,7 @@ impl Run<'_> {
         };
         self.state
             .stores
+            .make()
             .subqueries
             .insert(reference.id, Remembered::new(arguments, &result, self.host)?);
         Ok(result)

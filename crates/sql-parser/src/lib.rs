@@ -10,6 +10,7 @@ mod grammar;
 mod lexer;
 mod mentions;
 pub mod plpgsql;
+mod template;
 mod tokens;
 pub mod utility;
 
@@ -20,6 +21,7 @@ use quorate_sql_types::Result;
 pub use ast::{Expr, Identifier, QualifiedName, Query, Sourced, TypeName};
 pub use fingerprint::{fingerprint, without_constants};
 pub use mentions::Mentions;
+pub use template::{Literal, Template};
 pub use tokens::{Mark, Tokens};
 
 /// The greatest height of a syntax tree. A higher one fails with 54001.

@@ -5,7 +5,9 @@ mod context;
 mod explain;
 pub mod expr;
 mod formats;
+mod key_access;
 mod leaf_use;
+mod literals;
 mod optimize;
 mod plan;
 mod pruning;
@@ -16,6 +18,7 @@ pub mod tree;
 pub use context::PlanContext;
 pub use explain::{ExplainFormat, ExplainOptions, Explanation, Measured, Serialization};
 pub use formats::FormatSet;
+pub use key_access::{KeyAccess, KeySearch};
 pub use leaf_use::LeafUse;
 pub use optimize::{can_push, optimize, too_complex};
 pub use plan::{

@@ -16,7 +16,7 @@ pub struct Plan {
     /// What the command tag says.
     pub command: Command,
     /// The columns of the result. For COPY FROM, those of the input.
-    pub columns: Vec<ResultColumn>,
+    pub columns: Arc<Vec<ResultColumn>>,
     /// For a cursor: after its columns, each row has a handle from each of these tables.
     pub cursor_tables: Vec<Oid>,
     /// False for a change without RETURNING. A SELECT returns rows even without columns.
@@ -63,6 +63,8 @@ pub struct Plan {
     pub is_cacheable: bool,
     /// The settings that decide which indexes it may use.
     pub index_formats: crate::FormatSet,
+    /// Those under which it was made. Some tell the executor which shortcuts it may take.
+    pub rules: crate::Rules,
     /// About how many bytes of memory it takes.
     pub size: usize,
     /// The estimated cost of one run, with all subqueries.

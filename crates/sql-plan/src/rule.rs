@@ -83,6 +83,20 @@ rules! {
     SortedGroups = "sorted_groups",
     /// Merges the sorted branches of UNION ALL.
     MergeAppend = "merge_append",
+    /// Runs a plan for one key without its operators.
+    KeyAccess = "key_access",
+    /// Hands a transaction that changes one row to the row's range.
+    LoneChange = "lone_change",
+    /// Moves the rows of a scan to the result a page at a time.
+    PageOutput = "page_output",
+    /// Shares a plan among simple queries that differ only in literals.
+    ShareLiterals = "share_literals",
+}
+
+impl Rule {
+    /// The rules that change how a plan is found or run, but not the plan.
+    pub const SHORTCUTS: [Self; 4] =
+        [Self::KeyAccess, Self::LoneChange, Self::PageOutput, Self::ShareLiterals];
 }
 
 /// The rules that are switched on. By default, all are.

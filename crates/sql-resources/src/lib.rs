@@ -2,12 +2,14 @@
 #![forbid(unsafe_code)]
 
 mod account;
+mod on_demand;
 mod pool;
 mod reservation;
 mod spill;
 mod storage;
 
 pub use account::{Account, Budget, MayRest, Share, Spilled};
+pub use on_demand::{OnDemand, Unused};
 pub use pool::Need;
 pub use reservation::{BATCH_BYTES_MAX, Reservation, row_size};
 pub use spill::{SpillFile, SpillReader};

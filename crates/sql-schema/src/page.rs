@@ -76,6 +76,27 @@ impl RowPage {
         Some(self.positions.iter().zip(values).map(|(position, value)| (*position, take(value))))
     }
 
+    /// Where the values of these columns are within a row, unless the page lacks one.
+    pub fn places_of(&self, positions: &[usize]) -> Option<Vec<usize>> {
+        positions.iter().map(|position| self.positions.binary_search(position).ok()).collect()
+    }
+
+    /// Takes the values at these places out of the next row.
+    #[inline]
+    pub fn take_places(&mut self, places: &[usize]) -> Option<Row> {
+        if self.taken >= self.count {
+            return None;
+        }
+        let values = &mut self.values[self.taken * self.positions.len()..];
+        self.taken += 1;
+        Some(places.iter().map(|place| take(&mut values[*place])).collect())
+    }
+
+    /// The rows that were not taken.
+    pub fn rest(&self) -> usize {
+        self.count - self.taken
+    }
+
     /// The remaining rows, with NULL in the other columns.
     pub fn into_rows(mut self) -> Vec<Row> {
         let (mut rows, width) = (Vec::with_capacity(self.count), self.width);

@@ -74,6 +74,19 @@ impl RowHeader {
         Ok(Self { id, has_moved: first & 1 == 1, revision })
     }
 
+    /// The bytes after the header. It is cheaper than [`Self::take`].
+    #[inline]
+    pub fn skip(mut stored: &[u8]) -> Result<&[u8]> {
+        let varints = match stored.first() {
+            Some(&PLAIN_FORMAT) => 2,
+            Some(&UPDATED_FORMAT) => 3,
+            _ => return Self::take(&mut stored).map(|_| stored),
+        };
+        let mut last_bytes = stored.iter().enumerate().skip(1).filter(|(_, byte)| **byte < 0x80);
+        let (last, _) = last_bytes.nth(varints - 1).ok_or_else(|| SqlError::corrupt("record"))?;
+        Ok(&stored[last + 1..])
+    }
+
     /// Its bytes, with room for a small row.
     pub fn begin(self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(128);

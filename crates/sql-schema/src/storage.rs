@@ -50,6 +50,17 @@ pub trait Storage: Any + Send {
         columns: &'a [usize],
     ) -> Pending<'a, Option<Row>>;
 
+    /// Like `get`, for the values of a unique index without expressions and predicate. None is NULL.
+    fn get_by_index<'a>(
+        &'a mut self,
+        _table: &'a Arc<Table>,
+        _index: usize,
+        _values: &'a [Value],
+        _columns: &'a [usize],
+    ) -> Pending<'a, IndexedRow> {
+        Box::pin(async { Ok(IndexedRow::NeedsScan) })
+    }
+
     /// Finds and locks the row with this primary key in one request, under the terms of `get`.
     /// Returns its newest version, whole and with a handle. With a further condition, scan and
     /// `lock` instead: a row that does not match must not be locked.
@@ -315,14 +326,31 @@ pub trait Program: Send + Sync {
     /// Whether any part of it reads the column at this position.
     fn reads(&self, position: usize) -> bool;
 
+    /// Whether `matches` can reject a row.
+    fn has_filter(&self) -> bool;
+
     /// Whether the row passes the filter.
     fn matches(&mut self, row: &[Value]) -> Result<bool>;
 
     /// Aggregates a row that has passed.
     fn accumulate(&mut self, row: &[Value]) -> Result<()>;
 
+    /// The same for many rows. After an error, the partial results are useless.
+    fn accumulate_all(&mut self, rows: &[&[Value]]) -> Result<()>;
+
     /// Returns the partial results since the last call, and starts again.
     fn finish(&mut self) -> Result<Vec<Row>>;
+}
+
+/// The result of a search by a unique index.
+#[derive(Clone, Debug)]
+pub enum IndexedRow {
+    /// Its wanted columns, without a handle.
+    Found(Row),
+    /// No row has those values.
+    Absent,
+    /// The search needs a snapshot.
+    NeedsScan,
 }
 
 /// Why and how a statement locks rows.

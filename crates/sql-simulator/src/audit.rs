@@ -10,7 +10,7 @@ use quorate_sql_schema::{
     Index, IndexKind, IndexMethod, KeySpan, Privileges, Relation, RelationUse, Row, Scan, Storage,
     Table, TableLock, TermSpan, oids,
 };
-use quorate_sql_store::{Begun, Extent, Isolation, SqlTransaction, Store};
+use quorate_sql_store::{Begun, Extent, Isolation, PlanLocks, SqlTransaction, Store};
 use quorate_sql_types::inverted::Search;
 use quorate_sql_types::{Oid, Result, SqlState, Value};
 
@@ -50,7 +50,12 @@ pub(crate) async fn begin_reading(store: &Store, table: Oid) -> Result<SqlTransa
     let mut begun = Begun::PlanAgain;
     while begun == Begun::PlanAgain {
         begun = transaction
-            .begin_statement(&used, transaction.catalog().version(), Extent::Part)
+            .begin_statement(
+                &used,
+                transaction.catalog().version(),
+                Extent::Part,
+                PlanLocks::Needed,
+            )
             .await?;
     }
     Ok(transaction)

@@ -67,7 +67,7 @@ pub use slots::{
 };
 pub use statistics::{DEFAULT_STATISTICS_TARGET, Edition, OwnRows, StatisticsView};
 pub use store::Store;
-pub use transaction::{Begun, Extent, Savepoint, SqlTransaction, Suspended};
+pub use transaction::{Begun, Extent, PlanLocks, Savepoint, SqlTransaction, Suspended};
 
 #[cfg(test)]
 #[global_allocator]

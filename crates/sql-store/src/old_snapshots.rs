@@ -57,7 +57,7 @@ impl SqlTransaction {
             ValidFrom::Always => false,
             // Under READ COMMITTED, a snapshot follows the own DDL before its statement.
             ValidFrom::Commit => {
-                !self.draft.created.contains(&table.storage)
+                !self.draft.has_created(table.storage)
                     && self.inner.isolation() != Isolation::ReadCommitted
             }
             ValidFrom::Timestamp(at) => at > snapshot.0,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::{Error, Isolation, Transaction};
+use quorate_sql_resources::on_demand;
 use quorate_sql_schema::{Catalog, CatalogVersion, Object, Privileges, Relation, RelationUse};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
@@ -30,6 +31,16 @@ pub enum ReadMode {
     At(Timestamp),
 }
 
+/// What a transaction knows about a moment other than the present.
+#[derive(Default)]
+pub(crate) struct Past {
+    mode: ReadMode,
+    /// Present if the user has chosen its moment.
+    rights: Option<PastRights>,
+}
+
+on_demand!(Past);
+
 /// The last catalog that such a transaction has needed.
 #[derive(Clone)]
 pub(crate) struct PastCatalog {
@@ -42,7 +53,7 @@ pub(crate) struct PastCatalog {
 impl SqlTransaction {
     /// The moment that it reads.
     pub fn read_mode(&self) -> ReadMode {
-        self.read_mode
+        self.past.mode
     }
 
     /// Its snapshot, once a statement has needed one.
@@ -61,7 +72,7 @@ impl SqlTransaction {
             ReadMode::Stale { bound_ms } => transactions.begin_stale(bound_ms).await,
             ReadMode::At(at) => transactions.begin_at(at).await,
         };
-        self.read_mode = mode;
+        self.past.make().mode = mode;
         self.inner = begun.map_err(|error| self.explain(error))?;
         let catalog = self.shared.past_catalog(&mut self.inner).await;
         self.draft = Draft::new(catalog.map_err(|fault| self.explain(fault))?);
@@ -69,7 +80,7 @@ impl SqlTransaction {
         if let ReadMode::At(at) = mode {
             let (store, catalog) = (Store { shared: Arc::clone(&self.shared) }, self.catalog());
             let rights = PastRights::new(store, self.share.clone(), at, Arc::clone(catalog));
-            self.past_rights = Some(Box::new(rights));
+            self.past.make().rights = Some(rights);
         }
         Ok(self)
     }
@@ -85,7 +96,8 @@ impl SqlTransaction {
             Isolation::RepeatableRead,
             self.user(),
         );
-        self.past_rights = probe.with_read_mode(ReadMode::At(at)).await?.past_rights;
+        let mut probe = probe.with_read_mode(ReadMode::At(at)).await?;
+        self.past.make().rights = probe.past.make().rights.take();
         self.inner.import_snapshot(at).await.map_err(|error| self.explain(error))
     }
 
@@ -106,7 +118,8 @@ impl SqlTransaction {
         }
         let (user, present) = (self.user(), self.shared.catalog());
         let reader = Reader { user, login: self.session.as_ref().map_or(user, |it| it.user) };
-        let Some(rights) = self.past_rights.as_mut().filter(|_| !present.is_superuser(user)) else {
+        let Some(rights) = self.past.make().rights.as_mut().filter(|_| !present.is_superuser(user))
+        else {
             return Ok(());
         };
         let objects =
@@ -117,14 +130,14 @@ impl SqlTransaction {
 
     /// Whether it reads a moment that its user has chosen.
     pub fn reads_history(&self) -> bool {
-        self.past_rights.is_some()
+        self.past.rights.is_some()
     }
 
     /// The catalog of a past moment has today's roles, which may have got their rights in another way.
     /// So `check_past_rights` alone judges the reads of its tables and views.
     pub(crate) fn check_own_catalog(&self, relations: &[RelationUse]) -> Result<()> {
         let (user, catalog) = (self.user(), self.catalog());
-        if !matches!(self.read_mode, ReadMode::At(_)) || catalog.is_superuser(user) {
+        if !matches!(self.past.mode, ReadMode::At(_)) || catalog.is_superuser(user) {
             return catalog.check_rights(user, relations);
         }
         let has_no_history = |used: &&RelationUse| {
@@ -139,7 +152,7 @@ impl SqlTransaction {
     }
 
     pub(crate) fn reads_past(&self) -> bool {
-        self.read_mode != ReadMode::Current
+        self.past.mode != ReadMode::Current
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_range_txn::{self as txn, Answers, Conflict, Epoch, Isolation};
-use quorate_sql_resources::{Need, Reservation, Share};
+use quorate_sql_resources::{Need, OnDemand, Reservation, Share};
 use quorate_sql_schema::{Catalog, CatalogVersion, Relation, RelationUse, StorageId, Table, Wait};
 use quorate_sql_types::{Oid, Result, SqlError};
 
@@ -15,13 +15,14 @@ use crate::errors::{self, Attempt, Fault};
 use crate::events::{Agenda, EventQueue};
 use crate::locks::{CATALOG, HeldLocks};
 use crate::nesting::{Nesting, NestingMark};
+use crate::past::Past;
 use crate::rows::{Bulk, Contest, HeldRows, LockedRows};
 use crate::schema::{Delta, Draft, Needs};
+use crate::sequences::OwnCounters;
 use crate::sessions::Session;
 use crate::statistics::{OwnSamples, Written};
 use crate::store::{Shared, State};
 use crate::verify::Verified;
-use crate::{PastRights, Position, ReadMode};
 
 /// A running transaction. Dropping it rolls it back.
 ///
@@ -32,44 +33,65 @@ pub struct SqlTransaction {
     pub(crate) inner: txn::Transaction,
     /// That of its session, or else of the node.
     pub(crate) share: Share,
-    pub(crate) locks: HeldLocks,
     pub(crate) session: Option<Arc<Session>>,
-    /// Its advisory locks, oldest first.
-    pub(crate) holds: Vec<Arc<Hold>>,
-    /// The table locks of a change in several steps.
-    pub(crate) shared_locks: Option<Arc<HeldLocks>>,
+    pub(crate) modes: Modes,
+    pub(crate) effort: Effort,
+
     pub(crate) draft: Draft,
-    /// Present in a rehearsal.
-    pub(crate) needs: Option<Box<Needs>>,
-    pub(crate) statement: StatementState,
-    /// The DDL statements that have begun.
-    pub(crate) ddl_count: u64,
-    pub(crate) nesting: Nesting,
-    pub(crate) held: HeldRows,
-    pub(crate) bulk: Bulk,
-    pub(crate) locked_rows: LockedRows,
-    pub(crate) contest: Contest,
-    pub(crate) verified: Verified,
-    pub(crate) change_log: ChangeLog,
-    pub(crate) events: EventQueue,
-    pub(crate) samples: OwnSamples,
-    pub(crate) written: BTreeMap<StorageId, Written>,
-    /// Counters that no other transaction can see yet. A rollback does not turn them back.
-    pub(crate) new_counters: BTreeMap<StorageId, Position>,
-    /// Descending.
-    pub(crate) spare_oids: Vec<Oid>,
-    /// Round trips for counters.
-    pub(crate) side_trips: u64,
-    pub(crate) rows_read: u64,
-    pub(crate) is_read_only: bool,
-    pub(crate) read_mode: ReadMode,
-    /// Present if the user has chosen its moment.
-    pub(crate) past_rights: Option<Box<PastRights>>,
-    user: Oid,
+    pub(crate) locks: HeldLocks,
     /// A statement that begins from then on passes its barriers again.
     pub(crate) barriers_due_ms: u64,
     /// The last call of `begin_statement` has brought the catalog up to date.
     pub(crate) is_planning_again: bool,
+    /// The DDL statements that have begun.
+    pub(crate) ddl_count: u64,
+
+    pub(crate) statement: StatementState,
+    pub(crate) nesting: Nesting,
+    pub(crate) held: HeldRows,
+    pub(crate) locked_rows: LockedRows,
+    pub(crate) verified: Verified,
+    pub(crate) written: BTreeMap<StorageId, Written>,
+
+    // Each of the following parts is a null pointer or an empty list until its feature is used.
+    /// Its advisory locks, oldest first.
+    pub(crate) holds: Vec<Arc<Hold>>,
+    /// The table locks of a change in several steps.
+    pub(crate) shared_locks: Option<Arc<HeldLocks>>,
+    /// Present in a rehearsal.
+    pub(crate) needs: Option<Box<Needs>>,
+    pub(crate) bulk: OnDemand<Bulk>,
+    pub(crate) contest: OnDemand<Contest>,
+    pub(crate) change_log: OnDemand<ChangeLog>,
+    pub(crate) events: OnDemand<EventQueue>,
+    pub(crate) samples: OnDemand<OwnSamples>,
+    pub(crate) counters: OnDemand<OwnCounters>,
+    pub(crate) past: OnDemand<Past>,
+}
+
+/// What the session's role and settings decide.
+#[derive(Default)]
+pub(crate) struct Modes {
+    user: Oid,
+    pub(crate) is_read_only: bool,
+    pub(crate) is_replica: bool,
+}
+
+/// For EXPLAIN ANALYZE.
+#[derive(Default)]
+pub(crate) struct Effort {
+    /// Round trips outside the transaction, such as those for counters.
+    pub(crate) side_trips: u64,
+    pub(crate) rows_read: u64,
+}
+
+/// Whether the caller of [`SqlTransaction::begin_statement`] has locked the plan's relations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlanLocks {
+    /// It has not, or has waited for its client since.
+    Needed,
+    /// It has just called [`SqlTransaction::lock_plan`].
+    Held,
 }
 
 /// How much of its transaction a statement is.
@@ -115,6 +137,8 @@ pub(crate) struct StatementState {
     pub(crate) may_gather: bool,
     pub(crate) has_unchecked_keys: bool,
     pub(crate) has_verified_locks: bool,
+    /// The snapshot of a cursor can be old, so a later change of a row is no sign of a recent lock.
+    pub(crate) is_resumed: bool,
     pub(crate) inserted_rows: usize,
     /// The transaction's count when the statement began.
     pub(crate) ddl_count: u64,
@@ -168,34 +192,30 @@ impl SqlTransaction {
         Self {
             inner,
             share: share.clone(),
-            locks: HeldLocks::new(shared.clone()),
             session: None,
-            holds: Vec::new(),
+            modes: Modes { user, ..Modes::default() },
+            effort: Effort::default(),
             draft: Draft::new(shared.catalog()),
-            needs: None,
-            statement: StatementState::default(),
+            locks: HeldLocks::new(shared.clone()),
+            barriers_due_ms: 0,
+            is_planning_again: false,
             ddl_count: 0,
+            statement: StatementState::default(),
             nesting: Nesting::default(),
             held: HeldRows::default(),
-            bulk: Bulk::default(),
             locked_rows: LockedRows::default(),
-            contest: Contest::default(),
             verified: Verified::default(),
-            change_log: ChangeLog::default(),
-            events: EventQueue::default(),
-            shared_locks: None,
-            samples: OwnSamples::default(),
             written: BTreeMap::new(),
-            new_counters: BTreeMap::new(),
-            spare_oids: Vec::new(),
-            side_trips: 0,
-            rows_read: 0,
-            barriers_due_ms: 0,
-            is_read_only: false,
-            read_mode: ReadMode::Current,
-            past_rights: None,
-            user,
-            is_planning_again: false,
+            holds: Vec::new(),
+            shared_locks: None,
+            needs: None,
+            bulk: OnDemand::default(),
+            contest: OnDemand::default(),
+            change_log: OnDemand::default(),
+            events: OnDemand::default(),
+            samples: OnDemand::default(),
+            counters: OnDemand::default(),
+            past: OnDemand::default(),
             shared,
         }
     }
@@ -214,12 +234,12 @@ impl SqlTransaction {
 
     /// The role whose rights count.
     pub fn user(&self) -> Oid {
-        self.user
+        self.modes.user
     }
 
     /// Follows SET ROLE.
     pub fn set_user(&mut self, user: Oid) {
-        self.user = user;
+        self.modes.user = user;
     }
 
     /// Whether it has changed rows or the catalog, or has locked a table for DDL.
@@ -234,7 +254,12 @@ impl SqlTransaction {
 
     /// Makes `nextval` and `setval` fail with 25006. The caller refuses all other writes.
     pub fn set_read_only(&mut self, is_read_only: bool) {
-        self.is_read_only = is_read_only || self.reads_past();
+        self.modes.is_read_only = is_read_only || self.reads_past();
+    }
+
+    /// Follows `session_replication_role`.
+    pub fn set_replica(&mut self, is_replica: bool) {
+        self.modes.is_replica = is_replica;
     }
 
     /// Follows SET TRANSACTION, which the caller permits only before the first query.
@@ -265,12 +290,15 @@ impl SqlTransaction {
         relations: &[RelationUse],
         planned: CatalogVersion,
         extent: Extent,
+        locks: PlanLocks,
     ) -> Result<Begun> {
         if self.reads_past() {
             self.check_present_rights(relations)?;
         } else {
             let age = self.catalog_age_for(relations);
-            self.lock_relations(relations, age).await.map_err(|fault| self.explain(fault))?;
+            if locks == PlanLocks::Needed || age == CatalogAge::Confirmed {
+                self.lock_relations(relations, age).await.map_err(|fault| self.explain(fault))?;
+            }
         }
         if self.catalog().version() == planned && self.inner.isolation() != Isolation::ReadCommitted
         {
@@ -288,7 +316,7 @@ impl SqlTransaction {
         if let Err(refusal) = self.check_own_catalog(relations) {
             return if self.confirm_catalog().await? { Ok(Begun::PlanAgain) } else { Err(refusal) };
         }
-        if self.past_rights.is_some() {
+        if self.reads_history() {
             Box::pin(self.check_past_rights(relations)).await?;
         }
         if self.inner.should_flush() {
@@ -423,7 +451,7 @@ impl SqlTransaction {
         self.statement = statement.state;
         self.nesting.resume(statement.level);
         self.end_contest();
-        self.contest.is_resumed = true;
+        self.statement.is_resumed = true;
     }
 
     /// Marks the present state.
@@ -436,8 +464,8 @@ impl SqlTransaction {
             lock_count: self.locks.count(),
             hold_count: self.holds.len(),
             change_count: self.draft.seal(),
-            loaded_count: self.bulk.savepoint(),
-            agenda: self.events.agenda.clone(),
+            loaded_count: self.bulk.if_made().map_or(0, Bulk::savepoint),
+            agenda: self.events.agenda().clone(),
             nesting: self.nesting.mark(),
             written: self.written.clone(),
         })
@@ -452,7 +480,9 @@ impl SqlTransaction {
         self.is_planning_again = false;
         self.locked_rows.clear();
         self.held = HeldRows::default();
-        self.bulk.roll_back(savepoint.loaded_count);
+        if let Some(bulk) = self.bulk.if_made() {
+            bulk.roll_back(savepoint.loaded_count);
+        }
         self.nesting.restore(savepoint.nesting);
         self.restore_agenda(&savepoint.agenda);
         self.written.clone_from(&savepoint.written);
@@ -484,7 +514,9 @@ impl SqlTransaction {
         if !self.inner.has_steps() {
             return Ok(());
         }
-        self.bulk.keep_loaded();
+        if let Some(bulk) = self.bulk.if_made() {
+            bulk.keep_loaded();
+        }
         let (epoch, holds) = (self.epoch(), self.holds_for_commit());
         let Self { shared, mut inner, locks, shared_locks, draft, written, .. } = self;
         // If the locks ended while the commit was in doubt, DDL could overlook its rows.
@@ -552,7 +584,7 @@ impl SqlTransaction {
 
     pub(crate) fn explain(&self, fault: impl Into<Fault>) -> SqlError {
         let fault = fault.into();
-        let of_mode = self.read_mode.explain(&fault);
+        let of_mode = self.read_mode().explain(&fault);
         of_mode.unwrap_or_else(|| explain(&self.shared, self.epoch(), self.catalog(), fault))
     }
 }

@@ -12,7 +12,7 @@ use quorate_sql_parser::{Query, Statement};
 use quorate_sql_schema::SearchPath;
 use quorate_sql_types::Type;
 
-use crate::planning::Generic;
+use crate::planning::{Generic, Literals};
 
 /// Longer texts hold data, and seldom return.
 const TEXT_BYTES_MAX: usize = 16 << 10;
@@ -28,7 +28,9 @@ pub(crate) type Declared = Option<Vec<Option<Type>>>;
 pub(crate) struct Source {
     /// Prepared statements share it.
     pub(crate) text: Arc<String>,
-    pub(crate) statement: Statement,
+    pub(crate) statement: Arc<Statement>,
+    /// Present if the statement and its types are those of a template.
+    pub(crate) literals: Option<Literals>,
     pub(crate) declared: Declared,
     tree_bytes: usize,
     planned: Mutex<Option<Arc<Generic>>>,
@@ -48,9 +50,27 @@ impl Source {
         declared: Declared,
         tree_bytes: usize,
     ) -> Arc<Self> {
-        Arc::new(Self {
-            text: text.into(),
+        Arc::new(Self::unplanned(text.into(), statement.into(), declared, tree_bytes))
+    }
+
+    /// For one run of a simple query.
+    pub(crate) fn with_literals(text: Arc<String>, literals: Literals) -> Arc<Self> {
+        let template = &literals.template;
+        let own = Self::unplanned(text, Arc::clone(&template.statement), None, 0);
+        let fingerprint = template.fingerprint().into();
+        Arc::new(Self { fingerprint, literals: Some(literals), ..own })
+    }
+
+    fn unplanned(
+        text: Arc<String>,
+        statement: Arc<Statement>,
+        declared: Declared,
+        tree_bytes: usize,
+    ) -> Self {
+        Self {
+            text,
             statement,
+            literals: None,
             declared,
             tree_bytes,
             planned: Mutex::default(),
@@ -58,7 +78,7 @@ impl Source {
             is_for_cursor: AtomicBool::new(false),
             fingerprint: OnceLock::new(),
             cached_bytes: AtomicUsize::new(0),
-        })
+        }
     }
 
     pub(crate) fn fingerprint(&self) -> i64 {
@@ -69,7 +89,10 @@ impl Source {
     }
 
     pub(crate) fn parameters(&self) -> Parameters<'_> {
-        match (&self.declared, &self.statement) {
+        if let Some(literals) = &self.literals {
+            return literals.template.parameters();
+        }
+        match (&self.declared, &*self.statement) {
             (Some(types), _) => Parameters::Inferred(types),
             (None, Statement::Utility(Utility::Explain { options, .. }))
                 if crate::options::is_on(options, "generic_plan") =>
@@ -82,7 +105,7 @@ impl Source {
 
     /// The query in it, if any.
     pub(crate) fn query(&self) -> Option<&Query> {
-        let statement = match &self.statement {
+        let statement = match &*self.statement {
             Statement::Utility(Utility::Explain { statement, .. }) => match &**statement {
                 Statement::Ddl(Ddl::CreateMaterialized(create)) => return Some(&create.query.tree),
                 Statement::Ddl(Ddl::CreateTableAs(create)) => match &create.query {
@@ -110,12 +133,12 @@ impl Source {
     }
 
     pub(crate) fn is_for_cursor(&self) -> bool {
-        matches!(self.statement, Statement::Utility(Utility::Declare(_)))
+        matches!(*self.statement, Statement::Utility(Utility::Declare(_)))
             || self.is_for_cursor.load(Relaxed)
     }
 
     pub(crate) fn has_plan(&self) -> bool {
-        self.query().is_some() || matches!(self.statement, Statement::Utility(Utility::Call(_)))
+        self.query().is_some() || matches!(*self.statement, Statement::Utility(Utility::Call(_)))
     }
 
     pub(crate) fn forget_plan(&self) {
@@ -148,6 +171,8 @@ impl Source {
 /// replaces the old one.
 pub(crate) struct StatementCache {
     bytes_max: usize,
+    /// Whether a template enters when it comes for the first time.
+    pub(crate) takes_new_templates: AtomicBool,
     state: Mutex<Generations>,
 }
 
@@ -178,7 +203,8 @@ impl Key {
 impl StatementCache {
     pub(crate) fn new(bytes_max: usize) -> Self {
         let (young, old, seen) = (BTreeMap::new(), BTreeMap::new(), vec![Key(0); SEEN_MAX]);
-        Self { bytes_max, state: Mutex::new(Generations { young, young_bytes: 0, old, seen }) }
+        let state = Mutex::new(Generations { young, young_bytes: 0, old, seen });
+        Self { bytes_max, takes_new_templates: AtomicBool::new(false), state }
     }
 
     pub(crate) fn get(&self, key: Key, text: &str, declared: &Declared) -> Option<Arc<Source>> {
@@ -191,11 +217,14 @@ impl StatementCache {
 
     /// Offers a statement that `get` did not find, after it was planned.
     pub(crate) fn offer(&self, key: Key, source: &Arc<Source>) {
-        let mut state = lock(&self.state);
-        let was_seen = std::mem::replace(&mut state.seen[key.0 as usize % SEEN_MAX], key) == key;
-        if was_seen {
-            state.insert(key, Arc::clone(source), self.bytes_max);
+        if self.note_sighting(key) {
+            self.keep(key, source);
         }
+    }
+
+    /// Returns whether the key has come before.
+    pub(crate) fn note_sighting(&self, key: Key) -> bool {
+        std::mem::replace(&mut lock(&self.state).seen[key.0 as usize % SEEN_MAX], key) == key
     }
 
     /// Takes a statement that is known to return.
@@ -222,7 +251,7 @@ impl Generations {
     fn insert(&mut self, key: Key, source: Arc<Source>, bytes_max: usize) {
         let bytes = source.bytes();
         // DDL can hold a password.
-        if bytes > bytes_max / ENTRIES_MIN || matches!(source.statement, Statement::Ddl(_)) {
+        if bytes > bytes_max / ENTRIES_MIN || matches!(*source.statement, Statement::Ddl(_)) {
             return;
         }
         self.count(bytes, bytes_max);
@@ -239,6 +268,6 @@ impl Generations {
 }
 
 /// Every state of a cache is valid, also after a panic.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -23,7 +23,7 @@ use quorate_sql_store::{
 };
 use quorate_sql_types::{
     FormatContext, FormatSettings, Oid, Result, Timestamp, Type, UserTypes, Value, binary,
-    check_sent_size, text,
+    check_sent_size, text, work,
 };
 
 use crate::channels::Channels;
@@ -35,6 +35,9 @@ use crate::service::Service;
 use crate::settings::{Definition, SERVER_VERSION, Settings, Values, on_off};
 use crate::supervision::Supervision;
 use crate::{Client, Format, Formats, Interrupt, Login, Response, Status};
+
+/// A longer text must announce its work before it is sent.
+const PLAIN_TEXT_BYTES_MAX: usize = 256;
 
 pub(crate) struct Environment {
     pub(crate) service: Arc<Service>,
@@ -274,6 +277,20 @@ impl Environment {
     ) -> Result<()> {
         out.extend((columns.len() as u16).to_be_bytes());
         for (index, (value, column)) in row.iter().zip(columns).enumerate() {
+            // Most values of most results are already their own text, or nearly so.
+            let mut digits = itoa::Buffer::new();
+            let plain = match (value, formats.of(index)) {
+                (Value::Int(number), Format::Text) => Some(digits.format(*number)),
+                (Value::Text(text) | Value::Bpchar(text), Format::Text) => {
+                    Some(&**text).filter(|text| text.len() <= PLAIN_TEXT_BYTES_MAX)
+                }
+                _ => None,
+            };
+            if let Some(text) = plain.filter(|_| !self.format.client_encoding.needs_conversion()) {
+                out.extend_from_slice(&(text.len() as u32).to_be_bytes());
+                out.extend_from_slice(text.as_bytes());
+                continue;
+            }
             out.extend((-1_i32).to_be_bytes());
             let start = out.len();
             match formats.of(index) {
@@ -288,7 +305,8 @@ impl Environment {
             let length = (out.len() - start) as u32;
             out[start - 4..start].copy_from_slice(&length.to_be_bytes());
         }
-        Ok(())
+        work::spend(row.len());
+        check_sent_size(out.len())
     }
 
     pub(crate) fn read_fact(&self, fact: Fact) -> Value {

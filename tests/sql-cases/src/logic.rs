@@ -34,6 +34,8 @@ const OPTIONS: [&str; 3] = ["rowsort", "colnames", "messages"];
 pub enum Mode {
     /// Compare them with the file.
     Check,
+    /// The same with this rule of the planner switched off, and without the limits on work.
+    CheckWithout(&'static str),
     /// Write PostgreSQL's answers into the file.
     Record,
     /// Write Quorate's answers into the records with `onlyif quorate`, and compare the others.
@@ -155,6 +157,9 @@ pub async fn run(server: &Target, path: &Path, mode: Mode) -> Vec<String> {
     }
     let mut target = server.clone();
     target.parameters.insert("database".into(), "logic".into());
+    if let Mode::CheckWithout(rule) = mode {
+        target.parameters.insert("quorate.disabled_rules".into(), rule.into());
+    }
     let (mut sessions, mut differences) = (BTreeMap::new(), Vec::new());
     let (mut blocks, mut next_line) = (Vec::new(), 1);
     for block in script.trim_end().split("\n\n") {
@@ -174,7 +179,9 @@ pub async fn run(server: &Target, path: &Path, mode: Mode) -> Vec<String> {
                 sessions.entry(name).or_insert(Connection::open(&target).await.expect("it runs"))
             }
         };
-        if let Some(excess) = budget::check(session, &record.preface, &record.sql).await {
+        if !matches!(mode, Mode::CheckWithout(_))
+            && let Some(excess) = budget::check(session, &record.preface, &record.sql).await
+        {
             differences.push(format!("{place}: {}\n{excess}", record.sql));
         }
         let mut error = String::new();
@@ -190,7 +197,7 @@ pub async fn run(server: &Target, path: &Path, mode: Mode) -> Vec<String> {
             differences.push(format!("{place}: expected\n{block}\n==== found\n{found}\n{error}"));
         }
     }
-    if mode != Mode::Check {
+    if matches!(mode, Mode::Record | Mode::RecordOwn) {
         fs::write(path, blocks.join("\n\n") + "\n").expect("the file is writable");
     }
     differences

@@ -25,6 +25,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
+use quorate_sql_plan::Rule;
 use sql_tests::cluster::{Cluster, url};
 use sql_tests::postgres::Postgres;
 use testkit::database::Program;
@@ -81,6 +82,9 @@ struct Options {
     /// Only the cases of the matrix that have these words, such as change:drop-column
     #[arg(long, value_name = "WORD", num_args = 1..)]
     only: Vec<String>,
+    /// Runs the matrix without the planner's shortcuts
+    #[arg(long)]
+    no_shortcuts: bool,
     /// A build of `quorate` for the three nodes, such as an earlier release
     #[arg(long, value_name = "PATH")]
     program: Option<PathBuf>,
@@ -135,7 +139,8 @@ async fn run(urls: &Urls, options: &Options) -> ExitCode {
     plans::check(&mut judge, seeds.clone(), plans).await;
     effects::check(&mut judge, urls, seeds, effects).await;
     judge.seed = seed;
-    matrix::check(&mut judge, urls, matrix, &options.only).await;
+    let disabled = if options.no_shortcuts { &Rule::SHORTCUTS[..] } else { &[] };
+    matrix::check(&mut judge, urls, matrix, &options.only, disabled).await;
     judge.report()
 }
 

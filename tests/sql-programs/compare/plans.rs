@@ -50,7 +50,8 @@ pub(crate) async fn check(judge: &mut Judge, seeds: impl Iterator<Item = u64>, c
         judge.seed = seed;
         Round { judge, generator: Generator::new(seed), reached: &mut reached }.run().await;
     }
-    let names = Rule::ALL.iter().map(|rule| rule.name());
+    let rewrites = Rule::ALL.iter().filter(|rule| !Rule::SHORTCUTS.contains(rule));
+    let names = rewrites.map(|rule| rule.name());
     let idle = Vec::from_iter(names.filter(|name| !reached.contains(name)));
     if count > 0 && !idle.is_empty() {
         println!("rules that changed no plan: {}", idle.join(", "));

@@ -185,6 +185,23 @@ async fn a_query_behind_a_migration_gets_the_new_columns_or_an_error_that_driver
 }
 
 #[tokio::test]
+async fn a_session_is_active_while_its_parse_or_bind_waits() {
+    let cluster = start(1, &[]).await;
+    let (client, migrator) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
+    let watcher = &mut cluster.connect(0).await;
+    rows(client, "CREATE TABLE t AS SELECT 1").await;
+    for sql in [Some("TABLE t"), None] {
+        rows(client, "SELECT 'earlier'").await;
+        rows(migrator, "BEGIN; LOCK t").await;
+        send_query(client, Some("read"), sql).await;
+        let waiting = "SELECT state, query FROM pg_stat_activity WHERE wait_event = 'relation'";
+        eventually("the wait", async || rows(watcher, waiting).await == ["active|TABLE t"]).await;
+        rows(migrator, "COMMIT").await;
+        assert_eq!(outcome(client).await, "1");
+    }
+}
+
+#[tokio::test]
 async fn the_locks_of_parse_leave_the_modes_of_the_transaction_open() {
     let cluster = start(1, &[]).await;
     let session = &mut cluster.connect(0).await;

@@ -62,6 +62,10 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Sql], "more-sql-compare", || {
         sql::compare(Debug, &["--seed=1", "--plans=600", "--effects=900", "--matrix=600"])
     }),
+    full(&[Sql], "sql-shortcuts", || {
+        let matrix = sql::compare(Debug, &["--count=0", "--matrix=600", "--no-shortcuts"]);
+        run::all([run::cargo("test --workspace --test logic -- --ignored"), matrix])
+    }),
     full(&[Sql], "more-sql-seeds", || seeds::sql(Release, "200")),
     full(&[Sql], "more-range-seeds", || seeds::ranges(Release, 1000)),
     full(&[Sql], "sql-checkpoints", suites::checkpoints),

@@ -11,7 +11,7 @@ use quorate_sql_parser::ddl::{
 };
 use quorate_sql_plan::{Plan, PlanContext};
 use quorate_sql_schema::{CatalogVersion, OnCommit, Storage, Table};
-use quorate_sql_store::{Begun, Extent};
+use quorate_sql_store::{Begun, Extent, PlanLocks};
 use quorate_sql_types::{Result, SqlError, Value};
 
 use super::partition::check_partitioned;
@@ -138,8 +138,10 @@ impl<'b> Context<'b> {
         plan: &Plan,
         planned: CatalogVersion,
     ) -> Result<Begun> {
-        let mut begun =
-            self.transaction.begin_statement(&plan.relations, planned, Extent::Part).await?;
+        let mut begun = self
+            .transaction
+            .begin_statement(&plan.relations, planned, Extent::Part, PlanLocks::Needed)
+            .await?;
         for used in &plan.leaf_uses {
             if begun == Begun::Ready {
                 begun = self.transaction.lock_leaves(used.fixed(), used.mode).await?;
@@ -167,7 +169,7 @@ impl<'b> Context<'b> {
                 ));
             }
             // A type that changes during this wait brings a new version, and so a new plan.
-            for column in &plan.columns {
+            for column in &*plan.columns {
                 self.keep_type(column.ty).await?;
             }
             if self.begin_plan(&plan, version).await? == Begun::Ready {

@@ -23,7 +23,8 @@ impl Replay {
             Some(searches) => searches,
             none => none.insert(Box::pin(prepare(cache, pull, run)).await?),
         };
-        let table = run.state.stores.caches.get_mut(&pull.node.id).expect("the table is built");
+        let table =
+            run.state.stores.make().caches.get_mut(&pull.node.id).expect("the table is built");
         while !is_searching || table.advance(&pull.input().output, &mut run.state.row)?.is_none() {
             let Some(wanted) = searches.pop() else { return Ok(false) };
             table.search(wanted);
@@ -36,7 +37,7 @@ impl Replay {
 async fn prepare(cache: &Cache, pull: Pull<'_>, run: &mut Run<'_>) -> Result<Vec<Wanted>> {
     if !run.state.stores.caches.contains_key(&pull.node.id) {
         let table = Box::pin(RowTable::build(pull.input(), &cache.keys.stored, run)).await?;
-        run.state.stores.caches.insert(pull.node.id, table);
+        run.state.stores.make().caches.insert(pull.node.id, table);
     }
     if run.state.stores.caches[&pull.node.id].count() == 0 {
         return Ok(Vec::new());

@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use quorate_sql_plan::KeySearch;
 use quorate_sql_plan::expr::Expr;
 use quorate_sql_plan::tree::{
     Action, Change, Definition, LeafChange, Node, OnConflict, PolicyMoment,
@@ -19,7 +20,7 @@ use super::draw::{draws_of_list, draws_per_row};
 use super::forecast::EarlyIds;
 use super::lock::Locker;
 use super::trigger::{self, Triggers};
-use super::{Cursor, Demand, Pull, constraint, large, policy, routing};
+use super::{Cursor, Demand, Pull, by_key, constraint, large, policy, routing};
 use crate::run::Run;
 use crate::{BufferPosition, RowBuffer};
 
@@ -40,43 +41,26 @@ pub(super) async fn apply(
     pull: Pull<'_>,
     run: &mut Run<'_>,
 ) -> Result<bool> {
-    if !change.triggers.is_empty() {
-        Box::pin(trigger::begin_statement(change, run)).await?;
-    }
-    let mut writer = Writer {
-        change,
-        action: &change.action,
-        cursor,
-        leaf: None,
-        held: None,
-        early_ids: EarlyIds::default(),
-        count: 0,
-    };
-    let (input, draws) = (pull.input(), draws_per_row(&change.action));
-    let listed = draws_of_list(&change.action, input);
-    if !listed.is_empty() {
-        Box::pin(writer.draw_for_list(listed, run)).await?;
-    }
-    if !change.lock.targets.is_empty() {
-        Box::pin(writer.write_locking(input, run)).await?;
-    } else if let Action::Merge(merge) = &change.action {
-        Box::pin(writer.merge(merge, input, run)).await?;
-    } else if !draws.is_empty() || writer.is_upsert() {
-        Box::pin(writer.insert_batches(input, &draws, run)).await?;
-    } else {
-        let mut cursor = Cursor::default();
-        while run.pull(input, &mut cursor, Demand::All).await? {
-            writer.write(run).await?;
-        }
-    }
-    writer.flush(run).await?;
-    if !change.triggers.is_empty() {
-        Box::pin(trigger::end_statement(change, run)).await?;
-    }
-    if pull.node.id == run.plan.main.root.id {
-        run.state.rows_affected += writer.count;
-    }
+    let mut writer = Writer::begin(change, Some(cursor), run).await?;
+    writer.write_all(pull.input(), run).await?;
+    writer.end(pull.node, run).await?;
     returned(cursor, change, run).await
+}
+
+/// The same for at most one row. The variables keep its RETURNING.
+pub(super) async fn apply_by_key(
+    change: &Change,
+    search: Option<KeySearch<'_>>,
+    run: &mut Run<'_>,
+) -> Result<bool> {
+    let (node, mut writer) = (&run.plan.main.root, Writer::begin(change, None, run).await?);
+    match search {
+        None => Box::pin(writer.write_all(&node.inputs[0], run)).await?,
+        Some(search) if by_key::by_primary_key(search, run).await? => writer.write(run).await?,
+        Some(_) => {}
+    }
+    writer.end(node, run).await?;
+    Ok(writer.count > 0 && change.returning.is_some())
 }
 
 pub(super) async fn returned(
@@ -101,7 +85,8 @@ pub(super) struct Writer<'a> {
     pub(super) change: &'a Change,
     /// That of the change, or of the current arm of its MERGE.
     pub(super) action: &'a Action,
-    cursor: &'a mut Cursor,
+    /// It keeps the rows of RETURNING, if there can be several.
+    cursor: Option<&'a mut Cursor>,
     /// In a partitioned table: the leaf of the current row.
     leaf: Option<Arc<LeafChange>>,
     /// The table and the kind of what it has added to the storage's batch since the last flush.
@@ -110,7 +95,50 @@ pub(super) struct Writer<'a> {
     pub(super) count: u64,
 }
 
-impl Writer<'_> {
+impl<'a> Writer<'a> {
+    async fn begin(
+        change: &'a Change,
+        cursor: Option<&'a mut Cursor>,
+        run: &mut Run<'_>,
+    ) -> Result<Self> {
+        if !change.triggers.is_empty() {
+            Box::pin(trigger::begin_statement(change, run)).await?;
+        }
+        let (action, early_ids) = (&change.action, EarlyIds::default());
+        Ok(Self { change, action, cursor, leaf: None, held: None, early_ids, count: 0 })
+    }
+
+    async fn write_all(&mut self, input: &Node, run: &mut Run<'_>) -> Result<()> {
+        let change = self.change;
+        let (draws, listed) = (draws_per_row(&change.action), draws_of_list(&change.action, input));
+        if !listed.is_empty() {
+            Box::pin(self.draw_for_list(listed, run)).await?;
+        }
+        if !change.lock.targets.is_empty() {
+            return Box::pin(self.write_locking(input, run)).await;
+        } else if let Action::Merge(merge) = &change.action {
+            return Box::pin(self.merge(merge, input, run)).await;
+        } else if !draws.is_empty() || self.is_upsert() {
+            return Box::pin(self.insert_batches(input, &draws, run)).await;
+        }
+        let mut cursor = Cursor::default();
+        while run.pull(input, &mut cursor, Demand::All).await? {
+            self.write(run).await?;
+        }
+        Ok(())
+    }
+
+    async fn end(&mut self, node: &Node, run: &mut Run<'_>) -> Result<()> {
+        self.flush(run).await?;
+        if !self.change.triggers.is_empty() {
+            Box::pin(trigger::end_statement(self.change, run)).await?;
+        }
+        if node.id == run.plan.main.root.id {
+            run.state.rows_affected += self.count;
+        }
+        Ok(())
+    }
+
     async fn write_locking(&mut self, input: &Node, run: &mut Run<'_>) -> Result<()> {
         let (lock, mut locker) = (&self.change.lock, Locker::default());
         let demand = lookahead(input, run);
@@ -361,8 +389,9 @@ impl Writer<'_> {
             self.set_outcome(merge, run);
         }
         run.define(columns).await?;
+        let Some(cursor) = &mut self.cursor else { return Ok(()) };
         let row = columns.iter().map(|column| run.state.row.0[column.var.0].clone()).collect();
-        self.cursor.state::<Returned>().rows.add(row, run)
+        cursor.state::<Returned>().rows.add(row, run)
     }
 
     pub(super) async fn flush(&mut self, run: &mut Run<'_>) -> Result<()> {

@@ -28,7 +28,7 @@ pub(super) async fn scan(
     run: &mut Run<'_>,
 ) -> Result<bool> {
     loop {
-        let table = run.state.stores.common_tables.entry(scan.table).or_default();
+        let table = run.state.stores.make().common_tables.entry(scan.table).or_default();
         if let Some(row) = table.rows.next(position)? {
             run.state.row.load(scan.vars, row);
             return Ok(true);
@@ -42,14 +42,14 @@ pub(super) async fn scan(
 /// Adds one row to a table, and returns false at its end.
 async fn produce(id: usize, demand: Demand, run: &mut Run<'_>) -> Result<bool> {
     let tree = run.plan.common_tables[id].tree.as_ref().expect("a table in use is planned");
-    let mut table = run.state.stores.common_tables.remove(&id).unwrap_or_default();
+    let mut table = run.state.stores.make().common_tables.remove(&id).unwrap_or_default();
     let has_row = !table.is_complete && run.pull(&tree.root, &mut table.source, demand).await?;
     if has_row {
         table.rows.add(run.values(&tree.outputs).await?, run)?;
     } else {
         (table.is_complete, table.source) = (true, Cursor::default());
     }
-    run.state.stores.common_tables.insert(id, table);
+    run.state.stores.make().common_tables.insert(id, table);
     Ok(has_row)
 }
 
@@ -65,7 +65,7 @@ pub(crate) async fn complete_all(timing: Timing, run: &mut Run<'_>) -> Result<()
 }
 
 fn replace(id: usize, generation: Var, table: CommonRows, run: &mut Run<'_>) {
-    run.state.stores.common_tables.insert(id, table.into());
+    run.state.stores.make().common_tables.insert(id, table.into());
     run.state.generations += 1;
     run.state.row.set(generation, run.state.generations.into());
 }

@@ -47,7 +47,7 @@ impl Draw {
         } else {
             run.storage.identity_values(sequence, rows * self.count).await?
         };
-        run.state.stores.drawn.insert(sequence, values.into_iter());
+        run.state.stores.make().drawn.insert(sequence, values.into_iter());
         Ok(())
     }
 }
@@ -193,7 +193,7 @@ impl Writer<'_> {
                 window.note_row(run.storage.round_trips() - round_trips);
                 for (sequence, value) in expected {
                     if run.host.sequences().current.get(&sequence) != Some(&value) {
-                        run.state.stores.drawn.remove(&sequence);
+                        run.state.stores.make().drawn.remove(&sequence);
                         later_demand = ONE_ROW;
                     }
                 }

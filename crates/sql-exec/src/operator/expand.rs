@@ -38,9 +38,10 @@ impl Expanding {
             for (set, Definition { var, .. }) in self.sets.iter_mut().zip(&expand.sets) {
                 let value = match set {
                     Set::Computed(rows) => rows.next().transpose()?,
-                    Set::Stored(position) => {
-                        next_value(run.state.stores.stored_sets.entry(*var).or_default(), position)?
-                    }
+                    Set::Stored(position) => next_value(
+                        run.state.stores.make().stored_sets.entry(*var).or_default(),
+                        position,
+                    )?,
                     Set::Feed(feed) => {
                         let record = feed.next().await?;
                         run.state.is_feed_drained = feed.is_drained();
@@ -102,7 +103,7 @@ impl Expanding {
                 _ if expand.stored.contains(var) => {
                     if !run.state.stores.stored_sets.contains_key(var) {
                         let rows = run.routine_rows(expr).await?;
-                        run.state.stores.stored_sets.insert(*var, rows);
+                        run.state.stores.make().stored_sets.insert(*var, rows);
                     }
                     self.sets.push(Set::Stored(BufferPosition::default()));
                     continue;
@@ -133,12 +134,12 @@ impl Expanding {
 
 /// A built-in set can be huge, so the statement keeps its arguments in place of its rows.
 async fn stored_arguments(var: Var, call: &Expr, run: &mut Run<'_>) -> Result<Vec<Value>> {
-    if let Some(stored) = run.state.stores.stored_sets.get_mut(&var) {
+    if let Some(stored) = run.state.stores.make().stored_sets.get_mut(&var) {
         return Ok(stored.next(&mut BufferPosition::default())?.unwrap_or_default());
     }
     let (arguments, mut stored) = (run.values(&call.args).await?, RowBuffer::default());
     stored.add(arguments.clone(), run)?;
-    run.state.stores.stored_sets.insert(var, stored);
+    run.state.stores.make().stored_sets.insert(var, stored);
     Ok(arguments)
 }
 

@@ -75,10 +75,10 @@ async fn read(row: Vars, is_needed: impl Fn(usize) -> bool, run: &mut Run<'_>) -
     for position in 0..row.count {
         let var = row.at(position);
         let Some(reference) = run.state.row.get(var).as_unread() else { continue };
-        run.state.stores.large_values.remove(&var);
+        run.state.stores.make().large_values.remove(&var);
         if is_needed(position) {
             let value = run.storage.read_large(run.state.row.get(row.last()), reference).await?;
-            let memory = run.state.stores.large_values.entry(var).or_default();
+            let memory = run.state.stores.make().large_values.entry(var).or_default();
             memory.resize(value.memory_size(), run.host.share())?;
             run.state.row.set(var, value);
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::slice;
 
 use quorate_sql_plan::expr::Var;
-use quorate_sql_plan::tree::{Lock, Node, Recheck};
+use quorate_sql_plan::tree::{Kind, Lock, Node, Recheck};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{Locked, Locking, Row};
 use quorate_sql_types::{Result, Value};
@@ -123,12 +123,22 @@ impl Locker {
             }
             let target = &lock.targets[0];
             if matches!(target.locking, Locking::Read(..))
+                || is_plain_scan(input)
                 || self.taken.insert(run.state.row.0[target.vars.last().0].clone())
             {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+}
+
+/// It yields each row once.
+fn is_plain_scan(input: &Node) -> bool {
+    match &input.kind {
+        Kind::Filter(_) => is_plain_scan(&input.inputs[0]),
+        Kind::Scan(scan) => scan.partitions.is_none() && scan.ranges.len() <= 1,
+        _ => false,
     }
 }
 

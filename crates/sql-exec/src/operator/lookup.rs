@@ -153,7 +153,11 @@ impl Lookup {
             served += 1;
         }
         run.state.row.restore(upcoming.vars, current);
-        run.state.stores.lookups.extend(scans.iter().map(|scan| scan.lookup_id()).zip(spans));
+        run.state
+            .stores
+            .make()
+            .lookups
+            .extend(scans.iter().map(|scan| scan.lookup_id()).zip(spans));
         Ok(served)
     }
 

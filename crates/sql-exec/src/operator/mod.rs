@@ -2,6 +2,7 @@
 
 mod aggregate;
 mod batch;
+pub(crate) mod by_key;
 mod cache;
 mod change;
 pub(crate) mod common;
@@ -18,6 +19,7 @@ mod lookup;
 mod merge;
 mod merge_append;
 mod order;
+pub(crate) mod page_output;
 pub(crate) mod partition_scan;
 mod policy;
 pub(crate) mod read_ahead;

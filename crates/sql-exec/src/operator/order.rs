@@ -110,10 +110,10 @@ impl PartialSorting {
 
 #[derive(Default)]
 pub(super) struct Limiting {
-    input: Cursor,
+    pub(super) input: Cursor,
     to_skip: usize,
     /// `None` without a limit.
-    remaining: Option<usize>,
+    pub(super) remaining: Option<usize>,
     /// For WITH TIES: the keys of the last row within the limit.
     last: Option<Row>,
 }

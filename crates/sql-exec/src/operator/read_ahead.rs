@@ -41,7 +41,7 @@ pub(super) async fn next(
                 input.output.binary_search(&var).expect("the input supplies them")
             });
             let sources = Vec::from_iter(sources);
-            let cache = run.state.stores.batch_caches.entry(*cache).or_default();
+            let cache = run.state.stores.make().batch_caches.entry(*cache).or_default();
             let vars = Vec::from_iter(values.iter().map(|value| value.var));
             if cache.vars != vars
                 || cache.announced.len() >= ANNOUNCED_MAX
@@ -68,7 +68,7 @@ pub(super) async fn replay(
     run: &mut Run<'_>,
 ) -> Result<bool> {
     let keyed = Keyed { input: pull.input(), keys: &cache.keys, demand: pull.demand };
-    let mut state = run.state.stores.batch_caches.remove(&pull.node.id).unwrap_or_default();
+    let mut state = run.state.stores.make().batch_caches.remove(&pull.node.id).unwrap_or_default();
     if cursor.start() {
         let probe = run.values(&cache.keys.probe).await?;
         if !state.lookup.search(&probe, &cache.keys) {
@@ -76,7 +76,7 @@ pub(super) async fn replay(
         }
     }
     let has_row = state.lookup.advance(keyed, run).await?;
-    run.state.stores.batch_caches.insert(pull.node.id, state);
+    run.state.stores.make().batch_caches.insert(pull.node.id, state);
     Ok(has_row)
 }
 

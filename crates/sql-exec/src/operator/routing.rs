@@ -138,8 +138,8 @@ async fn planned(
     if !planned.routines.is_empty() {
         run.host.check_execute(&planned.routines)?;
     }
-    run.state.stores.leaves_memory.grow(LEAF_CHANGE_BYTES, run.host.share())?;
-    run.state.stores.leaf_changes.insert(key, Arc::clone(&planned));
+    run.state.stores.make().leaves_memory.grow(LEAF_CHANGE_BYTES, run.host.share())?;
+    run.state.stores.make().leaf_changes.insert(key, Arc::clone(&planned));
     Ok(planned)
 }
 

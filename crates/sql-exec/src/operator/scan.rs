@@ -8,7 +8,7 @@ use quorate_sql_plan::expr::Vars;
 use quorate_sql_plan::tree::{Access, KeyBound, KeyMatch, KeyRange, Scan};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{
-    self as schema, ColumnMap, KeySpan, Pending, Reads, RowPage, Sequence, Table,
+    self as schema, ColumnMap, KeySpan, Pending, Reads, Row, RowPage, Sequence, Table,
 };
 use quorate_sql_types::{Result, Value};
 
@@ -27,7 +27,7 @@ pub(super) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    fn of(scan: &'a Scan) -> Self {
+    pub(super) fn of(scan: &'a Scan) -> Self {
         static SAME: ColumnMap = ColumnMap::IDENTITY;
         Self { table: &scan.table, index: scan.index, columns: &SAME }
     }
@@ -54,7 +54,7 @@ pub(super) struct Scanning {
     columns: ColumnMap,
     cursor: Option<schema::Cursor>,
     /// The cursor holds the reservation for these rows.
-    page: RowPage,
+    pub(super) page: RowPage,
     has_last_page: bool,
 }
 
@@ -146,6 +146,7 @@ pub(super) async fn wanted_keys(scan: &Scan, run: &mut Run<'_>) -> Result<Wanted
         return Ok(run
             .state
             .stores
+            .make()
             .lookups
             .remove(&scan.lookup_id())
             .expect("the lookup has prepared its keys"));
@@ -238,8 +239,8 @@ async fn bounded_span(bounds: &[KeyBound], run: &mut Run<'_>) -> Result<Option<K
     }))
 }
 
-/// Reads the one row of a primary key.
-pub(super) async fn point(scan: &Scan, source: Source<'_>, run: &mut Run<'_>) -> Result<bool> {
+/// The values of a scan with one key. `None` if one is NULL, so that no row matches.
+pub(super) async fn key_of_point(scan: &Scan, run: &mut Run<'_>) -> Result<Option<Row>> {
     let mut key = Vec::with_capacity(scan.ranges[0].prefix.len());
     for part in &scan.ranges[0].prefix {
         let KeyMatch::Equal(expr) = part else {
@@ -247,8 +248,13 @@ pub(super) async fn point(scan: &Scan, source: Source<'_>, run: &mut Run<'_>) ->
         };
         key.push(run.value(expr).await?);
     }
+    Ok(Some(key).filter(|key| !key.iter().any(Value::is_null)))
+}
+
+/// Reads the one row of a primary key.
+pub(super) async fn point(scan: &Scan, source: Source<'_>, run: &mut Run<'_>) -> Result<bool> {
+    let Some(key) = key_of_point(scan, run).await? else { return Ok(false) };
     let row = match scan.access {
-        _ if key.iter().any(Value::is_null) => None,
         Access::LockOne(locking) => run.storage.lock_one(source.table, &key, locking).await?,
         _ => {
             run.storage

@@ -79,6 +79,7 @@ pub fn optimize(plan: &mut Plan, context: &dyn PlanContext) -> Result<()> {
     if let Some(values) = context.parameters() {
         plan.bind_parameters(values);
     }
+    plan.rules = context.rules();
     let main = take(&mut plan.main);
     let mut planner = Planner {
         subqueries: plan.subqueries.iter_mut().map(|subquery| subquery.tree.take()).collect(),

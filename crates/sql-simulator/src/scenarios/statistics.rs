@@ -162,6 +162,31 @@ fn a_plan_ends_only_with_what_it_rests_on() {
 }
 
 #[test]
+fn queries_for_one_key_share_a_plan_whatever_their_literals() {
+    play(
+        |_| {},
+        |scene| {
+            scene.query(
+                'b',
+                "CREATE TABLE t (id int PRIMARY KEY, code text UNIQUE, n int); ANALYZE",
+            );
+            for (pattern, plans) in [
+                ("INSERT INTO t VALUES (?, '?', -?)", [1, 1, 0]),
+                ("UPDATE t SET n = n + ? WHERE id = ?", [1, 1, 0]),
+                ("SELECT * FROM t WHERE code = '?' LIMIT 1", [1, 1, 0]),
+                // Another value may need another plan. The template is planned once to learn that.
+                ("SELECT * FROM t WHERE n = ?", [1, 2, 1]),
+            ] {
+                let made = ["1", "2", "3"].map(|value| scene.plans(&pattern.replace('?', value)));
+                assert_eq!(made, plans, "{pattern}");
+            }
+            scene.query('b', "SET quorate.disabled_rules = share_literals");
+            assert_eq!(scene.plans("INSERT INTO t VALUES (4, '4', -4)"), 1);
+        },
+    );
+}
+
+#[test]
 fn a_statement_loads_a_sample_that_has_left_the_cache() {
     play(
         |_| {},

@@ -44,7 +44,7 @@ impl SqlTransaction {
     }
 
     fn has_changed(&self, table: &Table) -> bool {
-        self.written.contains_key(&table.storage) || self.draft.created.contains(&table.storage)
+        self.written.contains_key(&table.storage) || self.draft.has_created(table.storage)
     }
 
     async fn log_regrouping(&mut self, old: &Table, definitions: Vec<Object>) -> Attempt {
@@ -54,7 +54,7 @@ impl SqlTransaction {
             let entry = LogEntry::Definition { ordinal: self.shared.new_number(), descriptor };
             write(&mut self.inner, MESSAGES, epoch, entry).await?;
         }
-        self.change_log.note_regrouping(old.oid);
+        self.change_log.make().note_regrouping(old.oid);
         let truncations = self.change_log.truncations_to(old.storage).into_iter();
         let successor = self.catalog().table(old.oid).map(|new| new.storage);
         let regrouping = Regrouping {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Epoch, Transaction, VALUE_BYTES_MAX};
+use quorate_sql_resources::on_demand;
 use quorate_sql_schema::{Message, Object, Row, StorageId, Table};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
@@ -29,6 +30,8 @@ pub(crate) struct ChangeLog {
     tables_with_entries: BTreeSet<Oid>,
     truncations: Vec<Truncation>,
 }
+
+on_demand!(ChangeLog);
 
 #[derive(Clone, Copy)]
 pub(super) struct Truncation {
@@ -75,7 +78,9 @@ impl SqlTransaction {
     }
 
     pub(crate) fn log_inserts(&mut self, table: &Table) {
-        self.change_log.has_changes = self.change_log.has_changes || self.logs_changes_of(table);
+        if !self.change_log.has_changes && self.logs_changes_of(table) {
+            self.change_log.make().has_changes = true;
+        }
     }
 
     /// Takes the locked rows that are being updated or deleted, in order.
@@ -90,7 +95,7 @@ impl SqlTransaction {
         let mut changes = Vec::new();
         for row in old_rows {
             let Handle { header, read_at, .. } = Handle::of_row(table, row)?;
-            let follows_others = std::mem::replace(&mut self.change_log.has_changes, true);
+            let follows_others = std::mem::replace(&mut self.change_log.make().has_changes, true);
             let ordinal = self.shared.new_number();
             if read_at <= self.bulk.last_own_version(table) {
                 let version = encode_referring(table, header, row, &references_of(table, row)?)?;
@@ -106,7 +111,7 @@ impl SqlTransaction {
     }
 
     async fn write_entry(&mut self, table: &Table, entry: LogEntry) -> Attempt {
-        self.change_log.tables_with_entries.insert(table.oid);
+        self.change_log.make().tables_with_entries.insert(table.oid);
         let epoch = self.epoch();
         write(&mut self.inner, table.storage, epoch, entry).await
     }
@@ -119,8 +124,8 @@ impl SqlTransaction {
             let (former, successor) = (table.storage, now.storage);
             let is_logged = self.logs_changes_of(table);
             let truncation = Truncation { ordinal, former, successor, table: table.oid, is_logged };
-            self.change_log.truncations.push(truncation);
-            self.change_log.has_changes |= is_logged;
+            self.change_log.make().truncations.push(truncation);
+            self.change_log.make().has_changes |= is_logged;
         }
     }
 
@@ -160,9 +165,9 @@ impl SqlTransaction {
         self.enter().await?;
         let (is_transactional, epoch) = (message.is_transactional, self.epoch());
         let entry = LogEntry::Message { ordinal: self.shared.new_number(), message };
-        self.side_trips += 1;
+        self.effort.side_trips += 1;
         if is_transactional {
-            self.change_log.has_changes = true;
+            self.change_log.make().has_changes = true;
             write(&mut self.inner, MESSAGES, epoch, entry).await?;
             let now = self.shared.node.timestamp().await;
             return Ok(Lsn::after(now.map_err(quorate_range_txn::Error::from)?));

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
 
+use quorate_sql_resources::on_demand;
 use quorate_sql_schema::{Table, TableLock, Trigger, TriggerEvent, Wait};
 use quorate_sql_types::{Oid, Result};
 use serde::{Deserialize, Serialize};
@@ -28,10 +29,11 @@ pub enum Timing {
 #[derive(Default)]
 pub(crate) struct EventQueue {
     spool: Spool,
-    pub(crate) agenda: Agenda,
-    pub(crate) is_replica: bool,
+    agenda: Agenda,
     deferred_trigger_count: u64,
 }
+
+on_demand!(EventQueue);
 
 /// The events that one statement must handle or defer.
 #[derive(Default)]
@@ -73,22 +75,26 @@ impl EventQueue {
     pub(crate) fn spool_end(&self) -> u64 {
         self.spool.end()
     }
+
+    pub(crate) fn agenda(&self) -> &Agenda {
+        &self.agenda
+    }
 }
 
 impl SqlTransaction {
-    /// Follows `session_replication_role`.
-    pub fn set_replica(&mut self, is_replica: bool) {
-        self.events.is_replica = is_replica;
-    }
-
     pub(crate) fn restore_agenda(&mut self, agenda: &Agenda) {
-        self.events.agenda.clone_from(agenda);
+        // Without a queue, the agenda has always been empty.
+        if let Some(events) = self.events.if_made() {
+            events.agenda.clone_from(agenda);
+        }
         self.trim_spool();
     }
 
     /// The open statement must have no events left.
     fn trim_spool(&mut self) {
-        self.events.spool.truncate(self.events.agenda.end.max(self.nesting.spool_end()));
+        if let Some(events) = self.events.if_made() {
+            events.spool.truncate(events.agenda.end.max(self.nesting.spool_end()));
+        }
     }
 
     pub(crate) fn record(&mut self, recorder: Recorder, triggers: Vec<RowTrigger>) -> Result<()> {
@@ -115,7 +121,7 @@ impl SqlTransaction {
     fn push_event(&mut self, event: &Event) -> Result<()> {
         let due = &mut self.nesting.open.due;
         due.causes.insert(event.cause);
-        self.events.spool.push(event, &mut due.next_round, &self.share)
+        self.events.make().spool.push(event, &mut due.next_round, &self.share)
     }
 
     /// Whether events must be handled before the open statement ends.
@@ -141,7 +147,7 @@ impl SqlTransaction {
     /// SET CONSTRAINTS, for some constraints or for all. If that makes a deferred event due, all of
     /// them come up again.
     pub fn set_timing(&mut self, constraints: Option<&[Oid]>, timing: Timing) {
-        let (agenda, due) = (&mut self.events.agenda, &mut self.nesting.open.due);
+        let (agenda, due) = (&mut self.events.make().agenda, &mut self.nesting.open.due);
         assert!(due.is_empty(), "the last statement has handled its events");
         match constraints {
             Some(constraints) => {
@@ -169,9 +175,9 @@ impl SqlTransaction {
                 self.copy_events(events, &immediate)?,
             ),
         };
-        self.events.deferred_trigger_count +=
+        self.events.make().deferred_trigger_count +=
             u64::from(deferred.iter().any(|cause| cause.kind == EventKind::Triggered));
-        let agenda = &mut self.events.agenda;
+        let agenda = &mut self.events.make().agenda;
         agenda.end = agenda.end.max(later.end());
         agenda.deferred.append(later);
         agenda.causes.extend(deferred);
@@ -180,7 +186,7 @@ impl SqlTransaction {
 
     /// Before the commit, makes all deferred events a round. Their triggers can defer further ones.
     pub fn begin_deferred_round(&mut self) -> bool {
-        let agenda = &mut self.events.agenda;
+        let Some(EventQueue { agenda, .. }) = self.events.if_made() else { return false };
         let (events, causes) = (take(&mut agenda.deferred), take(&mut agenda.causes));
         self.open_round(events, causes)
     }
@@ -194,9 +200,9 @@ impl SqlTransaction {
     /// A copy is contiguous. Selecting every other event in place would take memory for each.
     fn copy_events(&mut self, mut events: Selection, causes: &[Cause]) -> Result<Selection> {
         let mut copies = Selection::default();
-        while let Some(event) = self.events.spool.pop(&mut events)? {
+        while let Some(event) = self.events.make().spool.pop(&mut events)? {
             if causes.binary_search(&event.cause).is_ok() {
-                self.events.spool.push(&event, &mut copies, &self.share)?;
+                self.events.make().spool.push(&event, &mut copies, &self.share)?;
             }
         }
         Ok(copies)
@@ -205,7 +211,7 @@ impl SqlTransaction {
     /// Takes the oldest event of the round.
     pub fn next_event(&mut self) -> Result<Option<Event>> {
         self.nesting.open.replace_rows_only_in(None);
-        let event = self.events.spool.pop(&mut self.nesting.open.due.round)?;
+        let event = self.events.make().spool.pop(&mut self.nesting.open.due.round)?;
         if !self.has_due_events() {
             self.trim_spool();
         }

@@ -103,6 +103,34 @@ struct Field {
     missing: Value,
 }
 
+impl Field {
+    /// The input must begin at its value. An older row ends before that.
+    #[inline(always)]
+    fn read(&self, input: &mut &[u8], row: &mut [Value]) -> Result<()> {
+        let place = row.get_mut(usize::from(self.position));
+        let place = place.ok_or_else(|| SqlError::internal("a projection exceeds its row"))?;
+        if input.is_empty() {
+            place.clone_from(&self.missing);
+            return Ok(());
+        }
+        codec::decode_into(input, place)
+    }
+}
+
+/// A stored row, with the room for its values.
+pub(crate) struct BlockRow<'a> {
+    stored: &'a [u8],
+    /// What follows the last value that was read.
+    rest: &'a [u8],
+    pub(crate) values: &'a mut [Value],
+}
+
+impl<'a> BlockRow<'a> {
+    pub(crate) fn new(stored: &'a [u8], values: &'a mut [Value]) -> Self {
+        Self { stored, rest: stored, values }
+    }
+}
+
 impl Projection {
     pub(crate) fn whole(table: &Table) -> Self {
         Self::of_rows(table, 0..table.columns.len())
@@ -220,6 +248,28 @@ impl Projection {
         Ok(())
     }
 
+    /// Fills in its columns of rows that have no large values, one column after the other.
+    pub(crate) fn read_columns(&self, rows: &mut [BlockRow<'_>]) -> Result<()> {
+        if self.fields.is_empty() {
+            return Ok(());
+        }
+        for row in rows.iter_mut() {
+            row.rest = Header::skip(row.stored)?;
+        }
+        let mut next = 0;
+        for field in &self.fields {
+            let skipped = usize::from(field.stored.saturating_sub(next));
+            for BlockRow { rest, values, .. } in rows.iter_mut() {
+                if skipped > 0 {
+                    *rest = codec::skip_up_to(skipped, rest)?;
+                }
+                field.read(rest, values)?;
+            }
+            next = field.stored.saturating_add(1);
+        }
+        Ok(())
+    }
+
     fn read_inline(&self, stored: &[u8], row: &mut Row) -> Result<Header> {
         let mut input = stored;
         let header = Header::take(&mut input)?;
@@ -232,13 +282,7 @@ impl Projection {
             if next < field.stored {
                 input = codec::skip_up_to((field.stored - next).into(), input)?;
             }
-            let place = row.get_mut(usize::from(field.position));
-            let place = place.ok_or_else(|| SqlError::internal("a projection exceeds its row"))?;
-            if input.is_empty() {
-                place.clone_from(&field.missing);
-            } else {
-                codec::decode_into(&mut input, place)?;
-            }
+            field.read(&mut input, row)?;
             next = field.stored.saturating_add(1);
         }
         Ok(header)

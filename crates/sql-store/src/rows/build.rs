@@ -83,7 +83,9 @@ impl SqlTransaction {
         let written = self.write_entries(table, index, &mut failures).await;
         written.map_err(|fault| self.explain(fault))?;
         self.check_keys().await?;
-        self.draft.incomplete.extend(failures.skipped.is_some().then_some(index.storage));
+        if failures.skipped.is_some() {
+            self.draft.note_incomplete(index.storage);
+        }
         Ok(failures.skipped)
     }
 

@@ -60,7 +60,7 @@ impl SqlTransaction {
             RowWrite::Delete(_) | RowWrite::MoveOut(_) => {}
         }
         let held = &mut self.held;
-        held.is_replica = self.events.is_replica;
+        held.is_replica = self.modes.is_replica;
         let (held_table, held_operation) =
             held.target.get_or_insert_with(|| (table.clone(), operation));
         if held_table.oid != table.oid || *held_operation != operation {
@@ -114,7 +114,7 @@ impl SqlTransaction {
         let held = std::mem::take(&mut self.held);
         let Some((table, operation)) = &held.target else { return Ok(()) };
         self.nesting.check_is_writable(table)?;
-        let is_replica = std::mem::replace(&mut self.events.is_replica, held.is_replica);
+        let is_replica = std::mem::replace(&mut self.modes.is_replica, held.is_replica);
         let written = match operation {
             Operation::Insert => {
                 self.insert_rows(table, &held.rows, &held.drawn_ids, held.triggers).await
@@ -122,7 +122,7 @@ impl SqlTransaction {
             Operation::Update => self.update_rows(table, &held.updates, held.triggers).await,
             _ => self.delete_rows(table, &held.rows, held.removal, held.triggers).await,
         };
-        self.events.is_replica = is_replica;
+        self.modes.is_replica = is_replica;
         written
     }
 

@@ -56,7 +56,7 @@ impl SqlTransaction {
         self.verify_read().await?;
         let grants = self.inner.lock_all(&wanted, mode, purpose).await?;
         self.count_lookups(index.oid, wanted.len(), wanted.len());
-        self.rows_read += wanted.len() as u64;
+        self.effort.rows_read += wanted.len() as u64;
         let stored = grants.iter().filter_map(|granted| granted.row.as_ref());
         let rows = stored.map(|row| with_handle(&projection, row)).collect::<Result<_>>()?;
         Ok(Some(RowPage::of_rows(rows)))

@@ -151,7 +151,7 @@ impl SqlTransaction {
             }
             return Ok(None);
         };
-        self.rows_read += 1;
+        self.effort.rows_read += 1;
         self.locked_rows.remember(&stored, locking);
         Ok(Some(with_handle(&Projection::whole(table), &stored)?))
     }
@@ -363,7 +363,9 @@ impl SqlTransaction {
         wanted: &[Bytes],
         terms: Terms,
     ) -> Attempt<Vec<Option<Granted>>> {
-        self.contest.keep(wanted);
+        if let Some(contest) = self.contest.if_made() {
+            contest.keep(wanted);
+        }
         if terms.wait == Wait::Block {
             let grants = self.inner.lock_page(wanted, terms.mode, terms.purpose).await?;
             return Ok(grants.into_iter().map(Some).collect());

@@ -249,7 +249,7 @@ impl SqlTransaction {
 
     fn count_change(&mut self, LoneChange { table, recipe, .. }: &LoneChange<'_>) {
         self.count_key_lookup(table, Some(&()));
-        self.rows_read += 1;
+        self.effort.rows_read += 1;
         let written = self.written.entry(table.storage).or_default();
         if recipe.update.is_some() {
             written.note_updates(1);

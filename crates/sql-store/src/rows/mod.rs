@@ -1,8 +1,10 @@
 //! Rows and indexes on a transaction.
 
 mod backfill;
+mod block;
 mod build;
 mod bulk;
+mod by_index;
 mod count;
 mod edits;
 mod forecast;
@@ -37,8 +39,8 @@ pub(crate) use lock::LockedRows;
 pub(crate) use lone::ChangeRecipe;
 pub use lone::{LoneChange, LoneResult, LoneStatement};
 use quorate_sql_schema::{
-    AdvisoryCall, Catalog, Conflict, Cursor, Enabled, Forecast, Locked, Locking, Message,
-    Operation, Pending, Privileges, Row, RowLock, RowPage, RowWrite, Scan, Storage, Table,
+    AdvisoryCall, Catalog, Conflict, Cursor, Enabled, Forecast, IndexedRow, Locked, Locking,
+    Message, Operation, Pending, Privileges, Row, RowLock, RowPage, RowWrite, Scan, Storage, Table,
     TableLock, Trigger, TriggerEvent,
 };
 use quorate_sql_types::{LargeRef, Oid, Result, SqlError, Value};
@@ -83,6 +85,16 @@ impl Storage for SqlTransaction {
         columns: &'a [usize],
     ) -> Pending<'a, Option<Row>> {
         pending!(self.get_row(table, key, columns))
+    }
+
+    fn get_by_index<'a>(
+        &'a mut self,
+        table: &'a Arc<Table>,
+        index: usize,
+        values: &'a [Value],
+        columns: &'a [usize],
+    ) -> Pending<'a, IndexedRow> {
+        pending!(self.find_by_index(table, &table.indexes[index], values, columns))
     }
 
     fn lock_one<'a>(
@@ -180,8 +192,8 @@ impl Storage for SqlTransaction {
 
     fn is_enabled(&self, enabled: Enabled) -> bool {
         match enabled {
-            Enabled::Origin => !self.events.is_replica,
-            Enabled::Replica => self.events.is_replica,
+            Enabled::Origin => !self.modes.is_replica,
+            Enabled::Replica => self.modes.is_replica,
             Enabled::Always => true,
             Enabled::Never => false,
         }
@@ -227,10 +239,10 @@ impl Storage for SqlTransaction {
     }
 
     fn round_trips(&self) -> u64 {
-        self.inner.round_trips() + self.side_trips
+        self.inner.round_trips() + self.effort.side_trips
     }
 
     fn rows_read(&self) -> u64 {
-        self.rows_read
+        self.effort.rows_read
     }
 }

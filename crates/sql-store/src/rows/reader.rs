@@ -8,13 +8,16 @@ use quorate_sql_schema::{Evaluator, Program, Pushed, Row, RowPage};
 use quorate_sql_types::{LargeRef, Result, SqlError, Value, codec, work};
 use serde::{Deserialize, Serialize};
 
-use crate::format::record;
+use super::block::Block;
 use crate::format::row::{Handle, LargeValues, Projection};
+use crate::format::{large, record};
 
 /// The steps of a program for a brief request: about 3 ms, which suffices for a simple filter.
 pub(super) const BRIEF_STEPS_MAX: usize = 60_000;
 /// The same for a long request. No client can cancel it, so it must end by itself.
 const LONG_STEPS_MAX: usize = 2_000_000;
+/// A page has aggregated this many rows before it sets up a block, which a short one would not repay.
+const SINGLE_ROWS_MAX: usize = 128;
 
 /// All that a range needs to do the work of a scan.
 #[derive(Serialize, Deserialize)]
@@ -56,12 +59,12 @@ pub(super) struct Reader {
     large_values: LargeValues,
 }
 
-struct Loaded {
-    program: Box<dyn Program>,
+pub(super) struct Loaded {
+    pub(super) program: Box<dyn Program>,
     /// The columns for the filter.
-    tested: Projection,
+    pub(super) tested: Projection,
     /// The other columns, which only a row that passes needs.
-    deferred: Option<Projection>,
+    pub(super) deferred: Option<Projection>,
 }
 
 impl Loaded {
@@ -223,6 +226,8 @@ impl Reader {
 /// becomes the number of its values, and the values.
 pub(crate) struct PushedReader {
     reader: Reader,
+    /// Rows that the aggregate has yet to see.
+    block: Block,
     /// The encoded rows so far.
     results: Vec<u8>,
     steps_left: usize,
@@ -237,22 +242,46 @@ impl PushedReader {
             txn::Effort::Long => LONG_STEPS_MAX,
         };
         let reader = Reader::new(record::decode(recipe)?, evaluator);
-        Ok(Self { reader, results: Vec::new(), steps_left, has_failed: false })
+        let (block, results) = Default::default();
+        Ok(Self { reader, block, results, steps_left, has_failed: false })
+    }
+
+    fn aggregate_block(&mut self) {
+        if let Some(loaded) = self.reader.loaded.as_mut().filter(|_| !self.block.is_empty()) {
+            let result = work::within_steps(&mut self.steps_left, || self.block.aggregate(loaded));
+            self.has_failed |= !matches!(result, Some(Ok(())));
+        }
     }
 }
 
 impl txn::Reducer for PushedReader {
     fn add(&mut self, row: txn::RowRef<'_>) {
-        if !self.has_failed {
-            match work::within_steps(&mut self.steps_left, || self.reader.add(row)) {
-                Some(Ok(true)) => encode_result(&self.reader.row, &mut self.results),
-                Some(Ok(false)) => {}
-                Some(Err(_)) | None => self.has_failed = true,
+        if self.has_failed {
+            return;
+        }
+        let Reader { recipe, count, .. } = &mut self.reader;
+        if *count >= SINGLE_ROWS_MAX && matches!(recipe.work, Work::Aggregate(_)) {
+            if !large::has_references(row.value) {
+                *count += 1;
+                if self.block.push(row.value, recipe.projection.width()) {
+                    self.aggregate_block();
+                }
+                return;
             }
+            // A sum of floats depends on the order of its rows.
+            self.aggregate_block();
+        }
+        match work::within_steps(&mut self.steps_left, || self.reader.add(row)) {
+            Some(Ok(true)) => encode_result(&self.reader.row, &mut self.results),
+            Some(Ok(false)) => {}
+            Some(Err(_)) | None => self.has_failed = true,
         }
     }
 
     fn finish(mut self: Box<Self>) -> Option<Bytes> {
+        if !self.has_failed {
+            self.aggregate_block();
+        }
         if self.has_failed {
             return None;
         }

@@ -63,7 +63,7 @@ impl SqlTransaction {
     ) -> Attempt {
         // The snapshot has no entries in an index that was built after it.
         let has_snapshot = self.inner.isolation() != Isolation::ReadCommitted;
-        if has_snapshot && !index.is_readable && !self.draft.created.contains(&index.storage) {
+        if has_snapshot && !index.is_readable && !self.draft.has_created(index.storage) {
             let detail = format!("Index \"{}\" was built after the snapshot.", index.name);
             return Err(not_serializable("concurrent DDL", detail).into());
         }

@@ -61,7 +61,7 @@ impl SqlTransaction {
             return Ok(());
         }
         // The commit then erases them.
-        self.draft.created.extend(Object::Table(old.clone()).storages());
+        self.draft.note_created(Object::Table(old.clone()).storages());
         new.storage = self.new_storage().await?;
         for index in &mut new.indexes {
             index.storage =

@@ -37,6 +37,8 @@ const PROGRAM_BYTES_MAX: usize = 128 << 10;
 const SMALL_PAGE_BYTES: usize = 64 << 10;
 /// A NULL takes no room on disk, but a whole value in memory. This bounds the pages of wide tables.
 const PAGE_VALUES_MAX: usize = 1 << 17;
+/// A table with more rows surely has several pages.
+const LARGE_TABLE_ROWS: u64 = 4096;
 
 pub(super) struct OpenScan {
     pub(super) table: Arc<Table>,
@@ -262,7 +264,7 @@ impl SqlTransaction {
         }
         self.count_key_lookup(table, stored.as_ref());
         let Some(stored) = stored else { return Ok(None) };
-        self.rows_read += 1;
+        self.effort.rows_read += 1;
         let projection = Projection::of_rows(table, columns.iter().copied());
         if projection.needs_pieces(&stored.value) {
             return Box::pin(self.get_large_row(table, &projection, stored)).await;
@@ -327,6 +329,9 @@ impl SqlTransaction {
         let options = ScanOptions { direction, limit, ..ScanOptions::default() };
         let mut cursor = self.inner.open(spans, options, snapshot)?.fanning_out();
         cursor.needs_timestamp = |row| large::has_references(&row.value);
+        if matches!(work, Work::Aggregate(_)) && self.reads_large_table(scan) {
+            cursor.expect_many_pages();
+        }
 
         let saves_traffic =
             !is_point && limit.is_none() && (!returns_all || projection.is_narrow());
@@ -351,6 +356,10 @@ impl SqlTransaction {
         })
     }
 
+    fn reads_large_table(&self, scan: &Scan<'_>) -> bool {
+        scan.index.is_none() && self.catalog().row_count(scan.table) > Some(LARGE_TABLE_ROWS)
+    }
+
     pub(super) async fn next_rows(&mut self, scan: &mut OpenScan) -> Attempt<Option<Vec<Row>>> {
         let Some(rows) = self.next_results(scan).await?.map(RowPage::into_rows) else {
             return Ok(None);
@@ -371,8 +380,9 @@ impl SqlTransaction {
                 }
                 scan.memory.resize(rows.memory_size(), &self.share)?;
                 self.verify_read().await?;
-                if !self.statement.is_ddl {
-                    self.contest.note_page(&scan.table, &rows);
+                if !self.statement.is_ddl && rows.column(scan.table.columns.len()).next().is_some()
+                {
+                    self.contest.make().note_page(&scan.table, &rows);
                 }
                 return Ok(Some(rows));
             }
@@ -432,7 +442,7 @@ impl SqlTransaction {
             return Ok(has_more.then(RowPage::default));
         };
         let length = page_length(&batch)?;
-        self.rows_read += length as u64;
+        self.effort.rows_read += length as u64;
         self.count_use(scan.counted, |usage| {
             usage.read += length as u64;
             // The entries of a primary key are the rows themselves.
@@ -498,7 +508,7 @@ impl SqlTransaction {
                 bytes_max = bytes_max.min(FETCHED_BYTES);
             }
         }
-        self.rows_read += rows.len() as u64;
+        self.effort.rows_read += rows.len() as u64;
         // Aiming at half leaves room for wider rows.
         fetch.batch_rows = (rows.len() * (bytes_max / 2) / bytes.max(1)).clamp(1, FETCHED_ROWS_MAX);
 

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use quorate_range_txn::{self as txn, BusyKeys, Granted, Isolation, LockMode};
+use quorate_sql_resources::on_demand;
 use quorate_sql_schema::{RowPage, Table, Wait};
 use quorate_sql_types::Value;
 
@@ -26,9 +27,9 @@ pub(crate) struct Contest {
     misses: usize,
     /// Locked rows that the executor has not asked for yet.
     reserved: Vec<Bytes>,
-    /// The snapshot of a cursor can be old, so a later change of a row is no sign of a recent lock.
-    pub(crate) is_resumed: bool,
 }
+
+on_demand!(Contest);
 
 impl Contest {
     pub(super) fn note_page(&mut self, table: &Table, rows: &RowPage) {
@@ -51,7 +52,9 @@ impl Contest {
 impl SqlTransaction {
     /// Frees the reserved rows that the statement has not asked for.
     pub(crate) fn end_contest(&mut self) {
-        self.inner.unlock(std::mem::take(&mut self.contest).reserved);
+        if let Some(contest) = self.contest.take() {
+            self.inner.unlock(contest.reserved);
+        }
     }
 
     /// Stops at a full page. `None` stands for a skipped key.
@@ -62,13 +65,13 @@ impl SqlTransaction {
         mode: LockMode,
         wait: Wait,
     ) -> Attempt<Vec<Option<Granted>>> {
-        let (span, contest) = (keys::all_rows(table), &mut self.contest);
+        let (span, contest) = (keys::all_rows(table), self.contest.make());
         let known = contest
             .busy
             .take()
             .filter(|it| wait == Wait::SkipLocked && it.span == span && it.mode == mode);
         let may_reserve = known.is_some()
-            && !contest.is_resumed
+            && !self.statement.is_resumed
             && self.inner.isolation() == Isolation::ReadCommitted;
         let mut busy = known.unwrap_or_else(|| BusyKeys::new(span, mode));
         let open = Vec::from_iter(

@@ -105,7 +105,7 @@ impl SqlTransaction {
                 ScanOptions { limit: Some(1), ..options.clone() },
             )?;
             if let Some([found, ..]) = self.inner.next_page(cursor).await?.as_deref() {
-                self.rows_read += 1;
+                self.effort.rows_read += 1;
                 spans.extend(skip.pass_value(table, found, rest)?);
             }
         }

@@ -68,8 +68,8 @@ impl SqlTransaction {
     /// gives them up, their data is erased in the background.
     pub async fn new_storage(&mut self) -> Result<StorageId> {
         let storage = StorageId(self.new_oid().await?);
-        self.draft.created.insert(storage);
-        self.bulk.fresh.insert(storage);
+        self.draft.note_created([storage]);
+        self.bulk.make().note_fresh(storage);
         Ok(storage)
     }
 
@@ -123,7 +123,7 @@ impl SqlTransaction {
         let mut changes = self.draft.changes();
         self.bulk.date_tables(&mut changes);
         let abandoned = self.draft.abandoned(&changes);
-        self.new_counters.retain(|storage, _| !abandoned.contains(storage));
+        self.counters.make().abandon(|storage| abandoned.contains(storage));
         self.write_new_counters().await?;
         self.write_last_rights().await?;
         for storage in abandoned {
@@ -143,7 +143,7 @@ impl SqlTransaction {
     /// Checks the rules that no lock protects, on the catalog that the commit will leave.
     async fn check_merged_catalog(&mut self, head: &Head, changes: &Changes) -> Attempt {
         let changes_rules = self.changes_ruled_relation(changes);
-        let concerns_indexes = self.draft.inputs.need_check_at_commit();
+        let concerns_indexes = self.draft.own.inputs.need_check_at_commit();
         if changes_rules || concerns_indexes {
             self.shared.reach(head.version).await?;
             self.catch_up()?;

@@ -17,11 +17,12 @@ impl SqlTransaction {
         let catalog = self.catalog();
         let layout = catalog.table(table).and_then(|table| catalog.partition_layout(table));
         let Some(layout) = layout else { return };
-        let first = self.draft.first_layouts.entry(table).or_insert_with(|| Arc::clone(&layout));
+        let own = self.draft.own.make();
+        let first = own.first_layouts.entry(table).or_insert_with(|| Arc::clone(&layout));
         if Arc::ptr_eq(first, &layout) {
             return;
         }
-        let mut kept = self.draft.undetached.clone();
+        let mut kept = own.undetached.clone();
         kept.extend(layout.branches.iter().filter_map(|(oid, branch)| {
             let earlier = first.branches.get(oid)?.partitions.detaching;
             branch.partitions.detaching.filter(|leaving| Some(*leaving) != earlier)
@@ -33,12 +34,14 @@ impl SqlTransaction {
     pub fn only_keeps(&self, leaf: &Table, ancestor: Oid) -> bool {
         let above = self.catalog().ancestors(leaf).map(|table| table.oid);
         let mut between = std::iter::once(leaf.oid).chain(above).take_while(|oid| *oid != ancestor);
-        !self.draft.undetached.is_empty() && between.any(|oid| self.draft.undetached.contains(&oid))
+        !self.draft.own.undetached.is_empty()
+            && between.any(|oid| self.draft.own.undetached.contains(&oid))
     }
 
     /// DDL needs the true descriptors, and a rollback can free locks. The next query decides anew.
     pub(crate) fn release_partitions(&mut self) {
-        self.draft.first_layouts.retain(|table, _| self.locks.modes(*table).next().is_some());
+        let Some(own) = self.draft.own.if_made() else { return };
+        own.first_layouts.retain(|table, _| self.locks.modes(*table).next().is_some());
         self.draft.set_undetached(BTreeSet::new(), &self.shared);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_sql_resources::{Reservation, Share};
+use quorate_sql_resources::{OnDemand, Reservation, Share, on_demand};
 use quorate_sql_schema::{Catalog, CatalogVersion, Object, ObjectId, Relation, StorageId};
 use quorate_sql_types::{Oid, Result};
 
@@ -17,23 +17,31 @@ pub(crate) type Changes = BTreeMap<ObjectId, Option<Object>>;
 pub(crate) struct Draft {
     pub(crate) committed: Arc<Catalog>,
     pub(crate) catalog: Arc<Catalog>,
+    /// A savepoint may need this many entries of the log. Later ones can be replaced.
+    sealed: usize,
+    pub(super) own: OnDemand<Differences>,
+}
+
+/// How a transaction's catalog differs from the committed one.
+#[derive(Default)]
+pub(super) struct Differences {
     /// In order, so that a rollback cuts the list.
     log: Vec<Change>,
     /// That of the log, as of the last statement that could add definitions.
     memory: Reservation,
-    /// A savepoint may need this many entries of the log. Later ones can be replaced.
-    sealed: usize,
     /// Indexes that are incomplete in the transaction's snapshot.
     hidden: BTreeSet<Oid>,
     pub(super) first_layouts: FirstLayouts,
     /// Partitions whose pending DETACH this catalog does not show.
     pub(super) undetached: BTreeSet<Oid>,
     /// The storages that the transaction has drawn.
-    pub(crate) created: BTreeSet<StorageId>,
+    created: BTreeSet<StorageId>,
     /// Those of them that are indexes, and lack the rows for which a function has failed.
-    pub(crate) incomplete: BTreeSet<StorageId>,
+    incomplete: BTreeSet<StorageId>,
     pub(super) inputs: InputChanges,
 }
+
+on_demand!(Differences);
 
 struct Change {
     id: ObjectId,
@@ -44,37 +52,43 @@ struct Change {
 
 impl Draft {
     pub(crate) fn new(committed: Arc<Catalog>) -> Self {
-        let (log, hidden, first_layouts, undetached, created) = Default::default();
-        Self {
-            catalog: committed.clone(),
-            committed,
-            log,
-            sealed: 0,
-            hidden,
-            first_layouts,
-            undetached,
-            created,
-            incomplete: BTreeSet::new(),
-            memory: Reservation::default(),
-            inputs: InputChanges::default(),
-        }
+        Self { catalog: committed.clone(), committed, sealed: 0, own: OnDemand::default() }
+    }
+
+    /// Whether the transaction has drawn this storage.
+    pub(crate) fn has_created(&self, storage: StorageId) -> bool {
+        self.own.created.contains(&storage)
+    }
+
+    pub(crate) fn has_created_any(&self) -> bool {
+        !self.own.created.is_empty()
+    }
+
+    pub(crate) fn note_created(&mut self, storages: impl IntoIterator<Item = StorageId>) {
+        self.own.make().created.extend(storages);
+    }
+
+    /// A new index lacks the rows for which a function has failed.
+    pub(crate) fn note_incomplete(&mut self, index: StorageId) {
+        self.own.make().incomplete.insert(index);
     }
 
     /// Whether the index is unreadable only for the transaction's snapshot.
     pub(crate) fn hides(&self, index: Oid) -> bool {
-        self.hidden.contains(&index)
+        self.own.hidden.contains(&index)
     }
 
     pub(super) fn charge(&mut self, share: &Share) -> Result<()> {
-        self.memory.resize(self.log_bytes(), share)
+        let bytes = self.log_bytes();
+        self.own.make().memory.resize(bytes, share)
     }
 
     fn log_bytes(&self) -> usize {
-        self.log.iter().map(|change| change.bytes).sum()
+        self.own.log.iter().map(|change| change.bytes).sum()
     }
 
     pub(crate) fn change_count(&self) -> usize {
-        self.log.len()
+        self.own.log.len()
     }
 
     /// The count of the latest savepoint.
@@ -84,41 +98,45 @@ impl Draft {
 
     /// Returns the count with which `truncate` restores the present state.
     pub(crate) fn seal(&mut self) -> usize {
-        self.sealed = self.log.len();
+        self.sealed = self.own.log.len();
         self.sealed
     }
 
     pub(crate) fn objects_changed_after(&self, change_count: usize) -> impl Iterator<Item = Oid> {
-        let ids = self.log.iter().skip(change_count).map(|change| change.id);
+        let ids = self.own.log.iter().skip(change_count).map(|change| change.id);
         ids.filter_map(|id| if let ObjectId::Oid(oid) = id { Some(oid) } else { None })
     }
 
     pub(crate) fn changes(&self) -> Changes {
         let mut changes = Changes::new();
-        changes.extend(self.log.iter().map(|change| (change.id, change.object.clone())));
+        changes.extend(self.own.log.iter().map(|change| (change.id, change.object.clone())));
         changes
     }
 
     pub(crate) fn change(&mut self, id: ObjectId, mut object: Option<Object>, shared: &Shared) {
-        self.inputs.note(self.catalog.object(id).as_ref(), object.as_ref(), &self.catalog);
+        self.own.make().inputs.note(
+            self.catalog.object(id).as_ref(),
+            object.as_ref(),
+            &self.catalog,
+        );
         let catalog = Arc::make_mut(&mut self.catalog);
         apply(catalog, id, object.clone());
         let bytes = catalog.size_of_object(id);
         catalog.set_version(CatalogVersion { private: shared.new_number(), ..catalog.version() });
         // The descriptor derives from this transaction's catalog, but other snapshots may read all.
         if let Some(Object::Table(table)) = &mut object
-            && !self.hidden.is_empty()
+            && !self.own.hidden.is_empty()
         {
             for index in &mut Arc::make_mut(table).indexes {
                 index.is_readable |= index.is_ready()
-                    && self.hidden.contains(&index.oid)
-                    && !self.incomplete.contains(&index.storage);
+                    && self.own.hidden.contains(&index.oid)
+                    && !self.own.incomplete.contains(&index.storage);
             }
         }
-        match self.log.iter_mut().skip(self.sealed).rfind(|earlier| earlier.id == id) {
+        match self.own.make().log.iter_mut().skip(self.sealed).rfind(|earlier| earlier.id == id) {
             // `last_rights` needs the state before a removal.
             Some(earlier) if object.is_some() => *earlier = Change { id, object, bytes },
-            _ => self.log.push(Change { id, object, bytes }),
+            _ => self.own.make().log.push(Change { id, object, bytes }),
         }
     }
 
@@ -134,39 +152,39 @@ impl Draft {
     }
 
     pub(crate) fn truncate(&mut self, change_count: usize, shared: &Shared) {
-        if change_count < self.log.len() {
-            self.log.truncate(change_count);
-            let bytes = self.log_bytes().min(self.memory.bytes());
-            self.memory.record(bytes, &shared.services.share);
+        if change_count < self.own.log.len() {
+            self.own.make().log.truncate(change_count);
+            let bytes = self.log_bytes().min(self.own.memory.bytes());
+            self.own.make().memory.record(bytes, &shared.services.share);
             self.rebuild(shared);
-            self.inputs.truncate(change_count);
+            self.own.make().inputs.truncate(change_count);
             self.compare_own_indexes(shared);
         }
     }
 
     pub(crate) fn hide(&mut self, indexes: Vec<Oid>, shared: &Shared) {
         if !indexes.is_empty() {
-            self.hidden.extend(indexes);
+            self.own.make().hidden.extend(indexes);
             self.rebuild(shared);
         }
     }
 
     pub(super) fn set_undetached(&mut self, partitions: BTreeSet<Oid>, shared: &Shared) {
-        if partitions != self.undetached {
-            self.undetached = partitions;
+        if partitions != self.own.undetached {
+            self.own.make().undetached = partitions;
             self.rebuild(shared);
         }
     }
 
     fn rebuild(&mut self, shared: &Shared) {
         self.catalog = self.committed.clone();
-        if self.log.is_empty() && self.hidden.is_empty() && self.undetached.is_empty() {
+        if self.own.log.is_empty() && self.own.hidden.is_empty() && self.own.undetached.is_empty() {
             return;
         }
         let changes = self.changes();
         let catalog = Arc::make_mut(&mut self.catalog);
         changes.into_iter().for_each(|(id, object)| apply(catalog, id, object));
-        for oid in &self.undetached {
+        for oid in &self.own.undetached {
             if let Some(mut table) = catalog.table(*oid).cloned()
                 && let Some(partition) = &mut Arc::make_mut(&mut table).partition
             {
@@ -174,7 +192,7 @@ impl Draft {
                 catalog.put(Object::Table(table));
             }
         }
-        for index in &self.hidden {
+        for index in &self.own.hidden {
             if let Some(Relation::Index(mut table, place)) = catalog.relation(*index).cloned() {
                 Arc::make_mut(&mut table).indexes[place].is_readable = false;
                 catalog.put(Object::Table(table));
@@ -188,7 +206,7 @@ impl Draft {
     pub(crate) fn last_rights(&self) -> Vec<&Object> {
         let mut last = BTreeMap::new();
         last.extend(
-            self.log.iter().filter_map(|change| Some((change.id, change.object.as_ref()?))),
+            self.own.log.iter().filter_map(|change| Some((change.id, change.object.as_ref()?))),
         );
         last.retain(|id, object| {
             let (ObjectId::Oid(oid) | ObjectId::Properties(oid)) = *id else { return false };
@@ -205,7 +223,7 @@ impl Draft {
 
     /// The storages that no object uses after these changes.
     pub(crate) fn abandoned(&self, changes: &Changes) -> BTreeSet<StorageId> {
-        let mut storages = self.created.clone();
+        let mut storages = self.own.created.clone();
         let before = changes.keys().filter_map(|id| self.committed.object(*id));
         storages.extend(before.flat_map(|object| object.storages()));
         for kept in changes.values().flatten().flat_map(Object::storages) {

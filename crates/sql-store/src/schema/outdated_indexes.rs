@@ -77,7 +77,7 @@ impl InputChanges {
 impl Draft {
     /// Follows the commits of others, who cannot see what this transaction has built or changed.
     pub(super) fn compare_own_indexes(&mut self, shared: &Shared) {
-        let bases = self.inputs.bases.values().filter_map(|bases| bases.last());
+        let bases = self.own.inputs.bases.values().filter_map(|bases| bases.last());
         let indexes = bases.filter_map(|basis| self.catalog.relation(basis.index).cloned());
         for index in Vec::from_iter(indexes) {
             self.compare_inputs(&index, shared);
@@ -99,7 +99,7 @@ impl Draft {
             return false;
         }
         let committed;
-        let own = self.inputs.bases.get(&index.storage).and_then(|bases| bases.last());
+        let own = self.own.inputs.bases.get(&index.storage).and_then(|bases| bases.last());
         let former = match (own, self.committed.relation(index.oid)) {
             (Some(Basis { inputs: None, .. }), _) => return true,
             (Some(Basis { inputs: Some(inputs), .. }), _) => inputs,
@@ -123,7 +123,7 @@ impl Draft {
 
     fn push_basis(&mut self, index: &Index, inputs: Option<IndexInputs>) {
         let (change_count, sealed) = (self.change_count(), self.sealed_count());
-        let bases = self.inputs.bases.entry(index.storage).or_default();
+        let bases = self.own.make().inputs.bases.entry(index.storage).or_default();
         // No savepoint can return to such a basis.
         bases.pop_if(|last| last.change_count > sealed || last.change_count == change_count);
         bases.push(Basis { change_count, index: index.oid, inputs });
@@ -135,9 +135,9 @@ impl SqlTransaction {
     pub fn note_index_builds(&mut self, table: &Table) {
         let draft = &mut self.draft;
         for index in &table.indexes {
-            if draft.created.contains(&index.storage)
+            if draft.has_created(index.storage)
                 && draft.catalog.index_calls_routine(index)
-                && !draft.inputs.bases.contains_key(&index.storage)
+                && !draft.own.inputs.bases.contains_key(&index.storage)
             {
                 let inputs = (self.shared.services.index_inputs)(&draft.catalog, table, index);
                 draft.push_basis(index, Some(inputs));
@@ -147,7 +147,8 @@ impl SqlTransaction {
 
     /// The outdated indexes, if the transaction has changed a possible input since the last call.
     pub fn take_outdated_indexes(&mut self) -> Vec<Oid> {
-        if !std::mem::take(&mut self.draft.inputs.has_unsearched) {
+        let own = self.draft.own.if_made();
+        if !own.is_some_and(|own| std::mem::take(&mut own.inputs.has_unsearched)) {
             return Vec::new();
         }
         self.draft.compare_all_indexes(&self.shared).iter().map(Relation::oid).collect()
@@ -186,7 +187,7 @@ impl SqlTransaction {
         let own = &mut Arc::make_mut(&mut table).indexes[place];
         if self.draft.committed.relation(index).is_none() {
             // A restore has filled that storage. The commit must erase it.
-            self.draft.created.insert(own.storage);
+            self.draft.note_created([own.storage]);
         }
         (own.storage, own.valid_from) = (self.new_storage().await?, ValidFrom::Commit);
         own.is_readable = true;

@@ -142,14 +142,15 @@ impl SqlTransaction {
             }
             strong.extend((!is_granted).then_some(request));
         }
-        let missing_oids = (needs.oid_count as usize).saturating_sub(self.spare_oids.len());
+        let missing_oids =
+            (needs.oid_count as usize).saturating_sub(self.counters.spare_oid_count());
         let (has_claims, has_locks, oids) = join3(
             claim_free(&mut self.inner, needs, early),
             self.shared.grant_at_once(&strong),
             self.shared.draw_oids(epoch, missing_oids),
         )
         .await;
-        self.spare_oids.splice(..0, oids?.into_iter().rev());
+        self.counters.make().add_oids(oids?);
         let has_all = has_claims? && has_locks?;
         if has_all {
             self.locks.grant_after(early.lock_count);

@@ -1,8 +1,10 @@
 //! What a transaction does with counters.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_range_txn::{Epoch, Transaction};
+use quorate_sql_resources::on_demand;
 use quorate_sql_schema::{Privileges, Relation, Sequence, StorageId, TableLock, Wait, oids};
 use quorate_sql_types::{DRAWN_OIDS_END, Oid, Result, SqlError, SqlState};
 
@@ -48,31 +50,57 @@ impl Shared {
     }
 }
 
+/// The numbers that a transaction keeps for its DDL.
+#[derive(Default)]
+pub(crate) struct OwnCounters {
+    /// Counters that no other transaction can see yet. A rollback does not turn them back.
+    new: BTreeMap<StorageId, Position>,
+    /// Descending.
+    spare_oids: Vec<Oid>,
+}
+
+on_demand!(OwnCounters);
+
+impl OwnCounters {
+    pub(crate) fn spare_oid_count(&self) -> usize {
+        self.spare_oids.len()
+    }
+
+    /// They ascend, and come after those that it has.
+    pub(crate) fn add_oids(&mut self, oids: Vec<Oid>) {
+        self.spare_oids.splice(..0, oids.into_iter().rev());
+    }
+
+    pub(crate) fn abandon(&mut self, is_abandoned: impl Fn(&StorageId) -> bool) {
+        self.new.retain(|storage, _| !is_abandoned(storage));
+    }
+}
+
 impl SqlTransaction {
     /// An OID that no object has had.
     pub async fn new_oid(&mut self) -> Result<Oid> {
         if let Some(needs) = &mut self.needs {
             return needs.make_up_oid();
         }
-        if self.spare_oids.is_empty() {
+        if self.counters.spare_oids.is_empty() {
             self.prefetch_oids(OID_BATCH).await?;
         }
         let exhausted = || SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "all OIDs are used");
-        self.spare_oids.pop().ok_or_else(exhausted)
+        self.counters.make().spare_oids.pop().ok_or_else(exhausted)
     }
 
     /// Draws the OIDs for this many calls of [`new_oid`](Self::new_oid) at once.
     pub async fn prefetch_oids(&mut self, count: usize) -> Result<()> {
         let drawn =
             self.draw(OID_COUNTER, OIDS, count).await.map_err(|fault| self.explain(fault))?;
-        self.spare_oids = drawn.into_iter().rev().map(|oid| oid as Oid).collect();
+        self.counters.make().spare_oids = drawn.into_iter().rev().map(|oid| oid as Oid).collect();
         Ok(())
     }
 
     /// The storage for a new or altered sequence. A rollback returns to the former counter.
     pub async fn new_counter(&mut self, position: Position) -> Result<StorageId> {
         let storage = self.new_storage().await?;
-        self.new_counters.insert(storage, position);
+        self.counters.make().new.insert(storage, position);
         Ok(storage)
     }
 
@@ -82,7 +110,7 @@ impl SqlTransaction {
     }
 
     pub(crate) async fn write_new_counters(&mut self) -> Attempt {
-        for (storage, position) in &self.new_counters {
+        for (storage, position) in &self.counters.new {
             let row = record::encode(&counter::Counter { limit: *position, owner: None });
             // No other transaction knows the storage.
             self.inner.write_covered(keys::counter(*storage), Some(row)).await?;
@@ -123,7 +151,7 @@ impl SqlTransaction {
                 .rights_near(self.user(), &Relation::Sequence(sequence.clone()))
                 .require(oid, needed)?;
         }
-        if self.is_read_only && !self.catalog().is_temporary(sequence.schema) {
+        if self.modes.is_read_only && !self.catalog().is_temporary(sequence.schema) {
             let message = format!("cannot execute {function}() in a read-only transaction");
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
         }
@@ -145,7 +173,7 @@ impl SqlTransaction {
             values.extend(std::iter::from_fn(|| cached.values.pop()).take(count));
         }
         if values.len() < count {
-            let is_shared = !self.new_counters.contains_key(&sequence.storage);
+            let is_shared = !self.counters.new.contains_key(&sequence.storage);
             let cache = if is_shared { sequence.cache.clamp(1, DRAWN_MAX.into()) } else { 1 };
             let wanted = (count - values.len()).next_multiple_of(cache as usize);
             values.extend(self.draw(sequence.storage, Series::of(&sequence), wanted).await?);
@@ -167,11 +195,11 @@ impl SqlTransaction {
             );
             return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message).into());
         }
-        if let Some(own) = self.new_counters.get_mut(storage) {
+        if let Some(own) = self.counters.if_made().and_then(|own| own.new.get_mut(storage)) {
             *own = position;
             return Ok(());
         }
-        self.side_trips += 1;
+        self.effort.side_trips += 1;
         let mut transaction = self.shared.side_transaction();
         transaction.set_epoch(self.epoch());
         counter::write(&mut transaction, *storage, position).await?;
@@ -208,11 +236,11 @@ impl SqlTransaction {
         series: Series,
         count: u16,
     ) -> Attempt<Position> {
-        if let Some(own) = self.new_counters.get_mut(&storage) {
+        if let Some(own) = self.counters.if_made().and_then(|own| own.new.get_mut(&storage)) {
             return Ok(std::mem::replace(own, series.advance(*own, count.into())));
         }
         self.refuse_rehearsal()?;
-        self.side_trips += 1;
+        self.effort.side_trips += 1;
         self.shared.draw(self.epoch(), storage, series, count).await
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Error, LockMode, Purpose, Transaction};
-use quorate_sql_resources::{Need, Reservation};
+use quorate_sql_resources::{Need, Reservation, on_demand};
 use quorate_sql_schema::{Object, ObjectId, Sampling, Statistics, StorageId, Table};
 use quorate_sql_types::{Oid, Result};
 
@@ -24,6 +24,8 @@ pub(crate) struct OwnSamples {
     encoded: BTreeMap<SampleId, Bytes>,
     memory: Reservation,
 }
+
+on_demand!(OwnSamples);
 
 /// Replaces or deletes samples. The transaction must have locked the head.
 pub(super) async fn write_samples(
@@ -88,7 +90,7 @@ impl SqlTransaction {
         }
         let (rows, encoded) = (sampled.table_rows, record::encode(&sampled.stored));
         let bytes = self.samples.memory.bytes() + encoded.len();
-        if !self.samples.memory.try_resize(bytes, Need::Speed, &self.share) {
+        if !self.samples.make().memory.try_resize(bytes, Need::Speed, &self.share) {
             // ANALYZE of thousands of tables should not fail. Renewal will sample the rest.
             let sampling = known.sampling.map(|earlier| Sampling { shape: 0, ..earlier });
             return Ok(Statistics { rows, sampling, ..known });
@@ -104,7 +106,7 @@ impl SqlTransaction {
             ..earlier
         };
         let id = SampleId { storage: table.storage, stamp };
-        self.samples.encoded.insert(id, encoded);
+        self.samples.make().encoded.insert(id, encoded);
         self.shared.cache_sample(id, Some(sampled.stored));
         Ok(Statistics { rows, sampling: Some(sampling), ..known })
     }
@@ -135,7 +137,7 @@ impl SqlTransaction {
         for id in changes.keys() {
             let ObjectId::Statistics(storage) = *id else { continue };
             let kept = changes[id].as_ref().and(SampleId::in_catalog(self.catalog(), storage));
-            match kept.map(|sample| self.samples.encoded.remove(&sample)) {
+            match kept.map(|sample| self.samples.make().encoded.remove(&sample)) {
                 Some(Some(encoded)) => drop(samples.insert(storage, Some(encoded))),
                 None if is_behind || SampleId::in_catalog(&committed, storage).is_some() => {
                     samples.insert(storage, None);

@@ -79,7 +79,7 @@ impl SessionLog {
 
     /// If a routine sets a password, that may be among the arguments in the client's statement.
     pub(crate) fn note_nested(&mut self, source: &Source) {
-        if matches!(source.statement, Statement::Ddl(Ddl::Access(_)))
+        if matches!(*source.statement, Statement::Ddl(Ddl::Access(_)))
             && secrets::may_have_secret(&source.text)
         {
             self.mark_secret();

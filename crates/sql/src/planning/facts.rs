@@ -39,6 +39,10 @@ impl<'a> Facts<'a> {
         }
     }
 
+    pub(super) fn previewer(&self) -> impl FunctionContext {
+        Previewer(self)
+    }
+
     pub(super) fn custom(environment: &'a Environment, values: &'a [Value]) -> Self {
         Self { values: Some(values), ..Self::generic(environment) }
     }

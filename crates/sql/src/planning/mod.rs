@@ -2,6 +2,7 @@
 
 pub(crate) mod choice;
 mod facts;
+mod literals;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,6 +17,7 @@ use quorate_sql_types::Result;
 
 use self::choice::Choice;
 pub(crate) use self::facts::Facts;
+pub(crate) use self::literals::Literals;
 use crate::cache::Source;
 use crate::environment::Environment;
 use crate::runner::{Invocation, Prepared, check_columns};
@@ -56,7 +58,7 @@ impl Environment {
         planned: Result<Arc<Plan>>,
         source: &Source,
     ) -> Result<Arc<Plan>> {
-        match (planned, &source.statement) {
+        match (planned, &*source.statement) {
             (Err(error), Statement::Query(query)) if can_wait_for_run(&error) => {
                 let plan = outline(query, &self.scope(), source.parameters())?;
                 Ok(Arc::new(self.with_base_types(plan)))
@@ -68,6 +70,9 @@ impl Environment {
     /// The plan to run.
     pub(crate) fn plan_for(&self, invocation: Invocation<'_>) -> Result<Arc<Plan>> {
         let Invocation { source, prepared, variables, .. } = invocation;
+        if let Some(literals) = &source.literals {
+            return self.plan_for_literals(invocation, literals);
+        }
         let generic = match prepared {
             Some(prepared) => self.generic_as(source, prepared)?,
             None => self.generic(source, variables)?,
@@ -119,7 +124,7 @@ impl Environment {
             let types = Vec::from_iter(prepared.parameters.iter().copied().map(Some));
             generic = self.new_generic(source, Parameters::Inferred(&types))?;
         }
-        if let (Statement::Query(_), Some(columns)) = (&source.statement, &prepared.columns) {
+        if let (Statement::Query(_), Some(columns)) = (&*source.statement, &prepared.columns) {
             check_columns(columns, &generic.plan.columns)?;
         }
         Ok(generic)
@@ -179,7 +184,7 @@ impl Environment {
         facts: &Facts<'_>,
     ) -> Result<Plan> {
         count(&self.service.counters.plans);
-        if let Statement::Utility(Utility::Call(call)) = &source.statement {
+        if let Statement::Utility(Utility::Call(call)) = &*source.statement {
             return quorate_sql_bind::plan_call(call, &self.scope(), parameters);
         }
         let query = source.query().expect("only a statement with a query is planned");
@@ -197,7 +202,7 @@ impl Environment {
 
     /// As in PostgreSQL, a client sees a column of a domain as its base.
     fn with_base_types(&self, mut plan: Plan) -> Plan {
-        for column in &mut plan.columns {
+        for column in Arc::make_mut(&mut plan.columns) {
             (column.ty, column.typmod) = self.catalog.base_type(column.ty, column.typmod);
         }
         plan

@@ -56,7 +56,7 @@ fn is_failure_of_cluster(error: &SqlError) -> bool {
 impl Environment {
     /// Refuses the statements that a routine cannot run. Queries are checked by their plans.
     fn admit_in_routine(&self, source: &Source) -> Result<()> {
-        let utility = match &source.statement {
+        let utility = match &*source.statement {
             Statement::Query(_) => return Ok(()),
             Statement::Ddl(ddl) => return self.calls.require_volatile(ddl.command()),
             Statement::Utility(utility) => utility,
@@ -222,7 +222,7 @@ impl Runtime for Activation<'_> {
             let statement = BodyStatement::of(statement);
             let invocation = statement.invocation(variables, u64::MAX);
             self.suspend_caller().await?;
-            let rows: Box<Rows> = if matches!(statement.source.statement, Statement::Query(_)) {
+            let rows: Box<Rows> = if matches!(*statement.source.statement, Statement::Query(_)) {
                 self.runner.open_query(invocation).await?
             } else if let Outcome::Rows(rows) = self.start(invocation).await? {
                 rows

@@ -1,10 +1,11 @@
 //! What a session publishes about its statements.
 
+use std::ops::DerefMut;
 use std::time::Duration;
 
 use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_parser::{Statement, without_constants};
-use quorate_sql_store::{Effect, Ending, SessionState, StatementKey};
+use quorate_sql_store::{Activity, Connection, Effect, Ending, SessionState, StatementKey};
 
 use super::{Runner, tag_count};
 use crate::Status;
@@ -18,7 +19,37 @@ pub(crate) struct Measurement {
     began: Duration,
 }
 
+/// When a statement and its transaction have begun.
+#[derive(Clone, Copy)]
+pub(super) struct StartTimes {
+    statement: i64,
+    transaction: i64,
+}
+
+/// Lets `pg_stat_activity` show the session as active.
+pub(super) fn show_statement<'a>(
+    connection: &'a Connection,
+    source: &Source,
+    times: StartTimes,
+) -> impl DerefMut<Target = Activity> + use<'a> {
+    // These statements can hold a password.
+    let is_secret = matches!(*source.statement, Statement::Ddl(Ddl::Access(_)));
+    let (masked, fingerprint) =
+        (is_secret.then(|| without_constants(&source.text)), source.fingerprint());
+    let mut activity = connection.activity();
+    activity.set_query(masked.as_ref().unwrap_or(&source.text));
+    activity.enter(SessionState::Active, times.statement);
+    activity.query_started = Some(times.statement);
+    activity.transaction_started = Some(times.transaction);
+    activity.fingerprint = Some(fingerprint);
+    activity
+}
+
 impl Environment {
+    pub(super) fn start_times(&self) -> StartTimes {
+        StartTimes { statement: self.statement_time.0, transaction: self.format.now.0 }
+    }
+
     /// Ends and counts the block, if there is one.
     pub(crate) fn close_block(&mut self, ending: Ending) {
         if self.block.take().is_some() {
@@ -37,21 +68,14 @@ impl Environment {
 impl Runner<'_> {
     pub(crate) fn report_start(&mut self, source: &Source) -> Measurement {
         self.environment.query = Some(std::sync::Arc::clone(&source.text));
-        let (environment, fingerprint) = (&*self.environment, source.fingerprint());
-        // These statements can hold a password.
-        let is_secret = matches!(source.statement, Statement::Ddl(Ddl::Access(_)));
-        let masked = is_secret.then(|| without_constants(&source.text));
-        let mut activity = environment.connection.activity();
-        activity.set_query(masked.as_ref().unwrap_or(&source.text));
-        activity.enter(SessionState::Active, environment.statement_time.0);
-        activity.query_started = Some(environment.statement_time.0);
-        activity.transaction_started = Some(environment.format.now.0);
-        activity.fingerprint = Some(fingerprint);
+        let environment = &*self.environment;
         let key = StatementKey {
-            fingerprint,
+            fingerprint: source.fingerprint(),
             user: environment.user(),
             database: environment.path.database,
         };
+        let mut activity =
+            show_statement(&environment.connection, source, environment.start_times());
         activity.statement = Some(key);
         Measurement { key, began: environment.service.platform.clock() }
     }

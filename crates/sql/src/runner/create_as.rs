@@ -38,7 +38,7 @@ impl Runner<'_> {
         profile: Option<&OnceLock<Profile>>,
     ) -> Result<Outcome> {
         let (Ddl::CreateTableAs(create), Statement::Query(query)) =
-            (ddl, &invocation.source.statement)
+            (ddl, &*invocation.source.statement)
         else {
             return self.run_ddl(ddl, invocation, profile).await;
         };

@@ -1,8 +1,9 @@
 //! Hands a whole transaction to the range of its only row.
 
+use std::sync::Arc;
+
 use quorate_sql_exec::{LonePlan, LonePrograms};
 use quorate_sql_plan::Plan;
-use quorate_sql_schema::Operation;
 use quorate_sql_store::{LoneChange, LoneResult, LoneStatement};
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
 
@@ -17,11 +18,10 @@ impl Runner<'_> {
     /// Runs and commits the open statement. With `None`, nothing has happened.
     pub(super) async fn change_alone(
         &mut self,
-        plan: &Plan,
+        plan: &Arc<Plan>,
         lone: LonePlan<'_>,
         arguments: &[Value],
     ) -> Result<Option<Outcome>> {
-        let command = if lone.operation == Operation::Update { "UPDATE" } else { "DELETE" };
         let Some(mut change) = self.prepare_change(plan, lone, arguments) else { return Ok(None) };
         for _ in 0..WAITS_MAX {
             self.environment.interrupt.begin_commit();
@@ -42,12 +42,10 @@ impl Runner<'_> {
             };
             self.storage().end_statement().await?;
             self.commit_if_implicit().await?;
-            let tag = format!("{command} {}", rows.len()).into();
-            return Ok(Some(if plan.returns_rows {
-                Outcome::Rows(Rows::listed(plan.columns.clone(), rows, tag))
-            } else {
-                Outcome::Done(tag)
-            }));
+            let rows = Rows::changed(Arc::clone(plan), rows);
+            let outcome =
+                if plan.returns_rows { Outcome::Rows(rows) } else { Outcome::Done(rows.tag(0)) };
+            return Ok(Some(outcome));
         }
         Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, "the row's lock keeps getting lost"))
     }

@@ -12,7 +12,7 @@ use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Type, Typmod, Val
 
 use super::Runner;
 use super::cursor::Kept;
-use super::plan_locks::Step;
+use super::plan_locks::{CheckedPlan, Step};
 use super::prepared::Loaded;
 use super::query::check_columns;
 use super::reply::Agreed;
@@ -52,12 +52,21 @@ pub(crate) enum State {
         parameters: Vec<Value>,
         /// The catalog under which they were decoded, if one has a user's type.
         catalog: Option<Arc<Catalog>>,
+        /// Its plan, if it runs at once.
+        checked: Option<CheckedPlan>,
     },
     Started(Box<Rows>),
     /// A move has failed. The cursor can only be closed.
     Failed,
     /// Its statement has run, and returns no rows.
     Finished,
+}
+
+/// When the Execute of a new portal comes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Execute {
+    AtOnce,
+    Later,
 }
 
 impl Portal {
@@ -94,7 +103,7 @@ impl Portal {
 
     pub(crate) fn columns(&self) -> Option<&[ResultColumn]> {
         match &self.state {
-            State::Bound { statement, .. } => statement.prepared.columns.as_deref(),
+            State::Bound { statement, .. } => statement.prepared.columns(),
             State::Started(rows) => Some(rows.columns()),
             State::Failed | State::Finished => None,
         }
@@ -182,7 +191,7 @@ impl Runner<'_> {
     }
 
     pub(crate) async fn bind(&mut self, mut bind: Bind) -> Result<()> {
-        let portal = self.bound_portal(&mut bind).await?;
+        let portal = self.bound_portal(&mut bind, Execute::Later).await?;
         self.environment.portals.insert(bind.portal, portal);
         Ok(())
     }
@@ -194,7 +203,7 @@ impl Runner<'_> {
         place: Place,
         client: &mut dyn Client,
     ) -> Result<()> {
-        let portal = self.bound_portal(&mut series.bind).await?;
+        let portal = self.bound_portal(&mut series.bind, Execute::AtOnce).await?;
         self.environment.portals.remove("");
         client.send(Response::Bound);
         self.environment.outbox.send(client);
@@ -205,7 +214,7 @@ impl Runner<'_> {
         self.run_portal(series.bind.portal, portal, u64::MAX, place, client).await
     }
 
-    async fn bound_portal(&mut self, bind: &mut Bind) -> Result<Portal> {
+    async fn bound_portal(&mut self, bind: &mut Bind, execute: Execute) -> Result<Portal> {
         let statement = self.current_statement(&bind.statement)?;
         let prepared = &statement.prepared;
         let (given, needed) = (bind.parameters.len(), prepared.parameters.len());
@@ -232,11 +241,24 @@ impl Runner<'_> {
             decoded => decoded?,
         };
         let catalog = has_user_type.then(|| Arc::clone(&self.environment.catalog));
-        self.check_prepared(&statement, Step::Bind).await?;
+        let mut checked = None;
+        if let Some(source) = statement.source.as_ref().filter(|_| execute == Execute::AtOnce)
+            && matches!(*source.statement, Statement::Query(_))
+        {
+            let invocation = Invocation {
+                prepared: Some(prepared),
+                parameters: &parameters,
+                parameters_catalog: catalog.as_deref(),
+                ..Invocation::new(source, Place::Alone)
+            };
+            checked = self.check_prepared(&statement, Step::BindAndRun(&invocation)).await?;
+        } else {
+            self.check_prepared(&statement, Step::Bind).await?;
+        }
         let source_bytes = statement.source.as_ref().map_or(0, |source| source.derived_bytes());
         let bytes = source_bytes + row_size(&parameters);
         let text = prepared.text.as_ref().filter(|_| !bind.portal.is_empty()).cloned();
-        let state = State::Bound { statement, parameters, catalog };
+        let state = State::Bound { statement, parameters, catalog, checked };
         let formats = std::mem::take(&mut bind.result_formats);
         let mut portal = self.new_portal(&bind.portal, formats, state, bytes)?;
         portal.text = text;
@@ -306,14 +328,15 @@ impl Runner<'_> {
                 statement: Loaded { prepared, source: Some(source) },
                 parameters,
                 catalog,
+                ..
             } = &portal.state
             else {
                 return Ok(());
             };
-            let Some(columns) = prepared.columns.as_deref() else { return Ok(()) };
+            let Some(columns) = prepared.columns() else { return Ok(()) };
             // A routine would lend the statement its rights, and FETCH could nest without a limit.
             if !self.environment.calls.is_empty()
-                || matches!(source.statement, Statement::Utility(Utility::Fetch(_)))
+                || matches!(*source.statement, Statement::Utility(Utility::Fetch(_)))
             {
                 return Err(SqlError::unsupported("a nested FETCH before a portal's Execute"));
             }
@@ -388,21 +411,25 @@ impl Runner<'_> {
                 return Err(has_failed(&name));
             }
             State::Started(rows) => Outcome::Rows(rows),
+            // The portal of an empty statement can run any number of times.
+            state @ State::Bound { statement: Loaded { source: None, .. }, .. } => {
+                self.environment.portals.insert(name, Portal { state, ..portal });
+                client.send(Response::Empty);
+                return Ok(());
+            }
             State::Bound {
-                statement: Loaded { ref prepared, ref source },
+                statement: Loaded { ref prepared, source: Some(ref source) },
                 ref parameters,
                 ref catalog,
+                ref checked,
             } => {
-                let Some(source) = source else {
-                    client.send(Response::Empty);
-                    return Ok(());
-                };
-                let columns = prepared.columns.as_deref().unwrap_or_default();
+                let columns = prepared.columns().unwrap_or_default();
                 let invocation = Invocation {
                     prepared: Some(prepared),
                     parameters,
                     parameters_catalog: catalog.as_deref(),
                     rows_max,
+                    checked: checked.as_ref(),
                     agreed: Some(&Agreed { columns, formats: &portal.formats }),
                     ..Invocation::new(source, place)
                 };
@@ -427,10 +454,8 @@ impl Runner<'_> {
                 let tag = (sent < rows_max && !rows.is_feed_drained()).then(|| rows.tag(sent));
                 portal.position.pass(sent);
                 portal.state = State::Started(rows);
-                let is_closing = name.is_empty()
-                    && tag.is_some()
-                    && place == Place::Alone
-                    && self.is_in_implicit_transaction();
+                let commits = place == Place::Alone && self.is_in_implicit_transaction();
+                let is_closing = name.is_empty() && tag.is_some() && commits;
                 if self.environment.block.is_some() && !is_closing {
                     self.charge_plan(&mut portal)?;
                     self.environment.portals.insert(name, portal);

@@ -126,7 +126,7 @@ impl Runner<'_> {
             let plan = self.lock_plan(source, &planner).await?;
             prepared.parameters.clone_from(&plan.parameters);
             prepared.columns = match &plan.procedure {
-                Some(procedure) => self.environment.output_columns(procedure),
+                Some(procedure) => self.environment.output_columns(procedure).map(Arc::new),
                 None => plan.returns_rows.then(|| plan.columns.clone()),
             };
         } else {
@@ -135,7 +135,7 @@ impl Runner<'_> {
             prepared.parameters =
                 types.ok_or_else(|| SqlError::new(SqlState::INDETERMINATE_DATATYPE, message))?;
         }
-        if let Statement::Utility(utility) = &source.statement
+        if let Statement::Utility(utility) = &*source.statement
             && !matches!(utility, Utility::Call(_))
         {
             prepared.columns = self.columns_of(utility);
@@ -147,15 +147,15 @@ impl Runner<'_> {
         Ok(())
     }
 
-    fn columns_of(&self, utility: &Utility) -> Option<Vec<ResultColumn>> {
+    fn columns_of(&self, utility: &Utility) -> Option<Arc<Vec<ResultColumn>>> {
         match utility {
-            Utility::Show(name) => Some(show_columns(name.as_deref())),
-            Utility::Explain { options, .. } => Some(explain::columns(options)),
+            Utility::Show(name) => Some(show_columns(name.as_deref()).into()),
+            Utility::Explain { options, .. } => Some(explain::columns(options).into()),
             Utility::Execute { name, .. } => {
                 self.environment.statements.get(name).ok()?.columns.clone()
             }
             Utility::Fetch(fetch) if fetch.returns_rows => {
-                self.environment.portals.get(&fetch.name)?.columns().map(Into::into)
+                self.environment.portals.get(&fetch.name)?.columns().map(|all| all.to_vec().into())
             }
             _ => None,
         }
@@ -165,7 +165,7 @@ impl Runner<'_> {
     pub(crate) fn current_statement(&self, name: &str) -> Result<Loaded> {
         let mut prepared = Arc::clone(self.environment.statements.get(name)?);
         let source = self.environment.statements.source(name, self.environment)?;
-        let statement = source.as_ref().map(|source| &source.statement);
+        let statement = source.as_ref().map(|source| &*source.statement);
         self.admit(statement)?;
         if let Some(Statement::Utility(utility @ (Utility::Fetch(_) | Utility::Execute { .. }))) =
             statement
@@ -183,7 +183,7 @@ impl Runner<'_> {
     ) -> Result<()> {
         let (statement, formats) = (self.current_statement(name)?, Formats::default());
         client.send(Response::Parameters(&statement.prepared.parameters));
-        let columns = statement.prepared.columns.as_deref();
+        let columns = statement.prepared.columns();
         if columns.is_some() {
             self.check_prepared(&statement, Step::Describe).await?;
         }
@@ -198,7 +198,7 @@ impl Runner<'_> {
     pub(crate) async fn call(&mut self, name: &str, arguments: &[Expr]) -> Result<Call> {
         let prepared = Arc::clone(self.environment.statements.get(name)?);
         let source = self.environment.statements.source(name, self.environment)?;
-        let source = source.filter(|it| matches!(it.statement, Statement::Query(_)));
+        let source = source.filter(|it| matches!(*it.statement, Statement::Query(_)));
         let source =
             source.ok_or_else(|| SqlError::unsupported("EXECUTE of this kind of statement"))?;
         let (expected, given) = (prepared.parameters.len(), arguments.len());

@@ -8,7 +8,7 @@ use quorate_sql_parser::utility::Utility;
 use quorate_sql_plan::tree::{Action, Kind};
 use quorate_sql_plan::{Command, Plan, ResultColumn, Timing};
 use quorate_sql_schema::{Relation, RelationUse, TableLock};
-use quorate_sql_store::{Begun, Extent, Isolation};
+use quorate_sql_store::{Begun, Extent, Isolation, PlanLocks, ReadMode};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::Runner;
@@ -40,7 +40,9 @@ pub(crate) fn check_columns(described: &[ResultColumn], actual: &[ResultColumn])
     let agree = |(left, right): (&ResultColumn, &ResultColumn)| {
         left.ty == right.ty && left.typmod == right.typmod && left.name == right.name
     };
-    if described.len() == actual.len() && described.iter().zip(actual).all(agree) {
+    if std::ptr::eq(described, actual)
+        || (described.len() == actual.len() && described.iter().zip(actual).all(agree))
+    {
         return Ok(());
     }
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, CHANGED_RESULT_TYPE))
@@ -129,8 +131,17 @@ impl Runner<'_> {
     ) -> Result<Arc<Plan>> {
         self.enter_read_mode().await?;
         self.storage();
+        // Bind takes no locks for a read of the past, and none without relations.
+        let mut checked = invocation.and_then(|invocation| invocation.checked).filter(|checked| {
+            checked.version == self.environment.catalog.version()
+                && self.environment.settings.current.read_mode() == ReadMode::Current
+        });
         for round in 0..PLANS_MAX {
-            let plan = self.plan_with(planner).await?;
+            let (plan, locks) = match checked.take().map(|checked| Arc::clone(&checked.plan)) {
+                Some(plan) if plan.relations.is_empty() => (plan, PlanLocks::Needed),
+                Some(plan) => (plan, PlanLocks::Held),
+                None => (self.plan_with(planner).await?, PlanLocks::Needed),
+            };
             let version = self.environment.catalog.version();
             // Without a table, no range would notice that this node has missed a replaced routine.
             if !plan.routines.is_empty()
@@ -140,7 +151,7 @@ impl Runner<'_> {
             {
                 Box::pin(self.confirm_catalog()).await?;
             }
-            match self.storage().begin_statement(&plan.relations, version, extent).await? {
+            match self.storage().begin_statement(&plan.relations, version, extent, locks).await? {
                 Begun::Ready => {
                     if !plan.leaf_uses.is_empty()
                         && Box::pin(self.lock_leaves(&plan, invocation)).await? == Begun::PlanAgain
@@ -222,6 +233,7 @@ impl Runner<'_> {
         match self.begin_statement(planner, Some(invocation), extent).await {
             Err(error) if is_about_schema(&error) => {
                 Box::pin(self.lock_plan(invocation.source, planner)).await?;
+                let invocation = Invocation { checked: None, ..invocation };
                 Box::pin(self.begin_statement(planner, Some(invocation), extent)).await
             }
             result => result,
@@ -253,7 +265,10 @@ impl Runner<'_> {
 
     /// A failover can cost a transaction its locks. If the statement is the whole transaction, and the
     /// client has seen none of it, the session repeats it.
-    pub(crate) async fn run_with_retries(&mut self, invocation: Invocation<'_>) -> Result<Outcome> {
+    pub(crate) async fn run_with_retries(
+        &mut self,
+        mut invocation: Invocation<'_>,
+    ) -> Result<Outcome> {
         let is_whole = invocation.place == Place::Alone && !self.is_in_block(invocation.place);
         let extent = if is_whole { Extent::WholeTransaction } else { Extent::Part };
         let isolation = self.environment.settings.modes.isolation;
@@ -281,11 +296,12 @@ impl Runner<'_> {
                 return Err(cause.into());
             }
             self.undo();
+            invocation.checked = None;
         }
     }
 
     async fn attempt(&mut self, invocation: Invocation<'_>, extent: Extent) -> Result<Outcome> {
-        if let Statement::Utility(utility) = &invocation.source.statement {
+        if let Statement::Utility(utility) = &*invocation.source.statement {
             let mut outcome = match utility {
                 Utility::Do(body) => Box::pin(self.run_block(body, invocation)).await?,
                 _ => Box::pin(self.call_procedure(invocation)).await?,

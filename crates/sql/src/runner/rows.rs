@@ -65,10 +65,6 @@ pub(crate) fn text_columns(names: &[&str]) -> Vec<ResultColumn> {
     names.iter().map(column).collect()
 }
 
-fn counted_tag(command: &str, rows: u64) -> Cow<'static, str> {
-    [command, itoa::Buffer::new().format(rows)].concat().into()
-}
-
 /// The number of rows at the end of a command's tag, or zero.
 pub(crate) fn tag_count(tag: &str) -> u64 {
     tag.rsplit_once(' ').and_then(|(_, count)| count.parse().ok()).unwrap_or(0)
@@ -94,12 +90,20 @@ impl Rows {
         })
     }
 
+    /// The result of a change that has ended. There is a row for each changed one.
+    pub(crate) fn changed(plan: Arc<Plan>, rows: Vec<Row>) -> Box<Self> {
+        Self::of_batch(Origin::Query { plan, affected: rows.len() as u64 }, rows)
+    }
+
     pub(crate) fn listed(
         columns: Vec<ResultColumn>,
         rows: Vec<Row>,
         tag: Cow<'static, str>,
     ) -> Box<Self> {
-        let origin = Origin::Command { columns, tag };
+        Self::of_batch(Origin::Command { columns, tag }, rows)
+    }
+
+    fn of_batch(origin: Origin, rows: Vec<Row>) -> Box<Self> {
         Box::new(Self {
             origin,
             catalog: None,
@@ -151,18 +155,21 @@ impl Rows {
             && matches!(&self.supply, Supply::Running { execution, .. } if execution.is_feed_drained())
     }
 
-    /// The tag after the last row. That of SELECT counts only the rows of the last request.
+    /// The tag after the last row. If the statement returns rows, it counts only those of the last request.
     pub(crate) fn tag(&self, sent: u64) -> Cow<'static, str> {
-        match &self.origin {
-            Origin::Command { tag, .. } => tag.clone(),
-            Origin::Query { plan, affected } => match plan.command {
-                Command::Select => counted_tag("SELECT ", sent),
-                Command::Insert => counted_tag("INSERT 0 ", *affected),
-                Command::Update => counted_tag("UPDATE ", *affected),
-                Command::Delete => counted_tag("DELETE ", *affected),
-                Command::Merge => counted_tag("MERGE ", *affected),
-            },
-        }
+        let (plan, affected) = match &self.origin {
+            Origin::Command { tag, .. } => return tag.clone(),
+            Origin::Query { plan, affected } => (plan, *affected),
+        };
+        let command = match plan.command {
+            Command::Select => "SELECT ",
+            Command::Insert => "INSERT 0 ",
+            Command::Update => "UPDATE ",
+            Command::Delete => "DELETE ",
+            Command::Merge => "MERGE ",
+        };
+        let count = if plan.returns_rows { sent } else { affected };
+        [command, itoa::Buffer::new().format(count)].concat().into()
     }
 }
 
@@ -292,9 +299,13 @@ impl Runner<'_> {
             return self.send_encoded(encoded, client).await;
         }
         let (mut sent, mut message) = (0, Vec::with_capacity(256));
-        while sent < rows_max
-            && let Some(row) = self.next_row_for(rows, rows_max - sent, client).await?
-        {
+        while sent < rows_max {
+            // Most rows are in the batch already, and need no future.
+            let row = match rows.batch.next() {
+                None => self.next_row_for(rows, rows_max - sent, client).await?,
+                row => row,
+            };
+            let Some(row) = row else { break };
             message.clear();
             self.environment.write_row(&row, rows.columns(), formats, &mut message)?;
             client.send(Response::Row(&message));

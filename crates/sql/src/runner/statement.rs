@@ -17,6 +17,7 @@ use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Notice, Result, Severity, SqlError, SqlState, Value};
 
 use super::Runner;
+use super::plan_locks::CheckedPlan;
 use super::reply::Agreed;
 use super::rows::{Rows, text_columns};
 use super::statements::{Prepared, PreparedStatements};
@@ -45,6 +46,8 @@ pub(crate) struct Invocation<'a> {
     pub(crate) rows_max: u64,
     /// Present for an Execute.
     pub(crate) agreed: Option<&'a Agreed<'a>>,
+    /// Present if Bind has just checked this plan, and locked its tables.
+    pub(crate) checked: Option<&'a CheckedPlan>,
 }
 
 impl<'a> Invocation<'a> {
@@ -58,11 +61,15 @@ impl<'a> Invocation<'a> {
             place,
             rows_max: u64::MAX,
             agreed: None,
+            checked: None,
         }
     }
 
     /// The values of the parameters, for a plan of the session's present catalog.
     pub(crate) fn arguments(&self, plan: &Plan, environment: &Environment) -> Result<Vec<Value>> {
+        if let Some(literals) = &self.source.literals {
+            return Ok(literals.arguments());
+        }
         match (self.variables, self.parameters_catalog) {
             (Some(variables), _) => variables.arguments(plan, &environment.scope()),
             (None, Some(own)) => {
@@ -134,7 +141,7 @@ impl Runner<'_> {
         count(&self.environment.service.counters.statements);
         self.enter_transaction().statements += 1;
         // The rare statements are boxed, to keep this future small.
-        match &invocation.source.statement {
+        match &*invocation.source.statement {
             Statement::Utility(Utility::Copy(copy)) => {
                 let rows = Box::pin(self.copy(copy, invocation, client)).await?;
                 Ok(Outcome::Done(format!("COPY {rows}").into()))
@@ -154,7 +161,7 @@ impl Runner<'_> {
         &mut self,
         invocation: Invocation<'_>,
     ) -> Result<Outcome> {
-        match &invocation.source.statement {
+        match &*invocation.source.statement {
             Statement::Query(_) | Statement::Utility(Utility::Call(_) | Utility::Do(_)) => {
                 self.run_with_retries(invocation).await
             }

@@ -27,7 +27,8 @@ pub(crate) struct Prepared {
     pub(crate) text: Option<Arc<String>>,
     pub(crate) declared: Declared,
     pub(crate) parameters: Vec<Type>,
-    pub(crate) columns: Option<Vec<ResultColumn>>,
+    /// Shared with the plan that has described it.
+    pub(crate) columns: Option<Arc<Vec<ResultColumn>>>,
     pub(crate) memory: Reservation,
     /// The whole PREPARE, unless the protocol has made it.
     pub(crate) command: Option<Arc<String>>,
@@ -52,12 +53,16 @@ struct Latest {
 }
 
 impl Prepared {
+    pub(crate) fn columns(&self) -> Option<&[ResultColumn]> {
+        self.columns.as_deref().map(Vec::as_slice)
+    }
+
     fn bytes(&self) -> usize {
         let column = |column: &ResultColumn| size_of::<ResultColumn>() + column.name.len();
         ENTRY_BYTES
             + self.text.iter().chain(&self.command).map(|text| text.len()).sum::<usize>()
             + 2 * size_of_val(&self.parameters[..])
-            + self.columns.iter().flatten().map(column).sum::<usize>()
+            + self.columns().into_iter().flatten().map(column).sum::<usize>()
     }
 }
 
@@ -94,7 +99,7 @@ impl PreparedStatements {
                 prepare_time = prepared.time.map(Value::TimestampTz),
                 parameter_types =
                     Value::array(prepared.parameters.iter().copied().map(oid).collect()),
-                result_types = prepared.columns.as_deref().map(types),
+                result_types = prepared.columns().map(types),
                 from_sql = prepared.command.is_some(),
                 generic_plans = prepared.generic_plans.load(Relaxed),
                 custom_plans = prepared.custom_plans.load(Relaxed),

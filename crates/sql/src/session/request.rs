@@ -130,6 +130,15 @@ impl Session {
         {
             return self.guarded(Step::Statement(&source, Place::Alone), client).await;
         }
+        // A text that returns gets an entry of its own, which is found without reading its tokens.
+        let returns = key.is_some_and(|key| self.environment.service.cache.note_sighting(key));
+        if key.is_some()
+            && !returns
+            && let Some(source) = self.environment.source_by_template(&text)
+        {
+            let outcome = self.guarded(Step::Statement(&source, Place::Alone), client).await;
+            return outcome.map_err(|error| locate_in_statement(error, &text));
+        }
         let (mut parsed, memory) = self.parse_text(&text)?;
         let Some(last) = parsed.pop() else {
             client.send(Response::Empty);
@@ -139,8 +148,8 @@ impl Session {
             let source = Source::new(text, last.statement, None, memory.bytes());
             let outcome = self.guarded(Step::Statement(&source, Place::Alone), client).await;
             outcome.map_err(|error| locate_in_statement(error, &source.text))?;
-            if let Some(key) = key {
-                self.environment.service.cache.offer(key, &source);
+            if let Some(key) = key.filter(|_| returns) {
+                self.environment.service.cache.keep(key, &source);
             }
             return Ok(());
         }
@@ -162,7 +171,9 @@ impl Session {
             (Arc::clone(&self.environment.supervision), self.step_deadline());
         let Environment { settings, service, step: state, .. } = &mut self.environment;
         let timeout_ms = settings.current.timeouts.statement;
-        state.expiry = timeout_ms.map(|ms| service.platform.clock() + Duration::from_millis(ms));
+        let time_left =
+            timeout_ms.map(|ms| Duration::from_millis(ms).saturating_sub(state.time_used));
+        state.expiry = time_left.map(|time| service.platform.clock() + time);
         let verified = async {
             match self.take_step(step, client).await {
                 Ok(()) => Ok(()),

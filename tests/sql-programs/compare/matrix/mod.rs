@@ -11,6 +11,8 @@ mod stage;
 
 use std::collections::BTreeMap;
 
+use quorate_sql_plan::Rule;
+
 use self::parts::{Case, Ending};
 use self::stage::{Outcome, Stage, Step};
 use crate::grammar::Generator;
@@ -45,13 +47,24 @@ struct Matrix {
 }
 
 /// Runs up to `count` cases whose names have all these words. The seed decides their order.
-pub(crate) async fn check(judge: &mut Judge, urls: &Urls, count: usize, words: &[String]) {
+pub(crate) async fn check(
+    judge: &mut Judge,
+    urls: &Urls,
+    count: usize,
+    words: &[String],
+    disabled: &[Rule],
+) {
     if count == 0 {
         return;
     }
+    let mut settings = QUORATE_SETTINGS.to_owned();
+    if !disabled.is_empty() {
+        let names = Vec::from_iter(disabled.iter().map(|rule| rule.name())).join(",");
+        settings += &format!("; SET quorate.disabled_rules = '{names}'");
+    }
     let mut matrix = Matrix {
         postgres: Stage::open([&urls.postgres; 2].map(|url| &**url), POSTGRES_SETTINGS).await,
-        quorate: Stage::open(urls.nodes.each_ref().map(|url| &**url), QUORATE_SETTINGS).await,
+        quorate: Stage::open(urls.nodes.each_ref().map(|url| &**url), &settings).await,
         has_check: false,
         meetings: BTreeMap::new(),
         serial: BTreeMap::new(),

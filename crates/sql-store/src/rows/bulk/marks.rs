@@ -71,7 +71,10 @@ impl SqlTransaction {
         self.inner.flush().await?;
         for storage in storages {
             self.inner.rely_on_load(keys::all_of(storage));
-            self.bulk.loaded.push(LoadedStorage { storage, eraser: Some(self.shared.clone()) });
+            self.bulk
+                .make()
+                .loaded
+                .push(LoadedStorage { storage, eraser: Some(self.shared.clone()) });
         }
         Ok(())
     }
@@ -84,7 +87,7 @@ impl SqlTransaction {
             marker.write_covered(keys::dropped(*storage), Some(record::encode(storage))).await?;
         }
         let marked = marker.commit().await.map_err(Fault::of_side_commit)?;
-        self.side_trips += 1;
+        self.effort.side_trips += 1;
         let mut marks = Vec::from_iter(storages.iter().copied().map(keys::dropped));
         marks.sort();
         self.inner.lock_all(&marks, LockMode::Update, Purpose::Newest).await?;

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Error, Existing, LoadRow, LockMode, Purpose};
+use quorate_sql_resources::on_demand;
 use quorate_sql_schema::{Privileges, RelationUse, StorageId, Table};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result};
@@ -29,13 +30,15 @@ const LOAD_BYTES_MIN: usize = 1 << 20;
 #[derive(Default)]
 pub(crate) struct Bulk {
     /// Created after the last savepoint, so every rollback abandons them.
-    pub(crate) fresh: BTreeSet<StorageId>,
+    fresh: BTreeSet<StorageId>,
     /// In the order of their first loads.
     loaded: Vec<LoadedStorage>,
     /// The relations that the gathering statement reads.
     read: Vec<Oid>,
     gathered: Option<Box<Gathered>>,
 }
+
+on_demand!(Bulk);
 
 #[derive(Default)]
 struct Gathered {
@@ -45,6 +48,10 @@ struct Gathered {
 }
 
 impl Bulk {
+    pub(crate) fn note_fresh(&mut self, storage: StorageId) {
+        self.fresh.insert(storage);
+    }
+
     /// Returns the argument for `roll_back`.
     pub(crate) fn savepoint(&mut self) -> usize {
         self.fresh.clear();
@@ -61,14 +68,14 @@ impl Bulk {
 impl SqlTransaction {
     /// Whether it has created, truncated or rewritten anything with keys.
     pub fn has_new_storage(&self) -> bool {
-        !self.draft.created.is_empty()
+        self.draft.has_created_any()
     }
 
     /// Lets the open statement gather its rows. It must only insert, without ON CONFLICT, and must call
     /// no routine.
     pub fn permit_gathering(&mut self, relations: &[RelationUse]) {
         let read = relations.iter().filter(|used| used.privileges.contains(Privileges::SELECT));
-        self.bulk.read = read.map(|used| used.oid).collect();
+        self.bulk.make().read = read.map(|used| used.oid).collect();
         self.statement.may_gather = true;
     }
 
@@ -76,14 +83,14 @@ impl SqlTransaction {
         let is_large_insert = self.statement.may_gather
             && self.statement.inserted_rows >= BULK_ROWS_MIN.min(self.inner.load_keys_min())
             && table.triggers.is_empty();
-        (self.statement.is_ddl || is_large_insert) && self.draft.created.contains(&table.storage)
+        (self.statement.is_ddl || is_large_insert) && self.draft.has_created(table.storage)
     }
 
     pub(super) async fn gather_rows(&mut self, table: &Table, edits: Edits<'_>) -> Attempt {
         let needs_intents = self.logs_changes_of(table) || self.must_hide_rows_of(table);
         let mut rest = &edits.list[..];
         while !rest.is_empty() {
-            let gathered = self.bulk.gathered.get_or_insert_default();
+            let gathered = self.bulk.make().gathered.get_or_insert_default();
             gathered.needs_intents |= needs_intents;
             gathered.storages.extend(table.secondary_indexes().iter().map(|index| index.storage));
             gathered.storages.insert(table.storage);
@@ -111,13 +118,13 @@ impl SqlTransaction {
 
     /// The sorter for the items of a new storage.
     pub(crate) fn sorter_for(&mut self, storage: StorageId) -> &mut Sorter {
-        let gathered = self.bulk.gathered.get_or_insert_default();
+        let gathered = self.bulk.make().gathered.get_or_insert_default();
         gathered.storages.insert(storage);
         &mut gathered.sorter
     }
 
     pub(crate) async fn make_room_to_gather(&mut self) -> Attempt {
-        match self.bulk.gathered.take_if(|gathered| gathered.sorter.is_full()) {
+        match self.bulk.make().gathered.take_if(|gathered| gathered.sorter.is_full()) {
             Some(gathered) => Box::pin(self.write_in_order(gathered)).await,
             None => Ok(()),
         }
@@ -128,7 +135,9 @@ impl SqlTransaction {
     /// # Errors
     /// 23505, and those of writes.
     pub async fn write_gathered(&mut self) -> Result<()> {
-        let Some(gathered) = self.bulk.gathered.take() else { return Ok(()) };
+        let Some(gathered) = self.bulk.if_made().and_then(|bulk| bulk.gathered.take()) else {
+            return Ok(());
+        };
         Box::pin(self.write_in_order(gathered)).await.map_err(|fault| self.explain(fault))
     }
 

@@ -285,7 +285,7 @@ impl Round<'_> {
             keys.extend(entries.into_iter().map(|entry| entry.key));
         }
         self.moment.align_with(&cursor);
-        self.transaction.rows_read += keys.len() as u64;
+        self.transaction.effort.rows_read += keys.len() as u64;
         if keys.len() >= PAGE_ENTRIES_MAX {
             yield_now().await;
         }
