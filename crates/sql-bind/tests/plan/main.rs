@@ -5,6 +5,7 @@ mod former; // views of earlier releases
 mod fuzz; // mutated statements
 mod limits; // very large statements
 mod scripts; // the plans that statements get
+mod templates; // texts that differ only in literals
 
 #[global_allocator]
 static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;
