@@ -124,8 +124,10 @@ async fn a_single_node_outlives_damage_and_serves_its_other_tables() {
     cluster.start_node(0);
     cluster.until_ready().await;
     let session = &mut cluster.connect(0).await;
-    let largest = "SELECT max(bytes) <= 65536 FROM quorate.ranges";
-    until("the splits", async || rows(session, largest).await == ["t"]).await;
+    // The sizes of ranges are only estimates, so this looks at their borders.
+    let is_apart = "SELECT bool_or(start_key ~ '^/orders/orders_pkey/(1[0-3])?[0-9]{1,2}$|pkey/[0-9]{3}$') \
+        AND bool_or(start_key ~ 'code_key') FROM quorate.ranges";
+    until("the splits", async || rows(session, is_apart).await == ["t"]).await;
     cluster.nodes[0].running().terminate();
     cluster.nodes[0].running().ended().await;
     damage(&cluster.nodes[0], MARK);
