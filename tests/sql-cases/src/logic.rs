@@ -28,6 +28,7 @@ use quorate_sql_client::{Answer, ClientError, Connection, Report, Target};
 use crate::budget;
 
 const OPTIONS: [&str; 3] = ["rowsort", "colnames", "messages"];
+const DISABLED_RULES: &str = "quorate.disabled_rules";
 
 /// What to do with the server's answers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -158,7 +159,7 @@ pub async fn run(server: &Target, path: &Path, mode: Mode) -> Vec<String> {
     let mut target = server.clone();
     target.parameters.insert("database".into(), "logic".into());
     if let Mode::CheckWithout(rule) = mode {
-        target.parameters.insert("quorate.disabled_rules".into(), rule.into());
+        target.parameters.insert(DISABLED_RULES.into(), rule.into());
     }
     let (mut sessions, mut differences) = (BTreeMap::new(), Vec::new());
     let (mut blocks, mut next_line) = (Vec::new(), 1);
@@ -191,9 +192,10 @@ pub async fn run(server: &Target, path: &Path, mode: Mode) -> Vec<String> {
             let result = session.query(&record.sql).await;
             record.render(result.inspect_err(|cause| error = cause.to_string()))
         };
+        let shows_mode = matches!(mode, Mode::CheckWithout(_)) && found.contains(DISABLED_RULES);
         if mode == Mode::Record || (is_own && mode == Mode::RecordOwn) {
             *written = found;
-        } else if found != block {
+        } else if found != block && !shows_mode {
             differences.push(format!("{place}: expected\n{block}\n==== found\n{found}\n{error}"));
         }
     }
