@@ -243,9 +243,9 @@ mod tests {
             summary(None, vec![]).contains("Will lose rows of any age: t\nWithout the catalog")
         );
         let survivor = Some(NodeNumber(1));
-        assert!(summary(survivor, vec![]).contains("May lose writes: t\nA transaction"));
+        assert!(summary(survivor, vec![]).contains("May lose writes: t\nTHE LAST SCHEMA"));
         assert!(summary(survivor, vec![RangeId::FIRST]).contains(
-            "SOME ROWS ARE LOST\nMay lose writes: t\nWill lose rows of any age: t\nA transaction"
+            "SOME ROWS ARE LOST\nMay lose writes: t\nWill lose rows of any age: t\nTHE LAST SCHEMA"
         ));
     }
 }
