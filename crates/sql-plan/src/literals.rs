@@ -1,4 +1,4 @@
-//! Tells whether a plan with parameters can replace one that has their values as literals.
+//! Tells whether a plan with parameters can replace the plan for the same values as literals.
 //!
 //! The planner folds constants. That raises their errors even if no row matches, and can remove whole
 //! branches, as in `… OR 1 = 1`. So a parameter may stand only where folding would just convert it.

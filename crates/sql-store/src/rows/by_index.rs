@@ -1,7 +1,7 @@
 //! Reads one row by a unique index, without a snapshot.
 //!
 //! The entry and the row are read one after the other, each as of its own moment. If the row still has the
-//! wanted values, it is the only one that had them at the second moment. Otherwise a scan must decide.
+//! wanted values, no other row had them at the second moment. Otherwise a scan must decide.
 
 use quorate_range_txn::{Isolation, KEY_BYTES_MAX};
 use quorate_sql_schema::{Index, IndexedRow, Row, Table};

@@ -66,7 +66,7 @@ impl OwnCounters {
         self.spare_oids.len()
     }
 
-    /// They ascend, and come after those that it has.
+    /// The new OIDs must ascend. The transaction uses its spare OIDs first.
     pub(crate) fn add_oids(&mut self, oids: Vec<Oid>) {
         self.spare_oids.splice(..0, oids.into_iter().rev());
     }
