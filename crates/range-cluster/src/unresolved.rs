@@ -60,10 +60,12 @@ impl Shared {
 
     pub(crate) async fn unresolved_page(&self, from: RangeId, homes: &[Span]) -> UnresolvedPage {
         let (mut page, mut lists) = (UnresolvedPage::default(), BTreeMap::new());
-        let deadline_ms = self.runtime.now_ms() + SEARCH_MS;
+        // The first page has one replica, so that small clusters take the same path as large ones.
+        let search_ms = if from == RangeId::FIRST { 0 } else { SEARCH_MS };
+        let deadline_ms = self.runtime.now_ms() + search_ms;
         for replica in self.states.all().iter().filter(|replica| replica.descriptor.id >= from) {
             let Descriptor { id, span, .. } = &*replica.descriptor;
-            if self.runtime.now_ms() > deadline_ms && *id > from {
+            if self.runtime.now_ms() >= deadline_ms && *id > from {
                 page.next = Some(*id);
                 break;
             }

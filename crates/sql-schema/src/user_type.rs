@@ -19,6 +19,8 @@ pub struct Enum {
     pub owner: Oid,
     /// In ascending order.
     pub labels: Vec<EnumLabel>,
+    /// Whether a forced recovery may have undone an ADD VALUE, so that rows have further keys.
+    pub may_have_stray_values: bool,
 }
 
 impl Enum {

@@ -239,7 +239,7 @@ async fn a_recovery_undoes_and_lists_the_last_writes_that_used_a_lost_row() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_recovery_warns_of_an_undone_migration_and_the_check_finds_its_values() {
+async fn the_values_of_an_undone_migration_are_found_and_never_shown() {
     let mut cluster = with_orders(start(1, &[]).await).await;
     cluster.start_node(0);
     cluster.until_ready().await;
@@ -265,8 +265,12 @@ async fn a_recovery_warns_of_an_undone_migration_and_the_check_finds_its_values(
     let problems = "SELECT problem FROM quorate.check_table('later')";
     assert_eq!(rows(session, problems).await, ["stray value"]);
     assert_eq!(rows(session, &problems.replace("later", "moods")).await, ["wrong type"]);
-    rows(session, "UPDATE later SET mark = mark; ALTER TABLE later ADD other bigint").await;
-    assert_eq!(rows(session, "SELECT count(other) FROM later").await, ["0"]);
+    rows(session, "ALTER TABLE later ADD other text; ALTER TYPE mood ADD VALUE 'other'").await;
+    assert_eq!(rows(session, "SELECT count(*) - count(other) FROM later").await, ["2"]);
+    assert_eq!(rows(session, "SELECT count(*) FROM moods WHERE list = '{other}'").await, ["0"]);
+    assert_eq!(rows(session, problems).await, [""; 0]);
+    rows(session, "ALTER TYPE mood ADD VALUE 'middle' BEFORE 'other'").await;
+    assert_eq!(rows(session, "SELECT enum_range(NULL::mood)").await, ["{old,middle,other}"]);
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use quorate_sql_schema::{
 };
 use quorate_sql_types::{Category, CollationId, Oid, Result, SqlError, Type};
 
-use super::{Editor, position_of};
+use super::{Contents, Editor, position_of};
 use crate::Context;
 
 /// As in PostgreSQL, dropped columns count too.
@@ -62,9 +62,25 @@ impl Editor<'_, '_> {
         check_column_name(&column.name)?;
         self.context.use_type(column.ty, self.table.oid).await?;
         self.context.use_collation(column.collation).await?;
+        if self.contents != Contents::Empty {
+            self.skip_stray_values().await?;
+        }
         column.id = self.table.last_column + 1;
         self.table.last_column = column.id;
         append_column(&mut self.table.columns, column)
+    }
+
+    /// Treats the columns that a forced recovery has undone as dropped. A new column would otherwise
+    /// take the ID of one, and show its values.
+    async fn skip_stray_values(&mut self) -> Result<()> {
+        let transaction = &mut *self.context.transaction;
+        let is_suspect = self.table.may_have_stray_values || transaction.lacks_recovery_marks();
+        if is_suspect && !transaction.is_rehearsal() {
+            let stored = transaction.last_stored_column(&self.table).await?;
+            self.table.last_column = self.table.last_column.max(stored);
+            self.table.may_have_stray_values = false;
+        }
+        Ok(())
     }
 
     pub(crate) async fn add_column(&mut self, add: &AddColumn) -> Result<()> {

@@ -25,7 +25,14 @@ impl Context<'_> {
             return Err(error!(UNIQUE_VIOLATION, "enum label \"{label}\" used more than once"));
         }
         let oid = self.new_type_oid().await?;
-        let mut new = Enum { oid, schema, name: name.name.clone(), owner, labels: Vec::new() };
+        let mut new = Enum {
+            oid,
+            schema,
+            name: name.name.clone(),
+            owner,
+            labels: Vec::new(),
+            may_have_stray_values: false,
+        };
         for (place, label) in labels.iter().enumerate() {
             self.insert_label(&mut new.labels, place, label).await?;
         }
@@ -73,6 +80,10 @@ impl Context<'_> {
                             LabelPlace::Last => changed.labels.len(),
                         };
                         self.insert_label(&mut changed.labels, place, label).await?;
+                        if changed.may_have_stray_values || self.transaction.lacks_recovery_marks()
+                        {
+                            make_key_unique(&mut changed.labels[place]);
+                        }
                     }
                 }
             }
@@ -87,6 +98,14 @@ impl Context<'_> {
         self.transaction.put(Object::Enum(changed.into()));
         Ok(())
     }
+}
+
+/// A forced recovery can undo ADD VALUE, and keep the rows that have the label. The next label must not
+/// get the same key, so the key ends with the label's OID, which is never reused. The order stays:
+/// a new key differs from its successor in a digit that both have.
+fn make_key_unique(label: &mut EnumLabel) {
+    label.key.extend(label.oid.to_be_bytes());
+    while label.key.pop_if(|digit| *digit == 0).is_some() {}
 }
 
 fn place_of(within: &Enum, label: &str) -> Result<usize> {

@@ -346,6 +346,8 @@ structs! {
         51 forces_row_security: bool [bool],
         #[serde(skip)]
         52 policies: Vec<Policy> [message, repeated],
+        #[serde(skip)]
+        60 may_have_stray_values: bool [bool],
     }
     Materialized {
         1 query: StoredSql [message, required],
@@ -383,6 +385,8 @@ structs! {
         3 name: String [string],
         4 owner: u32 [uint32],
         5 labels: Vec<EnumLabel> [message, repeated],
+        #[serde(skip)]
+        60 may_have_stray_values: bool [bool],
     }
     Domain {
         1 oid: u32 [uint32],

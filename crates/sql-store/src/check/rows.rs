@@ -13,7 +13,7 @@ use crate::SqlTransaction;
 use crate::errors::{Attempt, Fault};
 use crate::format::keys::{self, Shelf};
 use crate::format::large;
-use crate::format::row::{Handle, Projection, RowId, has_unknown_column};
+use crate::format::row::{Handle, Projection, RowId, last_column};
 
 pub(super) struct RowCheck {
     projection: Projection,
@@ -65,8 +65,8 @@ impl RowCheck {
             let (table, detail) = (findings.qualified(&table.name), "A search by key misses it.");
             findings.add(Problem::MisplacedRow, &table, Some(&row.values), detail)?;
         }
-        if has_unknown_column(table, &stored.value)? {
-            let (table, detail) = (findings.qualified(&table.name), "A new column would show it.");
+        if last_column(&stored.value)? > table.last_column {
+            let (table, detail) = (findings.qualified(&table.name), "No column has this value.");
             findings.add(Problem::StrayValue, &table, Some(&row.values), detail)?;
         }
         for position in 0..table.columns.len() {
@@ -159,7 +159,7 @@ fn check_value(
     Ok(findings.add(problem, &quote_identifier(&column.name), Some(&row.values), &detail)?)
 }
 
-/// A recovery can undo ADD VALUE. The next new label would then take the place of the lost one.
+/// A recovery can undo ADD VALUE, and keep the rows that have the label.
 fn has_unknown_label(value: &Value, catalog: &Catalog) -> bool {
     let any = |parts: &[Value]| parts.iter().any(|part| has_unknown_label(part, catalog));
     match value {

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_range_placement::{FormatLevel, Timestamp};
-use quorate_sql_schema::{Index, IndexMethod, Row, Table};
+use quorate_sql_schema::{ColumnId, Index, IndexMethod, Row, Table};
 pub(crate) use quorate_sql_schema::{RowHeader as Header, RowId};
 use quorate_sql_types::{LargeRef, Result, SqlError, Value, codec};
 use serde::{Deserialize, Serialize};
@@ -75,11 +75,11 @@ pub(crate) fn without_revision(mut stored: &[u8]) -> Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// Whether a row has values beyond the last column ID that its table has handed out.
-pub(crate) fn has_unknown_column(table: &Table, mut stored: &[u8]) -> Result<bool> {
+/// The highest column ID that a row has a value for. It stops at a damaged value.
+pub(crate) fn last_column(mut stored: &[u8]) -> Result<ColumnId> {
     Header::take(&mut stored)?;
-    let known = usize::from(table.last_column.unsigned_abs());
-    Ok(codec::skip_up_to(known, stored).is_ok_and(|rest| !rest.is_empty()))
+    let values = std::iter::from_fn(|| codec::skip(&mut stored).ok());
+    ColumnId::try_from(values.count()).map_err(|_| SqlError::corrupt("row"))
 }
 
 /// The positions of the columns in an entry.
