@@ -102,21 +102,66 @@ impl SqlTransaction {
             let message = format!("a session can have at most {LOCKS_MAX} advisory locks");
             return Err(SqlError::new(SqlState::OUT_OF_MEMORY, message).into());
         }
-        let (weaker, mut attempts) =
-            (held(TableLock::Share).map(|it| it.number), 1..APPEND_ATTEMPTS);
+        let weaker = held(TableLock::Share).map(|share| share.number);
+        let hold = match self.reuse_ticket(session, wanted).await? {
+            Some(hold) => hold,
+            None => match self.enqueue(session, wanted, weaker, wait).await? {
+                Some(hold) => hold,
+                None => return Ok(None),
+            },
+        };
+        // In this order: a node that joins again ends only the sessions with granted tickets.
+        lock(&self.shared.tickets).issued.entry(hold.number).and_modify(|it| it.is_granted = true);
+        self.check_epoch(&self.shared.state())?;
+        Ok(Some(hold.into()))
+    }
+
+    /// Takes the lock with a spare ticket, if there is one in the wanted mode.
+    async fn reuse_ticket(
+        &mut self,
+        session: &Arc<Session>,
+        wanted: AdvisoryLock,
+    ) -> Attempt<Option<Hold>> {
+        let (shared, key) = (&self.shared, keys::advisory(wanted));
+        let Some(number) = lock(&shared.tickets).spare_in(&key) else { return Ok(None) };
+        // A rival that got no answer has banned this member, and then the read fails.
+        let mut reader = shared.side_transaction();
+        reader.set_epoch(self.epoch());
+        let queue = queue::decode(reader.get(key).await?)?;
+        let own = Member { process: shared.node.process(), epoch: self.epoch() };
+        let fits =
+            |place: &Place| (place.member, place.number, place.mode) == (own, number, wanted.mode);
+        Ok(queue
+            .iter()
+            .any(fits)
+            .then(|| Hold::of_spare(shared, session, number, wanted))
+            .flatten())
+    }
+
+    /// Appends a new ticket, and waits for its turn. `weaker` is the session's shared ticket.
+    async fn enqueue(
+        &mut self,
+        session: &Arc<Session>,
+        wanted: AdvisoryLock,
+        weaker: Option<u64>,
+        wait: Wait,
+    ) -> Attempt<Option<Hold>> {
+        let mut attempts = 1..APPEND_ATTEMPTS;
         let (hold, rivals) = loop {
             let hold = Hold::new(&self.shared, session, self.shared.new_number(), wanted);
+            // These two ignore each other, which is right only within one session.
+            if let Some(weaker) = weaker {
+                let mut tickets = lock(&self.shared.tickets);
+                tickets.contest(weaker);
+                tickets.contest(hold.number);
+            }
             match self.append(&hold, weaker, wait).await {
                 Ok(Some(rivals)) => break (hold, rivals),
                 Err(Fault::Range(Error::Serialization(_))) if attempts.next().is_some() => {}
                 other => return other.map(|_| None),
             }
         };
-        self.outwait(rivals, wanted.mode).await?;
-        // In this order: a node that joins again ends only the sessions with granted tickets.
-        lock(&self.shared.tickets).issued.entry(hold.number).and_modify(|it| it.is_granted = true);
-        self.check_epoch(&self.shared.state())?;
-        Ok(Some(hold.into()))
+        self.outwait(rivals, wanted.mode).await.map(|()| Some(hold))
     }
 
     /// Returns the tickets to wait for, or `None` if the caller does not wait and the lock is taken.

@@ -10,6 +10,9 @@
 //! So a release writes nothing, a commit in doubt does no harm, and locks outlast the leaders of
 //! ranges. The tickets of a silent node end with its membership. The waiter bans that node before it
 //! continues, so a former holder can neither read nor commit.
+//!
+//! A freed ticket stays in its queue for up to a second. If no rival has asked about it, it is *spare*:
+//! every later rival has yet to ask. Its node may then use it again, which takes a read instead of a commit.
 
 mod acquire;
 mod queue;

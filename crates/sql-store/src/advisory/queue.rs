@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_placement::Span;
-use quorate_range_txn::{Epoch, LockMode, Purpose, ScanOptions, Transaction};
+use quorate_range_txn::{Epoch, LockMode, Purpose, Row, ScanOptions, Transaction};
 use quorate_sql_schema::TableLock;
 use serde::{Deserialize, Serialize};
 
@@ -39,10 +39,11 @@ pub(super) async fn open(
     keys: &[Bytes],
 ) -> Attempt<Vec<Vec<Place>>> {
     let granted = transaction.lock_all(keys, LockMode::Update, Purpose::Tentative).await?;
-    granted
-        .into_iter()
-        .map(|it| Ok(it.row.map_or(Ok(Vec::new()), |row| record::decode(&row.value))?))
-        .collect()
+    granted.into_iter().map(|granted| decode(granted.row)).collect()
+}
+
+pub(super) fn decode(row: Option<Row>) -> Attempt<Vec<Place>> {
+    Ok(row.map_or(Ok(Vec::new()), |row| record::decode(&row.value))?)
 }
 
 pub(super) async fn write(transaction: &mut Transaction, key: Bytes, queue: &[Place]) -> Attempt {
@@ -60,8 +61,8 @@ impl Store {
 impl Shared {
     /// Removes this process's ended tickets.
     pub(super) fn prune(&self, queue: &mut Vec<Place>) {
-        let (process, tickets) = (self.node.process(), lock(&self.tickets));
-        queue.retain(|it| it.member.process != process || tickets.issued.contains_key(&it.number));
+        let (process, mut tickets) = (self.node.process(), lock(&self.tickets));
+        queue.retain(|place| place.member.process != process || !tickets.end_if_free(place.number));
     }
 
     /// Whether a member that did not answer keeps its locks for now.
@@ -96,7 +97,7 @@ impl Shared {
         loop {
             self.sleep(INTERVAL_MS).await;
             let needs_scan = std::mem::take(&mut lock(&self.tickets).needs_scan);
-            let untidy = Vec::from_iter(std::mem::take(&mut lock(&self.tickets).untidy));
+            let untidy = lock(&self.tickets).take_untidy();
             let swept = if needs_scan { self.sweep_all().await } else { self.sweep(&untidy).await };
             lock(&self.tickets).needs_scan |= swept.is_err();
         }

@@ -10,6 +10,7 @@ use futures_util::future::select;
 use quorate_range_txn::TransactionId;
 use quorate_sql_schema::{AdvisoryLock, TableLock};
 
+use crate::format::keys;
 use crate::schema::Member;
 use crate::sessions::{Session, lock};
 use crate::store::Shared;
@@ -21,8 +22,10 @@ const UNTIDY_MAX: usize = 100_000;
 #[derive(Default)]
 pub(crate) struct Tickets {
     pub(super) issued: BTreeMap<u64, Ticket>,
-    /// The keys of queues with an ended ticket.
-    pub(super) untidy: BTreeSet<Bytes>,
+    /// The keys of queues with a freed ticket, and the number of the last one.
+    untidy: BTreeMap<Bytes, u64>,
+    /// Those numbers, if no rival or sweep has been told that they have ended.
+    spare: BTreeSet<u64>,
     pub(super) needs_scan: bool,
     /// When this node last had contact with each member, in milliseconds.
     pub(super) heard_ms: BTreeMap<Member, u64>,
@@ -34,6 +37,8 @@ pub(super) struct Ticket {
     /// The mode of each `Hold`. Never empty.
     modes: Vec<TableLock>,
     pub(super) is_granted: bool,
+    /// Whether it must end for good, because a rival knows it, or because it has ignored one.
+    is_contested: bool,
     /// Closed when a mode ends.
     watchers: Vec<Sender<()>>,
 }
@@ -53,15 +58,21 @@ impl Hold {
         number: u64,
         wanted: AdvisoryLock,
     ) -> Self {
-        let issue = || Ticket {
-            session: session.clone(),
-            lock: wanted,
-            modes: Vec::new(),
-            is_granted: false,
-            watchers: Vec::new(),
-        };
-        lock(&shared.tickets).issued.entry(number).or_insert_with(issue).modes.push(wanted.mode);
+        lock(&shared.tickets).issue(session, number, wanted);
         Self { shared: shared.clone(), number, lock: wanted }
+    }
+
+    /// `None` if the ticket is no longer spare.
+    pub(super) fn of_spare(
+        shared: &Arc<Shared>,
+        session: &Arc<Session>,
+        number: u64,
+        wanted: AdvisoryLock,
+    ) -> Option<Self> {
+        let mut tickets = lock(&shared.tickets);
+        tickets.spare.take(&number)?;
+        tickets.issue(session, number, wanted);
+        Some(Self { shared: shared.clone(), number, lock: wanted })
     }
 }
 
@@ -72,16 +83,56 @@ impl Drop for Hold {
         ticket.modes.extract_if(.., |mode| *mode == self.lock.mode).next();
         ticket.watchers.clear();
         if ticket.modes.is_empty() {
+            let is_spare = ticket.is_granted && !ticket.is_contested;
             tickets.issued.remove(&self.number);
-            match tickets.untidy.len() < UNTIDY_MAX {
-                true => drop(tickets.untidy.insert(crate::format::keys::advisory(self.lock))),
-                false => tickets.needs_scan = true,
+            if tickets.untidy.len() >= UNTIDY_MAX {
+                tickets.needs_scan = true;
+                return;
             }
+            if let Some(earlier) = tickets.untidy.insert(keys::advisory(self.lock), self.number) {
+                tickets.spare.remove(&earlier);
+            }
+            tickets.spare.extend(is_spare.then_some(self.number));
         }
     }
 }
 
 impl Tickets {
+    fn issue(&mut self, session: &Arc<Session>, number: u64, wanted: AdvisoryLock) {
+        let new = || Ticket {
+            session: session.clone(),
+            lock: wanted,
+            modes: Vec::new(),
+            is_granted: false,
+            is_contested: false,
+            watchers: Vec::new(),
+        };
+        self.issued.entry(number).or_insert_with(new).modes.push(wanted.mode);
+    }
+
+    /// The spare ticket in the queue with this key.
+    pub(super) fn spare_in(&self, queue: &Bytes) -> Option<u64> {
+        self.untidy.get(queue).copied().filter(|number| self.spare.contains(number))
+    }
+
+    /// The ticket will not be used again once it is free.
+    pub(super) fn contest(&mut self, number: u64) {
+        self.spare.remove(&number);
+        self.issued.entry(number).and_modify(|ticket| ticket.is_contested = true);
+    }
+
+    /// Whether the ticket is free. It then stays so.
+    pub(super) fn end_if_free(&mut self, number: u64) -> bool {
+        self.spare.remove(&number);
+        !self.issued.contains_key(&number)
+    }
+
+    /// Ends all spare tickets, and returns the keys of the queues to sweep.
+    pub(super) fn take_untidy(&mut self) -> Vec<Bytes> {
+        self.spare.clear();
+        std::mem::take(&mut self.untidy).into_keys().collect()
+    }
+
     /// The locks of each session, by its ID.
     pub(crate) fn reports(&self) -> BTreeMap<i32, Vec<LockReport>> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
@@ -127,6 +178,7 @@ impl Shared {
         let (watcher, changed) = oneshot::channel();
         {
             let mut tickets = lock(&self.tickets);
+            numbers.iter().for_each(|number| tickets.contest(*number));
             numbers.retain(|number| tickets.blocks(*number, mode));
             let awaited = numbers.last().filter(|_| wait_ms > 0);
             let Some(last) = awaited.and_then(|it| tickets.issued.get_mut(it)) else {
