@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_sql::{Bind, Cause, Client as _, Named, Request, Response, Service, Session};
+use quorate_sql::{Bind, Cause, Client as _, Named, Parse, Request, Response, Service, Session};
 use quorate_sql_store::ClusterEvent;
 use quorate_sql_types::SqlError;
 use quorate_sql_types::text::from_utf8;
@@ -115,7 +115,11 @@ fn with_parameters(text: &str, parameters: Vec<Option<String>>) -> Vec<Request> 
 
 fn parse(text: &str) -> Request {
     match from_utf8(text.as_bytes()) {
-        Ok(text) => Request::Parse { name: String::new(), text: text.into(), types: Vec::new() },
+        Ok(text) => Request::Parse(Parse {
+            name: String::new(),
+            text: Arc::new(text.into()),
+            types: Vec::new(),
+        }),
         Err(error) => Request::Bad(error),
     }
 }

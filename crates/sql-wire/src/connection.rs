@@ -22,7 +22,7 @@ const READ_BYTES: usize = 8 << 10;
 /// The queue at which a statement waits for the client.
 const OUTPUT_BYTES_MAX: usize = 32 << 10;
 /// A larger message needs room in its session's share.
-const SMALL_BYTES_MAX: usize = 64 << 10;
+pub(crate) const SMALL_BYTES_MAX: usize = 64 << 10;
 /// A client that never pauses must not keep its thread. tokio's own budget is off for work aside.
 const INPUTS_PER_YIELD: usize = 64;
 
@@ -62,6 +62,9 @@ impl Connection {
                 return Ok(match incoming {
                     Incoming::Request(Request::Bind(bind)) => {
                         Incoming::Request(self.input.complete_series(bind))
+                    }
+                    Incoming::Request(Request::Parse(parse)) => {
+                        Incoming::Request(self.input.complete_parse(parse))
                     }
                     other => other,
                 });

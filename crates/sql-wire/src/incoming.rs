@@ -2,10 +2,11 @@
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use pgwire::messages::{DecodeContext, Message};
-use quorate_sql::{Bind, Named, Request, Series};
+use quorate_sql::{Bind, Named, Parse, Request, Series};
 use quorate_sql_types::text::from_utf8;
 use quorate_sql_types::{Encoding, Result, SqlError, SqlState};
 
+use crate::connection::SMALL_BYTES_MAX;
 use crate::fields::{Fields, malformed};
 use crate::violation;
 
@@ -109,7 +110,32 @@ impl Input {
         };
         let (describes, is_last) = (after_describe.is_some(), rest.starts_with(SYNC));
         self.buffer.advance(self.buffer.len() - rest.len());
-        Request::Series(Series { bind, describes, is_last })
+        Request::Series(Series { parse: None, bind, describes, is_last })
+    }
+
+    /// Joins a Parse with a whole series that runs its statement, if that has arrived.
+    pub(crate) fn complete_parse(&mut self, parse: Parse) -> Request {
+        let Some((bind, end)) = self.peek_series().filter(|(bind, _)| bind.statement == parse.name)
+        else {
+            return Request::Parse(parse);
+        };
+        self.buffer.advance(end);
+        let Request::Series(series) = self.complete_series(bind) else {
+            unreachable!("its Execute has arrived")
+        };
+        Request::Series(Series { parse: Some(parse.into()), ..series })
+    }
+
+    /// The first message and its end, if it is a small, valid Bind that begins a whole series.
+    fn peek_series(&self) -> Option<(Bind, usize)> {
+        let bytes_max = SMALL_BYTES_MAX.min(self.message_bytes_max);
+        let length = self
+            .announced_bytes()
+            .filter(|length| self.buffer[0] == b'B' && *length <= bytes_max)?;
+        let (message, rest) = self.buffer.split_at_checked(HEADER_BYTES + length)?;
+        rest.strip_prefix(DESCRIBE).unwrap_or(rest).strip_prefix(EXECUTE)?;
+        let bind = self.bind(&Bytes::copy_from_slice(message)).ok()?;
+        bind.portal.is_empty().then_some((bind, message.len()))
     }
 
     /// Fails the announced message, and skips its bytes as they arrive.
@@ -142,11 +168,11 @@ impl Input {
         let mut fields = Fields { rest: &self.buffer[HEADER_BYTES..end], encoding: self.encoding };
         let request = match letter {
             b'Q' => Request::Query(fields.text()?),
-            b'P' => Request::Parse {
+            b'P' => Request::Parse(Parse {
                 name: fields.name()?,
-                text: fields.text()?,
+                text: fields.text()?.into(),
                 types: fields.list(|list| list.bytes().map(u32::from_be_bytes))?,
-            },
+            }),
             b'D' => Request::Describe(named(&mut fields)?),
             b'C' => Request::Close(named(&mut fields)?),
             b'E' => {
@@ -260,6 +286,25 @@ mod tests {
                     _ => None,
                 };
             assert_eq!((joined, input.buffer.len()), (expected, bytes_left));
+        }
+    }
+
+    #[test]
+    fn a_parse_takes_only_a_whole_and_valid_series_for_its_statement() {
+        let bind = |names: &str| message(b'B', format!("{names}\0\0\0\0\0\0").as_bytes());
+        for (following, joins) in [
+            ([&bind("\0s\0"), DESCRIBE, EXECUTE].concat(), true),
+            ([&bind("\0s\0"), DESCRIBE].concat(), false),
+            ([&bind("\0other\0"), EXECUTE].concat(), false),
+            ([&bind("p\0s\0"), EXECUTE].concat(), false),
+            ([&bind("\0s\0\0"), EXECUTE].concat(), false),
+        ] {
+            let mut input = Input::new(64);
+            input.buffer.extend_from_slice(&following);
+            let parse = Parse { name: "s".into(), text: String::new().into(), types: Vec::new() };
+            let is_series = matches!(input.complete_parse(parse), Request::Series(_));
+            let bytes_left = if joins { 0 } else { following.len() };
+            assert_eq!((is_series, input.buffer.len()), (joins, bytes_left));
         }
     }
 

@@ -38,7 +38,9 @@ pub use interrupt::{Cause, Interrupt, StreamGuard};
 pub use latencies::Latencies;
 pub use locale::{AsciiCase, check_locale, databases_with_ascii_case, is_stored_locale};
 pub use logging::{LogLevel, LogLine, LogThrottle};
-pub use protocol::{Bind, Client, Format, Formats, Named, Request, Response, Series, Status};
+pub use protocol::{
+    Bind, Client, Format, Formats, Named, Parse, Request, Response, Series, Status,
+};
 pub use quorate_sql_functions::matches_regex;
 pub use quorate_sql_plan::ResultColumn;
 pub use quorate_sql_schema::Pending;

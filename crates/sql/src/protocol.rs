@@ -2,6 +2,8 @@
 
 use std::pin::pin;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Either, select};
@@ -16,14 +18,7 @@ pub enum Request {
     /// Runs any number of statements.
     Query(String),
     /// Prepares a statement.
-    Parse {
-        /// Its name.
-        name: String,
-        /// At most one statement.
-        text: String,
-        /// The types of its first parameters. Zero leaves a type to the server.
-        types: Vec<Oid>,
-    },
+    Parse(Parse),
     /// Creates a portal.
     Bind(Bind),
     /// Asks for the types of parameters and results.
@@ -65,9 +60,22 @@ pub struct Bind {
     pub result_formats: Formats,
 }
 
-/// `Bind` of the unnamed portal, perhaps `Describe`, and `Execute` of all its rows.
+/// A statement to prepare.
+#[derive(Debug)]
+pub struct Parse {
+    /// Its name.
+    pub name: String,
+    /// At most one statement. The log shares it.
+    pub text: Arc<String>,
+    /// The types of its first parameters. Zero leaves a type to the server.
+    pub types: Vec<Oid>,
+}
+
+/// Perhaps `Parse`, then `Bind` of the unnamed portal, perhaps `Describe`, and `Execute` of all its rows.
 #[derive(Debug)]
 pub struct Series {
+    /// It prepares the statement that `bind` names.
+    pub parse: Option<Box<Parse>>,
     /// The statement and its arguments.
     pub bind: Bind,
     /// Whether it has `Describe`.
@@ -78,10 +86,11 @@ pub struct Series {
 
 impl Series {
     pub(crate) fn into_requests(self) -> impl Iterator<Item = Request> {
-        let Self { bind, describes, is_last } = self;
+        let Self { parse, bind, describes, is_last } = self;
+        let parse = parse.map(|parse| Request::Parse(*parse));
         let describe = describes.then(|| Request::Describe(Named::Portal(String::new())));
         let execute = Request::Execute { portal: String::new(), rows_max: u64::MAX, is_last };
-        [Some(Request::Bind(bind)), describe, Some(execute)].into_iter().flatten()
+        [parse, Some(Request::Bind(bind)), describe, Some(execute)].into_iter().flatten()
     }
 }
 

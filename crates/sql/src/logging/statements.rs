@@ -53,7 +53,7 @@ impl Environment {
         self.log_statement(&source.statement);
     }
 
-    /// Precedes a request of the extended protocol that has no text of its own.
+    /// Precedes a request of the extended protocol.
     pub(crate) fn log_request(&mut self, request: &Request) -> Option<Stage> {
         let text_of = |name: &str| self.statements.get(name).ok()?.text.as_ref();
         let (text, stage) = match request {
@@ -63,6 +63,10 @@ impl Environment {
             }
             // The last statement stands for its transaction.
             Request::Sync => return Some(Stage::Commit),
+            Request::Parse(parse) => (Some(&parse.text), Some(Stage::Parse)),
+            Request::Series(Series { parse: Some(parse), .. }) => {
+                (Some(&parse.text), Some(Stage::Bind))
+            }
             Request::Bind(bind) | Request::Series(Series { bind, .. }) => {
                 (text_of(&bind.statement), Some(Stage::Bind))
             }

@@ -203,6 +203,11 @@ impl Runner<'_> {
         place: Place,
         client: &mut dyn Client,
     ) -> Result<()> {
+        if let Some(parse) = series.parse.take() {
+            Box::pin(self.parse(*parse)).await?;
+            client.send(Response::Parsed);
+            self.environment.outbox.send(client);
+        }
         let portal = self.bound_portal(&mut series.bind, Execute::AtOnce).await?;
         self.environment.portals.remove("");
         client.send(Response::Bound);

@@ -17,7 +17,7 @@ use super::statements::Prepared;
 use super::{Runner, explain};
 use crate::cache::{Key, Source};
 use crate::environment::Environment;
-use crate::{Client, Formats, Response};
+use crate::{Client, Formats, Parse, Response};
 
 /// A prepared statement with its tree.
 pub(crate) struct Loaded {
@@ -56,12 +56,7 @@ fn declared_type(oid: Oid, environment: &Environment) -> Result<Option<Type>> {
 }
 
 impl Runner<'_> {
-    pub(crate) async fn parse(
-        &mut self,
-        name: String,
-        text: Arc<String>,
-        types: &[Oid],
-    ) -> Result<()> {
+    pub(crate) async fn parse(&mut self, Parse { name, text, types }: Parse) -> Result<()> {
         if name.is_empty() {
             self.environment.statements.remove("");
         }

@@ -10,7 +10,7 @@ use quorate_sql_replication::Command;
 use quorate_sql_resources::Reservation;
 use quorate_sql_routines::locate_in_statement;
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::{Deadline, Phase, Session};
 use crate::cache::{Key, Source};
@@ -25,12 +25,6 @@ use crate::{Cause, Client, Named, Request, Response, Series};
 enum Step<'a> {
     /// A statement of a simple query.
     Statement(&'a Arc<Source>, Place),
-    /// The log shares its text.
-    Parse {
-        name: String,
-        text: Arc<String>,
-        types: Vec<Oid>,
-    },
     Request(Request),
 }
 
@@ -58,9 +52,6 @@ impl Session {
             matches!(request, Request::Query(_) | Request::BadQuery(_) | Request::Sync);
         let result = match request {
             Request::Query(text) => self.simple_query(text.into(), client).await,
-            Request::Parse { name, text, types } => {
-                self.guarded(Step::Parse { name, text: text.into(), types }, client).await
-            }
             // The log has a duration for each message.
             Request::Series(series) if self.environment.logs_durations() => {
                 Box::pin(self.one_by_one(series, client)).await
@@ -213,10 +204,6 @@ impl Session {
                 self.environment.log_query(source);
                 Some(Stage::Query)
             }
-            Step::Parse { text, .. } => {
-                self.environment.log.set_subject(Some(text));
-                Some(Stage::Parse)
-            }
             Step::Request(request) => self.environment.log_request(request),
         }
     }
@@ -252,14 +239,13 @@ impl Session {
             Step::Statement(source, place) => {
                 return self.runner().answer(source, place, client).await;
             }
-            Step::Parse { name, text, types } => {
-                self.runner().parse(name, text, &types).await?;
-                client.send(Response::Parsed);
-                return Ok(());
-            }
             Step::Request(request) => request,
         };
         match request {
+            Request::Parse(parse) => {
+                self.runner().parse(parse).await?;
+                client.send(Response::Parsed);
+            }
             Request::Bind(bind) => {
                 self.runner().bind(bind).await?;
                 client.send(Response::Bound);
@@ -286,7 +272,7 @@ impl Session {
             }
             Request::Sync => self.runner().commit_if_implicit().await?,
             Request::BadQuery(error) | Request::Bad(error) => return Err(error),
-            Request::Query(_) | Request::Parse { .. } => unreachable!("they have their own steps"),
+            Request::Query(_) => unreachable!("each of its statements is a step"),
         }
         Ok(())
     }
