@@ -5,29 +5,27 @@
 use std::sync::Arc;
 
 use quorate_sql_plan::expr::{Evaluator, Expr, Op, Vars};
-use quorate_sql_plan::tree::{Action, Change, Definition, KeyMatch, Kind, Scan};
+use quorate_sql_plan::tree::{Action, Definition, KeyMatch, Kind};
 use quorate_sql_plan::{Plan, Rule, can_push};
 use quorate_sql_schema::{Operation, Row, Table};
 use quorate_sql_types::Value;
 
 use crate::Host;
-use crate::program::compile_values;
+use crate::program::ProgramTemplate;
 
 /// A statement that changes at most one row, and reads no other.
 ///
 /// Each program computes its values as the key of a group.
-pub struct LonePlan<'a> {
+pub struct LonePlan {
     /// The row's table.
-    pub table: &'a Arc<Table>,
+    pub table: Arc<Table>,
     /// UPDATE or DELETE.
     pub operation: Operation,
     /// The positions of the assigned columns.
     pub assigned: Vec<usize>,
-    plan: &'a Plan,
-    change: &'a Change,
-    scan: &'a Scan,
-    /// Those above the scan.
-    conditions: &'a [Expr],
+    key: Vec<Expr>,
+    assign: ProgramTemplate,
+    review: Option<ProgramTemplate>,
 }
 
 /// A [`LonePlan`] with the values of its parameters.
@@ -40,9 +38,17 @@ pub struct LonePrograms {
     pub review: Option<Vec<u8>>,
 }
 
-impl<'a> LonePlan<'a> {
-    /// `None` if the statement needs more than its row.
-    pub fn of(plan: &'a Plan) -> Option<Self> {
+impl LonePlan {
+    /// `None` if the statement needs more than its row, or if an expression cannot travel.
+    pub fn of(plan: &Plan) -> Option<&Self> {
+        let compiled = plan.compiled.get_or_init(|| match Self::compile(plan) {
+            Some(lone) => Box::new(lone),
+            None => Box::new(()),
+        });
+        compiled.downcast_ref()
+    }
+
+    fn compile(plan: &Plan) -> Option<Self> {
         let (Kind::Change(change), [input]) = (&plan.main.root.kind, &plan.main.root.inputs[..])
         else {
             return None;
@@ -70,42 +76,52 @@ impl<'a> LonePlan<'a> {
             && plan.lists.is_empty()
             && plan.routines.is_empty()
             && !plan.reads_system_columns;
-        let table = change.table().filter(|_| is_plain)?;
-        let assigned = change.action.assignments().iter().map(|set| change.new.position(set.var));
-        let assigned = assigned.collect::<Option<_>>()?;
-        Some(Self { table, operation, assigned, plan, change, scan, conditions })
-    }
-
-    /// `None` if an expression cannot travel. It leaves all errors to an ordinary execution.
-    pub fn compile(&self, parameters: &[Value], host: &mut dyn Host) -> Option<LonePrograms> {
-        let Self { change, scan, .. } = self;
-        let evaluator = &mut Evaluator::new(&[], parameters, host);
+        let table = change.table().filter(|_| is_plain)?.clone();
+        let assignments = change.action.assignments();
+        let assigned = assignments.iter().map(|set| change.new.position(set.var));
         let key = scan.ranges[0].prefix.iter().map(|part| match part {
             KeyMatch::Equal(expr) if can_travel(expr, Vars { first: 0, count: 0 }) => {
-                evaluator.immediate(expr).ok().filter(|value| !value.is_null())
+                Some(expr.clone())
             }
             _ => None,
         });
-        let key = key.collect::<Option<_>>()?;
-        let mut compile = |filter: &[&Expr], values: &[&Expr], row| {
-            let travels = filter.iter().chain(values).all(|expr| can_travel(expr, row));
-            travels.then(|| compile_values(filter, values, row, evaluator).ok())?
-        };
 
-        let filter = Vec::from_iter(scan.filter.iter().chain(self.conditions));
-        let values = Vec::from_iter(change.action.assignments().iter().map(|set| &set.expr));
-        let assign = compile(&filter, &values, change.old)?;
+        let filter = Vec::from_iter(scan.filter.iter().chain(conditions));
+        let values = Vec::from_iter(assignments.iter().map(|set| &set.expr));
+        let assign = template(&filter, &values, change.old)?;
 
-        let checks = change.checks.iter().filter(|_| self.operation == Operation::Update);
-        let mut reviewed = Vec::from_iter(checks);
-        for output in &self.plan.main.outputs {
+        let mut reviewed =
+            Vec::from_iter(change.checks.iter().filter(|_| operation == Operation::Update));
+        for output in &plan.main.outputs {
             let is_output = |column: &&Definition| output.as_var() == Some(column.var);
             reviewed.push(&change.returning.iter().flatten().find(is_output)?.expr);
         }
         let both = Vars { first: change.old.first, count: change.old.count + change.new.count };
-        let review = if reviewed.is_empty() { None } else { Some(compile(&[], &reviewed, both)?) };
+        let review = if reviewed.is_empty() { None } else { Some(template(&[], &reviewed, both)?) };
+        let (assigned, key) = (assigned.collect::<Option<_>>()?, key.collect::<Option<_>>()?);
+        Some(Self { table, operation, assigned, key, assign, review })
+    }
+
+    /// `None` leaves a key with NULL, and all errors, to an ordinary execution.
+    pub fn programs(&self, parameters: &[Value], host: &mut dyn Host) -> Option<LonePrograms> {
+        let evaluator = &mut Evaluator::new(&[], parameters, host);
+        let key = self
+            .key
+            .iter()
+            .map(|expr| evaluator.immediate(expr).ok().filter(|value| !value.is_null()));
+        let key = key.collect::<Option<_>>()?;
+        let assign = self.assign.fill(evaluator)?;
+        let review = match &self.review {
+            Some(review) => Some(review.fill(evaluator)?),
+            None => None,
+        };
         Some(LonePrograms { key, assign, review })
     }
+}
+
+fn template(filter: &[&Expr], values: &[&Expr], row: Vars) -> Option<ProgramTemplate> {
+    let travels = filter.iter().chain(values).all(|expr| can_travel(expr, row));
+    travels.then(|| ProgramTemplate::new(filter, values, row))?
 }
 
 fn can_travel(expr: &Expr, row: Vars) -> bool {

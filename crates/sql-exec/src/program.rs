@@ -4,6 +4,7 @@
 //! order, so decoding bounds their depth before it recurses.
 
 mod sent_op;
+mod template;
 
 use indexmap::IndexMap;
 use quorate_sql_functions::{AggregateState, Function};
@@ -14,6 +15,7 @@ use quorate_sql_types::{FormatSettings, Result, SqlError, Type, Value};
 use serde::{Deserialize, Serialize};
 
 use self::sent_op::SentOp;
+pub(crate) use self::template::ProgramTemplate;
 use crate::Hasher;
 use crate::run::Run;
 
@@ -58,7 +60,8 @@ pub(crate) fn compile(
     let mut evaluator = Evaluator::new(&run.state.row.0, &run.state.parameters, run.host);
     let mut flat = |exprs: &mut dyn Iterator<Item = &Expr>| {
         let mut list = Vec::new();
-        exprs.for_each(|expr| flatten(expr, scan.vars, columns, &mut evaluator, &mut list));
+        let add = &mut |part: Part<'_>| list.push(part.into_instruction(&mut evaluator));
+        exprs.for_each(|expr| flatten(expr, scan.vars, columns, add));
         list
     };
     let mut code =
@@ -79,23 +82,6 @@ pub(crate) fn compile(
     }))
 }
 
-/// A program that computes values from a row, as the key of its group.
-pub(crate) fn compile_values(
-    filter: &[&Expr],
-    values: &[&Expr],
-    row: Vars,
-    evaluator: &mut Evaluator<'_>,
-) -> Result<Vec<u8>> {
-    let [filter, keys] = [filter, values].map(|exprs| {
-        let mut list = Vec::new();
-        exprs
-            .iter()
-            .for_each(|expr| flatten(expr, row, &ColumnMap::IDENTITY, evaluator, &mut list));
-        list
-    });
-    SentProgram(Code { filter, keys, calls: Vec::new() }).encode()
-}
-
 impl SentProgram {
     fn encode(&self) -> Result<Vec<u8>> {
         // Most programs fit, and then need no second allocation.
@@ -105,24 +91,35 @@ impl SentProgram {
     }
 }
 
-fn flatten(
-    expr: &Expr,
-    row: Vars,
-    columns: &ColumnMap,
-    evaluator: &mut Evaluator<'_>,
-    list: &mut Vec<Instruction>,
-) {
+/// One step of a flat expression.
+enum Part<'a> {
+    Known(Instruction),
+    /// It is the same for all rows, but can differ between runs.
+    Fixed(&'a Expr),
+}
+
+impl Part<'_> {
+    fn into_instruction(self, evaluator: &mut Evaluator<'_>) -> Instruction {
+        match self {
+            Self::Known(instruction) => instruction,
+            // An error counts only if a row reaches it.
+            Self::Fixed(expr) => {
+                let op = evaluator.immediate(expr).map_or_else(SentOp::Fail, SentOp::Constant);
+                Instruction { op, ty: expr.ty, arg_count: 0 }
+            }
+        }
+    }
+}
+
+fn flatten<'a>(expr: &'a Expr, row: Vars, columns: &ColumnMap, add: &mut dyn FnMut(Part<'a>)) {
     let (op, args) = match expr.as_var().and_then(|var| row.position(var)) {
         Some(position) => (Op::Var(Var(columns.in_leaf(position))), &[][..]),
-        // An error counts only if a row reaches it.
-        None if expr.is_fixed_for(row) => {
-            (evaluator.immediate(expr).map_or_else(Op::Fail, Op::Constant), &[][..])
-        }
+        None if expr.is_fixed_for(row) => return add(Part::Fixed(expr)),
         None => (expr.op.clone(), &expr.args[..]),
     };
     let op = SentOp::of(op).unwrap_or_else(|| SentOp::Fail(malformed()));
-    list.push(Instruction { op, ty: expr.ty, arg_count: args.len() });
-    args.iter().for_each(|arg| flatten(arg, row, columns, evaluator, list));
+    add(Part::Known(Instruction { op, ty: expr.ty, arg_count: args.len() }));
+    args.iter().for_each(|arg| flatten(arg, row, columns, add));
 }
 
 fn malformed() -> SqlError {

@@ -1,6 +1,7 @@
 //! A planned statement.
 
-use std::sync::Arc;
+use std::any::Any;
+use std::sync::{Arc, OnceLock};
 
 use quorate_sql_schema::{Catalog, ColumnRef, RelationUse, RowLayouts};
 use quorate_sql_types::{CollationId, Oid, SqlError, Type, Typmod, Value};
@@ -84,6 +85,8 @@ pub struct Plan {
     pub var_count: usize,
     /// The IDs of all nodes are below this number.
     pub node_count: usize,
+    /// What the executor compiles from the plan at its first run, for all later ones.
+    pub compiled: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 impl Plan {

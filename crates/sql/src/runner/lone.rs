@@ -19,7 +19,7 @@ impl Runner<'_> {
     pub(super) async fn change_alone(
         &mut self,
         plan: &Arc<Plan>,
-        lone: LonePlan<'_>,
+        lone: &LonePlan,
         arguments: &[Value],
     ) -> Result<Option<Outcome>> {
         let Some(mut change) = self.prepare_change(plan, lone, arguments) else { return Ok(None) };
@@ -53,7 +53,7 @@ impl Runner<'_> {
     fn prepare_change<'a>(
         &mut self,
         plan: &Plan,
-        lone: LonePlan<'a>,
+        lone: &'a LonePlan,
         arguments: &[Value],
     ) -> Option<LoneChange<'a>> {
         // The row arrives after the commit, so its encoding must be certain to succeed.
@@ -63,11 +63,11 @@ impl Runner<'_> {
         {
             return None;
         }
-        if !self.storage().may_change_alone(lone.table, lone.operation, &lone.assigned) {
+        if !self.storage().may_change_alone(&lone.table, lone.operation, &lone.assigned) {
             return None;
         }
-        let LonePrograms { key, assign, review } = lone.compile(arguments, self.environment)?;
-        let LonePlan { table, operation, assigned, .. } = lone;
+        let LonePrograms { key, assign, review } = lone.programs(arguments, self.environment)?;
+        let (table, operation, assigned) = (&lone.table, lone.operation, lone.assigned.clone());
         let returns_row = plan.returns_rows;
         let statement =
             LoneStatement { table, operation, key, assigned, assign, review, returns_row };
