@@ -5,7 +5,7 @@ use quorate_sql_types::Value;
 
 use crate::Plan;
 use crate::expr::Expr;
-use crate::tree::{Access, Action, Change, KeyMatch, Kind, Limit, Scan};
+use crate::tree::{Access, Action, Change, KeyMatch, Kind, Limit, PolicyMoment, Scan};
 
 /// A statement for at most one row.
 #[derive(Clone, Copy)]
@@ -16,6 +16,8 @@ pub enum KeyAccess<'a> {
     GetByIndex(KeySearch<'a>),
     /// An UPDATE or DELETE by primary key, or an INSERT, which has no search.
     Change(&'a Change, Option<KeySearch<'a>>),
+    /// An UPDATE or DELETE by another unique index.
+    ChangeByIndex(&'a Change, KeySearch<'a>),
 }
 
 /// How a [`KeyAccess`] finds its row.
@@ -35,7 +37,9 @@ impl<'a> KeyAccess<'a> {
         }
         let root = &plan.main.root;
         let (change, input) = match &root.kind {
-            Kind::Change(change) if is_plain(change) => (Some(&**change), &root.inputs[0]),
+            Kind::Change(change) if !matches!(change.action, Action::Merge(_)) => {
+                (Some(&**change), &root.inputs[0])
+            }
             Kind::Limit(limit) if keeps_first_row(limit) => (None, &root.inputs[0]),
             _ => (None, root),
         };
@@ -52,17 +56,27 @@ impl<'a> KeyAccess<'a> {
         let search = scan.partitions.is_none().then_some(KeySearch { scan, conditions })?;
         match (scan.access, change) {
             (Access::Get | Access::LockOne(_), None) => Some(Self::Get(search)),
-            (Access::Only, None) if names_one_entry(scan) => Some(Self::GetByIndex(search)),
-            (Access::LockOne(_), Some(change)) if !inserts(change) => {
+            (Access::Only, None) if names_one_entry(scan) && !scan.needs_handle => {
+                Some(Self::GetByIndex(search))
+            }
+            (_, Some(change)) if inserts(change) => None,
+            (Access::LockOne(_), Some(change)) if change.lock.targets.is_empty() => {
                 Some(Self::Change(change, Some(search)))
+            }
+            (Access::BeforeWrite(_), Some(change))
+                if locks_plainly(change) && names_one_entry(scan) =>
+            {
+                Some(Self::ChangeByIndex(change, search))
             }
             _ => None,
         }
     }
 }
 
-fn is_plain(change: &Change) -> bool {
-    change.lock.targets.is_empty() && !matches!(change.action, Action::Merge(_))
+/// WHERE CURRENT OF has a further test between the lock and the change.
+fn locks_plainly(change: &Change) -> bool {
+    change.lock.targets.len() == 1
+        && change.policy_checks.iter().all(|check| check.moment != PolicyMoment::AtCursor)
 }
 
 fn inserts(change: &Change) -> bool {
@@ -85,7 +99,6 @@ fn names_one_entry(scan: &Scan) -> bool {
         && range.prefix.len() == index.columns.len()
         && range.prefix.iter().all(|part| matches!(part, KeyMatch::Equal(_)))
         && range.bounds.is_empty()
-        && !scan.needs_handle
         && scan.aggregate.is_none()
         && scan.offset == 0
 }

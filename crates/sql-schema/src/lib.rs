@@ -82,8 +82,8 @@ pub use sample::{CommonValue, Distribution, IndexSample, Sample, TableStatistics
 pub use search::{SearchConfiguration, SearchDictionary, SearchKind, SearchObject, UNACCENT};
 pub use search_numbers::{SearchNumbers, names_search_objects};
 pub use storage::{
-    Conflict, Cursor, Direction, Evaluator, IndexedRow, KeySpan, Locked, Locking, Pending, Program,
-    Pushed, Reads, Row, RowChange, Scan, Storage, TermSpan,
+    Conflict, Cursor, Direction, Evaluator, IndexLookup, IndexedRow, KeySpan, Locked, Locking,
+    Pending, Program, Pushed, Reads, Row, RowChange, Scan, Storage, TermSpan,
 };
 pub use storage::{Forecast, RowWrite, TriggerEvent};
 pub use stored::{

@@ -50,14 +50,8 @@ pub trait Storage: Any + Send {
         columns: &'a [usize],
     ) -> Pending<'a, Option<Row>>;
 
-    /// Like `get`, for the values of a unique index without expressions and predicate. None is NULL.
-    fn get_by_index<'a>(
-        &'a mut self,
-        _table: &'a Arc<Table>,
-        _index: usize,
-        _values: &'a [Value],
-        _columns: &'a [usize],
-    ) -> Pending<'a, IndexedRow> {
+    /// Like `get`, by a unique index.
+    fn get_by_index<'a>(&'a mut self, _lookup: IndexLookup<'a>) -> Pending<'a, IndexedRow> {
         Box::pin(async { Ok(IndexedRow::NeedsScan) })
     }
 
@@ -342,10 +336,25 @@ pub trait Program: Send + Sync {
     fn finish(&mut self) -> Result<Vec<Row>>;
 }
 
+/// A search by a unique index without expressions and predicate.
+#[derive(Clone, Copy)]
+pub struct IndexLookup<'a> {
+    /// The table.
+    pub table: &'a Table,
+    /// The place of the index.
+    pub index: usize,
+    /// One for each of its columns. None is NULL.
+    pub values: &'a [Value],
+    /// The positions of the wanted columns.
+    pub columns: &'a [usize],
+    /// Whether the row must end with its handle.
+    pub with_handle: bool,
+}
+
 /// The result of a search by a unique index.
 #[derive(Clone, Debug)]
 pub enum IndexedRow {
-    /// Its wanted columns, without a handle.
+    /// Its wanted columns.
     Found(Row),
     /// No row has those values.
     Absent,

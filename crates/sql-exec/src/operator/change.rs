@@ -8,7 +8,6 @@
 
 use std::sync::Arc;
 
-use quorate_sql_plan::KeySearch;
 use quorate_sql_plan::expr::Expr;
 use quorate_sql_plan::tree::{
     Action, Change, Definition, LeafChange, Node, OnConflict, PolicyMoment,
@@ -16,9 +15,10 @@ use quorate_sql_plan::tree::{
 use quorate_sql_schema::{Conflict, Operation, Row, RowChange, RowWrite, Transition};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
+use super::by_key::Search;
 use super::draw::{draws_of_list, draws_per_row};
 use super::forecast::EarlyIds;
-use super::lock::Locker;
+use super::lock::{self, Locker};
 use super::trigger::{self, Triggers};
 use super::{Cursor, Demand, Pull, by_key, constraint, large, policy, routing};
 use crate::run::Run;
@@ -50,14 +50,22 @@ pub(super) async fn apply(
 /// The same for at most one row. The variables keep its RETURNING.
 pub(super) async fn apply_by_key(
     change: &Change,
-    search: Option<KeySearch<'_>>,
+    search: Search<'_>,
     run: &mut Run<'_>,
 ) -> Result<bool> {
     let (node, mut writer) = (&run.plan.main.root, Writer::begin(change, None, run).await?);
-    match search {
+    let has_row = match search {
+        Search::None => None,
+        Search::ByPrimaryKey(search) => Some(by_key::by_primary_key(search, run).await?),
+        Search::ByIndex(search) => match Box::pin(by_key::by_index(search, run)).await? {
+            Some(true) => Some(Box::pin(lock::lock_current_row(&change.lock, run)).await?),
+            other => other,
+        },
+    };
+    match has_row {
+        Some(true) => writer.write(run).await?,
+        Some(false) => {}
         None => Box::pin(writer.write_all(&node.inputs[0], run)).await?,
-        Some(search) if by_key::by_primary_key(search, run).await? => writer.write(run).await?,
-        Some(_) => {}
     }
     writer.end(node, run).await?;
     Ok(writer.count > 0 && change.returning.is_some())

@@ -133,6 +133,19 @@ impl Locker {
     }
 }
 
+/// Locks the current row of the only table. Returns whether its newest version still qualifies.
+pub(super) async fn lock_current_row(lock: &Lock, run: &mut Run<'_>) -> Result<bool> {
+    let target = &lock.targets[0];
+    let handle = [run.state.row.get(target.vars.last()).clone()];
+    let locked = run.storage.lock(&target.table, &handle, target.locking).await?.pop();
+    let Some(Locked::Row { row, has_changed }) = locked else { return Ok(false) };
+    run.state.row.load(target.vars, row);
+    if large::has_unread(target.vars, run) {
+        Box::pin(large::read_for_plan(target.vars, run)).await?;
+    }
+    Ok(!has_changed || recheck(&lock.recheck, run).await?)
+}
+
 /// It yields each row once.
 fn is_plain_scan(input: &Node) -> bool {
     match &input.kind {

@@ -4,22 +4,18 @@
 //! wanted values, no other row had them at the second moment. Otherwise a scan must decide.
 
 use quorate_range_txn::{Isolation, KEY_BYTES_MAX};
-use quorate_sql_schema::{Index, IndexedRow, Row, Table};
-use quorate_sql_types::Value;
+use quorate_sql_schema::{IndexLookup, IndexedRow, Row, Table};
 
+use super::scan::row_handle;
 use crate::SqlTransaction;
 use crate::errors::Attempt;
 use crate::format::keys;
-use crate::format::row::Projection;
+use crate::format::row::{Handle, Projection};
 
 impl SqlTransaction {
-    pub(super) async fn find_by_index(
-        &mut self,
-        table: &Table,
-        index: &Index,
-        values: &[Value],
-        columns: &[usize],
-    ) -> Attempt<IndexedRow> {
+    pub(super) async fn find_by_index(&mut self, lookup: IndexLookup<'_>) -> Attempt<IndexedRow> {
+        let IndexLookup { table, values, columns, with_handle, .. } = lookup;
+        let index = &table.indexes[lookup.index];
         let entry_key = keys::of_values(index, values);
         if !self.may_read_without_snapshot(table) || entry_key.len() > KEY_BYTES_MAX {
             return Ok(IndexedRow::NeedsScan);
@@ -31,7 +27,10 @@ impl SqlTransaction {
         let mut row = Row::new();
         let header = Projection::of_entries(table, index).read(&entry.value, &mut row)?;
         let is_covered = columns.iter().all(|column| table.covers(index, *column));
-        if !is_covered {
+        if is_covered && with_handle {
+            let read_at = entry.version.unwrap_or_default();
+            row.push(row_handle(table, index.oid, header, read_at, &row));
+        } else if !is_covered {
             let stored = self.inner.get_latest(keys::row(table, header.id, &row)).await?;
             let projection =
                 Projection::of_rows(table, columns.iter().copied().chain(index.positions()));
@@ -40,9 +39,13 @@ impl SqlTransaction {
                 return Ok(IndexedRow::NeedsScan);
             };
             row.clear();
-            projection.read(&stored.value, &mut row)?;
+            let header = projection.read(&stored.value, &mut row)?;
             if keys::of_values(index, keys::values(index, &row)) != entry.key {
                 return Ok(IndexedRow::NeedsScan);
+            }
+            if with_handle {
+                let read_at = stored.version.unwrap_or_default();
+                row.push(Handle { header, read_at, key: stored.key }.to_value());
             }
         }
         self.effort.rows_read += if is_covered { 1 } else { 2 };

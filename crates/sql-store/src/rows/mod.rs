@@ -39,9 +39,9 @@ pub(crate) use lock::LockedRows;
 pub(crate) use lone::ChangeRecipe;
 pub use lone::{LoneChange, LoneResult, LoneStatement};
 use quorate_sql_schema::{
-    AdvisoryCall, Catalog, Conflict, Cursor, Enabled, Forecast, IndexedRow, Locked, Locking,
-    Message, Operation, Pending, Privileges, Row, RowLock, RowPage, RowWrite, Scan, Storage, Table,
-    TableLock, Trigger, TriggerEvent,
+    AdvisoryCall, Catalog, Conflict, Cursor, Enabled, Forecast, IndexLookup, IndexedRow, Locked,
+    Locking, Message, Operation, Pending, Privileges, Row, RowLock, RowPage, RowWrite, Scan,
+    Storage, Table, TableLock, Trigger, TriggerEvent,
 };
 use quorate_sql_types::{LargeRef, Oid, Result, SqlError, Value};
 pub(crate) use reader::PushedReader;
@@ -87,14 +87,8 @@ impl Storage for SqlTransaction {
         pending!(self.get_row(table, key, columns))
     }
 
-    fn get_by_index<'a>(
-        &'a mut self,
-        table: &'a Arc<Table>,
-        index: usize,
-        values: &'a [Value],
-        columns: &'a [usize],
-    ) -> Pending<'a, IndexedRow> {
-        pending!(self.find_by_index(table, &table.indexes[index], values, columns))
+    fn get_by_index<'a>(&'a mut self, lookup: IndexLookup<'a>) -> Pending<'a, IndexedRow> {
+        pending!(self.find_by_index(lookup))
     }
 
     fn lock_one<'a>(

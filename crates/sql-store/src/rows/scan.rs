@@ -17,7 +17,7 @@ use super::large_page::LargePage;
 use super::reader::{Reader, Recipe, Work, page_length};
 use super::skip_scan::SkipScan;
 use crate::errors::Attempt;
-use crate::format::row::{Handle, Projection};
+use crate::format::row::{Handle, Header, Projection};
 use crate::format::{keys, large, record};
 use crate::{OwnRows, SqlTransaction};
 
@@ -200,19 +200,29 @@ fn rows_of_entries(
 
 /// Turns the handle of each entry into that of its row.
 fn with_row_handles(table: &Table, index: Oid, entries: RowPage) -> Result<RowPage> {
-    // A loaded entry has no commit, but its row existed when the index became valid.
-    let built = match table.indexes.iter().find(|own| own.oid == index).map(|own| own.valid_from) {
-        Some(ValidFrom::Timestamp(at)) => Timestamp(at),
-        _ => txn::LOADED,
-    };
     let mut rows = entries.into_rows();
     for row in &mut rows {
-        let entry = Handle::of_row(table, row)?;
-        let key = keys::row(table, entry.header.id, row);
-        let read_at = if entry.read_at == txn::LOADED { built } else { entry.read_at };
-        row[table.columns.len()] = Handle { key, read_at, ..entry }.to_value();
+        let Handle { header, read_at, .. } = Handle::of_row(table, row)?;
+        row[table.columns.len()] = row_handle(table, index, header, read_at, row);
     }
     Ok(RowPage::of_rows(rows))
+}
+
+/// The handle of the row whose entry has this header, version and values.
+pub(super) fn row_handle(
+    table: &Table,
+    index: Oid,
+    header: Header,
+    version: Timestamp,
+    values: &[Value],
+) -> Value {
+    // A loaded entry has no commit, but its row existed when the index became valid.
+    let valid_from = || table.indexes.iter().find(|own| own.oid == index).map(|own| own.valid_from);
+    let read_at = match (version == txn::LOADED).then(valid_from).flatten() {
+        Some(ValidFrom::Timestamp(built)) => Timestamp(built),
+        _ => version,
+    };
+    Handle { header, read_at, key: keys::row(table, header.id, values) }.to_value()
 }
 
 fn missing_row(table: &Table) -> SqlError {
