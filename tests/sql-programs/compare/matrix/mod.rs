@@ -123,6 +123,18 @@ impl Matrix {
         if expected == found {
             return Some("as in PostgreSQL, although no order of the steps gives that");
         }
+        // A session of PostgreSQL keeps the row type that a function has declared, also after another
+        // table has taken its name. A new session does not, so leave out the step that has compiled it.
+        let fails_twice = expected.statement.iter().any(|reply| reply.starts_with("error"))
+            && expected.repetition == expected.statement;
+        if fails_twice && found.statement == expected.statement {
+            let statement = vec![PASSING_ERRORS[0].to_owned()];
+            if self.is_serial(case, &Outcome { statement, ..found.clone() }).await {
+                return Some(
+                    "the statement fails as in PostgreSQL, and repeats as in a new session",
+                );
+            }
+        }
         println!("-- {case}\n-- PostgreSQL: {expected:?}\n-- Quorate:    {found:?}\n");
         None
     }
