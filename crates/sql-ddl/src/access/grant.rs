@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_sql_functions::{Entry, entry_with_oid};
+use quorate_sql_functions::entry_with_oid;
 use quorate_sql_parser::access::{Class, Grant, Objects, Privilege, Verb};
 use quorate_sql_parser::ddl::{Behavior, RoleName, RoutineClass, RoutineName};
 use quorate_sql_schema::{Acl, AclItem, ColumnId, Privileges, Properties, Securable, oids};
@@ -10,6 +10,9 @@ use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState};
 
 use crate::Context;
 use crate::routine::covers;
+
+/// Only built-in functions with such a name can refuse a role, which a GRANT would not change.
+const RESTRICTED_PREFIXES: [&str; 3] = ["pg_", "lo_", "quorate."];
 
 /// A statement with its roles resolved.
 pub(super) struct Change<'a> {
@@ -110,10 +113,12 @@ impl Context<'_> {
             .try_for_each(|own| privileges_of(own, Securable::Function).map(drop))?;
         let mut routines = Vec::new();
         for name in names {
-            // Dumps have grants on the functions of extensions, which every role may call anyway.
-            let extension =
-                entry_with_oid(self.find_routine(class, name)?).and_then(Entry::extension);
-            if extension.is_none() || grant.verb != Verb::Grant || grant.names_option {
+            // Dumps and installers grant functions that every role may call anyway.
+            let is_public = entry_with_oid(self.find_routine(class, name)?).is_some_and(|entry| {
+                entry.extension().is_some()
+                    || !RESTRICTED_PREFIXES.iter().any(|prefix| entry.name.starts_with(prefix))
+            });
+            if !is_public || grant.verb != Verb::Grant || grant.names_option {
                 routines.push(self.find_user_routine(class, name)?.oid);
             }
         }
