@@ -20,7 +20,7 @@ use super::Runner;
 use super::plan_locks::CheckedPlan;
 use super::reply::Agreed;
 use super::rows::{Rows, text_columns};
-use super::statements::{Prepared, PreparedStatements};
+use super::statements::Prepared;
 use super::transaction::needs_block;
 use crate::cache::Source;
 use crate::environment::Environment;
@@ -324,7 +324,7 @@ impl Runner<'_> {
                 "DEALLOCATE"
             }
             Utility::Deallocate(None) => {
-                self.environment.statements = PreparedStatements::default();
+                self.environment.statements.remove_named();
                 "DEALLOCATE ALL"
             }
             Utility::Declare(declare) => {
@@ -398,7 +398,7 @@ impl Runner<'_> {
                 let message = "DISCARD ALL cannot run inside a transaction block";
                 return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
             }
-            self.environment.statements = PreparedStatements::default();
+            self.environment.statements.remove_named();
             self.environment.portals.clear();
             self.environment.set(AUTHORIZATION, None, SettingScope::Session)?;
             self.environment.settings.reset_all();

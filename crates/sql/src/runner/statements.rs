@@ -112,6 +112,11 @@ impl PreparedStatements {
         self.by_name.remove(name);
     }
 
+    pub(crate) fn remove_named(&mut self) {
+        self.by_name.retain(|name, _| name.is_empty());
+        self.latest = None;
+    }
+
     pub(crate) fn insert(
         &mut self,
         name: String,
