@@ -56,7 +56,11 @@ pub(super) async fn by_index(search: KeySearch<'_>, run: &mut Run<'_>) -> Result
     let Some(values) = scan::key_of_point(scan, run).await? else { return Ok(Some(false)) };
     let with_handle = matches!(scan.access, Access::BeforeWrite(_));
     // The lock returns the whole row, so the entry is often enough.
-    let columns = if with_handle && scan.filter.is_empty() { &[] } else { &scan.columns[..] };
+    let columns = if with_handle && scan.filter.is_empty() && conditions.is_empty() {
+        &[]
+    } else {
+        &scan.columns[..]
+    };
     let (table, index) = (&scan.table, scan.index.expect("it names an entry"));
     let lookup = IndexLookup { table, index, values: &values, columns, with_handle };
     Ok(match run.storage.get_by_index(lookup).await? {
