@@ -263,7 +263,7 @@ impl<'a> Walk<'a> {
             oid, schema, owner, columns, indexes, checks, foreign_keys, replica_identity, listings,
             materialized, triggers, partition_key, partition,
             name: _, last_column: _, is_unlogged: _, on_commit: _, options: _, storage: _,
-            valid_from: _, may_have_stray_values: _,
+            valid_from: _, known_recoveries: _,
         } = table;
         self.header(oid, schema, owner);
         self.row_type();
@@ -437,7 +437,7 @@ impl<'a> Walk<'a> {
     }
 
     fn enum_type(&mut self, ty: &mut Enum) {
-        let Enum { oid, schema, owner, labels, name: _, may_have_stray_values: _ } = ty;
+        let Enum { oid, schema, owner, labels, name: _, known_recoveries: _ } = ty;
         self.header(oid, schema, owner);
         self.internal_part(Part::ArrayType, Part::Whole);
         self.renumber(labels.iter_mut().map(|label| &mut label.oid));

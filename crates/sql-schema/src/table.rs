@@ -43,8 +43,9 @@ pub struct Table {
     pub columns: Vec<Column>,
     /// The highest ID that a column has had.
     pub last_column: ColumnId,
-    /// Whether a forced recovery may have undone an ADD COLUMN, so that rows have higher IDs.
-    pub may_have_stray_values: bool,
+    /// The cluster's count of forced recoveries when no row had a higher ID. A later one may have undone
+    /// an ADD COLUMN.
+    pub known_recoveries: u32,
     /// The primary key comes first.
     pub indexes: Vec<Index>,
     /// Ordered by name, which is the order in which PostgreSQL tests them.

@@ -19,8 +19,8 @@ pub struct Enum {
     pub owner: Oid,
     /// In ascending order.
     pub labels: Vec<EnumLabel>,
-    /// Whether a forced recovery may have undone an ADD VALUE, so that rows have further keys.
-    pub may_have_stray_values: bool,
+    /// The cluster's count of forced recoveries at its creation. A later one may have undone an ADD VALUE.
+    pub known_recoveries: u32,
 }
 
 impl Enum {

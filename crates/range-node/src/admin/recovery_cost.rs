@@ -130,14 +130,13 @@ impl fmt::Display for Summary<'_> {
             writeln!(
                 f,
                 "The damage is in the catalog, so ANY DATABASE, TABLE OR ROLE MAY VANISH, with all its \
-                 rows. Restore a backup instead if you can."
+                 rows. REVOCATIONS MAY BE UNDONE. Restore a backup instead if you can, or check all rights."
             )
         } else if (has_catalog && may_lose_any_write) || tables_of(outdated).contains(CATALOG) {
             writeln!(
                 f,
                 "THE LAST SCHEMA CHANGES AND REVOCATIONS MAY BE UNDONE. Any table may then lose the rows \
-                 that were written since. Check all rights, and run `quorate sql check` before you change \
-                 a schema."
+                 that were written since. Check all rights, and run `quorate sql check`."
             )
         } else {
             Ok(())

@@ -66,6 +66,11 @@ impl Series {
         Self { number: self.number + UNCONFIRMED, ..self }
     }
 
+    /// The forced recoveries of its cluster before it began.
+    pub(crate) fn recoveries(self) -> u32 {
+        (self.number % UNCONFIRMED).saturating_sub(1)
+    }
+
     pub(crate) fn is_interim(self) -> bool {
         self.number > UNCONFIRMED
     }

@@ -16,8 +16,9 @@ mod plan;
 mod table;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use quorate_range_placement::Timestamp;
+use quorate_range_placement::{FormatLevel, Roster, Timestamp};
 use quorate_sql::{Completion, RestoreRequest};
 use quorate_sql_schema::{Object, TableLock, Wait, oids};
 use quorate_sql_store::{Isolation, transfer};
@@ -53,8 +54,10 @@ pub(crate) async fn restore(job: &Job, request: &RestoreRequest) -> Result<Compl
     let last = listing.covering(series, wanted)?;
     let at = wanted.map_or(last.at, |at| at.max(last.chain).min(last.at));
     let chain = repository.chain(&listing, last).await?;
-    let contents =
-        Contents::select(read_objects(repository, &chain, at).await?, request, &catalog)?;
+    let mut objects = read_objects(repository, &chain, at).await?;
+    let Roster { recovered, level, .. } = *store.node().roster();
+    convert_recovery_counts(&mut objects, last.series.recoveries(), recovered, level);
+    let contents = Contents::select(objects, request, &catalog)?;
     let trial = Numbering::trial(&contents);
     let plan = Plan::new(&contents, &trial, &catalog, &store.node().roster())?;
     for object in plan.objects {
@@ -112,6 +115,23 @@ async fn read_objects(
             .await?;
     }
     Ok(objects.into_values().collect())
+}
+
+/// A table or enum that may have the values of an undone change stays suspect here, and no other becomes so.
+fn convert_recovery_counts(objects: &mut [Object], in_source: u32, here: u32, level: FormatLevel) {
+    for object in objects {
+        let known = match object {
+            Object::Table(table) => &mut Arc::make_mut(table).known_recoveries,
+            Object::Enum(ty) => &mut Arc::make_mut(ty).known_recoveries,
+            _ => continue,
+        };
+        *known = match *known == in_source {
+            // That level cannot store a count.
+            _ if level == FormatLevel::ONE => 0,
+            true => here,
+            false => u32::MAX,
+        };
+    }
 }
 
 /// Returns the size of the needed files.
@@ -210,4 +230,21 @@ async fn publish(
     ledger.write(transaction.for_ledger()).await?;
     transaction.end_statement().await?;
     Ok(transaction.commit().await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_sql_schema::Table;
+
+    use super::*;
+
+    #[test]
+    fn a_restored_table_is_suspect_only_if_it_was() {
+        let table =
+            |known_recoveries| Object::Table(Table { known_recoveries, ..Table::default() }.into());
+        let mut objects = [table(1), table(2)];
+        convert_recovery_counts(&mut objects, 2, 1, FormatLevel::TWO);
+        let [Object::Table(suspect), Object::Table(sound)] = &objects else { unreachable!() };
+        assert_eq!((suspect.known_recoveries, sound.known_recoveries), (u32::MAX, 1));
+    }
 }

@@ -74,11 +74,11 @@ impl Editor<'_, '_> {
     /// take the ID of one, and show its values.
     async fn skip_stray_values(&mut self) -> Result<()> {
         let transaction = &mut *self.context.transaction;
-        let is_suspect = self.table.may_have_stray_values || transaction.lacks_recovery_marks();
+        let is_suspect = self.table.known_recoveries != transaction.recoveries();
         if is_suspect && !transaction.is_rehearsal() {
             let stored = transaction.last_stored_column(&self.table).await?;
             self.table.last_column = self.table.last_column.max(stored);
-            self.table.may_have_stray_values = false;
+            self.table.known_recoveries = transaction.storable_recoveries();
         }
         Ok(())
     }

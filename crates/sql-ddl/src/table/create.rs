@@ -208,6 +208,7 @@ impl<'b> Context<'b> {
             options,
             storage,
             on_commit,
+            known_recoveries: self.transaction.storable_recoveries(),
             is_unlogged: new.persistence == Persistence::Unlogged,
             ..Table::default()
         };

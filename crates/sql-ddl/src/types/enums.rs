@@ -31,7 +31,7 @@ impl Context<'_> {
             name: name.name.clone(),
             owner,
             labels: Vec::new(),
-            may_have_stray_values: false,
+            known_recoveries: self.transaction.storable_recoveries(),
         };
         for (place, label) in labels.iter().enumerate() {
             self.insert_label(&mut new.labels, place, label).await?;
@@ -80,8 +80,7 @@ impl Context<'_> {
                             LabelPlace::Last => changed.labels.len(),
                         };
                         self.insert_label(&mut changed.labels, place, label).await?;
-                        if changed.may_have_stray_values || self.transaction.lacks_recovery_marks()
-                        {
+                        if changed.known_recoveries != self.transaction.recoveries() {
                             make_key_unique(&mut changed.labels[place]);
                         }
                     }

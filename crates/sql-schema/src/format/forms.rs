@@ -347,7 +347,7 @@ structs! {
         #[serde(skip)]
         52 policies: Vec<Policy> [message, repeated],
         #[serde(skip)]
-        60 may_have_stray_values: bool [bool],
+        60 known_recoveries: u32 [uint32],
     }
     Materialized {
         1 query: StoredSql [message, required],
@@ -386,7 +386,7 @@ structs! {
         4 owner: u32 [uint32],
         5 labels: Vec<EnumLabel> [message, repeated],
         #[serde(skip)]
-        60 may_have_stray_values: bool [bool],
+        60 known_recoveries: u32 [uint32],
     }
     Domain {
         1 oid: u32 [uint32],

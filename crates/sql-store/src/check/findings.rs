@@ -77,7 +77,7 @@ impl Problem {
             Self::WrongType | Self::ForbiddenNull | Self::DamagedValue => format!(
                 "Set the column {object} and any other wrong column in one UPDATE, or delete the row."
             ),
-            Self::StrayValue => "Before you add a column, UPDATE the row: set any column to itself.".into(),
+            Self::StrayValue => "No query shows it. To remove it, UPDATE the row: set any column to itself.".into(),
             Self::StrayPieces => {
                 "They only take space. A copy of the table leaves them behind.".into()
             }

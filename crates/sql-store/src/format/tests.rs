@@ -205,14 +205,8 @@ fn objects_without_data() -> [Object; 4] {
         settings: vec![SessionDefault { database: Some(5), name: "n".into(), value: "v".into() }],
     };
     let labels = vec![EnumLabel { oid: 32, name: "l".into(), key: [128].into() }];
-    let mood = Enum {
-        oid: 31,
-        schema: 2200,
-        name: "e".into(),
-        owner: 10,
-        labels,
-        may_have_stray_values: false,
-    };
+    let mood =
+        Enum { oid: 31, schema: 2200, name: "e".into(), owner: 10, labels, known_recoveries: 0 };
     let publication = Publication {
         oid: 35,
         database: 5,

@@ -6,23 +6,23 @@
 //! lock of the head.
 //!
 //! Column IDs cannot leap, because a row has a value for each. Nor can the keys of enum labels, which
-//! give their order. Tables and enums get a mark instead, which ADD COLUMN and ADD VALUE heed.
+//! give their order. Instead, tables and enums store a count of recoveries, and ADD COLUMN and ADD VALUE
+//! take care if that is not the present one.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Direction, Epoch, Pass, ScanOptions, Snapshot, Transaction};
-use quorate_sql_schema::{Catalog, ColumnId, Object, ObjectId, Schema, StorageId, Table, oids};
+use quorate_sql_schema::{Acl, Catalog, ColumnId, Database, Object, ObjectId, Properties, Schema};
+use quorate_sql_schema::{StorageId, Table, oids};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result};
 
-use super::cache::decode_object;
 use super::{Changes, Head};
 use crate::SqlTransaction;
 use crate::errors::Attempt;
-use crate::format::{keys, record, row};
-use crate::sequences::raise_oid_counter;
+use crate::format::{descriptor, keys, record, row};
+use crate::sequences::{first_undrawn_oid, raise_oid_counter};
 use crate::store::Shared;
 
 /// More than the joins between two recoveries. Each row stores an epoch, so it should stay short.
@@ -41,7 +41,7 @@ impl Shared {
         let reader = self.node.transactions();
         let mut objects = Vec::<Object>::new();
         for row in reader.scan(keys::all_objects(), ScanOptions::default()).await? {
-            objects.push(decode_object(&row.value, row.version)?);
+            objects.push(descriptor::decode(&row.value)?);
         }
 
         // A dropped table may have returned. Its erasure would then take new rows too.
@@ -59,14 +59,6 @@ impl Shared {
         };
         let last = reader.scan(keys::all_data(), last).await?;
         storages.extend(last.iter().filter_map(|row| Some(keys::split(&row.key)?.0)));
-        let level = self.node.format_level();
-        let mut changes = missing_first_objects(&objects);
-        objects.extend(changes.values().flatten().cloned());
-        changes.extend(replacements_for_lost_schemas(&objects));
-        if level > FormatLevel::ONE {
-            changes.extend(objects.iter().filter_map(with_mark));
-        }
-
         let named = objects.iter().filter_map(|object| match object.id() {
             ObjectId::Oid(oid)
             | ObjectId::Properties(oid)
@@ -74,7 +66,14 @@ impl Shared {
             ObjectId::Settings => None,
         });
         let highest = named.chain(storages.last().map(|it| it.0)).max().unwrap_or(0);
-        raise_oid_counter(transaction, highest.saturating_add(OID_LEAP)).await?;
+        // The catalog may have lost the leaps of earlier recoveries too.
+        let leap = OID_LEAP.saturating_mul(self.recovered - head.recovered);
+        let free_oid = highest.max(first_undrawn_oid(transaction).await?).saturating_add(leap);
+        raise_oid_counter(transaction, free_oid.saturating_add(1)).await?;
+
+        let mut changes = missing_first_objects(&objects);
+        objects.extend(changes.values().flatten().cloned());
+        changes.extend(replacements_for_lost_schemas(&objects, free_oid));
 
         // The head may have forgotten members and bans, so all earlier epochs depart.
         head.recovered = self.recovered;
@@ -84,14 +83,19 @@ impl Shared {
         head.departed = roster.nodes.iter().map(|it| Pass { node: it.number, epoch }).collect();
         head.version = head.version.max(u64::from(self.recovered) * VERSION_LEAP);
         head.recent.clear();
-        head.add_version(transaction, &changes, level).await.map(drop)
+        head.add_version(transaction, &changes, self.node.format_level()).await.map(drop)
     }
 }
 
 impl SqlTransaction {
-    /// Whether any table or enum may have stray values, because level 1 cannot store their marks.
-    pub fn lacks_recovery_marks(&self) -> bool {
-        self.shared.recovered > 0 && self.format_level() == FormatLevel::ONE
+    /// The cluster's count of forced recoveries.
+    pub fn recoveries(&self) -> u32 {
+        self.shared.recovered
+    }
+
+    /// The same for a descriptor. Level 1 can store only 0, which errs on the safe side.
+    pub fn storable_recoveries(&self) -> u32 {
+        if self.format_level() == FormatLevel::ONE { 0 } else { self.recoveries() }
     }
 
     /// Reads all rows, and returns the highest column ID among them.
@@ -113,21 +117,8 @@ impl SqlTransaction {
     }
 }
 
-/// `None` if it needs no mark, or has one.
-fn with_mark(object: &Object) -> Option<(ObjectId, Option<Object>)> {
-    let mut marked = object.clone();
-    let mark = match &mut marked {
-        Object::Table(table) if !table.is_partitioned() && table.materialized.is_none() => {
-            &mut Arc::make_mut(table).may_have_stray_values
-        }
-        Object::Enum(ty) => &mut Arc::make_mut(ty).may_have_stray_values,
-        _ => return None,
-    };
-    (!std::mem::replace(mark, true)).then_some((object.id(), Some(marked)))
-}
-
 /// Without its schema, a table is in no database, so that no query or check would find it.
-fn replacements_for_lost_schemas(objects: &[Object]) -> Changes {
+fn replacements_for_lost_schemas(objects: &[Object], free_oid: Oid) -> Changes {
     let (mut lost, mut databases) = (BTreeSet::<Oid>::new(), BTreeSet::new());
     lost.extend(objects.iter().filter_map(|object| match object {
         Object::Table(table) => Some(table.schema),
@@ -148,13 +139,26 @@ fn replacements_for_lost_schemas(objects: &[Object]) -> Changes {
         }
     }
     let mut changes = Changes::new();
+    let mut add = |object: Object| changes.insert(object.id(), Some(object));
+    let owner = oids::FIRST_ROLE;
     for oid in lost {
-        // Most schemas are created right after their database.
-        let database = databases.range(..oid).next_back().or(databases.first()).copied();
-        let schema = Schema { oid, database, name: format!("lost_{oid}"), owner: oids::FIRST_ROLE };
-        changes.insert(ObjectId::Oid(oid), Some(Object::Schema(Arc::new(schema))));
-        // The database is a guess, so the former rights must not apply.
-        changes.insert(ObjectId::Properties(oid), None);
+        let was_in_first = oid == oids::FIRST_PUBLIC || databases.len() == 1;
+        let mut database = oids::FIRST_DATABASE;
+        // The owner of a wrong database could drop the tables, so a guess is not safe.
+        if !was_in_first || !databases.contains(&database) {
+            database = free_oid;
+            let name = format!("lost_{free_oid}");
+            add(Object::Database(
+                Database { oid: free_oid, name, owner, ..Database::default() }.into(),
+            ));
+            let closed = Properties { acl: Some(Acl::default()), ..Properties::new(free_oid) };
+            add(Object::Properties(closed.into()));
+        }
+        add(Object::Schema(
+            Schema { oid, database: Some(database), name: format!("lost_{oid}"), owner }.into(),
+        ));
+        // Its own grants may be lost as well, so none must remain.
+        add(Object::Properties(Properties::new(oid).into()));
     }
     changes
 }
@@ -169,21 +173,34 @@ fn missing_first_objects(objects: &[Object]) -> Changes {
 
 #[cfg(test)]
 mod tests {
-    use quorate_sql_schema::Database;
-
     use super::*;
 
-    #[test]
-    fn a_table_without_a_schema_gets_one_without_rights() {
-        let table = |oid, schema| Object::Table(Table { oid, schema, ..Table::default() }.into());
-        let database = Object::Database(Database { oid: 20_000, ..Database::default() }.into());
-        let mut objects = Vec::from(Catalog::first_objects());
-        objects.extend([database, table(20_002, 20_001), table(20_003, oids::FIRST_PUBLIC)]);
+    fn table(oid: Oid, schema: Oid) -> Object {
+        Object::Table(Table { oid, schema, ..Table::default() }.into())
+    }
 
-        let changes = replacements_for_lost_schemas(&objects);
-        assert_eq!(changes.len(), 2);
-        assert!(changes[&ObjectId::Properties(20_001)].is_none());
+    fn database_of_replacement(changes: &Changes) -> Option<Oid> {
         let Some(Object::Schema(schema)) = &changes[&ObjectId::Oid(20_001)] else { panic!() };
-        assert_eq!((&schema.name[..], schema.database), ("lost_20001", Some(20_000)));
+        assert_eq!(schema.name, "lost_20001");
+        schema.database
+    }
+
+    #[test]
+    fn a_lost_schema_returns_in_the_only_database_or_in_a_closed_one() {
+        let mut objects = Vec::from(Catalog::first_objects());
+        objects.push(table(20_003, oids::FIRST_PUBLIC));
+        assert!(replacements_for_lost_schemas(&objects, 90_000).is_empty());
+
+        objects.push(table(20_002, 20_001));
+        let changes = replacements_for_lost_schemas(&objects, 90_000);
+        assert_eq!(database_of_replacement(&changes), Some(oids::FIRST_DATABASE));
+
+        objects.push(Object::Database(Database { oid: 20_000, ..Database::default() }.into()));
+        let changes = replacements_for_lost_schemas(&objects, 90_000);
+        assert_eq!(database_of_replacement(&changes), Some(90_000));
+        let Some(Object::Properties(own)) = &changes[&ObjectId::Properties(90_000)] else {
+            panic!()
+        };
+        assert_eq!(own.acl, Some(Acl::default()));
     }
 }

@@ -29,11 +29,16 @@ const OID_BATCH: usize = 16;
 /// The values in one request, and in a node's cache of one sequence.
 const DRAWN_MAX: u16 = 4096;
 
-/// Creates the counter if it is missing. Afterwards, it hands out no OID below `least`.
-pub(crate) async fn raise_oid_counter(transaction: &mut Transaction, least: Oid) -> Attempt {
+/// No node has received this OID or a higher one, as far as the counter knows. 0 if that is missing.
+pub(crate) async fn first_undrawn_oid(transaction: &mut Transaction) -> Attempt<Oid> {
     let row = transaction.get(keys::counter(OID_COUNTER)).await?;
     let stored = row.map(|row| record::decode::<counter::Counter>(&row.value)).transpose()?;
-    let value = stored.map_or(0, |it| it.limit.value + 1).max(least.into());
+    Ok(stored.map_or(0, |counter| counter.limit.value as Oid + 1))
+}
+
+/// Creates the counter if it is missing. Afterwards, it hands out no OID below `least`.
+pub(crate) async fn raise_oid_counter(transaction: &mut Transaction, least: Oid) -> Attempt {
+    let value = i64::from(first_undrawn_oid(transaction).await?.max(least));
     let position = Position { value: value.min(OIDS.max), is_called: value > OIDS.max };
     counter::write(transaction, OID_COUNTER, position).await
 }
