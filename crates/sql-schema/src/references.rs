@@ -38,6 +38,15 @@ pub(crate) enum Needed {
     Extension(String),
 }
 
+/// Whether constants such as `'orders'::regclass` count as needs. Their authors can write any number.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Constants {
+    /// They do.
+    Count,
+    /// They do not.
+    Skip,
+}
+
 impl Object {
     /// Replaces each OID with the function's result, which must be even for an enum or a domain.
     pub fn renumber(&mut self, new_oid: &dyn Fn(Oid) -> Oid) {
@@ -60,6 +69,13 @@ impl Object {
         let mut walk = Walk::new(&|oid| oid);
         walk.object(&mut self.clone());
         walk.function_level
+    }
+
+    /// The other objects of its database that it needs, perhaps repeatedly.
+    pub fn needed_objects(&self, constants: Constants) -> Vec<Oid> {
+        let mut walk = Walk { constants, ..Walk::new(&|oid| oid) };
+        walk.object(&mut self.clone());
+        walk.references.iter().filter_map(Reference::object).collect()
     }
 
     /// Walks a copy, so that reading and renumbering share all their code.
@@ -145,6 +161,7 @@ struct Walk<'a> {
     /// The object that is being walked, and the part that has the next references.
     at: Address,
     references: Vec<Reference>,
+    constants: Constants,
     has_new_type: bool,
     has_new_collation: bool,
     /// The format level that the newest function or extension so far needs.
@@ -157,6 +174,7 @@ impl<'a> Walk<'a> {
             new_oid,
             at: Address::of(0),
             references: Vec::new(),
+            constants: Constants::Count,
             has_new_type: false,
             has_new_collation: false,
             function_level: None,
@@ -516,7 +534,9 @@ impl<'a> Walk<'a> {
             *ty = ty.renumbered(self.new_oid);
         }
         user_types.iter_mut().for_each(|oid| self.type_oid(oid));
-        literals.iter_mut().for_each(|literal| self.literal(literal));
+        if self.constants == Constants::Count {
+            literals.iter_mut().for_each(|literal| self.literal(literal));
+        }
         literals.sort_by(|a, b| a.key().cmp(&b.key()));
         extensions.iter().for_each(|name| self.needs_extension(name));
     }

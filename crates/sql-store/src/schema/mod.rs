@@ -7,6 +7,7 @@ mod draft;
 mod head;
 mod local;
 mod membership;
+mod orphans;
 mod outdated_indexes;
 mod recovery;
 mod rehearsal;

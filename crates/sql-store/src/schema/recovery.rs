@@ -13,11 +13,11 @@ use std::collections::BTreeSet;
 
 use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Direction, Epoch, Pass, ScanOptions, Snapshot, Transaction};
-use quorate_sql_schema::{Acl, Catalog, ColumnId, Database, Object, ObjectId, Properties, Schema};
-use quorate_sql_schema::{StorageId, Table, oids};
+use quorate_sql_schema::{Catalog, ColumnId, Object, ObjectId, StorageId, Table, oids};
+use quorate_sql_types::Result;
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Oid, Result};
 
+use super::orphans::homes_for_orphans;
 use super::{Changes, Head};
 use crate::SqlTransaction;
 use crate::errors::Attempt;
@@ -73,7 +73,7 @@ impl Shared {
 
         let mut changes = missing_first_objects(&objects);
         objects.extend(changes.values().flatten().cloned());
-        changes.extend(replacements_for_lost_schemas(&objects, free_oid));
+        changes.extend(homes_for_orphans(&objects, free_oid));
 
         // The head may have forgotten members and bans, so all earlier epochs depart.
         head.recovered = self.recovered;
@@ -117,90 +117,10 @@ impl SqlTransaction {
     }
 }
 
-/// Without its schema, a table is in no database, so that no query or check would find it.
-fn replacements_for_lost_schemas(objects: &[Object], free_oid: Oid) -> Changes {
-    let (mut lost, mut databases) = (BTreeSet::<Oid>::new(), BTreeSet::new());
-    lost.extend(objects.iter().filter_map(|object| match object {
-        Object::Table(table) => Some(table.schema),
-        Object::View(view) => Some(view.schema),
-        Object::Sequence(sequence) => Some(sequence.schema),
-        Object::Enum(ty) => Some(ty.schema),
-        Object::Domain(ty) => Some(ty.schema),
-        Object::Composite(ty) => Some(ty.schema),
-        Object::Routine(routine) => Some(routine.schema),
-        _ => None,
-    }));
-    lost.retain(|oid| *oid == oids::FIRST_PUBLIC || *oid >= oids::FIRST_FREE);
-    for object in objects {
-        match object {
-            Object::Schema(schema) => drop(lost.remove(&schema.oid)),
-            Object::Database(database) => drop(databases.insert(database.oid)),
-            _ => {}
-        }
-    }
-    let mut changes = Changes::new();
-    let mut add = |object: Object| changes.insert(object.id(), Some(object));
-    let owner = oids::FIRST_ROLE;
-    for oid in lost {
-        let was_in_first = oid == oids::FIRST_PUBLIC || databases.len() == 1;
-        let mut database = oids::FIRST_DATABASE;
-        // The owner of a wrong database could drop the tables, so a guess is not safe.
-        if !was_in_first || !databases.contains(&database) {
-            database = free_oid;
-            let name = format!("lost_{free_oid}");
-            add(Object::Database(
-                Database { oid: free_oid, name, owner, ..Database::default() }.into(),
-            ));
-            let closed = Properties { acl: Some(Acl::default()), ..Properties::new(free_oid) };
-            add(Object::Properties(closed.into()));
-        }
-        add(Object::Schema(
-            Schema { oid, database: Some(database), name: format!("lost_{oid}"), owner }.into(),
-        ));
-        // Its own grants may be lost as well, so none must remain.
-        add(Object::Properties(Properties::new(oid).into()));
-    }
-    changes
-}
-
 /// An operator needs the first superuser, and some database.
 fn missing_first_objects(objects: &[Object]) -> Changes {
     let has_database = objects.iter().any(|it| matches!(it, Object::Database(_)));
     let is_needed = |id| id == ObjectId::Oid(oids::FIRST_ROLE) || !has_database;
     let first = Catalog::first_objects().into_iter().map(|object| (object.id(), Some(object)));
     first.filter(|(id, _)| is_needed(*id) && objects.iter().all(|it| it.id() != *id)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn table(oid: Oid, schema: Oid) -> Object {
-        Object::Table(Table { oid, schema, ..Table::default() }.into())
-    }
-
-    fn database_of_replacement(changes: &Changes) -> Option<Oid> {
-        let Some(Object::Schema(schema)) = &changes[&ObjectId::Oid(20_001)] else { panic!() };
-        assert_eq!(schema.name, "lost_20001");
-        schema.database
-    }
-
-    #[test]
-    fn a_lost_schema_returns_in_the_only_database_or_in_a_closed_one() {
-        let mut objects = Vec::from(Catalog::first_objects());
-        objects.push(table(20_003, oids::FIRST_PUBLIC));
-        assert!(replacements_for_lost_schemas(&objects, 90_000).is_empty());
-
-        objects.push(table(20_002, 20_001));
-        let changes = replacements_for_lost_schemas(&objects, 90_000);
-        assert_eq!(database_of_replacement(&changes), Some(oids::FIRST_DATABASE));
-
-        objects.push(Object::Database(Database { oid: 20_000, ..Database::default() }.into()));
-        let changes = replacements_for_lost_schemas(&objects, 90_000);
-        assert_eq!(database_of_replacement(&changes), Some(90_000));
-        let Some(Object::Properties(own)) = &changes[&ObjectId::Properties(90_000)] else {
-            panic!()
-        };
-        assert_eq!(own.acl, Some(Acl::default()));
-    }
 }
