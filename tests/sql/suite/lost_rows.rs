@@ -8,7 +8,7 @@ use std::time::Duration;
 use sql_tests::cluster::{Cluster, Node, rows, url};
 use testkit::process::{run, until, until_within};
 
-use crate::{Connection, start};
+use crate::{Connection, code, start};
 
 /// The engine cannot compress these.
 const MARK: &str = "Zq7Kx2Wv9Jm4Ty6Rp8Ln3Hs5Gu";
@@ -265,7 +265,10 @@ async fn the_values_of_an_undone_migration_are_found_and_never_shown() {
     let problems = "SELECT problem FROM quorate.check_table('later')";
     assert_eq!(rows(session, problems).await, ["stray value"]);
     assert_eq!(rows(session, &problems.replace("later", "moods")).await, ["wrong type"]);
+    let earlier = &mut cluster.connect(0).await;
+    rows(earlier, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM moods").await;
     rows(session, "ALTER TABLE later ADD other text; ALTER TYPE mood ADD VALUE 'other'").await;
+    assert_eq!(code(earlier.query("TABLE later").await), "40001");
     assert_eq!(rows(session, "SELECT count(*) - count(other) FROM later").await, ["2"]);
     assert_eq!(rows(session, "SELECT count(*) FROM moods WHERE list = '{other}'").await, ["0"]);
     assert_eq!(rows(session, problems).await, [""; 0]);

@@ -9,7 +9,7 @@ use quorate_sql_parser::ddl::{AddColumn, ColumnDefinition, DropPart};
 use quorate_sql_parser::{QualifiedName, TypeName};
 use quorate_sql_plan::{ColumnCollation, ResultColumn};
 use quorate_sql_schema::{
-    Column, ColumnId, ColumnRef, KeySource, Scan, Storage, SystemColumn, Table,
+    Column, ColumnId, ColumnRef, KeySource, Scan, Storage, SystemColumn, Table, ValidFrom,
 };
 use quorate_sql_types::{Category, CollationId, Oid, Result, SqlError, Type};
 
@@ -79,6 +79,8 @@ impl Editor<'_, '_> {
             let stored = transaction.last_stored_column(&self.table).await?;
             self.table.last_column = self.table.last_column.max(stored);
             self.table.known_recoveries = transaction.storable_recoveries();
+            // An older snapshot can have such values in rows that have changed since.
+            self.table.valid_from = ValidFrom::Commit;
         }
         Ok(())
     }
