@@ -111,7 +111,9 @@ impl Deriver<'_> {
     fn require(&mut self, conditions: &[Expr]) {
         // As in the first test, a row that a harmless condition excludes must raise no error.
         let mut conditions = Vec::from_iter(conditions);
-        conditions.sort_by_key(|condition| condition.can_fail());
+        conditions.sort_by_cached_key(|condition| {
+            (condition.can_fail_on(&|var| self.changed.contains(&var)), condition.test_rank())
+        });
         for condition in conditions {
             if !self.is_affected(condition) {
                 continue;
