@@ -125,9 +125,13 @@ impl Matrix {
         }
         // A session of PostgreSQL keeps the row type that a function has declared, also after another
         // table has taken its name. A new session does not, so leave out the step that has compiled it.
-        let fails_twice = expected.statement.iter().any(|reply| reply.starts_with("error"))
-            && expected.repetition == expected.statement;
-        if fails_twice && found.statement == expected.statement {
+        let fails_twice =
+            expected.statement == ["error 42601"] && expected.repetition == expected.statement;
+        if case.statement.name == "trigger"
+            && fails_twice
+            && found.statement == expected.statement
+            && found.repetition != expected.repetition
+        {
             let statement = vec![PASSING_ERRORS[0].to_owned()];
             if self.is_serial(case, &Outcome { statement, ..found.clone() }).await {
                 return Some(
