@@ -20,6 +20,9 @@ pub enum EngineError {
     /// A read needs keys that a [`Salvage`](crate::Salvage) has lost.
     #[error("the keys were lost with a damaged block of {table:010}.table")]
     Lost { table: u64 },
+    /// A read needs the disk, which [`in_memory`](crate::in_memory()) forbids.
+    #[error("the block is not in memory")]
+    NotInMemory,
     /// A newer program wrote the files.
     #[error("{} has format {found}, but this program reads formats up to {known}; use a newer program", file.display())]
     NewerFormat { file: PathBuf, found: u32, known: u32 },

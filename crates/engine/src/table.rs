@@ -37,6 +37,7 @@ use crate::cache::{BlockId, Caching};
 use crate::cursor::{Entry, Lookup};
 use crate::directory::Directory;
 use crate::error::{Damage, EngineError};
+use crate::in_memory::permit_disk;
 use crate::manifest::Format;
 use crate::spans::Spans;
 pub(crate) use block::Block;
@@ -263,6 +264,7 @@ impl Table {
 
     /// Reads and verifies an extent. No other function reads the file.
     fn read(&self, extent: Extent) -> Result<Bytes, EngineError> {
+        permit_disk()?;
         let mut bytes = vec![0; extent.bytes as usize];
         if self.file.handle.read_at(extent.offset, &mut bytes)? < bytes.len() {
             return Err(self.damaged(Damage::Length));

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::frame::Encoded;
 use crate::questions::{Question, Reply};
-use crate::shared::{Order, Shared};
+use crate::shared::Shared;
 use crate::steps::{Progress, RangeCall, StepError, Target};
 use crate::system::{SystemAnswer, SystemCall};
 
@@ -114,8 +114,11 @@ impl Shared {
     ) -> oneshot::Receiver<Answer> {
         let (reply, answer) = oneshot::channel();
         if node != self.process.node {
-            self.order(Order::Call { node, call: Encoded::call(&call), reply });
+            let call = Encoded::call(&call);
+            self.peers().call(node, &call, reply);
+            self.runtime.wake_sender();
         } else if let Some(range) = call.led_range() {
+            self.count_load(&call, node);
             let own = self.own_calls.begin(range, reply);
             let is_brief = matches!(&call, Call::Transaction(request) if request.is_brief());
             let mut task = self.task_for(call, |_, answer| own.answer(answer));
@@ -128,6 +131,12 @@ impl Shared {
             self.serve(call, |_, answer| drop(reply.send(answer)));
         }
         answer
+    }
+
+    pub(crate) fn count_load(&self, call: &Call, caller: NodeNumber) {
+        if let Call::Transaction(request) = call {
+            self.loads.count(request, caller);
+        }
     }
 
     /// Runs a call as a task of its own.
@@ -151,7 +160,6 @@ impl Shared {
             let answer = match call {
                 Call::Transaction(request) => {
                     let Some(transactions) = shared.transactions() else { return };
-                    shared.loads.count(&request);
                     Answer::Transaction(transactions.serve(request).await)
                 }
                 Call::System(call, witness) => {

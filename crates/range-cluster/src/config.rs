@@ -23,6 +23,8 @@ pub trait Runtime: Send + Sync + 'static {
     }
     /// Requests a [`Core::step`](crate::Core::step) that begins after this call.
     fn wake(&self);
+    /// Requests an [`Exchange::send`](crate::Exchange::send) that begins after this call.
+    fn wake_sender(&self);
 }
 
 /// The settings of a node, beside those of its host.

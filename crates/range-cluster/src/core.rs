@@ -1,42 +1,33 @@
-//! The part of a node that runs one step at a time: its replicas, and its frames to and from peers.
+//! The part of a node that runs one step at a time: its replicas, and its judgement of itself and its peers.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
 use quorate_founding::elections::Position;
-use quorate_founding::mark::Epoch;
 use quorate_range_host::{
     Done, Duty, Host, HostError, Job, Notice, Pressure, Setup, SystemNews, Worker,
 };
-use quorate_range_placement::{FormatLevel, NodeNumber, Process, Redirect, Roster};
+use quorate_range_placement::{FormatLevel, NodeNumber, Process, Roster};
 use quorate_range_txn::Transactions;
 
-use crate::calls::{Answer, Call};
+use crate::calls::Call;
 use crate::config::{Config, Runtime};
 use crate::deliveries::{Deliveries, Delivery};
-use crate::doubt::{Doubt, boot_in};
+use crate::doubt::Doubt;
 use crate::environment::NodeEnvironment;
-use crate::frame::{Arrival, Condition, Encoded, Item};
+use crate::exchange::{Exchange, Messages};
+use crate::frame::{Condition, Item};
 use crate::health::Health;
 use crate::node::Node;
-use crate::peer::{HEARTBEAT_MS, Peer, PeerStatus, SILENCE_MS};
+use crate::peer::{HEARTBEAT_MS, PeerStatus, SILENCE_MS};
+use crate::peers::{Mail, Moment};
 use crate::questions::Question;
 use crate::report::Report;
-use crate::shared::{Order, Shared, Traffic, lock};
-use crate::system::{SystemAnswer, SystemCall};
+use crate::shared::{Order, Shared, lock};
 use crate::watchdog::{Access, Part, Pulse, Sickness};
 
 /// Something that happened to a node.
 pub enum Input {
-    /// A frame of this node arrived.
-    Frame(NodeNumber, Arrival),
-    /// A part of a frame of this node arrived. On a slow link, a large frame is not silence.
-    Arriving(NodeNumber),
-    /// The connection to this node closed. That spares the wait for its silence.
-    Disconnected(NodeNumber),
-    /// Only the copy of its directory with this epoch speaks for this node.
-    Admitted(NodeNumber, Epoch),
     /// A worker has results.
     Done(Done),
     /// The room on the disk was measured.
@@ -61,10 +52,10 @@ pub enum Space {
 
 /// What the driver must do after a step.
 pub struct Outputs {
-    /// Peers must learn of an election before they get the frames.
+    /// Peers must learn of an election before they get the messages.
     pub system: Option<SystemNews>,
-    /// Send these, in order for each node.
-    pub frames: Vec<(NodeNumber, Vec<u8>)>,
+    /// [Send](Exchange::send) these before the next step, even if there are none.
+    pub messages: Messages,
     /// Pass these to their lanes, in order.
     pub jobs: Vec<Job>,
     /// Deliver these.
@@ -81,6 +72,8 @@ pub struct Outputs {
 pub struct Started {
     /// For the driver's loop.
     pub core: Core,
+    /// For the driver's connections.
+    pub exchange: Exchange,
     /// One for each lane, in the order of [`Lane::ALL`](crate::Lane::ALL).
     pub workers: [Worker; 4],
     /// For the node's users.
@@ -90,20 +83,17 @@ pub struct Started {
 /// A node's state machine. The [crate's documentation](crate) says how to drive it.
 pub struct Core {
     host: Host,
-    peers: BTreeMap<NodeNumber, Peer>,
-    epochs: BTreeMap<NodeNumber, Epoch>,
-    /// The roster that `peers` follows.
+    /// The roster that the peers follow.
     roster: Arc<Roster>,
     is_roster_new: bool,
     shared: Arc<Shared>,
     transactions: Transactions,
-    condition: Condition,
+    space: Space,
     condition_due: u64,
     health: Health,
     now: u64,
     /// The end of this node's last stall.
     listening_since: u64,
-    traffic: Traffic,
     deliveries: Vec<Delivery>,
     reports: Vec<Report>,
 }
@@ -144,24 +134,22 @@ pub fn start(
     }
     let mut core = Core {
         host,
-        peers: BTreeMap::new(),
-        epochs: BTreeMap::new(),
         roster: shared.roster(),
         is_roster_new: false,
         shared: Arc::clone(&shared),
         transactions: transactions.clone(),
-        condition: Condition::default(),
+        space: Space::Enough,
         condition_due: 0,
         health: Health::default(),
         now: 0,
         listening_since: 0,
-        traffic: Traffic::default(),
         deliveries: Vec::new(),
         reports: Vec::new(),
     };
     core.follow_roster();
     core.update_condition();
-    Ok(Started { core, workers, node: Node { shared, transactions } })
+    let exchange = Exchange(Arc::clone(&shared));
+    Ok(Started { core, exchange, workers, node: Node { shared, transactions } })
 }
 
 impl Core {
@@ -170,7 +158,7 @@ impl Core {
         self.host.system_position()
     }
 
-    /// Handles these inputs, the orders of the node's tasks, and the timers that are due.
+    /// Handles these inputs, the messages of peers, the orders of the node's tasks, and the timers that are due.
     ///
     /// # Errors
     /// If a replica cannot continue, or a read met damaged data. The node must stop.
@@ -181,12 +169,14 @@ impl Core {
             self.listening_since = now;
             self.health.watchdog.skip(pause_ms);
         }
-        let network = self.peers.values().any(Peer::is_congested);
-        self.host.begin(now, Pressure { network, disk: self.condition.is_disk_full });
+        let network = self.shared.peers().is_any_congested();
+        self.host.begin(now, Pressure { network, disk: self.space == Space::Low });
         inputs.into_iter().for_each(|input| self.handle(input));
         if now >= self.condition_due {
+            self.read_mail();
             self.update_condition();
         }
+        self.read_mail();
         let orders = lock(&self.shared.orders).as_mut().map(mem::take).unwrap_or_default();
         orders.into_iter().try_for_each(|order| self.obey(order))?;
 
@@ -195,23 +185,14 @@ impl Core {
         for (reply, refusal) in outputs.refusals {
             let _ = reply.send(Err(refusal));
         }
-        for (node, message) in outputs.messages {
-            if let Some(peer) = self.peers.get_mut(&node) {
-                peer.send(&Item::Host(message));
-            }
-        }
-        let frames = self.take_frames();
         let stats = self.host.stats();
         self.health.watchdog.submitted(&outputs.jobs, stats.backlog_bytes, now);
         let buffer = if self.host.waits_for_flush() { Pulse::Stuck } else { Pulse::Moving };
         self.health.watchdog.observe(Part::WriteBuffer, buffer, now);
-        *lock(&self.shared.figures) = (stats, self.traffic);
-        let deadlines = self.peers.values().map(Peer::next_deadline);
-        let deadline_ms =
-            deadlines.fold(self.host.next_deadline().min(self.condition_due), u64::min);
+        *lock(&self.shared.figures) = stats;
         Ok(Outputs {
             system: outputs.system,
-            frames,
+            messages: Messages(outputs.messages),
             jobs: outputs.jobs,
             deliveries: Deliveries {
                 shared: Arc::clone(&self.shared),
@@ -219,19 +200,12 @@ impl Core {
             },
             reports: mem::take(&mut self.reports),
             roster: mem::take(&mut self.is_roster_new).then(|| Arc::clone(&self.roster)),
-            deadline_ms,
+            deadline_ms: self.host.next_deadline().min(self.condition_due),
         })
     }
 
     fn handle(&mut self, input: Input) {
         match input {
-            Input::Frame(from, arrival) => self.receive(from, None, arrival),
-            Input::Disconnected(node) => drop(self.with_peer(node, Peer::disconnected)),
-            Input::Admitted(node, epoch) => drop(self.epochs.insert(node, epoch)),
-            Input::Arriving(node) => {
-                let now = self.now;
-                self.with_peer(node, |peer| peer.arriving(now));
-            }
             Input::Done(done) => {
                 self.health.watchdog.finished(&done, self.now);
                 self.host.done(done);
@@ -242,69 +216,44 @@ impl Core {
             Input::Room(bytes) => self.shared.learn().room_bytes = Some(bytes),
             Input::Roster(roster) => self.learn_roster(&roster),
             Input::Space(space) => {
-                self.condition.is_disk_full = space == Space::Low;
+                self.space = space;
                 self.condition_due = self.now;
             }
         }
     }
 
-    fn receive(&mut self, node: NodeNumber, via: Option<NodeNumber>, arrival: Arrival) {
-        if !self.peers.contains_key(&node) {
-            return;
-        }
-        let frame = match arrival.0 {
-            Ok(frame) => frame,
-            Err(error) => return self.reports.push(Report::BadFrame(node, error)),
-        };
-        let (from, now) = (Process { node, boot: frame.header.boot }, self.now);
-        if via.is_some() && !self.accepts_relayed(from) {
-            return;
-        }
-        self.shared.timestamps.observe(frame.header.condition.timestamp, now);
-        if self.peers[&node].reveals_outage(&frame.header, now) {
-            self.with_peer(node, Peer::lose);
-        }
-        let mut deliveries = mem::take(&mut self.deliveries);
-        let items = self.with_peer(node, |peer| {
-            peer.detour.heard(now, via);
-            peer.receive(now, frame, &mut deliveries)
-        });
-        self.deliveries = deliveries;
-        for item in items.unwrap_or_default() {
-            match item {
-                Item::Host(message) => self.host.receive(node, message),
-                Item::Call(id, call) => match self.answer_without_task(&call) {
-                    Some(answer) => self.answer(from, id, &Encoded::answer(&answer)),
-                    None => {
-                        self.maybe_show_history(node, &call);
-                        self.deliveries.push(Delivery::Call { from, id, call });
-                    }
-                },
-                Item::Answer(..) => unreachable!("the peer has handled it"),
-                // A detour has one relay, so frames cannot circle.
-                Item::RelayTo(..) | Item::RelayedFrom(..) if via.is_some() => {}
-                Item::RelayTo(to, frame) => {
-                    if let Some(peer) = self.peers.get_mut(&to).filter(|peer| peer.can_relay()) {
-                        peer.send(&Item::RelayedFrom(node, frame));
-                    }
-                }
-                Item::RelayedFrom(origin, frame) => {
-                    self.receive(origin, Some(node), Arrival::decode(&frame));
-                }
-                Item::AskRoster => {
-                    let roster = Item::Roster(Arc::clone(&self.roster));
-                    self.with_peer(node, |peer| peer.send(&roster));
-                }
-                Item::Roster(roster) => self.learn_roster(&roster),
-                Item::OnlySlow => drop(self.health.slow_peers.insert(node, self.now)),
-            }
-        }
+    fn moment(&self) -> Moment<'_> {
+        Moment { shared: &self.shared, now: self.now }
     }
 
-    /// A doubtful node relies on its peers to hear its original no more. Only a handshake ensures that.
-    fn accepts_relayed(&self, from: Process) -> bool {
-        let epoch = self.epochs.get(&from.node).copied().unwrap_or_default();
-        !self.host.is_doubtful() && boot_in(epoch, from.boot) == from.boot
+    /// A new roster can cause further mail, which the next step reads.
+    fn read_mail(&mut self) {
+        let all = mem::take(&mut self.shared.peers().mail);
+        for mail in all {
+            match mail {
+                Mail::Message(node, message) => self.host.receive(node, message),
+                Mail::Delivery(delivery) => {
+                    if let Delivery::Call { from, call, .. } = &delivery {
+                        self.maybe_show_history(from.node, call);
+                    }
+                    self.deliveries.push(delivery);
+                }
+                Mail::Reachable(node) => {
+                    self.host.peer_reachable(node);
+                    self.reports.push(Report::Reachable(node));
+                }
+                Mail::Unreachable(node) => {
+                    self.host.peer_unreachable(node);
+                    self.reports.push(Report::Unreachable(node));
+                }
+                Mail::AskRoster(node) => {
+                    self.shared.peers().send(node, &Item::Roster(Arc::clone(&self.roster)));
+                }
+                Mail::Roster(roster) => self.learn_roster(&roster),
+                Mail::OnlySlow(node) => drop(self.health.slow_peers.insert(node, self.now)),
+                Mail::Report(report) => self.reports.push(report),
+            }
+        }
     }
 
     /// The answer to this call can remove the caller's replica, so the caller must see a fork first.
@@ -316,66 +265,13 @@ impl Core {
         }
     }
 
-    fn answer_without_task(&self, call: &Call) -> Option<Answer> {
-        if self.health.are_tasks_blocked {
-            return Some(Answer::Redirect(Redirect::default()));
-        }
-        let &Call::System(SystemCall::Timestamps(count), witness) = call else { return None };
-        let first = self.shared.hand_out_at_once(witness, count)?;
-        Some(Answer::System(SystemAnswer::Timestamps(first)))
-    }
-
     fn obey(&mut self, order: Order) -> Result<(), HostError> {
         match order {
             Order::Host(request) => self.host.request(request),
-            Order::Call { node, call, reply } => {
-                self.traffic.calls += 1;
-                self.traffic.timestamp_calls += u64::from(call.is_for_timestamps);
-                if let Some(peer) = self.peers.get_mut(&node) {
-                    peer.call(&call, reply);
-                }
-            }
-            Order::Answer { to, id, answer } => self.answer(to, id, &answer),
             Order::Report(report) => self.reports.push(report),
             Order::Fail(error) => return Err(error),
         }
         Ok(())
-    }
-
-    fn answer(&mut self, to: Process, id: u64, answer: &Encoded) {
-        self.traffic.timestamp_answers += u64::from(answer.is_for_timestamps);
-        if let Some(peer) = self.peers.get_mut(&to.node) {
-            peer.answer(to.boot, id, answer);
-        }
-    }
-
-    /// Uses a peer, and passes a change of its status on. Ignores a node outside the cluster.
-    fn with_peer<T>(&mut self, node: NodeNumber, action: impl FnOnce(&mut Peer) -> T) -> Option<T> {
-        let peer = self.peers.get_mut(&node)?;
-        let (before, published) = (peer.status(), peer.status_for_calls());
-        let result = action(peer);
-        let status = peer.status();
-        if peer.status_for_calls() != published {
-            self.shared.learn().nodes.insert(node, peer.status_for_calls());
-        }
-        if status.boot != before.boot && before.boot.is_some() {
-            self.shared.learn().silent_since.insert(node, self.now);
-            self.host.peer_unreachable(node);
-            self.reports.push(Report::Unreachable(node));
-        }
-        if status.boot != before.boot && status.boot.is_some() {
-            self.shared.learn().silent_since.remove(&node);
-            self.host.peer_reachable(node);
-            self.reports.push(Report::Reachable(node));
-        }
-        if status.boot.is_some() && status.is_relayed != before.is_relayed {
-            self.reports.push(if status.is_relayed {
-                Report::Relayed(node)
-            } else {
-                Report::Direct(node)
-            });
-        }
-        Some(result)
     }
 
     fn learn_roster(&mut self, other: &Roster) {
@@ -400,47 +296,23 @@ impl Core {
     }
 
     fn follow_roster(&mut self) {
-        let (roster, Process { node: own, boot }) = (Arc::clone(&self.roster), self.shared.process);
+        let roster = &self.roster;
         self.host.set_move_rate(roster.settings.move_bytes_per_second);
         self.host.forget_forks(|node| roster.excludes(node));
-        (self.condition.roster, self.condition.system) =
-            (roster.version, roster.system.configuration);
-        let members = BTreeSet::from_iter(roster.members().map(|node| node.number));
-        for node in Vec::from_iter(self.peers.keys().copied().filter(|it| !members.contains(it))) {
-            self.with_peer(node, Peer::lose);
-            self.peers.remove(&node);
-            self.shared.learn().nodes.remove(&node);
-        }
-        let (now, mut known) = (self.shared.runtime.now_ms(), self.shared.learn());
-        known.silent_since.retain(|&node, _| roster.node(node).is_some());
-        for node in members.into_iter().filter(|&node| node != own) {
-            self.peers.entry(node).or_insert_with(|| {
-                known.nodes.insert(node, PeerStatus::default());
-                known.silent_since.insert(node, now);
-                Peer::new(boot)
-            });
-        }
+        // Not the time of the step, which is 0 at the start.
+        let at = Moment { now: self.shared.runtime.now_ms(), ..self.moment() };
+        self.shared.peers().follow_roster(at, roster);
     }
 
     /// Renews what this node says about itself, and looks for silent peers.
     fn update_condition(&mut self) {
-        let (now, listening_since) = (self.now, self.listening_since);
+        let now = self.now;
         self.condition_due = (now + 1).next_multiple_of(HEARTBEAT_MS);
-        self.condition.oldest_start = self.transactions.oldest_start();
-        self.condition.timestamp = self.shared.timestamps.recent(now).unwrap_or_default();
+        let oldest_start = self.transactions.oldest_start();
         self.update_roster();
         self.update_health();
-        self.condition.is_draining = self.shared.known().is_draining();
-        if self.health.is_only_slow(now) && self.roster.level >= FormatLevel::THREE {
-            // Also to a peer that has withdrawn, or it would return.
-            self.peers.values_mut().for_each(|peer| peer.send(&Item::OnlySlow));
-        }
-        // Asking one peer spares this node a copy from each.
-        if let Some(peer) = self.peers.values_mut().find(|it| it.has_later_roster(&self.condition))
-        {
-            peer.send(&Item::AskRoster);
-        }
-        let Condition { is_disk_full, is_draining, oldest_start, .. } = self.condition;
+        let (is_disk_full, is_draining) =
+            (self.space == Space::Low, self.shared.known().is_draining());
         let Process { node, boot } = self.shared.process;
         self.shared.learn().nodes.insert(
             node,
@@ -453,17 +325,21 @@ impl Core {
                 withdrawn_since: None,
             },
         );
-        let detour_after_ms = self.shared.config.detour_after_ms;
-        for node in Vec::from_iter(self.peers.keys().copied()) {
-            self.with_peer(node, |peer| {
-                peer.detour.watch(now, listening_since, detour_after_ms);
-                peer.watch(now, listening_since);
-            });
+        let mut peers = self.shared.peers();
+        let timestamp = self.shared.timestamps.recent(now).unwrap_or_default();
+        peers.condition =
+            Condition { is_disk_full, is_draining, oldest_start, timestamp, ..peers.condition };
+        peers.is_doubtful = self.host.is_doubtful();
+        peers.are_tasks_blocked = self.health.are_tasks_blocked;
+        if self.health.is_only_slow(now) && self.roster.level >= FormatLevel::THREE {
+            // Also to a peer that has withdrawn, or it would return.
+            peers.send_to_all(&Item::OnlySlow);
         }
+        peers.watch(self.moment(), self.listening_since);
     }
 
     fn update_health(&mut self) {
-        let peers = self.peers.iter().map(|(&node, peer)| (node, peer.status())).collect();
+        let peers = self.shared.peers().statuses();
         let before = self.health.sickness;
         self.health.examine(&self.shared, &peers, self.now);
         let sickness = self.health.sickness;
@@ -474,20 +350,18 @@ impl Core {
         }
         let duty = match sickness {
             Some(Sickness::Withdrawn(_)) => Duty::Passive,
-            None if !self.condition.is_disk_full => Duty::Full,
+            None if self.space == Space::Enough => Duty::Full,
             _ => Duty::Reduced,
         };
         let healthy = peers.iter().filter(|(_, peer)| peer.is_healthy());
         self.host.set_duty(duty, healthy.map(|(&node, _)| node).collect());
-        for node in Vec::from_iter(self.peers.keys().copied()) {
-            self.with_peer(node, |peer| peer.follow(duty));
-        }
+        self.shared.peers().follow_duty(self.moment(), duty);
     }
 
     /// The callers then repeat them, at the new leader if there is one.
     fn fail_calls_if_stalled(&mut self) {
         if self.health.is_stalled() {
-            self.peers.values_mut().for_each(Peer::fail_its_calls);
+            self.shared.peers().fail_their_calls();
             self.shared.own_calls.fail(|range| self.shared.raft_leadership(range).is_none());
         }
     }
@@ -531,45 +405,6 @@ impl Core {
             Notice::News(news) => self.reports.push(Report::Host(news)),
         }
     }
-
-    /// Takes the frames for broken links, and adds a copy of each to the next frame of a relay.
-    fn take_detoured_frames(&mut self) -> Vec<(NodeNumber, Vec<u8>)> {
-        let mut frames = Vec::new();
-        for (&node, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.needs_detour()) {
-            frames.extend(peer.take_frames(self.now, self.condition).map(|frame| (node, frame)));
-        }
-        if self.host.is_doubtful() {
-            // The receiver may still talk to the original of this node.
-            return frames;
-        }
-        let now = self.now;
-        for (node, frame) in &frames {
-            let relays = self.peers.iter().filter(|(_, peer)| peer.can_relay());
-            let relays = Vec::from_iter(relays.map(|(&relay, _)| relay));
-            if let Some(relay) =
-                self.with_peer(*node, |peer| peer.choose_relay(now, &relays)).flatten()
-            {
-                self.with_peer(relay, |relay| {
-                    relay.send(&Item::RelayTo(*node, frame.clone().into()));
-                });
-            }
-        }
-        frames
-    }
-
-    fn take_frames(&mut self) -> Vec<(NodeNumber, Vec<u8>)> {
-        if !self.peers.values().any(|peer| peer.has_frames(self.now)) {
-            return Vec::new();
-        }
-        self.peers.values_mut().for_each(|peer| peer.count_unsent(self.now, &mut self.traffic));
-        let mut frames = self.take_detoured_frames();
-        for (&node, peer) in &mut self.peers {
-            frames.extend(peer.take_frames(self.now, self.condition).map(|frame| (node, frame)));
-        }
-        self.traffic.frames += frames.len() as u64;
-        self.traffic.bytes += frames.iter().map(|(_, frame)| frame.len() as u64).sum::<u64>();
-        frames
-    }
 }
 
 /// Lets all later requests of the node's users fail.
@@ -581,5 +416,7 @@ impl Drop for Core {
         drop(known);
         let orders = lock(&self.shared.orders).take();
         drop(orders);
+        let peers = self.shared.peers().close();
+        drop(peers);
     }
 }

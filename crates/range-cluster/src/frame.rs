@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_range_host::PeerMessage;
 pub(crate) use quorate_range_mvcc::append_postcard as append;
-use quorate_range_placement::{NodeNumber, Roster, RosterVersion, Timestamp};
+use quorate_range_placement::{NodeNumber, RangeId, Roster, RosterVersion, Timestamp, Witness};
 use serde::{Deserialize, Serialize};
 
 use crate::calls::{Answer, Call};
@@ -65,10 +65,14 @@ pub(crate) enum Item {
     /// The sender is sick, but still acknowledges entries. It says so with each heartbeat, from format
     /// level 3 on.
     OnlySlow,
+    /// Asks for the term of the receiver's replica, in a [round](crate::rounds). Since format level 3.
+    AskTerm { range: RangeId, round: u64 },
+    /// The answer. It has no witness if the replica is missing, or cannot vouch for its term.
+    Term { range: RangeId, round: u64, witness: Option<Witness> },
 }
 
-/// An [`Item::Call`] or [`Item::Answer`] without its ID. Its task encodes it, which spares the core
-/// that work, and the freeing of its keys and rows.
+/// An [`Item::Call`] or [`Item::Answer`] without its ID. Its task encodes it, and frees its keys
+/// and rows, outside the mutex of the peers.
 pub(crate) struct Encoded {
     /// Its place among the variants of [`Item`].
     variant: u32,
@@ -110,7 +114,7 @@ impl Encoded {
     }
 }
 
-/// A frame that has arrived. The driver decodes it outside the core's step.
+/// A frame that has arrived. The driver decodes it outside all mutexes.
 pub struct Arrival(pub(crate) Result<Frame, FrameError>);
 
 impl Arrival {

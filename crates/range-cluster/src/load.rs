@@ -83,7 +83,7 @@ impl Meter {
 }
 
 impl Loads {
-    pub(crate) fn count(&self, request: &Request) {
+    pub(crate) fn count(&self, request: &Request, _caller: quorate_range_placement::NodeNumber) {
         // A fixed stride would keep meeting the same step of each transaction.
         let draw =
             self.requests.fetch_add(1, Ordering::Relaxed).wrapping_mul(0x9e37_79b9_7f4a_7c15);

@@ -19,7 +19,8 @@ use crate::calls::Attempts;
 use crate::config::Runtime;
 use crate::peer::PeerStatus;
 use crate::placement::Planned;
-use crate::shared::{Order, Shared, Traffic, lock};
+use crate::peers::Traffic;
+use crate::shared::{Order, Shared, lock};
 use crate::steps::{PlacementCounts, RangeCall, StepError, Target};
 
 /// Milliseconds without progress after which a node stops handing over its ranges.
@@ -150,7 +151,8 @@ impl Node {
 
     /// Its view of the cluster.
     pub fn status(&self) -> Status {
-        let (host, traffic) = *lock(&self.shared.figures);
+        let host = *lock(&self.shared.figures);
+        let traffic = self.shared.peers().traffic;
         let known = self.shared.known();
         let ranges = known.replicas.range(RangeId::FIRST..).map(|(_, status)| &status.descriptor);
         let ranges = [&known.directory.system.descriptor].into_iter().chain(ranges);

@@ -11,10 +11,9 @@ use quorate_range_host::Duty;
 use quorate_range_placement::{NodeNumber, Timestamp};
 
 use crate::calls::Answer;
-use crate::deliveries::Delivery;
 use crate::detour::Detour;
 use crate::frame::{self, Condition, Encoded, Frame, Header, Item};
-use crate::shared::Traffic;
+use crate::peers::Traffic;
 
 /// Milliseconds between two frames, at most.
 pub(crate) const HEARTBEAT_MS: u64 = 100;
@@ -178,13 +177,8 @@ impl Peer {
         }
     }
 
-    /// Returns the items to handle. Answers go to `deliveries` instead.
-    pub(crate) fn receive(
-        &mut self,
-        now: u64,
-        frame: Frame,
-        deliveries: &mut Vec<Delivery>,
-    ) -> Vec<Item> {
+    /// Returns the items to handle.
+    pub(crate) fn receive(&mut self, now: u64, frame: Frame) -> Vec<Item> {
         let Frame { header, mut items, end } = frame;
         let known = self.runs.iter().find(|run| run.boot == header.boot);
         let expected = known.map_or(0, |run| run.received);
@@ -197,14 +191,12 @@ impl Peer {
         if header.to_boot != Some(self.own_boot) {
             items.clear();
         }
-        for answer in items.extract_if(.., |item| matches!(item, Item::Answer(..))) {
-            if let Item::Answer(id, answer) = answer
-                && let Some(reply) = self.calls.remove(&id)
-            {
-                deliveries.push(Delivery::Answer(reply, answer));
-            }
-        }
         items
+    }
+
+    /// Ends the call with this ID, unless it has failed.
+    pub(crate) fn take_caller(&mut self, id: u64) -> Option<oneshot::Sender<Answer>> {
+        self.calls.remove(&id)
     }
 
     fn advance(&mut self, now: u64, header: Header, expected: u64, end: u64) {
@@ -283,9 +275,13 @@ impl Peer {
         self.heard.is_some_and(|(_, at)| now >= at + SILENCE_MS)
     }
 
+    pub(crate) fn takes_calls(&self) -> bool {
+        self.mutual().is_some() && !self.is_withdrawn
+    }
+
     /// Drops `reply` if the call fails.
     pub(crate) fn call(&mut self, call: &Encoded, reply: oneshot::Sender<Answer>) {
-        if self.mutual().is_some() && !self.is_withdrawn && self.calls.len() < CALLS_MAX {
+        if self.takes_calls() && self.calls.len() < CALLS_MAX {
             self.call_last += 1;
             let id = self.call_last;
             self.calls.insert(id, reply);

@@ -15,59 +15,30 @@ use quorate_range_placement::{
 };
 use quorate_range_txn::{Leadership, Task, Transactions};
 
-use crate::calls::Answer;
 use crate::checks::Checkpoints;
 use crate::clock::Clock;
 use crate::config::{Config, Runtime};
 use crate::directory::Directory;
 use crate::doubt::Doubt;
-use crate::frame::Encoded;
 use crate::inspection::Inspector;
 use crate::load::Loads;
 use crate::own_calls::OwnCalls;
 use crate::peer::PeerStatus;
+use crate::peers::Peers;
 use crate::placement::Planned;
 use crate::report::Report;
+use crate::rounds::Barrier;
 use crate::steps::PlacementCounts;
 use crate::timestamps::Timestamps;
-use crate::unnested::{ReadGuard, UnnestedLock};
+use crate::unnested::{ReadGuard, UnnestedLock, assert_not_reading};
 use crate::watchdog::Sickness;
 
 /// Work for the core. Each order has a task that waits for it, which limits their number.
 pub(crate) enum Order {
     Host(Request),
-    Call {
-        node: NodeNumber,
-        call: Encoded,
-        reply: oneshot::Sender<Answer>,
-    },
-    Answer {
-        to: Process,
-        id: u64,
-        answer: Encoded,
-    },
     Report(Report),
     /// A read met damaged data.
     Fail(HostError),
-}
-
-/// What a node has sent to the others since its start.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Traffic {
-    /// Calls, each of which has one answer.
-    pub calls: u64,
-    /// The calls among them that ask for timestamps.
-    pub timestamp_calls: u64,
-    /// Answers with timestamps.
-    pub timestamp_answers: u64,
-    /// All calls, answers and messages of replicas.
-    pub messages: u64,
-    /// Frames that carry none of them.
-    pub heartbeats: u64,
-    /// All frames.
-    pub frames: u64,
-    /// Their bytes.
-    pub bytes: u64,
 }
 
 /// The state of the cluster as this node knows it.
@@ -176,9 +147,10 @@ pub(crate) struct Shared {
     pub(crate) checkpoints: Mutex<Checkpoints>,
     pub(crate) inspector: Mutex<Inspector>,
     pub(crate) started_ms: u64,
-    pub(crate) figures: Mutex<(Stats, Traffic)>,
+    pub(crate) figures: Mutex<Stats>,
     /// `None` once the core has stopped.
     pub(crate) orders: Mutex<Option<Vec<Order>>>,
+    peers: Mutex<Peers>,
     knowledge: UnnestedLock<Knowledge>,
 }
 
@@ -230,6 +202,7 @@ impl Shared {
             timestamps: Timestamps::default(),
             figures: Mutex::default(),
             orders: Mutex::new(Some(Vec::new())),
+            peers: Mutex::default(),
             knowledge: UnnestedLock::new(knowledge),
         }
     }
@@ -242,6 +215,13 @@ impl Shared {
 
     pub(crate) fn learn(&self) -> RwLockWriteGuard<'_, Knowledge> {
         self.knowledge.write()
+    }
+
+    /// Its holder may lock the knowledge, so a holder of that must not call this.
+    #[track_caller]
+    pub(crate) fn peers(&self) -> MutexGuard<'_, Peers> {
+        assert_not_reading();
+        lock(&self.peers)
     }
 
     pub(crate) fn transactions(&self) -> Option<Transactions> {
@@ -287,7 +267,23 @@ impl Shared {
         if self.confirmed_term(range, witness) == Some(term) {
             return ready(Ok(())).left_future();
         }
-        self.request(move |reply| Request::Barrier { range, term, reply }).right_future()
+        let (reply, result) = oneshot::channel();
+        let barrier = Barrier { range, term, reply };
+        if self.may_ask_for_terms(leadership) {
+            self.peers().rounds.join(barrier, &leadership.descriptor);
+            self.runtime.wake_sender();
+        } else {
+            self.order(barrier.into());
+        }
+        result.map(|result| result.unwrap_or(Err(Refusal::Unknown))).right_future()
+    }
+
+    /// Whether the terms of its voters could prove this leadership.
+    fn may_ask_for_terms(&self, leadership: &Leadership) -> bool {
+        let known = self.known();
+        let status = known.replicas.get(&leadership.descriptor.id);
+        known.roster.level >= FormatLevel::THREE
+            && status.is_some_and(|status| status.is_steady && status.term == leadership.term)
     }
 
     /// The term that this node leads, if the witness proves it. The core publishes a status before it

@@ -94,7 +94,7 @@ impl Shared {
     }
 
     pub(crate) fn report(&self, from: RangeId) -> Page {
-        let (host, _) = *lock(&self.figures);
+        let host = *lock(&self.figures);
         let stored_bytes = self.states.disk_bytes() + host.log_bytes;
         let known = self.known();
         let node = NodeReport {

@@ -183,7 +183,7 @@ impl Shared {
         }
     }
 
-    /// As [`Self::hand_out`], if that need not wait. The core calls it, which spares a task.
+    /// As [`Self::hand_out`], if that need not wait. That spares a task.
     pub(crate) fn hand_out_at_once(
         &self,
         witness: Option<Witness>,

@@ -12,6 +12,11 @@ thread_local! {
     static IS_READING: Cell<bool> = const { Cell::new(false) };
 }
 
+#[track_caller]
+pub(crate) fn assert_not_reading() {
+    debug_assert!(!IS_READING.get(), "this thread already holds the lock");
+}
+
 pub(crate) struct UnnestedLock<T>(RwLock<T>);
 
 pub(crate) struct ReadGuard<'a, T>(RwLockReadGuard<'a, T>);
@@ -23,8 +28,9 @@ impl<T> UnnestedLock<T> {
 
     #[track_caller]
     pub(crate) fn read(&self) -> ReadGuard<'_, T> {
+        assert_not_reading();
         if cfg!(debug_assertions) {
-            assert!(!IS_READING.replace(true), "this thread already holds the lock");
+            IS_READING.set(true);
         }
         ReadGuard(self.0.read().expect("no holder panics"))
     }

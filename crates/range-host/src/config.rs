@@ -25,8 +25,6 @@ pub struct Config {
     pub fast_failover_ms: u64,
     /// Milliseconds without a request after which a group stops its heartbeats.
     pub rest_after_ms: u64,
-    /// Milliseconds, above zero, for which barriers use the followers that answered first.
-    pub race_ms: u64,
     /// Milliseconds, above zero, for which followers gather small entries before they apply them.
     pub gather_ms: u64,
     /// Groups that are awake at a time because a node has started or failed.
@@ -67,7 +65,6 @@ impl Config {
             election_timeout_ms: 1000,
             fast_failover_ms: 100,
             rest_after_ms: 500,
-            race_ms: 20,
             gather_ms: 10,
             woken_max: 256,
             flush_bytes: (memory_bytes / 16).min(32 << 20),

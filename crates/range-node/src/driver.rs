@@ -1,5 +1,5 @@
-//! The main thread's loop. It reads the peers' sockets and keeps the core's timers, so heartbeats need
-//! no other thread. Other threads [take steps too](crate::stepper).
+//! The main thread's loop. It reads the peers' sockets, answers their brief calls from memory, and keeps
+//! the core's timers, so heartbeats need no other thread. Other threads [take steps too](crate::stepper).
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -12,13 +12,16 @@ use std::time::Duration;
 
 use quorate_founding::mark::Epoch;
 use quorate_net::rate_limit::RateLimit;
-use quorate_range_cluster::{Access, Arrival, HostError, Input, Report};
+use quorate_range_cluster::{
+    Access, Arrival, Exchange, HostError, Input, LinkEvent, Report, Sequel,
+};
 use quorate_range_placement::NodeNumber;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::copies::admission::warn_of_second_process;
 use crate::link::Link;
+use crate::sender::Sender;
 use crate::shared::Shared;
 use crate::stepper::{News, Stepper};
 use crate::watched_disk::DiskWatch;
@@ -36,6 +39,9 @@ pub(crate) enum Event {
     Input(Input),
     /// Another thread leaves a step to the driver.
     Wake,
+    /// Another thread leaves the sending of frames to the driver.
+    Send,
+    Admitted(NodeNumber, Epoch),
     Linked(NodeNumber, Box<Link>),
     Failed(HostError),
 }
@@ -53,12 +59,17 @@ impl Events {
 
 pub(crate) struct Driver {
     stepper: Arc<Stepper>,
+    exchange: Exchange,
+    sender: Arc<Sender>,
     disk: DiskWatch,
     events: mpsc::UnboundedReceiver<Event>,
     links: BTreeMap<NodeNumber, Box<Link>>,
-    /// Whether the stepper has yet to learn of a new or closed link.
+    /// Whether the sender has yet to learn of a new or closed link.
     have_links_changed: bool,
+    link_events: Vec<LinkEvent>,
     inputs: Vec<Input>,
+    /// Whether a timer or another thread has asked for a step.
+    is_step_due: bool,
     warnings: RateLimit,
     /// The peers whose detour is not logged yet, and since when they have it.
     detours: BTreeMap<NodeNumber, Instant>,
@@ -67,11 +78,25 @@ pub(crate) struct Driver {
 impl Driver {
     pub(crate) fn new(
         stepper: Arc<Stepper>,
+        exchange: Exchange,
+        sender: Arc<Sender>,
         disk: DiskWatch,
         events: mpsc::UnboundedReceiver<Event>,
     ) -> Self {
-        let (links, inputs, warnings, detours) = Default::default();
-        Self { stepper, disk, events, links, have_links_changed: false, inputs, warnings, detours }
+        Self {
+            stepper,
+            exchange,
+            sender,
+            disk,
+            events,
+            links: BTreeMap::new(),
+            have_links_changed: false,
+            link_events: Vec::new(),
+            inputs: Vec::new(),
+            is_step_due: true,
+            warnings: RateLimit::default(),
+            detours: BTreeMap::new(),
+        }
     }
 
     pub(crate) async fn run(mut self, shared: &Shared) -> Result<Infallible, HostError> {
@@ -90,6 +115,13 @@ impl Driver {
                 self.show_live_runs(shared);
             }
             self.publish_links();
+            if self.receive() == Sequel::Send {
+                let due = self.stepper.send(&self.sender);
+                if due < timer.deadline() {
+                    timer.as_mut().reset(due);
+                }
+                continue;
+            }
             let Some((news, due)) = self.stepper.drive(&mut self.inputs, tick_due) else {
                 // The error is among the events.
                 continue;
@@ -101,10 +133,17 @@ impl Driver {
         }
     }
 
+    fn receive(&mut self) -> Sequel {
+        let has_mail = !self.link_events.is_empty()
+            && self.exchange.receive(self.link_events.drain(..)) == Sequel::Step;
+        let is_due = std::mem::take(&mut self.is_step_due);
+        if has_mail || is_due || self.stepper.has_orders() { Sequel::Step } else { Sequel::Send }
+    }
+
     fn tick(&mut self) {
         self.stepper.begin_tick();
         let arriving = self.links.iter().filter(|(_, link)| link.is_within_frame());
-        self.inputs.extend(arriving.map(|(&node, _)| Input::Arriving(node)));
+        self.link_events.extend(arriving.map(|(&node, _)| LinkEvent::Arriving(node)));
         for access in [Access::Read, Access::Write] {
             self.inputs.push(Input::Disk(access, self.disk.pulse(access)));
         }
@@ -140,11 +179,11 @@ impl Driver {
     fn publish_links(&mut self) {
         if std::mem::take(&mut self.have_links_changed) {
             let wires = self.links.iter().map(|(&node, link)| (node, Arc::clone(&link.wire)));
-            self.stepper.set_wires(wires.collect());
+            self.sender.set_wires(wires.collect());
         }
     }
 
-    /// Gathers inputs until a step is due.
+    /// Gathers events until there is something to do.
     async fn wait(&mut self, mut timer: Pin<&mut Sleep>) -> Result<(), HostError> {
         let mut polls = 0_u64;
         poll_fn(|context| {
@@ -165,25 +204,31 @@ impl Driver {
         context: &mut Context<'_>,
         timer: Pin<&mut Sleep>,
     ) -> Poll<Result<(), HostError>> {
-        let mut is_due = timer.poll(context).is_ready();
+        self.is_step_due |= timer.poll(context).is_ready();
         self.poll_links(context);
+        let mut has_event = false;
         while let Poll::Ready(Some(event)) = self.events.poll_recv(context) {
-            is_due = true;
+            has_event = true;
+            self.is_step_due |= !matches!(event, Event::Send);
             match event {
                 Event::Input(input) => self.inputs.push(input),
-                Event::Wake => {}
+                Event::Wake | Event::Send => {}
+                Event::Admitted(node, epoch) => {
+                    self.link_events.push(LinkEvent::Admitted(node, epoch));
+                }
                 Event::Linked(node, link) => self.add_link(node, link),
                 Event::Failed(error) => return Poll::Ready(Err(error)),
             }
         }
-        if is_due || !self.inputs.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
+        let has_work = has_event || self.is_step_due || !self.link_events.is_empty();
+        if has_work { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
     fn poll_links(&mut self, context: &Context<'_>) {
         let mut broken = Vec::new();
         for (&node, link) in &mut self.links {
             let deliver =
-                |frame: &[u8]| self.inputs.push(Input::Frame(node, Arrival::decode(frame)));
+                |frame: &[u8]| self.link_events.push(LinkEvent::Frame(node, Arrival::decode(frame)));
             if let Err(error) = link.poll(context, deliver) {
                 if error.kind() == io::ErrorKind::InvalidData && self.warnings.report().is_some() {
                     tracing::warn!("closed the connection to node {node}: {error}");
@@ -197,7 +242,7 @@ impl Driver {
     fn close_link(&mut self, node: NodeNumber) {
         self.links.remove(&node);
         self.have_links_changed = true;
-        self.inputs.push(Input::Disconnected(node));
+        self.link_events.push(LinkEvent::Disconnected(node));
     }
 
     fn add_link(&mut self, node: NodeNumber, link: Box<Link>) {
@@ -211,10 +256,10 @@ impl Driver {
             // The node may have gone back to 0.4.0, whose boots show no epoch.
             None => Epoch::default(),
         };
-        self.inputs.push(Input::Admitted(node, epoch));
+        self.link_events.push(LinkEvent::Admitted(node, epoch));
         self.have_links_changed = true;
         if self.links.insert(node, link).is_some() {
-            self.inputs.push(Input::Disconnected(node));
+            self.link_events.push(LinkEvent::Disconnected(node));
         }
     }
 

@@ -45,6 +45,7 @@ mod printable;
 mod replacement;
 #[cfg(test)]
 mod samples;
+mod sender;
 mod service;
 mod shared;
 mod space;

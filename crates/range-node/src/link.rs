@@ -1,5 +1,5 @@
-//! An established connection to a peer. The driver reads it, and the thread that has taken a step
-//! writes that step's frames. No thread waits for the socket.
+//! An established connection to a peer. The driver reads it, and the thread that has queued
+//! frames writes them. No thread waits for the socket.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -45,7 +45,7 @@ pub(crate) struct Link {
 
 /// The part of a link that all threads use.
 pub(crate) struct Wire {
-    /// Frames in the order of the steps. A step must not wait for a write, so they have their own mutex.
+    /// Frames in order. Queueing must not wait for a write, so they have their own mutex.
     queued: Mutex<Vec<Vec<u8>>>,
     socket: Mutex<Socket>,
     /// In both of these.

@@ -21,6 +21,7 @@ use crate::error::NodeError;
 use crate::lanes::{Lanes, apply_threads};
 use crate::node_file::{NodeFile, Seat};
 use crate::replacement::{Duty, Replacement};
+use crate::sender::Sender;
 use crate::shared::{Data, Shared};
 use crate::stepper::Stepper;
 use crate::tasks::{self, Tasks, in_pool, unix_ms};
@@ -118,7 +119,7 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
 
     for peer in shared.roster().members() {
         let epoch = shared.mark().read(|mark| mark.epoch_of(peer.incarnation));
-        events.send(Event::Input(Input::Admitted(peer.number, epoch)));
+        events.send(Event::Admitted(peer.number, epoch));
     }
 
     let mut helpers = JoinSet::new();
@@ -196,11 +197,11 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
 
     let thread_count = flags.client_threads.try_into().ok();
     let runtime = tasks::start_threads(thread_count).map_err(NodeError::Threads)?;
-    let (sender, receiver) = mpsc::unbounded_channel();
-    let stepper = Arc::new(Stepper::new(Events(sender)));
+    let (events, receiver) = mpsc::unbounded_channel();
+    let stepper = Arc::new(Stepper::new(Events(events)));
     let tasks =
         Arc::new(Tasks::new(runtime.handle().clone(), Arc::clone(&stepper), Arc::clone(&mark)));
-    let Started { core, workers, node } = quorate_range_cluster::start(
+    let Started { core, exchange, workers, node } = quorate_range_cluster::start(
         &setup,
         flags.cluster_config(file.required_level()),
         Arc::<Tasks>::clone(&tasks),
@@ -209,11 +210,12 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
         Lanes::start(workers, &stepper, flags.memory()).map_err(NodeError::Threads)?;
     shared.state().copies.data_opened(core.system_position());
     let on_system = Box::new(move |news| copies::follow_system(&mark, news));
-    stepper.start(core, queues, flags.memory() / UNSENT_SHARE, on_system);
+    let sender = Arc::new(Sender::new(exchange.clone(), flags.memory() / UNSENT_SHARE));
+    stepper.start(core, queues, Arc::clone(&sender), on_system);
     Ok(Opened {
         roster: setup.roster.into(),
         node,
-        driver: Driver::new(stepper, watch, receiver),
+        driver: Driver::new(stepper, exchange, sender, watch, receiver),
         lanes,
         tasks,
         threads: TaskThreads(Some(runtime)),

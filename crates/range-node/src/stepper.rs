@@ -8,28 +8,30 @@
 //!   runs no task, so neither can hold up a heartbeat.
 //! - After that, its thread wakes the lanes, writes to the sockets, and wakes the tasks.
 //! - A helper never waits for the mutex, and takes one step. It leaves anything else to the driver.
+//! - Calls and answers for peers need no step. The same threads send them without the mutex.
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::mem;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::thread::Thread;
 use std::time::Duration;
 
-use quorate_range_cluster::{Core, Deliveries, Done, HostError, Input, Lane, Report, SystemNews};
-use quorate_range_placement::{NodeNumber, Roster};
+use quorate_range_cluster::{
+    Core, Deliveries, Done, HostError, Input, Lane, Messages, Report, SystemNews,
+};
+use quorate_range_placement::Roster;
 use tokio::time::Instant;
 
 use crate::bell::Bell;
 use crate::driver::{Event, Events};
 use crate::lanes::Queues;
-use crate::link::Wire;
+use crate::sender::{Queued, Sender};
 
 /// The longest time for which orders wait for a worker that is busy, or hangs.
 const ORDER_DELAY_MAX: Duration = Duration::from_millis(4);
-/// The orders in one tick of the driver from which workers help. With fewer, the timer for
+/// The orders and calls in one tick of the driver from which workers help. With fewer, the timer for
 /// [`ORDER_DELAY_MAX`] would wake the driver about as often as the orders do.
 const BUSY_ORDERS_MIN: u64 = 50;
 /// How often a worker runs newly ready tasks before its step.
@@ -37,6 +39,8 @@ const GATHERING_ROUNDS_MAX: usize = 3;
 /// Helpers stop when the driver is this late. Only the driver reads frames, and the core must take
 /// its stall for a pause of this node, not for the silence of all peers.
 const DRIVER_DELAY_MAX: Duration = Duration::from_millis(20);
+/// Later than any run ends, but early enough for an `Instant`.
+const CLOCK_MS_MAX: u64 = 1 << 44;
 
 pub(crate) struct Stepper {
     /// The start of the core's clock.
@@ -46,7 +50,13 @@ pub(crate) struct Stepper {
     running: Mutex<Option<Running>>,
     /// One queue keeps the results of each lane in order, whichever thread takes the step.
     results: Mutex<Vec<Done>>,
+    /// The driver owns it. It refers to the node's tasks, and those to the stepper.
+    sender: OnceLock<Weak<Sender>>,
     has_orders: AtomicBool,
+    /// Whether calls or answers wait for a frame.
+    has_unsent: AtomicBool,
+    /// Until when workers may send, on the core's clock. See [`DRIVER_DELAY_MAX`].
+    sends_until_ms: AtomicU64,
     orders_in_tick: AtomicU64,
     /// Whether workers help. The driver then steps at least once in [`ORDER_DELAY_MAX`].
     is_busy: AtomicBool,
@@ -61,9 +71,7 @@ struct Running {
     core: Core,
     on_system: OnSystem,
     queues: Queues,
-    wires: BTreeMap<NodeNumber, Arc<Wire>>,
-    /// For each link.
-    unsent_bytes_max: usize,
+    sender: Arc<Sender>,
     /// When the driver steps at the latest. `None` while only the driver may take the next step.
     driver_due: Option<Instant>,
     /// After an error, no thread takes a further step.
@@ -83,7 +91,7 @@ pub(crate) struct News {
 /// The part of a step that needs no mutex.
 struct Effects {
     lanes: [Option<Thread>; 4],
-    wires: Vec<Arc<Wire>>,
+    frames: Queued,
     deliveries: Deliveries,
     next_step_due: Instant,
 }
@@ -91,7 +99,7 @@ struct Effects {
 impl Effects {
     fn carry_out(mut self) {
         self.lanes.iter().flatten().for_each(Thread::unpark);
-        self.wires.iter().for_each(|wire| wire.send());
+        self.frames.write();
         self.deliveries.deliver();
     }
 }
@@ -103,31 +111,21 @@ impl Stepper {
             events,
             running: Mutex::default(),
             results: Mutex::default(),
+            sender: OnceLock::new(),
             has_orders: AtomicBool::default(),
+            has_unsent: AtomicBool::default(),
+            sends_until_ms: AtomicU64::default(),
             orders_in_tick: AtomicU64::default(),
             is_busy: AtomicBool::default(),
             bell: Bell::new(),
         }
     }
 
-    pub(crate) fn start(
-        &self,
-        core: Core,
-        queues: Queues,
-        unsent_bytes_max: usize,
-        on_system: OnSystem,
-    ) {
-        let (wires, driver_due, news) = Default::default();
-        *lock(&self.running) = Some(Running {
-            core,
-            on_system,
-            queues,
-            wires,
-            unsent_bytes_max,
-            driver_due,
-            has_failed: false,
-            news,
-        });
+    pub(crate) fn start(&self, core: Core, queues: Queues, sender: Arc<Sender>, on_system: OnSystem) {
+        assert!(self.sender.set(Arc::downgrade(&sender)).is_ok(), "a stepper starts once");
+        let (driver_due, news) = Default::default();
+        *lock(&self.running) =
+            Some(Running { core, on_system, queues, sender, driver_due, has_failed: false, news });
     }
 
     /// Drops the core, and closes the queues of the lanes.
@@ -143,12 +141,6 @@ impl Stepper {
         }
     }
 
-    pub(crate) fn set_wires(&self, wires: BTreeMap<NodeNumber, Arc<Wire>>) {
-        if let Some(running) = &mut *lock(&self.running) {
-            running.wires = wires;
-        }
-    }
-
     /// Decides whether workers help. The driver must step next, to take the orders that relied on it.
     pub(crate) fn begin_tick(&self) {
         self.is_busy.store(self.orders_in_tick.swap(0, Relaxed) >= BUSY_ORDERS_MIN, SeqCst);
@@ -156,15 +148,28 @@ impl Stepper {
 
     /// A task has given an order. It may hold locks that a step needs, so the step comes later.
     pub(crate) fn ordered(&self) {
+        self.request(&self.has_orders, Event::Wake);
+    }
+
+    /// A task has a call or an answer for a peer.
+    pub(crate) fn posted(&self) {
+        self.request(&self.has_unsent, Event::Send);
+    }
+
+    fn request(&self, is_requested: &AtomicBool, for_driver: Event) {
         self.orders_in_tick.fetch_add(1, Relaxed);
-        let had_orders = self.has_orders.swap(true, SeqCst);
+        let was_requested = is_requested.swap(true, SeqCst);
         if self.is_busy.load(SeqCst) {
             // A yield rings the bell when this worker has run its other ready tasks, so their orders
             // share a step and a frame. On a thread that is no worker, it rings at once.
             let _ = pin!(tokio::task::yield_now()).poll(&mut self.bell.context());
-        } else if !had_orders {
-            self.events.send(Event::Wake);
+        } else if !was_requested {
+            self.events.send(for_driver);
         }
+    }
+
+    pub(crate) fn has_orders(&self) -> bool {
+        self.has_orders.load(SeqCst)
     }
 
     /// The task in which workers help. Never returns.
@@ -172,8 +177,11 @@ impl Stepper {
         loop {
             poll_fn(|context| self.bell.poll(context)).await;
             self.gather_orders().await;
-            if self.has_orders.load(SeqCst) {
+            if self.has_orders() {
                 self.help();
+            }
+            if self.has_unsent.load(SeqCst) {
+                self.help_to_send();
             }
         }
     }
@@ -183,7 +191,8 @@ impl Stepper {
         let mut seen = None;
         for _ in 0..GATHERING_ROUNDS_MAX {
             let orders = self.orders_in_tick.load(Relaxed);
-            if seen.replace(orders) == Some(orders) || !self.has_orders.load(SeqCst) {
+            let has_work = self.has_orders() || self.has_unsent.load(SeqCst);
+            if seen.replace(orders) == Some(orders) || !has_work {
                 return;
             }
             tokio::task::yield_now().await;
@@ -219,8 +228,34 @@ impl Stepper {
         // A new roster may end this node's service.
         running.driver_due = news.roster.is_none().then_some(due);
         drop(guard);
+        let sends_until = (due + DRIVER_DELAY_MAX).saturating_duration_since(self.epoch);
+        self.sends_until_ms.store(sends_until.as_millis() as u64, Relaxed);
         effects.carry_out();
         Some((news, due))
+    }
+
+    /// Sends the waiting calls and answers, without a step. Returns when the next frames are due.
+    pub(crate) fn send(&self, sender: &Sender) -> Instant {
+        self.has_unsent.store(false, SeqCst);
+        let frames = sender.queue(Messages::default());
+        let due = self.instant_of(frames.next_due_ms);
+        frames.write();
+        due
+    }
+
+    /// On a busy node, the driver looks at the timers soon enough.
+    fn help_to_send(&self) {
+        let now_ms = self.epoch.elapsed().as_millis() as u64;
+        let sender = self.sender.get().and_then(Weak::upgrade);
+        match sender.filter(|_| now_ms < self.sends_until_ms.load(Relaxed)) {
+            Some(sender) => drop(self.send(&sender)),
+            None => self.events.send(Event::Send),
+        }
+    }
+
+    /// A node without peers never has frames due.
+    fn instant_of(&self, ms: u64) -> Instant {
+        self.epoch + Duration::from_millis(ms.min(CLOCK_MS_MAX))
     }
 
     fn help(&self) {
@@ -257,6 +292,7 @@ impl Stepper {
             return None;
         }
         self.has_orders.store(false, SeqCst);
+        self.has_unsent.store(false, SeqCst);
         inputs.extend(lock(&self.results).drain(..).map(Input::Done));
         match running.step(inputs, self.epoch, began) {
             Ok(effects) => Some(effects),
@@ -278,19 +314,13 @@ impl Running {
     ) -> Result<Effects, HostError> {
         let outputs = self.core.step(inputs.drain(..))?;
         outputs.system.into_iter().for_each(&self.on_system);
-        let mut wires = Vec::new();
-        for (node, frame) in outputs.frames {
-            if let Some(wire) = self.wires.get(&node) {
-                wire.queue(frame, self.unsent_bytes_max);
-                wires.push(Arc::clone(wire));
-            }
-        }
+        let frames = self.sender.queue(outputs.messages);
         let lanes = self.queues.submit(outputs.jobs);
         self.news.reports.extend(outputs.reports);
         self.news.roster = outputs.roster.or(self.news.roster.take());
         self.news.busy += began.elapsed();
-        let next_step_due = epoch + Duration::from_millis(outputs.deadline_ms);
-        Ok(Effects { lanes, wires, deliveries: outputs.deliveries, next_step_due })
+        let next_step_due = epoch + Duration::from_millis(outputs.deadline_ms.min(frames.next_due_ms));
+        Ok(Effects { lanes, frames, deliveries: outputs.deliveries, next_step_due })
     }
 }
 

@@ -102,4 +102,8 @@ impl quorate_range_cluster::Runtime for Tasks {
     fn wake(&self) {
         self.stepper.ordered();
     }
+
+    fn wake_sender(&self) {
+        self.stepper.posted();
+    }
 }

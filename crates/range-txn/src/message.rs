@@ -30,6 +30,7 @@ impl Request {
     }
 
     /// Whether it takes only microseconds unless it must wait: a lock, or a read of a few rows.
+    /// It runs no program, and the receiver may begin it again at any moment.
     pub fn is_brief(&self) -> bool {
         /// A longer read gains from running beside its caller.
         const ROWS_MAX: usize = 128;
@@ -37,7 +38,7 @@ impl Request {
         | Question::Read { operation, .. }
         | Question::Lock { operation, .. }) = &self.0
         else {
-            return false;
+            return matches!(self.0, Question::Witness(_));
         };
         match operation {
             Operation::Lock(_) => true,

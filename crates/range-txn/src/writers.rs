@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_engine::EngineError;
 use quorate_range_mvcc::{Fate, StorageError, TransactionId, TransactionMeta, Writers};
 use quorate_range_placement::{RangeId, Redirect, Span, Timestamp};
 
@@ -70,6 +71,9 @@ impl Node {
     /// After a failed read, the node stops, and another replica must answer.
     pub(crate) fn stored<T>(&self, result: Result<T, StorageError>) -> Result<T, Failure> {
         result.map_err(|error| {
+            if matches!(error, StorageError::Engine(EngineError::NotInMemory)) {
+                return Failure::Retry;
+            }
             self.environment.storage_failed(error);
             Failure::Redirect(Redirect::default())
         })

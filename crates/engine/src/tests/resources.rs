@@ -318,3 +318,32 @@ fn compression_does_not_lengthen_compactions() {
     });
     assert!(compressed <= 2 * plain, "{compressed} steps instead of {plain}");
 }
+
+#[test]
+fn a_read_in_memory_fails_rather_than_use_the_disk() {
+    let (disk, engine) = loaded(30);
+    drop(engine);
+    let view = open(&disk).unwrap().reader.view();
+    disk.fail_read(0);
+    let (reads, attempt) = crate::in_memory(|| (view.get(&key(7)), content(&view)));
+    assert!(matches!(reads, (Err(EngineError::NotInMemory), Err(EngineError::NotInMemory))));
+    assert!(attempt.needs_disk);
+    assert!(matches!(view.get(&key(7)), Err(EngineError::Disk(_))), "the first read of the disk");
+
+    view.get(&key(7)).unwrap();
+    let (cached, attempt) = crate::in_memory(|| view.get(&key(7)));
+    assert!(cached.unwrap() == Some(VALUE) && !attempt.needs_disk);
+}
+
+#[test]
+fn a_read_in_memory_closes_no_file() {
+    let (_disk, mut engine) = loaded(30);
+    let view = engine.reader.view();
+    (0..30).for_each(|number| engine.writer.delete(key(number)));
+    flush(&mut engine).unwrap();
+    settle(&mut engine).unwrap();
+    let ((), attempt) = crate::in_memory(|| drop(view));
+    assert!(attempt.has_leftovers() && engine.reader.disk_bytes() > 0);
+    drop(attempt);
+    assert_eq!(engine.reader.disk_bytes(), 0);
+}

@@ -10,13 +10,13 @@ fn frames(from: &mut Peer, now: u64) -> Vec<Vec<u8>> {
 }
 
 fn deliver(frames: &[Vec<u8>], to: &mut Peer, now: u64) -> Vec<Item> {
-    let (mut items, mut deliveries) = (Vec::new(), Vec::new());
+    let mut items = Vec::new();
     for bytes in frames {
-        items.extend(to.receive(now, Frame::decode(bytes).unwrap(), &mut deliveries));
-    }
-    for delivery in deliveries {
-        if let Delivery::Answer(reply, answer) = delivery {
-            let _ = reply.send(answer);
+        for item in to.receive(now, Frame::decode(bytes).unwrap()) {
+            match item {
+                Item::Answer(id, answer) => drop(to.take_caller(id).map(|to| to.send(answer))),
+                other => items.push(other),
+            }
         }
     }
     items
@@ -154,6 +154,6 @@ fn fuzz_frames() {
     drop(call(&mut a));
     a.answer(2, 1, &moved());
     quorate_fuzz::fuzz(1, &frames(&mut a, 1), |bytes| {
-        Frame::decode(bytes).map(|frame| b.receive(1, frame, &mut Vec::new())).is_ok()
+        Frame::decode(bytes).map(|frame| b.receive(1, frame)).is_ok()
     });
 }

@@ -63,9 +63,7 @@ impl Host {
                 if envelope.message == quorate_raft::Message::TimeoutNow {
                     self.groups.running(range).successor = Some(to);
                 }
-                if let Some(envelope) = self.hold_spare_heartbeat(envelope) {
-                    self.send(to, Message::Raft(envelope));
-                }
+                self.send(to, Message::Raft(envelope));
             }
             Action::Persist { persist, commit } => {
                 self.stats.backlog_bytes +=

@@ -13,7 +13,6 @@ mod group;
 mod groups;
 mod intake;
 mod membership;
-mod races;
 mod recovery;
 mod removals;
 mod repairs;
@@ -40,7 +39,6 @@ use self::forks::Fork;
 use self::group::Group;
 use self::groups::Groups;
 use self::intake::Intake;
-use self::races::Races;
 use self::removals::Removals;
 use self::rest::Wakes;
 pub use self::sickness::Duty;
@@ -138,7 +136,6 @@ pub struct Host {
     lent: BTreeMap<NodeNumber, Lent>,
     move_bytes_per_second: u64,
     removals: Removals,
-    races: Races,
     wakes: Wakes,
     doubts: Option<Doubts>,
     forks: BTreeMap<RangeId, Fork>,
@@ -186,7 +183,6 @@ impl Host {
             lent: BTreeMap::new(),
             move_bytes_per_second: Settings::default().move_bytes_per_second,
             removals: Removals::default(),
-            races: Races::default(),
             wakes: Wakes::default(),
             doubts: None,
             forks: BTreeMap::new(),
@@ -218,7 +214,6 @@ impl Host {
             self.groups.next_deadline(),
             self.intake.next_deadline(),
             self.removals.next_deadline(),
-            self.races.next_deadline(),
             self.gathers_until(),
             self.pipeline.copy_due.filter(|&due| due > self.now),
         ];
@@ -334,9 +329,6 @@ impl Host {
         // Otherwise a leader's own heartbeats would keep it awake.
         let is_echo = matches!(envelope.message, quorate_raft::Message::HeartbeatResponse { .. })
             && self.groups.get(range).is_some_and(|group| group.node().term() == envelope.term);
-        if is_echo {
-            self.note_race_answer(&envelope);
-        }
         let group = if is_echo { self.groups.touch(range) } else { self.groups.wake(range) };
         let Some(group) = group else { return self.keep_early(envelope) };
         match envelope.message {
@@ -414,7 +406,6 @@ impl Host {
         if self.now >= self.tick_due {
             self.tick();
         }
-        self.end_races_if_due();
         self.wake_queued();
         self.groups.run_timers();
         self.step_touched()?;

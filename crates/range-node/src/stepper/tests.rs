@@ -1,6 +1,6 @@
 use quorate_disk::MemoryDisk;
 use quorate_range_cluster::{Config, Runtime, Setup};
-use quorate_range_placement::Process;
+use quorate_range_placement::{NodeNumber, Process};
 use quorate_range_txn::Task;
 use testkit_core::PATIENCE;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -27,6 +27,8 @@ impl Runtime for Hung {
     fn spawn(&self, _: Task<()>) {}
 
     fn wake(&self) {}
+
+    fn wake_sender(&self) {}
 }
 
 /// A stepper that has had a busy tick. No timer of its core is due during the test.
@@ -44,7 +46,8 @@ fn busy_stepper() -> (Arc<Stepper>, UnboundedReceiver<Event>) {
     let (sender, mut events) = unbounded_channel();
     let mut stepper = Stepper::new(Events(sender));
     stepper.epoch += PATIENCE;
-    stepper.start(started.core, Queues::default(), 0, Box::new(drop));
+    let sender = Arc::new(Sender::new(started.exchange, 0));
+    stepper.start(started.core, Queues::default(), sender, Box::new(drop));
     (0..BUSY_ORDERS_MIN).for_each(|_| stepper.ordered());
     assert!(matches!(events.try_recv(), Ok(Event::Wake)));
     stepper.begin_tick();
@@ -87,4 +90,26 @@ fn no_helper_steps_while_the_driver_stalls() {
     stepper.help();
     assert!(stepper.has_orders.load(SeqCst));
     assert!(matches!(events.try_recv(), Ok(Event::Wake)));
+}
+
+#[test]
+fn a_worker_sends_calls_while_another_thread_has_the_core() {
+    let (stepper, mut events) = busy_stepper();
+    let _stepping = lock(&stepper.running);
+    stepper.sends_until_ms.store(u64::MAX, Relaxed);
+    stepper.posted();
+    stepper.help_to_send();
+    assert!(!stepper.has_unsent.load(SeqCst));
+    assert!(events.try_recv().is_err());
+}
+
+/// Its peers would take the node for alive, although it reads none of their calls.
+#[test]
+fn no_worker_sends_while_the_driver_stalls() {
+    let (stepper, mut events) = busy_stepper();
+    stepper.sends_until_ms.store(0, Relaxed);
+    stepper.posted();
+    stepper.help_to_send();
+    assert!(stepper.has_unsent.load(SeqCst));
+    assert!(matches!(events.try_recv(), Ok(Event::Send)));
 }

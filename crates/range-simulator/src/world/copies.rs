@@ -9,7 +9,7 @@ use std::sync::Arc;
 use quorate_disk::MemoryDisk;
 use quorate_founding::elections::{Election, Position};
 use quorate_founding::mark::{Claim, Doubting, Epoch, Files, Mark, Objection, Start};
-use quorate_range_cluster::{Input, SystemNews};
+use quorate_range_cluster::{LinkEvent, SystemNews};
 use quorate_range_placement::{NodeNumber, Release, Roster};
 
 use super::machine::Machine;
@@ -99,8 +99,8 @@ impl World {
         let claim = Claim { epoch: sent.sender, peer_epoch: sent.receiver, ..Claim::default() };
         match self.machines[position(to)].mark.admit(Position::default(), from.0.into(), &claim) {
             Ok(()) => self.with_process(to, |process, now| {
-                process.input(Input::Admitted(from, sent.sender), now);
-                process.input(Input::Disconnected(from), now);
+                process.link_event(LinkEvent::Admitted(from, sent.sender), now);
+                process.link_event(LinkEvent::Disconnected(from), now);
             }),
             Err(Objection::Outdated(later)) if self.epochs(from, to).sender == sent.sender => {
                 self.journal.count("copies: found outdated", 1);

@@ -46,6 +46,7 @@ struct Requests {
     timers: BTreeMap<Timer, Waker>,
     timer_last: u64,
     wakes_core: bool,
+    wakes_sender: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,6 +97,10 @@ impl Runtime for Handle {
 
     fn wake(&self) {
         self.requests().wakes_core = true;
+    }
+
+    fn wake_sender(&self) {
+        self.requests().wakes_sender = true;
     }
 }
 
@@ -164,6 +169,10 @@ impl Executor {
 
     pub(super) fn take_core_wake(&self) -> bool {
         mem::take(&mut self.handle.requests().wakes_core)
+    }
+
+    pub(super) fn take_sender_wake(&self) -> bool {
+        mem::take(&mut self.handle.requests().wakes_sender)
     }
 
     /// Gives each new or woken task a time. Returns when [`Self::run_one`] is due.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use quorate_founding::mark::Mark;
 use quorate_range_cluster::{
-    Access, Config, HostError, Input, Lane, Node, Origin, Setup, Space, boot_in,
+    Access, Config, HostError, Input, LinkEvent, Lane, Node, Origin, Setup, Space, boot_in,
 };
 use quorate_range_placement::{self as placement, NodeNumber, RangeId, Release, Roster};
 
@@ -117,7 +117,7 @@ impl World {
                 process.input(Input::Space(machine.space), self.clock.now());
                 for &(peer, epoch) in &machine.mark.peers {
                     process
-                        .input(Input::Admitted(NodeNumber(peer as u32), epoch), self.clock.now());
+                        .link_event(LinkEvent::Admitted(NodeNumber(peer as u32), epoch), self.clock.now());
                 }
                 self.replicas.check_applied(&process.node, &mut self.history.borrow_mut())
             }

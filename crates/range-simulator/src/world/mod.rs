@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use quorate_founding::elections::Elections;
 use quorate_range_cluster::{
-    Arrival, Input, News, Node, Outputs, Report, Sickness, describe_frame,
+    Arrival, LinkEvent, News, Node, Outputs, Report, Sickness, describe_frame,
 };
 use quorate_range_placement::{NodeNumber, NodeRecord, NodeState, Policy, RangeId, Roster};
 
@@ -31,7 +31,7 @@ use self::machine::Machine;
 use self::membership::{Joiner, UPKEEP};
 pub(crate) use self::network::Weather;
 use self::network::{Network, Packet};
-use self::process::{Effect, Process};
+use self::process::{Effect, Frames, Process};
 pub(crate) use self::process::{Pace, Paces};
 pub(crate) use self::storage::open_engine;
 pub(crate) use self::upgrades::Program;
@@ -278,9 +278,10 @@ impl World {
                 self.journal.note(format_args!("n{from} -> n{to} {item}"));
             }
         }
-        let input = frame
-            .map_or(Input::Disconnected(from), |frame| Input::Frame(from, Arrival::decode(&frame)));
-        self.with_process(to, |process, now| process.input(input, now));
+        let event = frame.map_or(LinkEvent::Disconnected(from), |frame| {
+            LinkEvent::Frame(from, Arrival::decode(&frame))
+        });
+        self.with_process(to, |process, now| process.link_event(event, now));
     }
 
     fn step(&mut self, node: NodeNumber) -> Checked {
@@ -292,18 +293,26 @@ impl World {
             Ok(Effect::Applied) => {
                 self.replicas.check_applied(&process.node, &mut self.history.borrow_mut())
             }
-            Ok(Effect::Stepped(outputs)) => self.carry_out(node, outputs),
+            Ok(Effect::Sent(frames)) => {
+                self.send(node, frames);
+                Ok(())
+            }
+            Ok(Effect::Stepped(outputs, frames)) => self.carry_out(node, outputs, frames),
             Err(error) => self.fail(node, &error),
         }
     }
 
-    fn carry_out(&mut self, from: NodeNumber, outputs: Outputs) -> Checked {
-        outputs.system.into_iter().try_for_each(|news| self.check_for_fork(from, news))?;
-        for (to, frame) in outputs.frames {
+    fn send(&mut self, from: NodeNumber, frames: Frames) {
+        for (to, frame) in frames {
             let epochs = self.epochs(from, to);
             self.network
                 .send(Packet { from, to, epochs, frame: Some(frame.into()) }, self.clock.now());
         }
+    }
+
+    fn carry_out(&mut self, from: NodeNumber, outputs: Outputs, frames: Frames) -> Checked {
+        outputs.system.into_iter().try_for_each(|news| self.check_for_fork(from, news))?;
+        self.send(from, frames);
         for report in outputs.reports {
             self.journal.note(format_args!("n{from} logs: {report}"));
             let name = match report {

@@ -1,19 +1,22 @@
-//! Drives one run of a node. Its core, its lanes and its tasks advance independently, as threads do.
+//! Drives one run of a node. Its core, its connections, its lanes and its tasks advance independently, as threads do.
 
 use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 
 use quorate_range_cluster::{
-    Access, Config, Core, Done, HostError, Idle, Input, Job, Lane, Node, Outputs, Pulse, Setup,
-    Started, Worker,
+    Access, Config, Core, Done, Exchange, HostError, Idle, Input, Job, Lane, LinkEvent, Messages,
+    Node, Outputs, Pulse, Sequel, Setup, Started, Worker,
 };
 use quorate_range_host::InTurn;
-use quorate_range_placement::{self as placement, Roster};
+use quorate_range_placement::{self as placement, NodeNumber, Roster};
 
 use super::Pending;
 use super::executor::{Executor, MS, Micros, NEVER};
 use crate::rng::Rng;
+
+/// How often the messages of a frame wait for a later step, so that calls overtake them.
+const BUSY_CORE_PERMILLE: u64 = 200;
 
 /// How long some work takes.
 #[derive(Clone, Copy, Debug)]
@@ -66,14 +69,19 @@ struct Thread {
 #[derive(Clone, Copy)]
 enum Actor {
     Core,
+    Receiver,
+    Sender,
     Tasks,
     Worker(Lane),
 }
 
+pub(super) type Frames = Vec<(NodeNumber, Vec<u8>)>;
+
 /// What a step means for the rest of the world.
 pub(super) enum Effect {
     None,
-    Stepped(Outputs),
+    Stepped(Outputs, Frames),
+    Sent(Frames),
     Applied,
 }
 
@@ -90,11 +98,16 @@ pub(super) struct Process {
     core: Core,
     inputs: Vec<Input>,
     core_due: Micros,
+    exchange: Exchange,
+    link_events: Vec<LinkEvent>,
+    receiver_due: Micros,
+    sender_due: Micros,
     threads: [Thread; 4],
     paces: Paces,
     rng: Rng,
     pub(super) paused_until: Micros,
     pub(super) tasks_stalled_until: Micros,
+    /// The connections stall with the core, as they do with the main thread.
     pub(super) core_stalled_until: Micros,
     /// Until when each kind of disk operation hangs.
     hung_until: [Micros; 2],
@@ -112,7 +125,7 @@ impl Process {
         executor: Executor,
         paces: Paces,
     ) -> Result<Self, HostError> {
-        let Started { core, workers, node } =
+        let Started { core, exchange, workers, node } =
             quorate_range_cluster::start(setup, config, Arc::new(executor.handle.clone()))?;
         let due = executor.handle.origin;
         let thread =
@@ -126,6 +139,10 @@ impl Process {
             core,
             inputs: Vec::new(),
             core_due: due,
+            exchange,
+            link_events: Vec::new(),
+            receiver_due: NEVER,
+            sender_due: NEVER,
             threads: workers.map(thread),
             paces,
             rng: Rng::new(setup.process.boot),
@@ -144,6 +161,13 @@ impl Process {
             self.wake_core(now);
         }
         self.inputs.push(input);
+    }
+
+    pub(super) fn link_event(&mut self, event: LinkEvent, now: Micros) {
+        if self.link_events.is_empty() {
+            self.receiver_due = now + self.paces.core.draw(&mut self.rng);
+        }
+        self.link_events.push(event);
     }
 
     pub(super) fn stall(&mut self, lane: Lane, until: Micros) {
@@ -173,11 +197,21 @@ impl Process {
         if self.executor.take_core_wake() {
             self.wake_core(now);
         }
+        if self.executor.take_sender_wake() {
+            self.sender_due = self.sender_due.min(now + self.paces.core.draw(&mut self.rng));
+        }
         self.due = self.executor.schedule(|| now + self.paces.tasks.draw(&mut self.rng));
         (self.due, self.actor) = (self.due.max(self.tasks_stalled_until), Actor::Tasks);
-        let core_due = self.core_due.max(self.core_stalled_until);
-        if core_due < self.due {
-            (self.due, self.actor) = (core_due, Actor::Core);
+        let drivers = [
+            (self.receiver_due, Actor::Receiver),
+            (self.core_due, Actor::Core),
+            (self.sender_due, Actor::Sender),
+        ];
+        for (due, actor) in drivers {
+            let due = due.max(self.core_stalled_until);
+            if due < self.due {
+                (self.due, self.actor) = (due, actor);
+            }
         }
         for &lane in &Lane::ALL {
             let Thread { due, stalled_until, .. } = self.threads[lane as usize];
@@ -191,6 +225,8 @@ impl Process {
     pub(super) fn step(&mut self, now: Micros) -> Result<Effect, HostError> {
         let effect = match self.actor {
             Actor::Core => self.step_core(now)?,
+            Actor::Receiver => self.receive(now)?,
+            Actor::Sender => Effect::Sent(self.send(Messages::default())),
             Actor::Worker(lane) => self.step_worker(lane, now)?,
             Actor::Tasks => {
                 self.executor.run_one(now);
@@ -201,12 +237,32 @@ impl Process {
         Ok(effect)
     }
 
+    /// The main thread usually takes the step at once, but another thread may have the core.
+    fn receive(&mut self, now: Micros) -> Result<Effect, HostError> {
+        self.receiver_due = NEVER;
+        if self.exchange.receive(self.link_events.drain(..)) == Sequel::Step {
+            if !self.rng.chance(BUSY_CORE_PERMILLE) {
+                return self.step_core(now);
+            }
+            self.wake_core(now);
+        }
+        Ok(Effect::Sent(self.send(Messages::default())))
+    }
+
+    fn send(&mut self, messages: Messages) -> Frames {
+        let mut frames = Vec::new();
+        let due_ms = self.exchange.send(messages, |node, frame| frames.push((node, frame)));
+        self.sender_due = self.executor.handle.origin.saturating_add(due_ms.saturating_mul(MS));
+        frames
+    }
+
     fn step_core(&mut self, now: Micros) -> Result<Effect, HostError> {
         let pulses = [Access::Read, Access::Write].map(|access| {
             let is_hung = now < self.hung_until[access as usize];
             Input::Disk(access, if is_hung { Pulse::Stuck } else { Pulse::Moving })
         });
         let mut outputs = self.core.step(self.inputs.drain(..).chain(pulses))?;
+        let frames = self.send(mem::take(&mut outputs.messages));
         outputs.deliveries.deliver();
         self.core_due = self.executor.handle.origin + outputs.deadline_ms * MS;
         if let Some(roster) = outputs.roster.take() {
@@ -220,7 +276,7 @@ impl Process {
             }
             thread.jobs.push(job);
         }
-        Ok(Effect::Stepped(outputs))
+        Ok(Effect::Stepped(outputs, frames))
     }
 
     fn step_worker(&mut self, lane: Lane, now: Micros) -> Result<Effect, HostError> {
