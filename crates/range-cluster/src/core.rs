@@ -298,6 +298,7 @@ impl Core {
     fn follow_roster(&mut self) {
         let roster = &self.roster;
         self.host.set_move_rate(roster.settings.move_bytes_per_second);
+        self.host.set_level(roster.level);
         self.host.forget_forks(|node| roster.excludes(node));
         // Not the time of the step, which is 0 at the start.
         let at = Moment { now: self.shared.runtime.now_ms(), ..self.moment() };

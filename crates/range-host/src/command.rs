@@ -1,5 +1,6 @@
 //! The entries of a range's log.
 
+use std::slice;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -46,6 +47,9 @@ pub enum Command {
     CorrectSize(i64),
     /// Lets all later entries follow this level. The cluster must have reached it.
     RaiseLevel(FormatLevel),
+    /// Several [`Self::Data`] in order, each with its own outcome. The host gathers them from proposals.
+    /// Since level 3.
+    Batch(Vec<mvcc::Command>),
 }
 
 impl Command {
@@ -57,8 +61,33 @@ impl Command {
                 *level
             }
             Self::Data(command) => command.level(),
+            Self::Batch(_) => FormatLevel::THREE,
             _ => FormatLevel::ONE,
         }
+    }
+
+    /// Its changes of keys, in order.
+    pub(crate) fn data(&self) -> &[mvcc::Command] {
+        match self {
+            Self::Data(command) => slice::from_ref(command),
+            Self::Batch(commands) => commands,
+            _ => &[],
+        }
+    }
+
+    /// Whether it is a step of a transaction that names all its keys, which bounds its work.
+    fn may_share_entry(&self) -> bool {
+        use mvcc::Command::{Commit, CommitOne, Prepare, Resolve, ResolveAll};
+        matches!(
+            self,
+            Self::Data(
+                CommitOne { .. }
+                    | Prepare(_)
+                    | Commit { .. }
+                    | Resolve { target: mvcc::Target::Keys(_), .. }
+                    | ResolveAll(_)
+            )
+        )
     }
 }
 
@@ -85,6 +114,8 @@ pub enum MergeStep {
 #[expect(missing_docs, reason = "the commands describe them")]
 pub enum Outcome {
     Data(mvcc::Outcome),
+    /// No proposer sees it: each gets its own part as `Data`.
+    Batch(Vec<mvcc::Outcome>),
     System(system::Outcome),
     /// The index of the entry.
     Check(u64),
@@ -114,6 +145,8 @@ pub struct Proposal {
     pub(crate) term: Term,
     pub(crate) reshapes: bool,
     pub(crate) is_lazy: bool,
+    pub(crate) may_share_entry: bool,
+    pub(crate) generation: u64,
     pub(crate) data: Arc<[u8]>,
 }
 
@@ -122,11 +155,10 @@ impl Proposal {
     pub fn new(descriptor: &Descriptor, term: u64, command: Command) -> Self {
         let (term, reshapes) =
             (Term(term), matches!(command, Command::Split { .. } | Command::Merge(_)));
-        let data = encode_at(
-            command.level(),
-            &Guarded { term, generation: descriptor.generation, command },
-        );
-        Self { range: descriptor.id, term, reshapes, is_lazy: false, data: data.into() }
+        let (range, generation) = (descriptor.id, descriptor.generation);
+        let may_share_entry = command.may_share_entry();
+        let data = encode_at(command.level(), &Guarded { term, generation, command }).into();
+        Self { range, term, reshapes, is_lazy: false, may_share_entry, generation, data }
     }
 
     /// Lets it wait a moment for another write, to share that write's sync.

@@ -19,6 +19,7 @@
 //! - After any [`HostError`], stop the node. After damage, try [`salvage()`] before the next start.
 #![forbid(unsafe_code)]
 
+mod batch;
 mod checkpoint;
 mod command;
 mod config;

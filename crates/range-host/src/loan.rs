@@ -74,6 +74,7 @@ pub(crate) fn remove_changes(entry: &Entry, spans: &mut Vec<Span>) -> Result<(),
     let Payload::Command { data, .. } = &entry.payload else { return Ok(()) };
     let changed = match Guarded::decode(data)?.command {
         Command::Data(command) => command.changed_spans(),
+        Command::Batch(all) => all.iter().flat_map(|command| command.changed_spans()).collect(),
         // Another log changes these keys from here on, and a merge can bring them back.
         Command::Split { key, .. } | Command::Resume { end: key, .. } => {
             stored_spans(&Span::new(key, KEY_END))

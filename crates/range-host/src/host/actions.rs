@@ -20,6 +20,7 @@ impl Host {
     pub(super) fn step_touched(&mut self) -> Result<(), HostError> {
         while let Some(group) = self.groups.next_touched() {
             let range = group.descriptor.id;
+            group.submit_batch(&mut self.outputs.refusals);
             if self.doubts.as_ref().is_some_and(|doubts| doubts.holds(range)) {
                 group.report_status(&mut self.outputs.notices);
                 self.groups.rest(range);
@@ -95,7 +96,9 @@ impl Host {
                 self.groups.event(range, Event::SnapshotSent { to, delivered: false });
             }
             Action::EndProposal { end, waiting } => {
-                self.outputs.refusals.extend(waiting.map(|reply| (reply, refusal(end.outcome))));
+                if let Some(proposers) = waiting {
+                    self.outputs.refusals.extend(proposers.refusals(refusal(end.outcome)));
+                }
             }
             Action::ServeReads { waiting, .. } => {
                 self.groups.running(range).barriers.end_reads(&waiting, Ok(()));

@@ -12,15 +12,16 @@ use super::barriers::{BarrierNumber, Barriers};
 use super::membership::Handover;
 use super::node_of;
 use super::repairs::Damage;
+use crate::batch::{Batch, Gathered, Proposers};
 use crate::command::Outcome;
 use crate::config::Config;
 use crate::record::Record;
-use crate::request::{Notice, RangeStatus, Reply};
+use crate::request::{Notice, RangeStatus, Refusal, Reply};
 use crate::snapshot_file::SnapshotName;
 use crate::states::Applied;
 use crate::workers::ApplyJob;
 
-pub(super) type Action = quorate_replica::Action<Reply<Outcome>, BarrierNumber, SnapshotName>;
+pub(super) type Action = quorate_replica::Action<Proposers, BarrierNumber, SnapshotName>;
 
 /// Milliseconds for which a committed entry may wait to be applied, before its replica refuses more.
 const APPLY_LAG_MS_MAX: u64 = 500;
@@ -33,7 +34,9 @@ struct Unapplied {
 }
 
 pub(super) struct Group {
-    pub(super) raft: quorate_replica::Host<Reply<Outcome>, BarrierNumber, SnapshotName>,
+    pub(super) raft: quorate_replica::Host<Proposers, BarrierNumber, SnapshotName>,
+    /// Proposals that Raft gets when the replica's actions are taken next.
+    pub(super) batch: Batch,
     /// As of the last entry that is known to be applied, like the next two.
     pub(super) descriptor: Arc<Descriptor>,
     pub(super) merge: Option<MergeRole>,
@@ -92,6 +95,7 @@ impl Group {
         remains.into_iter().for_each(|remains| raft.owe(remains));
         Self {
             raft,
+            batch: Batch::default(),
             descriptor: Arc::clone(&record.descriptor),
             merge: record.merge.clone(),
             is_suspended: record.is_suspended,
@@ -144,6 +148,15 @@ impl Group {
     pub(super) fn serves(&self, term: Term) -> bool {
         let node = self.node();
         self.leads() && node.term() == term && node.term_at(node.status().applied) == Some(term)
+    }
+
+    /// Passes the waiting proposals to Raft, as one entry.
+    pub(super) fn submit_batch(&mut self, refusals: &mut Vec<(Reply<Outcome>, Refusal)>) {
+        if let Some(Gathered { data, proposers }) = self.batch.take()
+            && let Err(proposers) = self.raft.propose(data, proposers)
+        {
+            refusals.extend(proposers.refusals(Refusal::Busy));
+        }
     }
 
     /// Times one committed entry after another on its way to the state.

@@ -8,6 +8,7 @@ use quorate_replica::Event;
 
 use super::group::Group;
 use super::{Host, node_of};
+use crate::batch::Proposers;
 use crate::command::Outcome;
 use crate::request::{Change, Refusal, Reply};
 
@@ -67,7 +68,7 @@ impl Host {
         }
         let change =
             ConfigurationChange { expected: Some(configuration), steps, always_joint: false };
-        group.raft.change(change, Some(reply));
+        group.raft.change(change, Some(Proposers::One(reply)));
     }
 }
 

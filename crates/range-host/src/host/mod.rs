@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 
 use quorate_raft::{Envelope, Load, LogIndex, Millis, NodeId, Term};
-use quorate_range_placement::{NodeNumber, Process, RangeId, ReplicaId, Settings};
+use quorate_range_placement::{FormatLevel, NodeNumber, Process, RangeId, ReplicaId, Settings};
 use quorate_replica::Event;
 use quorate_wal::shared::{GroupLog, GroupWrite};
 
@@ -135,6 +135,7 @@ pub struct Host {
     fences: Fences,
     lent: BTreeMap<NodeNumber, Lent>,
     move_bytes_per_second: u64,
+    level: FormatLevel,
     removals: Removals,
     wakes: Wakes,
     doubts: Option<Doubts>,
@@ -182,6 +183,7 @@ impl Host {
             fences: Fences::default(),
             lent: BTreeMap::new(),
             move_bytes_per_second: Settings::default().move_bytes_per_second,
+            level: FormatLevel::ONE,
             removals: Removals::default(),
             wakes: Wakes::default(),
             doubts: None,
@@ -223,6 +225,11 @@ impl Host {
     /// Sets how fast the node fetches the snapshots of learners, and deletes removed replicas.
     pub fn set_move_rate(&mut self, bytes_per_second: u64) {
         self.move_bytes_per_second = bytes_per_second.max(1);
+    }
+
+    /// Sets the cluster's format level, which decides the entries that this node may write.
+    pub fn set_level(&mut self, level: FormatLevel) {
+        self.level = level;
     }
 
     fn move_ms(&self, bytes: usize) -> u64 {
@@ -270,7 +277,7 @@ impl Host {
     }
 
     fn propose(&mut self, proposal: Proposal, reply: Reply<Outcome>) {
-        let Proposal { range, term, reshapes, is_lazy, data } = proposal;
+        let Proposal { range, term, reshapes, is_lazy, .. } = proposal;
         let group = if is_lazy {
             self.groups.touch_soon(range)
         } else {
@@ -283,9 +290,10 @@ impl Host {
             group.reshaping_until = Some(LogIndex(u64::MAX));
         }
         self.stats.proposals += u64::from(!is_lazy);
-        if let Err(reply) = group.raft.propose(data, reply) {
-            self.outputs.refusals.push((reply, Refusal::Busy));
+        if self.level < FormatLevel::THREE || !group.batch.admits(&proposal) {
+            group.submit_batch(&mut self.outputs.refusals);
         }
+        group.batch.push(proposal, reply);
     }
 
     /// Handles a message of another node.

@@ -23,6 +23,7 @@ pub(crate) use self::installation::Copying;
 use self::installation::Installation;
 use self::lifecycle::Rows;
 use super::Pool;
+use crate::batch::Proposers;
 use crate::checkpoint::Checkpoint;
 use crate::command::{Command, Guarded, Outcome};
 use crate::config::Config;
@@ -35,10 +36,10 @@ use crate::snapshot_file::{SnapshotFiles, SnapshotName};
 use crate::states::{Applied, States};
 use crate::tombstone::Tombstone;
 
-/// Entries of one range, each with its proposer if that is on this node.
-type Committed = VecDeque<(Entry, Option<Reply<Outcome>>)>;
-/// A proposer, and its outcome unless the entry was refused.
-type Answer = (Reply<Outcome>, Option<Outcome>);
+/// Entries of one range, each with its proposers if they are on this node.
+type Committed = VecDeque<(Entry, Option<Proposers>)>;
+/// The proposers of an entry, and its outcome unless it was refused.
+type Answer = (Proposers, Option<Outcome>);
 
 pub(crate) enum ApplyJob {
     Entries {
@@ -275,9 +276,7 @@ impl Applier {
         }
         // A proposer removes its marks when it has the answer, so readers must see the rows first.
         self.publish();
-        for (reply, outcome) in answers {
-            let _ = reply.send(outcome.ok_or(Refusal::Moved));
-        }
+        answers.into_iter().for_each(|(proposers, outcome)| proposers.answer(outcome));
         Ok(mem::take(&mut self.done))
     }
 
@@ -305,7 +304,7 @@ impl Applier {
     fn run(&mut self, range: RangeId, command: Command) -> Result<Option<Outcome>, HostError> {
         let record = self.records.get_mut(&range).expect("a running replica has a record");
         Ok(Some(match command {
-            Command::Data(command) => {
+            Command::Data(_) | Command::Batch(_) => {
                 return record.change_keys(&mut self.writer, self.states.journal(), &command);
             }
             Command::System(command) => Outcome::System(system::apply(&mut self.writer, &command)?),
@@ -414,13 +413,16 @@ impl Record {
         &mut self,
         writer: &mut Writer,
         journal: &mvcc::Journal,
-        command: &mvcc::Command,
+        command: &Command,
     ) -> Result<Option<Outcome>, HostError> {
         if self.merge == Some(MergeRole::Frozen) {
             return Ok(None);
         }
-        let outcome =
-            mvcc::apply(writer, &self.descriptor.span, &mut self.state, journal, command)?;
-        Ok(Some(Outcome::Data(outcome)))
+        let mut apply =
+            |command| mvcc::apply(writer, &self.descriptor.span, &mut self.state, journal, command);
+        Ok(Some(match command {
+            Command::Data(command) => Outcome::Data(apply(command)?),
+            batch => Outcome::Batch(batch.data().iter().map(apply).collect::<Result<_, _>>()?),
+        }))
     }
 }

@@ -11,7 +11,9 @@ use quorate_range_host::{
     Started, found, start,
 };
 use quorate_range_mvcc as mvcc;
-use quorate_range_placement::{Descriptor, NodeRecord, NodeState, Process, Roster, Timestamp};
+use quorate_range_placement::{
+    Descriptor, FormatLevel, NodeRecord, NodeState, Process, Roster, Timestamp,
+};
 
 use super::*;
 
@@ -156,4 +158,26 @@ fn ranges_on_several_threads_keep_their_order_and_their_guards() {
     let store = mvcc::Store::new(&view, &whole.span, &applied.state);
     let is_aborted = |home| matches!(store.record(&meta(home)), Ok(mvcc::Record::Decided(_)));
     assert_eq!(["a", "b", "n", "o"].map(is_aborted), [false, true, true, false]);
+}
+
+#[test]
+fn a_command_of_an_earlier_generation_hides_in_no_batch() {
+    let setup = Alone::setup();
+    let (mut alone, whole) = (Alone::start(&setup), setup.roster.first_range());
+    alone.started.host.set_level(FormatLevel::THREE);
+    alone.split(&whole, alone.term(), b'm').unwrap();
+    let left = alone.started.states.get(FIRST).unwrap().descriptor;
+    let proposals =
+        [(&*left, Ok(())), (&left, Ok(())), (&whole, Err(Refusal::Moved)), (&left, Ok(()))];
+    let results = proposals.map(|(range, expected)| {
+        let command = Command::Data(mvcc::Command::ResolveAll(Vec::new()));
+        let (proposal, (reply, result)) =
+            (Proposal::new(range, alone.term(), command), oneshot::channel());
+        alone.started.host.request(Request::Propose { proposal, reply });
+        (result, expected)
+    });
+    alone.work(3000);
+    for (mut result, expected) in results {
+        assert_eq!(result.try_recv().unwrap().unwrap().map(drop), expected);
+    }
 }

@@ -1,5 +1,8 @@
 //! The messages and wake-ups that a busy node saves, and what happens if a shortcut fails.
 
+use futures_util::future::join_all;
+use quorate_range_cluster::Access;
+
 use super::*;
 use crate::world::{Pace, Paces};
 
@@ -16,7 +19,7 @@ fn quick_scene() -> Checked<Scene> {
     Ok(scene)
 }
 
-/// On the leader's node, each takes a round of heartbeats.
+/// On the leader's node, each takes a round of questions for terms.
 fn draw_timestamps(scene: &mut Scene, node: NodeNumber, count: usize) -> Checked {
     scene.call(node, async move |client| {
         for _ in 0..count {
@@ -72,5 +75,63 @@ fn a_witness_gets_its_timestamp_without_a_task_of_the_leader() -> Checked {
     let began = scene.now();
     draw_timestamps(&mut scene, N2, 3)?;
     assert!(scene.now() - began < 100 * MS);
+    scene.finish()
+}
+
+#[test]
+fn a_leader_answers_from_memory_without_a_task() -> Checked {
+    let mut scene = quick_scene()?;
+    scene.stall_tasks(N1, 200 * MS);
+    let began = scene.now();
+    scene.run(N2, get("a"))?.unwrap();
+    assert!(scene.now() - began < 100 * MS);
+    scene.finish()
+}
+
+/// The thread that reads the frames also sends the heartbeats.
+#[test]
+fn a_read_from_the_disk_is_left_to_a_task() -> Checked {
+    let mut scene = quick_scene()?;
+    scene.run(N1, Script::put(('b'..='z').map(String::from)))?.unwrap();
+    scene.run_for(4000 * MS)?;
+    scene.kill(N1);
+    scene.start(N1)?;
+    scene.lead(FIRST, N1)?;
+    scene.run(N2, get("a"))?.unwrap();
+    scene.hang_disk(N1, Access::Read, 200 * MS);
+    let read = scene.spawn(N2, async |client| client.run(get("r")).await);
+    let calls = scene.status(N2).traffic.calls;
+    scene.run_for(50 * MS)?;
+    assert!(read.is_running(), "it has read the disk");
+    assert!(scene.status(N2).traffic.calls <= calls + 2, "the caller need not repeat it");
+    scene.join(&read)?.unwrap().unwrap();
+    scene.finish()
+}
+
+#[test]
+fn commits_that_wait_together_share_an_entry() -> Checked {
+    let mut scene = quick_scene()?;
+    let applied = |scene: &Scene| scene.node(N1).unwrap().states().get(FIRST).unwrap().last.index.0;
+    let before = applied(&scene);
+    scene.call(N1, async |client| {
+        let puts = ('a'..='t').map(|key| client.run(Script::put([key.to_string()])));
+        assert!(join_all(puts).await.iter().all(Result::is_ok));
+    })?;
+    assert!(applied(&scene) - before <= 10, "{} entries", applied(&scene) - before);
+    scene.finish()
+}
+
+#[test]
+fn a_resolution_rides_on_the_next_entry() -> Checked {
+    let mut scene = quick_scene()?;
+    let right = scene.split("m")?;
+    scene.lead(right, N1)?;
+    let applied = |scene: &Scene| scene.node(N1).unwrap().states().get(right).unwrap().last.index.0;
+    let before = applied(&scene);
+    for number in 0..10 {
+        scene.run(N1, Script::put([format!("a{number}"), format!("x{number}")]))?.unwrap();
+        scene.run_for(MS)?;
+    }
+    assert!(applied(&scene) - before <= 12, "{} entries", applied(&scene) - before);
     scene.finish()
 }

@@ -137,14 +137,13 @@ impl Applier {
                 let Payload::Command { data, .. } = &entry.payload else { continue };
                 match Guarded::decode(data)? {
                     Guarded { term, .. } if term != entry.id.term => {}
-                    Guarded { command: Command::Data(command), .. } => replay.add(&command),
                     Guarded { command: Command::Split { key, .. }, .. } => replay.add_split(&key),
                     Guarded { command: Command::Merge(MergeStep::Commit { .. }), .. } => {
                         if let Some(right) = self.frozen_half_of(record) {
                             replay.add_merge(&right.descriptor.span, &right.state);
                         }
                     }
-                    Guarded { .. } => {}
+                    Guarded { command, .. } => command.data().iter().for_each(|it| replay.add(it)),
                 }
             }
         }

@@ -127,7 +127,9 @@ impl Share<'_> {
                 while let Some((entry, reply)) = entries.front_mut() {
                     let Payload::Command { data, .. } = &entry.payload else { continue 'ranges };
                     let guarded = Guarded::decode(data)?;
-                    let Command::Data(command) = &guarded.command else { continue 'ranges };
+                    let command @ (Command::Data(_) | Command::Batch(_)) = &guarded.command else {
+                        continue 'ranges;
+                    };
                     record.advance_to(entry.id);
                     let outcome = match record.admits(&guarded) {
                         true => record.change_keys(writer, journal, command)?,
