@@ -178,6 +178,9 @@ impl Shared {
             let has_progressed = doubted.len() < mem::replace(&mut remaining, doubted.len());
             self.show_doubt(doubted.len());
             pause_ms = if has_progressed { PAUSE_MS_MIN } else { PAUSE_MS_MAX.min(2 * pause_ms) };
+            if !has_progressed {
+                self.investigate_doubted(&doubted).await;
+            }
             if doubted.is_empty() {
                 if self.try_to_end_doubt(&mut open).await == Some(true) {
                     self.learn().doubt = None;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use quorate_range_host::Request;
-use quorate_range_placement::RangeId;
+use quorate_range_host::{DoubtedReplica, Request};
+use quorate_range_placement::{Descriptor, RangeId};
 
 use crate::questions::{Question, Reply};
 use crate::shared::{Order, Shared};
@@ -33,10 +33,24 @@ impl Shared {
         }
     }
 
-    /// Only a living replica gives a proof. If all later ones are lost, a recovery needs this copy.
     async fn investigate(self: &Arc<Self>, range: RangeId) -> Option<()> {
         let status = self.known().replicas.get(&range).cloned();
         let local = status.filter(|it| it.leader.is_none() || it.is_closed())?.descriptor;
+        self.remove_if_dismissed(local).await;
+        Some(())
+    }
+
+    /// A leader may still talk to a replica that it has removed. If that is an outdated copy, it lacks
+    /// the entries that would tell it so, and can never get them.
+    pub(crate) async fn investigate_doubted(self: &Arc<Self>, doubted: &[DoubtedReplica]) {
+        let stuck = doubted.iter().filter(|it| it.configuration > it.descriptor.configuration);
+        let stuck = stuck.take(SUSPECTS_MAX).map(|replica| Arc::clone(&replica.descriptor));
+        join_all(stuck.map(|local| self.remove_if_dismissed(local))).await;
+    }
+
+    /// Only a living replica gives a proof. If all later ones are lost, a recovery needs this copy.
+    async fn remove_if_dismissed(self: &Arc<Self>, local: Arc<Descriptor>) {
+        let range = local.id;
         let latest = if range == RangeId::SYSTEM {
             Some(self.known().directory.system.clone())
         } else {
@@ -55,6 +69,5 @@ impl Shared {
                 break;
             }
         }
-        Some(())
     }
 }
