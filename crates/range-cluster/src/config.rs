@@ -1,6 +1,6 @@
 //! What a node needs from its driver.
 
-use quorate_range_placement::Release;
+use quorate_range_placement::{Processors, Release};
 use quorate_range_txn::Task;
 
 /// Runs the tasks of a node, and tells the time. No method may poll a task, and only one may block.
@@ -20,6 +20,10 @@ pub trait Runtime: Send + Sync + 'static {
     /// Whether the whole cluster may be a clone, which must leave its original's backups alone.
     fn may_be_clone(&self) -> bool {
         false
+    }
+    /// The use of the processors since the last call, if the system tells it.
+    fn measure_processors(&self) -> Option<Processors> {
+        None
     }
     /// Requests a [`Core::step`](crate::Core::step) that begins after this call.
     fn wake(&self);
@@ -55,7 +59,7 @@ impl Default for Config {
         Self {
             release: Release::current(),
             transactions: quorate_range_txn::Config::default(),
-            range_bytes_max: 64 << 20,
+            range_bytes_max: 256 << 20,
             history_ms: 600_000,
             collection_interval_ms: 60_000,
             detour_after_ms: 250,

@@ -98,7 +98,9 @@ impl Shared {
     }
 
     fn finish(self: &Arc<Self>, task: Task<Response>, caller: Caller) {
-        self.spawn(async move |shared| shared.send_answer(caller, &Answer::Transaction(task.await)));
+        self.spawn(async move |shared| {
+            shared.send_answer(caller, &Answer::Transaction(task.await));
+        });
     }
 
     fn queue_answer(&self, caller: Caller, answer: &Answer) {

@@ -66,9 +66,16 @@ pub(crate) enum Item {
     /// level 3 on.
     OnlySlow,
     /// Asks for the term of the receiver's replica, in a [round](crate::rounds). Since format level 3.
-    AskTerm { range: RangeId, round: u64 },
+    AskTerm {
+        range: RangeId,
+        round: u64,
+    },
     /// The answer. It has no witness if the replica is missing, or cannot vouch for its term.
-    Term { range: RangeId, round: u64, witness: Option<Witness> },
+    Term {
+        range: RangeId,
+        round: u64,
+        witness: Option<Witness>,
+    },
 }
 
 /// An [`Item::Call`] or [`Item::Answer`] without its ID. Its task encodes it, and frees its keys

@@ -71,6 +71,7 @@ mod timestamp_queue;
 mod timestamps;
 mod unnested;
 mod unresolved;
+mod usage;
 mod watchdog;
 
 pub use quorate_range_host::{

@@ -1,4 +1,4 @@
-//! Measures the load of the ranges that this node leads, and splits the hot ones.
+//! Measures the load of the ranges that this node leads, and splits the hot ones if that helps.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,11 +6,12 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use quorate_range_mvcc::is_single_key;
-use quorate_range_placement::{Descriptor, RangeId, Span};
-use quorate_range_txn::Request;
+use quorate_range_placement::{Descriptor, NodeNumber, RangeId, RangeUsage, Span};
+use quorate_range_txn::{Leadership, Request};
 use serde::{Deserialize, Serialize};
 
 use crate::shared::{Shared, lock};
+use crate::usage::UsageMeter;
 
 /// One of this many requests counts, so that most take no lock.
 const SAMPLED_ONE_IN: u64 = 8;
@@ -47,17 +48,30 @@ struct Meter {
     median: Option<Bytes>,
     /// The samples that commit keys on both sides of `median`.
     crossing: u64,
+    usage: UsageMeter,
+}
+
+#[derive(Clone, Copy)]
+struct Window {
+    own: NodeNumber,
+    length_ms: u64,
+    /// The requests a second above which a range is hot.
+    hot: u64,
 }
 
 impl Meter {
     /// Returns where to split. The last window's median must divide this one too: a hot spot that
     /// moves, such as the end of a table, would gain nothing.
-    fn end_window(&mut self, range: &Descriptor, window_ms: u64, hot: u64) -> Option<Bytes> {
-        let Self { load, is_window_whole, samples, keys, median, crossing } = std::mem::take(self);
+    fn end_window(&mut self, range: &Descriptor, window: Window) -> Option<Bytes> {
+        let Window { own, length_ms: window_ms, hot } = window;
+        let Self { load, is_window_whole, samples, keys, median, crossing, mut usage } =
+            std::mem::take(self);
         (self.load, self.is_window_whole) = (load, true);
         if !is_window_whole {
             return None;
         }
+        usage.end_window(own, window_ms);
+        self.usage = usage;
         // Scans that only pass through would be cheaper after a merge.
         let kept = keys.len().max(1) as u64;
         let is_aimed = |keys: &Span| keys.start != range.span.start || is_single_key(keys);
@@ -83,7 +97,7 @@ impl Meter {
 }
 
 impl Loads {
-    pub(crate) fn count(&self, request: &Request, _caller: quorate_range_placement::NodeNumber) {
+    pub(crate) fn count(&self, request: &Request, caller: NodeNumber) {
         // A fixed stride would keep meeting the same step of each transaction.
         let draw =
             self.requests.fetch_add(1, Ordering::Relaxed).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -94,6 +108,7 @@ impl Loads {
         let mut ranges = lock(&self.ranges);
         let Some(meter) = ranges.get_mut(&range) else { return };
         meter.samples += 1;
+        meter.usage.count(request, caller);
         if meter.median.as_ref().is_some_and(|median| request.commits_across(median)) {
             meter.crossing += 1;
         }
@@ -106,6 +121,29 @@ impl Loads {
 
     pub(crate) fn of(&self, range: RangeId) -> Load {
         lock(&self.ranges).get(&range).map(|meter| meter.load).unwrap_or_default()
+    }
+
+    /// The ranges with more requests a second than this.
+    pub(crate) fn usage_above(&self, requests: u64) -> Vec<(RangeId, Option<RangeUsage>)> {
+        let ranges = lock(&self.ranges);
+        let busy = ranges.iter().filter(|(_, meter)| meter.load.requests_per_second > requests);
+        busy.map(|(&range, meter)| (range, meter.usage.usage)).collect()
+    }
+
+    /// Ends the window for the ranges that this node leads. Returns where the hot ones could split.
+    fn end_window(&self, led: &[Leadership], window: Window) -> Vec<Bytes> {
+        let (mut meters, mut splits) = (lock(&self.ranges), Vec::new());
+        let mut earlier = std::mem::take(&mut *meters);
+        for range in led.iter().map(|led| &led.descriptor) {
+            let mut meter = earlier.remove(&range.id).unwrap_or_default();
+            splits.extend(meter.end_window(range, window));
+            meters.insert(range.id, meter);
+        }
+        // Figures can arrive shortly before the leadership.
+        for (range, meter) in earlier.into_iter().filter(|(_, meter)| !meter.is_window_whole) {
+            meters.insert(range, Meter { is_window_whole: true, ..meter });
+        }
+        splits
     }
 
     /// Begins with the figures of an earlier leader. Otherwise each transfer would look like a change
@@ -126,23 +164,25 @@ impl Shared {
         loop {
             let began = self.runtime.now_ms();
             self.runtime.sleep(self.config.load_window_ms).await;
-            let (window_ms, roster, led) =
-                (self.runtime.now_ms() - began, self.roster(), self.led_ranges());
-            let (hot, mut splits) = (roster.settings.hot_requests_per_second, Vec::new());
-            let mut meters = lock(&self.loads.ranges);
-            let mut earlier = std::mem::take(&mut *meters);
-            for range in led.into_iter().map(|led| led.descriptor) {
-                let mut meter = earlier.remove(&range.id).unwrap_or_default();
-                splits.extend(meter.end_window(&range, window_ms, hot));
-                meters.insert(range.id, meter);
-            }
-            // Figures can arrive shortly before the leadership.
-            for (range, meter) in earlier.into_iter().filter(|(_, meter)| !meter.is_window_whole) {
-                meters.insert(range, Meter { is_window_whole: true, ..meter });
-            }
-            drop(meters);
+            let (length_ms, roster) = (self.runtime.now_ms() - began, self.roster());
+            let hot = roster.settings.hot_requests_per_second;
+            let window = Window { own: self.process.node, length_ms, hot };
+            let splits = self.loads.end_window(&self.led_ranges(), window);
             // On a single node, the halves would only need more rounds to commit.
-            for key in splits.into_iter().filter(|_| roster.members().count() > 1) {
+            if roster.members().count() == 1 {
+                continue;
+            }
+            let processors = self.runtime.measure_processors();
+            self.learn().processors = processors;
+            if !splits.is_empty() {
+                self.spawn(async move |shared| shared.split_if_helpful(splits).await);
+            }
+        }
+    }
+
+    async fn split_if_helpful(self: Arc<Self>, keys: Vec<Bytes>) {
+        if self.could_be_relieved().await {
+            for key in keys {
                 self.spawn(async move |shared| drop(shared.split_at(key).await));
             }
         }

@@ -18,8 +18,8 @@ use quorate_range_txn::Transactions;
 use crate::calls::Attempts;
 use crate::config::Runtime;
 use crate::peer::PeerStatus;
-use crate::placement::Planned;
 use crate::peers::Traffic;
+use crate::placement::Planned;
 use crate::shared::{Order, Shared, lock};
 use crate::steps::{PlacementCounts, RangeCall, StepError, Target};
 

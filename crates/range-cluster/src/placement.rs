@@ -68,7 +68,8 @@ impl Shared {
 
     /// Returns when the next round is due.
     async fn plan(self: &Arc<Self>, circumstances: Option<&Circumstances>) -> u64 {
-        let survey = self.survey().await;
+        let mut survey = self.survey().await;
+        self.add_usage(&mut survey).await;
         // Without this node's own report, the policy could be an old one.
         if survey.report(self.process.node).is_none() {
             return 0;

@@ -16,6 +16,7 @@ use crate::recovery::{Holdings, Treatment};
 use crate::shared::Shared;
 use crate::survey::Page;
 use crate::unresolved::UnresolvedPage;
+use crate::usage::Usage;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Question {
@@ -47,6 +48,8 @@ pub(crate) enum Question {
         from: RangeId,
         homes: Vec<Span>,
     },
+    /// Reports on its processors, and on the busy ranges that it leads. Since format level 3.
+    Usage,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -60,6 +63,7 @@ pub(crate) enum Reply {
     /// `None` if the replica refuses the step.
     Loan(Option<LoanAnswer>),
     Unresolved(UnresolvedPage),
+    Usage(Usage),
 }
 
 impl Shared {
@@ -93,6 +97,7 @@ impl Shared {
             Question::Unresolved { from, homes } => {
                 return Some(Reply::Unresolved(self.unresolved_page(from, &homes).await));
             }
+            Question::Usage => return Some(Reply::Usage(self.usage())),
             Question::IsFenced(range) => {
                 self.known().replicas.get(&range)?.is_fenced.then_some(())?;
             }

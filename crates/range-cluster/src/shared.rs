@@ -10,8 +10,8 @@ use quorate_range_host::{
     Command, HostError, Outcome, Proposal, RangeStatus, Refusal, Reply, Request, States, Stats,
 };
 use quorate_range_placement::{
-    Descriptor, FormatLevel, NodeNumber, Process, RangeId, Release, ReplicaId, Roster, Step,
-    Timeline, Timestamp, Unavailable, Witness,
+    Descriptor, FormatLevel, NodeNumber, Process, Processors, RangeId, Release, ReplicaId, Roster,
+    Step, Timeline, Timestamp, Unavailable, Witness,
 };
 use quorate_range_txn::{Leadership, Task, Transactions};
 
@@ -62,6 +62,8 @@ pub(crate) struct Knowledge {
     pub(crate) offered_by_all: FormatLevel,
     pub(crate) silent_since: BTreeMap<NodeNumber, u64>,
     pub(crate) room_bytes: Option<u64>,
+    /// As of the last window of the load.
+    pub(crate) processors: Option<Processors>,
     pub(crate) is_stopping: bool,
     pub(crate) doubt: Option<Doubt>,
     pub(crate) sickness: Option<Sickness>,
@@ -175,6 +177,7 @@ impl Shared {
             offered_by_all: FormatLevel::ONE,
             silent_since: BTreeMap::new(),
             room_bytes: None,
+            processors: None,
             is_stopping: false,
             doubt: None,
             sickness: None,

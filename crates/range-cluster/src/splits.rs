@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_range_host::{Command, Request, SplitAt};
+use quorate_range_host::{Command, Refusal, Request, SplitAt};
 use quorate_range_mvcc::SplitPoint;
-use quorate_range_placement::{RangeId, Unavailable, system};
+use quorate_range_placement::{Descriptor, RangeId, Span, Unavailable, system};
 use quorate_range_txn::Leadership;
 
 use crate::shared::Shared;
@@ -14,6 +14,8 @@ use crate::steps::{PATIENCE_MS, Progress, RangeCall, StepError, Target};
 
 /// Milliseconds between two searches for large ranges.
 const SEARCH_MS: u64 = 200;
+/// A full range is measured in this many slices.
+const SLICES_IN_RANGE: u64 = 8;
 
 impl Shared {
     /// Makes `key` the first key of a range.
@@ -33,12 +35,45 @@ impl Shared {
     ) -> Option<Progress> {
         let leadership = self.leadership(range)?;
         if leadership.descriptor.span.start != key {
-            let at = SplitAt::Key(key);
-            let point =
-                self.request(|reply| Request::Measure { range, at, reply }).await.ok()??;
+            let point = self.measure(&leadership.descriptor, SplitAt::Key(key)).await.ok()??;
             self.split(&leadership, point).await?;
         }
         Some(Progress::Done)
+    }
+
+    /// Reads the range in slices, between which the same thread serves followers that lag.
+    async fn measure(
+        &self,
+        range: &Descriptor,
+        at: SplitAt,
+    ) -> Result<Option<SplitPoint>, Refusal> {
+        let ask = |start: &Bytes, end: &Bytes, at| {
+            let (range, part) = (range.id, Span::new(start.clone(), end.clone()));
+            self.request(move |reply| Request::Measure { range, part, at, reply })
+        };
+        let (end, wanted_bytes) = match &at {
+            SplitAt::Key(key) if !range.span.contains(key) => return Err(Refusal::Moved),
+            SplitAt::Key(key) => (key, self.states.get(range.id).map_or(0, |it| it.state.bytes())),
+            SplitAt::Size(bytes) => (&range.span.end, *bytes),
+        };
+        let slice_bytes = self.range_bytes_max().div_ceil(SLICES_IN_RANGE);
+        let mut passed = SplitPoint { key: range.span.start.clone(), left_bytes: 0 };
+        while passed.left_bytes + slice_bytes < wanted_bytes
+            && let Some(next) = ask(&passed.key, end, SplitAt::Size(slice_bytes)).await?
+        {
+            passed = SplitPoint { left_bytes: passed.left_bytes + next.left_bytes, ..next };
+        }
+        let rest = match at {
+            SplitAt::Size(bytes) if passed.left_bytes >= bytes.max(1) => return Ok(Some(passed)),
+            SplitAt::Size(bytes) => SplitAt::Size(bytes - passed.left_bytes),
+            key @ SplitAt::Key(_) => key,
+        };
+        Ok(match ask(&passed.key, &range.span.end, rest).await? {
+            Some(last) => {
+                Some(SplitPoint { left_bytes: passed.left_bytes + last.left_bytes, ..last })
+            }
+            None => (passed.left_bytes > 0).then_some(passed),
+        })
     }
 
     async fn split(self: &Arc<Self>, leadership: &Leadership, point: SplitPoint) -> Option<()> {
@@ -74,7 +109,7 @@ impl Shared {
                     && let Some(leadership) = self.leadership(range)
                 {
                     let at = SplitAt::Size((bytes / 2).min(bytes_max));
-                    match self.request(|reply| Request::Measure { range, at, reply }).await {
+                    match self.measure(&leadership.descriptor, at).await {
                         Ok(Some(point)) => drop(self.split(&leadership, point).await),
                         Ok(None) => drop(postponed.insert(range, bytes + bytes / 4)),
                         Err(_) => {}

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use quorate_range_host::RangeStatus;
 use quorate_range_placement::{
-    NodeNumber, NodeReport, Policy, Presence, RangeId, RangeReport, Release, Step, Survey, system,
+    NodeNumber, NodeReport, Policy, Presence, RangeId, RangeReport, RangeUsage, Release, Step,
+    Survey, system,
 };
 use serde::{Deserialize, Serialize};
 
@@ -110,6 +111,7 @@ impl Shared {
             // planner and `doctor --can-stop` must not count on that node.
             is_catching_up: host.is_catching_up
                 || known.replicas.values().any(|replica| replica.is_fenced),
+            processors: None,
         };
         let mut rest = known.replicas.range(from..).map(|(_, status)| status);
         let statuses = Vec::from_iter(rest.by_ref().take(PAGE_REPLICAS_MAX).cloned());
@@ -134,6 +136,7 @@ impl Shared {
             requests_per_second: load.requests_per_second,
             calm_ms: load.calm_ms,
             is_divergent: leads && self.known().divergent.contains(&range),
+            usage: RangeUsage::default(),
         }
     }
 }

@@ -10,7 +10,9 @@ use quorate_raft::EntryId;
 use quorate_range_mvcc::SplitPoint;
 use quorate_range_placement::recovery::Inventory;
 use quorate_range_placement::system::Recovery;
-use quorate_range_placement::{Descriptor, MergeRole, NodeNumber, RangeId, ReplicaId, Witness};
+use quorate_range_placement::{
+    Descriptor, MergeRole, NodeNumber, RangeId, ReplicaId, Span, Witness,
+};
 use quorate_replica::repair::Report;
 
 use crate::checkpoint::Checkpoint;
@@ -31,8 +33,8 @@ pub enum Request {
     /// Answers once this node has proved that it still leads the term, and has applied all that was
     /// committed before.
     Barrier { range: RangeId, term: u64, reply: Reply<()> },
-    /// Measures a range for a split. Answers `None` if it has only one key.
-    Measure { range: RangeId, at: SplitAt, reply: Reply<Option<SplitPoint>> },
+    /// Measures a part of a range for a split. Answers `None` if that has only one key.
+    Measure { range: RangeId, part: Span, at: SplitAt, reply: Reply<Option<SplitPoint>> },
     /// Flushes all that is applied. A start then notices if the log has lost any earlier write.
     Flush(Reply<()>),
     /// Starts to transfer the leadership to this node, or else to the most advanced healthy one.

@@ -227,8 +227,9 @@ impl Driver {
     fn poll_links(&mut self, context: &Context<'_>) {
         let mut broken = Vec::new();
         for (&node, link) in &mut self.links {
-            let deliver =
-                |frame: &[u8]| self.link_events.push(LinkEvent::Frame(node, Arrival::decode(frame)));
+            let deliver = |frame: &[u8]| {
+                self.link_events.push(LinkEvent::Frame(node, Arrival::decode(frame)))
+            };
             if let Err(error) = link.poll(context, deliver) {
                 if error.kind() == io::ErrorKind::InvalidData && self.warnings.report().is_some() {
                     tracing::warn!("closed the connection to node {node}: {error}");

@@ -53,7 +53,7 @@ pub struct StartFlags {
     #[arg(value_parser = value_parser!(u16).range(..=THREADS_MAX as i64))]
     pub(crate) client_threads: u16,
     /// Size above which a range splits, unless the setting quorate.range_max_bytes is set.
-    #[arg(long, value_name = "SIZE", default_value = "64MiB", value_parser = range_size)]
+    #[arg(long, value_name = "SIZE", default_value = "256MiB", value_parser = range_size)]
     range_max_bytes: u64,
     /// Time for which old versions stay readable.
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]

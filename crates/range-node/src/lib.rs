@@ -42,6 +42,7 @@ mod node_file;
 mod peers;
 mod port;
 mod printable;
+mod processors;
 mod replacement;
 #[cfg(test)]
 mod samples;

@@ -165,6 +165,7 @@ mod tests {
                 requests_per_second: 0,
                 calm_ms: 0,
                 is_divergent: false,
+                usage: quorate_range_placement::RangeUsage::default(),
             });
         let answers = |node| (NodeNumber(node), Presence::Answers(NodeReport::default()));
         let (policy, gaps, steps) = Default::default();

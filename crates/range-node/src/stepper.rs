@@ -121,7 +121,13 @@ impl Stepper {
         }
     }
 
-    pub(crate) fn start(&self, core: Core, queues: Queues, sender: Arc<Sender>, on_system: OnSystem) {
+    pub(crate) fn start(
+        &self,
+        core: Core,
+        queues: Queues,
+        sender: Arc<Sender>,
+        on_system: OnSystem,
+    ) {
         assert!(self.sender.set(Arc::downgrade(&sender)).is_ok(), "a stepper starts once");
         let (driver_due, news) = Default::default();
         *lock(&self.running) =
@@ -319,7 +325,8 @@ impl Running {
         self.news.reports.extend(outputs.reports);
         self.news.roster = outputs.roster.or(self.news.roster.take());
         self.news.busy += began.elapsed();
-        let next_step_due = epoch + Duration::from_millis(outputs.deadline_ms.min(frames.next_due_ms));
+        let next_step_due =
+            epoch + Duration::from_millis(outputs.deadline_ms.min(frames.next_due_ms));
         Ok(Effects { lanes, frames, deliveries: outputs.deliveries, next_step_due })
     }
 }

@@ -3,16 +3,18 @@
 
 use std::io;
 use std::num::NonZeroU16;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use quorate_net::mark::OwnMark;
+use quorate_range_placement::Processors;
 use quorate_range_txn::Task;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
-use crate::stepper::Stepper;
+use crate::processors::Sample;
+use crate::stepper::{Stepper, lock};
 
 pub(crate) const THREADS_MAX: usize = 256;
 /// SQL recurses over its expressions. Only the pages that are used take memory.
@@ -33,13 +35,14 @@ pub(crate) struct Tasks {
     mark: Arc<OwnMark>,
     /// One permit for each call of `maybe_run_aside` that may begin.
     long_programs: Semaphore,
+    last_sample: Mutex<Option<Sample>>,
 }
 
 impl Tasks {
     pub(crate) fn new(handle: Handle, stepper: Arc<Stepper>, mark: Arc<OwnMark>) -> Self {
         let long_programs = Semaphore::new(handle.metrics().num_workers().max(LONG_PROGRAMS_MIN));
         handle.spawn(Arc::clone(&stepper).step_for_orders());
-        Self { handle, stepper, mark, long_programs }
+        Self { handle, stepper, mark, long_programs, last_sample: Mutex::default() }
     }
 }
 
@@ -97,6 +100,12 @@ impl quorate_range_cluster::Runtime for Tasks {
         if let Ok(_permit) = self.long_programs.try_acquire() {
             tokio::task::block_in_place(work);
         }
+    }
+
+    fn measure_processors(&self) -> Option<Processors> {
+        let mut last = lock(&self.last_sample);
+        let earlier = std::mem::replace(&mut *last, Sample::take(&self.handle.metrics()))?;
+        last.as_ref()?.since(&earlier)
     }
 
     fn wake(&self) {

@@ -78,6 +78,7 @@ fn survey(count: u32, used_nodes: u32) -> Survey {
         requests_per_second: 0,
         calm_ms: u64::MAX,
         is_divergent: false,
+        usage: quorate_range_placement::RangeUsage::default(),
         descriptor,
     });
     let answers = |node: &NodeRecord| (node.number, Presence::Answers(NodeReport::default()));

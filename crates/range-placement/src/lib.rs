@@ -13,6 +13,7 @@ mod survey;
 pub mod system;
 mod timeline;
 mod timestamp;
+mod usage;
 
 pub use descriptor::{Descriptor, MergeRole, Redirect, Route, Unavailable, Witness};
 pub use ids::{NodeNumber, Process, RangeId, ReplicaId};
@@ -25,3 +26,4 @@ pub use span::{KEY_END, Span};
 pub use survey::{Action, NodeReport, Presence, RangeReport, Step, Survey};
 pub use timeline::{ClockReading, LEAD_MS_MAX, RESERVED_MS, Timeline};
 pub use timestamp::Timestamp;
+pub use usage::{Processors, RangeUsage};

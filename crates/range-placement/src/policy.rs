@@ -35,10 +35,26 @@ pub struct Settings {
     pub move_bytes_per_second: u64,
     /// Milliseconds for which two small neighbours must be calm before they merge.
     pub merge_after_ms: u64,
-    /// The load above which a range splits.
+    /// The load above which a range splits, if [that helps](Self::heeds_processors).
     pub hot_requests_per_second: u64,
     /// Milliseconds within which the replicas of each range compare their contents.
     pub check_interval_ms: u64,
+}
+
+/// A range is busy above this fraction of the load of a hot one.
+const BUSY_DIVISOR: u64 = 20;
+
+impl Settings {
+    /// Whether ranges stay together while no node could relieve their leader. An operator who lowers
+    /// the limit for hot ranges wants them spread regardless.
+    pub fn heeds_processors(&self) -> bool {
+        self.hot_requests_per_second >= Self::default().hot_requests_per_second
+    }
+
+    /// The load above which it matters where a range's leader is.
+    pub fn busy_requests_per_second(&self) -> u64 {
+        self.hot_requests_per_second / BUSY_DIVISOR
+    }
 }
 
 impl Default for Settings {

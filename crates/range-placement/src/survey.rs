@@ -9,7 +9,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Descriptor, KEY_END, NodeNumber, Policy, RangeId, Release, Roster, Span, Unavailable};
+use crate::{
+    Descriptor, KEY_END, NodeNumber, Policy, Processors, RangeId, RangeUsage, Release, Roster,
+    Span, Unavailable,
+};
 
 /// The input of the planner, and of all pages about the cluster.
 #[derive(Clone, Debug)]
@@ -62,6 +65,9 @@ pub struct NodeReport {
     pub is_draining: bool,
     /// Whether some of its voters lack committed entries.
     pub is_catching_up: bool,
+    /// Known from format level 3 on, while a range is busy. It travels apart from the other fields.
+    #[serde(skip)]
+    pub processors: Option<Processors>,
 }
 
 /// A range, as one replica knows it. Only a leader fills the fields after `is_merging`.
@@ -83,6 +89,9 @@ pub struct RangeReport {
     pub calm_ms: u64,
     /// Whether the last comparison found replicas that differ, and could not remove them.
     pub is_divergent: bool,
+    /// Like [`NodeReport::processors`].
+    #[serde(skip)]
+    pub usage: RangeUsage,
 }
 
 /// One change of the placement.

@@ -77,6 +77,16 @@ impl Request {
         Some((header.range, Span::of_key(key)))
     }
 
+    /// Whether it is a part of a commit in several ranges.
+    pub fn is_divided_commit(&self) -> bool {
+        let Question::Range { operation, .. } = &self.0 else { return false };
+        matches!(
+            operation,
+            Operation::CommitLast(_)
+                | Operation::Prepare { stage: Stage::Final | Stage::Timed, .. }
+        )
+    }
+
     /// Whether it is a part of a commit, which a split at this key would divide.
     pub fn commits_across(&self, key: &[u8]) -> bool {
         let Question::Range { operation, .. } = &self.0 else { return false };

@@ -313,6 +313,7 @@ mod tests {
             requests_per_second: 0,
             calm_ms: 0,
             is_divergent: false,
+            usage: quorate_range_placement::RangeUsage::default(),
         }
     }
 

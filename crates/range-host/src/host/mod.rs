@@ -251,8 +251,8 @@ impl Host {
                 Some(group) => group.begin_barrier(term, reply),
                 None => drop(reply.send(Err(Refusal::Moved))),
             },
-            Request::Measure { range, at, reply } => {
-                self.file_job(FileJob::Measure { range, at, reply });
+            Request::Measure { range, part, at, reply } => {
+                self.file_job(FileJob::Measure { range, part, at, reply });
             }
             Request::Flush(reply) => self.pipeline.awaiting_seal.push(reply),
             Request::Transfer { range, to } => self.transfer(range, to),

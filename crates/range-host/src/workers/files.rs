@@ -54,6 +54,7 @@ pub(crate) enum FileJob {
     RemoveSnapshot,
     Measure {
         range: RangeId,
+        part: Span,
         at: SplitAt,
         reply: Reply<Option<SplitPoint>>,
     },
@@ -138,8 +139,8 @@ impl FileWorker {
                 self.staging = None;
                 self.snapshots.clear()?;
             }
-            FileJob::Measure { range, at, reply } => {
-                let _ = reply.send(self.measure(range, at)?);
+            FileJob::Measure { range, part, at, reply } => {
+                let _ = reply.send(self.measure(range, part, at)?);
             }
         }
         Ok(())
@@ -186,14 +187,15 @@ impl FileWorker {
     fn measure(
         &self,
         range: RangeId,
+        part: Span,
         at: SplitAt,
     ) -> Result<Result<Option<SplitPoint>, Refusal>, HostError> {
         let Some((applied, rows)) = self.states.view(range) else { return Ok(Err(Refusal::Moved)) };
-        let span = &applied.descriptor.span;
         Ok(match at {
-            SplitAt::Size(bytes) => Ok(split_point(&rows, span, bytes)?),
-            SplitAt::Key(key) if span.contains(&key) => {
-                let left_bytes = stored_bytes(&rows, &Span::new(span.start.clone(), key.clone()))?;
+            _ if !applied.descriptor.span.covers(&part) => Err(Refusal::Moved),
+            SplitAt::Size(bytes) => Ok(split_point(&rows, &part, bytes)?),
+            SplitAt::Key(key) if part.contains(&key) => {
+                let left_bytes = stored_bytes(&rows, &Span::new(part.start, key.clone()))?;
                 Ok(Some(SplitPoint { key, left_bytes }))
             }
             SplitAt::Key(_) => Err(Refusal::Moved),

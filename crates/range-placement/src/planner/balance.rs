@@ -15,8 +15,6 @@ const TOLERANCE_DIVISOR: u64 = 10;
 const COUNT_TOLERANCE: u64 = 2;
 /// A move must still be a gain after a drift by this fraction.
 const DRIFT_DIVISOR: u64 = 4;
-/// A difference below this fraction of a hot range's load is not worth a transfer.
-const LOAD_TOLERANCE_DIVISOR: u64 = 20;
 /// Below this fraction, a range does not move for its load. Idle ranges move regardless of load, so
 /// noise must not carry a range from one class into the other.
 const LOAD_MIN_DIVISOR: u64 = 100;
@@ -34,10 +32,38 @@ pub(super) fn balance_replicas(draft: &mut Draft<'_>) {
 
 pub(super) fn balance_leaders(draft: &mut Draft<'_>) {
     draft.begin_stage();
+    follow_callers(draft);
     lead_beside_timestamps(draft);
     level(draft, Measure::Load);
     if draft.ranges.len() > FEW_RANGES {
         level(draft, Measure::Leaders);
+    }
+}
+
+/// Lets a busy range be led by the node that sends most of its requests, which then need no network.
+///
+/// The range stays there until that node is short of processor time, and another has some to spare. It
+/// comes only if the node could do all the work of the present leader. So it does not return after it
+/// has left.
+fn follow_callers(draft: &mut Draft<'_>) {
+    let has_helper = draft.nodes.has_any_spare();
+    for at in 0..draft.ranges.len() {
+        let range = &draft.ranges[at];
+        let (Some(from), Some(caller)) = (range.leader, range.report.usage.main_caller) else {
+            continue;
+        };
+        let Some(leader) = draft.nodes[from].processors() else { continue };
+        if draft.nodes[from].number == caller {
+            draft.ranges[at].is_pinned |= !(leader.is_short() && has_helper);
+            continue;
+        }
+        let to = successors(draft, range, from).find(|&to| draft.nodes[to].number == caller);
+        let fits = to.and_then(|to| draft.nodes[to].processors()).is_some_and(|processors| {
+            !has_helper || processors.can_take(leader.own_percent.into())
+        });
+        if fits && draft.is_ready(range) && !range.is_pinned {
+            draft.push(at, Action::Lead(caller));
+        }
     }
 }
 
@@ -58,7 +84,7 @@ fn lead_beside_timestamps(draft: &mut Draft<'_>) {
         draft.ranges[at].is_pinned |= load > other_load;
         return;
     }
-    let load_min = draft.survey.policy.settings.hot_requests_per_second / LOAD_TOLERANCE_DIVISOR;
+    let load_min = draft.survey.policy.settings.busy_requests_per_second();
     let is_dominant = load > other_load.saturating_mul(DOMINANT_LOAD_FACTOR).max(load_min);
     let can_move = draft.is_ready(range) && !range.is_pinned;
     if is_dominant && can_move && successors(draft, range, from).any(|node| node == to) {
@@ -85,8 +111,7 @@ pub(super) fn is_gain(
         Measure::TinyReplicas | Measure::Leaders => COUNT_TOLERANCE - 1,
         // Loads come from samples, and swing widely.
         Measure::Load => {
-            let hot = draft.survey.policy.settings.hot_requests_per_second;
-            to.share(measure) / 2 + hot / LOAD_TOLERANCE_DIVISOR
+            to.share(measure) / 2 + draft.survey.policy.settings.busy_requests_per_second()
         }
     };
     let upsets_load = measure == Measure::Leaders

@@ -1,9 +1,10 @@
-//! Joins neighbours that are small and calm.
+//! Joins small neighbours that are calm, or whose commits would be cheaper in one range.
 //!
 //! A *run* is a series of neighbours that will become one range. All of them move to the nodes of the
 //! first. A merge within a run changes neither its size nor its first range, so the next plan finds the
 //! same run. Pairs would instead change partners after each merge, and turn around halfway.
 
+use std::collections::BTreeSet;
 use std::ops;
 use std::sync::Arc;
 
@@ -76,14 +77,17 @@ fn run_length(draft: &Draft<'_>, ranges: &[Range<'_>]) -> usize {
     let (first, policy) = (&ranges[0], &draft.survey.policy);
     let first_span = &first.report.descriptor.span;
     let (mut bytes, mut end) = (0_u64, &first_span.start);
+    let mut busy_leaders = BTreeSet::new();
     let members = ranges.iter().take_while(|range| {
         let span = &range.report.descriptor.span;
         bytes = bytes.saturating_add(range.report.bytes);
         // Only a leader knows the load. An election must not break up the run.
         let is_calm =
             range.leader.is_none() || range.report.calm_ms >= policy.settings.merge_after_ms;
+        let is_divided = range.report.usage.divided_ms >= policy.settings.merge_after_ms.max(1);
+        busy_leaders.extend(range.leader.filter(|_| !is_calm));
         bytes <= draft.survey.range_bytes_max / RUN_DIVISOR
-            && is_calm
+            && (is_calm || (is_divided && can_lead_all(draft, first, &busy_leaders)))
             && !range.is_pinned
             && *std::mem::replace(&mut end, &span.end) == span.start
             && range.rule == first.rule
@@ -92,6 +96,18 @@ fn run_length(draft: &Draft<'_>, ranges: &[Range<'_>]) -> usize {
             && (range.is_busy || first.is_busy || can_follow(draft, range, first))
     });
     members.count().max(1)
+}
+
+/// Whether the leader of `first` could do the work of these nodes too, or no node could relieve it
+/// anyway. Otherwise the merged range would split again.
+fn can_lead_all(draft: &Draft<'_>, first: &Range<'_>, leaders: &BTreeSet<Slot>) -> bool {
+    let processors = |node: Slot| draft.nodes[node].processors();
+    let others = leaders.iter().filter(|&&node| Some(node) != first.leader);
+    let work = others.map(|&node| Some(u64::from(processors(node)?.own_percent))).sum();
+    match (first.leader.and_then(processors), work) {
+        (Some(own), Some(work)) => own.can_take(work) || !draft.nodes.has_any_spare(),
+        _ => false,
+    }
 }
 
 /// Whether the range could get the same voters as `first`.

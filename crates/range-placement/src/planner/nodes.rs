@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut};
 
-use crate::{NodeNumber, NodeRecord, NodeReport, NodeState, Presence, Survey};
+use crate::{NodeNumber, NodeRecord, NodeReport, NodeState, Presence, Processors, Survey};
 
 /// The position of a node in [`Nodes`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,6 +92,12 @@ impl<'a> Nodes<'a> {
         self.nodes.iter().any(|node| node.liveness == Liveness::Away)
     }
 
+    /// Whether a node could relieve another.
+    pub(super) fn has_any_spare(&self) -> bool {
+        let able = self.nodes.iter().filter(|node| node.can_lead());
+        able.filter_map(Node::processors).any(Processors::has_spare)
+    }
+
     /// Restores the order within the zones, after shares have changed.
     pub(super) fn rank(&mut self) {
         let rank = |slot: &Slot, measure| (self.nodes[slot.0].share(measure), *slot);
@@ -149,6 +155,10 @@ impl Node<'_> {
 
     pub(super) fn is_draining(&self) -> bool {
         self.report.is_some_and(|report| report.is_draining)
+    }
+
+    pub(super) fn processors(&self) -> Option<Processors> {
+        self.report?.processors
     }
 
     pub(super) fn is_full(&self) -> bool {

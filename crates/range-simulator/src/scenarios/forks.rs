@@ -95,7 +95,10 @@ fn a_replica_keeps_committed_entries_that_its_leader_lacks() -> Checked {
 #[test]
 fn a_forgotten_vote_mixes_no_logs() -> Checked {
     let mut has_intact_led = false;
-    for seed in 0..3 {
+    for seed in 0..20 {
+        if seed >= 3 && has_intact_led {
+            break;
+        }
         let (mut scene, intact) = Scene::forked(large_log(6), seed, ABSENT)?;
         scene.churn()?;
         scene.expect_apart(&intact)?;

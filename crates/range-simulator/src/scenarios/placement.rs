@@ -3,7 +3,7 @@
 use quorate_engine::Read;
 use quorate_range_cluster::Lane;
 use quorate_range_placement::planner::{self, Cause};
-use quorate_range_placement::{Rule, RuledSpan, Span};
+use quorate_range_placement::{Processors, Rule, RuledSpan, Span};
 
 use super::*;
 use crate::world::open_engine;
@@ -26,6 +26,26 @@ impl Scene {
 
     fn decommission(&mut self, node: NodeNumber) -> Checked {
         self.command("a decommission", async move |it| it.decommission(node).await)
+    }
+
+    /// Each node uses what is not idle.
+    fn set_idle(&mut self, percents: [u8; 3]) {
+        for (node, idle_percent) in [N1, N2, N3].into_iter().zip(percents) {
+            self.set_processors(node, Processors { own_percent: 100 - idle_percent, idle_percent });
+        }
+    }
+
+    /// Reads random keys from these nodes in turn.
+    fn read_from(&mut self, nodes: &[NodeNumber], per_ms: usize, ms: u64) -> Checked {
+        let (mut rng, mut nodes) = (Rng::new(self.now()), nodes.iter().cycle());
+        for _ in 0..ms {
+            for &node in nodes.by_ref().take(per_ms) {
+                let key = format!("{:04}", rng.below(1000));
+                self.spawn(node, async |client| client.node.transactions().get(key).await);
+            }
+            self.run_for(MS)?;
+        }
+        Ok(())
     }
 
     /// Reads about 1,000 keys a second.
@@ -179,6 +199,50 @@ fn a_split_that_would_divide_the_commits_needs_more_load() -> Checked {
         }
         assert_eq!(scene.range_count() > 1, splits, "{second_table} with a limit of {hot}");
     }
+    Ok(())
+}
+
+#[test]
+fn a_hot_range_splits_only_if_another_node_can_relieve_its_leader() -> Checked {
+    let mut scene = planned(3, &[""])?;
+    for idle_percents in [[50, 90, 90], [5, 20, 20]] {
+        scene.set_idle(idle_percents);
+        scene.read_from(&[N1, N2, N3], 7, 600)?;
+        assert_eq!(scene.range_count(), 1);
+    }
+    scene.set_idle([5, 20, 90]);
+    scene.read_from(&[N1, N2, N3], 7, 1000)?;
+    let leaders = Vec::from_iter(scene.replicas.ranges().map(|range| scene.leader(range.id)));
+    assert!(scene.range_count() > 1 && leaders.iter().any(|it| *it != Some(N1)), "{leaders:?}");
+    Ok(())
+}
+
+#[test]
+fn a_leader_follows_its_clients_and_stays() -> Checked {
+    let mut scene = planned(3, &[""])?;
+    scene.set_idle([80; 3]);
+    scene.read_from(&[N2, N3], 1, 1500)?;
+    assert_eq!(scene.leader(FIRST), Some(N1));
+    scene.read_from(&[N2], 1, 1500)?;
+    assert_eq!(scene.leader(FIRST), Some(N2));
+    let steps = scene.steps();
+    scene.read_from(&[N2, N2, N2, N2, N3], 1, 1500)?;
+    assert_eq!(scene.steps(), steps);
+    Ok(())
+}
+
+#[test]
+fn busy_ranges_that_commit_together_merge_again() -> Checked {
+    let mut scene = planned(3, &[""])?;
+    scene.split("m")?;
+    scene.set_policy(|policy| policy.settings.merge_after_ms = 400)?;
+    scene.set_idle([80; 3]);
+    for number in 0..1500 {
+        let script = Script::put([format!("a{number:04}"), format!("x{number:04}")]);
+        scene.spawn(N1, async |client| client.run(script).await);
+        scene.run_for(MS)?;
+    }
+    assert_eq!(scene.range_count(), 1);
     Ok(())
 }
 

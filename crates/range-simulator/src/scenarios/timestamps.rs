@@ -3,12 +3,17 @@
 use super::*;
 
 impl Scene {
-    /// Cuts off node 1, with its `side`. The others commit while it still believes that it leads.
-    fn depose(side: &[NodeNumber], nodes: usize) -> Checked<Self> {
-        let mut settings = large_log(nodes);
+    /// A leader without a quorum keeps leading for seconds.
+    fn patient(mut settings: Settings) -> Checked<Self> {
         settings.host.election_timeout_ms = 3000;
         let mut scene = Self::with(settings, 0)?;
         scene.put(N1, &["a"])?;
+        Ok(scene)
+    }
+
+    /// Cuts off node 1, with its `side`. The others commit while it still believes that it leads.
+    fn depose(side: &[NodeNumber], nodes: usize) -> Checked<Self> {
+        let mut scene = Self::patient(large_log(nodes))?;
         scene.partition(side, LONG);
         scene.successor(SYSTEM)?;
         scene.put(N3, &["a"])?;
@@ -16,11 +21,27 @@ impl Scene {
         Ok(scene)
     }
 
+    /// The others lose their connections to node 1, and replace it before it misses their frames.
+    fn depose_unnoticed(&mut self) -> Checked {
+        for node in [N2, N3] {
+            self.disconnect(N1, node);
+        }
+        self.partition(&[N1], LONG);
+        self.successor(SYSTEM)?;
+        self.put(N3, &["a"])?;
+        assert!(self.status(N1).nodes.values().all(|peer| peer.boot.is_some()));
+        Ok(())
+    }
+
     /// The checks of the history decide whether the answers are right.
-    fn ask_and_finish(mut self, node: NodeNumber) -> Checked {
+    fn ask_and_finish(self, node: NodeNumber) -> Checked {
+        self.ask_and_finish_after(node, 100 * MS)
+    }
+
+    fn ask_and_finish_after(mut self, node: NodeNumber, wait: Micros) -> Checked {
         let timestamp = self.spawn(node, async |client| client.timestamp().await);
         let read = self.spawn(node, async |client| client.run(get("a")).await);
-        self.run_for(100 * MS)?;
+        self.run_for(wait)?;
         self.heal()?;
         self.join(&timestamp)?.unwrap().unwrap();
         self.join(&read)?.unwrap().unwrap();
@@ -65,6 +86,30 @@ fn a_witness_of_a_later_term_proves_nothing() -> Checked {
     scene.partition(&[N3], LONG);
     scene.start(N2)?;
     scene.ask_and_finish(N2)
+}
+
+/// Node 1 reads the answer to its round before the message that deposes it.
+#[test]
+fn a_voter_of_a_later_term_confirms_no_round() -> Checked {
+    let mut scene = Scene::patient(without_detours(large_log(3)))?;
+    scene.depose_unnoticed()?;
+    let follower = if scene.leader(SYSTEM) == Some(N2) { N3 } else { N2 };
+    scene.cut(N1, follower, 0);
+    scene.cut(follower, N1, 0);
+    scene.ask_and_finish(N1)
+}
+
+/// The answers to an earlier round are on their way while the others elect a new leader.
+#[test]
+fn a_barrier_takes_no_answer_from_before_its_need() -> Checked {
+    let mut scene = Scene::patient(without_detours(large_log(3)))?;
+    for node in [N2, N3] {
+        scene.network.link(node, N1).busy_until = scene.now() + 300 * MS;
+    }
+    scene.spawn(N1, async |client| client.timestamp().await);
+    scene.run_for(5 * MS)?;
+    scene.depose_unnoticed()?;
+    scene.ask_and_finish_after(N1, 300 * MS)
 }
 
 #[test]

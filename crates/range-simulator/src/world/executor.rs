@@ -10,6 +10,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use futures_util::future::LocalBoxFuture;
 use quorate_range_cluster::Runtime;
+use quorate_range_placement::Processors;
 use quorate_range_txn::Task;
 
 /// Simulated time since the start of the run.
@@ -47,6 +48,8 @@ struct Requests {
     timer_last: u64,
     wakes_core: bool,
     wakes_sender: bool,
+    /// What the process measures. Only directed tests set it.
+    processors: Option<Processors>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,6 +96,10 @@ impl Runtime for Handle {
 
     fn spawn(&self, task: Task<()>) {
         self.requests().spawned.push(task);
+    }
+
+    fn measure_processors(&self) -> Option<Processors> {
+        self.requests().processors
     }
 
     fn wake(&self) {
@@ -165,6 +172,11 @@ impl Executor {
         let waker = Waker::from(Arc::new(TaskWaker { handle: self.handle.clone(), task }));
         waker.wake_by_ref();
         self.tasks.insert(task, Slot { future, waker, is_ready: false });
+    }
+
+    #[cfg(test)]
+    pub(super) fn set_processors(&self, processors: Processors) {
+        self.handle.requests().processors = Some(processors);
     }
 
     pub(super) fn take_core_wake(&self) -> bool {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use quorate_founding::mark::Mark;
 use quorate_range_cluster::{
-    Access, Config, HostError, Input, LinkEvent, Lane, Node, Origin, Setup, Space, boot_in,
+    Access, Config, HostError, Input, Lane, LinkEvent, Node, Origin, Setup, Space, boot_in,
 };
 use quorate_range_placement::{self as placement, NodeNumber, RangeId, Release, Roster};
 
@@ -116,8 +116,10 @@ impl World {
                 (self.on_start)(&process.node);
                 process.input(Input::Space(machine.space), self.clock.now());
                 for &(peer, epoch) in &machine.mark.peers {
-                    process
-                        .link_event(LinkEvent::Admitted(NodeNumber(peer as u32), epoch), self.clock.now());
+                    process.link_event(
+                        LinkEvent::Admitted(NodeNumber(peer as u32), epoch),
+                        self.clock.now(),
+                    );
                 }
                 self.replicas.check_applied(&process.node, &mut self.history.borrow_mut())
             }
@@ -147,8 +149,7 @@ impl World {
             self.storage(node).disk.crash();
         } else {
             for to in self.nodes().into_iter().filter(|&to| to != node) {
-                let epochs = self.epochs(node, to);
-                self.network.send(Packet { from: node, to, epochs, frame: None }, self.clock.now());
+                self.disconnect(node, to);
             }
         }
         // The disk goes first, so that no destructor can tidy it.
@@ -159,6 +160,21 @@ impl World {
         if let Some(process) = machine.process.take() {
             self.count_work(&process.node);
         }
+    }
+
+    /// Shows `to` the end of its connection.
+    pub(crate) fn disconnect(&mut self, from: NodeNumber, to: NodeNumber) {
+        let epochs = self.epochs(from, to);
+        self.network.send(Packet { from, to, epochs, frame: None }, self.clock.now());
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_processors(
+        &mut self,
+        node: NodeNumber,
+        processors: quorate_range_placement::Processors,
+    ) {
+        self.with_process(node, |process, _| process.executor.set_processors(processors));
     }
 
     /// Lets a node hand over its ranges, and then restarts it.

@@ -34,6 +34,7 @@ fn healthy() -> Facts<'static> {
             requests_per_second: 0,
             calm_ms: 0,
             is_divergent: false,
+            usage: quorate_range_placement::RangeUsage::default(),
         });
     let nodes = numbers.map(|node| (node, Presence::Answers(NodeReport::default()))).into();
     let (policy, gaps, steps) = Default::default();

@@ -30,6 +30,7 @@ impl Model {
             requests_per_second: 0,
             calm_ms: 0,
             is_divergent: false,
+            usage: quorate_range_placement::RangeUsage::default(),
         };
         let answers = |node: &NodeRecord| (node.number, Presence::Answers(NodeReport::default()));
         let survey = Survey {

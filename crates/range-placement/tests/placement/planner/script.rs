@@ -16,7 +16,8 @@ use std::sync::Arc;
 use goldenscript::{Argument, Command, Context};
 use quorate_range_placement::planner::health;
 use quorate_range_placement::{
-    Action, NodeNumber, NodeReport, NodeState, Presence, RangeReport, Rule, RuledSpan, Span, Step,
+    Action, NodeNumber, NodeReport, NodeState, Presence, Processors, RangeReport, Rule, RuledSpan,
+    Span, Step,
 };
 
 use super::model::{MIB, Model};
@@ -89,6 +90,10 @@ impl Model {
         let mut report = NodeReport {
             room_bytes: arguments.number("room").map(|mib| mib * MIB),
             replicas: arguments.number("replicas").unwrap_or(0) as usize,
+            processors: arguments.number("idle").map(|idle| Processors {
+                own_percent: arguments.number("own").unwrap_or(100 - idle) as u8,
+                idle_percent: idle as u8,
+            }),
             ..NodeReport::default()
         };
         let dead_after_ms = self.survey.policy.settings.dead_after_ms;
@@ -117,6 +122,8 @@ impl Model {
         range.bytes = arguments.number("mib").unwrap_or(0) * MIB;
         range.requests_per_second = arguments.number("load").unwrap_or(0);
         range.calm_ms = arguments.number("calm_minutes").unwrap_or(0) * 60_000;
+        range.usage.main_caller = arguments.nodes("caller").pop();
+        range.usage.divided_ms = arguments.number("divided_minutes").unwrap_or(0) * 60_000;
         range.leader = arguments.nodes("leader").pop().or(range.leader);
     }
 

@@ -1,0 +1,128 @@
+//! Tells who uses the busy ranges, and which nodes have processor time to spare.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use quorate_range_placement::{
+    FormatLevel, NodeNumber, Presence, Processors, RangeId, RangeUsage, Survey,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::questions::{Question, Reply};
+use crate::shared::Shared;
+use crate::survey::{PAGE_MS_MAX, PAGE_REPLICAS_MAX};
+
+/// Windows in a row in which another node must send three quarters of the requests to be the main
+/// caller. The leader's own node stays that with over half, so noise cannot move the leader back.
+const STEADY_WINDOWS: u32 = 4;
+/// A range's commits are divided if their parts are more than this fraction of its requests.
+const DIVIDED_DIVISOR: u64 = 16;
+
+/// A node's answer to [`Question::Usage`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Usage {
+    processors: Option<Processors>,
+    /// The first of the busy ranges that it leads.
+    ranges: Vec<(RangeId, RangeUsage)>,
+}
+
+/// Watches the sampled requests to one range.
+#[derive(Default)]
+pub(crate) struct UsageMeter {
+    /// `None` until a whole window has passed.
+    pub(crate) usage: Option<RangeUsage>,
+    /// The node that has sent most requests in the last windows, and their number.
+    favourite: Option<(NodeNumber, u32)>,
+    /// The samples of this window, by caller.
+    callers: BTreeMap<NodeNumber, u64>,
+    divided_commits: u64,
+}
+
+impl UsageMeter {
+    pub(crate) fn count(&mut self, request: &quorate_range_txn::Request, caller: NodeNumber) {
+        *self.callers.entry(caller).or_default() += 1;
+        self.divided_commits += u64::from(request.is_divided_commit());
+    }
+
+    pub(crate) fn end_window(&mut self, own: NodeNumber, window_ms: u64) {
+        let Self { usage, favourite, callers, divided_commits } = std::mem::take(self);
+        let samples: u64 = callers.values().sum();
+        let mut most = callers.iter().filter(|&(_, &count)| 4 * count >= 3 * samples);
+        self.favourite = most.next().map(|(&node, _)| match favourite {
+            Some((last, windows)) if last == node => (node, windows.saturating_add(1)),
+            _ => (node, 1),
+        });
+        let main_caller = match self.favourite {
+            _ if callers.get(&own).is_some_and(|&count| 2 * count > samples) => Some(own),
+            Some((node, STEADY_WINDOWS..)) => Some(node),
+            _ => None,
+        };
+        let divided_ms = match divided_commits > samples / DIVIDED_DIVISOR {
+            true => usage.map_or(0, |usage| usage.divided_ms) + window_ms,
+            false => 0,
+        };
+        self.usage = Some(RangeUsage { main_caller, divided_ms });
+    }
+}
+
+impl Shared {
+    pub(crate) fn usage(&self) -> Usage {
+        let busy = self.roster().settings.busy_requests_per_second();
+        // A new leader may have come for its callers. It stays until it has counted them.
+        let unknown = RangeUsage { main_caller: Some(self.process.node), divided_ms: 0 };
+        let all = self.loads.usage_above(busy).into_iter().take(PAGE_REPLICAS_MAX);
+        let ranges = all.map(|(range, usage)| (range, usage.unwrap_or(unknown))).collect();
+        Usage { processors: self.known().processors, ranges }
+    }
+
+    /// Asks the healthy nodes. Returns `None` if their processors do not count in this cluster.
+    async fn usage_of_all(self: &Arc<Self>) -> Option<Vec<(NodeNumber, Usage)>> {
+        let roster = self.roster();
+        if roster.level < FormatLevel::THREE || !roster.settings.heeds_processors() {
+            return None;
+        }
+        let members = roster.members().map(|node| node.number);
+        let nodes = Vec::from_iter(members.filter(|&node| self.known().is_healthy(node)));
+        let replies =
+            join_all(nodes.iter().map(|&node| self.ask(node, Question::Usage, PAGE_MS_MAX)));
+        let replies = nodes.iter().copied().zip(replies.await);
+        Some(Vec::from_iter(replies.filter_map(|(node, reply)| match reply? {
+            Reply::Usage(usage) => Some((node, usage)),
+            _ => None,
+        })))
+    }
+
+    /// Whether this node is short of processor time, and another has some to spare. Where that is
+    /// unknown, the number of requests alone decides about a split.
+    pub(crate) async fn could_be_relieved(self: &Arc<Self>) -> bool {
+        let own = self.known().processors;
+        match own.filter(|_| self.roster().settings.heeds_processors()) {
+            Some(own) if !own.is_short() => false,
+            Some(_) => self.usage_of_all().await.is_none_or(|all| {
+                all.iter().any(|(_, usage)| usage.processors.is_none_or(Processors::has_spare))
+            }),
+            None => true,
+        }
+    }
+
+    /// Adds what only the planner needs. That costs no call while no range is busy.
+    pub(crate) async fn add_usage(self: &Arc<Self>, survey: &mut Survey) {
+        let busy = survey.policy.settings.busy_requests_per_second();
+        if survey.ranges.iter().all(|range| range.requests_per_second <= busy) {
+            return;
+        }
+        let mut ranges = BTreeMap::new();
+        for (node, usage) in self.usage_of_all().await.unwrap_or_default() {
+            if let Some(Presence::Answers(report)) = survey.nodes.get_mut(&node) {
+                report.processors = usage.processors;
+            }
+            ranges.extend(
+                usage.ranges.into_iter().map(|(range, usage)| ((range, Some(node)), usage)),
+            );
+        }
+        for range in &mut survey.ranges {
+            range.usage = ranges.remove(&(range.descriptor.id, range.leader)).unwrap_or_default();
+        }
+    }
+}
