@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use sql_tests::cluster::{Cluster, Node, rows, url};
-use testkit::process::{run, until, until_within};
+use testkit::process::{Process, run, until, until_within};
 
 use crate::{Connection, code, start};
 
@@ -16,6 +16,7 @@ const OTHER_MARK: &str = "Hd5Sw9Ct3Lz7Pf1Bk8Yj2Ar6Ox";
 const LATER_MARK: &str = "Bc1Df0Eg8Ia7Mo5Nq3Uw2Xy4Vk";
 
 const ADVICE: &str = "has no intact copy: run `quorate sql recover --damaged`";
+const REPAIRED: &str = "the recovery continues from the damaged replica";
 const LOST_KEYS: &str = "Damage has destroyed these keys";
 
 /// Each file and offset at which a table of the engine has this text.
@@ -97,6 +98,27 @@ async fn a_cluster_gives_up_its_damaged_rows_and_takes_them_again() {
     let plan = run(cluster.admin("recover")).await.stdout;
     assert!(plan.contains(LOST_KEYS), "{plan}");
     give_up_and_refill(&cluster, "recover 2 3 --accept-data-loss").await;
+}
+
+/// The range continues before the recovery ends, so the repeated command finds no damage.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_recovery_that_was_interrupted_after_its_repair_can_finish() {
+    let mut cluster = with_orders(start(1, &[]).await).await;
+    damage(&cluster.nodes[0], MARK);
+    cluster.start_node(0);
+    until_advised(&cluster).await;
+    let command = "recover --damaged --accept-data-loss";
+    let _interrupted = Process::start(&mut cluster.admin(command));
+    until("the repair", async || cluster.log(0).contains(REPAIRED)).await;
+    cluster.nodes[0].running().terminate();
+    cluster.nodes[0].running().ended().await;
+    cluster.start_node(0);
+    until("the end of the recovery", async || {
+        run(cluster.admin(command)).await.status == Some(0)
+            && !run(cluster.admin("doctor")).await.stdout.contains("has not finished")
+    })
+    .await;
 }
 
 async fn give_up_and_refill(cluster: &Cluster, command: &str) {

@@ -253,13 +253,16 @@ pub(crate) async fn run(flags: &RecoverFlags) -> Result<(), NodeError> {
     let mut client = Client::new(&flags.cluster)?;
     let estimate = plan(&mut client, flags).await?;
     let plan = &estimate.cost.report;
-    if plan.lost.is_empty() && plan.losses.is_empty() {
+    let has_findings = !plan.lost.is_empty() || !plan.losses.is_empty();
+    if !has_findings && !plan.is_interrupted {
         say("All nodes answer, so there is nothing to recover.");
         return Ok(());
     }
     let lost = given_up(&plan.lost);
     let numbers = if plan.lost.is_empty() { "--damaged".into() } else { join(&plan.lost, " ") };
-    say(&estimate);
+    if has_findings {
+        say(&estimate);
+    }
     if flags.accept_data_loss {
         let done: Estimate = client.ask(&Order::Recover(Action::Apply, plan.lost.clone())).await?;
         say_news(&estimate, &done);
