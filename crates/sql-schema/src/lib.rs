@@ -69,7 +69,7 @@ pub use partition::{
 pub use policy::{Policy, PolicyCommand};
 pub use properties::{DefaultAcl, Properties, SessionDefault};
 pub use publication::{Listing, Message, Operation, Publication, PublishedSchema, ReplicaIdentity};
-pub use references::{Constants, names_objects, renumbered_value};
+pub use references::{names_objects, renumbered_value};
 pub use relation::{ColumnRef, Relation, Sequence, View, VirtualScan, VirtualTable};
 pub use routine::{
     AggregateSteps, Parallel, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineParameter,

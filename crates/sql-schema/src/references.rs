@@ -38,15 +38,6 @@ pub(crate) enum Needed {
     Extension(String),
 }
 
-/// Whether constants such as `'orders'::regclass` count as needs. Their authors can write any number.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Constants {
-    /// They do.
-    Count,
-    /// They do not.
-    Skip,
-}
-
 impl Object {
     /// Replaces each OID with the function's result, which must be even for an enum or a domain.
     pub fn renumber(&mut self, new_oid: &dyn Fn(Oid) -> Oid) {
@@ -71,9 +62,9 @@ impl Object {
         walk.function_level
     }
 
-    /// The other objects of its database that it needs, perhaps repeatedly.
-    pub fn needed_objects(&self, constants: Constants) -> Vec<Oid> {
-        let mut walk = Walk { constants, ..Walk::new(&|oid| oid) };
+    /// Objects that are certainly in its database. A constant can hold the OID of any other.
+    pub fn certain_needs(&self) -> Vec<Oid> {
+        let mut walk = Walk { skips_constants: true, ..Walk::new(&|oid| oid) };
         walk.object(&mut self.clone());
         walk.references.iter().filter_map(Reference::object).collect()
     }
@@ -161,7 +152,7 @@ struct Walk<'a> {
     /// The object that is being walked, and the part that has the next references.
     at: Address,
     references: Vec<Reference>,
-    constants: Constants,
+    skips_constants: bool,
     has_new_type: bool,
     has_new_collation: bool,
     /// The format level that the newest function or extension so far needs.
@@ -174,7 +165,7 @@ impl<'a> Walk<'a> {
             new_oid,
             at: Address::of(0),
             references: Vec::new(),
-            constants: Constants::Count,
+            skips_constants: false,
             has_new_type: false,
             has_new_collation: false,
             function_level: None,
@@ -507,6 +498,10 @@ impl<'a> Walk<'a> {
             text: _, row: _, default_collation: _, key_names: _, routine_name: _,
         } = sql;
         self.function_level = self.function_level.max(*function_level);
+        if self.skips_constants {
+            literals.clear();
+            bindings.retain(|binding| !binding.columns.is_empty());
+        }
         for CollationBinding { id, name: _ } in collations {
             self.needs_collation(id);
         }
@@ -534,9 +529,7 @@ impl<'a> Walk<'a> {
             *ty = ty.renumbered(self.new_oid);
         }
         user_types.iter_mut().for_each(|oid| self.type_oid(oid));
-        if self.constants == Constants::Count {
-            literals.iter_mut().for_each(|literal| self.literal(literal));
-        }
+        literals.iter_mut().for_each(|literal| self.literal(literal));
         literals.sort_by(|a, b| a.key().cmp(&b.key()));
         extensions.iter().for_each(|name| self.needs_extension(name));
     }

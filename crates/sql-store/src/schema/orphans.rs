@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_sql_schema::{Acl, Class, Constants, Database, Object, Properties, Schema, oids};
+use quorate_sql_schema::{Acl, Class, Database, Object, Properties, Schema, oids};
 use quorate_sql_types::Oid;
 
 use super::Changes;
@@ -30,7 +30,7 @@ pub(super) fn homes_for_orphans(objects: &[Object], free_oid: Oid) -> Changes {
     }
 
     let mut new = Vec::new();
-    let ties = (!lost_schemas.is_empty()).then(|| Ties::new(objects, &lost_schemas));
+    let ties = (!lost_schemas.is_empty()).then(|| Ties::new(objects));
     let mut homes = databases.clone();
     for &oid in &lost_schemas {
         let tied = ties.as_ref().and_then(|ties| ties.only_database_of(oid, &databases));
@@ -62,15 +62,12 @@ fn is_stored(oid: Oid) -> bool {
 struct Ties(BTreeMap<Oid, Vec<Oid>>);
 
 impl Ties {
-    fn new(objects: &[Object], lost_schemas: &BTreeSet<Oid>) -> Self {
+    fn new(objects: &[Object]) -> Self {
         let mut ties = Self(BTreeMap::new());
         ties.add(oids::FIRST_PUBLIC, oids::FIRST_DATABASE);
         for object in objects {
             let Some(header) = object.header() else { continue };
-            // A stranger's constant must not draw a schema into the stranger's database.
-            let is_orphan = header.parent.is_some_and(|parent| lost_schemas.contains(&parent));
-            let mut others =
-                object.needed_objects(if is_orphan { Constants::Count } else { Constants::Skip });
+            let mut others = object.certain_needs();
             others.extend(header.parent);
             if let Object::Database(database) = object {
                 others.extend(database.extensions.iter().map(|extension| extension.schema));
@@ -104,8 +101,8 @@ impl Ties {
 
 #[cfg(test)]
 mod tests {
-    use quorate_sql_schema::{Catalog, Column, Enum, ObjectId, Table};
-    use quorate_sql_types::Type;
+    use quorate_sql_schema::{Catalog, Column, Enum, Literal, ObjectId, StoredSql, Table};
+    use quorate_sql_types::{Type, Typmod, Value};
 
     use super::*;
 
@@ -170,6 +167,18 @@ mod tests {
         let changes = homes_for_orphans(&objects, FREE);
         assert_eq!(database_of_lost_schema(&changes), Some(FREE));
         assert!(is_closed(&changes, FREE));
+    }
+
+    /// Any role that may create a view in the schema can write such a constant.
+    #[test]
+    fn a_constant_draws_no_schema_into_a_database() {
+        let (ty, value) = (Type::REGNAMESPACE, Value::Oid(APP_PUBLIC));
+        let literal = Literal { text: APP_PUBLIC.to_string(), ty, typmod: Typmod::NONE, value };
+        let mut column = Column::new(1, "value", ty);
+        column.default = Some(StoredSql { literals: vec![literal], ..StoredSql::default() });
+        let orphan = Table { oid: 20_010, schema: LOST, columns: vec![column], ..Table::default() };
+        let changes = homes([app(), Object::Table(orphan.into())]);
+        assert_eq!(database_of_lost_schema(&changes), Some(FREE));
     }
 
     #[test]
