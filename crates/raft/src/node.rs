@@ -391,7 +391,11 @@ impl Node {
     pub(crate) fn hand_out(&mut self, entries: Vec<Entry>) {
         self.end_decided_proposals(&entries);
         self.log.hand_out(&entries);
-        self.ready.committed.extend(entries);
+        if self.ready.committed.is_empty() {
+            self.ready.committed = entries;
+        } else {
+            self.ready.committed.extend(entries);
+        }
     }
 
     // ---- What every role needs

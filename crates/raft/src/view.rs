@@ -57,6 +57,18 @@ impl Node {
         }
     }
 
+    /// [`Status::commit`], without the work for the other fields.
+    #[inline]
+    pub fn commit_index(&self) -> LogIndex {
+        self.log.commit()
+    }
+
+    /// [`Status::applied`], without the work for the other fields.
+    #[inline]
+    pub fn applied_index(&self) -> LogIndex {
+        self.log.applied()
+    }
+
     /// Milliseconds until the election timer runs out, counted from the latest time that this member
     /// was given. `None` for a leader, which has no such timer.
     pub fn election_timer_ms(&self) -> Option<u64> {

@@ -26,6 +26,9 @@ use crate::report::Report;
 use crate::shared::{Order, Shared, lock};
 use crate::watchdog::{Access, Part, Pulse, Sickness};
 
+/// The room for mail that stays allocated between steps.
+const SPARE_MAIL_MAX: usize = 256;
+
 /// Something that happened to a node.
 pub enum Input {
     /// A worker has results.
@@ -94,6 +97,8 @@ pub struct Core {
     now: u64,
     /// The end of this node's last stall.
     listening_since: u64,
+    /// An empty list, whose memory the next mail uses.
+    spare_mail: Vec<Mail>,
     deliveries: Vec<Delivery>,
     reports: Vec<Report>,
 }
@@ -143,6 +148,7 @@ pub fn start(
         health: Health::default(),
         now: 0,
         listening_since: 0,
+        spare_mail: Vec::new(),
         deliveries: Vec::new(),
         reports: Vec::new(),
     };
@@ -228,8 +234,9 @@ impl Core {
 
     /// A new roster can cause further mail, which the next step reads.
     fn read_mail(&mut self) {
-        let all = mem::take(&mut self.shared.peers().mail);
-        for mail in all {
+        let mut all = mem::take(&mut self.spare_mail);
+        mem::swap(&mut all, &mut self.shared.peers().mail);
+        for mail in all.drain(..) {
             match mail {
                 Mail::Message(node, message) => self.host.receive(node, message),
                 Mail::Delivery(delivery) => {
@@ -254,6 +261,8 @@ impl Core {
                 Mail::Report(report) => self.reports.push(report),
             }
         }
+        all.shrink_to(SPARE_MAIL_MAX);
+        self.spare_mail = all;
     }
 
     /// The answer to this call can remove the caller's replica, so the caller must see a fork first.

@@ -167,7 +167,8 @@ impl Frame {
             [] => return Err(FrameError::Malformed),
         };
         let end = header.position.checked_add(length(rest)).ok_or(FrameError::Malformed)?;
-        let mut items = Vec::new();
+        // Most frames have one item, and items are large.
+        let mut items = Vec::with_capacity(usize::from(!rest.is_empty()));
         while !rest.is_empty() {
             let item;
             (item, rest) = take(rest)?;

@@ -293,7 +293,7 @@ impl Peers {
                 queue(node, frame);
             };
             detoured.into_iter().for_each(|(node, frame)| queue(node, frame));
-            for (&node, peer) in &mut self.all {
+            for (&node, peer) in self.all.iter_mut().filter(|(_, peer)| peer.has_frames(at.now)) {
                 peer.take_frames(at.now, self.condition).for_each(|frame| queue(node, frame));
             }
         }

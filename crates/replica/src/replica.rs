@@ -98,7 +98,7 @@ impl Replica {
     /// A commit index for the log to write by itself, because no other write followed. Call it
     /// after `take_effects`. Always `None` without [`resume_commit`](Self::resume_commit).
     pub fn take_commit_note(&mut self) -> Option<LogIndex> {
-        let commit = self.node.status().commit;
+        let commit = self.node.commit_index();
         self.commit_note.as_mut()?.take(self.now, commit)
     }
 
@@ -240,7 +240,7 @@ impl Replica {
             policy.observe(&ready, self.now);
         }
         if let Some(note) = &mut self.commit_note {
-            note.observe(self.now, self.node.status().commit, ready.persist.is_some());
+            note.observe(self.now, self.node.commit_index(), ready.persist.is_some());
         }
         self.translate(ready);
         let has_state = !self.lacks_state();
@@ -248,13 +248,12 @@ impl Replica {
             // The flush stores the state after the entries above are applied.
             self.effects.extend(policy.take_flush(self.now, &self.node).map(Effect::Flush));
         }
-        let status = self.node.status();
         if let Some(start) = self.start.as_mut().filter(|_| has_state) {
-            start.update(self.now, &status);
+            start.update(self.now, &self.node.status());
         }
         self.start.take_if(|start| start.readiness() == Readiness::Ready);
         if has_state {
-            let servable = self.reads.take_servable(status.applied);
+            let servable = self.reads.take_servable(self.node.applied_index());
             self.effects.extend(servable.into_iter().map(Effect::ServeRead));
         }
         for read in self.reads.take_overdue(self.now) {

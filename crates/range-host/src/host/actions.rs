@@ -29,16 +29,17 @@ impl Host {
             group.drop_damaged_entries(self.now);
             let mut actions = group.raft.take_actions();
             let repairs = group.raft.take_repair_actions();
-            let status = group.node().status();
-            group.watch_applying(status.commit, status.applied, self.now);
-            let reshaping = group.reshaping_until.map(|index| index.min(status.last.index));
-            group.reshaping_until = reshaping.filter(|index| status.applied < *index);
+            let (commit, applied) = (group.node().commit_index(), group.node().applied_index());
+            group.watch_applying(commit, applied, self.now);
+            let last = || group.node().status().last.index;
+            let reshaping = group.reshaping_until.map(|index| index.min(last()));
+            group.reshaping_until = reshaping.filter(|index| applied < *index);
             // Before the actions, so that a deposed leader passes no barrier.
             group.report_status(&mut self.outputs.notices);
             // Followers learn a new commit index with the next entry or heartbeat. With many ranges,
             // a message for it would double the messages of a write. Only a change of the range is
             // urgent. For example, a new half cannot elect a leader before the followers have split.
-            if mem::replace(&mut group.commit_seen, status.commit) < status.commit
+            if mem::replace(&mut group.commit_seen, commit) < commit
                 && group.reshaping_until.is_none()
                 && group.node().configuration().version == group.descriptor.configuration
             {

@@ -147,7 +147,7 @@ impl Group {
     /// Whether it leads this term, and so has applied everything from earlier terms.
     pub(super) fn serves(&self, term: Term) -> bool {
         let node = self.node();
-        self.leads() && node.term() == term && node.term_at(node.status().applied) == Some(term)
+        self.leads() && node.term() == term && node.term_at(node.applied_index()) == Some(term)
     }
 
     /// Passes the waiting proposals to Raft, as one entry.

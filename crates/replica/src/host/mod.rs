@@ -282,9 +282,9 @@ impl<P, R, S> Host<P, R, S> {
         }
         // The core refuses changes until the leader has committed in its term, and a refusal causes a
         // pause. Meanwhile members would acknowledge commands although the log does not know their disks.
-        let status = self.replica.status();
-        if status.role.role == Role::Leader
-            && self.replica.node().term_at(status.commit) == Some(status.role.term)
+        let node = self.replica.node();
+        if node.role().role == Role::Leader
+            && node.term_at(node.commit_index()) == Some(node.term())
             && let Some(change) = (self.membership.reinstatement(self.now, self.replica.node()))
                 .or_else(|| self.membership.take_automatic_change(self.now))
         {
@@ -305,7 +305,7 @@ impl<P, R, S> Host<P, R, S> {
         self.submit();
         let outdated = self.step_repair();
         let effects = self.replica.take_effects();
-        let commit = self.replica.status().commit;
+        let commit = self.replica.node().commit_index();
         let mut actions = Vec::with_capacity(effects.len());
         actions.extend(discard(outdated));
         for effect in effects {
@@ -316,9 +316,10 @@ impl<P, R, S> Host<P, R, S> {
         }
         actions.extend(mem::take(&mut self.removed).then_some(Action::Leave));
         actions.extend(self.replica.take_commit_note().map(Action::NoteCommit));
-        let status = self.replica.status();
-        let unwanted = self.staged.take_unwanted(status.compacted, status.applied);
-        actions.extend(discard(unwanted));
+        if self.staged().next().is_some() {
+            let status = self.replica.status();
+            actions.extend(discard(self.staged.take_unwanted(status.compacted, status.applied)));
+        }
         // If there is a fault, it is the reason to stop.
         let is_faulty = actions.iter().any(|action| matches!(action, Action::Stop(_)));
         let cause = self.membership.stop_cause(self.now).filter(|_| !is_faulty);

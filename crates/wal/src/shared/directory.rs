@@ -67,7 +67,9 @@ impl Directory {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
+        /// Enough for a few groups and entries.
+        const USUAL_BYTES: usize = 256;
+        let mut out = Vec::with_capacity(USUAL_BYTES);
         put_all(&mut out, &[u64::from(self.first_segment), self.groups.len() as u64]);
         for (group, statement) in &self.groups {
             put_varint(&mut out, group.0);

@@ -83,7 +83,10 @@ impl Frame {
     /// Returns the label of the batch, and the link of the batch after it.
     pub(super) fn label(&self, place: &Place, directory: &[u8]) -> (Vec<u8>, ChainLink) {
         let ChainLink { sequence, previous } = self.link;
-        let mut label = [&MAGIC[..], &sequence.to_le_bytes(), &previous.to_le_bytes()].concat();
+        let mut label = Vec::with_capacity(self.head().len());
+        label.extend_from_slice(&MAGIC);
+        label.extend_from_slice(&sequence.to_le_bytes());
+        label.extend_from_slice(&previous.to_le_bytes());
         for number in [self.start, self.directory_bytes, self.body_bytes, self.carried_bytes] {
             label.extend_from_slice(&as_u32(number).to_le_bytes());
         }

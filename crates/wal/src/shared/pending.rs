@@ -15,6 +15,9 @@ use crate::pending::{check_record, configuration_in};
 use crate::reader::Wanted;
 use crate::record::{Base, RecordKind, encode_configuration, encode_entry, record_checksum};
 
+/// Enough for a few small entries.
+const USUAL_BODY_BYTES: usize = 1024;
+
 pub(super) struct Pending {
     pub(super) directory: Directory,
     pub(super) body: Vec<u8>,
@@ -39,7 +42,7 @@ impl Pending {
         let directory = Directory { first_segment, ..Directory::default() };
         Self {
             directory,
-            body: Vec::new(),
+            body: Vec::with_capacity(USUAL_BODY_BYTES),
             changes: Vec::new(),
             segment,
             record_bytes_max,
