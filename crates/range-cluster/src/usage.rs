@@ -76,44 +76,43 @@ impl Shared {
         Usage { processors: self.known().processors, ranges }
     }
 
-    /// Asks the healthy nodes. Returns `None` if their processors do not count in this cluster.
-    async fn usage_of_all(self: &Arc<Self>) -> Option<Vec<(NodeNumber, Usage)>> {
+    fn heeds_processors(&self) -> bool {
         let roster = self.roster();
-        if roster.level < FormatLevel::THREE || !roster.settings.heeds_processors() {
-            return None;
-        }
+        roster.level >= FormatLevel::THREE && roster.settings.heeds_processors()
+    }
+
+    /// Asks the healthy nodes.
+    async fn usage_of_all(self: &Arc<Self>) -> Vec<(NodeNumber, Usage)> {
+        let roster = self.roster();
         let members = roster.members().map(|node| node.number);
         let nodes = Vec::from_iter(members.filter(|&node| self.known().is_healthy(node)));
         let replies =
             join_all(nodes.iter().map(|&node| self.ask(node, Question::Usage, PAGE_MS_MAX)));
         let replies = nodes.iter().copied().zip(replies.await);
-        Some(Vec::from_iter(replies.filter_map(|(node, reply)| match reply? {
+        Vec::from_iter(replies.filter_map(|(node, reply)| match reply? {
             Reply::Usage(usage) => Some((node, usage)),
             _ => None,
-        })))
+        }))
     }
 
     /// Whether this node is short of processor time, and another has some to spare. Where that is
     /// unknown, the number of requests alone decides about a split.
     pub(crate) async fn could_be_relieved(self: &Arc<Self>) -> bool {
         let own = self.known().processors;
-        match own.filter(|_| self.roster().settings.heeds_processors()) {
-            Some(own) if !own.is_short() => false,
-            Some(_) => self.usage_of_all().await.is_none_or(|all| {
-                all.iter().any(|(_, usage)| usage.processors.is_none_or(Processors::has_spare))
-            }),
-            None => true,
-        }
+        let Some(own) = own.filter(|_| self.heeds_processors()) else { return true };
+        let can_help = |(_, usage): &(_, Usage)| usage.processors.is_none_or(Processors::has_spare);
+        own.is_short() && self.usage_of_all().await.iter().any(can_help)
     }
 
     /// Adds what only the planner needs. That costs no call while no range is busy.
     pub(crate) async fn add_usage(self: &Arc<Self>, survey: &mut Survey) {
         let busy = survey.policy.settings.busy_requests_per_second();
-        if survey.ranges.iter().all(|range| range.requests_per_second <= busy) {
+        if !self.heeds_processors() || survey.ranges.iter().all(|it| it.requests_per_second <= busy)
+        {
             return;
         }
         let mut ranges = BTreeMap::new();
-        for (node, usage) in self.usage_of_all().await.unwrap_or_default() {
+        for (node, usage) in self.usage_of_all().await {
             if let Some(Presence::Answers(report)) = survey.nodes.get_mut(&node) {
                 report.processors = usage.processors;
             }

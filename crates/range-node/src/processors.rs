@@ -27,6 +27,8 @@ struct Ticks {
     process: u64,
     /// This thread reads all frames, so it can be the limit while many cores are idle.
     main_thread: u64,
+    /// A checksum of the kernel's boot and the allowed processors.
+    pool: Option<u32>,
 }
 
 impl Sample {
@@ -55,6 +57,8 @@ impl Ticks {
             idle: 0,
             process: used_ticks(&read("/proc/self/stat")?)?,
             main_thread: used_ticks(&read(&format!("/proc/self/task/{process_id}/stat"))?)?,
+            pool: read("/proc/sys/kernel/random/boot_id")
+                .map(|boot| crc32c::crc32c((boot + allowed).as_bytes())),
         };
         for line in read("/proc/stat")?.lines() {
             let mut words = line.split_whitespace();
@@ -85,7 +89,8 @@ impl Ticks {
             .max(workers);
         let idle = (in_cores(self.idle, earlier.idle) / capacity).min(1.0 - own);
         let percent = |fraction: f64| (100.0 * fraction.clamp(0.0, 1.0)).round() as u8;
-        Some(Processors { own_percent: percent(own), idle_percent: percent(idle) })
+        let pool = self.pool.filter(|_| cores >= self.allowed as usize);
+        Some(Processors { own_percent: percent(own), idle_percent: percent(idle), pool })
     }
 }
 
@@ -116,6 +121,7 @@ mod tests {
         let read = |path: &str| {
             Some(match path {
                 "/proc/self/status" => "Cpus_allowed:\td\nCpus_allowed_list:\t0,2-3\n".into(),
+                "/proc/sys/kernel/random/boot_id" => return None,
                 "/proc/self/stat" => stat(60),
                 "/proc/self/task/7/stat" => stat(10),
                 _ => (0..4).fold("cpu  9 9 9 9 9 9 9 9 9 9\n".to_owned(), |text, number| {
@@ -123,15 +129,17 @@ mod tests {
                 }),
             })
         };
-        let expected = Ticks { allowed: 3, total: 290, idle: 95, process: 65, main_thread: 15 };
+        let expected =
+            Ticks { allowed: 3, total: 290, idle: 95, process: 65, main_thread: 15, pool: None };
         assert_eq!(Ticks::read(read, 7), Some(expected));
     }
 
     #[test]
     fn the_tightest_limit_decides() {
-        let start = Ticks { allowed: 8, total: 0, idle: 0, process: 0, main_thread: 0 };
+        let start =
+            Ticks { allowed: 8, total: 0, idle: 0, process: 0, main_thread: 0, pool: Some(7) };
         let measure = |idle, process, main_thread, cores, workers| {
-            let now = Ticks { allowed: 8, total: 800, idle, process, main_thread };
+            let now = Ticks { allowed: 8, total: 800, idle, process, main_thread, pool: Some(7) };
             now.since(&start, cores, workers).map(|it| (it.own_percent, it.idle_percent))
         };
         assert_eq!(measure(600, 200, 10, 8, 0.2), Some((25, 75)));
@@ -140,6 +148,8 @@ mod tests {
         assert_eq!(measure(600, 200, 90, 8, 0.2), Some((90, 10)), "the main thread");
         assert_eq!(measure(600, 200, 10, 8, 1.0), Some((100, 0)), "few threads for tasks");
         assert_eq!(start.since(&start, 8, 0.0), None);
+        let pool = |cores| Ticks { total: 800, ..start }.since(&start, cores, 0.0)?.pool;
+        assert_eq!([pool(8), pool(2)], [Some(7), None]);
     }
 
     #[test]

@@ -18,6 +18,9 @@ pub struct Processors {
     pub own_percent: u8,
     /// What neither it nor other processes have used.
     pub idle_percent: u8,
+    /// Equal for nodes that run on the same processors, without quotas. Work that moves between those
+    /// leaves neither more nor less time.
+    pub pool: Option<u32>,
 }
 
 impl Processors {

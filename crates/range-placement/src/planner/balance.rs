@@ -3,7 +3,7 @@
 //! A step compares two nodes, and never a node with the average: zones and rules can make the average
 //! unreachable. Each step lowers the sum of the squared shares, so the steps come to an end.
 
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use super::draft::{Draft, Range, Urgency};
 use super::nodes::{Measure, Slot};
@@ -47,6 +47,8 @@ pub(super) fn balance_leaders(draft: &mut Draft<'_>) {
 /// has left.
 fn follow_callers(draft: &mut Draft<'_>) {
     let has_helper = draft.nodes.has_any_spare();
+    // For each node, those whose work it takes in this plan.
+    let mut relieved = BTreeMap::<Slot, BTreeSet<Slot>>::new();
     for at in 0..draft.ranges.len() {
         let range = &draft.ranges[at];
         let (Some(from), Some(caller)) = (range.leader, range.report.usage.main_caller) else {
@@ -58,11 +60,12 @@ fn follow_callers(draft: &mut Draft<'_>) {
             continue;
         }
         let to = successors(draft, range, from).find(|&to| draft.nodes[to].number == caller);
-        let fits = to.and_then(|to| draft.nodes[to].processors()).is_some_and(|processors| {
-            !has_helper || processors.can_take(leader.own_percent.into())
-        });
-        if fits && draft.is_ready(range) && !range.is_pinned {
+        let Some(to) = to.filter(|_| draft.is_ready(range) && !range.is_pinned) else { continue };
+        let mut givers = relieved.get(&to).cloned().unwrap_or_default();
+        givers.insert(from);
+        if draft.nodes.can_absorb(to, &givers) {
             draft.push(at, Action::Lead(caller));
+            relieved.insert(to, givers);
         }
     }
 }

@@ -11,10 +11,12 @@ use std::sync::Arc;
 use super::draft::{Draft, Range, Urgency};
 use super::nodes::{Measure, Slot};
 use super::rules::border_in;
-use crate::Action;
+use crate::{Action, FormatLevel, Survey};
 
 /// A run has at most this fraction of the size at which a range splits.
 const RUN_DIVISOR: u64 = 2;
+/// The size at which release 0.4.0 splits by default. It would undo larger merges.
+const OLDER_RANGE_BYTES_MAX: u64 = 64 << 20;
 
 /// Finds the runs, as positions of ranges, and withdraws them from balance.
 pub(super) fn reserve_runs(draft: &mut Draft<'_>) -> Vec<ops::Range<usize>> {
@@ -72,12 +74,18 @@ pub(super) fn merge(draft: &mut Draft<'_>, runs: &[ops::Range<usize>]) {
     }
 }
 
+fn run_bytes_max(survey: &Survey) -> u64 {
+    let may_have_older_nodes = survey.roster.level < FormatLevel::THREE;
+    let cap = if may_have_older_nodes { OLDER_RANGE_BYTES_MAX } else { u64::MAX };
+    survey.range_bytes_max.min(cap) / RUN_DIVISOR
+}
+
 /// The length of the run that begins with the first of these ranges; at least 1.
 fn run_length(draft: &Draft<'_>, ranges: &[Range<'_>]) -> usize {
     let (first, policy) = (&ranges[0], &draft.survey.policy);
     let first_span = &first.report.descriptor.span;
     let (mut bytes, mut end) = (0_u64, &first_span.start);
-    let mut busy_leaders = BTreeSet::new();
+    let (bytes_max, mut busy_leaders) = (run_bytes_max(draft.survey), BTreeSet::new());
     let members = ranges.iter().take_while(|range| {
         let span = &range.report.descriptor.span;
         bytes = bytes.saturating_add(range.report.bytes);
@@ -86,8 +94,10 @@ fn run_length(draft: &Draft<'_>, ranges: &[Range<'_>]) -> usize {
             range.leader.is_none() || range.report.calm_ms >= policy.settings.merge_after_ms;
         let is_divided = range.report.usage.divided_ms >= policy.settings.merge_after_ms.max(1);
         busy_leaders.extend(range.leader.filter(|_| !is_calm));
-        bytes <= draft.survey.range_bytes_max / RUN_DIVISOR
-            && (is_calm || (is_divided && can_lead_all(draft, first, &busy_leaders)))
+        // The merged range must not split again for its load.
+        let fits = || first.leader.is_some_and(|node| draft.nodes.can_absorb(node, &busy_leaders));
+        bytes <= bytes_max
+            && (is_calm || (is_divided && fits()))
             && !range.is_pinned
             && *std::mem::replace(&mut end, &span.end) == span.start
             && range.rule == first.rule
@@ -96,18 +106,6 @@ fn run_length(draft: &Draft<'_>, ranges: &[Range<'_>]) -> usize {
             && (range.is_busy || first.is_busy || can_follow(draft, range, first))
     });
     members.count().max(1)
-}
-
-/// Whether the leader of `first` could do the work of these nodes too, or no node could relieve it
-/// anyway. Otherwise the merged range would split again.
-fn can_lead_all(draft: &Draft<'_>, first: &Range<'_>, leaders: &BTreeSet<Slot>) -> bool {
-    let processors = |node: Slot| draft.nodes[node].processors();
-    let others = leaders.iter().filter(|&&node| Some(node) != first.leader);
-    let work = others.map(|&node| Some(u64::from(processors(node)?.own_percent))).sum();
-    match (first.leader.and_then(processors), work) {
-        (Some(own), Some(work)) => own.can_take(work) || !draft.nodes.has_any_spare(),
-        _ => false,
-    }
 }
 
 /// Whether the range could get the same voters as `first`.

@@ -1,6 +1,6 @@
 //! The nodes of a draft, and the share that each has of the cluster's work.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Index, IndexMut};
 
 use crate::{NodeNumber, NodeRecord, NodeReport, NodeState, Presence, Processors, Survey};
@@ -96,6 +96,16 @@ impl<'a> Nodes<'a> {
     pub(super) fn has_any_spare(&self) -> bool {
         let able = self.nodes.iter().filter(|node| node.can_lead());
         able.filter_map(Node::processors).any(Processors::has_spare)
+    }
+
+    /// Whether `taker` could also do all the work of `givers`, without having to pass it on again.
+    pub(super) fn can_absorb(&self, taker: Slot, givers: &BTreeSet<Slot>) -> bool {
+        let givers = givers.iter().filter(|&&giver| giver != taker);
+        let givers: Option<Vec<_>> = givers.map(|&giver| self[giver].processors()).collect();
+        let (Some(taker), Some(givers)) = (self[taker].processors(), givers) else { return false };
+        let shares_pool = |giver: &Processors| giver.pool.is_some() && giver.pool == taker.pool;
+        taker.can_take(givers.iter().map(|giver| u64::from(giver.own_percent)).sum())
+            || (givers.iter().all(shares_pool) && !self.has_any_spare())
     }
 
     /// Restores the order within the zones, after shares have changed.

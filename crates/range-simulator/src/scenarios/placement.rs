@@ -31,7 +31,10 @@ impl Scene {
     /// Each node uses what is not idle.
     fn set_idle(&mut self, percents: [u8; 3]) {
         for (node, idle_percent) in [N1, N2, N3].into_iter().zip(percents) {
-            self.set_processors(node, Processors { own_percent: 100 - idle_percent, idle_percent });
+            self.set_processors(
+                node,
+                Processors { own_percent: 100 - idle_percent, idle_percent, pool: None },
+            );
         }
     }
 

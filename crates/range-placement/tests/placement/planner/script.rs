@@ -6,6 +6,7 @@
 //! | `node N [FLAG...]` | replaces what the survey knows of the node |
 //! | `range KEY... [NAME=VALUE...]` | splits at the keys, and describes the ranges that begin there |
 //! | `rule [START END] [NAME=VALUE...]` | sets the default rule, or adds one |
+//! | `size mib=N`, `level N` | sets the largest size of a range, or the format level |
 //! | `plan`, `start`, `settle` | shows the plan; also starts it; runs all plans |
 //! | `ranges`, `shares` | shows the cluster |
 
@@ -16,8 +17,8 @@ use std::sync::Arc;
 use goldenscript::{Argument, Command, Context};
 use quorate_range_placement::planner::health;
 use quorate_range_placement::{
-    Action, NodeNumber, NodeReport, NodeState, Presence, Processors, RangeReport, Rule, RuledSpan,
-    Span, Step,
+    Action, FormatLevel, NodeNumber, NodeReport, NodeState, Presence, Processors, RangeReport,
+    Rule, RuledSpan, Span, Step,
 };
 
 use super::model::{MIB, Model};
@@ -68,6 +69,11 @@ impl goldenscript::Runner for Model {
             "node" => self.describe_node(&arguments),
             "range" => arguments.words.iter().for_each(|key| self.describe_range(key, &arguments)),
             "rule" => self.add_rule(&arguments),
+            "size" => self.survey.range_bytes_max = arguments.number("mib").unwrap() * MIB,
+            "level" => {
+                let level = FormatLevel::known(arguments.words[0].parse()?).unwrap();
+                Arc::make_mut(&mut self.survey.roster).level = level;
+            }
             "gap" => self.survey.gaps.push(Span::of_key(b"z")),
             "plan" => lines = self.show_plan(),
             "start" => {
@@ -93,6 +99,7 @@ impl Model {
             processors: arguments.number("idle").map(|idle| Processors {
                 own_percent: arguments.number("own").unwrap_or(100 - idle) as u8,
                 idle_percent: idle as u8,
+                pool: arguments.number("pool").map(|pool| pool as u32),
             }),
             ..NodeReport::default()
         };
