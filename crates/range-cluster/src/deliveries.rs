@@ -52,7 +52,7 @@ impl Deliveries {
                     let caller = Caller { process, id };
                     match call {
                         Call::Transaction(request)
-                            if served < SERVED_AT_ONCE_MAX && request.is_brief() =>
+                            if served < SERVED_AT_ONCE_MAX && request.is_tiny() =>
                         {
                             served += 1;
                             shared.serve_from_memory(request, caller);
@@ -87,7 +87,7 @@ impl Shared {
             (&mut task).now_or_never().ok_or(task)
         });
         match progress {
-            // A coordinator may repeat a brief call at any time, so its leader may too.
+            // A coordinator may repeat such a call at any time, so its leader may too.
             _ if attempt.needs_disk => self.finish(transactions.serve(request), caller),
             Ok(response) => self.queue_answer(caller, &Answer::Transaction(response)),
             Err(waiting) => self.finish(waiting, caller),

@@ -1,7 +1,7 @@
 //! Receives and sends the frames of a node.
 //!
-//! Calls and their answers pass here without a step of the core. The thread that has read a brief call
-//! also answers it, if it has the rows in memory and need not wait.
+//! Calls and their answers pass here without a step of the core. The thread that has read a call for a
+//! few keys also answers it, if it has the rows in memory and need not wait.
 
 use std::mem;
 use std::sync::Arc;

@@ -197,7 +197,9 @@ impl States {
         records: &BTreeMap<RangeId, Record>,
         changed: &BTreeSet<RangeId>,
     ) {
-        let replicas = &mut self.replicas.write().expect("no holder panics").applied;
+        let mut guard = self.replicas.write().expect("no holder panics");
+        // The end of a view can close files, for which readers must not wait.
+        let (replicas, outdated) = (&mut guard.applied, self.reader.view());
         writer.publish();
         self.journal.publish();
         for range in changed {
@@ -210,5 +212,7 @@ impl States {
                 None => replicas.remove(range),
             };
         }
+        drop(guard);
+        drop(outdated);
     }
 }

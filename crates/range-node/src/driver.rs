@@ -1,4 +1,4 @@
-//! The main thread's loop. It reads the peers' sockets, answers their brief calls from memory, and keeps
+//! The main thread's loop. It reads the peers' sockets, answers their smallest calls from memory, and keeps
 //! the core's timers, so heartbeats need no other thread. Other threads [take steps too](crate::stepper).
 
 use std::collections::BTreeMap;
@@ -228,7 +228,7 @@ impl Driver {
         let mut broken = Vec::new();
         for (&node, link) in &mut self.links {
             let deliver = |frame: &[u8]| {
-                self.link_events.push(LinkEvent::Frame(node, Arrival::decode(frame)))
+                self.link_events.push(LinkEvent::Frame(node, Arrival::decode(frame)));
             };
             if let Err(error) = link.poll(context, deliver) {
                 if error.kind() == io::ErrorKind::InvalidData && self.warnings.report().is_some() {

@@ -30,7 +30,6 @@ impl Request {
     }
 
     /// Whether it takes only microseconds unless it must wait: a lock, or a read of a few rows.
-    /// It runs no program, and the receiver may begin it again at any moment.
     pub fn is_brief(&self) -> bool {
         /// A longer read gains from running beside its caller.
         const ROWS_MAX: usize = 128;
@@ -38,7 +37,7 @@ impl Request {
         | Question::Read { operation, .. }
         | Question::Lock { operation, .. }) = &self.0
         else {
-            return matches!(self.0, Question::Witness(_));
+            return false;
         };
         match operation {
             Operation::Lock(_) => true,
@@ -47,6 +46,26 @@ impl Request {
                 query.spans.len() <= ROWS_MAX
                     && (query.rows_max <= ROWS_MAX
                         || query.spans.iter().all(quorate_range_mvcc::is_single_key))
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether its work has a small bound, whatever the data: it looks up a few keys, scans nothing, and
+    /// runs no program. The receiver may also drop it at any moment, and begin it again.
+    pub fn is_tiny(&self) -> bool {
+        const KEYS_MAX: usize = 16;
+        let (Question::Range { operation, .. }
+        | Question::Read { operation, .. }
+        | Question::Lock { operation, .. }) = &self.0
+        else {
+            return matches!(self.0, Question::Witness(_));
+        };
+        match operation {
+            Operation::Lock(_) => true,
+            Operation::LockAll(request) => request.wants.len() <= KEYS_MAX,
+            Operation::Read(Query { spans, .. }) => {
+                spans.len() <= KEYS_MAX && spans.iter().all(quorate_range_mvcc::is_single_key)
             }
             _ => false,
         }

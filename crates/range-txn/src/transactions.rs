@@ -110,7 +110,8 @@ impl Transactions {
         Ok(transaction.commit().await?.expect("a transaction with a write has a timestamp"))
     }
 
-    /// Answers a request from any node. The host must poll the task to its end.
+    /// Answers a request from any node. The host must poll the task to its end, unless it begins a
+    /// [tiny](Request::is_tiny) request again.
     pub fn serve(&self, request: Request) -> Task<Response> {
         let node = self.node.clone();
         Box::pin(async move {

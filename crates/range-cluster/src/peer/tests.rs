@@ -14,7 +14,11 @@ fn deliver(frames: &[Vec<u8>], to: &mut Peer, now: u64) -> Vec<Item> {
     for bytes in frames {
         for item in to.receive(now, Frame::decode(bytes).unwrap()) {
             match item {
-                Item::Answer(id, answer) => drop(to.take_caller(id).map(|to| to.send(answer))),
+                Item::Answer(id, answer) => {
+                    if let Some(caller) = to.take_caller(id) {
+                        drop(caller.send(answer));
+                    }
+                }
                 other => items.push(other),
             }
         }

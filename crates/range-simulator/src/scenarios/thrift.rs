@@ -2,6 +2,8 @@
 
 use futures_util::future::join_all;
 use quorate_range_cluster::Access;
+use quorate_range_placement::Span;
+use quorate_range_txn::ScanOptions;
 
 use super::*;
 use crate::world::{Pace, Paces};
@@ -85,6 +87,21 @@ fn a_leader_answers_from_memory_without_a_task() -> Checked {
     let began = scene.now();
     scene.run(N2, get("a"))?.unwrap();
     assert!(scene.now() - began < 100 * MS);
+    scene.finish()
+}
+
+/// A scan can pass any number of deleted keys, even for one row.
+#[test]
+fn a_scan_is_left_to_a_task() -> Checked {
+    let mut scene = quick_scene()?;
+    scene.stall_tasks(N1, 200 * MS);
+    let first = ScanOptions { limit: Some(1), ..ScanOptions::default() };
+    let scan = scene.spawn(N2, async |client| {
+        client.node.transactions().scan(Span::new("a", "z"), first).await
+    });
+    scene.run_for(50 * MS)?;
+    assert!(scan.is_running());
+    assert_eq!(scene.join(&scan)?.unwrap().unwrap().len(), 1);
     scene.finish()
 }
 
