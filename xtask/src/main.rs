@@ -24,7 +24,7 @@ mod suites;
 mod tidy;
 mod tools;
 mod tutorials;
-mod versus_hashicorp;
+mod versus_library;
 mod web;
 mod workspace;
 
@@ -228,7 +228,7 @@ fn execute_suite(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("large-state", []) => suites::large_state(),
         ("large-repair", []) => suites::large_repair(PROFILE),
         ("many-leases", _) => suites::many_leases(PROFILE, value("--leases", "100000")?),
-        ("versus-hashicorp", _) => versus_hashicorp::run(value("--pairs", "10")?),
+        ("versus-hashicorp", _) => versus_library::run(value("--pairs", "10")?),
         ("core-benchmark", _) => suites::core_benchmark(value("--rounds", "5")?),
         ("etcdctl", []) => suites::etcdctl(PROFILE),
         ("etcd-file", []) => suites::etcd_file(PROFILE),
