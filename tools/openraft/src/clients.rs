@@ -1,0 +1,99 @@
+//! The clients, and the two ways in which their commands reach openraft.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::task::JoinSet;
+
+use crate::{COMMAND_BYTES, Command, Failure, Raft, Total};
+
+const COMMAND: Command = [0; COMMAND_BYTES];
+const BATCH_COMMANDS_MAX: usize = 1024;
+/// The leader can sync one batch while the followers sync the other. More would split the
+/// commands among more syncs.
+const BATCHES_IN_FLIGHT_MAX: usize = 2;
+
+type Waiting = (Command, oneshot::Sender<Total>);
+
+#[derive(Clone)]
+pub(crate) enum Proposer {
+    /// Each command is an entry.
+    Direct(Raft),
+    /// Waiting commands share an entry. The leader of openraft 0.9 waits for the sync of each entry
+    /// before it appends the next, so only the application can make commands share a sync.
+    Batching(mpsc::Sender<Waiting>),
+}
+
+impl Proposer {
+    pub(crate) fn batching(raft: &Raft) -> Self {
+        let (sender, queue) = mpsc::channel(BATCH_COMMANDS_MAX);
+        let queue = Arc::new(Mutex::new(queue));
+        for _ in 0..BATCHES_IN_FLIGHT_MAX {
+            tokio::spawn(propose_batches(raft.clone(), Arc::clone(&queue)));
+        }
+        Self::Batching(sender)
+    }
+
+    async fn propose(&self, command: Command) -> Result<Total, Failure> {
+        match self {
+            Self::Direct(raft) => {
+                let totals = raft.client_write(vec![command]).await?.data;
+                Ok(*totals.first().ok_or("the command has no answer")?)
+            }
+            Self::Batching(queue) => {
+                let (answer, answered) = oneshot::channel();
+                queue.send((command, answer)).await?;
+                Ok(answered.await.map_err(|_| "the command's batch failed")?)
+            }
+        }
+    }
+}
+
+async fn propose_batches(raft: Raft, queue: Arc<Mutex<mpsc::Receiver<Waiting>>>) {
+    let mut waiting = Vec::new();
+    while queue.lock().await.recv_many(&mut waiting, BATCH_COMMANDS_MAX).await > 0 {
+        let (commands, answers): (Vec<_>, Vec<_>) = waiting.drain(..).unzip();
+        match raft.client_write(commands).await {
+            Ok(written) => {
+                for (answer, total) in answers.into_iter().zip(written.data) {
+                    // A client is gone only after another one has failed the measurement.
+                    let _ = answer.send(total);
+                }
+            }
+            Err(error) => eprintln!("cannot commit a batch: {error}"),
+        }
+    }
+}
+
+/// Runs the clients for this time. Returns the commits a second, and their median latency.
+pub(crate) async fn measure(
+    proposer: &Proposer,
+    clients: u32,
+    duration: Duration,
+) -> Result<(f64, Duration), Failure> {
+    let (began, mut running) = (Instant::now(), JoinSet::new());
+    for _ in 0..clients {
+        running.spawn(run_client(proposer.clone(), began + duration));
+    }
+    let mut latencies = Vec::new();
+    while let Some(client) = running.join_next().await {
+        latencies.append(&mut client??);
+    }
+    let rate = latencies.len() as f64 / began.elapsed().as_secs_f64();
+    latencies.sort_unstable();
+    Ok((rate, *latencies.get(latencies.len() / 2).ok_or("no command was proposed")?))
+}
+
+/// Returns the latency of each command.
+async fn run_client(proposer: Proposer, end: Instant) -> Result<Vec<Duration>, Failure> {
+    let mut latencies = Vec::new();
+    loop {
+        let began = Instant::now();
+        if began >= end {
+            return Ok(latencies);
+        }
+        proposer.propose(COMMAND).await?;
+        latencies.push(began.elapsed());
+    }
+}
