@@ -99,8 +99,11 @@ Usage: cargo xtask COMMAND
   many-leases [--leases N]   grant N leases, of which half end at once, and none early
   core-benchmark [--rounds N]
                              compare the core's speed with the crates raft and openraft, N times
-  versus-hashicorp [--pairs N]
-                             compare the library quorate with hashicorp/raft, in N pairs of blocks
+  versus-hashicorp [--pairs N] [--program PATH]
+                             compare the library quorate with hashicorp/raft, in N pairs of blocks.
+                             PATH is a build of its example benchmark_member
+  versus-openraft [--pairs N] [--program PATH]
+                             the same with openraft
   etcdctl                    test three members with the real etcdctl
   etcd-file                  test databases for etcd with the real etcd and etcdutl
   clients                    test three members with the published clients in Go, Node and Rust
@@ -228,7 +231,8 @@ fn execute_suite(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("large-state", []) => suites::large_state(),
         ("large-repair", []) => suites::large_repair(PROFILE),
         ("many-leases", _) => suites::many_leases(PROFILE, value("--leases", "100000")?),
-        ("versus-hashicorp", _) => versus_library::run(value("--pairs", "10")?),
+        ("versus-hashicorp", _) => versus_library::hashicorp(options),
+        ("versus-openraft", _) => versus_library::openraft(options),
         ("core-benchmark", _) => suites::core_benchmark(value("--rounds", "5")?),
         ("etcdctl", []) => suites::etcdctl(PROFILE),
         ("etcd-file", []) => suites::etcd_file(PROFILE),

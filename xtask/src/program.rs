@@ -41,7 +41,8 @@ impl<'a> Program<'a> {
         })
     }
 
-    fn or_built(self, build: impl FnOnce() -> Result<PathBuf>) -> Result<PathBuf> {
+    /// The absolute path of the given program, or else of the one that `build` returns.
+    pub(crate) fn or_built(self, build: impl FnOnce() -> Result<PathBuf>) -> Result<PathBuf> {
         let path = match self {
             Self::Given(path) => std::path::absolute(path)?,
             Self::Built => build()?,

@@ -1,23 +1,54 @@
-//! Measures the library `quorate` beside hashicorp/raft. Each has three processes on loopback, and
-//! they take turns in short blocks, because the speed of a machine drifts.
+//! Measures the library `quorate` beside hashicorp/raft or openraft. Each has three processes on
+//! loopback, and they take turns in short blocks, because the speed of a machine drifts.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use tempfile::TempDir;
 
-use crate::program::target_directory;
+use crate::program::{Program, target_directory};
 use crate::run::{self, command, root, run_command};
 
 const MEMBERS: usize = 3;
 const MANY_CLIENTS: u32 = 256;
 const BLOCK: Duration = Duration::from_millis(1500);
 const ELECTION_WAIT_MAX: Duration = Duration::from_secs(30);
-const THROUGHPUT_RATIO_MIN: f64 = 3.0;
-const LATENCY_RATIO_MAX: f64 = 1.0;
+const PAIRS_DEFAULT: usize = 10;
+const HASHICORP_THROUGHPUT_RATIO_MIN: f64 = 3.0;
+const HASHICORP_LATENCY_RATIO_MAX: f64 = 1.0;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Options<'a> {
+    pairs: usize,
+    /// Quorate's member.
+    program: Program<'a>,
+}
+
+impl<'a> Options<'a> {
+    fn parse(options: &[&'a str]) -> Result<Self> {
+        let mut parsed = Self { pairs: PAIRS_DEFAULT, program: Program::Built };
+        for option in options.chunks(2) {
+            match *option {
+                ["--pairs", pairs] => {
+                    let pairs = pairs.parse().ok().filter(|&it| it > 0);
+                    parsed.pairs = pairs.context("--pairs needs a number above 0")?;
+                }
+                ["--program", path] => parsed.program = Program::Given(path),
+                _ => bail!("the options are --pairs N and --program PATH"),
+            }
+        }
+        Ok(parsed)
+    }
+}
+
+/// Quorate's figures, divided by those of the other library.
+struct Ratios {
+    throughput: f64,
+    one_client_latency: f64,
+}
 
 #[derive(Clone, Copy)]
 struct Block {
@@ -32,11 +63,12 @@ struct Group {
 }
 
 impl Group {
-    fn start(program: &Path) -> Result<Self> {
+    fn start(program: &Path, flags: &[&str]) -> Result<Self> {
         let addresses = [(); MEMBERS].map(|()| testkit_core::free_address());
         let mut group = Self { members: Vec::new(), directory: tempfile::tempdir()? };
         for (number, address) in addresses.iter().enumerate() {
             let mut member = Command::new(program);
+            member.args(flags);
             member.arg(group.directory.path().join(number.to_string())).arg(address);
             member.args(&addresses).stdin(Stdio::piped()).stdout(Stdio::piped());
             group.members.push(member.spawn().with_context(|| program.display().to_string())?);
@@ -75,28 +107,62 @@ impl Drop for Group {
     }
 }
 
-/// Builds both members, and prints their figures over this many pairs of blocks.
-pub(crate) fn run(pairs: &str) -> Result<()> {
-    let pairs =
-        pairs.parse().ok().filter(|&it| it > 0).context("--pairs needs a number above 0")?;
-    run::cargo("build --quiet --profile dist -p quorate -F benchmarks --example benchmark_member")?;
+/// Prints the figures beside hashicorp/raft, and checks their limits.
+pub(crate) fn hashicorp(options: &[&str]) -> Result<()> {
+    let Options { pairs, program } = Options::parse(options)?;
+    let ours = quorate_member(program)?;
     let theirs = target_directory().join("dist/hashicorp-member");
     let mut go = command("go", &["build", "-o"]);
     run_command(go.arg(&theirs).current_dir(root().join("tools/hashicorp-raft")))?;
-    let ours = target_directory().join("dist/examples/benchmark_member");
-    let mut groups = [Group::start(&ours)?, Group::start(&theirs)?];
-
-    println!(
-        "\n| figure | Quorate | hashicorp/raft | ratio (lowest to highest pair) |\n|---|--:|--:|--:|"
+    let groups = [Group::start(&ours, &[])?, Group::start(&theirs, &[])?];
+    let ratios = compare(groups, "hashicorp/raft", pairs)?;
+    ensure!(
+        ratios.throughput >= HASHICORP_THROUGHPUT_RATIO_MIN,
+        "fewer than three times the commits"
     );
+    ensure!(
+        ratios.one_client_latency <= HASHICORP_LATENCY_RATIO_MAX,
+        "a higher latency with one client"
+    );
+    Ok(())
+}
+
+/// Prints the figures beside openraft, without and with batching in the application. Alone, the first
+/// table would hide what openraft can do: its leader syncs each entry separately.
+pub(crate) fn openraft(options: &[&str]) -> Result<()> {
+    let Options { pairs, program } = Options::parse(options)?;
+    let ours = quorate_member(program)?;
+    let directory = target_directory().join("openraft");
+    let mut cargo = run::cargo_command(
+        "build --quiet --locked --release --manifest-path tools/openraft/Cargo.toml --target-dir",
+    );
+    run_command(cargo.arg(&directory))?;
+    let theirs = directory.join("release/openraft-member");
+    for (name, flags) in [("openraft", &[][..]), ("openraft with batching", &["--batch"])] {
+        compare([Group::start(&ours, &[])?, Group::start(&theirs, flags)?], name, pairs)?;
+    }
+    Ok(())
+}
+
+fn quorate_member(program: Program<'_>) -> Result<PathBuf> {
+    program.or_built(|| {
+        run::cargo(
+            "build --quiet --profile dist -p quorate -F benchmarks --example benchmark_member",
+        )?;
+        Ok(target_directory().join("dist/examples/benchmark_member"))
+    })
+}
+
+/// Prints the table of Quorate's group, which is the first, beside the group of this name.
+fn compare(mut groups: [Group; 2], name: &str, pairs: usize) -> Result<Ratios> {
+    println!("\n| figure | Quorate | {name} | ratio (lowest to highest pair) |\n|---|--:|--:|--:|");
     let many = alternate(&mut groups, MANY_CLIENTS, pairs)?;
     let throughput = print_row("commits a second, 256 clients", &many, |it| it.commits_per_second);
     print_row("median latency in µs, 256 clients", &many, |it| it.median_us);
     let one = alternate(&mut groups, 1, pairs)?;
-    let latency = print_row("median latency in µs, one client", &one, |it| it.median_us);
-    ensure!(throughput >= THROUGHPUT_RATIO_MIN, "fewer than three times the commits");
-    ensure!(latency <= LATENCY_RATIO_MAX, "a higher latency with one client");
-    Ok(())
+    let one_client_latency =
+        print_row("median latency in µs, one client", &one, |it| it.median_us);
+    Ok(Ratios { throughput, one_client_latency })
 }
 
 /// Measures in the order AB BA AB, after one pair that warms up.
@@ -130,4 +196,24 @@ fn print_row(name: &str, pairs: &[[Block; 2]], figure: fn(Block) -> f64) -> f64 
         ours / theirs
     );
     ours / theirs
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_accepted_in_any_order() {
+        let expected = Options { pairs: 3, program: Program::Given("member") };
+        assert_eq!(Options::parse(&["--pairs", "3", "--program", "member"]).unwrap(), expected);
+        assert_eq!(Options::parse(&["--program", "member", "--pairs", "3"]).unwrap(), expected);
+    }
+
+    #[test]
+    fn invalid_options_are_rejected() {
+        for options in [&["--pairs", "0"][..], &["--pairs", "x"], &["--program"], &["--rows", "1"]]
+        {
+            assert!(Options::parse(options).is_err(), "{options:?}");
+        }
+    }
 }

@@ -1,6 +1,6 @@
-//! One member for `cargo xtask versus-hashicorp`. For each line `CLIENTS MILLISECONDS`, a leader
-//! proposes commands, and prints the commits a second and their median latency in microseconds. Any
-//! other member prints `follower`.
+//! One member for `cargo xtask versus-hashicorp` and `versus-openraft`. For each line
+//! `CLIENTS MILLISECONDS`, a leader proposes commands, and prints the commits a second and their median
+//! latency in microseconds. Any other member prints `follower`.
 
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
