@@ -87,10 +87,20 @@ impl Ticks {
         let own = (in_cores(self.process, earlier.process) / capacity)
             .max(in_cores(self.main_thread, earlier.main_thread))
             .max(workers);
-        let idle = (in_cores(self.idle, earlier.idle) / capacity).min(1.0 - own);
+        let machine_idle = in_cores(self.idle, earlier.idle) / capacity;
         let percent = |fraction: f64| (100.0 * fraction.clamp(0.0, 1.0)).round() as u8;
-        let pool = self.pool.filter(|_| cores >= self.allowed as usize);
-        Some(Processors { own_percent: percent(own), idle_percent: percent(idle), pool })
+        let whole_machine = Processors {
+            own_percent: percent(own),
+            idle_percent: percent(machine_idle),
+            pool: None,
+        };
+        // Behind a limit of its own, a node gains time by giving work to its neighbour.
+        let is_machine_the_limit = cores >= self.allowed as usize && !whole_machine.has_spare();
+        Some(Processors {
+            idle_percent: percent(machine_idle.min(1.0 - own)),
+            pool: self.pool.filter(|_| is_machine_the_limit),
+            ..whole_machine
+        })
     }
 }
 
@@ -148,8 +158,9 @@ mod tests {
         assert_eq!(measure(600, 200, 90, 8, 0.2), Some((90, 10)), "the main thread");
         assert_eq!(measure(600, 200, 10, 8, 1.0), Some((100, 0)), "few threads for tasks");
         assert_eq!(start.since(&start, 8, 0.0), None);
-        let pool = |cores| Ticks { total: 800, ..start }.since(&start, cores, 0.0)?.pool;
-        assert_eq!([pool(8), pool(2)], [Some(7), None]);
+        let pool =
+            |cores, idle| Ticks { total: 800, idle, ..start }.since(&start, cores, 0.9)?.pool;
+        assert_eq!([pool(8, 0), pool(2, 0), pool(8, 600)], [Some(7), None, None]);
     }
 
     #[test]

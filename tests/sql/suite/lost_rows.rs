@@ -114,11 +114,12 @@ async fn a_recovery_that_was_interrupted_after_its_repair_can_finish() {
     cluster.nodes[0].running().terminate();
     cluster.nodes[0].running().ended().await;
     cluster.start_node(0);
-    until("the end of the recovery", async || {
-        run(cluster.admin(command)).await.status == Some(0)
-            && !run(cluster.admin("doctor")).await.stdout.contains("has not finished")
-    })
-    .await;
+    cluster.until_ready().await;
+    let doctor = run(cluster.admin("doctor")).await.stdout;
+    assert!(doctor.contains("has not finished") && !doctor.contains("intact copy"), "{doctor}");
+    assert_eq!(run(cluster.admin(command)).await.status, Some(0));
+    let doctor = run(cluster.admin("doctor")).await.stdout;
+    assert!(!doctor.contains("has not finished"), "{doctor}");
 }
 
 async fn give_up_and_refill(cluster: &Cluster, command: &str) {

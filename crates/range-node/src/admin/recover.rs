@@ -52,9 +52,12 @@ pub(super) async fn serve(
     lost.dedup();
     // A recovery ends the fences.
     let mut fenced = fenced_replicas(shared, &roster, &lost).await;
+    let is_interrupted = roster.recovered < roster.version.recoveries;
+    let is_intact = lost.is_empty() && fenced.values().flatten().all(Vec::is_empty);
     let losses = match action {
         // While all nodes answer, a survey of ranges that are moving must not suggest a loss.
-        _ if lost.is_empty() && fenced.values().flatten().all(Vec::is_empty) => Vec::new(),
+        Action::Plan if is_intact => Vec::new(),
+        Action::Apply if is_intact && !is_interrupted => Vec::new(),
         Action::Plan if lost.is_empty() => {
             let mut losses = node.plan_recovery(&lost).await?;
             losses.retain(|loss| matches!(loss.condition, Condition::Incomplete(_)));
@@ -103,7 +106,6 @@ pub(super) async fn serve(
         has_first_key: it.span.contains(&[]),
         survivor: it.survivor,
     });
-    let is_interrupted = roster.recovered < roster.version.recoveries;
     let report = Report { is_interrupted, lost, losses: losses.collect() };
     Ok(Estimate { cost: Cost { report, damaged }, repairs })
 }
