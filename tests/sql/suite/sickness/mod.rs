@@ -222,9 +222,17 @@ async fn a_jump_of_the_only_clock_deletes_no_backup_and_falsifies_no_restore() {
     rows(session, "SELECT quorate.backup(incremental => false)").await;
 
     faulty.begin(0, "month-ahead");
-    // The timestamps follow the clock only with their next reservation.
+    faulty.until_rows(&format!("SELECT ({full}) > 2"), "t").await;
+    // The timestamps follow the clock only with their next reservation, which that backup can precede.
     let recent = format!("SELECT ({full} AND time > now() - interval '1 day') > 0");
-    faulty.until_rows(&recent, "t").await;
+    eventually("a backup from the wrong time", async || {
+        let is_recent = rows(session, &recent).await == ["t"];
+        if !is_recent {
+            rows(session, "SELECT quorate.backup(incremental => false)").await;
+        }
+        is_recent
+    })
+    .await;
     faulty.end(0, "month-ahead");
     faulty.until_diagnosed("timestamps that are 259").await;
     // This one waits for the scheduled backup, and for its deletions.
