@@ -51,7 +51,7 @@ impl Request {
         }
     }
 
-    /// Whether its work has a small bound, whatever the data: it looks up a few keys, scans nothing, and
+    /// Whether its work is small, unlike that of a scan for one row: it looks up a few single keys, and
     /// runs no program. The receiver may also drop it at any moment, and begin it again.
     pub fn is_tiny(&self) -> bool {
         const KEYS_MAX: usize = 16;

@@ -34,14 +34,10 @@ impl Scene {
     }
 
     /// The checks of the history decide whether the answers are right.
-    fn ask_and_finish(self, node: NodeNumber) -> Checked {
-        self.ask_and_finish_after(node, 100 * MS)
-    }
-
-    fn ask_and_finish_after(mut self, node: NodeNumber, wait: Micros) -> Checked {
+    fn ask_and_finish(mut self, node: NodeNumber) -> Checked {
         let timestamp = self.spawn(node, async |client| client.timestamp().await);
         let read = self.spawn(node, async |client| client.run(get("a")).await);
-        self.run_for(wait)?;
+        self.run_for(100 * MS)?;
         self.heal()?;
         self.join(&timestamp)?.unwrap().unwrap();
         self.join(&read)?.unwrap().unwrap();
@@ -106,10 +102,15 @@ fn a_barrier_takes_no_answer_from_before_its_need() -> Checked {
     for node in [N2, N3] {
         scene.network.link(node, N1).busy_until = scene.now() + 300 * MS;
     }
-    scene.spawn(N1, async |client| client.timestamp().await);
+    let read = async |client: Client| client.run(single(Step::GetLatest("a".into()))).await;
+    scene.spawn(N1, read);
     scene.run_for(5 * MS)?;
     scene.depose_unnoticed()?;
-    scene.ask_and_finish_after(N1, 300 * MS)
+    let later = scene.spawn(N1, read);
+    scene.run_for(300 * MS)?;
+    scene.heal()?;
+    scene.join(&later)?.unwrap().unwrap();
+    scene.finish()
 }
 
 #[test]
