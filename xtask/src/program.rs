@@ -41,7 +41,7 @@ impl<'a> Program<'a> {
         })
     }
 
-    /// The absolute path of the given program, or else of the one that `build` returns.
+    /// The absolute path of the given program, or else of the program that `build` returns.
     pub(crate) fn or_built(self, build: impl FnOnce() -> Result<PathBuf>) -> Result<PathBuf> {
         let path = match self {
             Self::Given(path) => std::path::absolute(path)?,

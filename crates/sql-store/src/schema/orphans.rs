@@ -58,7 +58,7 @@ fn is_stored(oid: Oid) -> bool {
     [oids::FIRST_DATABASE, oids::FIRST_PUBLIC].contains(&oid) || oid >= oids::FIRST_FREE
 }
 
-/// For each object, those that are certainly in the same database.
+/// For each object, the objects that are certainly in the same database.
 struct Ties(BTreeMap<Oid, Vec<Oid>>);
 
 impl Ties {
