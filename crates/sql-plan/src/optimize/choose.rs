@@ -4,12 +4,11 @@ use quorate_sql_types::Result;
 
 use super::estimate::FEW_ROWS;
 use super::goal::{Chosen, Goal, OrderScope};
+use super::rewrite::recheck;
 use super::{Planner, cost};
 use crate::Command;
 use crate::expr::{Expr, Var};
-use crate::tree::{
-    Definition, Expand, HashKeys, Join, JoinKind, JoinMethod, Kind, Node, Recheck, SortKey,
-};
+use crate::tree::{Definition, Expand, HashKeys, Join, JoinKind, JoinMethod, Kind, Node, SortKey};
 
 /// A condition with computed columns in it stays above them if it would become larger than this.
 const SUBSTITUTED_SIZE_MAX: usize = 1_000;
@@ -152,7 +151,7 @@ impl Planner<'_> {
             Kind::Expand(expand) => self.expand(expand, input, filters, goal)?,
             Kind::Lock(mut lock) => {
                 let below = take_movable(filters, &|_| false);
-                lock.recheck.extend(below.iter().cloned().map(Recheck::Require));
+                recheck::add_conditions(&mut lock, &below);
                 // A row may have new values after a wait, so an outer ORDER BY must sort.
                 let goal = if goal.order.is_empty() { goal } else { goal.all() };
                 self.choose(input, below, goal)?.then(Kind::Lock(lock)).unordered()

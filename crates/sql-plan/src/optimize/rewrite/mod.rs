@@ -2,7 +2,8 @@
 
 mod defer_columns;
 mod merge_subquery;
-mod recheck;
+pub(super) mod recheck;
+mod recheck_order;
 mod semi_join;
 pub(super) mod unused_join;
 

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use quorate_sql_types::{Result, SqlError, SqlState};
 
+use super::recheck_order::avoid_needless_errors;
 use crate::expr::{Expr, Var};
 use crate::tree::{Definition, JoinKind, Kind, Lock, Node, Recheck};
 
@@ -14,7 +15,26 @@ pub(super) fn derive(lock: &mut Lock, input: &Node) -> Result<()> {
         return Ok(());
     }
     let changed = lock.targets.iter().flat_map(|target| target.vars.iter()).collect();
-    Deriver { changed, steps: &mut lock.recheck, side: None }.visit(input)
+    let mut deriver = Deriver { changed, steps: &mut lock.recheck, side: None, hides_rows: false };
+    deriver.visit(input)?;
+    let Deriver { changed, hides_rows, .. } = deriver;
+    avoid_needless_errors(&mut lock.recheck, &|expr| {
+        // Ahead of a policy, even an error that does not depend on the row can reveal something about it.
+        if hides_rows {
+            !expr.is_observable()
+        } else {
+            !expr.can_fail_on(&|var| changed.contains(&var))
+        }
+    });
+    Ok(())
+}
+
+/// Adds the conditions of an outer query, which the planner has moved below the lock.
+pub(in crate::optimize) fn add_conditions(lock: &mut Lock, conditions: &[Expr]) {
+    if !conditions.is_empty() {
+        lock.recheck.extend(conditions.iter().cloned().map(Recheck::Require));
+        avoid_needless_errors(&mut lock.recheck, &|expr| !expr.is_observable());
+    }
 }
 
 struct Deriver<'a> {
@@ -23,6 +43,8 @@ struct Deriver<'a> {
     steps: &'a mut Vec<Recheck>,
     /// The innermost right side of a left join that the walk has entered.
     side: Option<OptionalSide>,
+    /// Whether the walk has passed a policy or a security barrier.
+    hides_rows: bool,
 }
 
 /// Its values are computed again only while it has a row. A condition that fails removes that row.
@@ -38,7 +60,11 @@ struct OptionalSide {
 impl Deriver<'_> {
     fn visit(&mut self, node: &Node) -> Result<()> {
         match (&node.kind, &node.inputs[..]) {
-            (Kind::Sort(_) | Kind::Lock(_) | Kind::Barrier, [input]) => self.visit(input)?,
+            (Kind::Sort(_) | Kind::Lock(_), [input]) => self.visit(input)?,
+            (Kind::Barrier, [input]) => {
+                self.hides_rows = true;
+                self.visit(input)?;
+            }
             (Kind::Filter(conditions), [input]) => {
                 self.visit(input)?;
                 self.require(conditions);

@@ -1,0 +1,72 @@
+//! Orders the steps of a recheck, so that a row that no longer qualifies raises no needless error.
+//!
+//! The steps arrive in the order of the query's nesting: those of a view come before those of the
+//! statement that uses it. The first test had another order, because the planner moves conditions
+//! into the scan. Take this statement on a view `WHERE 16 / n > 0`:
+//!
+//! ```sql
+//! UPDATE positive SET n = 1 WHERE code = 'z'
+//! ```
+//!
+//! If the row now has `code = 'w'` and `n = 0`, the test of `code` must come first.
+//!
+//! Steps that can fail keep their order among conditions, because an inner one may guard an outer one.
+
+use std::collections::BTreeSet;
+use std::mem::take;
+
+use crate::expr::{Expr, Var};
+use crate::tree::Recheck;
+
+/// Moves harmless steps to the front, and the values that no condition needs to the end.
+pub(super) fn avoid_needless_errors(steps: &mut Vec<Recheck>, is_harmless: &dyn Fn(&Expr) -> bool) {
+    let can_go_first = |step: &Recheck| {
+        let expr = expression(step);
+        !expr.is_volatile() && is_harmless(expr)
+    };
+    let early_then_rest = overtake(take(steps), &can_go_first);
+
+    // From the end, the same procedure finds the values that can wait for all conditions.
+    let is_value = |step: &Recheck| matches!(step, Recheck::Define(_));
+    *steps = overtake(early_then_rest.into_iter().rev(), &is_value);
+    steps.reverse();
+}
+
+/// Moves the chosen steps ahead of the others, but none past a step with which it shares a variable
+/// that either of them sets.
+fn overtake(
+    steps: impl IntoIterator<Item = Recheck>,
+    is_chosen: &dyn Fn(&Recheck) -> bool,
+) -> Vec<Recheck> {
+    let (mut ahead, mut behind) = (Vec::new(), Vec::new());
+    let (mut read_behind, mut set_behind) = (BTreeSet::new(), BTreeSet::new());
+    for step in steps {
+        let is_used_behind = |var: &Var| read_behind.contains(var) || set_behind.contains(var);
+        let is_independent = !expression(&step).reads(&|var| set_behind.contains(&var))
+            && !assigned(&step).iter().any(is_used_behind);
+        if is_independent && is_chosen(&step) {
+            ahead.push(step);
+        } else {
+            expression(&step).each_var(&mut |var| _ = read_behind.insert(var));
+            set_behind.extend(assigned(&step).iter().copied());
+            behind.push(step);
+        }
+    }
+    ahead.append(&mut behind);
+    ahead
+}
+
+fn expression(step: &Recheck) -> &Expr {
+    match step {
+        Recheck::Require(condition) | Recheck::NullUnless(condition, _) => condition,
+        Recheck::Define(definition) => &definition.expr,
+    }
+}
+
+fn assigned(step: &Recheck) -> &[Var] {
+    match step {
+        Recheck::Require(_) => &[],
+        Recheck::Define(definition) => std::slice::from_ref(&definition.var),
+        Recheck::NullUnless(_, vars) => vars,
+    }
+}
