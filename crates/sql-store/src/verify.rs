@@ -55,6 +55,13 @@ impl SqlTransaction {
         error
     }
 
+    /// Makes the checks that a statement has left to its commit, so that the client may get its
+    /// result although no commit follows.
+    pub async fn verify_result(&mut self) -> Result<(), SqlError> {
+        self.inner.verify_locks().await.map_err(|error| self.explain(error))?;
+        self.inner.flush().await.map_err(|error| self.explain(error))
+    }
+
     /// Follows a read that could show commits of others beside the own locks and writes. Once for each
     /// statement suffices, because its snapshot cannot get newer.
     pub(crate) async fn verify_read(&mut self) -> Attempt {

@@ -22,8 +22,8 @@ use quorate_sql_store::{
     Connection, OwnRows, ReadMode, SLOTS_MAX, SessionReport, Slots, SqlTransaction, Usage,
 };
 use quorate_sql_types::{
-    FormatContext, FormatSettings, Oid, Result, Timestamp, Type, UserTypes, Value, binary,
-    check_sent_size, text, work,
+    FormatContext, FormatSettings, Oid, Result, SqlError, Timestamp, Type, UserTypes, Value,
+    binary, check_sent_size, text, work,
 };
 
 use crate::channels::Channels;
@@ -108,6 +108,8 @@ pub(crate) struct StepState {
     pub(crate) has_lasting_effect: bool,
     /// Its latest transaction has committed, so no error may report a failure.
     pub(crate) has_committed: bool,
+    /// The error of a deferred constraint, which must follow the reply to Execute.
+    pub(crate) deferred_error: Option<SqlError>,
     pub(crate) sessions: Option<Arc<[SessionReport]>>,
     pub(crate) sizes: Option<BTreeMap<StorageId, u64>>,
     pub(crate) usage: Option<Arc<Usage>>,

@@ -17,9 +17,13 @@ impl Runner<'_> {
         Box::pin(Enforcer { transaction, host: self.environment }.handle_events()).await
     }
 
+    pub(super) fn has_deferred_constraints(&self) -> bool {
+        self.transaction.as_ref().is_some_and(SqlTransaction::has_deferred_events)
+    }
+
     /// Comes first in a commit, while a cancel can still end its waits.
     pub(crate) async fn check_deferred_constraints(&mut self) -> Result<()> {
-        if !self.transaction.as_ref().is_some_and(SqlTransaction::has_deferred_events) {
+        if !self.has_deferred_constraints() {
             return Ok(());
         }
         if let Some(transaction) = self.transaction.as_mut() {

@@ -468,7 +468,9 @@ impl Runner<'_> {
                 tag
             }
         };
-        if place == Place::Alone {
+        // The errors of deferred constraints belong to the Sync that follows.
+        let deferred_error = self.environment.step.deferred_error.take();
+        if place == Place::Alone && deferred_error.is_none() && !self.has_deferred_constraints() {
             self.commit_if_implicit().await?;
         }
         if let Some((source, measurement)) = measured {
@@ -476,6 +478,6 @@ impl Runner<'_> {
         }
         self.environment.outbox.send(client);
         client.send(tag.as_deref().map_or(Response::Suspended, Response::Complete));
-        Ok(())
+        deferred_error.map_or(Ok(()), Err)
     }
 }

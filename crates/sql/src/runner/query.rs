@@ -311,7 +311,7 @@ impl Runner<'_> {
                     self.environment.check_reply(rows.columns(), invocation)?;
                     Box::pin(self.encode_reply(rows, invocation)).await?;
                 }
-                self.commit_if_implicit().await?;
+                self.commit_before_reply(invocation).await?;
             }
             return Ok(outcome);
         }
@@ -346,7 +346,7 @@ impl Runner<'_> {
                 if plan.returns_rows {
                     self.encode_reply(&mut rows, invocation).await?;
                 }
-                self.commit_if_implicit().await?;
+                self.commit_before_reply(invocation).await?;
             }
         } else if !plan.has_feed {
             self.fill(&mut rows, invocation.rows_max).await?;

@@ -97,6 +97,26 @@ impl Runner<'_> {
         Ok(())
     }
 
+    /// Commits a statement that is its whole transaction.
+    ///
+    /// In the extended protocol, PostgreSQL checks deferred constraints at Sync, after it has answered
+    /// Execute. So their errors wait for the reply.
+    pub(super) async fn commit_before_reply(&mut self, invocation: Invocation<'_>) -> Result<()> {
+        let Err(error) = self.check_deferred_constraints().await else {
+            return self.commit_if_implicit().await;
+        };
+        if !error.is_raised && !error.code.as_str().starts_with("23") {
+            return Err(error);
+        }
+        // A duplicate key is an error of the statement itself, and so comes first.
+        Box::pin(self.storage().verify_result()).await?;
+        if invocation.agreed.is_none() {
+            return Err(error);
+        }
+        self.environment.step.deferred_error = Some(error);
+        Ok(())
+    }
+
     /// Sends the rows at the client's pace, and returns their number.
     pub(super) async fn send_encoded(
         &mut self,
