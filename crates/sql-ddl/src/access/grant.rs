@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_sql_functions::entry_with_oid;
+use quorate_sql_functions::{Entry, entry_with_oid};
 use quorate_sql_parser::access::{Class, Grant, Objects, Privilege, Verb};
 use quorate_sql_parser::ddl::{Behavior, RoleName, RoutineClass, RoutineName};
 use quorate_sql_schema::{Acl, AclItem, ColumnId, Privileges, Properties, Securable, oids};
@@ -37,9 +37,16 @@ impl Change<'_> {
 
 impl Context<'_> {
     pub(super) async fn grant(&mut self, grant: &Grant, objects: &Objects) -> Result<()> {
+        let is_for_routines = matches!(objects, Objects::Routines(..));
         let objects = self.grant_objects(grant, objects)?;
         let change = self.resolve_grant(grant).await?;
         for object in objects {
+            if let Some(function) = entry_with_oid(object).filter(|_| is_for_routines) {
+                if !self.is_superuser() || checks_own_rights(function) {
+                    self.notices.push(shortfall(Verb::Grant, Privileges::NONE, function.name));
+                }
+                continue;
+            }
             // A statement that changes nothing takes no claim. Otherwise any reader could hold up
             // the owner's REVOKE.
             let mut warnings = Vec::new();
@@ -114,13 +121,13 @@ impl Context<'_> {
         let mut routines = Vec::new();
         for name in names {
             // Dumps and installers grant functions that every role may call anyway.
-            let is_public = entry_with_oid(self.find_routine(class, name)?).is_some_and(|entry| {
+            let oid = self.find_routine(class, name)?;
+            let is_public = entry_with_oid(oid).is_some_and(|entry| {
                 entry.extension().is_some()
                     || !RESTRICTED_PREFIXES.iter().any(|prefix| entry.name.starts_with(prefix))
             });
-            if !is_public || grant.verb != Verb::Grant || grant.names_option {
-                routines.push(self.find_user_routine(class, name)?.oid);
-            }
+            let is_accepted = is_public && grant.verb == Verb::Grant && !grant.names_option;
+            routines.push(if is_accepted { oid } else { self.find_user_routine(class, name)?.oid });
         }
         Ok(routines)
     }
@@ -207,6 +214,12 @@ impl Context<'_> {
         }
         best
     }
+}
+
+/// Whether a GRANT opens this function to a role in PostgreSQL, but not here.
+fn checks_own_rights(function: &Entry) -> bool {
+    function.name == "pg_stat_statements_reset"
+        || function.extension().is_some_and(|extension| extension.name == "amcheck")
 }
 
 pub(super) fn securable(class: Class) -> Securable {
