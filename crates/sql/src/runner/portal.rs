@@ -470,7 +470,7 @@ impl Runner<'_> {
         };
         // The errors of deferred constraints belong to the Sync that follows.
         let deferred_error = self.environment.step.deferred_error.take();
-        if place == Place::Alone && deferred_error.is_none() && !self.has_deferred_constraints() {
+        if place == Place::Alone && deferred_error.is_none() && !self.has_work_at_commit() {
             self.commit_if_implicit().await?;
         }
         if let Some((source, measurement)) = measured {

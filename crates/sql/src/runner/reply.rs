@@ -20,6 +20,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// Most replies fit into this.
 const FIRST_BYTES: usize = 256;
 const LENGTH_BYTES: usize = size_of::<u32>();
+/// After a lost connection, a rollback, a shortage, a cancel or an outage, no result can be verified.
+const CLASSES_WITHOUT_RESULT: [&str; 5] = ["08", "40", "53", "57", "58"];
 
 /// What the client has agreed on before an Execute.
 pub(crate) struct Agreed<'a> {
@@ -99,13 +101,16 @@ impl Runner<'_> {
 
     /// Commits a statement that is its whole transaction.
     ///
-    /// In the extended protocol, PostgreSQL checks deferred constraints at Sync, after it has answered
+    /// In the extended protocol, PostgreSQL checks deferred constraints and stores held cursors at Sync, after it has answered
     /// Execute. So their errors wait for the reply.
     pub(super) async fn commit_before_reply(&mut self, invocation: Invocation<'_>) -> Result<()> {
-        let Err(error) = self.check_deferred_constraints().await else {
+        if !self.has_work_at_commit() {
+            return self.commit_if_implicit().await;
+        }
+        let Err(error) = Box::pin(self.finish_deferred_work()).await else {
             return self.commit_if_implicit().await;
         };
-        if !error.is_raised && !error.code.as_str().starts_with("23") {
+        if !error.is_raised && CLASSES_WITHOUT_RESULT.contains(&&error.code.as_str()[..2]) {
             return Err(error);
         }
         // A duplicate key is an error of the statement itself, and so comes first.

@@ -248,20 +248,31 @@ impl Runner<'_> {
         Ok(if commits { "COMMIT" } else { "ROLLBACK" })
     }
 
+    pub(super) fn has_work_at_commit(&self) -> bool {
+        self.has_deferred_constraints() || self.has_unstored_held_cursor()
+    }
+
+    fn has_unstored_held_cursor(&self) -> bool {
+        self.environment.portals.values().any(|portal| portal.is_held && portal.needs_transaction())
+    }
+
+    /// Checks deferred constraints, and stores the rows of held cursors.
+    pub(super) async fn finish_deferred_work(&mut self) -> Result<()> {
+        self.check_deferred_constraints().await?;
+        // A cursor's function can defer a trigger, and a trigger can declare a cursor.
+        while self.has_unstored_held_cursor() {
+            Box::pin(self.store_cursors(|portal| portal.is_held)).await?;
+            self.check_deferred_constraints().await?;
+        }
+        Ok(())
+    }
+
     pub(crate) async fn commit_if_implicit(&mut self) -> Result<()> {
         if !self.is_in_implicit_transaction() {
             return Ok(());
         }
-        self.check_deferred_constraints().await?;
-        // A cursor's function can defer a trigger, and a trigger can declare a cursor.
-        while self
-            .environment
-            .portals
-            .values()
-            .any(|portal| portal.is_held && portal.needs_transaction())
-        {
-            Box::pin(self.store_cursors(|portal| portal.is_held)).await?;
-            self.check_deferred_constraints().await?;
+        if self.has_work_at_commit() {
+            Box::pin(self.finish_deferred_work()).await?;
         }
         self.environment.portals.retain(|_, portal| portal.is_held);
         self.environment.portals.values_mut().for_each(Portal::outlast);
