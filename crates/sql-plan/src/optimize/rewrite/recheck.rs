@@ -15,25 +15,16 @@ pub(super) fn derive(lock: &mut Lock, input: &Node) -> Result<()> {
         return Ok(());
     }
     let changed = lock.targets.iter().flat_map(|target| target.vars.iter()).collect();
-    let mut deriver = Deriver { changed, steps: &mut lock.recheck, side: None, hides_rows: false };
-    deriver.visit(input)?;
-    let Deriver { changed, hides_rows, .. } = deriver;
-    avoid_needless_errors(&mut lock.recheck, &|expr| {
-        // Ahead of a policy, even an error that does not depend on the row can reveal something about it.
-        if hides_rows {
-            !expr.is_observable()
-        } else {
-            !expr.can_fail_on(&|var| changed.contains(&var))
-        }
-    });
+    Deriver { changed, steps: &mut lock.recheck, side: None }.visit(input)?;
+    avoid_needless_errors(lock, input);
     Ok(())
 }
 
 /// Adds the conditions of an outer query, which the planner has moved below the lock.
-pub(in crate::optimize) fn add_conditions(lock: &mut Lock, conditions: &[Expr]) {
+pub(in crate::optimize) fn add_conditions(lock: &mut Lock, conditions: &[Expr], input: &Node) {
     if !conditions.is_empty() {
         lock.recheck.extend(conditions.iter().cloned().map(Recheck::Require));
-        avoid_needless_errors(&mut lock.recheck, &|expr| !expr.is_observable());
+        avoid_needless_errors(lock, input);
     }
 }
 
@@ -43,8 +34,6 @@ struct Deriver<'a> {
     steps: &'a mut Vec<Recheck>,
     /// The innermost right side of a left join that the walk has entered.
     side: Option<OptionalSide>,
-    /// Whether the walk has passed a policy or a security barrier.
-    hides_rows: bool,
 }
 
 /// Its values are computed again only while it has a row. A condition that fails removes that row.
@@ -60,11 +49,7 @@ struct OptionalSide {
 impl Deriver<'_> {
     fn visit(&mut self, node: &Node) -> Result<()> {
         match (&node.kind, &node.inputs[..]) {
-            (Kind::Sort(_) | Kind::Lock(_), [input]) => self.visit(input)?,
-            (Kind::Barrier, [input]) => {
-                self.hides_rows = true;
-                self.visit(input)?;
-            }
+            (Kind::Sort(_) | Kind::Lock(_) | Kind::Barrier, [input]) => self.visit(input)?,
             (Kind::Filter(conditions), [input]) => {
                 self.visit(input)?;
                 self.require(conditions);
@@ -135,11 +120,9 @@ impl Deriver<'_> {
     }
 
     fn require(&mut self, conditions: &[Expr]) {
-        // As in the first test, a row that a harmless condition excludes must raise no error.
+        // As in the first test, the cheap conditions come first.
         let mut conditions = Vec::from_iter(conditions);
-        conditions.sort_by_cached_key(|condition| {
-            (condition.can_fail_on(&|var| self.changed.contains(&var)), condition.test_rank())
-        });
+        conditions.sort_by_cached_key(|condition| condition.test_rank());
         for condition in conditions {
             if !self.is_affected(condition) {
                 continue;

@@ -15,14 +15,23 @@
 use std::collections::BTreeSet;
 use std::mem::take;
 
-use crate::expr::{Expr, Var};
-use crate::tree::Recheck;
+use crate::expr::{Expr, Op, Var};
+use crate::tree::{Kind, Lock, Node, Recheck};
 
 /// Moves harmless steps to the front, and the values that no condition needs to the end.
-pub(super) fn avoid_needless_errors(steps: &mut Vec<Recheck>, is_harmless: &dyn Fn(&Expr) -> bool) {
+pub(super) fn avoid_needless_errors(lock: &mut Lock, input: &Node) {
+    let steps = &mut lock.recheck;
+    let mut changed =
+        BTreeSet::from_iter(lock.targets.iter().flat_map(|target| target.vars.iter()));
+    changed.extend(steps.iter().flat_map(assigned).copied());
+    let is_changed = |var| changed.contains(&var);
+    let hides_rows = input.count(|kind| matches!(kind, Kind::Barrier)) > 0;
     let can_go_first = |step: &Recheck| {
         let expr = expression(step);
-        !expr.is_volatile() && is_harmless(expr)
+        // Ahead of a policy, any routine could show that a hidden row has passed an earlier step.
+        let can_reveal =
+            || expr.can_leak(&is_changed) || expr.calls_routine() || expr.has_subquery();
+        !(expr.is_volatile() || can_fail_anew(expr, &is_changed) || hides_rows && can_reveal())
     };
     let early_then_rest = overtake(take(steps), &can_go_first);
 
@@ -30,6 +39,22 @@ pub(super) fn avoid_needless_errors(steps: &mut Vec<Recheck>, is_harmless: &dyn 
     let is_value = |step: &Recheck| matches!(step, Recheck::Define(_));
     *steps = overtake(early_then_rest.into_iter().rev(), &is_value);
     steps.reverse();
+}
+
+/// Whether it can fail for the changed row, although it has not failed in the first test. Like
+/// PostgreSQL, it assumes that a stable function gives the same result in both tests.
+fn can_fail_anew(expr: &Expr, is_changed: &dyn Fn(Var) -> bool) -> bool {
+    if !expr.can_fail() || !expr.reads(is_changed) {
+        return false;
+    }
+    // In `n = 8 OR 1 / $1 > 0`, the row decides whether the division runs.
+    let runs_all_arguments = matches!(
+        expr.op,
+        Op::Call(_) | Op::Compare(_) | Op::Any(_) | Op::All(_) | Op::Cast(_) | Op::Not
+    );
+    !runs_all_arguments
+        || expr.can_fail_on(is_changed)
+        || expr.args.iter().any(|arg| can_fail_anew(arg, is_changed))
 }
 
 /// Moves the chosen steps ahead of the others, but none past a step with which it shares a variable
