@@ -27,8 +27,8 @@ const BOTTOM: usize = LEVELS - 1;
 const HIDDEN_DIVISOR: u64 = 4;
 /// It is also rewritten with more hidden spans than this, because every manifest repeats them.
 const HIDDEN_SPANS_MAX: usize = 64;
-/// With more tables, merges rewrite sorted loads too. Flushed tables are rarely full, and each takes
-/// a file descriptor.
+/// With more tables, merges rewrite sorted loads too. Flushed tables are rarely full, and each commit
+/// rewrites the list of all tables.
 const TABLES_FOR_MOVES_MAX: usize = 2048;
 
 pub(crate) struct Plan {

@@ -1,10 +1,18 @@
 //! The sizes of an engine's parts.
 
-/// Settings. The files do not depend on them, so they may change between starts.
+/// Finds the timestamp of an entry in its key and value. Its unit is the caller's choice.
+pub type TimestampOf = fn(&[u8], &[u8]) -> u64;
+
+/// Settings. They may change between starts, but `timestamp_of` must keep its results.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     /// Memory for cached blocks of data, indexes and filters.
     pub cache_bytes: usize,
+    /// The tables that stay open. A read of any other opens its file again.
+    pub open_tables_max: usize,
+    /// If present, tables record the newest timestamp in each block, for
+    /// [`Read::recent_keys`](crate::Read::recent_keys).
+    pub timestamp_of: Option<TimestampOf>,
     /// A block ends at this size. A larger value is stored apart from its key.
     pub(crate) block_bytes: usize,
     /// A table ends at this size, before compression.
@@ -21,6 +29,8 @@ impl Config {
     pub fn new(memory_bytes: usize) -> Self {
         Self {
             cache_bytes: memory_bytes,
+            open_tables_max: 256,
+            timestamp_of: None,
             block_bytes: 4 << 10,
             table_bytes: 32 << 20,
             level_ratio: 8,
@@ -37,6 +47,8 @@ impl Config {
     pub fn tiny() -> Self {
         Self {
             cache_bytes: 32 << 10,
+            open_tables_max: 4,
+            timestamp_of: None,
             block_bytes: 128,
             table_bytes: 2 << 10,
             level_ratio: 2,

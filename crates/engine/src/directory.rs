@@ -6,18 +6,23 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use quorate_disk::{Disk, DiskError, File, OpenOptions};
 
 use crate::cache::Cache;
+use crate::config::Config;
 use crate::error::{Damage, EngineError};
+use crate::lock;
 use crate::manifest::{Format, Manifest};
+use crate::open_files::OpenFiles;
 
 const MANIFEST: &str = "manifest";
 const NEW_MANIFEST: &str = "manifest.new";
 const TABLE_SUFFIX: &str = ".table";
+/// The roots that tables keep outside the cache get this fraction of its size, in addition.
+const KEPT_ROOTS_DIVISOR: usize = 8;
 
 /// The bytes of the tables that an engine has completed since it was opened.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,7 +36,12 @@ pub struct Written {
 pub(crate) struct Directory {
     disk: Arc<dyn Disk>,
     path: PathBuf,
+    pub(crate) config: Config,
     pub(crate) cache: Cache,
+    open_files: Mutex<OpenFiles>,
+    /// The tables that a tree, a view or a compaction can still read.
+    used_tables: Mutex<BTreeSet<u64>>,
+    kept_root_bytes: AtomicUsize,
     pub(crate) written: Mutex<Written>,
     next_table: AtomicU64,
     table_bytes: AtomicU64,
@@ -39,12 +49,15 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    pub(crate) fn new(disk: Arc<dyn Disk>, path: &Path, cache_bytes: usize) -> Self {
-        let cache = Cache::new(cache_bytes);
+    pub(crate) fn new(disk: Arc<dyn Disk>, path: &Path, config: Config) -> Self {
         Self {
             disk,
             path: path.into(),
-            cache,
+            config,
+            cache: Cache::new(config.cache_bytes),
+            open_files: Mutex::new(OpenFiles::new(config.open_tables_max)),
+            used_tables: Mutex::default(),
+            kept_root_bytes: 0.into(),
             written: Mutex::default(),
             next_table: 0.into(),
             table_bytes: 0.into(),
@@ -134,16 +147,47 @@ impl Directory {
         }
     }
 
-    /// The bytes of all open tables. A removed file keeps its space until it is closed.
+    /// The bytes of all tables in use.
     pub(crate) fn table_bytes(&self) -> u64 {
         self.table_bytes.load(Relaxed)
     }
 
-    pub(crate) fn table_opened(&self, bytes: u64) {
-        self.table_bytes.fetch_add(bytes, Relaxed);
+    pub(crate) fn is_used(&self, table: u64) -> bool {
+        lock(&self.used_tables).contains(&table)
     }
 
-    pub(crate) fn table_closed(&self, bytes: u64) {
+    pub(crate) fn begin_use(&self, table: u64, bytes: u64, file: Box<dyn File>) {
+        self.table_bytes.fetch_add(bytes, Relaxed);
+        lock(&self.used_tables).insert(table);
+        let _closed = lock(&self.open_files).insert(table, file.into());
+    }
+
+    pub(crate) fn end_use(&self, table: u64, bytes: u64) {
+        let _closed = lock(&self.open_files).remove(table);
+        lock(&self.used_tables).remove(&table);
         self.table_bytes.fetch_sub(bytes, Relaxed);
+    }
+
+    /// The file of a table in use.
+    pub(crate) fn table_file(&self, table: u64) -> Result<Arc<dyn File>, EngineError> {
+        if let Some(file) = lock(&self.open_files).get(table) {
+            return Ok(file);
+        }
+        let file = Arc::<dyn File>::from(self.open_required(&self.table_path(table))?);
+        let _closed = lock(&self.open_files).insert(table, Arc::clone(&file));
+        Ok(file)
+    }
+
+    /// Whether a table may keep a root of this size. Each thread can exceed the limit by one root.
+    pub(crate) fn has_room_for_root(&self, bytes: usize) -> bool {
+        self.kept_root_bytes.load(Relaxed) + bytes <= self.config.cache_bytes / KEPT_ROOTS_DIVISOR
+    }
+
+    pub(crate) fn root_kept(&self, bytes: usize) {
+        self.kept_root_bytes.fetch_add(bytes, Relaxed);
+    }
+
+    pub(crate) fn root_dropped(&self, bytes: usize) {
+        self.kept_root_bytes.fetch_sub(bytes, Relaxed);
     }
 }

@@ -37,6 +37,8 @@ pub struct Flusher {
     compaction: Option<Compaction>,
     /// The inputs of optional compactions that have met damage.
     skipped: BTreeSet<u64>,
+    /// Replaced tables whose files must stay, because a reader may have to open them again.
+    retired: BTreeSet<u64>,
     failure: Option<EngineError>,
 }
 
@@ -45,6 +47,8 @@ pub struct Flusher {
 pub enum Maintained {
     /// Call [`Flusher::maintain`] again when no flush is waiting.
     More,
+    /// Views still use replaced tables. Call it again soon, to remove their files.
+    Later,
     /// There is no work until the next flush.
     Done,
 }
@@ -79,6 +83,7 @@ impl Flusher {
             flushes: 0,
             compaction: None,
             skipped: BTreeSet::new(),
+            retired: BTreeSet::new(),
             failure: None,
         }
     }
@@ -127,7 +132,7 @@ impl Flusher {
         loop {
             let runs = self.tree.fresh.len();
             let owed = runs.saturating_sub(FRESH_RUNS_TARGET) as u64 * buffer_bytes;
-            if (compacted >= owed && runs < FRESH_RUNS_MAX) || self.step()? == Maintained::Done {
+            if (compacted >= owed && runs < FRESH_RUNS_MAX) || self.step()? != Maintained::More {
                 return Ok(());
             }
             compacted += self.config.step_bytes;
@@ -162,20 +167,25 @@ impl Flusher {
         // Until now views had both the buffer and its run, which hold the same writes.
         self.reader.publish(|view| drop(Arc::make_mut(&mut view.base).sealed.pop_back()));
         self.flushes += 1;
-        self.remove_files(&dropped)
+        self.retire(dropped)
     }
 
-    fn remove_files(&self, tables: &BTreeSet<u64>) -> Result<(), EngineError> {
-        Ok(tables.iter().try_for_each(|number| self.directory.remove_table(*number))?)
+    /// Removes the files of these tables and of earlier ones, as far as they are no longer in use.
+    fn retire(&mut self, mut tables: BTreeSet<u64>) -> Result<(), EngineError> {
+        self.retired.append(&mut tables);
+        let mut unused = self.retired.extract_if(.., |table| !self.directory.is_used(*table));
+        Ok(unused.try_for_each(|table| self.directory.remove_table(table))?)
     }
 
     fn step(&mut self) -> Result<Maintained, EngineError> {
+        self.retire(BTreeSet::new())?;
         let mut compaction = match self.compaction.take() {
             Some(compaction) => compaction,
             None => match compaction::plan(&self.tree, &self.config)? {
                 None => match self.begin_optional()? {
                     Some(compaction) => compaction,
-                    None => return Ok(Maintained::Done),
+                    None if self.retired.is_empty() => return Ok(Maintained::Done),
+                    None => return Ok(Maintained::Later),
                 },
                 Some(plan) => self.begin(&plan),
             },
@@ -184,7 +194,7 @@ impl Flusher {
             // It would fail again after each start, and make the intact data unavailable too.
             Err(error) if error.is_damage() && compaction.is_optional => {
                 self.skipped.extend(compaction.inputs);
-                self.remove_files(&compaction.rewrite.abandon())?;
+                self.retire(compaction.rewrite.abandon())?;
             }
             Err(error) => return Err(error),
             Ok(None) => self.compaction = Some(compaction),
@@ -193,7 +203,8 @@ impl Flusher {
                 let mut dropped = compaction.inputs.clone();
                 output.delete(&compaction.deleted, &mut dropped);
                 self.replace(&compaction, output)?;
-                self.remove_files(&dropped)?;
+                drop(compaction);
+                self.retire(dropped)?;
             }
         }
         Ok(Maintained::More)

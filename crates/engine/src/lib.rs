@@ -26,6 +26,8 @@ mod flusher;
 mod gaps;
 mod in_memory;
 mod manifest;
+mod open_files;
+mod recent;
 mod rewrite;
 mod run;
 mod salvage;
@@ -41,7 +43,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_disk::Disk;
 
-pub use config::Config;
+pub use config::{Config, TimestampOf};
 pub use cursor::{Borrower, Entry};
 use directory::Directory;
 pub use directory::Written;
@@ -49,6 +51,7 @@ pub use error::{Damage, EngineError};
 pub use flusher::{Flusher, Maintained};
 pub use in_memory::{Attempt, in_memory};
 use manifest::Manifest;
+pub use recent::RecentKeys;
 pub use salvage::Salvage;
 pub use scan::Scan;
 use tree::Tree;
@@ -78,7 +81,7 @@ impl Engine {
         config: Config,
     ) -> Result<Self, EngineError> {
         disk.create_directory(directory)?;
-        let directory = Directory::new(disk, directory, config.cache_bytes);
+        let directory = Directory::new(disk, directory, config);
         let manifest = Manifest::default();
         directory.commit(&manifest)?;
         Self::start(directory, &manifest, config)
@@ -95,7 +98,7 @@ impl Engine {
         directory: &Path,
         config: Config,
     ) -> Result<Self, EngineError> {
-        let directory = Directory::new(disk, directory, config.cache_bytes);
+        let directory = Directory::new(disk, directory, config);
         let manifest = directory.recover()?;
         Self::start(directory, &manifest, config)
     }

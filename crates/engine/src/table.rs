@@ -5,8 +5,8 @@
 //! partition   data blocks and large values | index | filter
 //!
 //! block       key                        payload
-//! root        last key of a partition    extent of its index | extent of its filter
-//! index       last key of a data block   its extent
+//! root        last key of a partition    extent of its index | extent of its filter | timestamp
+//! index       last key of a data block   its extent | timestamp
 //! filter      empty                      Bloom filter of the partition's keys
 //! data        key                        0 (tombstone), or 1 | value, or 2 | extent of the value
 //! ```
@@ -14,7 +14,9 @@
 //! Every block and large value ends with a CRC-32C, which also covers the table's number and the
 //! offset. So a write to the wrong place counts as damage too. The manifest has the root's extent.
 //!
-//! In format 2, blocks and large values may be compressed. The cache holds them uncompressed.
+//! In format 2, blocks and large values may be compressed. The cache holds them uncompressed. The
+//! timestamps are optional varints in that format: the newest among the entries below each pair.
+//! Readers that do not know them ignore them.
 //!
 //! Partitions keep indexes and filters as small as data blocks, so they share the bounded cache. A
 //! large value lies apart from its key, so reads of its neighbours do not pay for it.
@@ -25,6 +27,7 @@ mod compression;
 mod cursor;
 mod filter;
 mod intact;
+mod recent;
 
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
@@ -45,7 +48,8 @@ pub(crate) use builder::TableBuilder;
 pub(crate) use cursor::RunCursor;
 pub(crate) use filter::HashedKey;
 
-/// Every lookup needs the root, so a table keeps it outside the cache, unless long keys bloat it.
+/// Every lookup needs the root, so a table keeps it outside the cache, unless long keys bloat it, or
+/// the tables are too many.
 const KEPT_ROOT_BYTES_MAX: usize = 8 << 10;
 
 const TOMBSTONE: u8 = 0;
@@ -80,7 +84,7 @@ pub(crate) struct Summary {
     pub(crate) hidden: Spans,
 }
 
-/// An open table. It stays readable after its file is removed.
+/// A table in use. The flusher removes no file while its table exists.
 pub(crate) struct Table {
     pub(crate) summary: Summary,
     file: Arc<TableFile>,
@@ -88,7 +92,7 @@ pub(crate) struct Table {
 
 /// Shared by the versions of a table, which differ in their hidden spans.
 struct TableFile {
-    handle: Box<dyn File>,
+    number: u64,
     bytes: u64,
     directory: Arc<Directory>,
     root: OnceLock<Block>,
@@ -120,11 +124,11 @@ impl Table {
     }
 
     fn new(directory: Arc<Directory>, handle: Box<dyn File>, summary: Summary) -> Self {
-        let bytes = summary.root.end();
-        directory.table_opened(bytes);
+        let (number, bytes) = (summary.number, summary.root.end());
+        directory.begin_use(number, bytes, handle);
         Self {
             summary,
-            file: Arc::new(TableFile { handle, bytes, directory, root: OnceLock::new() }),
+            file: Arc::new(TableFile { number, bytes, directory, root: OnceLock::new() }),
         }
     }
 
@@ -220,10 +224,14 @@ impl Table {
             return Ok(Cow::Borrowed(root));
         }
         let root = self.block(self.summary.root, Caching::Keep)?;
-        if root.bytes().len() > KEPT_ROOT_BYTES_MAX {
+        let (bytes, directory) = (root.bytes().len(), &self.file.directory);
+        if bytes > KEPT_ROOT_BYTES_MAX || !directory.has_room_for_root(bytes) {
             return Ok(Cow::Owned(root));
         }
-        Ok(Cow::Borrowed(self.file.root.get_or_init(|| root)))
+        Ok(Cow::Borrowed(self.file.root.get_or_init(|| {
+            directory.root_kept(bytes);
+            root
+        })))
     }
 
     fn entry(&self, data: &Block, at: usize) -> Result<Entry, EngineError> {
@@ -266,7 +274,8 @@ impl Table {
     fn read(&self, extent: Extent) -> Result<Bytes, EngineError> {
         permit_disk()?;
         let mut bytes = vec![0; extent.bytes as usize];
-        if self.file.handle.read_at(extent.offset, &mut bytes)? < bytes.len() {
+        let file = self.file.directory.table_file(self.summary.number)?;
+        if file.read_at(extent.offset, &mut bytes)? < bytes.len() {
             return Err(self.damaged(Damage::Length));
         }
         match bytes.split_last_chunk() {
@@ -292,7 +301,8 @@ impl Table {
 
 impl Drop for TableFile {
     fn drop(&mut self) {
-        self.directory.table_closed(self.bytes);
+        self.directory.root_dropped(self.root.get().map_or(0, |root| root.bytes().len()));
+        self.directory.end_use(self.number, self.bytes);
     }
 }
 

@@ -4,6 +4,7 @@ mod amplification;
 mod faults;
 mod format;
 mod model;
+mod recent;
 mod resources;
 mod salvage;
 
@@ -31,13 +32,22 @@ fn open(disk: &MemoryDisk) -> Result<Engine, EngineError> {
     Engine::open(Arc::new(disk.clone()), Path::new(DIRECTORY), Config::tiny())
 }
 
+/// In format 2. The timestamp of an entry is the first byte of its value.
+fn open_with_timestamps(disk: &MemoryDisk) -> Engine {
+    let timestamp_of = |_: &[u8], value: &[u8]| value.first().copied().map_or(0, u64::from);
+    let config = Config { timestamp_of: Some(timestamp_of), ..Config::tiny() };
+    let engine = Engine::open(Arc::new(disk.clone()), Path::new(DIRECTORY), config).unwrap();
+    engine.writer.upgrade_format();
+    engine
+}
+
 fn content(read: &impl Read) -> Result<Model, EngineError> {
     read.scan(b"", END).collect()
 }
 
 fn settle(engine: &mut Engine) -> Result<(), EngineError> {
     for _ in 0..10_000 {
-        if engine.flusher.maintain()? == Maintained::Done {
+        if engine.flusher.maintain()? != Maintained::More {
             return Ok(());
         }
     }

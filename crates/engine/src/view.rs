@@ -2,16 +2,19 @@
 
 use std::collections::VecDeque;
 use std::iter::once;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
 use crate::buffer::Buffer;
 use crate::cache::Caching;
+use crate::config::Config;
 use crate::cursor::{Direction, Lookup};
 use crate::directory::{Directory, Written};
 use crate::error::EngineError;
 use crate::lock;
+use crate::recent::RecentKeys;
 use crate::scan::Scan;
 use crate::spans::Spans;
 use crate::table::HashedKey;
@@ -32,6 +35,15 @@ pub trait Read {
 
     /// The keys in `[start, end)`, descending.
     fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_>;
+
+    /// The first keys of a span whose values have a [timestamp](Config::timestamp_of) of at least
+    /// `since`: up to `keys_max` from each layer. `None` if only a scan can tell.
+    fn recent_keys(
+        &self,
+        span: Range<&[u8]>,
+        since: u64,
+        keys_max: usize,
+    ) -> Result<Option<RecentKeys>, EngineError>;
 }
 
 /// Hands out views.
@@ -55,11 +67,12 @@ pub(crate) struct Base {
     /// The newest first.
     pub(crate) sealed: VecDeque<Buffer>,
     pub(crate) tree: Tree,
+    pub(crate) config: Config,
 }
 
 impl Reader {
     pub(crate) fn new(tree: Tree, directory: Arc<Directory>) -> Self {
-        let base = Arc::new(Base { sealed: VecDeque::new(), tree });
+        let base = Arc::new(Base { sealed: VecDeque::new(), tree, config: directory.config });
         Self {
             published: Arc::new(Mutex::new(View { buffer: Buffer::default(), base })),
             directory,
@@ -98,7 +111,7 @@ impl Reader {
         let mut published = lock(&self.published);
         let before = published.clone();
         change(&mut published);
-        // Freeing a buffer or closing a removed file is slow, so readers must not wait for it.
+        // Freeing a buffer or closing a file is slow, so readers must not wait for it.
         drop(published);
         drop(before);
     }
@@ -188,5 +201,14 @@ impl Read for View {
 
     fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
         self.base.scan(&self.buffer, Direction::Descending, start, end)
+    }
+
+    fn recent_keys(
+        &self,
+        span: Range<&[u8]>,
+        since: u64,
+        keys_max: usize,
+    ) -> Result<Option<RecentKeys>, EngineError> {
+        self.base.recent_keys(&self.buffer, span, since, keys_max)
     }
 }

@@ -9,6 +9,7 @@ use crate::buffer::Buffer;
 use crate::cursor::Direction;
 use crate::error::EngineError;
 use crate::manifest::Format;
+use crate::recent::RecentKeys;
 use crate::scan::Scan;
 use crate::view::{Read, Reader};
 
@@ -151,6 +152,15 @@ impl Read for Writer {
 
     fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
         self.reader.base().scan(&self.buffer, Direction::Descending, start, end)
+    }
+
+    fn recent_keys(
+        &self,
+        span: Range<&[u8]>,
+        since: u64,
+        keys_max: usize,
+    ) -> Result<Option<RecentKeys>, EngineError> {
+        self.reader.base().recent_keys(&self.buffer, span, since, keys_max)
     }
 }
 

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use quorate_codec::put_varint;
 use quorate_disk::File;
 
 use super::block::BlockBuilder;
 use super::{
     Extent, INLINE_VALUE, LARGE_VALUE, Summary, TOMBSTONE, Table, checksum, compression, filter,
 };
+use crate::config::TimestampOf;
 use crate::directory::Directory;
 use crate::error::EngineError;
 use crate::manifest::Format;
@@ -28,6 +30,10 @@ pub(crate) struct TableBuilder {
     root: BlockBuilder,
     /// The hashes of the current partition's keys.
     hashes: Vec<u64>,
+    timestamp_of: Option<TimestampOf>,
+    /// The newest timestamps in the current data block and partition.
+    newest_in_block: u64,
+    newest_in_partition: u64,
     first: Option<Box<[u8]>>,
     last: Vec<u8>,
     values: u64,
@@ -52,13 +58,13 @@ impl TableBuilder {
         block_bytes: usize,
     ) -> Result<Self, EngineError> {
         let number = directory.take_table_number();
-        let file = directory.create_table(number)?;
+        let (file, format) = (directory.create_table(number)?, directory.format());
         Ok(Self {
             directory: Arc::clone(directory),
             output: Output {
                 file,
                 number,
-                format: directory.format(),
+                format,
                 scratch: Vec::new(),
                 pending: Vec::new(),
                 plain_bytes: 0,
@@ -70,6 +76,9 @@ impl TableBuilder {
             index: BlockBuilder::default(),
             root: BlockBuilder::default(),
             hashes: Vec::new(),
+            timestamp_of: directory.config.timestamp_of.filter(|_| format >= Format::Two),
+            newest_in_block: 0,
+            newest_in_partition: 0,
             first: None,
             last: Vec::new(),
             values: 0,
@@ -106,6 +115,9 @@ impl TableBuilder {
                 self.output.append(|out| out.extend_from_slice(value)).encode(payload);
             }
         });
+        if let Some((timestamp_of, value)) = self.timestamp_of.zip(value) {
+            self.newest_in_block = self.newest_in_block.max(timestamp_of(key, value));
+        }
         self.values += u64::from(value.is_some());
         self.tombstones += u64::from(value.is_none());
         self.hashes.push(filter::hash(key));
@@ -137,7 +149,14 @@ impl TableBuilder {
 
     fn end_data_block(&mut self) {
         let data = self.output.append(|out| self.data.finish(out));
-        self.index.add(&self.last, |payload| data.encode(payload));
+        let newest = std::mem::take(&mut self.newest_in_block);
+        self.newest_in_partition = self.newest_in_partition.max(newest);
+        self.index.add(&self.last, |payload| {
+            data.encode(payload);
+            if self.timestamp_of.is_some() {
+                put_varint(payload, newest);
+            }
+        });
     }
 
     fn end_partition(&mut self) {
@@ -149,6 +168,9 @@ impl TableBuilder {
         self.root.add(&self.last, |payload| {
             index.encode(payload);
             filter.encode(payload);
+            if self.timestamp_of.is_some() {
+                put_varint(payload, std::mem::take(&mut self.newest_in_partition));
+            }
         });
     }
 }

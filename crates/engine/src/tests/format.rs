@@ -84,6 +84,23 @@ fn the_bytes_of_a_manifest_and_a_table() {
     assert_eq!(files[Path::new(TABLE)], table_file(&TABLE_PARTS));
 }
 
+/// The index and the root end their payloads with the timestamp 7.
+#[test]
+fn the_bytes_of_timestamps() {
+    let disk = MemoryDisk::new(1);
+    drop(create(&disk).unwrap());
+    let mut engine = open_with_timestamps(&disk);
+    for _ in 0..2 {
+        engine.writer.put("a".into(), "\x07".into());
+        flush(&mut engine).unwrap();
+    }
+    let table = &files(&disk)[Path::new(TABLE)];
+    for part in [&b"\x01a\0\x0d\x07\x05\0\0\0\0"[..], b"\x01a\x0d\x0e\x1b\x0c\x07\x07\0\0\0\0"] {
+        assert!(table.windows(part.len()).any(|bytes| bytes == part), "{}", table.escape_ascii());
+    }
+    assert_eq!(open(&disk).unwrap().writer.get(b"a").unwrap().unwrap(), "\x07");
+}
+
 #[test]
 fn the_bytes_of_a_hidden_span() {
     let disk = sample();

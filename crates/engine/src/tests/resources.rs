@@ -25,16 +25,37 @@ fn overwrites_and_deletions_free_space_once_no_view_needs_it() {
     let (disk, mut engine) = loaded(200);
     let (view, loaded_bytes) = (engine.reader.view(), table_bytes(&disk));
     load(&mut engine, (0..800).map(|step| step * 37 % 200));
-    assert!(table_bytes(&disk) < loaded_bytes * 5 / 2);
+    assert!(table_bytes(&disk) - loaded_bytes < loaded_bytes * 5 / 2);
 
     (0..200).for_each(|number| engine.writer.delete(key(number)));
     flush(&mut engine).unwrap();
     settle(&mut engine).unwrap();
-    assert_eq!(table_bytes(&disk), 0);
+    assert_eq!(table_bytes(&disk), loaded_bytes);
+    assert_eq!(engine.flusher.maintain().unwrap(), Maintained::Later);
     assert_eq!(content(&view).unwrap().len(), 200);
     assert_eq!(engine.reader.disk_bytes(), loaded_bytes);
     drop(view);
     assert_eq!(engine.reader.disk_bytes(), 0);
+    assert_eq!(engine.flusher.maintain().unwrap(), Maintained::Done);
+    assert_eq!(table_bytes(&disk), 0);
+}
+
+#[test]
+fn only_the_most_recent_tables_stay_open() {
+    let (disk, engine) = loaded(200);
+    drop(engine);
+    let engine = open(&disk).unwrap();
+    let view = engine.reader.view();
+    assert!(view.get(&key(1)).unwrap().is_some());
+    // An open file outlasts its name, so only those tables remain readable.
+    let mut tables = files(&disk);
+    tables.retain(|path, _| path.extension() == Some("table".as_ref()));
+    tables.keys().for_each(|path| disk.remove(path).unwrap());
+    let directory = &engine.reader.directory;
+    let numbers = 0..directory.next_table_number();
+    let open_tables = numbers.filter(|table| directory.table_file(*table).is_ok()).count();
+    assert_eq!(open_tables, Config::tiny().open_tables_max);
+    assert!(tables.len() > 2 * open_tables && view.get(&key(2)).unwrap().is_some());
 }
 
 #[test]
