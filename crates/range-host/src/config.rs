@@ -1,7 +1,7 @@
 //! The limits and timers of a node's replicas.
 
 use quorate_raft::{ElectionTimeout, GroupId, NodeId};
-use quorate_range_mvcc::COMMAND_BYTES_MAX;
+use quorate_range_mvcc::{COMMAND_BYTES_MAX, timestamp_of_row};
 use quorate_range_placement::RangeId;
 use quorate_replica::ReplicaConfig;
 use quorate_wal::WalConfig;
@@ -27,7 +27,7 @@ pub struct Config {
     pub rest_after_ms: u64,
     /// Milliseconds, above zero, for which followers gather small entries before they apply them.
     pub gather_ms: u64,
-    /// Groups that are awake at a time because a node has started or failed.
+    /// The highest limit of groups that are awake at a time without a request.
     pub woken_max: usize,
     /// Bytes in the write buffer at which it is flushed. Applying waits while two buffers are full.
     pub flush_bytes: usize,
@@ -58,8 +58,9 @@ impl Config {
     pub fn new(memory_bytes: usize) -> Self {
         // The scrub holds a whole segment in memory.
         let segment_bytes = (memory_bytes as u64 / 16).min(WalConfig::default().segment_bytes);
+        let cache_bytes = memory_bytes.saturating_sub(FIXED_BYTES) / 5;
         Self {
-            engine: quorate_engine::Config::new(memory_bytes.saturating_sub(FIXED_BYTES) / 5),
+            engine: with_timestamps(quorate_engine::Config::new(cache_bytes)),
             log: WalConfig { segment_bytes, ..WalConfig::default() },
             heartbeat_ms: 100,
             election_timeout_ms: 1000,
@@ -85,7 +86,7 @@ impl Config {
     pub fn tiny() -> Self {
         let segment_bytes = WalConfig::SEGMENT_BYTES_MIN;
         Self {
-            engine: quorate_engine::Config::tiny(),
+            engine: with_timestamps(quorate_engine::Config::tiny()),
             log: WalConfig { segment_bytes, ..WalConfig::default() },
             flush_bytes: 8 << 10,
             flush_interval_ms: 500,
@@ -130,4 +131,9 @@ impl Config {
         };
         ReplicaConfig::new(raft, boot)
     }
+}
+
+fn with_timestamps(mut engine: quorate_engine::Config) -> quorate_engine::Config {
+    engine.timestamp_of = Some(timestamp_of_row);
+    engine
 }

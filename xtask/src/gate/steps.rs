@@ -68,6 +68,9 @@ pub(super) const STEPS: &[Step] = &[
     }),
     full(&[Sql], "more-sql-seeds", || seeds::sql(Release, "200")),
     full(&[Sql], "more-range-seeds", || seeds::ranges(Release, 1000)),
+    full(&[Sql], "many-ranges", || {
+        run::cargo("test --release -p quorate-range-simulator --lib -- --ignored storms::")
+    }),
     full(&[Sql], "sql-checkpoints", suites::checkpoints),
     full(&[Sql], "ranges", || suites::ranges("20")),
     full(&[Sql], "sql-scale", sql::scale),

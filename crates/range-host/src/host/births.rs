@@ -29,7 +29,7 @@ impl Host {
         self.groups.insert(group).flushed = record.applied.last.index;
         self.doubt(record.id());
         self.groups.rest(record.id());
-        self.wakes.queue.insert(record.id());
+        self.turns.queue.insert(record.id());
     }
 
     /// Starts the right half of the split that `left` has applied at `index`.

@@ -89,7 +89,7 @@ impl Host {
         if let Some(peer) = later {
             group.raft.doubt_outgrown(NodeId(peer.into()));
         }
-        self.wakes.queue.insert(range);
+        self.turns.queue.insert(range);
     }
 
     pub(super) fn has_doubted_replicas(&self) -> bool {
@@ -155,7 +155,7 @@ impl Host {
         for (range, member) in members {
             if let Some(progress) = self.progress(range) {
                 progress.waived.insert(NodeId(member.into()));
-                self.wakes.queue.insert(range);
+                self.turns.queue.insert(range);
             }
         }
     }
@@ -166,7 +166,7 @@ impl Host {
         for &range in doubts.replicas.keys() {
             let group = self.groups.touch(range).expect("a doubted replica runs");
             group.raft.repair_event(RepairEvent::Vouched);
-            self.wakes.queue.insert(range);
+            self.turns.queue.insert(range);
         }
     }
 

@@ -371,7 +371,7 @@ impl Host {
         };
         let blockers = self.groups.iter().filter(|group| is_in_the_way(&group.descriptor));
         let blockers = Vec::from_iter(blockers.map(|group| group.descriptor.id));
-        self.wakes.queue.extend(&blockers);
+        self.turns.queue.extend(&blockers);
         blockers.is_empty() && self.creating.is_none() && self.is_cleared_for(new)
     }
 

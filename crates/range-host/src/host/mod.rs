@@ -19,6 +19,7 @@ mod repairs;
 mod rest;
 mod sickness;
 mod truncation;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
@@ -40,9 +41,9 @@ use self::group::Group;
 use self::groups::Groups;
 use self::intake::Intake;
 use self::removals::Removals;
-use self::rest::Wakes;
 pub use self::sickness::Duty;
 use self::truncation::Truncation;
+use self::turns::Turns;
 use crate::command::{Outcome, Proposal};
 use crate::config::Config;
 use crate::error::HostError;
@@ -137,7 +138,9 @@ pub struct Host {
     move_bytes_per_second: u64,
     level: FormatLevel,
     removals: Removals,
-    wakes: Wakes,
+    turns: Turns,
+    /// When to search for groups that have rested too long.
+    rest_sweep_due: Millis,
     doubts: Option<Doubts>,
     forks: BTreeMap<RangeId, Fork>,
     /// The latest election that was reported.
@@ -185,7 +188,8 @@ impl Host {
             move_bytes_per_second: Settings::default().move_bytes_per_second,
             level: FormatLevel::ONE,
             removals: Removals::default(),
-            wakes: Wakes::default(),
+            turns: Turns::new(config.woken_max),
+            rest_sweep_due: now,
             doubts: None,
             forks: BTreeMap::new(),
             system_term_won: Term(0),
@@ -259,7 +263,7 @@ impl Host {
             Request::Change { range, configuration, change, reply } => {
                 self.change(range, configuration, change, reply);
             }
-            Request::Wake(range) => drop(self.groups.wake(range)),
+            Request::Wake(range) => self.wake_out_of_turn(range),
             Request::Retire { range, proof } => self.retire(range, proof),
             Request::Inventory(reply) => drop(reply.send(Ok(self.inventory()))),
             Request::Force { range, version, recovery, learners } => {
@@ -437,11 +441,11 @@ impl Host {
         self.tick_due = Millis((self.now.0 + 1).next_multiple_of(TICK_MS));
         self.is_log_due |= !self.log_jobs.is_empty();
         self.find_absent();
-        // Replicas that have yet to wake may lag too.
-        if !self.wakes.queue.is_empty() && self.stats().is_catching_up {
+        if self.stats().is_catching_up && self.has_waiting_followers() {
             self.lagged_at = self.now;
         }
-        self.tick_wakes();
+        self.review_turns();
+        self.queue_long_rests();
         if self.duty == Duty::Reduced {
             self.shed_leaderships();
         }

@@ -4,13 +4,11 @@
 //! stand in for those of the group. Any request or message starts a clock again. A follower that missed
 //! the word asks for votes, which wakes its leader. Without leases, none of this can affect safety.
 //!
-//! A start, or the failure of a node, concerns thousands of groups at once. They wait in a queue, and
-//! each wakes when an earlier one rests again. At a fixed pace, a slow node would collect more and more
-//! groups whose heartbeats slow it further. A group with a request does not wait.
+//! The groups that must wake without a request [take turns](super::turns).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use quorate_raft::{EntryId, Millis, NodeId};
+use quorate_raft::{EntryId, NodeId};
 use quorate_range_placement::{NodeNumber, RangeId};
 use quorate_replica::Event;
 use quorate_replica::repair::RepairStatus;
@@ -19,21 +17,11 @@ use super::group::Group;
 use super::{Host, node_of};
 use crate::message::Message;
 
-/// Milliseconds after which a woken group no longer counts. It may be waiting for a snapshot.
-const WOKEN_MS_MAX: u64 = 3000;
 /// Milliseconds after which a leader wakes without a cause, and a follower after twice as many. That
 /// finds a replica which was removed without hearing of it.
 const REST_MS_MAX: u64 = 600_000;
 /// Milliseconds between two searches for such groups.
 const SWEEP_MS: u64 = 10_000;
-
-#[derive(Default)]
-pub(super) struct Wakes {
-    pub(super) queue: BTreeSet<RangeId>,
-    /// Each with the time at which it left the queue.
-    woken: BTreeMap<RangeId, Millis>,
-    sweep_due: Millis,
-}
 
 impl Host {
     /// Reports that a peer answers.
@@ -43,7 +31,7 @@ impl Host {
         let concerned = self.groups.iter().filter(|group| {
             group.node().leader().is_none() || group.leads() && group.replica_on(node).is_some()
         });
-        self.wakes.queue.extend(concerned.map(|group| group.descriptor.id));
+        self.turns.queue.extend(concerned.map(|group| group.descriptor.id));
     }
 
     /// Reports that a peer has stopped answering, or has restarted. Its ranges elect new leaders
@@ -57,7 +45,11 @@ impl Host {
             let lost_leader = leader.filter(|&leader| node_of(leader) == node);
             let Some(peer) = lost_leader.or(group.replica_on(node)) else { continue };
             if lost_leader.is_some() || !group.reaches_quorum(&self.reachable) {
-                self.wakes.queue.insert(range);
+                self.turns.queue.insert(range);
+                // An active range will soon have a request, and its election adds little load.
+                if !is_resting {
+                    self.turns.begin(range, self.now);
+                }
             }
             if leader.is_some() {
                 self.groups.event(range, Event::PeerUnreachable(peer));
@@ -69,56 +61,101 @@ impl Host {
     }
 
     pub(super) fn wake_queued(&mut self) {
-        while self.wakes.woken.len() < self.config.woken_max
-            && let Some(range) = self.wakes.queue.pop_first()
-        {
-            self.wakes.woken.insert(range, self.now);
+        while let Some(range) = self.turns.admit_next(self.now) {
             self.groups.wake(range);
         }
     }
 
-    pub(super) fn tick_wakes(&mut self) {
-        self.wakes.woken.retain(|&range, at| {
-            self.groups.idle_ms(range).is_some() && self.now.since(*at) < WOKEN_MS_MAX
-        });
-        if self.now < self.wakes.sweep_due {
+    /// A client is looking for the range's leader.
+    pub(super) fn wake_out_of_turn(&mut self, range: RangeId) {
+        if self.groups.wake(range).is_some() {
+            self.turns.begin(range, self.now);
+        }
+    }
+
+    pub(super) fn review_turns(&mut self) {
+        for range in self.turns.review(self.now, |range| self.groups.idle_ms(range).is_some()) {
+            let group = self.groups.get(range).expect("an idle replica runs");
+            // A follower is awake for as long as its leader, whose node counts the group.
+            if !group.may_rest() || group.node().leader().is_some() && !group.leads() {
+                continue;
+            }
+            // Such a leader only waits for a minority, which may be sick or need a snapshot.
+            let status = group.node().status();
+            let has_committed_all =
+                group.leads() && status.applied.min(status.durable) == status.last.index;
+            if !has_committed_all {
+                self.turns.note_failure();
+            }
+            // A request must get its answer, or a refusal once the leader has stepped down.
+            let has_requests =
+                group.raft.waiting_proposals().next().is_some() || !group.barriers.is_empty();
+            if has_requests || self.turns.has_spare_room() {
+                self.turns.begin(range, self.now);
+                continue;
+            }
+            if has_committed_all {
+                self.tell_followers_to_rest(range);
+            }
+            self.groups.rest(range);
+            self.turns.retry(range, self.now);
+        }
+    }
+
+    pub(super) fn queue_long_rests(&mut self) {
+        if self.now < self.rest_sweep_due {
             return;
         }
-        self.wakes.sweep_due = self.now.after(SWEEP_MS);
+        self.rest_sweep_due = self.now.after(SWEEP_MS);
         let overdue = self.groups.resting().filter(|(group, since)| {
             self.now.since(*since) >= if group.leads() { REST_MS_MAX } else { 2 * REST_MS_MAX }
         });
         let share = self.groups.resting_count.div_ceil((REST_MS_MAX / SWEEP_MS) as usize);
-        self.wakes.queue.extend(overdue.take(share).map(|(group, _)| group.descriptor.id));
+        self.turns.queue.extend(overdue.take(share).map(|(group, _)| group.descriptor.id));
     }
 
     /// Call it after the replica's messages are queued, so that none follows the word to rest.
     pub(super) fn rest_if_idle(&mut self, range: RangeId) {
         let idle_ms = self.groups.idle_ms(range);
         let group = self.groups.get(range).expect("the replica runs");
-        if group.node().leader().is_none() {
-            // Campaigns are useless until a node returns.
-            if !group.reaches_quorum(&self.reachable) && group.may_rest()
-                || self.awaits_silent_nodes(group)
-            {
-                self.rest(range);
-            }
-        } else if idle_ms.is_some_and(|ms| group.leads() && self.has_settled(group, ms))
-            && group.may_rest()
+        let is_unled = group.node().leader().is_none();
+        // Campaigns are useless until a node returns.
+        if is_unled
+            && (!group.reaches_quorum(&self.reachable) && group.may_rest()
+                || self.awaits_silent_nodes(group))
         {
-            let last = group.node().status().last;
-            for peer in Vec::from_iter(group.node().progress()) {
-                self.send(node_of(peer.id), Message::Rest { range, last });
-            }
-            self.write_commit(range, last.index);
-            self.rest(range);
+            self.groups.rest(range);
+            return self.turns.cancel(range);
         }
+        let Some(idle_ms) = idle_ms.filter(|_| is_unled || group.leads()) else { return };
+        if !group.may_rest() {
+            return;
+        }
+        if group.leads() && self.has_settled(group, idle_ms) {
+            self.tell_followers_to_rest(range);
+            self.rest(range);
+        } else if is_unled && self.turns.is_waiting(range) && !self.turns.is_running(range) {
+            // It has answered a candidate, but campaigns only in its own turn. Otherwise the replicas
+            // of a range would keep each other awake.
+            self.groups.rest(range);
+        } else {
+            self.turns.begin(range, self.now);
+        }
+    }
+
+    /// The leader must have committed its whole log.
+    fn tell_followers_to_rest(&mut self, range: RangeId) {
+        let node = self.groups.get(range).expect("the replica runs").node();
+        let last = node.status().last;
+        for peer in Vec::from_iter(node.progress()) {
+            self.send(node_of(peer.id), Message::Rest { range, last });
+        }
+        self.write_commit(range, last.index);
     }
 
     fn rest(&mut self, range: RangeId) {
         self.groups.rest(range);
-        self.wakes.queue.remove(&range);
-        self.wakes.woken.remove(&range);
+        self.turns.finish(range);
     }
 
     /// Whether this leader has nothing to do for the followers that it can reach. Each must have answered
@@ -140,15 +177,24 @@ impl Host {
         let node = group.node();
         let follows = node.term() == last.term && node.leader().map(node_of) == Some(leader);
         // No further report would come about a node that is unreachable already.
-        if follows
-            && node.status().last == last
-            && self.reachable.contains(&leader)
-            && group.may_rest()
-        {
+        if !follows || !self.reachable.contains(&leader) || !group.may_rest() {
+            return;
+        }
+        if node.status().last == last {
             group.raft.learn_commit(last);
             self.write_commit(range, last.index);
             self.rest(range);
+        } else {
+            // It lags. If it stayed awake, its campaigns would wake the leader out of turn.
+            self.groups.rest(range);
+            self.turns.retry(range, self.now);
         }
+    }
+
+    /// Whether replicas that may lag are waiting for a turn.
+    pub(super) fn has_waiting_followers(&self) -> bool {
+        let follows = |range| self.groups.get(range).is_some_and(|group| !group.leads());
+        !self.turns.queue.is_empty() || self.turns.retries().any(follows)
     }
 }
 

@@ -201,6 +201,7 @@ impl Worker {
             },
             Kind::Flush(flusher, _) => match flusher.maintain()? {
                 Maintained::More => Idle::More,
+                Maintained::Later => Idle::Later,
                 Maintained::Done => Idle::Done,
             },
             Kind::Apply(..) | Kind::Files(_) => Idle::Done,

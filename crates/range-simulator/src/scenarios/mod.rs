@@ -10,6 +10,7 @@ mod crashes;
 mod damage;
 mod forks;
 mod guards;
+mod idle;
 mod levels;
 mod lost_rows;
 mod merges;
@@ -25,6 +26,7 @@ mod snapshots;
 mod splits;
 mod stale;
 mod steps;
+mod storms;
 mod thrift;
 mod timestamps;
 
@@ -169,6 +171,34 @@ fn large_log(nodes: usize) -> Settings {
     (settings.host.log_bytes_min, settings.host.log_bytes_max) = (8 << 20, 64 << 20);
     settings.host.scrub_interval_ms = LONG / MS;
     settings
+}
+
+/// The first key of a range of [`many_ranges`].
+fn numbered(range: usize) -> Bytes {
+    format!("{range:06}").into()
+}
+
+/// Three nodes with the limits of real ones, at rest. They print no trace, and their replicas are not compared.
+fn many_ranges(count: usize, change: impl FnOnce(&mut Settings)) -> Checked<Scene> {
+    let mut settings = Settings::full_size(3);
+    change(&mut settings);
+    let mut scene = Scene(World::new(settings, Rng::new(0), Detail::Off));
+    scene.lead(SYSTEM, N1)?;
+    scene.replicas.ignored = scene.nodes().into_iter().collect();
+    // Each round halves all ranges.
+    let mut step = count.next_power_of_two();
+    while step > 1 {
+        let middles = Vec::from_iter((step / 2..count).step_by(step).map(numbered));
+        for keys in middles.chunks(128).map(<[_]>::to_vec) {
+            scene.call(N1, async move |client| {
+                let splits = keys.into_iter().map(|key| client.node.split(key));
+                futures_util::future::try_join_all(splits).await.unwrap();
+            })?;
+        }
+        step /= 2;
+    }
+    scene.await_rest()?;
+    Ok(scene)
 }
 
 /// Three nodes that keep next to nothing for a node that is away.

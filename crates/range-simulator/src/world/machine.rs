@@ -113,6 +113,7 @@ impl World {
         match Process::start(&setup, config, executor, paces) {
             Ok(process) => {
                 let process = machine.process.insert(process);
+                process.message_cost = self.settings.message_cost;
                 (self.on_start)(&process.node);
                 process.input(Input::Space(machine.space), self.clock.now());
                 for &(peer, epoch) in &machine.mark.peers {

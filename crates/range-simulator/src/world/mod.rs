@@ -57,6 +57,9 @@ pub(crate) struct Settings {
     pub(crate) cluster: quorate_range_cluster::Config,
     /// Whether nodes drop damaged blocks. Nothing can undo that, so the ranges then need other copies.
     pub(crate) salvages: bool,
+    /// The time for which a node does nothing else, for each message of a replica. It stands for the
+    /// processor time to send that message, and to receive another. It applies from a node's next start.
+    pub(crate) message_cost: Micros,
 }
 
 impl Settings {
@@ -74,6 +77,7 @@ impl Settings {
                 ..Default::default()
             },
             salvages: false,
+            message_cost: 0,
         }
     }
 

@@ -106,6 +106,8 @@ pub(super) struct Process {
     paces: Paces,
     rng: Rng,
     pub(super) paused_until: Micros,
+    /// See [`Settings::message_cost`](super::Settings::message_cost).
+    pub(super) message_cost: Micros,
     pub(super) tasks_stalled_until: Micros,
     /// The connections stall with the core, as they do with the main thread.
     pub(super) core_stalled_until: Micros,
@@ -147,6 +149,7 @@ impl Process {
             paces,
             rng: Rng::new(setup.process.boot),
             paused_until: 0,
+            message_cost: 0,
             tasks_stalled_until: 0,
             core_stalled_until: 0,
             hung_until: [0; 2],
@@ -262,6 +265,8 @@ impl Process {
             Input::Disk(access, if is_hung { Pulse::Stuck } else { Pulse::Moving })
         });
         let mut outputs = self.core.step(self.inputs.drain(..).chain(pulses))?;
+        let busy_until = now + self.message_cost * outputs.messages.count() as u64;
+        self.paused_until = self.paused_until.max(busy_until);
         let frames = self.send(mem::take(&mut outputs.messages));
         outputs.deliveries.deliver();
         self.core_due = self.executor.handle.origin + outputs.deadline_ms * MS;
