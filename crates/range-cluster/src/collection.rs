@@ -1,12 +1,13 @@
-//! Moves the horizon, below which old versions are deleted. The system range's leader does that.
+//! Moves the horizon, below which old versions are deleted. The system range's leader does that, and
+//! then tells all nodes to collect.
 
 use std::sync::Arc;
 
-use quorate_range_placement::{RangeId, Timestamp, system};
+use quorate_range_placement::{FormatLevel, RangeId, Timestamp, system};
 
 use crate::shared::Shared;
 
-/// A round wakes every range. So each this many ranges lengthen the pause by one interval.
+/// Below level 3, a round wakes every range. So each this many ranges lengthen the pause by one interval.
 const RANGES_PER_INTERVAL: usize = 1000;
 const INTERVALS_MAX: usize = 10;
 
@@ -14,9 +15,12 @@ impl Shared {
     pub(crate) async fn collect_old_versions(self: Arc<Self>) {
         loop {
             self.runtime.sleep(self.config.collection_interval_ms).await;
-            let ranges = self.known().planned.as_ref().map_or(0, |it| it.survey.ranges.len());
-            for _ in 1..(ranges / RANGES_PER_INTERVAL).min(INTERVALS_MAX) {
-                self.runtime.sleep(self.config.collection_interval_ms).await;
+            if self.known().roster.level < FormatLevel::THREE {
+                let ranges =
+                    self.known().planned.as_ref().map_or(0, |last| last.survey.ranges.len());
+                for _ in 1..(ranges / RANGES_PER_INTERVAL).min(INTERVALS_MAX) {
+                    self.runtime.sleep(self.config.collection_interval_ms).await;
+                }
             }
             // After a failure, the next round does the same work.
             self.collect().await;
@@ -38,8 +42,14 @@ impl Shared {
             .await?
         {
             system::Outcome::Horizon(horizon) => {
-                self.transactions()?.collect(horizon).await.ok()?;
-                self.learn().collected = horizon;
+                self.learn().horizon = horizon;
+                let transactions = self.transactions()?;
+                if self.known().roster.level < FormatLevel::THREE {
+                    transactions.collect(horizon).await;
+                } else {
+                    // A slow node must not delay the next round. It skips it, so tasks cannot pile up.
+                    self.spawn(async move |_| transactions.collect(horizon).await);
+                }
                 Some(())
             }
             other => unreachable!("raising the horizon ended with {other:?}"),

@@ -97,6 +97,11 @@ impl Environment for NodeEnvironment {
         self.0.call(node, Call::Transaction(request)).map(response).boxed()
     }
 
+    fn nodes(&self) -> Vec<NodeNumber> {
+        let known = self.0.known();
+        known.nodes.keys().copied().filter(|&node| known.reaches(node)).collect()
+    }
+
     fn is_alive(&self, process: Process) -> bool {
         self.0
             .known()
@@ -172,9 +177,15 @@ impl Environment for NodeEnvironment {
         self.0.states.journal()
     }
 
-    fn replicas(&self) -> Vec<Arc<Descriptor>> {
+    fn replicas(
+        &self,
+        from: RangeId,
+        count_max: usize,
+        is_wanted: &dyn Fn(&Descriptor) -> bool,
+    ) -> Vec<Arc<Descriptor>> {
         let known = self.0.known();
-        known.replicas.range(RangeId::FIRST..).map(|(_, it)| Arc::clone(&it.descriptor)).collect()
+        let ranges = known.replicas.range(from..).map(|(_, replica)| &replica.descriptor);
+        ranges.filter(|range| is_wanted(range)).take(count_max).cloned().collect()
     }
 
     fn nearest(&self, route: &Route) -> NodeNumber {

@@ -40,6 +40,13 @@ pub enum Sequel {
 #[derive(Default)]
 pub struct Messages(pub(crate) Vec<(NodeNumber, PeerMessage)>);
 
+impl Messages {
+    /// How many there are.
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+}
+
 /// A node's end of its connections. Any thread may use it, also during a step of the core.
 #[derive(Clone)]
 pub struct Exchange(pub(crate) Arc<Shared>);

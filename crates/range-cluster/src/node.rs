@@ -144,9 +144,9 @@ impl Node {
         self.shared.learn().range_bytes_max = bytes;
     }
 
-    /// The horizon of its last complete collection, while it is the node that collects.
-    pub fn collected(&self) -> Option<Timestamp> {
-        self.shared.leadership(RangeId::SYSTEM).map(|_| self.shared.known().collected)
+    /// The last horizon that it has raised, while it leads the system range.
+    pub fn raised_horizon(&self) -> Option<Timestamp> {
+        self.shared.leadership(RangeId::SYSTEM).map(|_| self.shared.known().horizon)
     }
 
     /// Its view of the cluster.

@@ -76,8 +76,8 @@ pub(crate) struct Knowledge {
     pub(crate) directory: Directory,
     /// Replaces the value in the node's configuration.
     pub(crate) range_bytes_max: Option<u64>,
-    /// The horizon of the last collection that this node has completed.
-    pub(crate) collected: Timestamp,
+    /// The last horizon that this node has raised.
+    pub(crate) horizon: Timestamp,
     pub(crate) timeline: Timeline,
     /// They own a reference to all of this, so the core takes them out when it stops.
     pub(crate) transactions: Option<Transactions>,
@@ -187,7 +187,7 @@ impl Shared {
             nodes: BTreeMap::new(),
             directory: Directory::new(Arc::clone(&roster.system)),
             range_bytes_max: None,
-            collected: Timestamp::ZERO,
+            horizon: Timestamp::ZERO,
             timeline: Timeline::default(),
             transactions: None,
         };

@@ -9,7 +9,7 @@ use quorate_range_placement::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::journal::union_within;
-use crate::layout::{decode, history_key};
+use crate::layout::{Table, decode, history_key};
 use crate::{
     Decision, Direction, Fate, Journal, KeyState, StorageError, Store, TransactionId, Version,
     Writers,
@@ -17,6 +17,8 @@ use crate::{
 
 /// Passing an unchanged key costs about this much less than reading a version.
 const VERSION_WORK: usize = 8;
+/// A scan replaces the lookups if this many changed keys lie among twice as many keys.
+const DENSE_KEYS: usize = 32;
 
 /// What one commit did to one key. At least one of its values is present.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,28 +80,70 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
         fates: &BTreeMap<TransactionId, Fate>,
     ) -> Result<ChangePage, StorageError> {
         // A change is either a version already, or still an intent.
-        let mut resolved = Vec::new();
-        if self.state.newest_version > query.after {
-            resolved = journal.versions(&query.spans, query.after, query.until);
-        }
+        let resolved = if self.state.newest_version <= query.after {
+            Candidates::default()
+        } else if let Some(spans) = journal.versions(&query.spans, query.after, query.until) {
+            Candidates { spans, unexamined: None }
+        } else {
+            self.search_versions(query)?
+        };
         let committed = writers.open.iter().filter(|(id, _)| {
             matches!(fates.get(id), Some(Fate::Decided(Decision::Committed { at, .. }))
                 if query.after < *at && *at <= query.until)
         });
-        let candidates = committed.flat_map(|(_, writes)| &writes.spans).chain(&resolved);
+        let candidates = committed.flat_map(|(_, writes)| &writes.spans).chain(&resolved.spans);
+        let examined =
+            Span::new(Bytes::new(), resolved.unexamined.clone().unwrap_or(Span::all().end));
 
         let mut reader =
             PageReader { query, fates, page: ChangePage::default(), work: 0, bytes: 0 };
         for span in union_within(&query.spans, candidates.map(|it| &*it.start..&*it.end)) {
+            let Some(span) = span.intersection(&examined) else { break };
             reader.page.stop = self.visit(&span, Direction::Forward, |store, key, state| {
                 reader.examine(store, key, state.unwrap_or_default())
             })?;
             if reader.page.stop.is_some() {
-                break;
+                return Ok(reader.page);
             }
         }
-        Ok(reader.page)
+        let stop = resolved.unexamined.map(|key| ChangeStop { key, at: query.after });
+        Ok(ChangePage { stop, ..reader.page })
     }
+
+    /// Finds the first changed keys by the timestamps in the engine's tables.
+    fn search_versions(&self, query: &ChangeQuery) -> Result<Candidates, StorageError> {
+        let (mut found, since) = (Candidates::default(), query.after.unix_ms());
+        for span in &query.spans {
+            if found.spans.len() >= query.versions_max {
+                return Ok(Candidates { unexamined: Some(span.start.clone()), ..found });
+            }
+            let Span { start, end } = Table::Heads.span(span);
+            match self.data.recent_keys(&start..&end, since, query.versions_max)? {
+                Some(recent) if !self.are_dense(&recent.keys) => {
+                    found.spans.extend(recent.keys.iter().map(|key| Span::of_key(&key[1..])));
+                    if let Some(resume) = recent.resume {
+                        let unexamined = Some(Table::Heads.user_key(&resume));
+                        return Ok(Candidates { unexamined, ..found });
+                    }
+                }
+                _ => found.spans.push(span.clone()),
+            }
+        }
+        Ok(found)
+    }
+
+    fn are_dense(&self, stored_keys: &[Bytes]) -> bool {
+        let Some([first, .., last]) = stored_keys.first_chunk::<DENSE_KEYS>() else { return false };
+        self.data.scan(first, last).nth(2 * DENSE_KEYS).is_none()
+    }
+}
+
+/// Where a query's spans may have changed versions.
+#[derive(Default)]
+struct Candidates {
+    spans: Vec<Span>,
+    /// From this key on, nothing is known. It is above the query's first key.
+    unexamined: Option<Bytes>,
 }
 
 struct PageReader<'a> {

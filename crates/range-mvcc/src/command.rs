@@ -77,7 +77,8 @@ pub enum Command {
     Fence(Timestamp),
     /// The second phase of collection: deletes the listed rows if they are still garbage.
     Collect {
-        /// All ranges have applied this fence, and resolved the intents from before it.
+        /// This range has applied this fence, and resolved the intents from before it. If the rows
+        /// are records, all other ranges have resolved theirs too.
         horizon: Timestamp,
         /// Found by the leader.
         garbage: Vec<StoredKey>,

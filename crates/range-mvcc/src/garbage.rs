@@ -35,11 +35,35 @@ impl StoredKey {
     }
 }
 
+/// What a search for garbage examines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GarbageKind {
+    /// Replaced versions, and keys without a row. They concern only their own range.
+    Versions,
+    /// Records of transactions. Intents in other ranges may depend on them.
+    Records,
+    /// Both.
+    Any,
+}
+
+impl GarbageKind {
+    /// Ascending.
+    fn tables(self) -> &'static [Table] {
+        match self {
+            Self::Versions => &[Table::History, Table::Vacant],
+            Self::Records => &[Table::Records],
+            Self::Any => &[Table::History, Table::Records, Table::Vacant],
+        }
+    }
+}
+
 /// A part of the garbage in a span.
 #[derive(Debug, Default)]
 pub struct GarbagePage {
     /// The rows for a `Collect` command.
     pub garbage: Vec<StoredKey>,
+    /// For each other examined row: the horizon at which it becomes garbage.
+    pub kept_until: Vec<Timestamp>,
     /// Where the search continues, unless it is complete.
     pub resume: Option<StoredKey>,
 }
@@ -49,13 +73,14 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
     pub fn find_garbage(
         &self,
         span: &Span,
+        kind: GarbageKind,
         horizon: Timestamp,
         from: &StoredKey,
         rows_max: usize,
     ) -> Result<GarbagePage, StorageError> {
         let (mut page, mut rows, mut bytes) = (GarbagePage::default(), 0, 0);
         let mut heads = self.lookup(Table::Heads, Some(&span.end));
-        for table in [Table::History, Table::Records, Table::Vacant] {
+        for table in kind.tables() {
             let Span { start, end } = table.span(span);
             for row in self.data.scan((&from.0).max(&start).min(&end), &end) {
                 let (key, value) = row?;
@@ -65,9 +90,12 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
                 }
                 rows += 1;
                 bytes += key.len() + value.len();
-                if examine(&key, &value, horizon, &mut heads)?.is_some() {
+                let Garbage { due, .. } = examine(&key, &value, &mut heads)?;
+                if due <= horizon {
                     // A slice would keep the engine's whole block in memory.
                     page.garbage.push(StoredKey(Bytes::copy_from_slice(&key)));
+                } else {
+                    page.kept_until.push(due);
                 }
             }
         }
@@ -75,9 +103,11 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
     }
 }
 
-/// A row that collection may delete.
+/// A row that collection may delete, now or later.
 struct Garbage<'a> {
     key: &'a [u8],
+    /// The lowest horizon that permits it.
+    due: Timestamp,
     bytes: usize,
     /// The size of the head that goes with it, or zero.
     head_bytes: usize,
@@ -86,22 +116,27 @@ struct Garbage<'a> {
 fn examine<'a, D: Deref<Target: Read>>(
     key: &'a [u8],
     value: &[u8],
-    horizon: Timestamp,
     heads: &mut Lookup<'_, D>,
-) -> Result<Option<Garbage<'a>>, StorageError> {
+) -> Result<Garbage<'a>, StorageError> {
     let mut head_bytes = 0;
-    let is_garbage = match Table::of(key) {
-        Some(Table::History) => replaced_at(key)? <= horizon,
-        Some(Table::Records) => decode::<StoredRecord>(key, value)?.start < horizon,
+    let due = match Table::of(key) {
+        Some(Table::History) => replaced_at(key)?,
+        Some(Table::Records) => {
+            Timestamp(decode::<StoredRecord>(key, value)?.start.0.saturating_add(1))
+        }
         Some(Table::Vacant) => {
             let Found { row: head, bytes } = heads.find::<Head>(&key[1..])?;
-            let has_row = head.newest.value.is_some();
-            head_bytes = if has_row { 0 } else { bytes };
-            has_row || head.stamp(LockMode::Update) <= horizon
+            if head.newest.value.is_some() {
+                Timestamp::ZERO
+            } else {
+                head_bytes = bytes;
+                head.stamp(LockMode::Update)
+            }
         }
-        _ => false,
+        // Above every horizon.
+        _ => Timestamp(u64::MAX),
     };
-    Ok(is_garbage.then_some(Garbage { key, bytes: key.len() + value.len(), head_bytes }))
+    Ok(Garbage { key, due, bytes: key.len() + value.len(), head_bytes })
 }
 
 impl Store<'_, &mut Writer> {
@@ -160,7 +195,7 @@ impl Store<'_, &mut Writer> {
         let continues =
             |one: &StoredKey, next: &StoredKey| one.0 < next.0 && one.0.first() == next.0.first();
         for run in garbage.chunk_by(continues) {
-            for Garbage { key, bytes, head_bytes } in self.confirm(run, horizon)? {
+            for Garbage { key, bytes, head_bytes, .. } in self.confirm(run, horizon)? {
                 self.remove(key, bytes);
                 if head_bytes > 0 {
                     self.remove(&Table::Heads.key(&key[1..]), head_bytes);
@@ -182,7 +217,8 @@ impl Store<'_, &mut Writer> {
         let mut confirmed = Vec::with_capacity(run.len());
         for StoredKey(key) in run {
             if let Some(value) = rows.get(&key[1..])? {
-                confirmed.extend(examine(key, &value, horizon, &mut heads)?);
+                let row = examine(key, &value, &mut heads)?;
+                confirmed.extend((row.due <= horizon).then_some(row));
             }
         }
         Ok(confirmed)

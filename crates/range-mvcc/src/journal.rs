@@ -158,21 +158,32 @@ impl Journal {
         }
     }
 
-    /// Covers the keys of ascending spans that have a version between two timestamps.
-    pub(crate) fn versions(&self, spans: &[Span], after: Timestamp, until: Timestamp) -> Vec<Span> {
+    /// Covers the keys of ascending spans that have a version between two timestamps. `None` if the
+    /// journal has not seen all those writes.
+    pub(crate) fn versions(
+        &self,
+        spans: &[Span],
+        after: Timestamp,
+        until: Timestamp,
+    ) -> Option<Vec<Span>> {
         let parts = self.parts();
         if after < parts.forgotten {
-            return spans.to_vec();
+            return None;
         }
         let recent = Vec::from_iter(parts.kept.iter().filter(|it| it.newest > after).cloned());
         drop(parts);
+        let mut is_complete = true;
         let notes = recent.iter().flat_map(|part| part.iter());
-        let matches = notes.filter(|(written, _)| match *written {
+        let matches = notes.filter(|(written, keys)| match *written {
             Written::Intents => false,
             Written::Versions(at) => after < at && at <= until,
-            Written::Replica(newest) => after < newest,
+            Written::Replica(newest) => {
+                is_complete &= newest <= after || overlapping(spans, keys.clone()).next().is_none();
+                false
+            }
         });
-        union_within(spans, matches.map(|(_, keys)| keys))
+        let found = union_within(spans, matches.map(|(_, keys)| keys));
+        is_complete.then_some(found)
     }
 
     /// Covers the keys of a span that have received a write intent since a position.
@@ -197,16 +208,22 @@ impl Journal {
     }
 }
 
+/// The parts of these keys that lie in ascending spans.
+fn overlapping<'a>(
+    spans: &'a [Span],
+    Borders { start, end }: Borders<'a>,
+) -> impl Iterator<Item = Borders<'a>> {
+    let following = &spans[spans.partition_point(|span| *span.end <= *start)..];
+    let overlapping = following.iter().take_while(move |span| *span.start < *end);
+    overlapping.map(move |span| start.max(&span.start)..end.min(&span.end))
+}
+
 /// Disjoint, ascending spans within `spans` that cover these keys.
 pub(crate) fn union_within<'a>(
     spans: &'a [Span],
     keys: impl Iterator<Item = Borders<'a>>,
 ) -> Vec<Span> {
-    let clipped = keys.flat_map(|Borders { start, end }| {
-        let following = &spans[spans.partition_point(|span| *span.end <= *start)..];
-        let overlapping = following.iter().take_while(move |span| *span.start < *end);
-        overlapping.map(move |span| start.max(&span.start)..end.min(&span.end))
-    });
+    let clipped = keys.flat_map(|keys| overlapping(spans, keys));
     let mut found = Vec::from_iter(clipped.take(MATCHES_MAX + 1));
     if found.len() > MATCHES_MAX {
         return spans.to_vec();

@@ -241,6 +241,17 @@ pub(crate) fn locate_deletion(head: &[u8]) -> Option<Timestamp> {
     (input.first() == Some(&POSTCARD_NONE)).then_some(at)
 }
 
+/// For [`quorate_engine::Config::timestamp_of`]: the millisecond of a head's newest version. Tables
+/// store the results, so they are a format.
+pub fn timestamp_of_row(key: &[u8], value: &[u8]) -> u64 {
+    if key.first() != Some(&(Table::Heads as u8)) {
+        return 0;
+    }
+    let at = value.strip_prefix(&[FORMAT]).and_then(|mut head| take_timestamp(&mut head));
+    // A reader must meet a malformed head.
+    at.map_or(u64::MAX, Timestamp::unix_ms)
+}
+
 /// A present timestamp takes nine bytes. They are joined without a loop.
 #[inline]
 fn take_timestamp(input: &mut &[u8]) -> Option<Timestamp> {

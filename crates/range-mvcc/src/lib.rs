@@ -36,12 +36,12 @@ pub use command::{
     Outcome, PIECE_BYTES, PIECE_MARK, Prepare, Refusal, Resolution, Target, VALUE_BYTES_MAX,
     Verdict, claim_bytes, is_piece,
 };
-pub use garbage::{GarbagePage, StoredKey};
+pub use garbage::{GarbageKind, GarbagePage, StoredKey};
 pub use intent::{Change, Expect, Intent, LockMode, Seen, Step, prune};
 pub use journal::{Journal, JournalPosition};
 pub use key_list::KeyList;
 pub use key_state::{KeyState, Version};
-pub use layout::{StorageError, StoredRows, append_postcard, stored_spans};
+pub use layout::{StorageError, StoredRows, append_postcard, stored_spans, timestamp_of_row};
 pub use load::{LOADED, Load, LoadRow};
 pub use lookup::Finder;
 pub use loss::{batched_keys, forget_lost_keys, keys_of_lost_intents, lost_keys};

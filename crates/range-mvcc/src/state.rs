@@ -4,7 +4,7 @@ mod stored;
 
 use std::sync::Arc;
 
-use quorate_range_placement::{FormatLevel, Timestamp};
+use quorate_range_placement::{FormatLevel, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::Pass;
@@ -50,6 +50,16 @@ impl RangeState {
     /// Whether it holds intents of a bulk load.
     pub fn has_batches(&self) -> bool {
         self.has_batches
+    }
+
+    /// False only if it has no intent. It can be true without one.
+    pub fn may_have_intents(&self) -> bool {
+        self.has_batches || self.intent_keys.may_have_any(&Span::all())
+    }
+
+    /// No stored version is later.
+    pub fn newest_version(&self) -> Timestamp {
+        self.newest_version
     }
 
     /// Adds the bytes that the estimate has missed.

@@ -154,9 +154,7 @@ impl Premises {
 
     /// The files that the whole process may have open.
     pub fn open_files_max(&self) -> usize {
-        let limit = quorate_process::limits::raise_file_limit();
-        // It is 0 if the system does not tell.
-        usize::try_from(limit).ok().filter(|&limit| limit > 0).unwrap_or(usize::MAX)
+        crate::service::open_files_max()
     }
 
     /// Whether `--insecure` is set.

@@ -167,20 +167,31 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
     Ok(result?)
 }
 
+/// The engine's tables get this fraction of the open files. Clients leave four times as many.
+const TABLES_DIVISOR: usize = 16;
+/// Also without a limit, since each open file takes memory in the kernel.
+const OPEN_TABLES_MAX: usize = 1 << 16;
+
+pub(crate) fn open_files_max() -> usize {
+    let limit = quorate_process::limits::raise_file_limit();
+    // It is 0 if the system does not tell.
+    usize::try_from(limit).ok().filter(|&limit| limit > 0).unwrap_or(usize::MAX)
+}
+
 pub(crate) fn setup(shared: &Shared, file: &NodeFile, disk: Arc<dyn Disk>) -> Setup {
     let flags = &shared.flags;
     let Seat { number, roster } = file.seat().expect("the node has entered its cluster");
     let (epoch, is_doubtful) = shared.mark().read(|mark| (mark.epoch, mark.is_doubtful));
+    let mut config = quorate_range_host::Config::new(flags.memory());
+    config.apply_threads = apply_threads();
+    config.engine.open_tables_max = (open_files_max() / TABLES_DIVISOR).clamp(1, OPEN_TABLES_MAX);
     Setup {
         disk,
         origin: Origin { is_doubtful, log_cluster: shared.log_cluster },
         directory: flags.data_dir.join(RANGES),
         process: Process { node: *number, boot: boot_in(epoch, random_u64()) },
         roster: Roster::clone(roster),
-        config: quorate_range_host::Config {
-            apply_threads: apply_threads(),
-            ..quorate_range_host::Config::new(flags.memory())
-        },
+        config,
     }
 }
 

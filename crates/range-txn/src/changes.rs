@@ -12,6 +12,7 @@ use crate::Error;
 use crate::call::Call;
 use crate::message::{Operation, Reply};
 use crate::node::Node;
+use crate::quiet::RANGES_PER_REQUEST;
 
 /// The ranges that a reader asks at a time. Each returns up to one page.
 const PARALLEL_RANGES_MAX: usize = 8;
@@ -23,6 +24,7 @@ pub struct Changes {
     until: Timestamp,
     /// Ascending.
     rest: VecDeque<Part>,
+    has_skipped_idle_ranges: bool,
     parallel_ranges: usize,
     requests: u64,
 }
@@ -55,7 +57,15 @@ impl Changes {
         assert!(spans.is_sorted_by(|one, next| one.end <= next.start), "the spans must ascend");
         let all = Part { spans, resume: None }.within(&Span::all()).filter(|_| after < until);
         let rest = all.into_iter().collect();
-        Self { node, after, until, rest, parallel_ranges: PARALLEL_RANGES_MAX, requests: 0 }
+        Self {
+            node,
+            after,
+            until,
+            rest,
+            has_skipped_idle_ranges: false,
+            parallel_ranges: PARALLEL_RANGES_MAX,
+            requests: 0,
+        }
     }
 
     /// Asks one range at a time, so that the changes are ordered by key, and then by timestamp.
@@ -64,7 +74,7 @@ impl Changes {
         Self { parallel_ranges: 1, ..self }
     }
 
-    /// The answered requests so far.
+    /// The answered requests so far. Many skipped ranges count as one.
     pub fn requests(&self) -> u64 {
         self.requests
     }
@@ -75,6 +85,9 @@ impl Changes {
     /// # Errors
     /// [`Error::TooOld`] if collection has passed the first timestamp, or if a range does not answer.
     pub async fn next_page(&mut self) -> Result<Option<Vec<KeyChange>>, Error> {
+        if !self.has_skipped_idle_ranges {
+            self.skip_idle_ranges().await;
+        }
         let mut changes = Vec::new();
         while changes.is_empty() && !self.rest.is_empty() {
             self.divide().await?;
@@ -89,6 +102,17 @@ impl Changes {
             }
         }
         Ok((!changes.is_empty()).then_some(changes))
+    }
+
+    /// Comes before the first read, when there is at most one part.
+    async fn skip_idle_ranges(&mut self) {
+        if let Some(all) = self.rest.front_mut() {
+            let changed = self.node.changed_spans(all.spans.clone(), self.after).await;
+            self.requests += (changed.quiet_ranges / RANGES_PER_REQUEST) as u64;
+            all.spans = changed.spans;
+        }
+        self.rest.retain(|part| !part.spans.is_empty());
+        self.has_skipped_idle_ranges = true;
     }
 
     /// Cuts the last part at the borders of ranges, until there are enough for a round of requests.

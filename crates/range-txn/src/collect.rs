@@ -1,59 +1,109 @@
-//! Drives collection, erasure and bans through the ranges. They walk by key, so a split skips nothing.
+//! Drives collection, fences, erasure and bans through the ranges. They walk by key, so a split skips nothing.
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use quorate_range_mvcc::{Command, Pass, StoredKey};
-use quorate_range_placement::{KEY_END, Span, Timestamp};
+use quorate_range_placement::{FormatLevel, KEY_END, Span, Timestamp};
 
 use crate::Error;
 use crate::call::Call;
-use crate::message::{CollectionPhase, Operation, Reply};
+use crate::message::{CollectionPhase, Operation, Question, Reply};
 use crate::node::Node;
 
 impl Node {
-    pub(crate) async fn collect(&self, horizon: Timestamp) -> Result<(), Error> {
-        if self.walk(horizon, CollectionPhase::Survey).await? == Walk::Complete {
-            return Ok(());
+    pub(crate) async fn collect(&self, horizon: Timestamp) {
+        if self.environment.format_level() < FormatLevel::THREE {
+            return self.unless_collecting(self.collect_for_all_nodes(horizon)).await;
         }
-        // A record may go only when no range has an intent that depends on it, or can get one.
-        self.walk(horizon, CollectionPhase::Fence).await?;
-        self.walk(horizon, CollectionPhase::Delete { from: StoredKey::default() }).await?;
-        Ok(())
+        let nodes = self.environment.nodes().into_iter();
+        join_all(nodes.map(|node| self.ask(node, Question::Collect { horizon }))).await;
     }
 
-    pub(crate) async fn fence(&self, horizon: Timestamp) -> Result<(), Error> {
-        self.walk(horizon, CollectionPhase::Fence).await.map(drop)
+    /// A round that takes longer than the pause between two rounds makes the node skip the next.
+    pub(crate) async fn unless_collecting(&self, round: impl Future) {
+        if !std::mem::replace(&mut self.upkeep().is_collecting, true) {
+            let _ends = Collecting(self);
+            round.await;
+        }
+    }
+
+    /// Resolves all intents from before the horizon that were written before this call.
+    pub(crate) async fn settle_everywhere(&self, horizon: Timestamp) -> Result<(), Error> {
+        let busy = self.without_quiet(vec![Span::all()], |_| true).await.spans;
+        let settle = |span| Operation::Collection { span, horizon, phase: CollectionPhase::Settle };
+        self.in_each_range(busy, settle).await
+    }
+
+    pub(crate) async fn fence(&self, span: Span, horizon: Timestamp) -> Result<(), Error> {
+        let fence = |span| Operation::Collection { span, horizon, phase: CollectionPhase::Fence };
+        self.in_each_range(vec![span], fence).await
     }
 
     pub(crate) async fn ban(&self, passes: &[Pass]) -> Result<(), Error> {
-        let mut rest = Span::all();
-        while !rest.is_empty() {
-            rest = self
-                .propose_at_start(rest, |span| Command::Ban { span, passes: passes.to_vec() })
-                .await?;
-        }
-        Ok(())
+        let ban = |span| Operation::Propose(Command::Ban { span, passes: passes.to_vec() });
+        self.in_each_range(vec![Span::all()], ban).await
     }
 
     pub(crate) async fn erase(&self, span: Span) -> Result<Span, Error> {
         let keys_max = self.config.slice_keys_max;
-        self.propose_at_start(span, |span| Command::Erase { span, keys_max }).await
+        self.send_to_start(span, &|span| Operation::Propose(Command::Erase { span, keys_max }))
+            .await
     }
 
-    /// Proposes a command in the first range of a span. Returns the keys that it has not reached.
-    async fn propose_at_start(
+    /// Completes an operation on all keys of these spans, in many ranges at a time.
+    async fn in_each_range(
+        &self,
+        spans: Vec<Span>,
+        operation: impl Fn(Span) -> Operation + Sync,
+    ) -> Result<(), Error> {
+        let mut jobs = Vec::new();
+        for mut rest in spans {
+            while !rest.is_empty() {
+                let range = self.environment.locate(&rest.start).await?.descriptor;
+                let end = (&rest.end).min(&range.span.end).clone();
+                let part = Span::new(std::mem::replace(&mut rest.start, end.clone()), end);
+                jobs.push(self.complete(part, &operation));
+            }
+        }
+        self.in_parallel(jobs).await.map(drop)
+    }
+
+    async fn complete(
+        &self,
+        mut rest: Span,
+        operation: &(impl Fn(Span) -> Operation + Sync),
+    ) -> Result<(), Error> {
+        while !rest.is_empty() {
+            rest = self.send_to_start(rest, operation).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends an operation to the first range of a span. Returns the keys that it has not reached.
+    async fn send_to_start(
         &self,
         span: Span,
-        command: impl Fn(Span) -> Command,
+        operation: &(impl Fn(Span) -> Operation + Sync),
     ) -> Result<Span, Error> {
         let mut call = Call::new(self);
         loop {
             let route = call.route(&span.start).await?;
             let end = (&span.end).min(&route.descriptor.span.end).clone();
-            let operation = Operation::Propose(command(Span::new(span.start.clone(), end.clone())));
+            let operation = operation(Span::new(span.start.clone(), end.clone()));
             if let Some(reply) = call.attempt(&route, operation).await? {
                 return Ok(Span::new(reply.into_resume(end)?, span.end));
             }
         }
+    }
+
+    /// Before level 3, other nodes may not collect by themselves.
+    async fn collect_for_all_nodes(&self, horizon: Timestamp) -> Result<(), Error> {
+        if self.walk(horizon, CollectionPhase::Survey).await? == Walk::Complete {
+            return Ok(());
+        }
+        // A record may go only when no range has an intent that depends on it.
+        self.fence(Span::all(), horizon).await?;
+        self.walk(horizon, CollectionPhase::Delete { from: StoredKey::default() }).await.map(drop)
     }
 
     async fn walk(&self, horizon: Timestamp, first: CollectionPhase) -> Result<Walk, Error> {
@@ -84,4 +134,13 @@ impl Node {
 enum Walk {
     Complete,
     FoundGarbage,
+}
+
+/// Ends a round, also if its future is dropped.
+struct Collecting<'a>(&'a Node);
+
+impl Drop for Collecting<'_> {
+    fn drop(&mut self) {
+        self.0.upkeep().is_collecting = false;
+    }
 }

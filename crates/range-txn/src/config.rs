@@ -57,6 +57,10 @@ pub struct Config {
     pub eviction_interval_ms: u64,
     /// How often a leader looks for abandoned locks and intents.
     pub sweep_interval_ms: u64,
+    /// The replicas in one answer about quiet ranges.
+    pub quiet_page_replicas_max: usize,
+    /// How long a node may take for its first such answer. Its ranges are then asked one by one.
+    pub quiet_timeout_ms: u64,
     /// A node prepares its replicas for stale reads until this long after the last one.
     pub closing_ms: u64,
     /// How often it closes a timestamp meanwhile.
@@ -96,6 +100,9 @@ impl Default for Config {
             handover_timeout_ms: 500,
             eviction_interval_ms: 200,
             sweep_interval_ms: 5000,
+            // With the longest keys, they fill half a frame.
+            quiet_page_replicas_max: 512,
+            quiet_timeout_ms: 500,
             closing_ms: 3_600_000,
             close_interval_ms: 500,
             close_timeout_ms: 1000,
@@ -119,6 +126,7 @@ impl Config {
             decisions_max: 8,
             hot_wait_ms: 3,
             sweep_interval_ms: 1000,
+            quiet_page_replicas_max: 4,
             closing_ms: 1500,
             ..Self::default()
         }

@@ -67,6 +67,9 @@ pub trait Environment: Send + Sync + 'static {
     /// response have at most 8 MiB each.
     fn call(&self, node: NodeNumber, request: Request) -> Task<Result<Response, Unreachable>>;
 
+    /// The nodes that answer, including this one.
+    fn nodes(&self) -> Vec<NodeNumber>;
+
     /// False after a closed connection, another boot, or 500 ms of silence.
     fn is_alive(&self, process: Process) -> bool;
 
@@ -110,8 +113,13 @@ pub trait Environment: Send + Sync + 'static {
     /// Has each write of this node's replicas before a view shows it.
     fn journal(&self) -> &Journal;
 
-    /// The ranges of all replicas on this node.
-    fn replicas(&self) -> Vec<Arc<Descriptor>>;
+    /// The first ranges of this node's replicas that pass a test, in the order of their IDs.
+    fn replicas(
+        &self,
+        from: RangeId,
+        count_max: usize,
+        is_wanted: &dyn Fn(&Descriptor) -> bool,
+    ) -> Vec<Arc<Descriptor>>;
 
     /// The node with the closest replica that answers.
     fn nearest(&self, route: &Route) -> NodeNumber;

@@ -17,9 +17,10 @@ use crate::Error;
 use crate::call::Call;
 use crate::message::{Failure, Operation, Question, Reply};
 use crate::node::Node;
+use crate::quiet::RANGES_PER_REQUEST;
 use crate::writers::Fates;
 
-/// The replicas that a node closes in one interval. Each barrier wakes its group.
+/// The replicas that a node closes in one interval, apart from quiet ones. Each takes a request.
 const CLOSED_AT_ONCE_MAX: usize = 256;
 /// Milliseconds between two looks at a replica that lags.
 const LAG_POLL_MS: u64 = 10;
@@ -62,6 +63,12 @@ struct Moment {
 impl Followed {
     pub(crate) fn split(&mut self, left: RangeId, right: RangeId) {
         self.closed.extend(self.closed.get(&left).cloned().map(|closed| (right, closed)));
+    }
+
+    fn note_closed(&mut self, range: RangeId, closed: &Arc<Closed>) {
+        if self.closed.get(&range).is_none_or(|it| it.at <= closed.at || it.span != closed.span) {
+            self.closed.insert(range, Arc::clone(closed));
+        }
     }
 
     pub(crate) fn remove(&mut self, range: RangeId) {
@@ -110,7 +117,9 @@ impl Node {
             if let Ok(moment) = self.new_moment().await {
                 self.close_all(moment).await;
             }
-            let next_ms = began_ms + self.config.close_interval_ms;
+            // Even quiet ranges cost some time, so very many get fewer rounds.
+            let cost_ms = (self.followed().closed.len() / RANGES_PER_REQUEST) as u64;
+            let next_ms = began_ms + self.config.close_interval_ms.max(cost_ms);
             self.environment.sleep(next_ms.saturating_sub(self.now_ms())).await;
             let mut followed = self.followed();
             if followed.until_ms <= Some(self.now_ms()) {
@@ -121,8 +130,8 @@ impl Node {
     }
 
     async fn close_all(&self, moment: Moment) {
-        let mut is_complete = true;
-        for (turn, replicas) in self.environment.replicas().chunks(CLOSED_AT_ONCE_MAX).enumerate() {
+        let (mut is_complete, busy) = (true, self.close_quiet(moment.at).await);
+        for (turn, replicas) in busy.chunks(CLOSED_AT_ONCE_MAX).enumerate() {
             if turn > 0 {
                 self.environment.sleep(self.config.close_interval_ms).await;
             }
@@ -140,6 +149,37 @@ impl Node {
         }
     }
 
+    /// Closes all replicas that have applied the state of a quiet range. Returns the others.
+    async fn close_quiet(&self, at: Timestamp) -> Vec<Arc<Descriptor>> {
+        let mut replicas = self.environment.replicas(RangeId::FIRST, usize::MAX, &|_| true);
+        let mut spans = Vec::from_iter(replicas.iter().map(|range| range.span.clone()));
+        spans.sort_unstable();
+        // An outdated replica can overlap others.
+        spans.dedup_by(|later, earlier| {
+            let touches = later.start <= earlier.end;
+            if touches && later.end > earlier.end {
+                earlier.end = later.end.clone();
+            }
+            touches
+        });
+        let quiet = self.quiet_ranges(&spans).await;
+        let by_id = BTreeMap::from_iter(quiet.iter().map(|range| (range.descriptor.id, range)));
+        replicas.retain(|own| {
+            let Some(range) = by_id.get(&own.id).filter(|it| it.descriptor.span == own.span) else {
+                return true;
+            };
+            let view = self.environment.view(own.id);
+            let is_current = view
+                .is_some_and(|it| it.applied >= range.applied && it.descriptor.span == own.span);
+            if is_current {
+                let closed = Closed { span: own.span.clone(), at, fates: Fates::new() };
+                self.followed().note_closed(own.id, &Arc::new(closed));
+            }
+            !is_current
+        });
+        replicas
+    }
+
     /// Returns `None` if that takes too long, or if the range has changed.
     async fn close(&self, range: &Descriptor, at: Timestamp) -> Option<Arc<Closed>> {
         let known = self.followed().closed.get(&range.id).cloned();
@@ -152,10 +192,7 @@ impl Node {
         let deadline_ms = self.now_ms() + self.config.close_timeout_ms;
         let fates = self.until(deadline_ms, pin!(self.catch_up(range, at))).await??;
         let closed = Arc::new(Closed { span: range.span.clone(), at, fates });
-        let mut followed = self.followed();
-        if followed.closed.get(&range.id).is_none_or(|it| it.at <= at || it.span != range.span) {
-            followed.closed.insert(range.id, Arc::clone(&closed));
-        }
+        self.followed().note_closed(range.id, &closed);
         Some(closed)
     }
 

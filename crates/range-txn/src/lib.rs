@@ -16,10 +16,12 @@ mod lock_call;
 mod message;
 mod node;
 mod page;
+mod quiet;
 mod read_call;
 mod receipts;
 mod sorted_map;
 mod transactions;
+mod upkeep;
 mod witnesses;
 mod writers;
 

@@ -11,6 +11,7 @@ use quorate_range_placement::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::quiet::QuietPage;
 use crate::receipts::{Proof, Receipted};
 use crate::{Edges, Error, LoneOutcome, MovedLock, Ticket};
 
@@ -146,6 +147,10 @@ pub(crate) enum Question {
     Witness(RangeId),
     /// `Lock` or `LockAll`, whose caller asks these replicas for their terms. Needs format level 2.
     Lock { header: Header, operation: Operation, witnesses: Vec<ReplicaId> },
+    /// Asks a node about its replicas in these ascending spans, from an ID on. Needs format level 3.
+    Quiet { spans: Vec<Span>, from: RangeId },
+    /// Lets a node collect the garbage of the ranges that it leads. Needs format level 3.
+    Collect { horizon: Timestamp },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -260,6 +265,7 @@ impl Operation {
                 | Self::LockFree { .. }
                 | Self::Changes(_)
                 | Self::Barrier { .. }
+                | Self::Collection { phase: CollectionPhase::Settle, .. }
         )
     }
 }
@@ -332,9 +338,14 @@ pub(crate) enum Stage {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum CollectionPhase {
+    /// Looks for any garbage. Only before level 3.
     Survey,
+    /// Raises the horizon, and resolves the intents from before it.
     Fence,
+    /// Only before level 3.
     Delete { from: StoredKey },
+    /// Resolves those intents after a barrier, and leaves the horizon as it is. Since level 3.
+    Settle,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -380,6 +391,7 @@ pub(crate) enum Reply {
         term: u64,
         grants: Vec<Grant>,
     },
+    Quiet(Box<QuietPage>),
 }
 
 impl Reply {

@@ -13,6 +13,7 @@ use crate::coordinator::Registry;
 use crate::follower::Followed;
 use crate::leader::Tables;
 use crate::message::{Question, Reply};
+use crate::upkeep::Upkeep;
 use crate::{Config, Environment, Error, Extension, Request, Stats};
 
 /// No task holds two of the mutexes together, or one of them while it awaits or reads the engine.
@@ -25,6 +26,7 @@ pub(crate) struct Node {
     tables: Mutex<Tables>,
     registry: Mutex<Registry>,
     followed: Mutex<Followed>,
+    upkeep: Mutex<Upkeep>,
     stats: Mutex<Stats>,
 }
 
@@ -40,6 +42,7 @@ impl Node {
             tables,
             registry: Mutex::default(),
             followed: Mutex::default(),
+            upkeep: Mutex::default(),
             stats: Mutex::default(),
         }
     }
@@ -54,6 +57,10 @@ impl Node {
 
     pub(crate) fn followed(&self) -> MutexGuard<'_, Followed> {
         self.followed.lock().expect("no task panics while it notes a replica")
+    }
+
+    pub(crate) fn upkeep(&self) -> MutexGuard<'_, Upkeep> {
+        self.upkeep.lock().expect("no task panics while it notes a search")
     }
 
     pub(crate) fn stats(&self) -> MutexGuard<'_, Stats> {

@@ -126,6 +126,13 @@ impl Transactions {
                     Box::pin(Leader::serve_witnessed_lock(&node, header, &operation, &witnesses))
                         .await
                 }
+                Question::Quiet { spans, from } => {
+                    Ok(Reply::Quiet(Box::new(node.quiet_page(&spans, from))))
+                }
+                Question::Collect { horizon } => {
+                    Box::pin(node.unless_collecting(node.collect_led_ranges(horizon))).await;
+                    Ok(Reply::DONE)
+                }
                 Question::Witness(range) => Ok(Reply::Witness(node.environment.witness(range))),
                 Question::Extension(message) => match node.extension() {
                     Some(extension) => extension
@@ -168,6 +175,7 @@ impl Transactions {
     /// This node no longer has a replica of the range.
     pub fn removed(&self, range: RangeId) {
         self.node.followed().remove(range);
+        self.node.upkeep().remove(range);
     }
 
     /// This node is about to lead by a transfer, so it waits for the former leader's locks.
@@ -180,16 +188,23 @@ impl Transactions {
         self.node.registry().oldest_start()
     }
 
-    /// Deletes what no read at or after the horizon needs, in all ranges. Aborts transactions from
-    /// before it. Writes nothing if no range has garbage. After an error, it can run again.
-    pub async fn collect(&self, horizon: Timestamp) -> Result<(), Error> {
-        self.node.collect(horizon).await
+    /// Lets all nodes delete what no read at or after the horizon needs, and waits for them. It can
+    /// abort transactions from before the horizon. A range without garbage gets no entry, and a range
+    /// that fails is left to the next call.
+    pub async fn collect(&self, horizon: Timestamp) {
+        self.node.collect(horizon).await;
     }
 
-    /// Raises the horizon of all ranges, even without garbage. Afterwards, each transaction from before
-    /// it has committed or never will, and its loads are refused.
-    pub async fn fence(&self, horizon: Timestamp) -> Result<(), Error> {
-        self.node.fence(horizon).await
+    /// Raises the horizon of the span's ranges, even without garbage. Afterwards, no transaction from
+    /// before it has an intent there, or can write, load or read there.
+    pub async fn fence(&self, span: Span, horizon: Timestamp) -> Result<(), Error> {
+        self.node.fence(span, horizon).await
+    }
+
+    /// Narrows ascending spans to those that may have a version above `after`. It costs an idle range no
+    /// message.
+    pub async fn changed_spans(&self, spans: Vec<Span>, after: Timestamp) -> Vec<Span> {
+        self.node.changed_spans(spans, after).await.spans
     }
 
     /// Bans passes in all ranges. Afterwards, each of their transactions has either committed, or
@@ -198,8 +213,8 @@ impl Transactions {
         self.node.ban(passes).await
     }
 
-    /// Deletes the first slice of a span outside any transaction, and returns the rest. A completed
-    /// collection must have passed the last use of the span.
+    /// Deletes the first slice of a span outside any transaction, and returns the rest. A
+    /// [fence](Self::fence) must have passed the last use of the span.
     pub async fn erase(&self, span: Span) -> Result<Span, Error> {
         self.node.erase(span).await
     }
@@ -254,6 +269,8 @@ pub struct Stats {
     pub recoveries: u64,
     /// Stored rows that this node proposed to collect.
     pub collected_rows: u64,
+    /// Stored rows that its searches for garbage have read.
+    pub examined_old_rows: u64,
     /// Stored keys, live or deleted, that the scans of this node's leaders have passed.
     pub scanned_keys: u64,
     /// Stale reads that this node's replicas have served.

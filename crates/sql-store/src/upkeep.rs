@@ -24,14 +24,17 @@ impl Shared {
     /// Nothing here affects results, and the next round repeats what fails. The look at the head
     /// brings other nodes' counts, and shows an idle node that it was expelled.
     pub(crate) async fn keep_current(self: Arc<Self>) {
-        let mut tidied = 0;
+        let mut tidied = None;
         loop {
             self.sleep(INTERVAL_MS).await;
             let head = self.refresh().await;
             self.state().is_catalog_lost =
                 matches!(&head, Err(Fault::Range(Error::Unavailable(it))) if !it.has_quorum());
-            let Ok(head) = head else { continue };
-            if std::mem::replace(&mut tidied, head.version) != head.version {
+            if head.is_err() {
+                continue;
+            }
+            let definitions = self.catalog().definitions_version();
+            if tidied.replace(definitions) != Some(definitions) {
                 self.forget_dropped();
             }
             self.publish_growth().await;
@@ -50,17 +53,21 @@ impl Shared {
         lock(&self.usage).forget_dropped(&state.catalog);
     }
 
-    /// Runs on the node that collects old versions. Collection has resolved every intent from before
-    /// its horizon, so no row can return to data that was dropped before it.
+    /// Runs on the node that raises the horizon. A range without a quorum must not stop both tasks.
     pub(crate) async fn erase_dropped_data(self: Arc<Self>) {
-        let mut done = Timestamp::ZERO;
+        let [mut tidied, mut erased, mut previous, mut latest] = [Timestamp::ZERO; 4];
         loop {
             self.sleep(INTERVAL_MS).await;
-            if let Some(horizon) = self.node.collected().filter(|horizon| *horizon > done)
-                && self.delete_transient_rows(horizon).await.is_ok()
-                && self.erase_before(horizon).await.is_ok()
-            {
-                done = horizon;
+            let Some(horizon) = self.node.raised_horizon() else { continue };
+            if horizon > tidied && self.delete_transient_rows(tidied, horizon).await.is_ok() {
+                tidied = horizon;
+            }
+            // Erasure stays one round behind collection, since a range without history empties at once.
+            if horizon > latest {
+                previous = std::mem::replace(&mut latest, horizon);
+            }
+            if previous > erased && self.erase_before(previous).await.is_ok() {
+                erased = previous;
             }
         }
     }
@@ -68,7 +75,9 @@ impl Shared {
     /// Deletes notifications, change logs and last rights. Their readers read versions, so they still
     /// find a deleted row until collection removes it.
     /// The mark of a moved row stays for as long as a statement can have seen that row.
-    async fn delete_transient_rows(&self, horizon: Timestamp) -> Attempt {
+    ///
+    /// No such row from before `tidied` is left.
+    async fn delete_transient_rows(&self, tidied: Timestamp, horizon: Timestamp) -> Attempt {
         let catalog = self.catalog();
         let tables = catalog.all_relations().filter_map(|relation| match relation {
             Relation::Table(table) => Some(table.storage),
@@ -81,6 +90,11 @@ impl Shared {
         let mut spans = Vec::from_iter(tables.chain([MESSAGES]).map(notes));
         spans.extend([keys::all_notifications(), keys::all_last_rights()]);
         spans.sort();
+        let before_tidied = Timestamp(tidied.0.saturating_sub(1));
+        let spans = self.node.transactions().changed_spans(spans, before_tidied).await;
+        if spans.is_empty() {
+            return Ok(());
+        }
         let mut reader = self.side_transaction();
         let mut cursor = reader.open(spans, ScanOptions::default(), Snapshot::Statement)?;
         while let Some(page) = reader.next_page(&mut cursor).await? {
@@ -96,28 +110,35 @@ impl Shared {
     }
 
     async fn erase_before(&self, horizon: Timestamp) -> Attempt {
-        let (mut rest, mut is_fenced) = (keys::all_dropped(), false);
+        let (mut rest, mut is_fenced, mut outcome) = (keys::all_dropped(), false, Ok(()));
         loop {
             let options = ScanOptions { limit: Some(DROPPED_PAGE), ..ScanOptions::default() };
             let page = self.node.transactions().scan(rest.clone(), options).await?;
-            // A loading transaction can still remove its mark, until a fence has ended it. Collection
-            // sets none if it finds no garbage.
+            // A loading transaction can still remove its mark, until a fence has ended it.
             if !is_fenced && page.iter().any(|row| row.version < Some(horizon)) {
-                self.node.transactions().fence(horizon).await?;
+                self.node.transactions().fence(keys::all_dropped(), horizon).await?;
                 is_fenced = true;
                 continue;
             }
-            let Some(last) = page.last() else { return Ok(()) };
+            let Some(last) = page.last() else { return outcome };
             rest.start = Span::of_key(&last.key).end;
             let mut transaction = self.side_transaction();
-            for row in page {
-                if row.version < Some(horizon) {
-                    self.erase(keys::all_of(record::decode(&row.value)?)).await?;
-                    transaction.delete_blind(row.key).await?;
+            for row in page.into_iter().filter(|row| row.version < Some(horizon)) {
+                match self.fence_and_erase(keys::all_of(record::decode(&row.value)?), horizon).await
+                {
+                    Ok(()) => transaction.delete_blind(row.key).await?,
+                    // The other storages need not wait for this one.
+                    Err(fault) => outcome = Err(fault),
                 }
             }
             transaction.commit().await?;
         }
+    }
+
+    /// After the fence, no row can return to the span, and no old snapshot can find it empty.
+    async fn fence_and_erase(&self, span: Span, horizon: Timestamp) -> Attempt {
+        self.node.transactions().fence(span.clone(), horizon).await?;
+        self.erase(span).await
     }
 
     pub(crate) async fn erase(&self, mut span: Span) -> Attempt {

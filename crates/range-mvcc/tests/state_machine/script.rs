@@ -165,6 +165,7 @@ impl Runner {
                 // It lists every candidate, so the checks of applying decide.
                 let all = self.store().find_garbage(
                     &self.span,
+                    quorate_range_mvcc::GarbageKind::Any,
                     Timestamp::MAX,
                     &StoredKey::default(),
                     100,

@@ -31,7 +31,7 @@ impl Scene {
 
 impl World {
     fn horizon(&self) -> Option<Timestamp> {
-        self.running().find_map(quorate_range_cluster::Node::collected)
+        self.running().find_map(quorate_range_cluster::Node::raised_horizon)
     }
 
     fn agreement(&self, node: NodeNumber) -> Agreement {

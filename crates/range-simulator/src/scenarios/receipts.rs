@@ -87,7 +87,7 @@ fn a_follower_refuses_a_snapshot_that_it_has_collected() -> Checked {
     let read = scene.spawn(N3, async |client| client.run(reader([Step::Think(2 * PAUSE)])).await);
     scene.run_for(50 * MS)?;
     let horizon = scene.run(N1, Script::put(["x"]))?.unwrap().unwrap();
-    scene.call(N1, async move |client| client.node.transactions().collect(horizon).await)?.unwrap();
+    scene.call(N1, async move |client| client.node.transactions().collect(horizon).await)?;
     assert_eq!(scene.join(&read)?, Some(Err(quorate_range_txn::Error::TooOld.into())));
     Ok(())
 }

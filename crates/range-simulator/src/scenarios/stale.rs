@@ -84,7 +84,7 @@ fn a_replica_refuses_a_moment_that_it_has_collected() -> Checked {
     let old = scene.write(&["x"])?;
     assert_eq!(scene.stale(N3, "x", 9000)?, old);
     let horizon = scene.write(&["x"])?.unwrap();
-    scene.call(N1, async move |it| it.node.transactions().collect(horizon).await)?.unwrap();
+    scene.call(N1, async move |it| it.node.transactions().collect(horizon).await)?;
     scene.run_for(150 * MS)?;
     let read = scene.run(N3, Script { staleness_ms: Some(9000), ..get("x") })?;
     assert_eq!(read, Err(quorate_range_txn::Error::TooOld.into()));

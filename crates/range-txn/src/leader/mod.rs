@@ -1,6 +1,7 @@
 //! The side of a range's leader: it grants locks, serves reads, and proposes commands.
 
 mod acquire;
+mod collect;
 pub(crate) mod dead_spans;
 mod handover;
 mod load;
@@ -42,6 +43,12 @@ pub(crate) struct Leader<'a> {
 impl<'a> Leader<'a> {
     fn new(node: &'a Node, leadership: Leadership, header: Header) -> Self {
         Self { node, leadership, header, has_witnesses: false, filtered: OnceLock::new() }
+    }
+
+    /// For the node's own work in the background.
+    pub(crate) fn unasked(node: &'a Node, leadership: Leadership) -> Self {
+        let header = Header { range: leadership.descriptor.id, witness: None, wait_ms: 0 };
+        Self::new(node, leadership, header)
     }
 
     fn of(node: &'a Node, header: Header, operation: &Operation) -> Result<Self, Failure> {
@@ -132,7 +139,7 @@ impl<'a> Leader<'a> {
             Operation::Load(load) => Box::pin(leader.load(load)).await,
             Operation::Propose(command) => leader.conclude(command).await.map(Reply::Outcome),
             Operation::Collection { span, horizon, phase } => {
-                Box::pin(leader.collect(&span, horizon, phase)).await
+                Box::pin(leader.serve_collection(&span, horizon, phase)).await
             }
         }
     }

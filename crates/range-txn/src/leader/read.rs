@@ -11,6 +11,7 @@ use super::Leader;
 use super::dead_spans::{Shortcut, Tenure};
 use crate::message::{Failure, ReadTerms, Reply};
 use crate::page::Attempt;
+use crate::quiet::QuietRange;
 use crate::receipts::{Proof, ReadReply, Receipt, Receipted};
 use crate::{Deposed, RangeView};
 
@@ -97,7 +98,13 @@ impl Leader<'_> {
         if query.after < view.state.horizon() {
             return Err(Failure::TooOld);
         }
-        let fates = self.node.fates(&writers, &query.spans, query.until).await?;
+        let fates = self.node.fates(&writers, &query.spans, query.until).await;
+        if let Err(Failure::Retry) = fates {
+            let suspects = writers.within(&query.spans).filter(|meta| meta.start < query.until);
+            let jobs = Vec::from_iter(suspects.map(|meta| self.remove_forgotten(meta)));
+            self.node.in_parallel(jobs).await?;
+        }
+        let fates = fates?;
         let journal = self.node.environment.journal();
         let page = self.stored(view.store().changes(query, journal, &writers, &fates))?;
         self.node.stats().scanned_keys += page.visited_keys;
@@ -112,6 +119,30 @@ impl Leader<'_> {
         }
         self.barrier(&[span]).await?;
         Ok(Reply::Applied(self.view()?.applied))
+    }
+
+    /// Stands for a barrier on the whole range, once the caller has confirmed the term. `None` if a
+    /// commit may be in progress, or if the terms of the voters would prove nothing.
+    pub(crate) fn quiet_state(&self) -> Option<QuietRange> {
+        let range = &self.leadership.descriptor;
+        let voters = Vec::from_iter(range.voters().filter_map(|node| range.replica_on(node)));
+        // The marks come first. Once one has ended, a view has its writes, or the term is over.
+        if self.node.tables().marks.has_any(std::slice::from_ref(&range.span))
+            || !self.node.environment.would_confirm(&self.leadership, &voters)
+        {
+            return None;
+        }
+        let view = self.view().ok()?;
+        // The caller counts the voters of this descriptor.
+        let is_same = view.descriptor.configuration == range.configuration
+            && self.node.environment.leadership(range.id)?.descriptor == *range;
+        (is_same && !self.node.upkeep().may_have_intents(&view)).then(|| QuietRange {
+            term: self.leadership.term,
+            applied: view.applied,
+            newest_version: view.state.newest_version(),
+            horizon: view.state.horizon(),
+            descriptor: view.descriptor,
+        })
     }
 
     pub(super) async fn read_record(&self, meta: &TransactionMeta) -> Result<Reply, Failure> {
@@ -140,7 +171,11 @@ impl Leader<'_> {
                 Err(unknown) => unknown,
             };
             let jobs = Vec::from_iter(unknown.into_iter().map(|meta| async move {
-                self.node.fate(&meta, snapshot).await.map(|fate| (meta.id, fate))
+                let fate = self.node.fate(&meta, snapshot).await;
+                if let Err(Failure::Retry) = fate {
+                    self.remove_forgotten(&meta).await?;
+                }
+                Ok::<_, Failure>((meta.id, fate?))
             }));
             fates.extend(self.node.in_parallel(jobs).await?);
         }

@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 use quorate_range_mvcc::{
-    Command, Decision, Fate, Record, Target, TransactionId, TransactionMeta, Verdict, Void,
+    Command, Decision, Fate, Outcome, Record, Target, TransactionId, TransactionMeta, Verdict, Void,
 };
 use quorate_range_placement::Timestamp;
 
 use super::{Leader, Ticket};
-use crate::Error;
 use crate::call::Call;
 use crate::message::{Advice, Failure, Operation, Question, Reply, Status, Want};
 use crate::node::Node;
+use crate::{Error, Urgency};
 
 impl Node {
     /// Asks a transaction's coordinator. Returns `None` if that seems alive, but did not answer.
@@ -101,7 +101,8 @@ impl Node {
         match call.record(&meta.home, operation).await {
             Ok(Record::Pending { .. }) => Ok(None),
             Ok(Record::Decided(decision)) => Ok(Some(decision)),
-            // Collection has resolved the intent since the caller saw it. A new view shows how.
+            // Collection may have resolved the intent since the caller saw it, and a new view shows how.
+            // If it is still there, `remove_forgotten` deletes it.
             Ok(Record::Forgotten) => {
                 self.tables().locks.release(meta.id);
                 Err(Failure::Retry)
@@ -146,8 +147,43 @@ impl Leader<'_> {
         self.node.in_parallel(jobs).await.map(drop)
     }
 
+    /// Like [`Node::examine`], for a transaction that blocks a request to this range.
+    pub(super) async fn examine_holder(&self, id: TransactionId) -> Result<Void, Failure> {
+        let meta = self.node.tables().locks.meta(id).cloned();
+        let undone = self.node.examine(id).await;
+        if let (Err(Failure::Retry), Some(meta)) = (&undone, meta) {
+            self.remove_forgotten(&meta).await?;
+        }
+        undone
+    }
+
+    /// Deletes the intents of a transaction in this range, if its home has forgotten it. A request calls
+    /// this when it has found no outcome, since those intents would block it again.
+    ///
+    /// Had the transaction committed, collection would have resolved all its writes before it deleted
+    /// the record. So a remaining intent repeats a resolved one, or belongs to no commit.
+    pub(super) async fn remove_forgotten(&self, meta: &TransactionMeta) -> Result<(), Failure> {
+        if !self.node.is_forgotten(meta).await {
+            return Ok(());
+        }
+        let mut rest = self.leadership.descriptor.span.clone();
+        loop {
+            let keys_max = self.node.config.slice_keys_max;
+            let target = Target::Span { span: rest.clone(), keys_max };
+            // The node must not remember this verdict, because the transaction may have committed.
+            let verdict = Verdict::Decided(Decision::Aborted);
+            let command = Command::Resolve { id: meta.id, verdict, target };
+            match self.propose(command, Urgency::Now).await? {
+                Outcome::Resume(key) => rest.start = key,
+                _ => break,
+            }
+        }
+        self.node.tables().locks.release(meta.id);
+        Ok(())
+    }
+
     async fn examine_blocker(&self, key: &Bytes, id: TransactionId) -> Result<(), Failure> {
-        let undone = self.node.examine(id).await?;
+        let undone = self.examine_holder(id).await?;
         {
             let locks = &mut self.node.tables().locks;
             let is_void = |ticket: &Ticket| ticket.id == id && undone.contains(ticket.sequence);

@@ -77,7 +77,7 @@ impl Leader<'_> {
     async fn busy_keys(&self, span: &Span, ticket: Ticket) -> Result<Vec<Bytes>, Failure> {
         let holders = BTreeSet::from_iter(self.held(span, ticket).into_values());
         let jobs = holders.into_iter().map(|id| async move {
-            let undone = self.node.examine(id).await?;
+            let undone = self.examine_holder(id).await?;
             // If an intent remains of such a ticket, the next request for its key finds that.
             if !undone.intervals().is_empty() {
                 self.node.tables().locks.undo(id, &undone);

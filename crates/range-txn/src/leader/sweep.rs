@@ -1,11 +1,11 @@
-//! Removes what no request comes across: abandoned locks and intents, and garbage.
+//! Removes what no request comes across: abandoned locks and intents.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use quorate_range_mvcc::{
-    Command, Decision, Direction, Outcome, Step, StoredKey, Target, TransactionId, TransactionMeta,
+    Command, Decision, Direction, Outcome, Step, Target, TransactionId, TransactionMeta,
     VALUE_BYTES_MAX, Verdict,
 };
 use quorate_range_placement::{RangeId, Span, Timestamp};
@@ -13,10 +13,11 @@ use quorate_range_placement::{RangeId, Span, Timestamp};
 use super::Leader;
 use crate::Urgency;
 use crate::coordinator::REWRITTEN_BYTES;
-use crate::message::{CollectionPhase, Failure, Header, Reply, Status};
+use crate::message::{Failure, Status};
 use crate::node::Node;
+use crate::upkeep::Position;
 
-/// Ranges that one sweep searches for intents. More take turns, so that idle ones cost little.
+/// Ranges that one sweep searches for intents. More take turns.
 const SWEPT_RANGES_MAX: usize = 256;
 
 /// Two tasks, since a sweep can wait long for a range without a quorum.
@@ -75,7 +76,11 @@ impl Node {
         mut cursors: BTreeMap<RangeId, Bytes>,
         round: usize,
     ) -> BTreeMap<RangeId, Bytes> {
-        let (mut stops, led) = (BTreeMap::new(), self.environment.led_ranges());
+        let (mut stops, mut led) = (BTreeMap::new(), self.environment.led_ranges());
+        led.retain(|leadership| {
+            let view = self.environment.view(leadership.descriptor.id);
+            view.is_some_and(|view| self.upkeep().may_have_intents(&view))
+        });
         let turns = led.len().div_ceil(SWEPT_RANGES_MAX);
         for (place, leadership) in led.into_iter().enumerate() {
             let (range, mut span) = (leadership.descriptor.id, leadership.descriptor.span.clone());
@@ -83,8 +88,7 @@ impl Node {
                 continue;
             }
             span.start = cursors.remove(&range).unwrap_or(span.start);
-            let header = Header { range, witness: None, wait_ms: 0 };
-            let leader = Leader::new(self, leadership, header);
+            let leader = Leader::unasked(self, leadership);
             if !span.is_empty()
                 && let Ok(Some(stop)) = leader.sweep(span).await
             {
@@ -144,13 +148,15 @@ impl Leader<'_> {
                 page.by_owner.entry(none.owner.id).or_insert(none).keys.push(key.clone());
             }
         }
+        if page.by_owner.is_empty() && page.resume.is_none() && span.covers(&view.descriptor.span) {
+            self.node.upkeep().note_no_intents(self.header.range, Position::of(&view));
+        }
         Ok(page)
     }
 
     async fn settle_intents(&self, intents: OwnedIntents) -> Result<(), Failure> {
         let decision = match self.node.settle(&intents.owner).await {
-            // Collection has resolved these intents, so the entry finds none. Only a forced recovery
-            // from an old replica brings them back, and they would block their keys for ever.
+            // See `remove_forgotten`.
             Err(Failure::Retry) if self.node.is_forgotten(&intents.owner).await => {
                 Decision::Aborted
             }
@@ -186,40 +192,13 @@ impl Leader<'_> {
         Ok(keys.len())
     }
 
-    pub(super) async fn collect(
+    /// Ends the transactions from before the horizon that have intents in the first page of a span, and
+    /// resolves those intents.
+    pub(super) async fn settle_older(
         &self,
         span: &Span,
         horizon: Timestamp,
-        phase: CollectionPhase,
-    ) -> Result<Reply, Failure> {
-        let find = |from: &StoredKey| {
-            let rows_max = self.node.config.slice_keys_max;
-            self.stored(self.view()?.store().find_garbage(span, horizon, from, rows_max))
-        };
-        let resume = match phase {
-            CollectionPhase::Survey => {
-                let page = find(&StoredKey::default())?;
-                page.garbage.into_iter().next().or(page.resume)
-            }
-            CollectionPhase::Fence => return self.fence(span, horizon).await.map(Reply::Outcome),
-            CollectionPhase::Delete { from } => {
-                let page = find(&from)?;
-                if !page.garbage.is_empty() {
-                    self.node.stats().collected_rows += page.garbage.len() as u64;
-                    let command = Command::Collect { horizon, garbage: page.garbage };
-                    self.propose(command, Urgency::Now).await?;
-                }
-                page.resume
-            }
-        };
-        Ok(resume.map_or(Reply::DONE, Reply::Garbage))
-    }
-
-    /// Needs no barrier: any view after the fence has every older intent that still exists.
-    async fn fence(&self, span: &Span, horizon: Timestamp) -> Result<Outcome, Failure> {
-        if self.view()?.state.horizon() < horizon {
-            self.propose(Command::Fence(horizon), Urgency::Now).await?;
-        }
+    ) -> Result<Outcome, Failure> {
         let page = self.intent_page(span)?;
         let old = page.by_owner.into_values().filter(|intents| intents.owner.start < horizon);
         let jobs = Vec::from_iter(old.map(|intents| self.settle_intents(intents)));

@@ -46,7 +46,7 @@ fn pages_have_every_version_once_with_the_value_before_it() {
             "a:0>1 a:1>2 a:2>3 a:3>4 b:>4 x:>1 x:1>"
         );
         cluster.write("a=5").await;
-        cluster.node(1).collect(*position).await.unwrap();
+        cluster.node(1).collect(*position).await;
         assert_eq!(poll(cluster, position).await.unwrap(), "a:4>5");
         assert_eq!(poll(cluster, &mut first.clone()).await, Err(Error::TooOld));
     });

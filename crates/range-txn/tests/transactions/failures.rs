@@ -344,7 +344,8 @@ fn a_full_disk_still_deletes_and_collects() {
         transaction.delete("a").await.unwrap();
         transaction.delete("x").await.unwrap();
         transaction.commit().await.unwrap();
-        cluster.node(1).collect(cluster.timestamp().await).await.unwrap();
+        cluster.sleep(10).await;
+        cluster.node(1).collect(cluster.timestamp().await).await;
         assert_eq!(cluster.stored(), "");
     });
 }

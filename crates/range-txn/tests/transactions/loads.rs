@@ -80,7 +80,7 @@ fn a_late_load_revives_no_row() {
         cluster.sleep(20).await;
         assert_eq!(cluster.rows().await, "b=2");
 
-        cluster.node(4).collect(cluster.timestamp().await).await.unwrap();
+        cluster.node(4).collect(cluster.timestamp().await).await;
         assert_eq!(cluster.stored(), "heads=1");
         drop(late);
         cluster.sleep(20).await;
@@ -97,7 +97,9 @@ fn a_fence_ends_a_loader_before_its_rows_are_erased() {
         loader.load(&[LoadRow { key: "x".into(), value: "1".into() }]).await.unwrap();
         assert_eq!(all_rows(&mut loader).await, "a=mark x=1");
 
-        cluster.node(4).fence(cluster.timestamp().await).await.unwrap();
+        for span in [Span::of_key(b"a"), Span::new("x", "y")] {
+            cluster.node(4).fence(span, cluster.timestamp().await).await.unwrap();
+        }
         cluster.node(4).erase(Span::new("x", "y")).await.unwrap();
         assert_eq!(text(loader.get("x").await), "40001");
         assert_ne!(code(loader.commit().await), "ok");

@@ -60,7 +60,7 @@ fn histories_are_serializable_and_leave_nothing_behind() {
             assert_eq!(Model::from_iter(rows.into_iter().map(|row| (row.key, row.value))), model);
             cluster.sleep(5000).await;
             cluster.assert_clean();
-            cluster.node(1).collect(cluster.timestamp().await).await.unwrap();
+            cluster.node(1).collect(cluster.timestamp().await).await;
             assert!(!cluster.stored().contains(' '), "only heads remain: {}", cluster.stored());
         });
     }
@@ -87,7 +87,7 @@ async fn disturb(cluster: &Cluster, mut random: Random) {
             _ => {
                 let starts =
                     (1..=4).map(|node| cluster.node(node).oldest_start().unwrap_or_default());
-                cluster.node(node).collect(starts.min().unwrap()).await.unwrap();
+                cluster.node(node).collect(starts.min().unwrap()).await;
             }
         }
     }

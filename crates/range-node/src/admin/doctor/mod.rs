@@ -180,7 +180,7 @@ fn salvages(shared: &Shared) -> Option<Finding> {
 /// Of the findings about the whole cluster, only the leader of the system range reports its own.
 fn own_time(node: &Node) -> Vec<Finding> {
     let (mut findings, agreement) = (Vec::new(), node.clock_agreement());
-    let leads = node.collected().is_some();
+    let leads = node.raised_horizon().is_some();
     if matches!(agreement, Agreement::Without(_)) || (leads && agreement == Agreement::Disputed) {
         findings.push(Finding::warning(agreement.to_string(), CLOCKS_REMEDY));
     }

@@ -34,8 +34,9 @@ pub(crate) fn run(test: impl AsyncFnOnce(&Cluster)) {
 
 pub(crate) fn run_with(config: &Config, test: impl AsyncFnOnce(&Cluster)) {
     let disk = Arc::new(MemoryDisk::new(0));
-    let engine =
-        Engine::create(disk, Path::new("/engine"), quorate_engine::Config::tiny()).unwrap();
+    let mut engine_config = quorate_engine::Config::tiny();
+    engine_config.timestamp_of = Some(quorate_range_mvcc::timestamp_of_row);
+    let engine = Engine::create(disk, Path::new("/engine"), engine_config).unwrap();
     let state = Mutex::new(State { last_timestamp: 1, ..State::default() });
     let world = Arc::new(World {
         executor: Executor::default(),

@@ -52,6 +52,7 @@ pub(super) struct Range {
     pub(super) state: RangeState,
     pub(super) leader: u32,
     pub(super) term: u64,
+    pub(super) applied: u64,
     pub(super) log: VecDeque<Entry>,
     pub(super) unaware: Option<UnawareLeader>,
 }
@@ -110,6 +111,7 @@ impl World {
         let writer = &mut self.engine.lock().unwrap().writer;
         let outcome =
             apply(writer, &range.descriptor.span, &mut range.state, &self.journal, &entry.command);
+        range.applied += 1;
         writer.publish();
         self.journal.publish();
         Ok(outcome.unwrap())
@@ -121,7 +123,7 @@ impl World {
             data,
             descriptor: (*range.descriptor).clone(),
             state: range.state.clone(),
-            applied: 0,
+            applied: range.applied,
         }
     }
 }
@@ -135,7 +137,15 @@ impl State {
 impl Range {
     pub(super) fn new(descriptor: Descriptor, state: RangeState) -> Self {
         let descriptor = Arc::new(descriptor);
-        Self { descriptor, state, leader: NO_NODE, term: 0, log: VecDeque::new(), unaware: None }
+        Self {
+            descriptor,
+            state,
+            leader: NO_NODE,
+            term: 0,
+            applied: 0,
+            log: VecDeque::new(),
+            unaware: None,
+        }
     }
 
     pub(super) fn leadership(&self) -> Leadership {
@@ -239,6 +249,10 @@ impl Environment for Host {
         receiver.map(|response| response.or(Err(Unreachable))).boxed()
     }
 
+    fn nodes(&self) -> Vec<NodeNumber> {
+        self.world.state().nodes.keys().copied().map(NodeNumber).collect()
+    }
+
     fn is_alive(&self, process: Process) -> bool {
         let NodeNumber(node) = process.node;
         !self.world.executor.is_killed(node) && self.world.state().suspected != Some(node)
@@ -339,7 +353,12 @@ impl Environment for Host {
     }
 
     /// Only the simulator has followers.
-    fn replicas(&self) -> Vec<Arc<Descriptor>> {
+    fn replicas(
+        &self,
+        _: RangeId,
+        _: usize,
+        _: &dyn Fn(&Descriptor) -> bool,
+    ) -> Vec<Arc<Descriptor>> {
         Vec::new()
     }
 

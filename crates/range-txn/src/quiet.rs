@@ -1,0 +1,161 @@
+//! Passes the barriers of many idle ranges at once, with one exchange for each node.
+//!
+//! Feeds, backups, stale reads and collection all need to know that a range has had no commit, or
+//! has no intent. Asking each range would cost messages for data that never changes. Instead:
+//!
+//! 1. The caller asks every node about its replicas in some spans.
+//! 2. Each node names the terms of those replicas. It also lists the *quiet* ranges that it leads:
+//!    they have no mark and no intent, so no commit is in progress there.
+//! 3. The caller accepts a quiet range if most of its voters have named the leader's term.
+//!
+//! This is the proof of an ordinary barrier with witnesses. All answers were made after the caller's
+//! need arose, and a replica publishes a new term before it votes in it. So no later leader existed
+//! then, and the listed state has every commit whose timestamp was handed out before the call.
+//!
+//! Nothing is known about any other range, and the caller must ask it as usual.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+
+use futures_util::future::join_all;
+use quorate_range_placement::{
+    Descriptor, FormatLevel, NodeNumber, RangeId, ReplicaId, Span, Timestamp, Witness,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::leader::Leader;
+use crate::message::{Question, Reply};
+use crate::node::Node;
+
+/// The spans in one question. A single span covers any more.
+const SPANS_MAX: usize = 256;
+/// This many quiet ranges cost about as much as one request.
+pub(crate) const RANGES_PER_REQUEST: usize = 32;
+
+/// The state of a range without a commit in progress.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct QuietRange {
+    pub(crate) descriptor: Descriptor,
+    pub(crate) term: u64,
+    /// The index of its last applied entry.
+    pub(crate) applied: u64,
+    pub(crate) newest_version: Timestamp,
+    pub(crate) horizon: Timestamp,
+}
+
+/// A part of a node's answer.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct QuietPage {
+    witnesses: Vec<Witness>,
+    led: Vec<QuietRange>,
+    /// Where the next page begins.
+    next: Option<RangeId>,
+}
+
+/// Spans, less the ranges that need no request.
+pub(crate) struct Remaining {
+    pub(crate) spans: Vec<Span>,
+    pub(crate) quiet_ranges: usize,
+}
+
+impl Node {
+    /// The quiet ranges that overlap these ascending spans, in the order of their keys. Finds none
+    /// if it costs less to ask each range.
+    pub(crate) async fn quiet_ranges(&self, spans: &[Span]) -> Vec<QuietRange> {
+        let nodes = self.environment.nodes();
+        if self.environment.format_level() < FormatLevel::THREE
+            || !self.has_more_ranges(spans, nodes.len()).await
+        {
+            return Vec::new();
+        }
+        let spans = match spans {
+            [first, .., last] if spans.len() > SPANS_MAX => {
+                vec![Span::new(first.start.clone(), last.end.clone())]
+            }
+            _ => spans.to_vec(),
+        };
+        let answers = join_all(nodes.into_iter().map(|node| self.all_pages(node, &spans))).await;
+        let witnesses = answers.iter().flat_map(|answer| &answer.witnesses);
+        let terms = BTreeMap::<(RangeId, ReplicaId), u64>::from_iter(
+            witnesses.map(|witness| ((witness.range, witness.replica), witness.term)),
+        );
+        let is_confirmed = |QuietRange { descriptor, term, .. }: &QuietRange| {
+            let voters = descriptor.voters().filter_map(|node| descriptor.replica_on(node));
+            let agreeing = voters.filter(|&voter| terms.get(&(descriptor.id, voter)) == Some(term));
+            2 * agreeing.count() > descriptor.voters().count()
+        };
+        let mut quiet =
+            Vec::from_iter(answers.into_iter().flat_map(|answer| answer.led).filter(is_confirmed));
+        quiet.sort_unstable_by(|one, other| one.descriptor.span.cmp(&other.descriptor.span));
+        quiet
+    }
+
+    /// Takes out of ascending spans the quiet ranges that pass the test.
+    pub(crate) async fn without_quiet(
+        &self,
+        mut spans: Vec<Span>,
+        can_skip: impl Fn(&QuietRange) -> bool,
+    ) -> Remaining {
+        let quiet = self.quiet_ranges(&spans).await;
+        for range in quiet.iter().filter(|range| can_skip(range)) {
+            range.descriptor.span.remove_from(&mut spans);
+        }
+        Remaining { spans, quiet_ranges: quiet.len() }
+    }
+
+    /// Takes out of ascending spans the ranges that have no version after a timestamp, and will get
+    /// none up to any timestamp that was handed out before this call.
+    pub(crate) async fn changed_spans(&self, spans: Vec<Span>, after: Timestamp) -> Remaining {
+        // A range that has lost rows has raised its horizon, and must refuse the reader.
+        self.without_quiet(spans, |range| range.newest_version.max(range.horizon) <= after).await
+    }
+
+    async fn has_more_ranges(&self, spans: &[Span], count: usize) -> bool {
+        let mut covered = Span::all().start;
+        for _ in 0..count {
+            let Some(span) = spans.get(spans.partition_point(|span| span.end <= covered)) else {
+                return false;
+            };
+            match self.environment.locate((&span.start).max(&covered)).await {
+                Ok(route) => covered = route.descriptor.span.end.clone(),
+                Err(_) => return false,
+            }
+        }
+        spans.last().is_some_and(|last| covered < last.end)
+    }
+
+    /// Joins the pages of a node, as far as they arrive in time.
+    async fn all_pages(&self, node: NodeNumber, spans: &[Span]) -> QuietPage {
+        let mut whole = QuietPage { next: Some(RangeId::FIRST), ..QuietPage::default() };
+        let mut deadline_ms = self.now_ms() + self.config.quiet_timeout_ms;
+        while let Some(from) = whole.next {
+            let answer = pin!(self.ask(node, Question::Quiet { spans: spans.to_vec(), from }));
+            let Some(Some(Reply::Quiet(page))) = self.until(deadline_ms, answer).await else {
+                break;
+            };
+            whole.witnesses.extend(page.witnesses);
+            whole.led.extend(page.led);
+            whole.next = page.next;
+            // A page earns time for a round trip, but too little for a sick node to keep the caller.
+            deadline_ms += self.config.quiet_timeout_ms / 4;
+        }
+        whole
+    }
+
+    /// The answering side. It reads no disk, and wakes no group.
+    pub(crate) fn quiet_page(&self, spans: &[Span], from: RangeId) -> QuietPage {
+        let is_wanted = |range: &Descriptor| {
+            let next = spans.get(spans.partition_point(|span| span.end <= range.span.start));
+            next.is_some_and(|span| span.overlaps(&range.span))
+        };
+        let count_max = self.config.quiet_page_replicas_max;
+        let wanted = self.environment.replicas(from, count_max + 1, &is_wanted);
+        let mut page = QuietPage::default();
+        for range in wanted.iter().take(count_max) {
+            page.witnesses.extend(self.environment.witness(range.id));
+            let leadership = self.environment.leadership(range.id);
+            page.led.extend(leadership.and_then(|led| Leader::unasked(self, led).quiet_state()));
+        }
+        QuietPage { next: wanted.get(count_max).map(|range| range.id), ..page }
+    }
+}
