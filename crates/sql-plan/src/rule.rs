@@ -51,6 +51,8 @@ rules! {
     FilterAtRange = "filter_at_range",
     /// Aggregates where the rows are.
     AggregateAtRange = "aggregate_at_range",
+    /// Drops duplicates, and rows beyond the limit of a sort, where the rows are.
+    DiscardAtRange = "discard_at_range",
     /// Skips the rows of OFFSET in the index, without fetching them.
     OffsetInIndex = "offset_in_index",
     /// Leaves out the partitions that cannot have wanted rows.

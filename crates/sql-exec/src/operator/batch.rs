@@ -54,7 +54,7 @@ impl Batch {
         let demand = match demand {
             Demand::Likely(_) => Demand::Likely(self.rows_max),
             Demand::Capped { at_most, .. } => Demand::capped(Some(self.rows_max), at_most),
-            Demand::All | Demand::AtMost(_) => demand,
+            Demand::All | Demand::AtMost(_) | Demand::FirstSorted(_) => demand,
         };
         self.read(input, &input.output, demand, run).await
     }

@@ -5,13 +5,12 @@ use std::mem::take;
 use quorate_sql_plan::expr::Var;
 use quorate_sql_plan::tree::SortKey;
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_schema::Row;
+use quorate_sql_schema::{Row, compare_values};
 use quorate_sql_types::Result;
 
 use super::order::key_values;
 use super::{Cursor, Pull};
 use crate::run::Run;
-use crate::spill::compare_values;
 
 #[derive(Default)]
 pub(super) struct Merging {

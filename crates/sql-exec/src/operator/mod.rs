@@ -77,12 +77,14 @@ pub(crate) enum Demand {
         likely: u32,
         at_most: usize,
     },
+    /// From a sort to the scan that names it as its consumer: it keeps only this many rows.
+    FirstSorted(usize),
 }
 
 impl Demand {
     fn likely(self) -> Option<usize> {
         match self {
-            Self::All => None,
+            Self::All | Self::FirstSorted(_) => None,
             Self::Likely(rows) | Self::AtMost(rows) => Some(rows),
             Self::Capped { likely, .. } => Some(likely as usize),
         }
@@ -90,7 +92,7 @@ impl Demand {
 
     fn at_most(self) -> Option<usize> {
         match self {
-            Self::All | Self::Likely(_) => None,
+            Self::All | Self::Likely(_) | Self::FirstSorted(_) => None,
             Self::AtMost(at_most) | Self::Capped { at_most, .. } => Some(at_most),
         }
     }

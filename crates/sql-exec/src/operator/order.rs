@@ -1,7 +1,7 @@
 //! ORDER BY and LIMIT.
 
 use quorate_sql_plan::expr::Expr;
-use quorate_sql_plan::tree::{IncrementalSort, Limit, Node, SortKey};
+use quorate_sql_plan::tree::{IncrementalSort, Kind, Limit, Node, SortKey};
 use quorate_sql_schema::Row;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
@@ -55,7 +55,11 @@ pub(super) async fn sort(
         return restore_next(sorter, input, run);
     }
     let (sorter, mut cursor) = (sorter.insert(sorter_for(keys, pull)), Cursor::default());
-    while run.pull(input, &mut cursor, Demand::All).await? {
+    let demand = match (&input.kind, pull.demand.at_most()) {
+        (Kind::Scan(_), Some(count)) => Demand::FirstSorted(count),
+        _ => Demand::All,
+    };
+    while run.pull(input, &mut cursor, demand).await? {
         sorter.push(sortable_row(keys, input, &run.state.row)?, run).await?;
     }
     sorter.finish(run).await?;

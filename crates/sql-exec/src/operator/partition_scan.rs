@@ -8,6 +8,7 @@ use quorate_sql_plan::tree::{Access, PartitionScan, Scan};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{
     self as schema, Index, KeySpan, Leaf, PartitionLayout, Pending, Row, Table, TableLock,
+    compare_values,
 };
 use quorate_sql_types::{Result, SqlError, SqlState};
 
@@ -15,7 +16,6 @@ use super::order::key_values;
 use super::scan::{self, Scanning, Source};
 use super::{Pull, ready};
 use crate::run::Run;
-use crate::spill::compare_values;
 
 /// The keys that a scan will read, for one outer row or for a batch.
 #[derive(Clone, Default)]

@@ -5,16 +5,16 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use quorate_sql_plan::expr::Vars;
-use quorate_sql_plan::tree::{Access, KeyBound, KeyMatch, KeyRange, Scan};
+use quorate_sql_plan::tree::{Access, Consumer, KeyBound, KeyMatch, KeyRange, Scan};
 use quorate_sql_resources::{Reservation, row_size};
 use quorate_sql_schema::{
-    self as schema, ColumnMap, KeySpan, Pending, Reads, Row, RowPage, Sequence, Table,
+    self as schema, ColumnMap, KeySpan, Pending, Reads, Row, RowPage, Sequence, Surplus, Table,
 };
 use quorate_sql_types::{Result, Value};
 
 use super::large;
 use super::partition_scan::{self, LeafScans, WantedKeys};
-use super::{Cursor, Pull, ready, term_search};
+use super::{Cursor, Demand, Pull, ready, term_search};
 use crate::program;
 use crate::run::Run;
 
@@ -135,9 +135,24 @@ impl Scanning {
             limit: pull.demand.at_most(),
             expected: pull.demand.likely(),
             pushed: pushed.as_ref(),
+            surplus: surplus(scan, columns, pull.demand).as_ref(),
             reads: if is_only { Reads::Only } else { Reads::Several },
         })?;
         Ok(Self { cursor: Some(cursor), columns: columns.clone(), ..Self::default() })
+    }
+}
+
+fn surplus(scan: &Scan, columns: &ColumnMap, demand: Demand) -> Option<Surplus> {
+    match (scan.consumer.as_ref()?, demand) {
+        (Consumer::Distinct(positions), _) => {
+            Some(Surplus::Duplicates(positions.iter().map(|root| columns.in_leaf(*root)).collect()))
+        }
+        (Consumer::Sort(keys), Demand::FirstSorted(count)) => {
+            let mut keys = keys.clone();
+            keys.iter_mut().for_each(|key| key.position = columns.in_leaf(key.position));
+            Some(Surplus::BeyondFirst { count, keys })
+        }
+        (Consumer::Sort(_), _) => None,
     }
 }
 

@@ -8,5 +8,5 @@ mod table;
 
 pub use array::{Finger, RowArray};
 pub use buffer::{BufferPosition, RowBuffer};
-pub(crate) use sorter::{SortColumn, Sorter, compare_values};
+pub(crate) use sorter::{SortColumn, Sorter};
 pub(crate) use table::{RowTable, Wanted, hash_of};

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use std::mem::take;
 
 use quorate_sql_resources::{Reservation, SpillReader, row_size};
-use quorate_sql_schema::Row;
+use quorate_sql_schema::{Row, compare_values};
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Result, Value};
 
@@ -53,12 +53,6 @@ enum Stretch {
 struct Head {
     row: Row,
     stretch: usize,
-}
-
-#[inline]
-pub(crate) fn compare_values(order: Order, a: &Value, b: &Value) -> Ordering {
-    let is_reversed = if a.is_null() || b.is_null() { order.nulls_first } else { order.descending };
-    if is_reversed { b.cmp(a) } else { a.cmp(b) }
 }
 
 fn compare(columns: &[SortColumn], a: &[Value], b: &[Value]) -> Ordering {

@@ -14,7 +14,7 @@ use crate::tree::{Aggregate, AggregateCall, Cost, Kind, Limit, Node, SortKey};
 /// The most calls of `min` and `max` that get a scan each.
 const EXTREMES_MAX: usize = 8;
 /// The most groups that ranges compute.
-const PARTIAL_GROUPS_MAX: f64 = 2_000.0;
+pub(super) const PARTIAL_GROUPS_MAX: f64 = 2_000.0;
 
 impl Planner<'_> {
     /// If all calls are `min` or `max`, and indexes have their orders: the first row of each order.

@@ -151,7 +151,7 @@ impl Planner<'_> {
             Kind::Expand(expand) => self.expand(expand, input, filters, goal)?,
             Kind::Lock(mut lock) => {
                 let below = take_movable(filters, &|_| false);
-                recheck::add_conditions(&mut lock, &below);
+                recheck::add_conditions(&mut lock, &below, &input);
                 // A row may have new values after a wait, so an outer ORDER BY must sort.
                 let goal = if goal.order.is_empty() { goal } else { goal.all() };
                 self.choose(input, below, goal)?.then(Kind::Lock(lock)).unordered()

@@ -74,11 +74,12 @@ impl Planner<'_> {
             ([], _) => goal.times(FEW_ROWS),
             _ => goal.unordered(),
         };
-        let input = self.choose(input, filters, streamed)?;
+        let mut input = self.choose(input, filters, streamed)?;
         let rows = input.node.rows;
         let groups = self.group_count(&keys, rows);
         let sorted = self.plan_sorted(sorted, goal.times(rows / groups))?;
         let sorted = sorted.map(|input| input.then(Kind::Unique(keys.clone())).with_rows(groups));
+        self.discard_duplicates(&keys, &mut input.node, groups);
         let hashed = input.then(Kind::Distinct(keys)).with_rows(groups).unordered();
         Ok(self.cheaper(hashed.costing(|cost| cost.plus(self.hashing(rows, groups))), sorted, goal))
     }

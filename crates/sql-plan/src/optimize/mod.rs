@@ -16,6 +16,7 @@ mod complete;
 mod correlation;
 mod cost;
 mod ctid_index;
+mod discard;
 mod estimate;
 mod goal;
 mod groups;

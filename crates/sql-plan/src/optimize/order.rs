@@ -33,13 +33,18 @@ impl Planner<'_> {
     }
 
     /// Adds the sort that the input lacks for the goal's order.
-    pub(super) fn in_order(&self, input: Chosen, goal: Goal<'_>) -> Chosen {
+    pub(super) fn in_order(&self, mut input: Chosen, goal: Goal<'_>) -> Chosen {
         if input.sorted >= goal.order.len() {
             return input;
         }
         let (keys, cost) = (goal.order.to_vec(), self.sorted_cost(input.offer(), goal));
         let kind = match self.usable_prefix(input.sorted) {
-            0 => Kind::Sort(keys),
+            0 => {
+                if goal.rows.is_some() {
+                    self.discard_beyond_limit(&keys, &mut input.node);
+                }
+                Kind::Sort(keys)
+            }
             presorted => Kind::IncrementalSort(IncrementalSort { keys, presorted }),
         };
         Chosen { sorted: goal.order.len(), ..input.then(kind).costing(|_| cost) }

@@ -21,7 +21,7 @@ pub use partition::{
 pub use policy::{PolicyCheck, PolicyMoment};
 pub(crate) use scan::ScanCorrelation;
 pub use scan::{Access, KeyBound, KeyMatch, KeyRange, PUSHED_DEPTH_MAX, Scan};
-pub use scan::{ComputedIndex, TermSearch};
+pub use scan::{ComputedIndex, Consumer, TermSearch};
 pub use window::{Frame, FrameEdge, Measure, Window};
 
 use crate::expr::{AggregateSpec, Expr, Var, Vars};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_sql_functions::IndexTest;
-use quorate_sql_schema::{Direction, Index, IndexColumn, Locking, RowLock, Table};
+use quorate_sql_schema::{Direction, Index, IndexColumn, Locking, RowLock, SortedColumn, Table};
 use quorate_sql_types::inverted::TermClass;
 
 use super::{Aggregate, Definition, PartitionScan};
@@ -37,6 +37,8 @@ pub struct Scan {
     pub filter: Vec<Expr>,
     /// If present, the scan yields partial results of this in place of rows.
     pub aggregate: Option<Aggregate>,
+    /// Present if the operator above it drops rows that a range can find too.
+    pub consumer: Option<Consumer>,
     /// It leaves out so many rows at its start. Then it has neither filter nor aggregate.
     pub offset: usize,
     /// Which call of the storage it uses.
@@ -45,6 +47,15 @@ pub struct Scan {
     pub computed: Option<Arc<[ComputedIndex]>>,
     /// Present if it reads partitions. The table then only models them.
     pub partitions: Option<Box<PartitionScan>>,
+}
+
+/// The operator that takes the rows of a [`Scan`].
+#[derive(Clone, Debug)]
+pub enum Consumer {
+    /// DISTINCT on the columns at these positions.
+    Distinct(Vec<usize>),
+    /// A sort below a limit. The count is known only when it runs.
+    Sort(Vec<SortedColumn>),
 }
 
 /// The key and the predicate of an index, folded, on the variables of a row.
@@ -151,6 +162,7 @@ impl Scan {
             direction: Direction::Forward,
             filter: Vec::new(),
             aggregate: None,
+            consumer: None,
             offset: 0,
             access: Access::Snapshot,
             computed: None,

@@ -6,6 +6,7 @@ mod build;
 mod bulk;
 mod by_index;
 mod count;
+mod discarder;
 mod edits;
 mod forecast;
 mod held;

@@ -4,11 +4,12 @@ use std::mem;
 
 use bytes::Bytes;
 use quorate_range_txn as txn;
-use quorate_sql_schema::{Evaluator, Program, Pushed, Row, RowPage};
+use quorate_sql_schema::{Evaluator, Program, Pushed, Row, RowPage, Surplus};
 use quorate_sql_types::{LargeRef, Result, SqlError, Value, codec, work};
 use serde::{Deserialize, Serialize};
 
 use super::block::Block;
+use super::discarder::Discarder;
 use crate::format::row::{Handle, LargeValues, Projection};
 use crate::format::{large, record};
 
@@ -35,6 +36,26 @@ pub(super) enum Work {
     Aggregate(Bytes),
     /// Returns the number of rows in each page.
     Count,
+    /// Projects or filters, and drops surplus rows. Only ranges get this, from format level 3 on.
+    Discard {
+        filter: Option<Bytes>,
+        surplus: Surplus,
+    },
+}
+
+impl Recipe {
+    /// The form in which it travels.
+    pub(super) fn encode(&mut self, surplus: Option<&Surplus>) -> Bytes {
+        let (filter, surplus) = match (&self.work, surplus) {
+            (Work::Project, Some(surplus)) => (None, surplus.clone()),
+            (Work::Filter(code), Some(surplus)) => (Some(code.clone()), surplus.clone()),
+            _ => return record::encode(self),
+        };
+        let own_work = mem::replace(&mut self.work, Work::Discard { filter, surplus });
+        let encoded = record::encode(self);
+        self.work = own_work;
+        encoded
+    }
 }
 
 impl From<Option<&Pushed>> for Work {
@@ -183,6 +204,7 @@ impl Reader {
         let large = &|value: LargeRef| self.large_values.get(&value).cloned();
         let header = match work {
             Work::Count => return Ok(false),
+            Work::Discard { .. } => unreachable!("a range turns it into other work"),
             Work::Project => projection.read_with(stored.value, &mut self.row, large)?,
             Work::Filter(code) | Work::Aggregate(code) => {
                 let Loaded { program, tested, deferred } = match &mut self.loaded {
@@ -228,6 +250,7 @@ pub(crate) struct PushedReader {
     reader: Reader,
     /// Rows that the aggregate has yet to see.
     block: Block,
+    discarder: Option<Discarder>,
     /// The encoded rows so far.
     results: Vec<u8>,
     steps_left: usize,
@@ -241,9 +264,13 @@ impl PushedReader {
             txn::Effort::Brief => BRIEF_STEPS_MAX,
             txn::Effort::Long => LONG_STEPS_MAX,
         };
-        let reader = Reader::new(record::decode(recipe)?, evaluator);
-        let (block, results) = Default::default();
-        Ok(Self { reader, block, results, steps_left, has_failed: false })
+        let (mut recipe, mut discarder) = (record::decode::<Recipe>(recipe)?, None);
+        if let Work::Discard { filter, surplus } = recipe.work {
+            discarder = Some(Discarder::new(surplus, recipe.projection.width())?);
+            recipe.work = filter.map_or(Work::Project, Work::Filter);
+        }
+        let (reader, (block, results)) = (Reader::new(recipe, evaluator), Default::default());
+        Ok(Self { reader, block, discarder, results, steps_left, has_failed: false })
     }
 
     fn aggregate_block(&mut self) {
@@ -272,7 +299,11 @@ impl txn::Reducer for PushedReader {
             self.aggregate_block();
         }
         match work::within_steps(&mut self.steps_left, || self.reader.add(row)) {
-            Some(Ok(true)) => encode_result(&self.reader.row, &mut self.results),
+            Some(Ok(true)) => {
+                if self.discarder.as_mut().is_none_or(|own| own.passes(&self.reader.row)) {
+                    encode_result(&self.reader.row, &mut self.results);
+                }
+            }
             Some(Ok(false)) => {}
             Some(Err(_)) | None => self.has_failed = true,
         }
@@ -288,7 +319,8 @@ impl txn::Reducer for PushedReader {
         let mut output = Vec::new();
         codec::put_varint(self.reader.count as u64, &mut output);
         output.append(&mut self.results);
-        for row in self.reader.end_page().ok()?.unwrap_or_default() {
+        let kept = self.discarder.map(Discarder::finish);
+        for row in self.reader.end_page().ok()?.or(kept).unwrap_or_default() {
             encode_result(&row, &mut output);
         }
         Some(output.into())

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_range_placement::{Span, Timestamp};
+use quorate_range_placement::{FormatLevel, Span, Timestamp};
 use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, PageLimit, ScanOptions, Snapshot};
 use quorate_sql_resources::{BATCH_BYTES_MAX, Need, Reservation, Share, row_size};
 use quorate_sql_schema::{
@@ -12,13 +12,14 @@ use quorate_sql_schema::{
 };
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
+use super::discarder::is_worth_sending;
 use super::inverted::{Candidates, Round, TermSearch};
 use super::large_page::LargePage;
 use super::reader::{Reader, Recipe, Work, page_length};
 use super::skip_scan::SkipScan;
 use crate::errors::Attempt;
 use crate::format::row::{Handle, Header, Projection};
-use crate::format::{keys, large, record};
+use crate::format::{keys, large};
 use crate::{OwnRows, SqlTransaction};
 
 /// The first page of a scan that may stop early has at least this many rows.
@@ -343,9 +344,9 @@ impl SqlTransaction {
             cursor.expect_many_pages();
         }
 
-        let saves_traffic =
-            !is_point && limit.is_none() && (!returns_all || projection.is_narrow());
-        let recipe = Recipe { projection, work, with_handles };
+        let mut recipe = Recipe { projection, work, with_handles };
+        let needs_program = !is_point && limit.is_none() && !fetches;
+        let program = needs_program.then(|| self.program_for(&mut recipe, scan)).flatten();
         let rows_max = if self.sees_no_rows_of(table) { Some(0) } else { scan.limit };
         Ok(OpenScan {
             table: table.clone(),
@@ -355,15 +356,24 @@ impl SqlTransaction {
             skip: skips.then(|| SkipScan::new(scan, direction)).transpose()?,
             access,
             derives_handles,
-            program: (saves_traffic && !fetches)
-                .then(|| record::encode(&recipe))
-                .filter(|program| program.len() <= PROGRAM_BYTES_MAX),
+            program,
             reader: Reader::new(recipe, self.shared.services.evaluator),
             page_rows: expected.map_or(usize::MAX, |rows| rows.max(FIRST_PAGE_ROWS_MIN)),
             offset_left: scan.offset,
             rows_left: rows_max.unwrap_or(usize::MAX),
             memory: Reservation::default(),
         })
+    }
+
+    /// `None` unless the ranges can save traffic by following the recipe.
+    fn program_for(&self, recipe: &mut Recipe, scan: &Scan<'_>) -> Option<Bytes> {
+        let surplus = scan.surplus.filter(|surplus| {
+            is_worth_sending(surplus) && self.format_level() >= FormatLevel::THREE
+        });
+        let saves_traffic = surplus.is_some()
+            || !matches!(recipe.work, Work::Project)
+            || recipe.projection.is_narrow();
+        saves_traffic.then(|| recipe.encode(surplus)).filter(|code| code.len() <= PROGRAM_BYTES_MAX)
     }
 
     fn reads_large_table(&self, scan: &Scan<'_>) -> bool {

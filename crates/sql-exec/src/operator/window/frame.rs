@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use quorate_sql_plan::tree::{Frame, FrameEdge, Measure};
+use quorate_sql_schema::compare_values;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{
     Interval, Numeric, Result, SqlError, SqlState, Time, TimeTz, Timestamp, Value,
@@ -12,7 +13,7 @@ use quorate_sql_types::{
 use super::partition::Partition;
 use super::{GROUP, KEY};
 use crate::run::Run;
-use crate::spill::{Finger, compare_values};
+use crate::spill::Finger;
 
 /// The numbers of the rows around the current one.
 pub(super) struct Place {
