@@ -120,7 +120,11 @@ fn add_row(line: &'static str, tables: &mut BTreeMap<&str, Fixed>) -> Option<()>
 
 pub(crate) fn emit_rows(out: &mut Sink<'_>) {
     let oids = out.sought("oid").and_then(Value::as_oid).map_or(0..=Oid::MAX, |oid| oid..=oid);
+    let equal = out.scan.equal;
     for (_, row) in Fixed::of(&out.scan.table.name).rows.range(oids) {
+        if equal.iter().any(|(position, value)| row[*position] != *value) {
+            continue;
+        }
         out.copy(row);
         out.end_row();
     }

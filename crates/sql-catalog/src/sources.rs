@@ -4,7 +4,7 @@
 //! relations that can have such rows, through the maps of the catalog.
 
 use quorate_sql_schema::{Domain, Relation, Routine, Row, Table, VirtualScan};
-use quorate_sql_types::{Result, SqlError, Value};
+use quorate_sql_types::{Oid, Result, SqlError, Value};
 
 use crate::pg::{
     aggregates, cluster, collations, columns, comments, constraints, dependencies, partitions,
@@ -215,7 +215,8 @@ pub(crate) fn indexes(table: &str) -> &'static [(&'static str, Key)] {
         "pg_sequence" => &[("seqrelid", Oid)],
         "pg_rewrite" => &[("ev_class", Oid)],
         "pg_enum" => &[("enumtypid", Oid)],
-        "pg_namespace" | "pg_opclass" | "pg_proc" | "pg_type" => &[("oid", Oid)],
+        "pg_namespace" | "pg_opclass" | "pg_proc" => &[("oid", Oid)],
+        "pg_type" => &[("oid", Oid), ("typname", Name)],
         "pg_trigger" => &[("tgrelid", Oid)],
         "pg_policy" => &[("polrelid", Oid)],
         "pg_policies" => &[("tablename", Name)],
@@ -237,6 +238,36 @@ pub(crate) fn indexes(table: &str) -> &'static [(&'static str, Key)] {
         }
         _ => &[],
     }
+}
+
+/// The column that names the schema of each row's relation, by OID or by name. One schema can hold
+/// all tables, so the planner does not count it as an index.
+fn schema_column(table: &str) -> Option<&'static str> {
+    Some(match table {
+        "pg_class" => "relnamespace",
+        "pg_constraint" => "connamespace",
+        "pg_tables"
+        | "pg_views"
+        | "pg_matviews"
+        | "pg_indexes"
+        | "pg_sequences"
+        | "pg_policies"
+        | "pg_stats"
+        | "pg_stat_all_tables"
+        | "pg_stat_user_tables"
+        | "pg_stat_all_indexes"
+        | "pg_stat_user_indexes" => "schemaname",
+        "tables" | "views" | "columns" | "table_privileges" | "column_privileges"
+        | "role_table_grants" | "role_column_grants" | "table_constraints" | "key_column_usage" => {
+            "table_schema"
+        }
+        "check_constraints" | "referential_constraints" | "constraint_column_usage" => {
+            "constraint_schema"
+        }
+        "sequences" => "sequence_schema",
+        "triggers" => "trigger_schema",
+        _ => return None,
+    })
 }
 
 impl<'a> Viewer<'a> {
@@ -282,6 +313,17 @@ impl<'a> Viewer<'a> {
         })
     }
 
+    /// `None` also for a schema that the catalog lacks: tables have rows in `pg_toast` too.
+    fn sought_schema(self, out: &Sink<'_>) -> Option<Oid> {
+        let names = [schema_column(&out.scan.table.name)?, "constraint_schema"];
+        let schema = match names.into_iter().find_map(|column| out.sought(column))? {
+            Value::Oid(oid) => self.catalog.schema(*oid),
+            Value::Text(name) => self.catalog.schema_named(self.path.database, name),
+            _ => None,
+        };
+        schema.map(|schema| schema.oid)
+    }
+
     /// The relations that can have rows for a scan, ascending by OID. An index brings its table.
     pub(crate) fn candidates(self, out: &Sink<'_>) -> Vec<&'a Relation> {
         let (catalog, keys) = (self.catalog, indexes(&out.scan.table.name));
@@ -301,7 +343,10 @@ impl<'a> Viewer<'a> {
                 let children = keys.filter_map(|(child, _)| catalog.relation(child.oid));
                 catalog.users_of(oid).chain(catalog.relation(oid)).chain(children).collect()
             }
-            _ => return self.relations().collect(),
+            _ => match self.sought_schema(out) {
+                Some(schema) => catalog.relations_in(schema).collect(),
+                None => return self.relations().collect(),
+            },
         };
         for place in 0..found.len() {
             if let Relation::Index(table, _) = found[place] {

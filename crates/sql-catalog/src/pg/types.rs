@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_sql_bind::Style;
 use quorate_sql_functions::function_oids;
 use quorate_sql_schema::{Enum, Object, Relation, Securable, oids};
-use quorate_sql_types::{Oid, Type, Value};
+use quorate_sql_types::{NAME_BYTES_MAX, Oid, Type, Value};
 
 use crate::definitions::Tree;
 use crate::fixed::{self, Fixed};
@@ -18,10 +18,7 @@ pub(crate) fn types(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     let catalog = viewer.catalog;
     let definitions = match out.sought("oid").and_then(Value::as_oid) {
         Some(oid) => Vec::from_iter(Type::try_from(oid).ok().and_then(Type::definition)),
-        None => {
-            let members = catalog.members().filter_map(Object::header).map(|header| header.oid);
-            members.chain(viewer.relations().map(Relation::oid)).collect()
-        }
+        None => definitions(viewer, out),
     };
     for header in definitions.into_iter().filter_map(|oid| catalog.header(oid)) {
         let is_listed = header.parent.is_some_and(|schema| viewer.is_listed(schema));
@@ -41,6 +38,41 @@ pub(crate) fn types(viewer: Viewer<'_>, out: &mut Sink<'_>) {
         describe(viewer, own, out);
         emit!(out, typowner = oids::FIRST_ROLE);
     }
+}
+
+/// The objects whose types can have the name and the schema that a scan asks for.
+fn definitions(viewer: Viewer<'_>, out: &Sink<'_>) -> Vec<Oid> {
+    let catalog = viewer.catalog;
+    let names = out.sought("typname").and_then(Value::as_str).and_then(defining_names);
+    let schema = out.sought("typnamespace").and_then(Value::as_oid);
+    let members = catalog.members().filter_map(Object::header).filter(|header| {
+        names.as_ref().is_none_or(|names| names.contains(&header.name))
+            && schema.is_none_or(|schema| header.parent == Some(schema))
+    });
+    let mut relations = match (&names, schema) {
+        (Some(names), _) => Vec::from_iter(viewer.schemas().flat_map(|schema| {
+            names.iter().filter_map(|name| catalog.relation_named(schema.oid, name))
+        })),
+        (None, Some(schema)) => catalog.relations_in(schema).collect(),
+        (None, None) => viewer.relations().collect(),
+    };
+    relations.sort_by_key(|relation| relation.oid());
+    members.map(|header| header.oid).chain(relations.into_iter().map(Relation::oid)).collect()
+}
+
+/// The names of the objects that can define a type with this name. An array's name is that of its
+/// element behind underscores, and may end in a number. `None` if it may have been cut short.
+fn defining_names(name: &str) -> Option<Vec<&str>> {
+    let (mut names, mut rest) = (vec![name], name);
+    while let Some(element) = rest.strip_prefix('_') {
+        if name.len() + char::MAX.len_utf8() > NAME_BYTES_MAX {
+            return None;
+        }
+        let numbered = element.rsplit_once('_').filter(|(_, end)| end.parse::<usize>().is_ok());
+        names.extend([element].into_iter().chain(numbered.map(|(stem, _)| stem)));
+        rest = element;
+    }
+    Some(names)
 }
 
 /// Begins the row of a type that is not in `pg_catalog`.
