@@ -9,6 +9,7 @@ use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::DependencyKind;
 use crate::callables::Callables;
+use crate::definition_versions::DefinitionVersions;
 use crate::partition::Layouts;
 use crate::references::Reference;
 use crate::rules::Directory;
@@ -36,8 +37,7 @@ pub struct CatalogVersion {
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
     version: CatalogVersion,
-    /// `None` from the change of a definition until the next version.
-    definitions_version: Option<CatalogVersion>,
+    pub(crate) definition_versions: DefinitionVersions,
     databases: BTreeMap<Oid, Arc<Database>>,
     roles: BTreeMap<Oid, Arc<Role>>,
     schemas: BTreeMap<Oid, Arc<Schema>>,
@@ -463,17 +463,18 @@ impl Catalog {
     /// Names the result of changes.
     pub fn set_version(&mut self, version: CatalogVersion) {
         self.version = version;
-        self.definitions_version.get_or_insert(version);
+        self.name_changes(version);
     }
 
     /// A version since which only statistics have changed.
     pub fn definitions_version(&self) -> CatalogVersion {
-        self.definitions_version.unwrap_or(self.version)
+        self.definition_versions.all.unwrap_or(self.version)
     }
 
     /// Adds or replaces an object. The changes of one commit can come in any order.
     pub fn put(&mut self, object: Object) {
         self.remove(object.id());
+        self.note_change(&object);
         self.sizes.add(&object);
         for pair in needs_of(&object) {
             self.users.insert_cow(pair);
@@ -512,14 +513,16 @@ impl Catalog {
 
     /// Removes an object, if it exists.
     pub fn remove(&mut self, id: ObjectId) {
+        let removed = self.object(id);
+        removed.iter().for_each(|object| self.note_change(object));
         if !matches!(id, ObjectId::Statistics(_)) {
-            self.definitions_version = None;
+            self.definition_versions.all = None;
             self.sizes.remove(id);
         }
         match id {
             ObjectId::Oid(oid) => {
                 self.directory.take();
-                for pair in self.object(id).iter().flat_map(needs_of) {
+                for pair in removed.iter().flat_map(needs_of) {
                     self.users.remove_cow(&pair);
                 }
                 self.databases.remove(&oid);

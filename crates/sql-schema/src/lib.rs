@@ -8,6 +8,7 @@ mod catalog;
 mod collation;
 mod constraint;
 mod copy;
+mod definition_versions;
 mod dependency;
 mod domain;
 mod format;
@@ -46,6 +47,7 @@ pub use catalog::{Catalog, CatalogVersion, SearchPath};
 pub use collation::{Locale, NamedCollation, Provider};
 pub use constraint::{Check, Constraint, Deferral, ForeignKey, KeyAction};
 pub use copy::stale_oids_warning;
+pub use definition_versions::UsableDefinitions;
 pub use dependency::{Dependency, DependencyKind};
 pub use domain::Domain;
 pub use format::StoredObject;
@@ -85,7 +87,7 @@ pub use storage::{
     Conflict, Cursor, Direction, Evaluator, IndexLookup, IndexedRow, KeySpan, Locked, Locking,
     Pending, Program, Pushed, Reads, Row, RowChange, Scan, Storage, TermSpan,
 };
-pub use storage::{Forecast, RowWrite, TriggerEvent};
+pub use storage::{Forecast, RowWrite, SortedColumn, Surplus, TriggerEvent, compare_values};
 pub use stored::{
     Binding, CollationBinding, ColumnName, Literal, RoutineBinding, StoredSql, TypeBinding,
 };

@@ -1,11 +1,13 @@
 //! All that the executor knows about stored data.
 
 use std::any::Any;
+use std::cmp::Ordering;
 use std::ops::Bound;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use quorate_sql_types::inverted::Search;
+use quorate_sql_types::key::Order;
 use quorate_sql_types::{LargeRef, Oid, Result, SqlError, Value};
 use serde::{Deserialize, Serialize};
 
@@ -230,6 +232,8 @@ pub struct Scan<'a> {
     pub expected: Option<usize>,
     /// Runs at the range if that is possible, and otherwise here.
     pub pushed: Option<&'a Pushed>,
+    /// The storage may leave these rows out, and need not.
+    pub surplus: Option<&'a Surplus>,
     /// Whether other reads must agree with this one.
     pub reads: Reads,
 }
@@ -251,6 +255,7 @@ impl<'a> Scan<'a> {
             limit: None,
             expected: None,
             pushed: None,
+            surplus: None,
             reads: Reads::Several,
         }
     }
@@ -307,6 +312,51 @@ pub enum Pushed {
     Filter(Vec<u8>),
     /// The scan returns partial results over the rows that match: any number, or none.
     Aggregate(Vec<u8>),
+}
+
+/// The rows of a scan that its caller will drop.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Surplus {
+    /// A row that equals an earlier one in the columns at these positions.
+    Duplicates(Vec<usize>),
+    /// All but the first rows after a stable sort. Rows that are not equal may then come in any order.
+    BeyondFirst {
+        /// The rows that stay.
+        count: usize,
+        /// The order of the sort.
+        keys: Vec<SortedColumn>,
+    },
+}
+
+/// One key of a sort by plain values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SortedColumn {
+    /// The column's position in its table.
+    pub position: usize,
+    descending: bool,
+    nulls_first: bool,
+}
+
+impl SortedColumn {
+    /// Sorts by the column at this position.
+    pub fn new(position: usize, Order { descending, nulls_first }: Order) -> Self {
+        Self { position, descending, nulls_first }
+    }
+
+    /// Compares two rows of the table.
+    #[inline]
+    pub fn compare(self, left: &[Value], right: &[Value]) -> Ordering {
+        let Self { position, descending, nulls_first } = self;
+        compare_values(Order { descending, nulls_first }, &left[position], &right[position])
+    }
+}
+
+/// Compares two values as a sort does.
+#[inline]
+pub fn compare_values(order: Order, left: &Value, right: &Value) -> Ordering {
+    let has_null = left.is_null() || right.is_null();
+    let is_reversed = if has_null { order.nulls_first } else { order.descending };
+    if is_reversed { right.cmp(left) } else { left.cmp(right) }
 }
 
 /// Loads the code of a program, which may come from another node.

@@ -201,7 +201,7 @@ impl Environment {
         self.share.limit_files(values.file_bytes_max);
         self.share.count_closed_from(values.logging.file_bytes_min);
         self.followed_user = self.user();
-        self.scopes.enter(catalog.definitions_version(), &self.path, self.followed_user);
+        self.scopes.enter(catalog.usable_definitions(&self.path), &self.path, self.followed_user);
         (self.catalog, self.followed) = (catalog, Arc::clone(values));
     }
 

@@ -11,7 +11,7 @@ use quorate_sql_bind::{Parameters, Variables, can_wait_for_run, outline};
 use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::Utility;
 use quorate_sql_plan::{FormatSet, Plan, Rules};
-use quorate_sql_schema::{CatalogVersion, SearchPath};
+use quorate_sql_schema::{SearchPath, UsableDefinitions};
 use quorate_sql_store::{Edition, StatisticsView};
 use quorate_sql_types::Result;
 
@@ -27,7 +27,7 @@ use crate::settings::PlanCacheMode;
 /// A plan for any values, and what it rests on.
 pub(crate) struct Generic {
     pub(crate) plan: Arc<Plan>,
-    definitions: CatalogVersion,
+    definitions: UsableDefinitions,
     path: SearchPath,
     rules: Rules,
     /// Those of the plan's `index_formats` that the session had changed.
@@ -102,7 +102,7 @@ impl Environment {
             self.note_edition(then);
             !self.statistics().edition(then.storage).outdates(then)
         };
-        generic.definitions == self.catalog.definitions_version()
+        generic.definitions == self.catalog.usable_definitions(&self.path)
             && generic.path == self.path
             && generic.rules == self.settings.current.planning.rules
             && generic.changed_formats == generic.plan.index_formats.changed_in(&self.format)
@@ -139,7 +139,7 @@ impl Environment {
         Ok(Arc::new(Generic {
             changed_formats: plan.index_formats.changed_in(&self.format),
             plan: Arc::new(plan),
-            definitions: self.catalog.definitions_version(),
+            definitions: self.catalog.usable_definitions(&self.path),
             path: self.path.clone(),
             rules: self.settings.current.planning.rules,
             choice: has_choice.then(|| Choice::new(samples)),

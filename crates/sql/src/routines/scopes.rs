@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_sql_schema::{CatalogVersion, SearchPath};
+use quorate_sql_schema::{SearchPath, UsableDefinitions};
 use quorate_sql_types::Oid;
 
 /// A session alternates between a few, for routines with SECURITY DEFINER or SET.
@@ -17,14 +17,14 @@ pub(crate) struct Scopes {
 
 struct Numbered {
     number: u64,
-    definitions: CatalogVersion,
+    definitions: UsableDefinitions,
     path: SearchPath,
     user: Oid,
 }
 
 impl Scopes {
     /// A scope that returns gets its old number, so that its compiled expressions stay valid.
-    pub(crate) fn enter(&mut self, definitions: CatalogVersion, path: &SearchPath, user: Oid) {
+    pub(crate) fn enter(&mut self, definitions: UsableDefinitions, path: &SearchPath, user: Oid) {
         let is_same = |known: &&Numbered| {
             known.definitions == definitions && known.user == user && known.path == *path
         };
