@@ -91,7 +91,7 @@ impl Agent {
     }
 
     fn leads(&self) -> bool {
-        self.site.store.node().collected().is_some()
+        self.site.store.node().raised_horizon().is_some()
     }
 
     fn unix_ms(&self) -> u64 {

@@ -1,10 +1,13 @@
-//! Decides where parts end, and which nodes should write them. Does no IO.
+//! Decides where parts end, and which nodes should write them.
 //!
 //! The parts cover all keys whatever the survey says, so an outdated one only costs speed.
 
 use bytes::Bytes;
 use quorate_range_placement::{NodeNumber, RangeReport, Span, Survey};
 use quorate_sql::BackupKind;
+use quorate_sql_store::Store;
+
+use super::run::Stage;
 
 /// Ranges search their changes themselves, and send few. So an incremental backup gains little from
 /// being near them, and takes large parts, which make fewer files.
@@ -15,7 +18,7 @@ const RANGE_FRACTION: u64 = 4;
 pub(super) struct Cuts {
     /// Ascending. The last one ends with all keys.
     cuts: Vec<Cut>,
-    /// The size of all ranges.
+    /// The size of the ranges that the backup reads.
     pub(super) bytes: u64,
 }
 
@@ -26,8 +29,23 @@ pub(super) struct Cut {
 }
 
 impl Cuts {
-    pub(super) fn new(survey: &Survey, kind: BackupKind) -> Self {
-        let bytes = survey.ranges.iter().map(|range| range.bytes).sum();
+    pub(super) async fn plan(store: &Store, stage: Stage) -> Self {
+        let (node, everything) = (store.node(), vec![Span::all()]);
+        let changed = match stage.after {
+            Some(after) => node.transactions().changed_spans(everything, after).await,
+            None => everything,
+        };
+        Self::new(&node.survey().await, stage.name.kind(), &changed)
+    }
+
+    /// A range outside the ascending spans has nothing for the backup, and counts as empty.
+    fn new(survey: &Survey, kind: BackupKind, spans: &[Span]) -> Self {
+        let size = |range: &RangeReport| {
+            let keys = &range.descriptor.span;
+            let next = spans.get(spans.partition_point(|span| span.end <= keys.start));
+            if next.is_some_and(|span| span.overlaps(keys)) { range.bytes } else { 0 }
+        };
+        let bytes = survey.ranges.iter().map(size).sum();
         let share = match kind {
             BackupKind::Full => 0,
             BackupKind::Incremental => {
@@ -39,13 +57,13 @@ impl Cuts {
         for range in survey.ranges.iter().filter(|range| !range.descriptor.span.is_empty()) {
             let end = &range.descriptor.span.end;
             gathered.push(range);
-            gathered_bytes += range.bytes;
+            gathered_bytes += size(range);
             if gathered_bytes >= part_bytes_min && cuts.last().is_none_or(|last| last.end < *end) {
-                cuts.push(Cut { end: end.clone(), holders: holders(&gathered) });
+                cuts.push(Cut { end: end.clone(), holders: holders(&gathered, size) });
                 (gathered, gathered_bytes) = (Vec::new(), 0);
             }
         }
-        cuts.push(Cut { end: Span::all().end, holders: holders(&gathered) });
+        cuts.push(Cut { end: Span::all().end, holders: holders(&gathered, size) });
         Self { cuts, bytes }
     }
 
@@ -55,8 +73,8 @@ impl Cuts {
     }
 }
 
-fn holders(ranges: &[&RangeReport]) -> Vec<NodeNumber> {
-    let Some(largest) = ranges.iter().max_by_key(|range| range.bytes) else { return Vec::new() };
+fn holders(ranges: &[&RangeReport], size: impl Fn(&RangeReport) -> u64) -> Vec<NodeNumber> {
+    let Some(largest) = ranges.iter().max_by_key(|range| size(range)) else { return Vec::new() };
     let mut nodes = Vec::from_iter(largest.descriptor.replicas.iter().map(|replica| replica.node));
     nodes.sort_by_key(|node| Some(*node) != largest.leader);
     nodes

@@ -145,6 +145,15 @@ fn a_plan_ends_only_with_what_it_rests_on() {
             assert_eq!([QUERY; 3].map(|query| scene.plans(query)), [1, 1, 0]);
             for (session, event, plans) in [
                 ('a', "ANALYZE other", 0),
+                (
+                    'a',
+                    "CREATE TEMP TABLE t (id serial PRIMARY KEY); CREATE TEMP VIEW v AS TABLE t",
+                    0,
+                ),
+                ('a', "DROP VIEW v; ALTER TABLE t ADD n int; DROP TABLE t", 0),
+                ('a', "CREATE TEMP SEQUENCE s; ALTER TABLE other ADD m int8 DEFAULT 0", 1),
+                ('a', "ALTER TABLE other ALTER m SET DEFAULT nextval('s')", 1),
+                ('a', "ALTER SEQUENCE s INCREMENT 2", 1),
                 ('a', "ANALYZE t", 1),
                 ('b', "SET enable_mergejoin = off", 0),
                 ('b', "SET enable_seqscan = off", 1),
@@ -153,6 +162,9 @@ fn a_plan_ends_only_with_what_it_rests_on() {
                 ('b', "BEGIN; INSERT INTO t VALUES (0)", 0),
                 ('b', "INSERT INTO t SELECT generate_series(201, 500)", 1),
                 ('b', "ROLLBACK", 1),
+                ('b', "CREATE TEMP TABLE scratch ()", 1),
+                ('b', "CREATE TEMP TABLE t (n int)", 1),
+                ('b', "DROP TABLE t", 1),
             ] {
                 scene.query(session, event);
                 assert_eq!(scene.plans(QUERY), plans, "{event}");

@@ -104,13 +104,14 @@ impl Shared {
             };
             // A catalog that is not loaded has the version 0.
             let version = catalog.version().committed;
-            if version <= stored.version || compared == Some((version, stored.version)) {
+            let versions = (catalog.definitions_version(), stored.version);
+            if version <= stored.version || compared == Some(versions) {
                 continue;
             }
             let policy = derive(&catalog);
             let is_same = policy == Policy { version, ..Policy::clone(&stored) };
             if is_same || self.node.set_policy(policy).await.is_ok() {
-                compared = Some((version, stored.version));
+                compared = Some(versions);
             }
         }
     }

@@ -82,21 +82,28 @@ struct Waiting {
 
 #[derive(Default)]
 struct Schedule {
-    version: u64,
+    /// The catalog that `waiting` follows.
+    catalog: Arc<Catalog>,
     waiting: BTreeMap<StorageId, Waiting>,
     /// When the routine renewals so far will have been paid for.
     paid_ms: u64,
 }
 
 impl Schedule {
-    fn follow(&mut self, catalog: &Catalog, now_ms: u64) {
-        let version = catalog.version().committed;
-        if std::mem::replace(&mut self.version, version) == version {
+    fn follow(&mut self, catalog: &Arc<Catalog>, now_ms: u64) {
+        let before = std::mem::replace(&mut self.catalog, Arc::clone(catalog));
+        if before.version() == catalog.version() {
             return;
         }
         let waiting = catalog.all_relations().filter_map(|relation| {
             let Relation::Table(table) = relation else { return None };
-            let reason = Reason::of(table, catalog.statistics(table.storage))?;
+            let statistics = catalog.statistics(table.storage);
+            if before.table(table.oid).is_some_and(|earlier| Arc::ptr_eq(earlier, table))
+                && before.statistics(table.storage) == statistics
+            {
+                return self.waiting.remove_entry(&table.storage);
+            }
+            let reason = Reason::of(table, statistics)?;
             let due_ms = match self.waiting.get(&table.storage) {
                 Some(earlier) if earlier.reason == reason => earlier.due_ms,
                 _ if reason == Reason::Unfit => Some(now_ms + URGENT_DELAY_MS),

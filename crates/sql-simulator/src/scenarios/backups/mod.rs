@@ -3,6 +3,7 @@
 mod bucket;
 mod faults;
 mod files;
+mod growth;
 mod seeds;
 
 use quorate_range_cluster::Config;
