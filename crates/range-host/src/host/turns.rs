@@ -39,7 +39,7 @@ pub(super) struct Turns {
     last_retry: RangeId,
     /// The groups that have a turn, each with its start.
     running: BTreeMap<RangeId, Millis>,
-    /// Those that have come from the queue. Others were woken by peers or clients.
+    /// The running groups that have come from the queue. Peers or clients have woken the others.
     admitted: BTreeSet<RangeId>,
     limit: usize,
     limit_max: usize,

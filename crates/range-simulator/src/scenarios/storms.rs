@@ -38,7 +38,7 @@ fn a_cluster_without_the_time_for_its_first_elections_tries_fewer() -> Checked {
 
 /// About eight terabytes, on nodes with a sixth of a core each.
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes: cargo xtask ci --only many-ranges"]
 fn thirty_thousand_ranges_start_on_slow_nodes() -> Checked {
     slow_start(30_000, MS / 10, 1000)
 }
