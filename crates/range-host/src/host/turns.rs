@@ -5,8 +5,9 @@
 //!
 //! - A group's turn ends when it rests, and the next one begins.
 //! - After [`TURN_MS`], the host stops the clock of a group that has not finished. That group waits
-//!   for another turn, behind all groups that have had none.
-//! - A turn that ends without a working quorum is a sign of overload, and lowers the limit.
+//!   for another turn, and mostly yields to the groups that have had none.
+//! - A turn that ends without a leader, or with entries that are not applied, is a sign of overload.
+//!   It lowers the limit.
 //! - The limit begins low, and successful turns raise it. As with TCP's congestion window, it grows
 //!   quickly until the first failure, and then by one for each full round of successes.
 //!
@@ -25,7 +26,9 @@ const RETRY_PAUSE_MS: u64 = 1000;
 const LIMIT_INITIAL: usize = 32;
 /// The limit falls no lower, because a few groups can fail for reasons of their own.
 const LIMIT_MIN: usize = 4;
-/// First turns always get this fraction of the limit.
+/// While both kinds wait, a retry comes after this many first turns.
+const FIRSTS_PER_RETRY: usize = 7;
+/// Waiting groups always get this fraction of the limit.
 const RESERVED_FRACTION: usize = 4;
 /// Until the first failure, this many successful turns raise the limit by one.
 const EARLY_SUCCESSES_PER_STEP: usize = 4;
@@ -33,19 +36,23 @@ const EARLY_SUCCESSES_PER_STEP: usize = 4;
 pub(super) struct Turns {
     /// The groups that have a reason to wake.
     pub(super) queue: BTreeSet<RangeId>,
-    /// The groups whose last turn was too short, each with its end. They follow each other in the
-    /// order of their IDs.
+    /// The groups whose last turn was too short, each with its end.
     retries: BTreeMap<RangeId, Millis>,
-    last_retry: RangeId,
+    /// Where the search in each of the two continues.
+    next_first: RangeId,
+    next_retry: RangeId,
+    firsts_in_row: usize,
     /// The groups that have a turn, each with its start.
     running: BTreeMap<RangeId, Millis>,
-    /// The running groups that have come from the queue. Peers or clients have woken the others.
+    /// The running groups that have waited for their turn. Peers or clients have woken the others.
     admitted: BTreeSet<RangeId>,
     limit: usize,
     limit_max: usize,
     /// Since the limit last rose.
     successes: usize,
     has_failed: bool,
+    /// Whether half of the limit was in use at the last review.
+    is_busy: bool,
 }
 
 impl Turns {
@@ -53,37 +60,45 @@ impl Turns {
         Self {
             queue: BTreeSet::new(),
             retries: BTreeMap::new(),
-            last_retry: RangeId::SYSTEM,
+            next_first: RangeId::SYSTEM,
+            next_retry: RangeId::SYSTEM,
+            firsts_in_row: 0,
             running: BTreeMap::new(),
             admitted: BTreeSet::new(),
             limit: limit_max.min(LIMIT_INITIAL),
             limit_max,
             successes: 0,
             has_failed: false,
+            is_busy: false,
         }
     }
 
     /// Begins the turn of the next waiting group, if there is room.
     pub(super) fn admit_next(&mut self, now: Millis) -> Option<RangeId> {
-        let has_room = self.running.len() < self.limit;
-        // Groups that a sick peer keeps awake must not shut out those that have had no turn.
-        let range = if (has_room || self.admitted.len() < self.limit / RESERVED_FRACTION)
-            && let Some(range) = self.queue.pop_first()
+        // Groups that a sick peer keeps awake must not shut out those that wait.
+        if self.running.len() >= self.limit && self.admitted.len() >= self.limit / RESERVED_FRACTION
         {
-            self.admitted.insert(range);
-            range
-        } else if has_room {
-            let next = self.retries.range(RangeId(self.last_retry.0 + 1)..).next();
-            let (&range, &ended) = next.or(self.retries.first_key_value())?;
-            // A follower on a node with room would otherwise wake its busy leader again at once.
-            if now.since(ended) < RETRY_PAUSE_MS {
-                return None;
-            }
-            self.last_retry = range;
-            range
-        } else {
             return None;
+        }
+        // Both lists are served in circles, so that no ID is always last.
+        let first = self.queue.range(self.next_first..).next().or(self.queue.first()).copied();
+        let retry = self.retries.range(self.next_retry..).next().or(self.retries.first_key_value());
+        // Without the pause, a follower on a node with room would wake its busy leader again at once.
+        let retry = retry.filter(|(_, ended)| now.since(**ended) >= RETRY_PAUSE_MS);
+        let range = match retry {
+            Some((&range, _)) if first.is_none() || self.firsts_in_row >= FIRSTS_PER_RETRY => {
+                (self.next_retry, self.firsts_in_row) = (RangeId(range.0 + 1), 0);
+                range
+            }
+            _ => {
+                let range = first?;
+                self.next_first = RangeId(range.0 + 1);
+                self.firsts_in_row += 1;
+                range
+            }
         };
+        self.queue.remove(&range);
+        self.admitted.insert(range);
         self.begin(range, now);
         Some(range)
     }
@@ -106,6 +121,7 @@ impl Turns {
     pub(super) fn review(&mut self, now: Millis, counts: impl Fn(RangeId) -> bool) -> Vec<RangeId> {
         self.running.retain(|&range, _| counts(range));
         self.admitted.retain(|range| self.running.contains_key(range));
+        self.is_busy = 2 * self.running.len() >= self.limit;
         let expired = self.running.extract_if(.., |_, began| now.since(*began) >= TURN_MS);
         expired.map(|(range, _)| range).collect()
     }
@@ -125,9 +141,12 @@ impl Turns {
         self.retries.keys().copied()
     }
 
+    /// On a node with few turns, a failure has another cause than overload.
     pub(super) fn note_failure(&mut self) {
-        self.has_failed = true;
-        self.limit = self.limit.saturating_sub(1).max(LIMIT_MIN.min(self.limit_max));
+        if self.is_busy {
+            self.has_failed = true;
+            self.limit = self.limit.saturating_sub(1).max(LIMIT_MIN.min(self.limit_max));
+        }
     }
 
     /// The group has done its work.
@@ -148,5 +167,40 @@ impl Turns {
         self.retries.remove(&range);
         self.admitted.remove(&range);
         self.running.remove(&range);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_group_gets_a_turn_beside_groups_that_always_return() {
+        let mut turns = Turns::new(4);
+        turns.queue.extend((10..30).map(RangeId));
+        turns.retry(RangeId(99), Millis(0));
+        let mut served = BTreeSet::new();
+        for second in 1..=30 {
+            // A sick peer keeps four groups awake, and a low ID is queued again and again.
+            (1..=4).for_each(|range| turns.begin(RangeId(range), Millis(0)));
+            turns.queue.insert(RangeId(10));
+            let range = turns.admit_next(Millis(second * 1000)).unwrap();
+            assert_eq!(turns.admit_next(Millis(second * 1000)), None);
+            turns.cancel(range);
+            served.insert(range.0);
+        }
+        assert_eq!(served, BTreeSet::from_iter((10..30).chain([99])));
+    }
+
+    #[test]
+    fn only_the_failures_of_a_busy_node_lower_its_limit() {
+        let mut turns = Turns::new(256);
+        for (groups, limit) in [(1, LIMIT_INITIAL), (20, LIMIT_INITIAL - 20)] {
+            (1..=groups).for_each(|range| turns.begin(RangeId(range), Millis(0)));
+            for _ in turns.review(Millis(TURN_MS), |_| true) {
+                turns.note_failure();
+            }
+            assert_eq!(turns.limit, limit);
+        }
     }
 }
