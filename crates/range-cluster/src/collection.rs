@@ -42,7 +42,10 @@ impl Shared {
             .await?
         {
             system::Outcome::Horizon(horizon) => {
-                self.learn().horizon = horizon;
+                {
+                    let mut known = self.learn();
+                    known.previous_horizon = std::mem::replace(&mut known.horizon, horizon);
+                }
                 let transactions = self.transactions()?;
                 if self.known().roster.level < FormatLevel::THREE {
                     transactions.collect(horizon).await;

@@ -149,6 +149,11 @@ impl Node {
         self.shared.leadership(RangeId::SYSTEM).map(|_| self.shared.known().horizon)
     }
 
+    /// The horizon of its round before the last. The nodes have had time to collect up to there.
+    pub fn previous_horizon(&self) -> Timestamp {
+        self.shared.known().previous_horizon
+    }
+
     /// Its view of the cluster.
     pub fn status(&self) -> Status {
         let host = *lock(&self.shared.figures);

@@ -78,6 +78,8 @@ pub(crate) struct Knowledge {
     pub(crate) range_bytes_max: Option<u64>,
     /// The last horizon that this node has raised.
     pub(crate) horizon: Timestamp,
+    /// That of the round before, which may be the same.
+    pub(crate) previous_horizon: Timestamp,
     pub(crate) timeline: Timeline,
     /// They own a reference to all of this, so the core takes them out when it stops.
     pub(crate) transactions: Option<Transactions>,
@@ -188,6 +190,7 @@ impl Shared {
             directory: Directory::new(Arc::clone(&roster.system)),
             range_bytes_max: None,
             horizon: Timestamp::ZERO,
+            previous_horizon: Timestamp::ZERO,
             timeline: Timeline::default(),
             transactions: None,
         };

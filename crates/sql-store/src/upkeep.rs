@@ -53,19 +53,17 @@ impl Shared {
         lock(&self.usage).forget_dropped(&state.catalog);
     }
 
-    /// Runs on the node that raises the horizon. A range without a quorum must not stop both tasks.
+    /// Runs on the node that raises the horizon. If one of its two steps fails, the other still runs.
     pub(crate) async fn erase_dropped_data(self: Arc<Self>) {
-        let [mut tidied, mut erased, mut previous, mut latest] = [Timestamp::ZERO; 4];
+        let (mut tidied, mut erased) = (Timestamp::ZERO, Timestamp::ZERO);
         loop {
             self.sleep(INTERVAL_MS).await;
             let Some(horizon) = self.node.raised_horizon() else { continue };
             if horizon > tidied && self.delete_transient_rows(tidied, horizon).await.is_ok() {
                 tidied = horizon;
             }
-            // Erasure stays one round behind collection, since a range without history empties at once.
-            if horizon > latest {
-                previous = std::mem::replace(&mut latest, horizon);
-            }
+            // Erasure waits for collection. One entry can empty a range, but only if it has no history.
+            let previous = self.node.previous_horizon();
             if previous > erased && self.erase_before(previous).await.is_ok() {
                 erased = previous;
             }
