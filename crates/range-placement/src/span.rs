@@ -54,6 +54,12 @@ impl Span {
         (&self.start).max(&other.start) < (&self.end).min(&other.end)
     }
 
+    /// Whether it overlaps one of these ascending spans.
+    pub fn overlaps_any(&self, spans: &[Self]) -> bool {
+        let next = spans.get(spans.partition_point(|span| span.end <= self.start));
+        next.is_some_and(|span| span.overlaps(self))
+    }
+
     /// The keys that are in both spans, if there are any.
     pub fn intersection(&self, other: &Self) -> Option<Self> {
         let (start, end) = ((&self.start).max(&other.start), (&self.end).min(&other.end));

@@ -144,10 +144,7 @@ impl Node {
 
     /// The answering side. It reads no disk, and wakes no group.
     pub(crate) fn quiet_page(&self, spans: &[Span], from: RangeId) -> QuietPage {
-        let is_wanted = |range: &Descriptor| {
-            let next = spans.get(spans.partition_point(|span| span.end <= range.span.start));
-            next.is_some_and(|span| span.overlaps(&range.span))
-        };
+        let is_wanted = |range: &Descriptor| range.span.overlaps_any(spans);
         let count_max = self.config.quiet_page_replicas_max;
         let wanted = self.environment.replicas(from, count_max + 1, &is_wanted);
         let mut page = QuietPage::default();

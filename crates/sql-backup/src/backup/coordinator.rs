@@ -182,7 +182,7 @@ impl<'a> Coordinator<'a> {
         let _history =
             retry!(store, store.node().transactions().begin_at(after.unwrap_or(name.at)))?;
         self.save_with_hold().await?;
-        let cuts = Cuts::plan(store, stage).await;
+        let cuts = Cuts::plan(store, stage).await?;
         match after {
             Some(_) => job.begin_phase(Phase::CopyingChanges, None),
             None => job.begin_phase(Phase::CopyingRows, Some(cuts.bytes)),
@@ -245,7 +245,7 @@ impl<'a> Coordinator<'a> {
                 (renewed_ms, renewed_at) = (job.site.now_ms(), None);
                 self.run.progressed = retry!(store, store.node().timestamp())?;
                 self.save_with_hold().await?;
-                cuts = Cuts::plan(store, stage).await;
+                cuts = Cuts::plan(store, stage).await?;
             }
             job.site.within(LOOK_MS, has_worked.notified()).await;
         }

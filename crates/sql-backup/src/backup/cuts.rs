@@ -5,9 +5,11 @@
 use bytes::Bytes;
 use quorate_range_placement::{NodeNumber, RangeReport, Span, Survey};
 use quorate_sql::BackupKind;
-use quorate_sql_store::Store;
+use quorate_sql_store::{Store, transfer};
 
+use super::increment;
 use super::run::Stage;
+use crate::error::{Result, retry};
 
 /// Ranges search their changes themselves, and send few. So an incremental backup gains little from
 /// being near them, and takes large parts, which make fewer files.
@@ -29,22 +31,22 @@ pub(super) struct Cut {
 }
 
 impl Cuts {
-    pub(super) async fn plan(store: &Store, stage: Stage) -> Self {
-        let (node, everything) = (store.node(), vec![Span::all()]);
-        let changed = match stage.after {
-            Some(after) => node.transactions().changed_spans(everything, after).await,
-            None => everything,
-        };
-        Self::new(&node.survey().await, stage.name.kind(), &changed)
+    pub(super) async fn plan(store: &Store, stage: Stage) -> Result<Self> {
+        let (node, mut changed, mut loaded) = (store.node(), vec![Span::all()], Vec::new());
+        if let Some(after) = stage.after {
+            changed = node.transactions().changed_spans(changed, after).await;
+            // Loaded rows have no timestamps of their own.
+            let storages = retry!(store, increment::published(store, after, stage.name.at))?;
+            loaded.extend(storages.into_keys().map(transfer::storage_span));
+        }
+        let is_read = |range: &Span| range.overlaps_any(&changed) || range.overlaps_any(&loaded);
+        Ok(Self::new(&node.survey().await, stage.name.kind(), is_read))
     }
 
-    /// A range outside the ascending spans has nothing for the backup, and counts as empty.
-    fn new(survey: &Survey, kind: BackupKind, spans: &[Span]) -> Self {
-        let size = |range: &RangeReport| {
-            let keys = &range.descriptor.span;
-            let next = spans.get(spans.partition_point(|span| span.end <= keys.start));
-            if next.is_some_and(|span| span.overlaps(keys)) { range.bytes } else { 0 }
-        };
+    /// A range that the backup does not read counts as empty.
+    fn new(survey: &Survey, kind: BackupKind, is_read: impl Fn(&Span) -> bool) -> Self {
+        let size =
+            |range: &RangeReport| if is_read(&range.descriptor.span) { range.bytes } else { 0 };
         let bytes = survey.ranges.iter().map(size).sum();
         let share = match kind {
             BackupKind::Full => 0,

@@ -101,8 +101,8 @@ impl Runner<'_> {
 
     /// Commits a statement that is its whole transaction.
     ///
-    /// In the extended protocol, PostgreSQL checks deferred constraints and stores held cursors at Sync, after it has answered
-    /// Execute. So their errors wait for the reply.
+    /// In the extended protocol, PostgreSQL checks deferred constraints and stores held cursors at Sync,
+    /// after it has answered Execute. So their errors wait for the reply, unless they void its result.
     pub(super) async fn commit_before_reply(&mut self, invocation: Invocation<'_>) -> Result<()> {
         if !self.has_work_at_commit() {
             return self.commit_if_implicit().await;
