@@ -168,12 +168,12 @@ impl Shared {
             let hot = roster.settings.hot_requests_per_second;
             let window = Window { own: self.process.node, length_ms, hot };
             let splits = self.loads.end_window(&self.led_ranges(), window);
+            let processors = self.runtime.measure_processors();
+            self.learn().processors = processors;
             // On a single node, the halves would only need more rounds to commit.
             if roster.members().count() == 1 {
                 continue;
             }
-            let processors = self.runtime.measure_processors();
-            self.learn().processors = processors;
             if !splits.is_empty() {
                 self.spawn(async move |shared| shared.split_if_helpful(splits).await);
             }

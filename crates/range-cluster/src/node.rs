@@ -134,6 +134,11 @@ impl Node {
         Some(Process { node, boot: self.shared.known().nodes.get(&node)?.boot? })
     }
 
+    /// Whether its processors were idle for much of the last seconds. False if the system does not tell.
+    pub fn has_spare_processors(&self) -> bool {
+        self.shared.known().processors.is_some_and(|processors| processors.has_spare())
+    }
+
     /// Bytes above which it splits the ranges that it leads.
     pub fn range_bytes_max(&self) -> u64 {
         self.shared.range_bytes_max()

@@ -22,7 +22,7 @@ use crate::site::{Host, Site, Usage};
 use crate::target::parse_recipients;
 use crate::{Depth, TargetAddress, parse_location, progress, restore};
 
-/// Runs the backups and restores of a node's sessions, and takes part in all other backups.
+/// Runs the backups and restores of a node's sessions, and takes part in all others.
 pub struct Agent {
     pub(crate) site: Arc<Site>,
     seen: Mutex<Seen>,
@@ -43,11 +43,13 @@ impl Agent {
         site.host.spawn(Box::pin(agent.clone().watch_ledger()));
         site.host.spawn(Box::pin(agent.clone().follow_schedule()));
         site.host.spawn(Box::pin(agent.clone().resume_backups()));
+        site.host.spawn(Box::pin(agent.clone().help_with_restores()));
         site.host.spawn(Box::pin(backup::help(site.clone())));
         agent
     }
 
-    /// Announces a planned stop. The end of a session then leaves its backup to other nodes.
+    /// Announces a planned stop. The end of a session then leaves its backup to other nodes,
+    /// and keeps what its restore has loaded.
     pub fn prepare_stop(&self) {
         self.site.stop();
     }

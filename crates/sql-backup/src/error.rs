@@ -128,6 +128,11 @@ impl BackupError {
         passing.contains(&self.code())
     }
 
+    /// Whether the same command may succeed later, once the cluster or the location is back.
+    pub(crate) fn is_interruption(&self) -> bool {
+        self.may_pass() || matches!(self, Self::Abandoned | Self::Target { .. })
+    }
+
     /// Pauses if another attempt may succeed. `since_ms` is the first failure of this step.
     pub(crate) async fn outwait(self, store: &Store, since_ms: &mut Option<u64>) -> Result {
         let runtime = store.node().runtime();

@@ -10,6 +10,7 @@ use crate::backup::{Run, canceled};
 use crate::error::{BackupError, Result, retry};
 use crate::ledger::{Command, JobRecord, Ledger, Phase, Progress};
 use crate::repository::Repository;
+use crate::restore::RestoreRun;
 use crate::site::{LOOK_MS, Site};
 
 pub(crate) const REPORT_MS: u64 = 1000;
@@ -25,7 +26,7 @@ pub(crate) struct Job {
 #[derive(Clone, Copy, Default)]
 struct State {
     progress: Progress,
-    /// Whether another job may continue its backup.
+    /// Whether another job may continue its run.
     is_suspended: bool,
 }
 
@@ -80,7 +81,8 @@ impl Job {
         })
         .await?;
         let (state, reports) = watch::channel(State::default());
-        site.host.spawn(Box::pin(report(site.clone(), repository.clone(), started, reports)));
+        let reporting = report(site.clone(), repository.clone(), command, started, reports);
+        site.host.spawn(Box::pin(reporting));
         Ok(Self { site, repository, started, state })
     }
 
@@ -111,7 +113,7 @@ impl Job {
         if self.state.is_closed() { Err(BackupError::Abandoned) } else { Ok(()) }
     }
 
-    /// Its backup then outlasts it.
+    /// Its run then outlasts it.
     pub(crate) fn suspend(&self) {
         self.state.send_modify(|state| state.is_suspended = true);
     }
@@ -121,6 +123,7 @@ impl Job {
 async fn report(
     site: Arc<Site>,
     repository: Repository,
+    command: Command,
     started: Timestamp,
     mut reports: watch::Receiver<State>,
 ) {
@@ -142,7 +145,10 @@ async fn report(
     // A node that stops ends its sessions, but their users have canceled nothing.
     let is_canceled = !reports.borrow().is_suspended && !site.is_stopping();
     if is_canceled {
-        let _ = Run::end_own(store, started, Some(canceled())).await;
+        let _ = match command {
+            Command::Backup => Run::end_own(store, started, Some(canceled())).await,
+            Command::Restore => RestoreRun::discard_own(store, started).await,
+        };
     }
     // If this fails, the record ends for lack of reports.
     let _ = remove_jobs(store, &|job| job.started == started).await;

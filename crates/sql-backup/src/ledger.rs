@@ -44,7 +44,7 @@ pub(crate) struct JobRecord {
     pub(crate) location: String,
     pub(crate) reported: Timestamp,
     pub(crate) progress: Progress,
-    /// The storages that a restore fills, until it publishes them.
+    /// The storages that a restore fills, until it publishes them. From level 3 on, its run has them.
     pub(crate) staged: Option<Range<u32>>,
 }
 
@@ -164,7 +164,7 @@ impl Ledger {
 }
 
 /// Whether work should be taken from its owner. `running` is the process that answers on that node.
-/// A wrong suspicion only fails a restore, or repeats a file of a backup.
+/// A wrong suspicion only interrupts a restore, or repeats a file.
 pub(crate) fn has_vanished(
     owner: Process,
     reported: Timestamp,

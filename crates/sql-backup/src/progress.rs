@@ -6,9 +6,11 @@ use quorate_sql_schema::oids;
 use quorate_sql_store::{Isolation, Store};
 use quorate_sql_types::SqlState;
 
-use crate::backup::{Outcome, Run, Tally, follow};
+use crate::backup::{Frontier, Outcome, Run, follow};
 use crate::error::{Result, refusal, retry};
 use crate::ledger::{Command, Ledger};
+use crate::parts::Tally;
+use crate::restore::{LoadFrontier, RestoreRun};
 use crate::site::{LOOK_MS, Site};
 use crate::words::{notice, time};
 
@@ -26,8 +28,8 @@ pub(crate) async fn rows(store: &Store) -> Result<Vec<BackupProgress>> {
     });
     let mut rows = Vec::from_iter(jobs);
     if let Some(run) = Run::read(store).await? {
-        let (command, tally) = (Command::Backup.name(), Tally::read(store).await?);
-        let Tally { done, workers, .. } = tally.unwrap_or_default();
+        let command = Command::Backup.name();
+        let Tally { done, workers, .. } = Tally::read::<Frontier>(store).await?;
         let job = rows.iter().position(|row| row.command == command).map(|at| rows.remove(at));
         rows.push(BackupProgress {
             command,
@@ -41,10 +43,33 @@ pub(crate) async fn rows(store: &Store) -> Result<Vec<BackupProgress>> {
             files: Some(done.files.into()),
         });
     }
+    if let Some(run) = RestoreRun::read(store).await? {
+        add_restore(&mut rows, &run, Tally::read::<LoadFrontier>(store).await?);
+    }
     for row in &mut rows {
         row.bytes_total = row.bytes_total.map(|total| total.max(row.bytes_done));
     }
     Ok(rows)
+}
+
+fn add_restore(rows: &mut Vec<BackupProgress>, run: &RestoreRun, tally: Tally) {
+    let (command, files) = (Command::Restore.name(), Some(tally.done.files.into()));
+    match rows.iter_mut().find(|row| row.command == command) {
+        Some(job) if job.started == run.job => (job.workers, job.files) = (tally.workers, files),
+        // That job has yet to continue or discard the run.
+        Some(_) => {}
+        None => rows.push(BackupProgress {
+            command,
+            node: run.node,
+            location: run.address.to_string(),
+            started: run.job,
+            phase: "interrupted",
+            bytes_done: tally.done.bytes,
+            bytes_total: Some(run.bytes),
+            workers: tally.workers,
+            files,
+        }),
+    }
 }
 
 /// The result of the running backup, or else of the last one.

@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use quorate_archive::{Entry as ListedFile, OVERHEAD_BYTES_MAX};
 use quorate_sql_schema::StorageId;
 use quorate_sql_types::SqlState;
+use serde::{Deserialize, Serialize};
 
 use crate::TargetAddress;
 use crate::error::{BackupError, Result, refusal};
@@ -69,6 +70,7 @@ pub(crate) enum Wanted<'a> {
     Storages(&'a BTreeSet<StorageId>),
 }
 
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct NamedFile {
     pub(crate) name: String,
     pub(crate) file: DataFile,

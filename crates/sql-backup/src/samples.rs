@@ -3,6 +3,7 @@
 use crate::backup::{Frontier, Outcome, Part, Run};
 use crate::format::{Entry, IndexFile, Manifest, PartFile};
 use crate::ledger::Ledger;
+use crate::restore::{LoadFrontier, LoadPart, Mapping, RestoreRun};
 
 #[test]
 fn stored_and_sent_types_match_their_samples() {
@@ -17,5 +18,9 @@ fn stored_and_sent_types_match_their_samples() {
     samples.add::<Outcome>();
     samples.add::<Frontier>();
     samples.add::<Part>();
+    samples.add::<RestoreRun>();
+    samples.add::<Mapping>();
+    samples.add::<LoadFrontier>();
+    samples.add::<LoadPart>();
     samples.check();
 }

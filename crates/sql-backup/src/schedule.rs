@@ -1,6 +1,6 @@
 //! The work in the background. The leader of the system range makes the scheduled backups, ends
 //! abandoned jobs, and adjusts the holds. All state is in the cluster, so a new leader continues.
-//! Any node that can use its location resumes an interrupted backup.
+//! Any node that can use its location resumes an interrupted backup, and helps with a restore.
 
 use std::sync::Arc;
 
@@ -11,10 +11,11 @@ use quorate_sql_store::BackupSettings;
 use crate::Agent;
 use crate::address::TargetAddress;
 use crate::backup::{Coordinator, Origin, Run, adopt};
-use crate::error::Result;
+use crate::error::{Result, retry};
 use crate::job::{Job, remove_jobs};
 use crate::ledger::{Base, Command, JobRecord, Ledger, has_vanished};
 use crate::repository::Request;
+use crate::restore::{self, RestoreRun};
 
 const ROUND_MS: u64 = 1000;
 /// Deletions take at most half of the interval, or this long. The next backup continues them.
@@ -116,6 +117,10 @@ impl Agent {
             if !ledger.jobs.is_empty() {
                 let _ = self.end_abandoned_jobs().await;
             }
+            // Only an unpublished restore leaves such OIDs.
+            if !ledger.unused_oids.is_empty() && !ledger.runs(Command::Restore) {
+                let _ = Box::pin(RestoreRun::expire(&self.site)).await;
+            }
             let wanted = Some((ledger.bases.clone(), settings.hold_s));
             if held != wanted
                 && self.hold(&ledger.bases, settings.hold_s).await.is_ok()
@@ -169,6 +174,16 @@ impl Agent {
                 self.site.host.spawn(Box::pin(self.clone().resume(job, run)));
             }
             self.site.sleep(ROUND_MS).await;
+        }
+    }
+
+    pub(crate) async fn help_with_restores(self: Arc<Self>) {
+        loop {
+            self.site.sleep(ROUND_MS).await;
+            // The node reads the ledger anyway, so an idle cluster pays nothing for this.
+            if self.seen().ledger.runs(Command::Restore) {
+                Box::pin(restore::help(&self.site)).await;
+            }
         }
     }
 
@@ -234,10 +249,12 @@ impl Agent {
         let (repository, listing) = (&job.repository, job.repository.list().await?);
         // Another node may have finished this job's backup.
         let Ok(ledger) = job.confirm().await else { return Ok(()) };
-        // A restore may be reading the oldest chain.
+        // A restore may be reading the oldest chain, or may continue to.
+        let interrupted = retry!(job.store(), RestoreRun::read(job.store()))?;
         if let Some(newest) = ledger.base(repository.address())
             && newest.name.series.is_owned_by(self.site.store.node())
             && !ledger.runs(Command::Restore)
+            && interrupted.is_none_or(|run| !run.reads(newest.name.series))
             && self.site.store.node().clock_agreement().permits_deletion()
         {
             let BackupSettings { retention, interval_s, .. } = self.site.settings();

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_range_txn::Task;
 use quorate_sql_store::{BackupSettings, Store};
+use tokio::sync::Mutex;
 
 use crate::TargetAddress;
 use crate::error::Result;
@@ -38,13 +39,16 @@ pub(crate) struct Site {
     pub(crate) store: Store,
     pub(crate) host: Box<dyn Host>,
     /// Held while the node writes a part of a backup.
-    pub(crate) writing: tokio::sync::Mutex<()>,
+    pub(crate) writing: Mutex<()>,
+    /// Held while it loads a part of a restore.
+    pub(crate) loading: Mutex<()>,
     is_stopping: AtomicBool,
 }
 
 impl Site {
     pub(crate) fn new(store: Store, host: Box<dyn Host>) -> Self {
-        Self { store, host, writing: tokio::sync::Mutex::new(()), is_stopping: false.into() }
+        let (writing, loading) = Default::default();
+        Self { store, host, writing, loading, is_stopping: false.into() }
     }
 
     pub(crate) fn open(&self, address: &TargetAddress, usage: Usage) -> Result<Repository> {

@@ -1,6 +1,5 @@
 //! Leads a run through its stages.
 
-use std::convert::Infallible;
 use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_range_cluster::AdminError;
@@ -8,19 +7,20 @@ use quorate_range_placement::{FormatLevel, Span};
 use quorate_range_txn::Error as RangeError;
 use quorate_sql::{BackupKind, Completion};
 use quorate_sql_types::SqlError;
-use tokio::sync::Notify;
 
-use super::copier::{Copier, Meter, Scope};
+use super::copier::{Copier, Scope};
 use super::cuts::Cuts;
+use super::parts::Frontier;
 use super::run::{Origin, Remark, Run, Stage};
+use super::seal;
 use super::takeover::{MARKER, follow};
-use super::worker::Worker;
-use super::{parts, seal};
+use super::worker::worker;
 use crate::error::{BackupError, Result, retry, retry_commit};
 use crate::format::{DataFile, Manifest, Name, Series};
 use crate::job::Job;
 use crate::ledger::{Base, Phase};
 use crate::listing::Listing;
+use crate::parts::{self, Meter, Role, Signals};
 use crate::repository::Wanted;
 use crate::site::LOOK_MS;
 use crate::words::{size, time};
@@ -213,33 +213,27 @@ impl<'a> Coordinator<'a> {
         Ok(())
     }
 
-    /// The coordinator is a worker too, since no other node may see the location.
     async fn write_together(&mut self, stage: Stage, cuts: Cuts) -> Result {
-        let (job, has_worked, has_refilled) = (self.job, Notify::new(), Notify::new());
+        let (job, signals) = (self.job, Signals::default());
+        let worker = worker(&job.site, &job.repository, stage.name.at, Role::Coordinator);
         tokio::select! {
             biased;
-            outcome = self.dispatch(stage, cuts, &has_worked, &has_refilled) => outcome,
-            Err(error) = work(job, stage, &has_worked, &has_refilled) => Err(error),
+            outcome = self.dispatch(stage, cuts, &signals) => outcome,
+            Err(error) = worker.serve(&signals) => Err(error),
         }
     }
 
     /// Keeps the slots filled until all parts are finished.
-    async fn dispatch(
-        &mut self,
-        stage: Stage,
-        mut cuts: Cuts,
-        has_worked: &Notify,
-        has_refilled: &Notify,
-    ) -> Result {
+    async fn dispatch(&mut self, stage: Stage, mut cuts: Cuts, signals: &Signals) -> Result {
         let (job, store) = (self.job, self.job.store());
         let (mut renewed_ms, mut renewed_at) = (job.site.now_ms(), None);
         loop {
-            let tally = retry_commit!(store, parts::refill(store, stage, &cuts))?;
+            let cut = |frontier: &mut Frontier, slot| frontier.cut(slot, &cuts);
+            let tally = retry_commit!(store, parts::refill(store, stage, &cut))?.tally();
             job.advance_to(tally.done.bytes)?;
             if tally.is_complete {
                 return Ok(());
             }
-            has_refilled.notify_one();
             let has_progressed = tally.done.bytes > *renewed_at.get_or_insert(tally.done.bytes);
             if has_progressed && job.site.now_ms() - renewed_ms > RENEWAL_MS {
                 (renewed_ms, renewed_at) = (job.site.now_ms(), None);
@@ -247,7 +241,7 @@ impl<'a> Coordinator<'a> {
                 self.save_with_hold().await?;
                 cuts = Cuts::plan(store, stage).await?;
             }
-            job.site.within(LOOK_MS, has_worked.notified()).await;
+            signals.until_next_refill(&job.site).await;
         }
     }
 
@@ -291,22 +285,6 @@ impl<'a> Coordinator<'a> {
             }
         };
         job.site.within(DISCARDING_MS_MAX, Box::pin(discarding)).await;
-    }
-}
-
-async fn work(
-    job: &Job,
-    stage: Stage,
-    has_worked: &Notify,
-    has_refilled: &Notify,
-) -> Result<Infallible> {
-    let _turn = job.site.writing.lock().await;
-    let mut worker = Worker::new(&job.site, &job.repository, stage.name.at);
-    loop {
-        has_refilled.notified().await;
-        while worker.write_next_part().await? {
-            has_worked.notify_one();
-        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_range_placement::{Span, Timestamp};
 use quorate_range_txn::{Cursor, ScanOptions, Snapshot, Transaction};
@@ -15,6 +15,8 @@ use super::run::Stage;
 use crate::error::{Result, retry};
 use crate::format::Entry;
 use crate::ledger::Ledger;
+use crate::parts::Meter;
+use crate::restore::RestoreRun;
 use crate::site::Site;
 
 /// After reading for this long, or to the end of a page, a node leaves the ranges alone for as long.
@@ -26,14 +28,6 @@ pub(super) struct Scope {
     spans: Vec<Span>,
     /// For an incremental backup: the storages that may have loaded rows, with their commits.
     published: BTreeMap<StorageId, Timestamp>,
-}
-
-/// Connects a copier with the task that reports for it.
-#[derive(Default)]
-pub(super) struct Meter {
-    pub(super) bytes_read: AtomicU64,
-    /// The nodes that share `quorate.backup_rate`.
-    pub(super) workers: AtomicU64,
 }
 
 pub(super) struct Copier<'a> {
@@ -90,6 +84,8 @@ async fn used_spans(store: &Store, at: Timestamp) -> Result<Vec<Span>> {
     let objects = lasting.filter_map(|relation| catalog.object(ObjectId::Oid(relation.oid())));
     let mut storages = BTreeSet::from_iter(objects.flat_map(|object| object.storages()));
     storages.extend(ledger.jobs.into_iter().filter_map(|job| job.staged).flatten().map(StorageId));
+    let restore = RestoreRun::read_in(&mut snapshot).await?;
+    storages.extend(restore.into_iter().flat_map(|run| run.staged).map(StorageId));
     let data = storages.into_iter().map(transfer::storage_span);
     Ok([transfer::objects_span()].into_iter().chain(data).collect())
 }
@@ -130,7 +126,7 @@ impl<'a> Copier<'a> {
             self.packer.extend(entries).await;
             self.meter.bytes_read.fetch_add(bytes, Relaxed);
             rested.await;
-            site.keep_rate(began_ms, bytes * self.meter.workers.load(Relaxed).max(1)).await;
+            self.meter.keep_rate(site, began_ms, bytes).await;
         }
         Ok(self.packer.ready.pop_front())
     }

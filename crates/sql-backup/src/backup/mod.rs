@@ -11,16 +11,15 @@ mod cuts;
 mod increment;
 mod packer;
 mod parts;
-mod records;
 mod run;
 mod seal;
 mod takeover;
 mod worker;
 
 pub(crate) use self::coordinator::Coordinator;
-pub(crate) use self::parts::Tally;
+pub(crate) use self::parts::Frontier;
 #[cfg(test)]
-pub(crate) use self::parts::{Frontier, Part};
+pub(crate) use self::parts::Part;
 pub(crate) use self::run::{Origin, Outcome, Run, canceled};
 pub(crate) use self::takeover::{adopt, begin_job, cancel, follow};
 pub(crate) use self::worker::help;

@@ -8,11 +8,11 @@ use quorate_sql_types::{SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
 use super::parts;
-use super::records::{self, Record, encode};
 use crate::TargetAddress;
 use crate::error::{Result, retry, retry_commit};
 use crate::format::Name;
 use crate::ledger::{Base, HOLD_OWNER, Ledger};
+use crate::records::{self, Record, encode};
 use crate::words::{notice, warning};
 
 /// A run keeps its snapshot for this long after its last progress.
@@ -57,7 +57,7 @@ pub(super) enum Remark {
 
 /// One backup that a run writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Stage {
+pub(crate) struct Stage {
     pub(super) name: Name,
     /// The position of an incremental backup's predecessor.
     pub(super) after: Option<Timestamp>,

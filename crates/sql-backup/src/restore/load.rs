@@ -1,30 +1,56 @@
-//! Fills the staged storages: first from the full backup, then from each incremental one in turn.
+//! Loads one data file into the staged storages.
+//!
+//! Each key of a backup is written from one file only, and always with the same value. So the files
+//! of a backup can load in any order, at the same time, and more than once.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering::Relaxed;
 
+use bytes::Bytes;
 use quorate_range_placement::{FormatLevel, Timestamp};
 use quorate_range_txn::{Existing, Isolation, LoadRow, Task, Transactions};
-use quorate_sql_schema::{Object, StorageId, renumbered_value};
-use quorate_sql_store::transfer::{self, Conversion};
+use quorate_sql_store::transfer;
+use serde::{Deserialize, Serialize};
 
-use super::contents::Contents;
-use super::numbering::Numbering;
-use crate::error::{Result, retry_commit};
-use crate::format::{Entry, Manifest};
-use crate::job::Job;
+use super::mapping::Mapping;
+use super::parts::LoadPart;
+use crate::error::{BackupError, Result, retry_commit};
+use crate::format::Entry;
 use crate::ledger::Ledger;
-use crate::repository::Wanted;
+use crate::parts::{self, Meter, Role};
+use crate::repository::{Blocks, NamedFile, Repository};
+use crate::site::Site;
 
-/// The commits under way at full pace. Each has one block.
+/// A node's commits under way at full pace. Each has one block.
 const COMMITS_MAX: usize = 2;
 const REST_MS_MAX: u64 = 1000;
+/// A helper gives its part back if it gets no file within this time, as from a mount that hangs.
+const HELPER_READ_MS_MAX: u64 = 60_000;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pace {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Pace {
     /// The cluster has no other data.
     Full,
-    /// One commit at a time, with an equal pause after it, and within the rate of backups.
+    /// One commit at a time on each node, with an equal pause after it, and within the rate of backups.
     Gentle,
+}
+
+/// A file to load.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Portion {
+    /// Of a full backup.
+    Rows(NamedFile),
+    /// Of an incremental one. `next` may begin with further versions of its last key.
+    Changes { file: NamedFile, next: Option<NamedFile> },
+}
+
+/// Each commit needs it. It ends before the next stage begins, and before the storages are published
+/// or marked for erasure.
+#[derive(Clone)]
+pub(super) enum Permit {
+    /// Below format level 3: the job that began at this timestamp.
+    Job(Timestamp),
+    Claim(Box<LoadPart>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,135 +61,126 @@ enum Method {
 }
 
 pub(super) struct Loader<'a> {
-    job: &'a Job,
-    numbering: &'a Numbering,
-    pace: Pace,
-    /// The storages with values of enums whose OIDs change.
-    converted: BTreeSet<StorageId>,
-    /// The last version of each key so far, with its new key.
-    batch: Vec<Entry>,
-    commits: VecDeque<Task<Result>>,
-    row_number: u64,
+    pub(super) site: &'a Site,
+    pub(super) repository: &'a Repository,
+    pub(super) role: Role,
+    pub(super) mapping: &'a Mapping,
+    pub(super) meter: &'a Meter,
+    pub(super) permit: Permit,
+    pub(super) pace: Pace,
+    /// Later versions are left out.
+    pub(super) until: Timestamp,
 }
 
-impl<'a> Loader<'a> {
-    pub(super) fn new(
-        job: &'a Job,
-        contents: &Contents,
-        numbering: &'a Numbering,
-        pace: Pace,
-    ) -> Self {
-        let tables = contents.tables().filter(|table| {
-            table
-                .columns
-                .iter()
-                .filter_map(|it| it.ty.definition())
-                .any(|oid| numbering.changes_values_of(oid))
-        });
-        let converted = tables.flat_map(|table| Object::Table(table.clone()).storages()).collect();
-        Self {
-            job,
-            numbering,
-            pace,
-            converted,
-            batch: Vec::new(),
-            commits: VecDeque::new(),
-            row_number: 0,
-        }
+type Commits = VecDeque<Task<Result>>;
+
+impl Portion {
+    fn file(&self) -> &NamedFile {
+        let (Self::Rows(file) | Self::Changes { file, .. }) = self;
+        file
     }
 
+    pub(super) fn bytes(&self) -> u64 {
+        self.file().file.bytes.into()
+    }
+}
+
+impl Loader<'_> {
     /// Returns the highest number in a row ID.
-    pub(super) async fn load(
-        mut self,
-        wanted: Wanted<'_>,
-        chain: &[Manifest],
-        at: Timestamp,
-    ) -> Result<u64> {
-        let repository = &self.job.repository;
-        for manifest in chain {
-            let can_load = manifest.after.is_none()
-                && self.job.store().node().format_level() >= FormatLevel::TWO;
-            let method = if can_load { Method::Load } else { Method::Intents };
-            let mut files = repository.data_files(manifest, wanted);
-            while let Some(file) = files.next().await? {
-                let mut blocks = repository.open(&file).await?;
-                let mut left = blocks.rest.len();
-                while let Some(entries) = blocks.next().await? {
-                    entries
-                        .into_iter()
-                        .filter(|entry| entry.at <= at)
-                        .try_for_each(|entry| self.add(entry))?;
-                    // The next block may have a later version of the last key.
-                    let last = self.batch.pop();
-                    self.send(method).await?;
-                    self.batch.extend(last);
-                    self.job.advance(std::mem::replace(&mut left, blocks.rest.len()) - left)?;
+    pub(super) async fn load(&self, portion: &Portion) -> Result<u64> {
+        let level = self.site.store.node().format_level();
+        let (method, left_to_next) = match portion {
+            Portion::Rows(_) if level >= FormatLevel::TWO => (Method::Load, None),
+            Portion::Changes { next: Some(next), .. } => {
+                (Method::Intents, self.first_key(next).await?)
+            }
+            _ => (Method::Intents, None),
+        };
+        let mut blocks = self.open(portion.file()).await?;
+        let (mut batch, mut commits) = (Vec::<Entry>::new(), Commits::new());
+        let (mut left, mut row_number) = (blocks.rest.len(), 0);
+        while let Some(entries) = blocks.next().await? {
+            for entry in entries.into_iter().filter(|entry| entry.at <= self.until) {
+                if let Some(entry) = self.mapping.entry(entry, level, &mut row_number)? {
+                    batch.pop_if(|last| last.key == entry.key);
+                    batch.push(entry);
                 }
             }
-            // The next backup may write the same keys.
-            self.send(method).await?;
-            self.until_running(0).await?;
+            // The next block or file may have a later version of the last key.
+            let held = batch
+                .pop_if(|last| !blocks.rest.is_empty() || left_to_next.as_ref() == Some(&last.key));
+            self.send(std::mem::take(&mut batch), method, &mut commits).await?;
+            batch.extend(held);
+            let bytes = std::mem::replace(&mut left, blocks.rest.len()) - left;
+            self.meter.bytes_read.fetch_add(bytes as u64, Relaxed);
         }
-        Ok(self.row_number)
+        until_running(&mut commits, 0).await?;
+        Ok(row_number)
     }
 
-    fn add(&mut self, entry: Entry) -> Result {
-        let (old, numbering) = (entry.storage(), self.numbering);
-        let Some(key) =
-            numbering.storages.get(&old).and_then(|new| transfer::moved_key(&entry.key, *new))
-        else {
-            return Ok(());
-        };
-        let convert: Conversion<'_> = &|value| renumbered_value(value, &|oid| numbering.oid(oid));
-        let conversion = self.converted.contains(&old).then_some(convert);
-        let level = self.job.store().node().format_level();
-        let value = entry.value.map(|value| {
-            transfer::moved_value(&key, value, level, conversion, &mut self.row_number)
-        });
-        self.batch.pop_if(|last| last.key == key);
-        self.batch.push(Entry { key, at: entry.at, value: value.transpose()? });
-        Ok(())
+    /// The new key of a file's first entry, if the restore needs that version.
+    async fn first_key(&self, file: &NamedFile) -> Result<Option<Bytes>> {
+        let entries = self.open(file).await?.next().await?.unwrap_or_default();
+        let needed = entries.first().filter(|entry| entry.at <= self.until);
+        Ok(needed.and_then(|entry| self.mapping.key(entry)))
     }
 
-    async fn send(&mut self, method: Method) -> Result {
-        if self.batch.is_empty() {
+    async fn open(&self, file: &NamedFile) -> Result<Blocks> {
+        let opening = self.repository.open(file);
+        if self.role == Role::Coordinator {
+            return opening.await;
+        }
+        self.site.within(HELPER_READ_MS_MAX, opening).await.unwrap_or_else(|| {
+            let cause = format!("reading {} takes too long", file.name);
+            Err(BackupError::Target { location: self.repository.to_string(), cause })
+        })
+    }
+
+    async fn send(&self, batch: Vec<Entry>, method: Method, commits: &mut Commits) -> Result {
+        if batch.is_empty() {
             return Ok(());
         }
-        self.until_running(COMMITS_MAX - 1).await?;
-        let (site, batch) = (&self.job.site, std::mem::take(&mut self.batch));
+        until_running(commits, COMMITS_MAX - 1).await?;
+        let site = self.site;
         let (began_ms, bytes) = (site.now_ms(), batch.iter().map(Entry::bytes).sum::<usize>());
-        let (store, job) = (site.store.clone(), self.job.started);
-        self.commits.push_back(site.detach(Box::pin(async move {
-            retry_commit!(store, commit(store.node().transactions(), job, &batch, method))
+        let (store, permit) = (site.store.clone(), self.permit.clone());
+        commits.push_back(site.detach(Box::pin(async move {
+            retry_commit!(store, commit(store.node().transactions(), &permit, &batch, method))
         })));
         if self.pace == Pace::Gentle {
-            self.until_running(0).await?;
+            until_running(commits, 0).await?;
             site.sleep((site.now_ms() - began_ms).min(REST_MS_MAX)).await;
-            site.keep_rate(began_ms, bytes as u64).await;
-        }
-        Ok(())
-    }
-
-    async fn until_running(&mut self, count: usize) -> Result {
-        while self.commits.len() > count
-            && let Some(oldest) = self.commits.pop_front()
-        {
-            oldest.await?;
+            self.meter.keep_rate(site, began_ms, bytes as u64).await;
         }
         Ok(())
     }
 }
 
-/// The snapshot makes a late commit harmless. It cannot overwrite a later batch. And since it saw the
-/// job, it began before any mark for erasure, so collection settles it before that erasure.
+async fn until_running(commits: &mut Commits, count: usize) -> Result {
+    while commits.len() > count
+        && let Some(oldest) = commits.pop_front()
+    {
+        oldest.await?;
+    }
+    Ok(())
+}
+
+/// The snapshot makes a late commit harmless. It saw the permit, so it is older than all writes of a
+/// later stage, and cannot overwrite them. It is also older than any mark for erasure, so collection
+/// settles the commit before that erasure.
 async fn commit(
     transactions: &Transactions,
-    job: Timestamp,
+    permit: &Permit,
     batch: &[Entry],
     method: Method,
 ) -> Result {
     let mut transaction = transactions.begin(Isolation::RepeatableRead);
-    Ledger::of(transaction.get(transfer::ledger_key()).await?)?.job(job)?;
+    match permit {
+        Permit::Job(job) => {
+            Ledger::of(transaction.get(transfer::ledger_key()).await?)?.job(*job)?;
+        }
+        Permit::Claim(part) => parts::confirm(&mut transaction, &**part).await?,
+    }
     let mut rows = Vec::new();
     for Entry { key, value, .. } in batch.iter().cloned() {
         match value {

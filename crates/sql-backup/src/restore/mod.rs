@@ -1,19 +1,27 @@
 //! Restores a cluster, a database or a table.
 //!
 //! 1. Read the descriptors as of the moment, check them against the cluster, and verify the files.
-//! 2. Reserve OIDs and storages, and note the storages in the ledger.
-//! 3. Fill those storages. No table uses them, so no session sees that.
-//! 4. Commit all descriptors, and remove the note, in one transaction.
+//! 2. Reserve OIDs and storages, and note them in a *run*. Or take over an interrupted run.
+//! 3. Fill those storages on all nodes. No table uses them, so no session sees that.
+//! 4. Commit all descriptors, and remove the run, in one transaction.
 //!
-//! If the job ends in any other way, the note becomes marks for erasure.
+//! If the command fails or is canceled, the storages get marks for erasure. If its node or the
+//! cluster fails, the run stays for a while, and the next command can continue it.
+//!
+//! Below format level 3 there is no run. One node loads, and the storages end with its job.
 
 mod contents;
 mod load;
+mod mapping;
 mod moment;
 mod numbering;
+mod parts;
 mod placement;
 mod plan;
+mod run;
+mod staging;
 mod table;
+mod worker;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,19 +31,27 @@ use quorate_sql::{Completion, RestoreRequest};
 use quorate_sql_schema::{Object, TableLock, Wait, oids};
 use quorate_sql_store::{Isolation, transfer};
 use quorate_sql_store::{Originals, SqlTransaction};
-use quorate_sql_types::{Notice, SqlState};
+use quorate_sql_types::{Notice, SqlError, SqlState};
 
 use self::contents::Contents;
-use self::load::Loader;
+use self::load::Pace;
+#[cfg(test)]
+pub(crate) use self::mapping::Mapping;
 use self::moment::Source;
 use self::numbering::Numbering;
+pub(crate) use self::parts::LoadFrontier;
+#[cfg(test)]
+pub(crate) use self::parts::LoadPart;
 use self::plan::Plan;
+pub(crate) use self::run::RestoreRun;
+use self::staging::{Order, Staging};
+pub(crate) use self::worker::help;
 use crate::error::{Result, retry, retry_commit};
 use crate::format::{Manifest, Series};
 use crate::job::Job;
 use crate::ledger::{Ledger, Phase};
 use crate::listing::Listing;
-use crate::repository::{Repository, Wanted};
+use crate::repository::Repository;
 use crate::words::{notice, time, warning};
 
 pub(crate) async fn restore(job: &Job, request: &RestoreRequest) -> Result<Completion> {
@@ -65,18 +81,12 @@ pub(crate) async fn restore(job: &Job, request: &RestoreRequest) -> Result<Compl
     }
     let mut warnings = plan.warnings;
 
-    let needed = Wanted::Storages(&contents.storages);
-    let bytes = verify(job, &listing, &chain, needed).await?;
-    if !request.is_dry_run {
-        let numbering = retry_commit!(store, reserve(job, &contents))?;
-        job.begin_phase(Phase::Loading, Some(bytes));
-        let pace = if is_in_use { load::Pace::Gentle } else { load::Pace::Full };
-        let row_number =
-            Loader::new(job, &contents, &numbering, pace).load(needed, &chain, at).await?;
-        job.begin_phase(Phase::Finishing, None);
-        retry!(store, store.raise_row_numbers(row_number))?;
-        retry_commit!(store, publish(job, &contents, &numbering, &mut warnings))?;
-        warnings.extend(numbering.warning(&contents));
+    let pace = if is_in_use { Pace::Gentle } else { Pace::Full };
+    let order = Order { job, contents: &contents, chain: &chain, last, at, pace };
+    if request.is_dry_run {
+        verify(&order, &listing, None).await?;
+    } else {
+        warnings = Box::pin(carry_out(&order, &listing)).await?;
         tracing::info!(backup = %last, at = time(at), "restored {}", contents.subject);
     }
     notices.append(&mut warnings);
@@ -134,41 +144,62 @@ fn convert_recovery_counts(objects: &mut [Object], in_source: u32, here: u32, le
     }
 }
 
-/// Returns the size of the needed files.
-async fn verify(
-    job: &Job,
-    listing: &Listing,
-    chain: &[Manifest],
-    needed: Wanted<'_>,
-) -> Result<u64> {
-    let (repository, mut bytes) = (&job.repository, 0);
-    for manifest in chain {
-        bytes += repository.check_lengths(listing, manifest, needed).await?;
+/// Returns the warnings.
+async fn carry_out(order: &Order<'_>, listing: &Listing) -> Result<Vec<Notice>> {
+    let (job, store) = (order.job, order.job.store());
+    let interrupted = retry!(store, order.find_interrupted())?;
+    let verified = interrupted.as_ref().and_then(|it| it.run.as_ref()).map(|run| run.verified.at);
+    let bytes = verify(order, listing, verified).await?;
+    let staging = match interrupted {
+        Some(staging) => {
+            tracing::info!(location = %job.repository, "continuing an interrupted restore");
+            staging
+        }
+        None => retry_commit!(store, order.reserve(bytes))?,
+    };
+    match Box::pin(load_and_publish(order, &staging, bytes)).await {
+        Err(error) if staging.run.is_some() && error.is_interruption() => {
+            job.suspend();
+            let hint = "The cluster keeps what is loaded. Repeat the command to continue.";
+            Err(SqlError::from(error).with_hint(hint).into())
+        }
+        outcome => Ok(staging.remark.into_iter().chain(outcome?).collect()),
     }
-    job.begin_phase(Phase::Verifying, Some(bytes));
-    for manifest in chain {
-        let mut files = repository.data_files(manifest, needed);
-        while let Some(named) = files.next().await? {
+}
+
+async fn load_and_publish(order: &Order<'_>, staging: &Staging, bytes: u64) -> Result<Vec<Notice>> {
+    let (job, contents, numbering) = (order.job, order.contents, &staging.numbering);
+    let (store, mut warnings) = (job.store(), Vec::new());
+    job.begin_phase(Phase::Loading, Some(bytes));
+    let row_number = order.load(staging, bytes).await?;
+    job.begin_phase(Phase::Finishing, None);
+    retry!(store, store.raise_row_numbers(row_number))?;
+    retry_commit!(store, publish(job, contents, numbering, &mut warnings))?;
+    warnings.extend(numbering.warning(contents));
+    Ok(warnings)
+}
+
+/// Returns the size of the needed files. An interrupted restore has read those up to `verified`.
+async fn verify(order: &Order<'_>, listing: &Listing, verified: Option<Timestamp>) -> Result<u64> {
+    let (job, repository) = (order.job, &order.job.repository);
+    let is_new = |manifest: &Manifest| verified.is_none_or(|at| manifest.name.at > at);
+    let (mut bytes, mut new_bytes) = (0, 0);
+    for manifest in order.chain {
+        let length = repository.check_lengths(listing, manifest, order.needed()).await?;
+        bytes += length;
+        new_bytes += if is_new(manifest) { length } else { 0 };
+    }
+    job.begin_phase(Phase::Verifying, Some(new_bytes));
+    for manifest in order.chain {
+        let mut files = repository.data_files(manifest, order.needed());
+        while is_new(manifest)
+            && let Some(named) = files.next().await?
+        {
             repository.verify(&named).await?;
             job.advance(named.file.bytes as usize)?;
         }
     }
     Ok(bytes)
-}
-
-async fn reserve(job: &Job, contents: &Contents) -> Result<Numbering> {
-    let mut transaction = job.store().node().transactions().begin(Isolation::ReadCommitted);
-    let mut ledger = Ledger::lock(&mut transaction).await?;
-    let next = transfer::next_oid(&mut transaction).await?;
-    // So the second attempt at a restore can keep the OIDs too.
-    let first_unused = if ledger.unused_oids.end == next { ledger.unused_oids.start } else { next };
-    let numbering = Numbering::new(contents, first_unused..next);
-    ledger.unused_oids = first_unused..numbering.staged.end;
-    ledger.job(job.started)?.staged = Some(numbering.staged.clone());
-    transfer::set_next_oid(&mut transaction, numbering.staged.end).await?;
-    ledger.write(&mut transaction).await?;
-    transaction.commit().await?;
-    Ok(numbering)
 }
 
 /// The database can have other functions than the backup, and a restored function can hide one of them.
@@ -208,7 +239,9 @@ async fn publish(
     if let Some(graft) = &contents.graft {
         graft.lock(&mut transaction).await?;
     }
-    if job.confirm().await?.job(job.started)?.staged.is_none() {
+    // While the job is in the ledger, nothing else removes its run.
+    let run = RestoreRun::read(job.store()).await?;
+    if job.confirm().await?.job(job.started)?.staged.is_none() && run.is_none() {
         // An earlier attempt has committed, but received no answer. The claims have waited for it.
         return Ok(());
     }
@@ -223,8 +256,11 @@ async fn publish(
     rebuild_outdated_indexes(&mut transaction, warnings).await?;
     // That can take long, and meanwhile jobs must report to the ledger.
     let mut ledger = Ledger::lock(transaction.for_ledger()).await?;
-    if ledger.job(job.started)?.staged.take().is_none() {
-        return Ok(());
+    let noted = ledger.job(job.started)?.staged.take();
+    match RestoreRun::lock(transaction.for_ledger()).await? {
+        Some(run) => run.remove(transaction.for_ledger()).await?,
+        None if noted.is_none() => return Ok(()),
+        None => {}
     }
     ledger.unused_oids = 0..0;
     ledger.write(transaction.for_ledger()).await?;

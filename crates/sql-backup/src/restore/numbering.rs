@@ -14,7 +14,7 @@ const KEPT_OID_MAX: Oid = DRAWN_OIDS_END / 2;
 
 pub(super) struct Numbering {
     /// The OIDs that change.
-    oids: BTreeMap<Oid, Oid>,
+    pub(super) oids: BTreeMap<Oid, Oid>,
     /// All of them change, and keep their order.
     pub(super) storages: BTreeMap<StorageId, StorageId>,
     /// The new storages. They follow all other numbers.

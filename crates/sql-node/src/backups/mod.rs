@@ -32,7 +32,8 @@ enum CommandError {
     #[error(transparent)]
     Client(#[from] ClientError),
     #[error(
-        "{0}. The work has either ended completely, or has no effect: check, and repeat the command"
+        "{0}. The work has either ended completely, or has no effect: check, and repeat the command. \
+         From format level 3 on, it then continues from what is loaded"
     )]
     Lost(ClientError),
     #[error(

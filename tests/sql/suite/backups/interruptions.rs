@@ -115,3 +115,27 @@ async fn a_backup_outlasts_a_stop_and_a_kill_of_its_node() {
     succeeds(&cluster, &format!("restore {to} --database postgres --table wide"), "").await;
     assert_eq!(rows(&mut cluster.connect(0).await, INTACT).await, ["60"]);
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn all_nodes_load_a_restore_and_another_continues_it_after_a_kill() {
+    let (mut cluster, directory) = (start(3, &[]).await, tempfile::tempdir().unwrap());
+    let (to, session) = (directory.path().display(), &mut cluster.connect(1).await);
+    // A file has at most the size of a range.
+    set(session, "range_max_bytes", "256kB").await;
+    rows(session, TABLE).await;
+    until_true(session, "SELECT count(*) > 12 FROM quorate.ranges").await;
+    succeeds(&cluster, &format!("backup {to}"), "").await;
+
+    let restore = format!("restore {to} --database postgres --as copy");
+    let shared = "SELECT workers = '{1,2,3}' AND files > 1 FROM quorate.backup_progress";
+    let mut client = begin_slowly(&cluster, session, &restore, shared).await;
+    cluster.nodes[0].kill();
+    assert_eq!(client.ended().await, Some(1));
+    until_true(session, "SELECT phase = 'interrupted' FROM quorate.backup_progress").await;
+    until_true(session, "SELECT count(*) = 0 FROM pg_database WHERE datname = 'copy'").await;
+
+    set(session, "backup_rate", "1GB").await;
+    succeeds(&cluster, &restore, "continued an interrupted restore").await;
+    assert_eq!(rows(&mut open(&cluster, 2, "copy").await, INTACT).await, ["60"]);
+}

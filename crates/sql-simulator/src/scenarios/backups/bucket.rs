@@ -25,11 +25,15 @@ pub(super) struct Content {
     /// Every name that was ever written, with its node.
     pub(super) writers: BTreeMap<String, u32>,
     pub(super) reads: Vec<String>,
+    /// The node of each read of a data file.
+    pub(super) data_readers: Vec<u32>,
     pub(super) requests: usize,
     pub(super) refuses_deletions: bool,
     pub(super) faults: BTreeMap<u32, Fault>,
     /// The nodes that a [`Fault::Stalls`] has stopped.
     pub(super) stalled: BTreeSet<u32>,
+    /// The same for [`Fault::Hangs`].
+    pub(super) hung: BTreeSet<u32>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -42,6 +46,8 @@ pub(super) enum Fault {
     LosesData,
     /// Its write of a name with this ending lands only after the fault.
     Stalls(&'static str),
+    /// Its reads of data files hang without a sign, like those of a lost mount.
+    Hangs,
 }
 
 #[derive(Clone)]
@@ -160,8 +166,15 @@ impl Files for Opened {
     fn read<'a>(&'a self, name: &'a str, _: usize) -> Request<'a, Bytes> {
         Box::pin(async move {
             let name = self.path(name);
-            let mut content = self.mount.request().await;
+            let (mount, is_data) = (&self.mount, name.ends_with(".data"));
+            while is_data && mount.fault() == Some(Fault::Hangs) {
+                mount.request().await.hung.insert(mount.node);
+            }
+            let mut content = mount.request().await;
             content.reads.push(name.clone());
+            if is_data && content.files.contains_key(&name) {
+                content.data_readers.push(mount.node);
+            }
             content.files.get(&name).cloned().ok_or(BackupError::File { name, flaw: Flaw::Missing })
         })
     }

@@ -2,21 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::bucket::Fault;
 use super::*;
 use crate::scenarios::levels::old_program;
 
-const STEADY: Conditions = Conditions::Steady(MS);
-
-fn short_history(config: &mut Config) {
-    (config.history_ms, config.collection_interval_ms) = (2000, 1000);
-}
-
 impl Trial<'_> {
-    fn fault(&self, node: u32, fault: Fault) {
-        self.bucket.content().faults.insert(node, fault);
-    }
-
     /// Begins a backup on node 1, which then hangs in its first write of such a file.
     fn stall_at(&mut self, ending: &'static str) -> Pending<Result<String>> {
         self.fault(1, Fault::Stalls(ending));

@@ -4,6 +4,7 @@ mod bucket;
 mod faults;
 mod files;
 mod growth;
+mod restores;
 mod seeds;
 
 use quorate_range_cluster::Config;
@@ -13,9 +14,10 @@ use quorate_sql::{Login, Session};
 use quorate_sql_backup::Agent;
 use quorate_sql_types::Result;
 
-use self::bucket::{Bucket, Mount};
+use self::bucket::{Bucket, Fault, Mount};
 use crate::Services;
 
+const STEADY: Conditions = Conditions::Steady(MS);
 const BACKUP: &str = "SELECT quorate.backup('/b')";
 const FULL_BACKUP: &str = "SELECT quorate.backup('/b', false)";
 const AWAIT: &str = "SELECT quorate.await_backup()";
@@ -60,7 +62,15 @@ fn run(
     assert_eq!(report.violation, None);
 }
 
+fn short_history(config: &mut Config) {
+    (config.history_ms, config.collection_interval_ms) = (2000, 1000);
+}
+
 impl Trial<'_> {
+    fn fault(&self, node: u32, fault: Fault) {
+        self.bucket.content().faults.insert(node, fault);
+    }
+
     /// Runs statements in a new session. The result has the values of the last one.
     fn send_to(&mut self, node: u32, database: &str, text: &str) -> Pending<Result<String>> {
         let (service, text) = (self.services.on(NodeNumber(node)), text.to_owned());

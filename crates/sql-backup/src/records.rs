@@ -1,4 +1,5 @@
-//! The rows beside the ledger that describe the running backup. They need format level 2.
+//! The rows beside the ledger that describe the running backup and the unfinished restore. Those of
+//! backups need format level 2, and those of restores level 3.
 
 use bytes::Bytes;
 use quorate_range_placement::Span;
@@ -14,7 +15,7 @@ const FORMAT: u8 = 1;
 
 /// The byte that follows the ledger's key. Transactions lock the rows in this order.
 #[derive(Clone, Copy)]
-pub(super) enum Record {
+pub(crate) enum Record {
     Run = 1,
     Outcomes = 2,
     Frontier = 3,
@@ -22,42 +23,52 @@ pub(super) enum Record {
     Part = 4,
     /// Followed by the backup's position and chain, the part, and the file's number.
     File = 5,
+    Restore = 6,
+    /// Followed by the restore's ID, and the number of a piece.
+    Mapping = 7,
+    LoadFrontier = 8,
+    /// Followed by a slot.
+    LoadPart = 9,
 }
 
 impl Record {
-    pub(super) fn key(self) -> Bytes {
+    pub(crate) fn key(self) -> Bytes {
         self.key_with(&[])
     }
 
-    pub(super) fn key_with(self, suffix: &[u8]) -> Bytes {
+    pub(crate) fn key_with(self, suffix: &[u8]) -> Bytes {
         [&transfer::ledger_key()[..], &[self as u8], suffix].concat().into()
     }
 
     /// The keys that continue this prefix. No suffix continues with 0xff.
-    pub(super) fn span(self, prefix: &[u8]) -> Span {
+    pub(crate) fn span(self, prefix: &[u8]) -> Span {
         Span::new(self.key_with(prefix), self.key_with(&[prefix, &[u8::MAX]].concat()))
     }
 }
 
-pub(super) fn begin(store: &Store) -> Transaction {
+pub(crate) fn begin(store: &Store) -> Transaction {
     store.node().transactions().begin(Isolation::ReadCommitted)
 }
 
-pub(super) fn decode<T: DeserializeOwned>(row: &Row) -> Result<T> {
-    let body = row.value.strip_prefix(&[FORMAT]);
+pub(crate) fn decode<T: DeserializeOwned>(row: &Row) -> Result<T> {
+    decode_bytes(&row.value)
+}
+
+pub(crate) fn decode_bytes<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    let body = bytes.strip_prefix(&[FORMAT]);
     let decoded = body.and_then(|body| postcard::from_bytes(body).ok());
     decoded.ok_or_else(|| SqlError::corrupt("record of a backup").into())
 }
 
-pub(super) fn encode(record: &impl Serialize) -> Bytes {
+pub(crate) fn encode(record: &impl Serialize) -> Bytes {
     postcard::to_extend(record, vec![FORMAT]).expect("postcard encodes our types").into()
 }
 
-pub(super) async fn read<T: DeserializeOwned>(store: &Store, key: Bytes) -> Result<Option<T>> {
+pub(crate) async fn read<T: DeserializeOwned>(store: &Store, key: Bytes) -> Result<Option<T>> {
     store.node().transactions().get(key).await?.as_ref().map(decode).transpose()
 }
 
-pub(super) async fn lock<T: DeserializeOwned>(
+pub(crate) async fn lock<T: DeserializeOwned>(
     transaction: &mut Transaction,
     key: Bytes,
 ) -> Result<Option<T>> {
