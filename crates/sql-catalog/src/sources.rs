@@ -332,7 +332,8 @@ impl<'a> Viewer<'a> {
             Some((Key::Oid, &Value::Oid(oid))) => {
                 Vec::from_iter(catalog.relation(oid).or_else(|| catalog.constraint_holder(oid)))
             }
-            Some((Key::Name, Value::Text(name))) => catalog.relations_with_name(name).collect(),
+            Some((Key::Name, Value::Text(name))) => {
+ catalog.relations_with_name(self.sought_schema(out), name).collect() }
             // Zero stands for no object, and the catalog does not list the users of all objects.
             Some((Key::Needed, &Value::Oid(oid))) if matches!(catalog.relation(oid), Some(it) if !matches!(it, Relation::Index(..))) =>
             {

@@ -1,8 +1,8 @@
 //! What the catalog hides. `tests/sql/logic/catalog` has answers recorded from PostgreSQL.
 
 use quorate_sql_catalog::{Viewer, virtual_tables};
-use quorate_sql_schema::{Catalog, Column, Object, Role, SearchPath, Table, VirtualScan, oids};
-use quorate_sql_types::{FormatSettings, Oid, Type};
+use quorate_sql_schema::{Catalog, Class, Column, Constraint, Object, Role, SearchPath, Table, VirtualScan, oids};
+use quorate_sql_types::{FormatSettings, Oid, Type, Value, work};
 
 const USER: Oid = 20_000;
 const TABLE: Oid = 20_001;
@@ -70,4 +70,25 @@ fn a_table_shows_only_in_its_own_database() {
     let viewer = Viewer { path: &other, user: oids::FIRST_ROLE, ..viewer };
     assert!(tables_that_show("salary", viewer).is_empty());
     assert_eq!(viewer.object_name(Type::REGCLASS, TABLE), None);
+}
+
+#[test]
+fn the_dependencies_of_relations_need_no_rows_for_constraints() {
+    let mut catalog = catalog();
+    let columns = (1..=100).map(|id| {
+        let (oid, name) = (TABLE + id as Oid, format!("c{id}"));
+        let not_null = Some(Constraint { oid, name: name.clone(), ..Constraint::default() });
+        Column { not_null, ..Column::new(id, &name, Type::INT4) }
+    });
+    let table = Table { columns: columns.collect(), ..Table::clone(catalog.table(TABLE).unwrap()) };
+    catalog.put(Object::Table(table.into()));
+    let path = &SearchPath { database: oids::FIRST_DATABASE, ..SearchPath::default() };
+    let viewer = Viewer { catalog: &catalog, path, user: USER, format: &FormatSettings::default() };
+    let table = &virtual_tables().into_iter().find(|table| table.name == "pg_depend").unwrap();
+    let [of_relations, of_constraints] = [Class::Relation, Class::Constraint].map(|class| {
+        let (equal, mut steps) = (&[(0, Value::Oid(class as Oid))], usize::MAX);
+        work::within_steps(&mut steps, || viewer.rows(VirtualScan { table, equal, columns: &[] }));
+        usize::MAX - steps
+    });
+    assert!(5 * of_relations < of_constraints, "{of_relations} and {of_constraints} steps");
 }

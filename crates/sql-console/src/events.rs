@@ -138,7 +138,8 @@ fn range_changes(old: &Descriptor, new: &Descriptor) -> Vec<String> {
 }
 
 fn schema_changes(old: &Catalog, new: &Catalog) -> Vec<String> {
-    let (old, new) = (objects(old), objects(new));
+    let relations = new.relations_changed_since(old);
+    let (old, new) = (objects(old, &relations), objects(new, &relations));
     let texts = changes(&old, &new).filter_map(|change| match (change.old, change.new) {
         (Some(old), Some(new)) => Some(format!("Renamed {old} to {new}")),
         (Some(old), None) => Some(format!("Dropped {old}")),
@@ -147,10 +148,10 @@ fn schema_changes(old: &Catalog, new: &Catalog) -> Vec<String> {
     texts.collect()
 }
 
-/// Such as "table orders".
-fn objects(catalog: &Catalog) -> BTreeMap<Oid, String> {
-    let lasting =
-        catalog.all_relations().filter(|relation| !catalog.is_temporary(relation.schema()));
+/// Names these relations, and all databases and roles, such as "table orders".
+fn objects(catalog: &Catalog, relations: &BTreeSet<Oid>) -> BTreeMap<Oid, String> {
+    let present = relations.iter().filter_map(|oid| catalog.relation(*oid));
+    let lasting = present.filter(|relation| !catalog.is_temporary(relation.schema()));
     let relations = lasting.filter_map(|relation| {
         let noun = match relation {
             Relation::Table(_) => "table",

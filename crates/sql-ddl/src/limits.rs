@@ -68,8 +68,7 @@ impl Context<'_> {
 }
 
 fn temporary_bytes(catalog: &Catalog) -> usize {
-    let schemas = catalog.all_schemas().filter(|schema| schema.is_temporary());
-    schemas.map(|schema| catalog.size_of_schema(schema.oid)).sum()
+    catalog.temporary_schemas().map(|schema| catalog.size_of_schema(schema.oid)).sum()
 }
 
 fn check(subject: &str, bytes: usize, bytes_max: usize) -> Result<(), SqlError> {

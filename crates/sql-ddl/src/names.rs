@@ -113,8 +113,10 @@ impl Context<'_> {
     /// A name that no constraint in the domain's schema has.
     pub(crate) fn generate_domain_constraint_name(&self, domain: &Domain, label: &str) -> String {
         let catalog = self.catalog();
-        let others =
-            || catalog.domains().filter(|own| own.schema == domain.schema).map(|own| &**own);
+        let others = || {
+            let domains = catalog.user_oids(domain.schema).filter_map(|oid| catalog.domain(oid));
+            domains.filter(|own| own.schema == domain.schema).map(|own| &**own)
+        };
         let is_free = |name: &String| {
             others().chain([domain]).all(|own| own.constraint_named(name).is_none())
                 && catalog.tables_with_constraint(domain.schema, name).next().is_none()

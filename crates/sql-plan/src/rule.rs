@@ -39,7 +39,7 @@ rules! {
     OrToList = "or_to_list",
     /// Derives a condition on one table from an OR over several.
     ExtractFromOr = "extract_from_or",
-    /// Derives `a = c` from `a = b AND b = c`.
+    /// Derives `a = c` from `a = b AND b = c`, and a schema's OID from its name.
     CarryEqualities = "carry_equalities",
     /// Joins tables in another order than the statement names them.
     ReorderJoins = "reorder_joins",

@@ -1,7 +1,8 @@
 //! All descriptors at one moment, in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use immutable_chunkmap::map::MapS;
 use immutable_chunkmap::set::SetS;
@@ -10,9 +11,9 @@ use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 use crate::DependencyKind;
 use crate::callables::Callables;
 use crate::definition_versions::DefinitionVersions;
+use crate::directory::{Directory, Edit};
 use crate::partition::Layouts;
 use crate::references::Reference;
-use crate::rules::Directory;
 use crate::sizes::Sizes;
 use crate::{
     Database, ForeignKey, Object, ObjectId, Relation, Role, Schema, Sequence, Settings, Statistics,
@@ -40,10 +41,8 @@ pub struct Catalog {
     pub(crate) definition_versions: DefinitionVersions,
     databases: BTreeMap<Oid, Arc<Database>>,
     roles: BTreeMap<Oid, Arc<Role>>,
-    schemas: BTreeMap<Oid, Arc<Schema>>,
-    relations: MapS<Oid, Relation>,
-    /// The relations of each schema.
-    names: BTreeMap<Oid, MapS<Arc<str>, Oid>>,
+    schemas: MapS<Oid, Arc<Schema>>,
+    pub(crate) relations: MapS<Oid, Relation>,
     /// The objects in schemas that are neither relations nor routines.
     members: MapS<Oid, Object>,
     pub(crate) callables: Callables,
@@ -53,15 +52,15 @@ pub struct Catalog {
     users: SetS<(Oid, Oid)>,
     /// Pairs of a table, and another with a foreign key to it.
     referrers: SetS<(Oid, Oid)>,
-    /// Pairs of the name of a constraint, and its table.
-    constraints: SetS<(Arc<str>, Oid)>,
     /// By the partitioned table.
     pub(crate) partitions: BTreeMap<Oid, Arc<Partitions>>,
     pub(crate) layouts: Layouts,
-    statistics: MapS<StorageId, Statistics>,
+    pub(crate) statistics: MapS<StorageId, Statistics>,
     settings: Arc<Settings>,
-    pub(crate) directory: OnceLock<Arc<Directory>>,
+    pub(crate) directory: Directory,
     pub(crate) sizes: Sizes,
+    /// All copies share it.
+    visits: Arc<AtomicUsize>,
 }
 
 /// Where a session looks for names, in one version of the catalog.
@@ -142,6 +141,24 @@ impl Catalog {
         self.version.committed > 0
     }
 
+    /// How many objects its copies have changed, found by a name, or listed among all of a kind.
+    /// Tests check that this does not grow with the objects that an operation leaves alone.
+    pub fn visits(&self) -> usize {
+        self.visits.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_visits(&self, objects: usize) {
+        self.visits.fetch_add(objects, Ordering::Relaxed);
+    }
+
+    fn walk<'a, V: Clone>(
+        &self,
+        map: &'a MapS<Oid, V>,
+    ) -> impl Iterator<Item = &'a V> + use<'a, V> {
+        self.count_visits(map.len());
+        map.into_iter().map(|(_, value)| value)
+    }
+
     /// All databases.
     pub fn databases(&self) -> impl Iterator<Item = &Arc<Database>> {
         self.databases.values()
@@ -183,27 +200,17 @@ impl Catalog {
 
     /// The schemas of a database, with the built-in ones.
     pub fn schemas(&self, database: Oid) -> impl Iterator<Item = &Arc<Schema>> {
-        self.schemas.values().filter(move |schema| schema.database.is_none_or(|it| it == database))
+        self.all_schemas().filter(move |schema| schema.database.is_none_or(|it| it == database))
     }
 
     /// The schemas of all databases.
     pub fn all_schemas(&self) -> impl Iterator<Item = &Arc<Schema>> {
-        self.schemas.values()
-    }
-
-    /// The relations of a schema, ascending by name.
-    pub fn relations_in(&self, schema: Oid) -> impl Iterator<Item = &Relation> {
-        self.names.get(&schema).into_iter().flatten().filter_map(|(_, oid)| self.relation(*oid))
+        self.walk(&self.schemas)
     }
 
     /// A schema of any database.
     pub fn schema(&self, oid: Oid) -> Option<&Arc<Schema>> {
         self.schemas.get(&oid)
-    }
-
-    /// A schema by its name.
-    pub fn schema_named(&self, database: Oid, name: &str) -> Option<&Arc<Schema>> {
-        self.schemas(database).find(|schema| schema.name == name)
     }
 
     /// The relations of a database, with the virtual ones.
@@ -213,7 +220,7 @@ impl Catalog {
 
     /// The relations of all databases.
     pub fn all_relations(&self) -> impl Iterator<Item = &Relation> {
-        self.relations.into_iter().map(|(_, relation)| relation)
+        self.walk(&self.relations)
     }
 
     /// Whether the sessions of a database see the relation.
@@ -225,11 +232,6 @@ impl Catalog {
     /// A relation of any database.
     pub fn relation(&self, oid: Oid) -> Option<&Relation> {
         self.relations.get(&oid)
-    }
-
-    /// A relation by its name within a schema.
-    pub fn relation_named(&self, schema: Oid, name: &str) -> Option<&Relation> {
-        self.relation(*self.names.get(&schema)?.get(name)?)
     }
 
     /// The relation, if it is a table.
@@ -244,7 +246,7 @@ impl Catalog {
 
     /// The objects in the schemas of all databases that are neither relations nor routines.
     pub fn members(&self) -> impl Iterator<Item = &Object> {
-        self.members.into_iter().map(|(_, member)| member)
+        self.walk(&self.members)
     }
 
     /// One of those.
@@ -254,7 +256,10 @@ impl Catalog {
 
     /// The enums of all databases.
     pub fn enums(&self) -> impl Iterator<Item = &Arc<Enum>> {
-        self.members.into_iter().filter_map(|(oid, _)| self.enum_type(*oid))
+        self.members().filter_map(|member| match member {
+            Object::Enum(definition) => Some(definition),
+            _ => None,
+        })
     }
 
     /// An enum of any database.
@@ -280,7 +285,7 @@ impl Catalog {
 
     /// The properties of all objects that have some.
     pub fn all_properties(&self) -> impl Iterator<Item = &Arc<Properties>> {
-        self.properties.into_iter().map(|(_, properties)| properties)
+        self.walk(&self.properties)
     }
 
     /// Whether the schema exists, and belongs to a session.
@@ -397,18 +402,6 @@ impl Catalog {
         self.users.range((object, 0)..=(object, Oid::MAX)).map(|(_, user)| *user)
     }
 
-    /// The tables of a schema that have a constraint with this name.
-    pub fn tables_with_constraint(
-        &self,
-        schema: Oid,
-        name: &str,
-    ) -> impl Iterator<Item = &Arc<Table>> {
-        let pairs = self.constraints.range((Arc::from(name), 0)..=(Arc::from(name), Oid::MAX));
-        pairs
-            .filter_map(|(_, table)| self.table(*table))
-            .filter(move |table| table.schema == schema)
-    }
-
     /// The foreign keys that reference a table, each with its child.
     pub fn references_to(&self, parent: Oid) -> impl Iterator<Item = (&Arc<Table>, &ForeignKey)> {
         let pairs = self.referrers.range((parent, 0)..=(parent, Oid::MAX));
@@ -426,11 +419,6 @@ impl Catalog {
     /// The statistics of the table with this storage.
     pub fn statistics(&self, storage: StorageId) -> Option<Statistics> {
         self.statistics.get(&storage).copied()
-    }
-
-    /// Those of all tables.
-    pub fn all_statistics(&self) -> impl Iterator<Item = Statistics> {
-        self.statistics.into_iter().map(|(_, statistics)| *statistics)
     }
 
     /// The cluster's settings.
@@ -482,17 +470,18 @@ impl Catalog {
         match object {
             Object::Database(database) => drop(self.databases.insert(database.oid, database)),
             Object::Role(role) => drop(self.roles.insert(role.oid, role)),
-            Object::Schema(schema) => drop(self.schemas.insert(schema.oid, schema)),
-            Object::Publication(it) => drop(self.publications.insert(it.oid, it)),
-            Object::Enum(ref member) => drop(self.members.insert_cow(member.oid, object)),
-            Object::Domain(ref member) => drop(self.members.insert_cow(member.oid, object)),
-            Object::StatisticsObject(ref member) => {
-                drop(self.members.insert_cow(member.oid, object));
+            Object::Schema(ref schema) => {
+                self.directory.edit_object(Edit::Add, &object);
+                self.schemas.insert_cow(schema.oid, Arc::clone(schema));
             }
+            Object::Publication(it) => drop(self.publications.insert(it.oid, it)),
+            Object::Enum(ref member) => self.add_member(member.oid, object),
+            Object::Domain(ref member) => self.add_member(member.oid, object),
+            Object::StatisticsObject(ref member) => self.add_member(member.oid, object),
             Object::Composite(composite) => self.add_relation(Relation::Composite(composite)),
-            Object::SearchConfiguration(ref own) => drop(self.members.insert_cow(own.oid, object)),
-            Object::SearchDictionary(ref own) => drop(self.members.insert_cow(own.oid, object)),
-            Object::NamedCollation(ref member) => drop(self.members.insert_cow(member.oid, object)),
+            Object::SearchConfiguration(ref member) => self.add_member(member.oid, object),
+            Object::SearchDictionary(ref member) => self.add_member(member.oid, object),
+            Object::NamedCollation(ref member) => self.add_member(member.oid, object),
             Object::Routine(routine) => self.callables.add_routine(routine),
             Object::Cast(cast) => self.callables.add_cast(cast),
             Object::Properties(it) => drop(self.properties.insert_cow(it.object, it)),
@@ -513,6 +502,7 @@ impl Catalog {
 
     /// Removes an object, if it exists.
     pub fn remove(&mut self, id: ObjectId) {
+        self.count_visits(1);
         let removed = self.object(id);
         removed.iter().for_each(|object| self.note_change(object));
         if !matches!(id, ObjectId::Statistics(_)) {
@@ -521,14 +511,15 @@ impl Catalog {
         }
         match id {
             ObjectId::Oid(oid) => {
-                self.directory.take();
                 for pair in removed.iter().flat_map(needs_of) {
                     self.users.remove_cow(&pair);
                 }
                 self.databases.remove(&oid);
                 self.roles.remove(&oid);
-                self.schemas.remove(&oid);
-                self.members.remove_cow(&oid);
+                let schema = self.schemas.remove_cow(&oid).map(Object::Schema);
+                if let Some(object) = schema.or_else(|| self.members.remove_cow(&oid)) {
+                    self.directory.edit_object(Edit::Remove, &object);
+                }
                 self.callables.remove(oid);
                 self.publications.remove(&oid);
                 self.remove_relation(oid);
@@ -539,16 +530,17 @@ impl Catalog {
         }
     }
 
+    fn add_member(&mut self, oid: Oid, member: Object) {
+        self.directory.edit_object(Edit::Add, &member);
+        self.members.insert_cow(oid, member);
+    }
+
     fn add_relation(&mut self, relation: Relation) {
-        let names = self.names.entry(relation.schema()).or_default();
-        names.insert_cow(relation.name().into(), relation.oid());
+        self.directory.edit_relation(Edit::Add, &relation);
         if let Relation::Table(table) = &relation {
             self.add_partition(table);
             for key in &table.foreign_keys {
                 self.referrers.insert_cow((key.parent, table.oid));
-            }
-            for name in table.constraint_names() {
-                self.constraints.insert_cow((name.as_str().into(), table.oid));
             }
         }
         self.relations.insert_cow(relation.oid(), relation);
@@ -556,22 +548,11 @@ impl Catalog {
 
     fn remove_relation(&mut self, oid: Oid) {
         let Some(relation) = self.relations.remove_cow(&oid) else { return };
-        // Its successor may already have taken the name.
-        if let Some(names) = self.names.get_mut(&relation.schema())
-            && names.get(relation.name()) == Some(&oid)
-        {
-            names.remove_cow(&Arc::<str>::from(relation.name()));
-            if names.len() == 0 {
-                self.names.remove(&relation.schema());
-            }
-        }
+        self.directory.edit_relation(Edit::Remove, &relation);
         if let Relation::Table(table) = relation {
             self.remove_partition(&table);
             for key in &table.foreign_keys {
                 self.referrers.remove_cow(&(key.parent, oid));
-            }
-            for name in table.constraint_names() {
-                self.constraints.remove_cow(&(name.as_str().into(), oid));
             }
             table.indexes.iter().for_each(|index| self.remove_relation(index.oid));
         }

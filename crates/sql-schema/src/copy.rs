@@ -72,7 +72,7 @@ pub fn stale_oids_warning(objects: &[Object], new_oid: &dyn Fn(Oid) -> Oid) -> O
 /// A lasting object can need a temporary one, as a trigger can call a function in `pg_temp`. That
 /// schema returns too. The cluster then drops it with its dependents, as at the end of its session.
 fn unneeded_temporary_schemas(source: &Catalog) -> BTreeSet<Oid> {
-    let temporary = source.all_schemas().filter(|schema| schema.is_temporary());
+    let temporary = source.temporary_schemas();
     let is_needed = |schema: Oid| {
         let mut users = source.user_oids(schema).flat_map(|member| source.user_oids(member));
         users.any(|user| source.header(user).is_some_and(|header| header.parent != Some(schema)))

@@ -4,10 +4,11 @@
 //! schema, and applications that create one for each request leave the plans of others alone.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use quorate_sql_types::Oid;
 
-use crate::{Catalog, CatalogVersion, Object, ObjectId, SearchPath};
+use crate::{Catalog, CatalogVersion, Object, ObjectId, Schema, SearchPath};
 
 /// While it stays the same, so do all definitions that a session can use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +34,11 @@ impl Catalog {
         let own = path.temporary.and_then(|schema| temporary.get(&schema));
         let or_present = |version: Option<_>| version.unwrap_or(self.version());
         UsableDefinitions { shared: or_present(*shared), temporary: own.copied().map(or_present) }
+    }
+
+    /// The temporary schemas of all sessions.
+    pub fn temporary_schemas(&self) -> impl Iterator<Item = &Arc<Schema>> {
+        self.definition_versions.temporary.keys().filter_map(|oid| self.schema(*oid))
     }
 
     /// Notes that this object is about to come or go.

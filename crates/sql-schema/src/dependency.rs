@@ -38,6 +38,15 @@ impl Catalog {
         self.dependencies_where(object, &|_| true)
     }
 
+    /// The same for only some of its parts.
+    pub fn dependencies_of_parts(
+        &self,
+        object: Oid,
+        is_wanted: &dyn Fn(Part) -> bool,
+    ) -> Vec<Dependency> {
+        self.dependencies_where(object, &|reference| is_wanted(reference.dependent))
+    }
+
     /// The direct dependencies on an address or its parts, oldest dependent first. Each names its
     /// dependent by the [unit](Self::unit_of) that a drop would remove.
     pub fn dependents(&self, target: Address) -> Vec<Dependency> {

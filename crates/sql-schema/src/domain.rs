@@ -82,7 +82,7 @@ impl Catalog {
 
     /// The domain that has the constraint with this OID.
     pub fn domain_with_constraint(&self, constraint: Oid) -> Option<&Arc<Domain>> {
-        self.domains().find(|domain| domain.constraints().any(|(oid, _)| oid == constraint))
+        self.directory.holders(constraint).find_map(|holder| self.domain(holder))
     }
 
     /// A domain, and then the domains beneath it. Nothing for any other type.

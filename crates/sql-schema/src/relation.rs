@@ -81,6 +81,16 @@ impl Relation {
         }
     }
 
+    /// The keys of its rows, entries or counter.
+    pub fn storage(&self) -> Option<StorageId> {
+        match self {
+            Self::Table(table) => Some(table.storage),
+            Self::Index(table, place) => Some(table.indexes[*place].storage),
+            Self::Sequence(sequence) => Some(sequence.storage),
+            Self::View(_) | Self::Composite(_) | Self::Virtual(_) => None,
+        }
+    }
+
     /// Its triggers, ordered by name.
     pub fn triggers(&self) -> &[Trigger] {
         match self {

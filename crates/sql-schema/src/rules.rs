@@ -1,13 +1,8 @@
 //! All kinds of constraints as one list, for the code that describes them.
 
-use std::collections::BTreeMap;
-
 use quorate_sql_types::Oid;
 
-use crate::{
-    Catalog, Check, Column, ColumnId, Deferral, ForeignKey, Index, Relation, Table,
-    TriggerConstraint,
-};
+use crate::{Check, Column, ColumnId, Deferral, ForeignKey, Index, Table, TriggerConstraint};
 
 /// A constraint of any kind.
 #[derive(Clone, Copy)]
@@ -114,50 +109,5 @@ impl Table {
             Some(NamedRule { oid: own.oid, name: &trigger.name, rule: Rule::Trigger(own) })
         });
         checks.chain(not_nulls).chain(keys).chain(foreign).chain(triggers)
-    }
-}
-
-/// Look-ups that only queries on the catalog need. The first of them builds these.
-#[derive(Debug, Default)]
-pub(crate) struct Directory {
-    /// The relation of each constraint and trigger.
-    holders: BTreeMap<Oid, Oid>,
-    named: BTreeMap<String, Vec<Oid>>,
-}
-
-impl Catalog {
-    /// The relation that has the constraint, trigger or policy with this OID.
-    pub fn constraint_holder(&self, constraint: Oid) -> Option<&Relation> {
-        self.relation(*self.directory().holders.get(&constraint)?)
-    }
-
-    /// The relations of all databases that have this name, or a constraint of this name.
-    pub fn relations_with_name(&self, name: &str) -> impl Iterator<Item = &Relation> + use<'_> {
-        self.directory().named.get(name).into_iter().flatten().filter_map(|oid| self.relation(*oid))
-    }
-
-    fn directory(&self) -> &Directory {
-        self.directory.get_or_init(|| {
-            let mut directory = Directory::default();
-            for relation in self.all_relations() {
-                directory.named.entry(relation.name().into()).or_default().push(relation.oid());
-                directory.holders.extend(
-                    relation.triggers().iter().map(|trigger| (trigger.oid, relation.oid())),
-                );
-                let Relation::Table(table) = relation else { continue };
-                directory
-                    .holders
-                    .extend(table.policies.iter().map(|policy| (policy.oid, table.oid)));
-                if let Some(toast) = table.toast_oid() {
-                    directory.holders.insert(toast, table.oid);
-                    directory.named.entry(table.toast_name()).or_default().push(table.oid);
-                }
-                for it in self.with_derived_keys(table).constraints() {
-                    directory.holders.insert(it.oid, table.oid);
-                    directory.named.entry(it.name.into()).or_default().push(table.oid);
-                }
-            }
-            directory.into()
-        })
     }
 }

@@ -144,9 +144,7 @@ impl Catalog {
             (SearchKind::Configuration, oids::PG_CATALOG) => built_in::configuration_named(name),
             (SearchKind::Dictionary, oids::PG_CATALOG) => built_in::dictionary_named(name),
             _ => Some(
-                self.own_search_objects(kind)
-                    .find(|own| own.parent == Some(schema) && own.name == name)?
-                    .oid,
+                self.members_named(Some(schema), name).find(|own| own.class == kind.class())?.oid,
             ),
         }
     }

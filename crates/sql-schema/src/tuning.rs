@@ -125,8 +125,8 @@ impl Catalog {
 
     /// A statistics object by its name within a schema.
     pub fn statistics_named(&self, schema: Oid, name: &str) -> Option<Oid> {
-        let found = self.statistics_objects().find(|own| own.schema == schema && own.name == name);
-        found.map(|statistics| statistics.oid)
+        let mut members = self.members_named(Some(schema), name);
+        members.find(|own| own.class == crate::Class::Statistics).map(|own| own.oid)
     }
 
     pub(crate) fn describe_statistics(&self, path: &SearchPath, oid: Oid) -> Option<String> {

@@ -4,7 +4,7 @@ use quorate_sql_types::search::{DictionarySettings, Mapping};
 use quorate_sql_types::{Attribute, NAME_BYTES_MAX, UserTypes, quote_identifier, truncate_name};
 use quorate_sql_types::{EnumLabel, Oid, Result, SqlError, SqlState, Type, Typmod};
 
-use crate::{Catalog, Class, Extension, Header, Object, Relation, SearchPath, oids};
+use crate::{Catalog, Class, Extension, Object, Relation, SearchPath, oids};
 
 /// The result of CREATE TYPE … AS ENUM.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,9 +42,8 @@ impl Catalog {
     /// The enum, domain or row type with this name in a schema.
     pub fn type_named(&self, schema: Oid, name: &str) -> Option<Type> {
         let member = || {
-            let mut headers = self.members().filter_map(Object::header);
-            let is_named = |own: &Header<'_>| own.parent == Some(schema) && own.name == name;
-            self.type_defined_by(headers.find(|own| own.class == Class::Type && is_named(own))?.oid)
+            let mut members = self.members_named(Some(schema), name);
+            self.type_defined_by(members.find(|own| own.class == Class::Type)?.oid)
         };
         self.relation_named(schema, name).and_then(Relation::row_type).or_else(member)
     }

@@ -122,11 +122,8 @@ pub(crate) fn owner<'a>(
     key: &[u8],
 ) -> Option<(&'a Table, Option<&'a Index>)> {
     let (storage, _) = keys::split(key)?;
-    catalog.all_relations().find_map(|relation| {
-        let Relation::Table(table) = relation else { return None };
-        let index = table.indexes.iter().find(|index| index.storage == storage);
-        (index.is_some() || table.storage == storage).then_some((&**table, index))
-    })
+    let table = catalog.table_stored_in(storage)?;
+    Some((table, table.indexes.iter().find(|index| index.storage == storage)))
 }
 
 fn describe(catalog: &Catalog, key: &[u8]) -> String {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_range_placement::Span;
 use quorate_range_txn::{Isolation, LockMode, ScanOptions, Snapshot, Transaction};
 use quorate_sql_resources::Reservation;
-use quorate_sql_schema::{Catalog, Object, StorageId};
+use quorate_sql_schema::{Catalog, Object, Relation, StorageId};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, work};
 
 use crate::errors::{Attempt, Fault};
@@ -116,11 +116,8 @@ impl Store {
     /// can cause that.
     pub async fn abandon(&self, transaction: &mut Transaction, storages: Range<u32>) -> Result<()> {
         let catalog = self.confirmed_catalog().await?;
-        if catalog
-            .all_relations()
-            .filter_map(crate::placement::storage_of)
-            .any(|it| storages.contains(&it.0))
-        {
+        let mut later = catalog.relations_stored_in(StorageId(storages.start)..=StorageId(u32::MAX));
+        if later.next().and_then(Relation::storage).is_some_and(|own| storages.contains(&own.0)) {
             return Ok(());
         }
         for storage in storages.map(StorageId) {

@@ -1,6 +1,5 @@
 //! Work in the background: a regular look at the catalog, and the erasure of dropped data.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_range_placement::{Span, Timestamp};
@@ -42,14 +41,10 @@ impl Shared {
     }
 
     pub(crate) fn forget_dropped(&self) {
-        let mut state = self.state();
-        let used = BTreeSet::from_iter(state.catalog.all_relations().filter_map(|it| match it {
-            Relation::Table(table) => Some(table.storage),
-            Relation::Sequence(sequence) => Some(sequence.storage),
-            _ => None,
-        }));
-        state.growth.retain(|storage| used.contains(&storage));
-        state.counters.retain(|storage| used.contains(&storage));
+        let state = &mut *self.state();
+        let is_used = |storage| state.catalog.relations_stored_in(storage..=storage).next().is_some();
+        state.growth.retain(is_used);
+        state.counters.retain(is_used);
         lock(&self.usage).forget_dropped(&state.catalog);
     }
 

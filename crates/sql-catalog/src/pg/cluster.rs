@@ -45,9 +45,13 @@ pub(crate) fn databases(viewer: Viewer<'_>, out: &mut Sink<'_>) {
 }
 
 pub(crate) fn schemas(viewer: Viewer<'_>, out: &mut Sink<'_>) {
-    let schemas = match out.sought("oid").and_then(Value::as_oid) {
-        Some(oid) => Vec::from_iter(viewer.catalog.schema(oid).map(|it| &**it)),
-        None => viewer.schemas().collect(),
+    let catalog = viewer.catalog;
+    let schemas = match (out.sought("oid"), out.sought("nspname")) {
+        (Some(Value::Oid(oid)), _) => Vec::from_iter(catalog.schema(*oid).map(|it| &**it)),
+        (_, Some(Value::Text(name))) => {
+            Vec::from_iter(catalog.schema_named(viewer.path.database, name).map(|it| &**it))
+        }
+        _ => viewer.schemas().collect(),
     };
     for it in schemas.into_iter().filter(|it| viewer.is_listed(it.oid)) {
         emit!(

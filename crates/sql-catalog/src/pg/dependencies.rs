@@ -2,32 +2,37 @@
 
 use std::collections::BTreeSet;
 
-use quorate_sql_schema::{Acl, Address, Class, Dependency, DependencyKind, Object, Relation, oids};
+use quorate_sql_schema::{Acl, Address, Class, Dependency, DependencyKind, Object, Part, Relation, oids};
 use quorate_sql_types::{Oid, Value};
 
 use crate::{Sink, Viewer, emit, fill};
 
 const PG_DEFAULT_ACL: Oid = 826;
+/// This `deptype` is no [`DependencyKind`], because the objects of extensions are built in.
+const EXTENSION_MEMBER: u8 = b'e';
+/// Where the catalog lists a relation and its parts.
+const CLASSES_OF_RELATIONS: [Class; 8] = [
+    Class::Relation,
+    Class::Type,
+    Class::Default,
+    Class::Constraint,
+    Class::Rule,
+    Class::Trigger,
+    Class::Policy,
+    Class::Listing,
+];
 
 pub(crate) fn all(viewer: Viewer<'_>, out: &mut Sink<'_>) {
     super::routines::memberships(viewer, out);
     super::operator_classes::memberships(viewer, out);
     super::publications::schema_dependencies(viewer, out);
     let catalog = viewer.catalog;
-    let relations = viewer.candidates(out).into_iter().map(Relation::oid);
-    let members = catalog.members().filter_map(Object::header);
-    let members = members.filter(|header| header.parent.is_some_and(|oid| viewer.is_listed(oid)));
-    let needed = out.sought("refobjid").and_then(Value::as_oid).and_then(|oid| catalog.table(oid));
-    let routines: Vec<_> = match needed {
-        Some(table) => {
-            catalog.user_oids(table.oid).filter(|oid| viewer.routine(*oid).is_some()).collect()
-        }
-        None => viewer.routines().map(|routine| routine.oid).collect(),
-    };
-    let casts = catalog.user_casts(viewer.path.database).map(|cast| cast.oid);
-    let others = members.map(|header| header.oid).chain(routines).chain(casts);
-    for object in relations.chain(others).chain([viewer.path.database]) {
-        let mut dependencies = catalog.dependencies(object);
+    // Most rows are those of constraints and defaults.
+    let seeks_relations = out.sought("classid") == Some(&Value::Oid(Class::Relation as Oid));
+    let is_wanted =
+        |part| !seeks_relations || matches!(part, Part::Whole | Part::Column(_) | Part::Index(_));
+    for object in dependents(viewer, out) {
+        let mut dependencies = catalog.dependencies_of_parts(object, &is_wanted);
         if let Some(table) = catalog.table(object).filter(|table| table.is_in_tree()) {
             super::partitions::restate_dependencies(catalog, table, &mut dependencies);
         }
@@ -54,6 +59,43 @@ pub(crate) fn all(viewer: Viewer<'_>, out: &mut Sink<'_>) {
             );
         }
     }
+}
+
+/// The objects whose descriptors can state a row that the scan asks for. pg_dump scans the table several
+/// times, mostly for rows that no relation has.
+fn dependents(viewer: Viewer<'_>, out: &Sink<'_>) -> Vec<Oid> {
+    let catalog = viewer.catalog;
+    let sought = |column| out.sought(column).and_then(Value::as_oid);
+    if out.sought("deptype") == Some(&Value::Char(EXTENSION_MEMBER))
+        || sought("refclassid") == Some(Class::Extension as Oid) && viewer.extensions().is_empty()
+    {
+        return Vec::new();
+    }
+    let mut objects = Vec::new();
+    let class = sought("classid");
+    if class.is_none_or(|class| CLASSES_OF_RELATIONS.iter().any(|own| *own as Oid == class)) {
+        let relations = viewer.candidates(out).into_iter();
+        let can_match = |own: &&Relation| class != Some(Class::Rule as Oid) || own.query().is_some();
+        objects.extend(relations.filter(can_match).map(Relation::oid));
+    }
+    let listed = |member: &Object| {
+        let header = member.header()?;
+        viewer.is_listed(header.parent?).then_some(header.oid)
+    };
+    match sought("refobjid").and_then(|oid| catalog.table(oid)) {
+        Some(table) => {
+            let users = || catalog.user_oids(table.oid);
+            objects.extend(users().filter_map(|oid| listed(catalog.member(oid)?)));
+            objects.extend(users().filter(|oid| viewer.routine(*oid).is_some()));
+        }
+        None => {
+            objects.extend(catalog.members().filter_map(listed));
+            objects.extend(viewer.routines().map(|routine| routine.oid));
+        }
+    }
+    objects.extend(catalog.user_casts(viewer.path.database).map(|cast| cast.oid));
+    objects.push(viewer.path.database);
+    objects
 }
 
 /// `pg_shdepend`: the roles that own objects or appear in their grants and policies, in all databases.

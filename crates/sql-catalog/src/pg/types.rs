@@ -1,6 +1,6 @@
 //! `pg_type` and `pg_enum`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_sql_bind::Style;
 use quorate_sql_functions::function_oids;
@@ -45,19 +45,22 @@ fn definitions(viewer: Viewer<'_>, out: &Sink<'_>) -> Vec<Oid> {
     let catalog = viewer.catalog;
     let names = out.sought("typname").and_then(Value::as_str).and_then(defining_names);
     let schema = out.sought("typnamespace").and_then(Value::as_oid);
-    let members = catalog.members().filter_map(Object::header).filter(|header| {
-        names.as_ref().is_none_or(|names| names.contains(&header.name))
-            && schema.is_none_or(|schema| header.parent == Some(schema))
-    });
-    let mut relations = match (&names, schema) {
-        (Some(names), _) => Vec::from_iter(viewer.schemas().flat_map(|schema| {
-            names.iter().filter_map(|name| catalog.relation_named(schema.oid, name))
-        })),
-        (None, Some(schema)) => catalog.relations_in(schema).collect(),
-        (None, None) => viewer.relations().collect(),
+    let (members, relations): (BTreeSet<_>, BTreeSet<_>) = match (names, schema) {
+        (Some(names), _) => {
+            let members = names.iter().flat_map(|name| catalog.members_named(schema, name));
+            let relations = names.iter().flat_map(|name| catalog.relations_with_name(schema, name));
+            (members.map(|own| own.oid).collect(), relations.map(Relation::oid).collect())
+        }
+        (None, Some(schema)) => (
+            catalog.user_oids(schema).filter(|oid| catalog.member(*oid).is_some()).collect(),
+            catalog.relations_in(schema).map(Relation::oid).collect(),
+        ),
+        (None, None) => (
+            catalog.members().filter_map(Object::header).map(|own| own.oid).collect(),
+            viewer.relations().map(Relation::oid).collect(),
+        ),
     };
-    relations.sort_by_key(|relation| relation.oid());
-    members.map(|header| header.oid).chain(relations.into_iter().map(Relation::oid)).collect()
+    members.into_iter().chain(relations).collect()
 }
 
 /// The names of the objects that can define a type with this name. An array's name is that of its

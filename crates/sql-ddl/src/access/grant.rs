@@ -1,6 +1,6 @@
 //! GRANT and REVOKE of privileges.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_sql_functions::{Entry, entry_with_oid};
 use quorate_sql_parser::access::{Class, Grant, Objects, Privilege, Verb};
@@ -102,10 +102,11 @@ impl Context<'_> {
                 .filter(|routine| schemas.contains(&routine.schema) && covers(class, routine.kind));
             return Ok(within.map(|routine| routine.oid).collect());
         }
-        let within = self.catalog().all_relations().filter(|it| schemas.contains(&it.schema()));
+        let within = schemas.iter().flat_map(|schema| self.catalog().relations_in(*schema));
+        let within = BTreeSet::from_iter(within.map(|it| it.oid()));
         let is_of_class =
             |oid: &Oid| self.header(*oid).is_ok_and(|it| it.kind == Some(securable(class)));
-        Ok(within.map(|it| it.oid()).filter(is_of_class).collect())
+        Ok(within.into_iter().filter(is_of_class).collect())
     }
 
     fn granted_routines(

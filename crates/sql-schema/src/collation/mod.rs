@@ -218,8 +218,8 @@ impl Catalog {
         if schema == oids::PG_CATALOG {
             return NamedCollation::built_in_named(name);
         }
-        let found = self.user_collations().find(|own| own.schema == schema && own.name == name);
-        found.map(|own| CollationId(own.oid))
+        let mut members = self.members_named(Some(schema), name);
+        members.find(|own| own.class == crate::Class::Collation).map(|own| CollationId(own.oid))
     }
 
     /// Finds a collation by its name.

@@ -19,3 +19,4 @@ mod scene;
 mod scripts;
 mod seeds;
 mod statistics;
+mod tenants;

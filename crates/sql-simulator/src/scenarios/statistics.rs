@@ -28,7 +28,7 @@ impl Scene<'_> {
     fn statistics(&self, name: &str) -> TableStatistics {
         let store = self.services.on(NodeNumber(2)).store().clone();
         let catalog = store.catalog();
-        let oid = catalog.relations_with_name(name).next().unwrap().oid();
+        let oid = catalog.relations_with_name(None, name).next().unwrap().oid();
         store.statistics(&catalog, &OwnRows::default()).of(catalog.table(oid).unwrap())
     }
 

@@ -8,7 +8,6 @@ mod settings;
 mod sizes;
 
 pub use backups::{BackupSettings, Retention};
-pub(crate) use names::storage_of;
 pub use names::{KeyNames, SpanName};
 pub use policy::{check_rule_count, cluster_rule, rule_options, table_rule};
 pub use report::{MoveRow, NodeRow, node_rows};

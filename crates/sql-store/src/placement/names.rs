@@ -43,20 +43,11 @@ struct Owner<'a> {
     index: Option<&'a Index>,
 }
 
-pub(crate) fn storage_of(relation: &Relation) -> Option<StorageId> {
-    match relation {
-        Relation::Table(table) => Some(table.storage),
-        Relation::Index(table, place) => Some(table.indexes[*place].storage),
-        Relation::Sequence(sequence) => Some(sequence.storage),
-        Relation::View(_) | Relation::Composite(_) | Relation::Virtual(_) => None,
-    }
-}
-
 impl<'a> KeyNames<'a> {
     /// For the relations of all databases.
     pub fn of(catalog: &'a Catalog) -> Self {
         let owners = catalog.all_relations().filter_map(|relation| {
-            let storage = storage_of(relation)?;
+            let storage = relation.storage()?;
             let (relation, index) = match relation {
                 Relation::Table(table) => (relation, table.primary_key()),
                 Relation::Index(table, place) => {

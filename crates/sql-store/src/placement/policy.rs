@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_range_placement::{Policy, RULED_SPANS_MAX, Roster, Rule, RuledSpan, Span};
-use quorate_sql_schema::{Catalog, Object, Relation, StorageId, Table};
+use quorate_sql_schema::{Catalog, Object, Relation, StorageId, Table, TableFeature};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::ClusterSetting;
-use super::names::storage_of;
 use super::settings::pace;
 use crate::SqlTransaction;
 use crate::format::keys;
@@ -43,19 +42,22 @@ pub fn table_rule(cluster: &Rule, table: &Table) -> Rule {
     rule
 }
 
-/// The table whose options cover a relation, if it has any.
-fn ruler<'a>(catalog: &'a Catalog, relation: &'a Relation) -> Option<&'a Table> {
-    let table = match relation {
-        Relation::Table(table) | Relation::Index(table, _) => table,
-        // An insert needs the sequence too.
-        Relation::Sequence(sequence) => catalog.table(sequence.owned_by?.table)?,
-        _ => return None,
-    };
-    rule_options(table).next().map(|_| &**table)
+fn has_rule(table: &Table) -> bool {
+    rule_options(table).next().is_some()
 }
 
-fn rulers(catalog: &Catalog) -> BTreeMap<StorageId, Option<&Table>> {
-    catalog.all_relations().filter_map(|it| Some((storage_of(it)?, ruler(catalog, it)))).collect()
+/// The storages that the options of a table cover.
+fn rulers(catalog: &Catalog) -> BTreeMap<StorageId, &Table> {
+    let mut rulers = BTreeMap::new();
+    for table in catalog.tables_with(TableFeature::Options).filter(|table| has_rule(table)) {
+        // An insert needs the table's sequences too.
+        let sequences = catalog.user_oids(table.oid).filter_map(|oid| catalog.sequence(oid));
+        let owned = sequences.filter(|own| own.owned_by.is_some_and(|by| by.table == table.oid));
+        let indexes = table.indexes.iter().map(|index| index.storage);
+        let storages = indexes.chain(owned.map(|own| own.storage)).chain([table.storage]);
+        rulers.extend(storages.map(|storage| (storage, &**table)));
+    }
+    rulers
 }
 
 /// Counts storages, although neighbours may share a span. Otherwise a TRUNCATE could exceed the limit.
@@ -63,7 +65,7 @@ fn rulers(catalog: &Catalog) -> BTreeMap<StorageId, Option<&Table>> {
 /// # Errors
 /// 54000 if too many have their own rule.
 pub fn check_rule_count(catalog: &Catalog) -> Result<()> {
-    if rulers(catalog).values().flatten().count() <= RULED_SPANS_MAX {
+    if rulers(catalog).len() <= RULED_SPANS_MAX {
         return Ok(());
     }
     let message = format!(
@@ -75,11 +77,16 @@ pub fn check_rule_count(catalog: &Catalog) -> Result<()> {
 
 fn derive(catalog: &Catalog) -> Policy {
     let (default, mut spans) = (cluster_rule(catalog), Vec::<RuledSpan>::new());
-    let mut is_after_span = false;
+    // The first storage after the last span.
+    let mut adjacent = None;
     for (storage, table) in rulers(catalog) {
-        let rule = table.map(|table| table_rule(&default, table)).filter(|rule| *rule != default);
-        let is_adjacent = std::mem::replace(&mut is_after_span, rule.is_some());
-        let (Some(rule), Span { start, end }) = (rule, keys::all_of(storage)) else { continue };
+        let (rule, Span { start, end }) = (table_rule(&default, table), keys::all_of(storage));
+        if rule == default {
+            continue;
+        }
+        let is_adjacent = adjacent == Some(storage);
+        let onwards = catalog.relations_stored_in(storage..=StorageId(u32::MAX));
+        adjacent = onwards.filter_map(Relation::storage).find(|next| *next > storage);
         match spans.last_mut().filter(|_| is_adjacent) {
             Some(last) if last.rule == rule => last.span.end = end,
             last => {
@@ -125,9 +132,10 @@ impl SqlTransaction {
 
     pub(crate) fn changes_ruled_relation(&self, changes: &Changes) -> bool {
         changes.values().flatten().any(|object| match object {
-            Object::Table(table) => rule_options(table).next().is_some(),
-            Object::Sequence(it) => {
-                ruler(self.catalog(), &Relation::Sequence(it.clone())).is_some()
+            Object::Table(table) => has_rule(table),
+            Object::Sequence(sequence) => {
+                let owner = sequence.owned_by.and_then(|by| self.catalog().table(by.table));
+                owner.is_some_and(|table| has_rule(table))
             }
             _ => false,
         })

@@ -13,7 +13,7 @@ use crate::errors::{Attempt, Fault};
 use crate::format::{descriptor, keys, record};
 
 /// The changed objects that the head lists. A node that is further behind loads the whole catalog.
-const RECENT_OBJECTS_MAX: usize = 128;
+pub(crate) const RECENT_OBJECTS_MAX: usize = 128;
 
 /// The default stands for a cluster without a catalog.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

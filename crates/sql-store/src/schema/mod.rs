@@ -16,5 +16,5 @@ mod steps;
 pub(crate) use cache::{Delta, decode_object};
 pub use changes::Claim;
 pub(crate) use draft::{Changes, Draft};
-pub(crate) use head::{Head, Member};
+pub(crate) use head::{Head, Member, RECENT_OBJECTS_MAX};
 pub use rehearsal::{EarlyLocks, Needs};

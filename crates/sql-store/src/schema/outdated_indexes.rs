@@ -8,11 +8,11 @@
 //! No lock could order them, since even a new name can change what a body means. So the commit compares
 //! once more while it holds the catalog's head, and the later transaction fails.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_sql_schema::{
-    Catalog, Index, IndexInputs, Object, Relation, StorageId, Table, ValidFrom,
+    Catalog, Index, IndexInputs, Object, Relation, StorageId, Table, TableFeature, ValidFrom,
 };
 use quorate_sql_types::{Oid, Result};
 
@@ -87,7 +87,9 @@ impl Draft {
     /// Returns the outdated ones.
     fn compare_all_indexes(&mut self, shared: &Shared) -> Vec<Relation> {
         let catalog = self.catalog.clone();
-        let indexes = catalog.all_relations();
+        let tables = catalog.tables_with(TableFeature::IndexWithUserCode);
+        let oids = BTreeSet::from_iter(tables.flat_map(|own| &own.indexes).map(|index| index.oid));
+        let indexes = oids.into_iter().filter_map(|oid| catalog.relation(oid));
         indexes.filter(|index| self.compare_inputs(index, shared)).cloned().collect()
     }
 

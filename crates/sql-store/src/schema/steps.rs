@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_schema::{Index, IndexState, Object, Relation, Table, TableLock, Wait, oids};
+use quorate_sql_schema::{Index, IndexState, Object, Table, TableFeature, TableLock, Wait, oids};
 use quorate_sql_types::{Oid, Result};
 
 use crate::locks::HeldLocks;
@@ -69,17 +69,11 @@ fn has_unfinished_index(table: &Table) -> bool {
 impl Shared {
     /// Cleans up after a cancelled statement, or after its node has failed.
     pub(crate) async fn remove_abandoned_indexes(self: Arc<Self>) {
-        let (mut searched, mut tables) = (None, Vec::new());
         loop {
             self.sleep(SEARCH_MS).await;
-            let catalog = self.catalog();
-            if searched.replace(catalog.version()) != searched {
-                let is_unfinished =
-                    |it: &&Relation| matches!(it, Relation::Table(it) if has_unfinished_index(it));
-                tables = Vec::from_iter(
-                    catalog.all_relations().filter(is_unfinished).map(Relation::oid),
-                );
-            }
+            let tables = Vec::from_iter(
+                self.catalog().tables_with(TableFeature::UnfinishedIndex).map(|table| table.oid),
+            );
             for table in &tables {
                 if !self.state().locks.has_queue(*table) {
                     // Another node may be quicker. After any other failure, the next round tries again.

@@ -12,7 +12,7 @@ use futures_util::future::join;
 use futures_util::lock::Mutex;
 use quorate_range_placement::{NodeNumber, Process, Timestamp};
 use quorate_range_txn::{Conflict, Epoch, LockMode, Row, Transaction};
-use quorate_sql_schema::{Catalog, Object, ObjectId, Relation, Statistics, StorageId};
+use quorate_sql_schema::{Catalog, Object, ObjectId, Statistics, StorageId};
 use quorate_sql_types::{Result, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
@@ -129,8 +129,7 @@ impl Shared {
     /// A new start would repeat values, so the user must choose one.
     fn missing_counter(&self, storage: StorageId) -> SqlError {
         let catalog = self.catalog();
-        let owns = |it: &&Relation| matches!(it, Relation::Sequence(it) if it.storage == storage);
-        let Some(sequence) = catalog.all_relations().find(owns) else {
+        let Some(sequence) = catalog.relations_stored_in(storage..=storage).next() else {
             return SqlError::corrupt("counter");
         };
         let message = format!("sequence \"{}\" has lost its value", sequence.name());

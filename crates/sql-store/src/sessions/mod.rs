@@ -265,7 +265,7 @@ impl Store {
         let (catalog, roster) = (self.catalog(), self.node().roster());
         let (number, leads) = (self.node().process().node, self.node().led_policy().is_some());
         let is_own = |node| node == number || (leads && roster.excludes(node));
-        let own = catalog.all_schemas().filter(|it| node_of(it).is_some_and(is_own));
+        let own = catalog.temporary_schemas().filter(|it| node_of(it).is_some_and(is_own));
         let mut own = BTreeMap::from_iter(own.map(|it| (it.name.as_str(), it)));
         for session in lock(&self.shared.sessions).open.values() {
             own.remove(&*session.temporary_schema);

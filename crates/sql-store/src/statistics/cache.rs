@@ -74,9 +74,12 @@ impl SampleCache {
 
     /// Drops the samples that the new catalog has replaced.
     pub(crate) fn follow(&mut self, old: &Catalog, new: &Catalog) {
-        let names = |catalog, id: SampleId| SampleId::in_catalog(catalog, id.storage) == Some(id);
-        self.entries.retain(|id, _| names(new, *id) || !names(old, *id));
-        self.bytes = self.entries.values().map(|entry| entry.bytes).sum();
+        for storage in new.statistics_changed_since(old) {
+            let present = SampleId::in_catalog(new, storage);
+            if let Some(id) = SampleId::in_catalog(old, storage).filter(|id| present != Some(*id)) {
+                self.remove(id);
+            }
+        }
     }
 
     fn remove(&mut self, id: SampleId) {
@@ -116,9 +119,10 @@ impl Shared {
             .insert(id, Entry { stored: stored.map(Arc::new), bytes, last_use: cache.uses });
     }
 
-    /// Fills at most half of the cache, so that it displaces no sample in use.
+    /// Loads what is new in the next catalog. Fills at most half of the cache, so that it displaces no sample in use.
     pub(crate) async fn preload_samples(&self, catalog: &Catalog) {
-        let missing = self.missing(catalog.all_statistics());
+        let changed = catalog.statistics_changed_since(&self.catalog());
+        let missing = self.missing(changed.into_iter().filter_map(|own| catalog.statistics(own)));
         if !missing.is_empty() {
             self.fetch_within(&missing, self.sample_bytes_max() / 2, PRELOAD_MS).await;
         }

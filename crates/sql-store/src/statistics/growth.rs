@@ -1,5 +1,6 @@
 //! Adds up what a node's commits do to each table, and publishes the sums when they matter.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use quorate_range_placement::Timestamp;
@@ -8,13 +9,15 @@ use quorate_sql_schema::{Catalog, Object, ObjectId, Statistics, StorageId};
 
 use super::renewal::tolerated_changes;
 use crate::errors::Attempt;
-use crate::schema::{Changes, Head};
+use crate::schema::{Changes, Head, RECENT_OBJECTS_MAX};
 use crate::store::Shared;
 
 /// A node publishes a count once it has changed it by more than this many rows, plus one part in
 /// `GROWTH_PARTS`.
 const GROWTH_ROWS: u64 = 50;
 const GROWTH_PARTS: u64 = 5;
+/// The counts in one commit. If the head could not list them, every node would load the whole catalog.
+const PUBLISHED_MAX: usize = RECENT_OBJECTS_MAX / 4;
 
 /// What one transaction has done to a table.
 #[derive(Clone, Copy, Debug, Default)]
@@ -135,7 +138,13 @@ impl Shared {
     fn new_statistics(&self) -> Vec<Statistics> {
         let state = self.state();
         let (sums, nodes) = (state.growth.sums.iter(), state.members.len().max(1) as u64);
-        sums.filter_map(|(storage, sum)| sum.apply(*storage, &state.catalog, nodes)).collect()
+        let mut all = Vec::from_iter(
+            sums.filter_map(|(storage, sum)| sum.apply(*storage, &state.catalog, nodes)),
+        );
+        // A table that has to wait gathers more changes, and so moves to the front.
+        all.sort_by_key(|new| Reverse(state.growth.sums[&new.storage].changes));
+        all.truncate(PUBLISHED_MAX);
+        all
     }
 
     /// No result depends on the counts, so a failure needs no report.

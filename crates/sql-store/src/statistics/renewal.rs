@@ -3,13 +3,13 @@
 //! It takes no table lock. Instead, it discards its result if the table has lost its storage, or has
 //! got another sample meanwhile.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_range_placement::{FormatLevel, Span};
 use quorate_range_txn::{Error, LockMode};
 use quorate_sql_schema::{
-    Catalog, Object, ObjectId, Relation, Sampling, Statistics, StorageId, Table,
+    Catalog, Object, ObjectId, Sampling, Statistics, StorageId, Table,
 };
 use quorate_sql_types::text::parse_bool;
 
@@ -80,11 +80,26 @@ struct Waiting {
     due_ms: Option<u64>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Turn {
+    reason: Reason,
+    due_ms: u64,
+    storage: StorageId,
+}
+
+impl Waiting {
+    fn turn(&self) -> Option<Turn> {
+        Some(Turn { reason: self.reason, due_ms: self.due_ms?, storage: self.table.storage })
+    }
+}
+
 #[derive(Default)]
 struct Schedule {
     /// The catalog that `waiting` follows.
     catalog: Arc<Catalog>,
     waiting: BTreeMap<StorageId, Waiting>,
+    /// Those that have a due time.
+    turns: BTreeSet<Turn>,
     /// When the routine renewals so far will have been paid for.
     paid_ms: u64,
 }
@@ -95,33 +110,47 @@ impl Schedule {
         if before.version() == catalog.version() {
             return;
         }
-        let waiting = catalog.all_relations().filter_map(|relation| {
-            let Relation::Table(table) = relation else { return None };
-            let statistics = catalog.statistics(table.storage);
-            if before.table(table.oid).is_some_and(|earlier| Arc::ptr_eq(earlier, table))
-                && before.statistics(table.storage) == statistics
-            {
-                return self.waiting.remove_entry(&table.storage);
-            }
-            let reason = Reason::of(table, statistics)?;
-            let due_ms = match self.waiting.get(&table.storage) {
+        let mut storages = catalog.statistics_changed_since(&before);
+        for oid in catalog.relations_changed_since(&before) {
+            let tables = before.table(oid).into_iter().chain(catalog.table(oid));
+            storages.extend(tables.map(|table| table.storage));
+        }
+        for storage in storages {
+            let earlier = self.remove(storage);
+            let table = catalog.table_stored_in(storage).filter(|own| own.storage == storage);
+            let Some(table) = table else { continue };
+            let Some(reason) = Reason::of(table, catalog.statistics(storage)) else { continue };
+            let due_ms = match earlier {
                 Some(earlier) if earlier.reason == reason => earlier.due_ms,
                 _ if reason == Reason::Unfit => Some(now_ms + URGENT_DELAY_MS),
                 _ => Some(now_ms + ROUTINE_DELAY_MS),
             };
-            Some((table.storage, Waiting { table: table.clone(), reason, due_ms }))
-        });
-        self.waiting = waiting.collect();
+            self.add(Waiting { table: table.clone(), reason, due_ms });
+        }
+    }
+
+    fn add(&mut self, waiting: Waiting) {
+        self.turns.extend(waiting.turn());
+        self.waiting.insert(waiting.table.storage, waiting);
+    }
+
+    fn remove(&mut self, storage: StorageId) -> Option<Waiting> {
+        let waiting = self.waiting.remove(&storage)?;
+        if let Some(turn) = waiting.turn() {
+            self.turns.remove(&turn);
+        }
+        Some(waiting)
     }
 
     fn take_due(&mut self, now_ms: u64) -> Option<Waiting> {
         let has_savings = self.paid_ms < now_ms + SAVINGS_MS;
-        let due = self.waiting.values().filter(|waiting| {
-            waiting.due_ms.is_some_and(|due_ms| due_ms <= now_ms)
-                && (waiting.reason != Reason::Old || has_savings)
-        });
-        let storage = due.min_by_key(|waiting| (waiting.reason, waiting.due_ms))?.table.storage;
-        self.waiting.remove(&storage)
+        let reasons = [Reason::Unfit, Reason::Uncounted].into_iter();
+        let turn = reasons.chain(has_savings.then_some(Reason::Old)).find_map(|reason| {
+            let first = Turn { reason, due_ms: 0, storage: StorageId(0) };
+            let last = Turn { reason, due_ms: now_ms, storage: StorageId(u32::MAX) };
+            self.turns.range(first..=last).next().copied()
+        })?;
+        self.remove(turn.storage)
     }
 }
 
@@ -137,7 +166,7 @@ impl Shared {
             schedule.follow(&catalog, began_ms);
             let Some(waiting) = schedule.take_due(began_ms) else { continue };
             let renewed = Box::pin(self.renew(&catalog, &waiting.table)).await;
-            let (now_ms, storage) = (self.now_ms(), waiting.table.storage);
+            let now_ms = self.now_ms();
             pause_ms = (PAUSE_FACTOR * (now_ms - began_ms)).clamp(1, ROUTINE_DELAY_MS);
             if waiting.reason == Reason::Old && renewed.is_ok() {
                 schedule.paid_ms =
@@ -145,7 +174,7 @@ impl Shared {
             }
             if renewed.is_err() || waiting.reason == Reason::Uncounted {
                 let due_ms = renewed.is_err().then_some(now_ms + ROUTINE_DELAY_MS);
-                schedule.waiting.insert(storage, Waiting { due_ms, ..waiting });
+                schedule.add(Waiting { due_ms, ..waiting });
             }
         }
     }

@@ -45,7 +45,9 @@ impl Planner<'_> {
     }
 
     fn direct_system_scan(&self, mut scan: VirtualScan, filters: Vec<Expr>) -> Chosen {
-        scan.equal = filters.iter().filter_map(|test| equality(test, &scan)).collect();
+        let demanded = Vec::from_iter(filters.iter().filter_map(|test| equality(test, &scan)));
+        // A join may have added a key. Those of the filters come first, as a table uses the first.
+        scan.equal.splice(..0, demanded);
         let mut lists = filters.iter().filter_map(|test| list(test, &scan));
         let mut rows = UNKNOWN_ROWS;
         if scan.equal.iter().any(|key| is_selective(&scan, key.var)) {

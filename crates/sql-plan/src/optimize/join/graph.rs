@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use quorate_sql_functions::Comparison;
 use quorate_sql_types::Result;
 
-use super::disjunction;
+use super::{disjunction, named_schema};
 use crate::expr::{Expr, Var};
-use crate::tree::{HashKeys, JoinKind, Kind, Node};
+use crate::tree::{Definition, HashKeys, JoinKind, Kind, Node};
 use crate::{Rule, Rules, too_complex};
 
 /// A set of a graph's tables, with one bit for each.
@@ -104,7 +104,36 @@ impl Graph {
         }
         conditions.into_iter().for_each(|condition| graph.attach(condition, Origin::Filter));
         derived.into_iter().for_each(|condition| graph.attach(condition, Origin::Derived));
+        if rules.allow(Rule::CarryEqualities) {
+            graph.carry_schemas();
+        }
         Ok(graph)
+    }
+
+    /// Gives built-in tables the OID of a schema that the join names, as a key.
+    fn carry_schemas(&mut self) {
+        for edge in &self.edges {
+            for (column, oid) in edge.condition.equated() {
+                let Some((var, oid)) = column.as_var().zip(oid.as_var()) else { continue };
+                let (Some(&target), Some(&schemas)) = (self.owners.get(&var), self.owners.get(&oid))
+                else {
+                    continue;
+                };
+                let kinds = (self.members[target].kind, self.members[schemas].kind);
+                let needs_match = match (edge.origin, kinds) {
+                    (Origin::Filter | Origin::Derived, (JoinKind::Inner, JoinKind::Inner)) => true,
+                    (Origin::On(place), (JoinKind::Inner, JoinKind::Semi)) => place == schemas,
+                    (Origin::On(place), (JoinKind::Left, JoinKind::Inner)) => place == target,
+                    _ => false,
+                };
+                if needs_match
+                    && let Some(expr) = named_schema::only_oid(&self.members[schemas], oid)
+                    && let Kind::Virtual(scan) = &mut self.members[target].node.kind
+                {
+                    scan.equal.push(Definition { var, expr });
+                }
+            }
+        }
     }
 
     fn gather(&mut self, mut node: Node, conditions: &mut Vec<Expr>) -> Result<()> {

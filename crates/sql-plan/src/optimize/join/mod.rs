@@ -9,6 +9,7 @@ mod build;
 mod disjunction;
 mod graph;
 mod members;
+mod named_schema;
 mod search;
 mod step;
 

@@ -1,0 +1,43 @@
+//! Narrows a built-in table to the schema that a join with `pg_namespace` names.
+//!
+//! Tools write `pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = 'a'`. Only one
+//! schema has that name, so the scan of `c` can demand its OID. The conditions stay, and no order of the
+//! join is needed for that. Estimates could not choose such an order safely, as these sizes are unknown.
+
+use quorate_sql_functions::resolve_function;
+use quorate_sql_schema::Class;
+use quorate_sql_types::{Oid, Type};
+
+use super::graph::Member;
+use crate::expr::{Expr, Op, Var};
+use crate::tree::Kind;
+
+/// The only value that a column can have, if it is the OID in a scan of `pg_namespace` by name. NULL
+/// if no schema has that name.
+pub(super) fn only_oid(member: &Member, column: Var) -> Option<Expr> {
+    let Kind::Virtual(scan) = &member.node.kind else { return None };
+    let is_column = |var, name: &str| {
+        scan.vars.position(var).is_some_and(|position| scan.table.columns[position].name == name)
+    };
+    if scan.table.oid != Class::Schema as Oid || !is_column(column, "oid") {
+        return None;
+    }
+    let (_, name) = member.filters.iter().flat_map(Expr::equated).find(|(column, value)| {
+        column.as_var().is_some_and(|var| is_column(var, "nspname")) && can_run_early(value)
+    })?;
+    call("to_regnamespace", call("quote_ident", name.clone(), Type::TEXT)?, Type::OID)
+}
+
+/// The other scan may start although that of `pg_namespace` never does, and must add no error.
+fn can_run_early(value: &Expr) -> bool {
+    let can_fail = |part: &Expr| match &part.op {
+        Op::Call(function) if function.name() == "current_schema" => false,
+        op => op.can_fail(),
+    };
+    value.is_repeatable() && !value.reads(&|_| true) && !value.any(&can_fail)
+}
+
+fn call(name: &str, text: Expr, result: Type) -> Option<Expr> {
+    let function = resolve_function(name, &[Type::TEXT]).ok()?.function;
+    Some(Expr::new(Op::Call(function), vec![text], result))
+}
