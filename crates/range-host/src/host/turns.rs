@@ -26,8 +26,9 @@ const RETRY_PAUSE_MS: u64 = 1000;
 const LIMIT_INITIAL: usize = 32;
 /// The limit falls no lower, because a few groups can fail for reasons of their own.
 const LIMIT_MIN: usize = 4;
-/// While both kinds wait, a retry comes after this many first turns.
-const FIRSTS_PER_RETRY: usize = 7;
+/// A retry often needs its whole turn. While first turns wait, each reserved place begins only one
+/// retry in this time.
+const RETRY_INTERVAL_MS: u64 = 4 * TURN_MS;
 /// Waiting groups always get this fraction of the limit.
 const RESERVED_FRACTION: usize = 4;
 /// Until the first failure, this many successful turns raise the limit by one.
@@ -38,10 +39,11 @@ pub(super) struct Turns {
     pub(super) queue: BTreeSet<RangeId>,
     /// The groups whose last turn was too short, each with its end.
     retries: BTreeMap<RangeId, Millis>,
-    /// Where the search in each of the two continues.
+    /// The same, oldest first.
+    retry_order: BTreeSet<(Millis, RangeId)>,
+    last_retry: Millis,
+    /// Where the search in `queue` continues.
     next_first: RangeId,
-    next_retry: RangeId,
-    firsts_in_row: usize,
     /// The groups that have a turn, each with its start.
     running: BTreeMap<RangeId, Millis>,
     /// The running groups that have waited for their turn. Peers or clients have woken the others.
@@ -51,7 +53,7 @@ pub(super) struct Turns {
     /// Since the limit last rose.
     successes: usize,
     has_failed: bool,
-    /// Whether half of the limit was in use at the last review.
+    /// Whether enough turns were running at the last review to overload the node.
     is_busy: bool,
 }
 
@@ -61,8 +63,8 @@ impl Turns {
             queue: BTreeSet::new(),
             retries: BTreeMap::new(),
             next_first: RangeId::SYSTEM,
-            next_retry: RangeId::SYSTEM,
-            firsts_in_row: 0,
+            retry_order: BTreeSet::new(),
+            last_retry: Millis(0),
             running: BTreeMap::new(),
             admitted: BTreeSet::new(),
             limit: limit_max.min(LIMIT_INITIAL),
@@ -76,24 +78,24 @@ impl Turns {
     /// Begins the turn of the next waiting group, if there is room.
     pub(super) fn admit_next(&mut self, now: Millis) -> Option<RangeId> {
         // Groups that a sick peer keeps awake must not shut out those that wait.
-        if self.running.len() >= self.limit && self.admitted.len() >= self.limit / RESERVED_FRACTION
-        {
+        let reserved = self.limit.div_ceil(RESERVED_FRACTION);
+        if self.running.len() >= self.limit && self.admitted.len() >= reserved {
             return None;
         }
-        // Both lists are served in circles, so that no ID is always last.
+        // The queue is served in a circle, so that no ID is always last.
         let first = self.queue.range(self.next_first..).next().or(self.queue.first()).copied();
-        let retry = self.retries.range(self.next_retry..).next().or(self.retries.first_key_value());
         // Without the pause, a follower on a node with room would wake its busy leader again at once.
-        let retry = retry.filter(|(_, ended)| now.since(**ended) >= RETRY_PAUSE_MS);
+        let retry =
+            self.retry_order.first().filter(|(ended, _)| now.since(*ended) >= RETRY_PAUSE_MS);
+        let is_retry_due = now.since(self.last_retry) >= RETRY_INTERVAL_MS / reserved as u64;
         let range = match retry {
-            Some((&range, _)) if first.is_none() || self.firsts_in_row >= FIRSTS_PER_RETRY => {
-                (self.next_retry, self.firsts_in_row) = (RangeId(range.0 + 1), 0);
+            Some(&(_, range)) if first.is_none() || is_retry_due => {
+                self.last_retry = now;
                 range
             }
             _ => {
                 let range = first?;
                 self.next_first = RangeId(range.0 + 1);
-                self.firsts_in_row += 1;
                 range
             }
         };
@@ -105,7 +107,7 @@ impl Turns {
 
     /// Counts a group that is awake, also beyond the limit. A running turn keeps its start.
     pub(super) fn begin(&mut self, range: RangeId, now: Millis) {
-        self.retries.remove(&range);
+        self.cancel_retry(range);
         self.running.entry(range).or_insert(now);
     }
 
@@ -121,7 +123,8 @@ impl Turns {
     pub(super) fn review(&mut self, now: Millis, counts: impl Fn(RangeId) -> bool) -> Vec<RangeId> {
         self.running.retain(|&range, _| counts(range));
         self.admitted.retain(|range| self.running.contains_key(range));
-        self.is_busy = 2 * self.running.len() >= self.limit;
+        // A high limit only shows that the node was once fast.
+        self.is_busy = 2 * self.running.len() >= self.limit.min(LIMIT_INITIAL);
         let expired = self.running.extract_if(.., |_, began| now.since(*began) >= TURN_MS);
         expired.map(|(range, _)| range).collect()
     }
@@ -134,7 +137,15 @@ impl Turns {
     pub(super) fn retry(&mut self, range: RangeId, now: Millis) {
         self.running.remove(&range);
         self.admitted.remove(&range);
+        self.cancel_retry(range);
         self.retries.insert(range, now);
+        self.retry_order.insert((now, range));
+    }
+
+    fn cancel_retry(&mut self, range: RangeId) {
+        if let Some(ended) = self.retries.remove(&range) {
+            self.retry_order.remove(&(ended, range));
+        }
     }
 
     pub(super) fn retries(&self) -> impl Iterator<Item = RangeId> {
@@ -164,7 +175,7 @@ impl Turns {
     /// The group can do nothing until a node returns.
     pub(super) fn cancel(&mut self, range: RangeId) {
         self.queue.remove(&range);
-        self.retries.remove(&range);
+        self.cancel_retry(range);
         self.admitted.remove(&range);
         self.running.remove(&range);
     }
@@ -190,6 +201,44 @@ mod tests {
             served.insert(range.0);
         }
         assert_eq!(served, BTreeSet::from_iter((10..30).chain([99])));
+    }
+
+    #[test]
+    fn stuck_retries_leave_most_of_the_time_to_first_turns() {
+        let mut turns = Turns::new(4);
+        turns.queue.extend((100..400).map(RangeId));
+        (1..=4).for_each(|range| turns.begin(RangeId(range), Millis(0)));
+        (5..=9).for_each(|range| turns.retry(RangeId(range), Millis(0)));
+        let mut now = Millis(RETRY_PAUSE_MS);
+        while !turns.queue.is_empty() {
+            let range = turns.admit_next(now).unwrap();
+            if range < RangeId(100) {
+                now = now.after(TURN_MS);
+                turns.retry(range, now);
+            } else {
+                now = now.after(100);
+                turns.cancel(range);
+            }
+        }
+        assert!(now < Millis(300 * 150), "{now:?}");
+    }
+
+    #[test]
+    fn a_retry_that_is_always_renewed_blocks_no_other() {
+        let mut turns = Turns::new(4);
+        turns.retry(RangeId(3), Millis(0));
+        turns.retry(RangeId(2), Millis(RETRY_PAUSE_MS));
+        assert_eq!(turns.admit_next(Millis(RETRY_PAUSE_MS)), Some(RangeId(3)));
+    }
+
+    #[test]
+    fn failures_lower_a_limit_that_has_grown_on_a_healthy_node() {
+        let mut turns = Turns { limit: 256, ..Turns::new(256) };
+        (1..=100).for_each(|range| turns.begin(RangeId(range), Millis(0)));
+        for _ in turns.review(Millis(TURN_MS), |_| true) {
+            turns.note_failure();
+        }
+        assert_eq!(turns.limit, 156);
     }
 
     #[test]
