@@ -138,13 +138,13 @@ impl Buffer {
     }
 
     pub(crate) fn delete_span(&mut self, span: Span) {
-        // These tombstones hide nothing, so the flush drops them.
+        // The span hides the older layers, so its keys need no tombstones, which scans would pass.
         let mut keys = Vec::new();
         if let Some(root) = &self.root {
-            root.find_values(&span, &mut keys);
+            root.find_keys(&span, &mut keys);
         }
         for key in keys {
-            self.insert(&key, None);
+            self.remove(&key);
         }
         self.bytes += span.start.len() + span.end.len() + SPAN_COST_BYTES;
         self.deleted = self.deleted.with([span]);
@@ -287,18 +287,16 @@ impl Node {
     }
 
     /// Collects the keys in the span that have a value.
-    fn find_values(&self, span: &Span, keys: &mut Vec<Box<[u8]>>) {
+    fn find_keys(&self, span: &Span, keys: &mut Vec<Box<[u8]>>) {
         match self {
             Self::Leaf(slots) => {
-                let live = slots.iter().filter(|slot| !slot.is_tombstone).map(Slot::key);
-                keys.extend(
-                    live.filter(|key| (&*span.start..&*span.end).contains(key)).map(Box::from),
-                );
+                let is_within = |key: &&[u8]| (&*span.start..&*span.end).contains(key);
+                keys.extend(slots.iter().map(Slot::key).filter(is_within).map(Box::from));
             }
             Self::Branch(children) => {
                 let place = |key| child_for(children, Prefix::of(key), key);
                 for child in &children[place(&span.start)..=place(&span.end)] {
-                    child.node.find_values(span, keys);
+                    child.node.find_keys(span, keys);
                 }
             }
         }

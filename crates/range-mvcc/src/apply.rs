@@ -112,6 +112,9 @@ impl Store<'_, &mut Writer> {
                 Outcome::Done
             }
             Command::Load(load) => self.load_rows(load)?,
+            Command::MoveDeletions { span, keys_max } => {
+                self.move_deletions(span, *keys_max)?.map_or(Outcome::Done, Outcome::Resume)
+            }
             Command::Erase { span, keys_max } => {
                 self.erase(span, *keys_max)?.map_or(Outcome::Done, Outcome::Resume)
             }
@@ -194,7 +197,7 @@ impl Store<'_, &mut Writer> {
         let Some(snapshot) = commit.snapshot else { return Ok(()) };
         let (mut keys, mut bytes) = (0, 0);
         for span in &commit.reads {
-            let refusal = self.visit(span, Direction::Forward, |_, key, state| {
+            let refusal = self.visit(span, Direction::Forward, snapshot, |_, key, state| {
                 let Some(state) = state else { return Ok(None) };
                 if state.newest().at > snapshot {
                     return Ok(Some(Refusal::ReadConflict(key)));

@@ -99,9 +99,10 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
             PageReader { query, fates, page: ChangePage::default(), work: 0, bytes: 0 };
         for span in union_within(&query.spans, candidates.map(|it| &*it.start..&*it.end)) {
             let Some(span) = span.intersection(&examined) else { break };
-            reader.page.stop = self.visit(&span, Direction::Forward, |store, key, state| {
-                reader.examine(store, key, state.unwrap_or_default())
-            })?;
+            reader.page.stop =
+                self.visit(&span, Direction::Forward, query.after, |store, key, state| {
+                    reader.examine(store, key, state.unwrap_or_default())
+                })?;
             if reader.page.stop.is_some() {
                 return Ok(reader.page);
             }
@@ -112,24 +113,44 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
 
     /// Finds the first changed keys by the timestamps in the engine's tables.
     fn search_versions(&self, query: &ChangeQuery) -> Result<Candidates, StorageError> {
-        let (mut found, since) = (Candidates::default(), query.after.unix_ms());
+        let mut found = Candidates::default();
         for span in &query.spans {
             if found.spans.len() >= query.versions_max {
                 return Ok(Candidates { unexamined: Some(span.start.clone()), ..found });
             }
-            let Span { start, end } = Table::Heads.span(span);
-            match self.data.recent_keys(&start..&end, since, query.versions_max)? {
-                Some(recent) if !self.are_dense(&recent.keys) => {
-                    found.spans.extend(recent.keys.iter().map(|key| Span::of_key(&key[1..])));
-                    if let Some(resume) = recent.resume {
-                        let unexamined = Some(Table::Heads.user_key(&resume));
-                        return Ok(Candidates { unexamined, ..found });
-                    }
-                }
-                _ => found.spans.push(span.clone()),
+            let mut unexamined = self.search_table(Table::Heads, span, query, &mut found.spans)?;
+            if query.after < self.state.last_moved {
+                let end = unexamined.as_ref().unwrap_or(&span.end);
+                let examined = Span::new(span.start.clone(), end.clone());
+                let moved = self.search_table(Table::Vacant, &examined, query, &mut found.spans)?;
+                unexamined = moved.or(unexamined);
+            }
+            if unexamined.is_some() {
+                return Ok(Candidates { unexamined, ..found });
             }
         }
         Ok(found)
+    }
+
+    /// Adds the keys with recent heads in one table. Returns the first key that it has not examined.
+    fn search_table(
+        &self,
+        table: Table,
+        span: &Span,
+        query: &ChangeQuery,
+        found: &mut Vec<Span>,
+    ) -> Result<Option<Bytes>, StorageError> {
+        let Span { start, end } = table.span(span);
+        match self.data.recent_keys(&start..&end, query.after.unix_ms(), query.versions_max)? {
+            Some(recent) if !self.are_dense(&recent.keys) => {
+                found.extend(recent.keys.iter().map(|key| Span::of_key(&key[1..])));
+                Ok(recent.resume.map(|resume| table.user_key(&resume)))
+            }
+            _ => {
+                found.push(span.clone());
+                Ok(None)
+            }
+        }
     }
 
     fn are_dense(&self, stored_keys: &[Bytes]) -> bool {

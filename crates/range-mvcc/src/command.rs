@@ -102,11 +102,22 @@ pub enum Command {
     ResolveAll(Vec<Resolution>),
     /// Stores rows without intents. Returns the keys that it has skipped. Needs level 2.
     Load(Load),
+    /// Moves the deleted keys in the first slice of a span to where current scans do not pass them. That
+    /// changes no answer. Needs level 3.
+    MoveDeletions {
+        /// The span.
+        span: Span,
+        /// The slice ends after this many keys, or earlier if their values are large.
+        keys_max: usize,
+    },
 }
 
 impl Command {
     /// The first format level whose programs can decode it.
     pub fn level(&self) -> FormatLevel {
+        if matches!(self, Self::MoveDeletions { .. }) {
+            return FormatLevel::THREE;
+        }
         let mut steps = self.claims().iter().flat_map(|claim| &claim.steps);
         let is_new = matches!(self, Self::ResolveAll(_) | Self::Load(_))
             || steps.any(|step| matches!(step.expect, Expect::Version(_)));
@@ -115,7 +126,7 @@ impl Command {
 
     /// Whether it adds data, so that a full disk must refuse it.
     pub fn grows(&self) -> bool {
-        if matches!(self, Self::Load(_)) {
+        if matches!(self, Self::Load(_) | Self::MoveDeletions { .. }) {
             return true;
         }
         self.claims()
@@ -139,9 +150,9 @@ impl Command {
             Self::ResolveAll(parts) => parts.iter().all(|part| has_all(&part.keys)),
             Self::Fence(_) => true,
             Self::Load(load) => load.is_within(span),
-            Self::Ban { span: target, .. } | Self::Erase { span: target, .. } => {
-                span.covers(target)
-            }
+            Self::Ban { span: target, .. }
+            | Self::Erase { span: target, .. }
+            | Self::MoveDeletions { span: target, .. } => span.covers(target),
             Self::Collect { garbage, .. } => garbage.iter().all(|key| key.is_within(span)),
         }
     }

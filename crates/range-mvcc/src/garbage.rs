@@ -9,6 +9,7 @@ use quorate_engine::{Read, Writer};
 use quorate_range_placement::{FormatLevel, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::deletions::moved_head;
 use crate::key_state::Head;
 use crate::layout::{Table, decode, replaced_at};
 use crate::lookup::{Found, Lookup, scan_limit};
@@ -16,7 +17,7 @@ use crate::store::{Slot, StoredRecord};
 use crate::{LockMode, StorageError, Store};
 
 /// A page ends once the examined rows have this size.
-const PAGE_BYTES: usize = 1 << 20;
+pub(crate) const PAGE_BYTES: usize = 1 << 20;
 
 /// A key in the engine. The default is before all others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,7 +126,10 @@ fn examine<'a, D: Deref<Target: Read>>(
             Timestamp(decode::<StoredRecord>(key, value)?.start.0.saturating_add(1))
         }
         Some(Table::Vacant) => {
-            let Found { row: head, bytes } = heads.find::<Head>(&key[1..])?;
+            let Found { row: mut head, bytes } = heads.find::<Head>(&key[1..])?;
+            if let Some(moved) = moved_head(value).filter(|_| bytes == 0) {
+                head = decode(key, moved)?;
+            }
             if head.newest.value.is_some() {
                 Timestamp::ZERO
             } else {

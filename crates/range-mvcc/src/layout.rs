@@ -6,7 +6,8 @@
 //! 0x12 key                                    the intents on the key
 //! 0x13 last key                               a batch: one transaction's intents on many keys
 //! 0x14 escaped(home) node boot number         a transaction's record
-//! 0x15 key                                    tells collection that the key may have no row
+//! 0x15 key                                    tells collection that the key may have no row;
+//!                                             from level 3 on, it can hold the key's head
 //! ```
 //!
 //! Numbers are big-endian. Escaping turns 0x00 into 0x00 0xff and appends 0x00 0x00, which keeps
@@ -21,6 +22,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::batch::Batch;
+use crate::deletions::moved_head;
 use crate::key_state::Head;
 use crate::store::StoredRecord;
 use crate::{Intent, TransactionMeta, Version};
@@ -244,7 +246,11 @@ pub(crate) fn locate_deletion(head: &[u8]) -> Option<Timestamp> {
 /// For [`quorate_engine::Config::timestamp_of`]: the millisecond of a head's newest version. Tables
 /// store the results, so they are a format.
 pub fn timestamp_of_row(key: &[u8], value: &[u8]) -> u64 {
-    if key.first() != Some(&(Table::Heads as u8)) {
+    let is_head = match key.first() {
+        Some(&table) if table == Table::Vacant as u8 => moved_head(value).is_some(),
+        table => table == Some(&(Table::Heads as u8)),
+    };
+    if !is_head {
         return 0;
     }
     let at = value.strip_prefix(&[FORMAT]).and_then(|mut head| take_timestamp(&mut head));

@@ -5,6 +5,7 @@ mod apply;
 mod batch;
 mod changes;
 mod command;
+mod deletions;
 mod garbage;
 mod intent;
 mod intent_keys;

@@ -11,6 +11,7 @@ use quorate_range_placement::Span;
 use serde::de::DeserializeOwned;
 
 use crate::batch::{BatchSearch, add_batched};
+use crate::deletions::moved_head;
 use crate::key_state::Head;
 use crate::layout::{Table, decode};
 use crate::{Intent, KeyState, StorageError, Store};
@@ -25,6 +26,8 @@ pub struct Finder<'a, D> {
     pub(crate) heads: Lookup<'a, D>,
     pub(crate) separate: Lookup<'a, D>,
     pub(crate) vacancies: Lookup<'a, D>,
+    /// A lookup must not repeat a key, so moved heads have their own.
+    moved: Option<Box<Lookup<'a, D>>>,
     batches: BatchSearch,
 }
 
@@ -80,6 +83,7 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
             heads: lookup(Table::Heads),
             separate: lookup(Table::Intents),
             vacancies: lookup(Table::Vacant),
+            moved: self.state.has_moved_heads().then(|| Box::new(lookup(Table::Vacant))),
             batches: BatchSearch::default(),
         }
     }
@@ -96,8 +100,15 @@ impl<D: Deref<Target: Read>> Finder<'_, D> {
         Ok(self.find_intents(key)?.row)
     }
 
+    /// The size counts only a head in its usual place.
     pub(crate) fn head(&mut self, key: &[u8]) -> Result<Found<Head>, StorageError> {
-        self.heads.find(key)
+        let mut head = self.heads.find(key)?;
+        if let Some(moved) = self.moved.as_mut().filter(|_| head.bytes == 0)
+            && let Some(stored) = moved.get(key)?.and_then(moved_head)
+        {
+            head.row = decode(key, &stored)?;
+        }
+        Ok(head)
     }
 
     /// The size counts only the separate intents.
@@ -134,6 +145,11 @@ impl<D: Deref<Target: Read>> Lookup<'_, D> {
     ) -> Result<Found<T>, StorageError> {
         let Some(value) = self.get(key)? else { return Ok(Found::default()) };
         Ok(Found { row: decode(&self.key, &value)?, bytes: self.key.len() + value.len() })
+    }
+
+    /// The size of a row with its key; zero if it is absent.
+    pub(crate) fn bytes(&mut self, key: &[u8]) -> Result<usize, StorageError> {
+        Ok(self.get(key)?.map_or(0, |value| self.key.len() + value.len()))
     }
 
     pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {

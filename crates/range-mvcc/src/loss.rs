@@ -21,6 +21,12 @@ pub(crate) fn lost_in(table: Table, span: &Span, lost: &[Range<Bytes>]) -> Vec<S
     lost.iter().map(within).filter(|part| !part.is_empty()).collect()
 }
 
+/// Whether old versions can be among the lost rows. A moved head is one.
+pub(crate) fn lacks_history(span: &Span, state: &RangeState, lost: &[Range<Bytes>]) -> bool {
+    let has_lost = |table| !lost_in(table, span, lost).is_empty();
+    has_lost(Table::History) || state.has_moved_heads() && has_lost(Table::Vacant)
+}
+
 /// Those parts as the keys of a range. The table must have no suffix.
 pub(crate) fn keys_lost_in(table: Table, span: &Span, lost: &[Range<Bytes>]) -> Vec<Span> {
     let keys =
@@ -81,9 +87,9 @@ impl Command {
             Self::Commit { meta, keys, .. } => [of_keys(keys), record(meta)].concat(),
             Self::Abort(meta) | Self::Push { meta, .. } => record(meta),
             Self::Resolve { target: Target::Keys(keys), .. } => of_keys(keys),
-            Self::Resolve { target: Target::Span { span, .. }, .. } | Self::Erase { span, .. } => {
-                stored_spans(span)
-            }
+            Self::Resolve { target: Target::Span { span, .. }, .. }
+            | Self::Erase { span, .. }
+            | Self::MoveDeletions { span, .. } => stored_spans(span),
             Self::ResolveAll(parts) => of_keys(parts.iter().flat_map(|part| &part.keys)),
             Self::Load(load) => of_keys(load.rows.iter().map(|row| &row.key)),
             Self::Collect { garbage, .. } => {
@@ -99,7 +105,7 @@ impl Command {
 pub fn forget_lost_keys(writer: &mut Writer, span: &Span, state: &mut RangeState) {
     let lost = writer.lost_spans();
     // A read in the past would take a missing version for a missing row.
-    if !lost_in(Table::History, span, &lost).is_empty() {
+    if lacks_history(span, state, &lost) {
         state.horizon = state.recent_timestamp();
     }
     // An old version must not return when its key is written again.

@@ -38,6 +38,17 @@ pub struct Query {
     pub bytes_max: usize,
 }
 
+impl Query {
+    /// The earliest moment whose rows decide its result.
+    pub fn since(&self) -> Timestamp {
+        let at = self.at.unwrap_or(Timestamp::MAX);
+        match self.selection {
+            Selection::Rows(_) => at,
+            Selection::ChangedAfter(snapshot) => snapshot.min(at),
+        }
+    }
+}
+
 /// The writes of its own that a transaction sees.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnWrites {
@@ -268,17 +279,22 @@ impl<'a> PageReader<'a> {
     ) -> Result<Result<Page, Vec<TransactionMeta>>, StorageError> {
         let Query { spans, direction, selection, .. } = self.query;
         let wants_all = *selection == Selection::Rows(Filter::All);
+        let since = self.query.since();
+        self.survey.begin(since, store.state.last_moved);
         if wants_all
             && *direction == Direction::Forward
+            && since >= store.state.last_moved
             && let Some(mut sweep) = store.sweep(spans)?
         {
             return self.read_spans(|reader, span| reader.read_swept(store, span, &mut sweep));
         }
         self.read_spans(|reader, span| {
             if wants_all && !is_single_key(span) {
-                return reader.scan(store, span, &mut store.walk(span, *direction)?);
+                return reader.scan(store, span, &mut store.walk(span, *direction, since)?);
             }
-            store.visit(span, *direction, |store, key, state| reader.pass(store, span, key, state))
+            store.visit(span, *direction, since, |store, key, state| {
+                reader.pass(store, span, key, state)
+            })
         })
     }
 
@@ -307,7 +323,11 @@ impl<'a> PageReader<'a> {
         sweep: &mut Sweep<'_>,
     ) -> Result<Option<Bytes>, StorageError> {
         if sweep.may_have_intents(span)? {
-            return self.scan(store, span, &mut store.walk(span, Direction::Forward)?);
+            return self.scan(
+                store,
+                span,
+                &mut store.walk(span, Direction::Forward, self.query.since())?,
+            );
         }
         if !is_single_key(span) {
             return self.scan(store, span, sweep.walk(span));
@@ -380,7 +400,7 @@ impl<'a> PageReader<'a> {
 
     #[inline]
     fn pass_deletion(&mut self, key: &[u8], at: Timestamp) {
-        self.survey.pass_dead(key, at);
+        self.survey.pass_deletion(key, at);
         self.tally.keys += 1;
         self.tally.bytes += key.len();
     }

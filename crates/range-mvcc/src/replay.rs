@@ -13,7 +13,7 @@ use quorate_engine::Writer;
 use quorate_range_placement::{KEY_END, Span, Timestamp};
 
 use crate::layout::{Table, record_key};
-use crate::loss::{forget_lost_keys, keys_lost_in, lost_in};
+use crate::loss::{forget_lost_keys, keys_lost_in, lacks_history};
 use crate::{
     Claim, Command, Decision, Direction, Intent, KeyList, LockMode, RangeState, Record,
     StorageError, Store, TransactionId, TransactionMeta, keys_of_lost_intents, lost_keys,
@@ -54,7 +54,7 @@ impl Replay {
             span: span.clone(),
             unknown: [lost_keys(span, &lost), keys_of_lost_intents(span, state, &lost)].concat(),
             stored_until: state.recent_timestamp(),
-            lacks_history: !lost_in(Table::History, span, &lost).is_empty(),
+            lacks_history: lacks_history(span, state, &lost),
             lost,
             undone_keys: BTreeSet::new(),
             undone_locks: BTreeMap::new(),
@@ -143,6 +143,7 @@ impl Replay {
             | Command::Fence(_)
             | Command::Collect { .. }
             | Command::Ban { .. }
+            | Command::MoveDeletions { .. }
             | Command::Erase { .. } => {}
         }
         let keys = self.undone_keys.len() + self.undone_locks.len();

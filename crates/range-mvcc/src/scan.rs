@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::batch::{PackedBatch, add_batched};
+use crate::deletions::moved_head;
 use crate::key_state::Head;
 use crate::layout::{Table, decode, locate_deletion, locate_newest};
 use crate::{Intent, KeyState, Row, RowRef, StorageError, Store};
@@ -100,20 +101,26 @@ pub(crate) enum Settled<'a> {
 type Keyed<T> = Result<(Bytes, T), StorageError>;
 pub(crate) type Keys<'a, T> = Box<dyn Iterator<Item = Keyed<T>> + 'a>;
 
-/// The heads of a span, joined with its intents.
+/// What a key has in other tables than that of the heads.
+struct Extras {
+    intents: Vec<Intent>,
+    moved_head: Option<Bytes>,
+}
+
+/// The heads of a span, joined with its intents and moved heads.
 pub(crate) struct Walk<'a> {
     direction: Direction,
     pub(crate) heads: Scan<'a>,
-    /// Present while earlier keys have intents, but no head.
+    /// Present while earlier keys have only extras.
     next_head: Option<StoredKey>,
-    locked: Keys<'a, Vec<Intent>>,
-    next_locked: Option<(Bytes, Vec<Intent>)>,
+    extras: Keys<'a, Extras>,
+    next_extras: Option<(Bytes, Extras)>,
 }
 
 impl<'a> Walk<'a> {
-    pub(crate) fn without_intents(heads: Scan<'a>) -> Self {
-        let locked = Box::new(std::iter::empty());
-        Self { direction: Direction::Forward, heads, next_head: None, locked, next_locked: None }
+    pub(crate) fn of_heads(heads: Scan<'a>) -> Self {
+        let extras = Box::new(std::iter::empty());
+        Self { direction: Direction::Forward, heads, next_head: None, extras, next_extras: None }
     }
 
     #[inline]
@@ -122,26 +129,29 @@ impl<'a> Walk<'a> {
             None => self.heads.next_entry()?.map(StoredKey::of_head),
             waiting => waiting,
         };
-        // Few keys have intents. They come before this head, or belong to it.
-        let Some((key, intents)) = self.next_locked.take_if(|(key, _)| {
+        // Few keys have extras. They come before this head, or belong to it.
+        let Some((key, Extras { intents, moved_head })) = self.next_extras.take_if(|(key, _)| {
             head.as_ref().is_none_or(|head| self.direction.compare(key, &head.key).is_le())
         }) else {
             return Ok(head);
         };
-        (self.next_head, self.next_locked) = (head, self.locked.next().transpose()?);
+        (self.next_head, self.next_extras) = (head, self.extras.next().transpose()?);
         let head = self.next_head.take_if(|next| next.key == key).and_then(|own| own.head);
-        Ok(Some(StoredKey { key, head, intents }))
+        Ok(Some(StoredKey { key, head: head.or(moved_head), intents }))
     }
 
-    /// Follows a step that returned a head. Shows some of the next settled keys in place, and
-    /// continues after the last key that the borrower accepts.
+    /// Shows some of the next settled keys in place, and continues after the last key that the
+    /// borrower accepts.
     pub(crate) fn lend(
         &mut self,
         snapshot: Timestamp,
         mut borrower: impl FnMut(Settled<'_>) -> bool,
     ) {
-        assert!(self.next_head.is_none(), "the rows would overtake a head");
-        let locked = self.next_locked.as_ref().map(|(key, _)| &key[..]);
+        if self.next_head.is_some() {
+            // The rows would overtake that head.
+            return;
+        }
+        let border = self.next_extras.as_ref().map(|(key, _)| &key[..]);
         self.heads.lend(&mut |key, head| {
             let key = &key[1..];
             let (at, settled) = if let Some((at, place)) = locate_newest(head) {
@@ -152,7 +162,7 @@ impl<'a> Walk<'a> {
                 return false;
             };
             at <= snapshot
-                && locked.is_none_or(|locked| self.direction.compare(key, locked).is_lt())
+                && border.is_none_or(|border| self.direction.compare(key, border).is_lt())
                 && borrower(settled)
         });
     }
@@ -198,17 +208,19 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
 
     /// Shows the keys of a span to the visitor, until it returns a result. A span of one key needs
     /// no scan. A tombstone of the engine has no state; replicas differ in those.
+    /// Keys that were deleted by the moment `since` may be left out.
     pub(crate) fn visit<B>(
         &mut self,
         span: &Span,
         direction: Direction,
+        since: Timestamp,
         mut visitor: impl FnMut(&Self, Bytes, Option<KeyState>) -> Result<Option<B>, StorageError>,
     ) -> Result<Option<B>, StorageError> {
         if is_single_key(span) {
             let state = self.key_state(&span.start)?;
             return visitor(self, span.start.clone(), Some(state));
         }
-        let mut walk = self.walk(span, direction)?;
+        let mut walk = self.walk(span, direction, since)?;
         while let Some(stored) = walk.step()? {
             let (key, state) = stored.decode()?;
             if let Some(result) = visitor(self, key, state)? {
@@ -223,11 +235,41 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
         &'a self,
         span: &'a Span,
         direction: Direction,
+        since: Timestamp,
     ) -> Result<Walk<'a>, StorageError> {
         let heads = self.scan_rows(Table::Heads, span, direction);
-        let mut locked = self.scan_present_and_resolved(span, direction)?;
-        let next_locked = locked.next().transpose()?;
-        Ok(Walk { direction, heads, next_head: None, locked, next_locked })
+        let mut extras = self.scan_extras(span, direction, since)?;
+        let next_extras = extras.next().transpose()?;
+        Ok(Walk { direction, heads, next_head: None, extras, next_extras })
+    }
+
+    fn scan_extras<'a>(
+        &'a self,
+        span: &'a Span,
+        direction: Direction,
+        since: Timestamp,
+    ) -> Result<Keys<'a, Extras>, StorageError> {
+        let locked = self.scan_present_and_resolved(span, direction)?;
+        if since < self.state.last_moved {
+            let moved =
+                self.scan_rows(Table::Vacant, span, direction).with_tombstones().map(|entry| {
+                    let Entry { key, value } = entry?;
+                    Ok((key.slice(1..), value.and_then(moved_head)))
+                });
+            return Ok(join(locked, Box::new(moved), direction, |intents, head| Extras {
+                intents: intents.unwrap_or_default(),
+                moved_head: head.flatten(),
+            }));
+        }
+        if !self.state.has_batches && !self.state.intent_keys.may_have_any(span) {
+            return Ok(Box::new(std::iter::empty()));
+        }
+        // Only its head tells that a late intent repeats a commit from before the deletion.
+        Ok(Box::new(locked.map(|entry| {
+            let (key, intents) = entry?;
+            let moved_head = if intents.is_empty() { None } else { self.find_moved_head(&key)? };
+            Ok((key, Extras { intents, moved_head }))
+        })))
     }
 
     fn scan_batched<'a>(

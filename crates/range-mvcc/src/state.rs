@@ -20,6 +20,8 @@ pub struct RangeState {
     pub(crate) last_commit_one: Timestamp,
     /// No stored version is later.
     pub(crate) newest_version: Timestamp,
+    /// The last commit among the [moved heads](crate::deletions), or zero if there never were any.
+    pub(crate) last_moved: Timestamp,
     pub(crate) bytes: u64,
     /// While this is false, the lookup of a key needs no search for a batch.
     pub(crate) has_batches: bool,
@@ -50,6 +52,10 @@ impl RangeState {
     /// Whether it holds intents of a bulk load.
     pub fn has_batches(&self) -> bool {
         self.has_batches
+    }
+
+    pub(crate) fn has_moved_heads(&self) -> bool {
+        self.last_moved > Timestamp::ZERO
     }
 
     /// False only if it has no intent. It can be true without one.
@@ -86,6 +92,7 @@ impl RangeState {
             collected,
             last_commit_one,
             newest_version,
+            last_moved,
             bytes,
             has_batches,
             bans,
@@ -97,6 +104,7 @@ impl RangeState {
         self.collected = self.collected.max(*collected);
         self.last_commit_one = self.last_commit_one.max(*last_commit_one);
         self.newest_version = self.newest_version.max(*newest_version);
+        self.last_moved = self.last_moved.max(*last_moved);
         self.bytes += bytes;
         self.raise_level(*level);
         self.has_batches |= has_batches;

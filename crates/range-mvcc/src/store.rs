@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::batch::{BatchSearch, add_batched};
 use crate::journal::Notes;
+use crate::key_state::Head;
 use crate::layout::{Table, decode, encode_into, history_key, record_key};
 use crate::{Intent, KeyState, RangeState, Record, StorageError, TransactionMeta, Version};
 
@@ -58,7 +59,12 @@ impl<'a, D: Deref<Target: Read>> Store<'a, D> {
 
     /// The current state of a key. For many keys, a [`finder`](Self::finder) is faster.
     pub fn key_state(&mut self, key: &Bytes) -> Result<KeyState, StorageError> {
-        let head = self.load(Table::Heads.key(key))?.1.unwrap_or_default();
+        let head = match self.load(Table::Heads.key(key))?.1 {
+            Some(head) => head,
+            None => {
+                self.find_moved_head(key)?.map_or(Ok(Head::default()), |head| decode(key, &head))?
+            }
+        };
         Ok(KeyState { head, intents: self.intents(key)? })
     }
 

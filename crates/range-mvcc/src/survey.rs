@@ -5,6 +5,11 @@ use quorate_range_placement::{Span, Timestamp};
 
 use crate::{Direction, Intent, KeyState};
 
+/// A move writes the rows again, so it waits for this many deleted keys beside each.
+const DELETIONS_PER_ROW_MIN: u64 = 2;
+/// Deleted keys count as scattered if the least number that is worth a move has runs of this length.
+const RUN_KEYS_MAX: u64 = 64;
+
 /// Keys without a row and without a write intent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeadSpan {
@@ -23,6 +28,15 @@ pub struct Survey {
     pub visited_keys: u64,
     /// In the order of the read.
     pub dead: Vec<DeadSpan>,
+    /// The visited keys that have neither a row nor a write intent.
+    dead_keys: u64,
+    /// The deleted keys among them.
+    deletions: u64,
+    /// How often a live key has followed a dead one.
+    interruptions: u64,
+    /// The range's `last_moved`. The read may miss deletions up to it.
+    last_moved: Timestamp,
+    passes_moved_heads: bool,
     keys_min: usize,
     gaps: Vec<Span>,
     run: Run,
@@ -47,6 +61,23 @@ impl Survey {
         Self { keys_min, gaps, ..Self::default() }
     }
 
+    /// The visited keys whose newest version is a row, or that have a write intent.
+    pub fn live_keys(&self) -> u64 {
+        self.visited_keys - self.dead_keys
+    }
+
+    /// Whether the read has passed at least this many deleted keys that were scattered among far fewer
+    /// rows. Dead spans help little then, and it pays to move those keys.
+    pub fn is_crowded(&self, deletions_min: u64) -> bool {
+        !self.passes_moved_heads
+            && self.deletions >= deletions_min.max(DELETIONS_PER_ROW_MIN * self.live_keys())
+            && self.interruptions >= deletions_min / RUN_KEYS_MAX
+    }
+
+    pub(crate) fn begin(&mut self, since: Timestamp, last_moved: Timestamp) {
+        (self.last_moved, self.passes_moved_heads) = (last_moved, since < last_moved);
+    }
+
     /// A tombstone of the engine has no state.
     pub(crate) fn pass(
         &mut self,
@@ -60,12 +91,20 @@ impl Survey {
         if state.is_some_and(is_live) {
             return self.pass_live(span, direction, key);
         }
+        self.deletions += u64::from(state.is_some_and(|state| state.intents.is_empty()));
         self.pass_dead(key, state.map_or(Timestamp::ZERO, |it| it.newest().at));
     }
 
     #[inline]
-    pub(crate) fn pass_dead(&mut self, key: &[u8], since: Timestamp) {
+    pub(crate) fn pass_deletion(&mut self, key: &[u8], at: Timestamp) {
+        self.deletions += 1;
+        self.pass_dead(key, at);
+    }
+
+    #[inline]
+    fn pass_dead(&mut self, key: &[u8], since: Timestamp) {
         self.visited_keys += 1;
+        self.dead_keys += 1;
         self.run.since = self.run.since.max(since);
         self.run.keys += 1;
         self.last_dead.clear();
@@ -76,6 +115,7 @@ impl Survey {
     pub(crate) fn pass_live(&mut self, span: &Span, direction: Direction, key: &[u8]) {
         self.visited_keys += 1;
         if self.run.keys > 0 {
+            self.interruptions += 1;
             self.end_run(span, direction);
         }
         let last_live =
@@ -92,7 +132,11 @@ impl Survey {
     pub(crate) fn end_span(&mut self, span: &Span, direction: Direction) {
         if self.run.last_live.is_none() && self.gaps.contains(span) {
             let Run { since, keys, .. } = std::mem::take(&mut self.run);
-            self.dead.push(DeadSpan { span: span.clone(), since, keys });
+            self.dead.push(DeadSpan {
+                span: span.clone(),
+                since: since.max(self.last_moved),
+                keys,
+            });
         }
         self.end_run(span, direction);
     }
@@ -110,6 +154,6 @@ impl Survey {
             Direction::Forward => Span::new(entry.unwrap_or_else(|| span.start.clone()), exit),
             Direction::Backward => Span::new(exit, entry.unwrap_or_else(|| span.end.clone())),
         };
-        self.dead.push(DeadSpan { span, since, keys });
+        self.dead.push(DeadSpan { span, since: since.max(self.last_moved), keys });
     }
 }

@@ -46,7 +46,7 @@ impl<D: Deref<Target: Read>> Store<'_, D> {
         if !heads.can_leap() || !intents.can_leap() {
             return Ok(None);
         }
-        let (walk, next_intent) = (Walk::without_intents(heads), intents.next_entry()?);
+        let (walk, next_intent) = (Walk::of_heads(heads), intents.next_entry()?);
         let (start, end, copies) = Default::default();
         Ok(Some(Sweep { walk, intents, next_intent, start, end, copies }))
     }

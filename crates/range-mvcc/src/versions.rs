@@ -17,8 +17,8 @@ pub(crate) struct KeyCommit {
     head: Head,
     former_head_bytes: usize,
     replaced: Option<Version>,
-    /// Present if the key ends up without a row.
-    vacancy: Option<Found<()>>,
+    /// If the key ends up without a row: the size of its former vacancy.
+    vacancy_bytes: Option<usize>,
 }
 
 impl Finder<'_, &mut Writer> {
@@ -31,23 +31,24 @@ impl Finder<'_, &mut Writer> {
         void: &Void,
     ) -> Result<KeyCommit, StorageError> {
         let replaced = head.commit(steps, at, void);
-        let vacancy = head.newest.value.is_none().then(|| self.vacancies.find(key)).transpose()?;
-        Ok(KeyCommit { at, head, former_head_bytes: bytes, replaced, vacancy })
+        let vacancy_bytes =
+            head.newest.value.is_none().then(|| self.vacancies.bytes(key)).transpose()?;
+        Ok(KeyCommit { at, head, former_head_bytes: bytes, replaced, vacancy_bytes })
     }
 }
 
 impl Store<'_, &mut Writer> {
     /// `gap` had no head before the command.
     pub(crate) fn put_commit(&mut self, key: &[u8], commit: KeyCommit, gap: &Span) {
-        let KeyCommit { at, head, former_head_bytes, replaced, vacancy } = commit;
+        let KeyCommit { at, head, former_head_bytes, replaced, vacancy_bytes } = commit;
         if let Some(replaced) = replaced {
             self.put(Slot::new(history_key(key, at), None), &replaced);
         }
         if head.newest.at == at {
             self.notes.add_key(key, Written::Versions(at), gap);
         }
-        if let Some(vacancy) = vacancy {
-            self.put_in(Table::Vacant, key, vacancy.bytes, &());
+        if let Some(former_bytes) = vacancy_bytes {
+            self.put_in(Table::Vacant, key, former_bytes, &());
         }
         self.put_in(Table::Heads, key, former_head_bytes, &head);
     }

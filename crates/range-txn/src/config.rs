@@ -18,6 +18,8 @@ pub struct Config {
     pub page_bytes_max: usize,
     /// A leader remembers runs of this many deleted keys, and skips them. That costs about as much.
     pub dead_keys_min: usize,
+    /// If a page has this many deleted keys, scattered among few rows, the leader has them moved.
+    pub crowded_keys_min: u64,
     /// The memory for the spans that a transaction has read, and again for those with its intents.
     /// Beyond it, neighbouring spans are joined, which can cause needless serialization failures.
     pub spans_bytes_max: usize,
@@ -81,6 +83,7 @@ impl Default for Config {
             page_keys_max: 2048,
             page_bytes_max: 1 << 20,
             dead_keys_min: 32,
+            crowded_keys_min: 256,
             spans_bytes_max: 4 << 20,
             boundaries_max: 1 << 15,
             void_intervals_max: 1 << 14,
@@ -120,6 +123,7 @@ impl Config {
             load_keys_min: 2,
             page_keys_max: 3,
             dead_keys_min: 1,
+            crowded_keys_min: 1,
             spans_bytes_max: 600,
             parallel_requests_max: 3,
             parallel_reads_max: 6,

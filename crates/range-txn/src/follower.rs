@@ -162,7 +162,7 @@ impl Node {
             }
             touches
         });
-        let quiet = self.quiet_ranges(&spans).await;
+        let quiet = self.quiet_ranges(&spans, None).await;
         let by_id = BTreeMap::from_iter(quiet.iter().map(|range| (range.descriptor.id, range)));
         replicas.retain(|own| {
             let Some(range) = by_id.get(&own.id).filter(|it| it.descriptor.span == own.span) else {

@@ -148,7 +148,7 @@ pub(crate) enum Question {
     /// `Lock` or `LockAll`, whose caller asks these replicas for their terms. Needs format level 2.
     Lock { header: Header, operation: Operation, witnesses: Vec<ReplicaId> },
     /// Asks a node about its replicas in these ascending spans, from an ID on. Needs format level 3.
-    Quiet { spans: Vec<Span>, from: RangeId },
+    Quiet { spans: Vec<Span>, from: RangeId, pass: Option<Pass> },
     /// Lets a node collect the garbage of the ranges that it leads. Needs format level 3.
     Collect { horizon: Timestamp },
 }

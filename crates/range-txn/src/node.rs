@@ -9,7 +9,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_range_placement::{NodeNumber, Timestamp};
 
 use crate::activity::Activity;
-use crate::coordinator::Registry;
+use crate::coordinator::{EmptyHints, Registry};
 use crate::follower::Followed;
 use crate::leader::Tables;
 use crate::message::{Question, Reply};
@@ -27,6 +27,7 @@ pub(crate) struct Node {
     registry: Mutex<Registry>,
     followed: Mutex<Followed>,
     upkeep: Mutex<Upkeep>,
+    empty_hints: Mutex<EmptyHints>,
     stats: Mutex<Stats>,
 }
 
@@ -43,6 +44,7 @@ impl Node {
             registry: Mutex::default(),
             followed: Mutex::default(),
             upkeep: Mutex::default(),
+            empty_hints: Mutex::default(),
             stats: Mutex::default(),
         }
     }
@@ -61,6 +63,10 @@ impl Node {
 
     pub(crate) fn upkeep(&self) -> MutexGuard<'_, Upkeep> {
         self.upkeep.lock().expect("no task panics while it notes a search")
+    }
+
+    pub(crate) fn empty_hints(&self) -> MutexGuard<'_, EmptyHints> {
+        self.empty_hints.lock().expect("no task panics while it notes a span")
     }
 
     pub(crate) fn stats(&self) -> MutexGuard<'_, Stats> {

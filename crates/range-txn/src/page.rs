@@ -1,5 +1,6 @@
 //! Reads one page from a view, on a leader or on any other replica.
 
+use bytes::Bytes;
 use quorate_range_mvcc::{Query, Row, Survey, TransactionMeta};
 
 use crate::message::{Failure, Reply};
@@ -21,6 +22,15 @@ impl Reply {
             Self::Page(page) => page.rows.iter().map(row_bytes).sum(),
             Self::Reduced { output, .. } => output.len(),
             _ => 0,
+        }
+    }
+
+    /// The last examined key of a page that a limit has ended.
+    pub(crate) fn stopped_at(&self) -> Option<&Bytes> {
+        match self {
+            Self::Page(page) => page.stopped_at.as_ref(),
+            Self::Reduced { stopped_at, .. } => stopped_at.as_ref(),
+            _ => None,
         }
     }
 

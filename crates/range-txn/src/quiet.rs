@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 
 use futures_util::future::join_all;
+use quorate_range_mvcc::Pass;
 use quorate_range_placement::{
     Descriptor, FormatLevel, NodeNumber, RangeId, ReplicaId, Span, Timestamp, Witness,
 };
@@ -41,6 +42,8 @@ pub(crate) struct QuietRange {
     pub(crate) applied: u64,
     pub(crate) newest_version: Timestamp,
     pub(crate) horizon: Timestamp,
+    /// True only if its newest versions have no row, and it admits the pass of the question.
+    pub(crate) is_empty: bool,
 }
 
 /// A part of a node's answer.
@@ -61,7 +64,7 @@ pub(crate) struct Remaining {
 impl Node {
     /// The quiet ranges that overlap these ascending spans, in the order of their keys. Finds none
     /// if it costs less to ask each range.
-    pub(crate) async fn quiet_ranges(&self, spans: &[Span]) -> Vec<QuietRange> {
+    pub(crate) async fn quiet_ranges(&self, spans: &[Span], pass: Option<Pass>) -> Vec<QuietRange> {
         let nodes = self.environment.nodes();
         if self.environment.format_level() < FormatLevel::THREE
             || !self.has_more_ranges(spans, nodes.len()).await
@@ -74,7 +77,8 @@ impl Node {
             }
             _ => spans.to_vec(),
         };
-        let answers = join_all(nodes.into_iter().map(|node| self.all_pages(node, &spans))).await;
+        let answers =
+            join_all(nodes.into_iter().map(|node| self.all_pages(node, &spans, pass))).await;
         let witnesses = answers.iter().flat_map(|answer| &answer.witnesses);
         let terms = BTreeMap::<(RangeId, ReplicaId), u64>::from_iter(
             witnesses.map(|witness| ((witness.range, witness.replica), witness.term)),
@@ -96,7 +100,7 @@ impl Node {
         mut spans: Vec<Span>,
         can_skip: impl Fn(&QuietRange) -> bool,
     ) -> Remaining {
-        let quiet = self.quiet_ranges(&spans).await;
+        let quiet = self.quiet_ranges(&spans, None).await;
         for range in quiet.iter().filter(|range| can_skip(range)) {
             range.descriptor.span.remove_from(&mut spans);
         }
@@ -125,11 +129,12 @@ impl Node {
     }
 
     /// Joins the pages of a node, as far as they arrive in time.
-    async fn all_pages(&self, node: NodeNumber, spans: &[Span]) -> QuietPage {
+    async fn all_pages(&self, node: NodeNumber, spans: &[Span], pass: Option<Pass>) -> QuietPage {
         let mut whole = QuietPage { next: Some(RangeId::FIRST), ..QuietPage::default() };
         let mut deadline_ms = self.now_ms() + self.config.quiet_timeout_ms;
         while let Some(from) = whole.next {
-            let answer = pin!(self.ask(node, Question::Quiet { spans: spans.to_vec(), from }));
+            let answer =
+                pin!(self.ask(node, Question::Quiet { spans: spans.to_vec(), from, pass }));
             let Some(Some(Reply::Quiet(page))) = self.until(deadline_ms, answer).await else {
                 break;
             };
@@ -143,7 +148,12 @@ impl Node {
     }
 
     /// The answering side. It reads no disk, and wakes no group.
-    pub(crate) fn quiet_page(&self, spans: &[Span], from: RangeId) -> QuietPage {
+    pub(crate) fn quiet_page(
+        &self,
+        spans: &[Span],
+        from: RangeId,
+        pass: Option<Pass>,
+    ) -> QuietPage {
         let is_wanted = |range: &Descriptor| range.span.overlaps_any(spans);
         let count_max = self.config.quiet_page_replicas_max;
         let wanted = self.environment.replicas(from, count_max + 1, &is_wanted);
@@ -151,7 +161,8 @@ impl Node {
         for range in wanted.iter().take(count_max) {
             page.witnesses.extend(self.environment.witness(range.id));
             let leadership = self.environment.leadership(range.id);
-            page.led.extend(leadership.and_then(|led| Leader::unasked(self, led).quiet_state()));
+            page.led
+                .extend(leadership.and_then(|led| Leader::unasked(self, led).quiet_state(pass)));
         }
         QuietPage { next: wanted.get(count_max).map(|range| range.id), ..page }
     }

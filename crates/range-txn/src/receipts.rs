@@ -159,7 +159,7 @@ impl Receipts {
             let view = self.local_view(node, route, query)?;
             let mut survey = Survey::new(node.config.dead_keys_min, Vec::new());
             let page = node.read_page(&view, query, None, &Fates::new(), &mut survey).ok()?;
-            if !survey.dead.is_empty() {
+            if !survey.dead.is_empty() || survey.is_crowded(node.config.crowded_keys_min) {
                 let until_ms = node.now_ms() + LITTERED_MS;
                 node.followed().littered_until_ms.insert(view.descriptor.id, until_ms);
             }

@@ -126,8 +126,8 @@ impl Transactions {
                     Box::pin(Leader::serve_witnessed_lock(&node, header, &operation, &witnesses))
                         .await
                 }
-                Question::Quiet { spans, from } => {
-                    Ok(Reply::Quiet(Box::new(node.quiet_page(&spans, from))))
+                Question::Quiet { spans, from, pass } => {
+                    Ok(Reply::Quiet(Box::new(node.quiet_page(&spans, from, pass))))
                 }
                 Question::Collect { horizon } => {
                     Box::pin(node.unless_collecting(node.collect_led_ranges(horizon))).await;
@@ -281,6 +281,10 @@ pub struct Stats {
     pub local_reads: u64,
     /// Pages that this node's scans have requested ahead of their turn.
     pub fanned_reads: u64,
+    /// Runs of empty ranges that scans could pass without a request.
+    pub passed_empty_spans: u64,
+    /// Entries that this node has proposed to move deleted keys.
+    pub deletion_moves: u64,
     /// Calls for which this node has collected the witnesses.
     pub witnessed_calls: u64,
     /// Rows and index entries that this node has written without intents.

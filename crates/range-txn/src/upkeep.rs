@@ -1,4 +1,4 @@
-//! Remembers what a node's searches for intents and garbage have found, so that it need not search an
+//! Remembers what a node's searches for intents, rows and garbage have found, so that it need not search an
 //! unchanged range again. This is only in memory: after a start, each leader searches once.
 
 use std::collections::BTreeMap;
@@ -26,6 +26,8 @@ impl Position {
 pub(crate) struct Upkeep {
     /// The last position at which a search has found no intent.
     without_intents: BTreeMap<RangeId, Position>,
+    /// The last position at which a scan has found no row.
+    without_rows: BTreeMap<RangeId, Position>,
     searches: BTreeMap<(RangeId, GarbageKind), GarbageSearch>,
     pub(crate) is_collecting: bool,
 }
@@ -68,6 +70,7 @@ impl GarbageSearch {
 impl Upkeep {
     pub(crate) fn remove(&mut self, range: RangeId) {
         self.without_intents.remove(&range);
+        self.without_rows.remove(&range);
         for kind in [GarbageKind::Versions, GarbageKind::Records] {
             self.searches.remove(&(range, kind));
         }
@@ -75,6 +78,15 @@ impl Upkeep {
 
     pub(crate) fn note_no_intents(&mut self, range: RangeId, position: Position) {
         self.without_intents.insert(range, position);
+    }
+
+    pub(crate) fn note_no_rows(&mut self, range: RangeId, position: Position) {
+        self.without_rows.insert(range, position);
+    }
+
+    /// True only if no newest version of the view is a row. It reads nothing.
+    pub(crate) fn is_known_to_be_empty(&self, view: &RangeView) -> bool {
+        self.without_rows.get(&view.descriptor.id) == Some(&Position::of(view))
     }
 
     /// False only if the view has no intent. It reads nothing.

@@ -4,7 +4,7 @@ use quorate_range_mvcc::{
     Change, Claim, Command, CommitOne, Expect, Load, LockMode, Sequence, Step, TransactionId,
     TransactionMeta,
 };
-use quorate_range_placement::{FormatLevel, NodeNumber, Process, Timestamp};
+use quorate_range_placement::{FormatLevel, NodeNumber, Process, Span, Timestamp};
 
 fn commit_with(expect: Expect) -> Command {
     let id = TransactionId { number: 1, coordinator: Process { node: NodeNumber(1), boot: 1 } };
@@ -26,4 +26,8 @@ fn new_commands_and_conditions_name_their_level() {
     ] {
         assert_eq!(command.level(), FormatLevel::TWO, "{command:?}");
     }
+    assert_eq!(
+        Command::MoveDeletions { span: Span::all(), keys_max: 1 }.level(),
+        FormatLevel::THREE
+    );
 }

@@ -1,5 +1,6 @@
 //! Golden scripts of the state machine, and checks of its stored form.
 
+mod deletions;
 mod large;
 mod levels;
 mod replay;

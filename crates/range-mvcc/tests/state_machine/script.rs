@@ -13,7 +13,7 @@ use quorate_range_mvcc::{
     Change, Claim, Command, CommitOne, Decision, Direction, Epoch, Expect, Filter, Journal,
     LockMode, Outcome, Prepare, Query, RangeState, Record, Seen, Selection, Sequence, Step, Store,
     StoredKey, Target, TransactionId, TransactionMeta, Verdict, Void, apply, batched_keys, split,
-    stored_bytes, stored_spans,
+    stored_bytes, stored_spans, timestamp_of_row,
 };
 use quorate_range_placement::{FormatLevel, NodeNumber, Process, Span, Timestamp};
 
@@ -40,7 +40,9 @@ impl goldenscript::Runner for Runner {
             "intents" => self.intents(&arguments),
             "stored" => self.stored(),
             "raise_level" => {
-                self.state.raise_level(FormatLevel::TWO);
+                let level = arguments.number("to").unwrap_or(2);
+                self.state
+                    .raise_level(FormatLevel::known(level.try_into()?).ok_or("no such level")?);
                 format!("level {}", self.state.level())
             }
             "keep_left_of" => {
@@ -66,8 +68,9 @@ impl goldenscript::Runner for Runner {
 
 impl Runner {
     pub(crate) fn new() -> Self {
-        let engine =
-            Engine::create(Arc::new(MemoryDisk::new(0)), Path::new("/engine"), Config::tiny());
+        let mut config = Config::tiny();
+        config.timestamp_of = Some(timestamp_of_row);
+        let engine = Engine::create(Arc::new(MemoryDisk::new(0)), Path::new("/engine"), config);
         let engine = engine.unwrap();
         // Another range may have done so. Only the range's own level may change an outcome.
         engine.writer.upgrade_format();
@@ -88,7 +91,7 @@ impl Runner {
         self.command(name, &Arguments { words, settings })
     }
 
-    fn store(&self) -> Store<'_, &Writer> {
+    pub(crate) fn store(&self) -> Store<'_, &Writer> {
         Store::new(&self.engine.writer, &self.span, &self.state)
     }
 
@@ -160,6 +163,10 @@ impl Runner {
                 span: arguments.span("span").unwrap_or_else(Span::all),
                 keys_max: 2,
             },
+            "move_deletions" => Command::MoveDeletions {
+                span: arguments.span("span").unwrap_or_else(Span::all),
+                keys_max: 4,
+            },
             "fence" => Command::Fence(at),
             "collect" => {
                 // It lists every candidate, so the checks of applying decide.
@@ -230,10 +237,15 @@ impl Runner {
     }
 
     fn stored(&self) -> String {
+        let state = postcard::to_allocvec(&self.state).unwrap();
+        assert_eq!(
+            postcard::to_allocvec(&postcard::from_bytes::<RangeState>(&state).unwrap()).unwrap(),
+            state
+        );
         let rows = self.engine_rows().into_iter();
         let rows =
             String::from_iter(rows.map(|(key, value)| format!("{} {}\n", hex(&key), hex(&value))));
-        format!("{rows}state {}", hex(&postcard::to_allocvec(&self.state).unwrap()))
+        format!("{rows}state {}", hex(&state))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Directed tests. Each steers the world into one situation, and ends with the checks of a seed.
 
+mod aging;
 mod availability;
 mod changes;
 mod checkers;

@@ -207,6 +207,8 @@ impl World {
             ("transactions: barriers spared by a receipt", transactions.spared_barriers),
             ("transactions: reads from the own replica", transactions.local_reads),
             ("transactions: pages requested ahead", transactions.fanned_reads),
+            ("transactions: empty spans passed", transactions.passed_empty_spans),
+            ("transactions: moves of deleted keys", transactions.deletion_moves),
             ("transactions: calls with collected witnesses", transactions.witnessed_calls),
             ("transactions: recoveries", transactions.recoveries),
         ];

@@ -161,7 +161,7 @@ impl Transaction {
         let wanted_rows = cursor.rows_left().min(rows_max);
         // The first range of a single span usually has all the rows below a limit.
         let mut rows =
-            if cursor.has_one_span() { wanted_rows } else { expected_rows(&first.spans) };
+            if cursor.only_span().is_some() { wanted_rows } else { expected_rows(&first.spans) };
         let width_max = cursor.fan.width_max.unwrap_or(self.node.config.parallel_reads_max);
         let whole_ranges_max = WHOLE_RANGES_GROWTH * cursor.fan.whole_ranges.max(1);
         let (call, mut queries, mut whole_ranges) = (Call::new(&self.node), Vec::new(), 0);

@@ -5,6 +5,7 @@ mod cleanup;
 mod commit;
 mod contention;
 mod deadlock;
+mod empty_ranges;
 mod fan_out;
 mod load;
 mod lock_ahead;
@@ -25,6 +26,7 @@ mod verify;
 mod write;
 
 pub use deadlock::ExternalWait;
+pub(crate) use empty_ranges::EmptyHints;
 pub use lock_ahead::LikelyLocks;
 pub use lock_all::{BusyKeys, Granted};
 pub use lone::{LoneChange, LoneOutcome};

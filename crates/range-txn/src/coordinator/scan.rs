@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_range_mvcc::{Direction, Filter, KEY_BYTES_MAX, Query, Row, Selection};
 use quorate_range_placement::{Route, Span, Timestamp};
 
+use super::empty_ranges::EmptyRanges;
 use super::fan_out::FanOut;
 use super::read_ahead::ReadAhead;
 use super::{Isolation, Savepoint, Transaction};
@@ -104,6 +105,7 @@ pub struct Cursor {
     pub needs_timestamp: fn(&Row) -> bool,
     pub(super) ahead: ReadAhead,
     pub(super) fan: FanOut,
+    pub(super) empty: EmptyRanges,
 }
 
 /// How much a scan expects its program to return.
@@ -127,6 +129,8 @@ impl Output {
 
     fn after(self, batch: &Batch, page_bytes_max: usize) -> Self {
         match (batch, self) {
+            // An empty range runs no program.
+            (Batch::Rows(rows), Self::Small { .. }) if rows.is_empty() => self,
             (Batch::Reduced(output), _)
                 if output.len() <= page_bytes_max / SMALL_OUTPUTS_PER_PAGE =>
             {
@@ -181,6 +185,7 @@ impl Cursor {
             opened,
             ahead: ReadAhead::default(),
             fan: FanOut::default(),
+            empty: EmptyRanges::default(),
             ..*self
         }
     }
@@ -212,8 +217,9 @@ impl Cursor {
         }
     }
 
-    pub(super) fn has_one_span(&self) -> bool {
-        self.rest.len() == 1
+    /// The remaining keys, if they are one span.
+    pub(super) fn only_span(&self) -> Option<&Span> {
+        self.rest.front().filter(|_| self.rest.len() == 1)
     }
 
     pub(super) fn note_output(&mut self, batch: &Batch, page_bytes_max: usize) {
@@ -315,6 +321,7 @@ impl Transaction {
             needs_timestamp: |_| false,
             ahead: ReadAhead::default(),
             fan: FanOut::default(),
+            empty: EmptyRanges::default(),
         })
     }
 
@@ -398,6 +405,13 @@ impl Transaction {
                 if cursor.at.is_none() {
                     return Ok(None);
                 }
+                if let Some(exit) = self.pass_empty_ranges(cursor).await {
+                    return Ok(Some(Fetched {
+                        batch: Batch::Rows(Vec::new()),
+                        stopped_at: None,
+                        exit,
+                    }));
+                }
                 if cursor.fan.is_enabled && cursor.fan.is_idle() {
                     Box::pin(self.fan_out(cursor, &query, rows_max, program)).await;
                 }
@@ -424,6 +438,13 @@ impl Transaction {
     /// a timestamp, because a second page would show another moment.
     fn pass_page(&mut self, cursor: &mut Cursor, page: Fetched) -> Option<Batch> {
         let Fetched { mut batch, stopped_at, exit } = page;
+        if stopped_at.is_none()
+            && matches!(&batch, Batch::Rows(rows) if rows.is_empty())
+            && !cursor.ends_by(&exit)
+            && let Some(passed) = cursor.only_span().and_then(|_| cursor.until(&exit).next())
+        {
+            self.node.empty_hints().add(passed);
+        }
         cursor.fan.short_pages += usize::from(stopped_at.is_none());
         let mut border = stopped_at.map_or(exit, |key| cursor.options.direction.border_after(&key));
         let count = match &mut batch {

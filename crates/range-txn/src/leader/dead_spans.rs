@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use quorate_range_mvcc::{DeadSpan, Direction, Query, Selection, is_single_key};
+use quorate_range_mvcc::{DeadSpan, Direction, Query, is_single_key};
 use quorate_range_placement::{RangeId, Span, Timestamp};
 
 /// The spans of one layer. Beyond that, the half with the fewest keys is forgotten.
@@ -67,10 +67,7 @@ pub struct Shortcut {
 impl DeadSpans {
     /// Removes the known dead keys from a query.
     pub fn shortcut(&self, tenure: Tenure, query: &Query) -> Shortcut {
-        let at = match query.selection {
-            Selection::Rows(_) => query.at.unwrap_or(Timestamp::MAX),
-            Selection::ChangedAfter(snapshot) => snapshot,
-        };
+        let at = query.since();
         let mut search =
             Search { tenure, at, direction: query.direction, budget: SKIPS_MAX, found: Vec::new() };
         for span in query.spans.iter().filter(|span| !is_single_key(span)) {
@@ -128,8 +125,8 @@ impl DeadSpans {
         self.write_count += keys.len() as u64;
     }
 
-    /// The same for any keys of a span. The scans under way then report nothing.
-    pub(super) fn note_load(&mut self, span: &Span) {
+    /// Drops the spans that touch this one, as a load requires. The scans under way then report nothing.
+    pub(super) fn forget(&mut self, span: &Span) {
         for layer in &mut self.layers {
             for known in Vec::from_iter(layer.touching(span).cloned()) {
                 layer.0.remove(&known.dead.span.start);

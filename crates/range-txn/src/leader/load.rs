@@ -27,7 +27,7 @@ impl Leader<'_> {
         let outcome = self.propose(Command::Load(load), Urgency::Now).await;
         {
             let mut tables = self.node.tables();
-            tables.dead_spans.note_load(&span);
+            tables.dead_spans.forget(&span);
             // A repeated request may still be under way with the same span.
             let place = tables.loading.iter().position(|other| *other == span);
             tables.loading.swap_remove(place.expect("only this request removes its span"));

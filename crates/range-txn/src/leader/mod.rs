@@ -3,6 +3,7 @@
 mod acquire;
 mod collect;
 pub(crate) mod dead_spans;
+mod deletions;
 mod handover;
 mod load;
 mod lock_table;

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use quorate_range_mvcc::{
-    ChangeQuery, Fate, Outcome, Query, Survey, TransactionId, TransactionMeta, is_single_key,
+    ChangeQuery, Direction, Fate, Outcome, Page, Pass, Query, Survey, TransactionId,
+    TransactionMeta, is_single_key,
 };
-use quorate_range_placement::{RangeId, Span, Timestamp};
+use quorate_range_placement::{FormatLevel, RangeId, Span, Timestamp};
 
 use super::Leader;
 use super::dead_spans::{Shortcut, Tenure};
@@ -13,6 +15,7 @@ use crate::message::{Failure, ReadTerms, Reply};
 use crate::page::Attempt;
 use crate::quiet::QuietRange;
 use crate::receipts::{Proof, ReadReply, Receipt, Receipted};
+use crate::upkeep::Position;
 use crate::{Deposed, RangeView};
 
 impl Leader<'_> {
@@ -123,7 +126,7 @@ impl Leader<'_> {
 
     /// Stands for a barrier on the whole range, once the caller has confirmed the term. `None` if a
     /// commit may be in progress, or if the terms of the voters would prove nothing.
-    pub(crate) fn quiet_state(&self) -> Option<QuietRange> {
+    pub(crate) fn quiet_state(&self, pass: Option<Pass>) -> Option<QuietRange> {
         let range = &self.leadership.descriptor;
         let voters = Vec::from_iter(range.voters().filter_map(|node| range.replica_on(node)));
         // The marks come first. Once one has ended, a view has its writes, or the term is over.
@@ -136,7 +139,9 @@ impl Leader<'_> {
         // The caller counts the voters of this descriptor.
         let is_same = view.descriptor.configuration == range.configuration
             && self.node.environment.leadership(range.id)?.descriptor == *range;
-        (is_same && !self.node.upkeep().may_have_intents(&view)).then(|| QuietRange {
+        let upkeep = self.node.upkeep();
+        (is_same && !upkeep.may_have_intents(&view)).then(|| QuietRange {
+            is_empty: upkeep.is_known_to_be_empty(&view) && !view.state.is_banned(pass),
             term: self.leadership.term,
             applied: view.applied,
             newest_version: view.state.newest_version(),
@@ -159,7 +164,7 @@ impl Leader<'_> {
         // All passes use one view, so new intents cannot starve the reader.
         let (shortcut, view) = {
             let tables = self.node.tables();
-            (tables.dead_spans.shortcut(self.tenure(), query), self.view_for(query.pass)?)
+            (tables.shortcut(self.tenure(), query), self.view_for(query.pass)?)
         };
         if snapshot < view.state.horizon() {
             return Err(Failure::TooOld);
@@ -208,7 +213,7 @@ impl Leader<'_> {
             return Ok(Reply::NeedsTimestamp);
         }
         let view = self.view_for(query.pass)?;
-        let shortcut = tables.dead_spans.shortcut(self.tenure(), query);
+        let shortcut = tables.shortcut(self.tenure(), query);
         drop(tables);
         let page = self.read_page(&view, query, program, &shortcut, &BTreeMap::new())?;
         Ok(page.unwrap_or(Reply::NeedsTimestamp))
@@ -223,9 +228,27 @@ impl Leader<'_> {
         fates: &BTreeMap<TransactionId, Fate>,
     ) -> Result<Attempt, Failure> {
         let mut survey = Survey::new(self.node.config.dead_keys_min, shortcut.gaps.clone());
-        let query = shortcut.query.as_ref().unwrap_or(query);
-        let page = self.node.read_page(view, query, program, fates, &mut survey)?;
+        let shortened = shortcut.query.as_ref().unwrap_or(query);
+        let mut page = self.node.read_page(view, shortened, program, fates, &mut survey)?;
         self.node.stats().scanned_keys += survey.visited_keys;
+        if let (Ok(reply), [span]) = (&mut page, &query.spans[..])
+            && view.state.level() >= FormatLevel::THREE
+        {
+            if survey.is_crowded(self.node.config.crowded_keys_min) {
+                let passed = passed_keys(span, query.direction, reply.stopped_at());
+                self.node.tables().crowded.add(self.header.range, passed);
+            }
+            // For an older snapshot, a skipped dead span could hide a newer row of this view.
+            let is_current = query.since() >= view.state.newest_version();
+            let is_whole = reply.stopped_at().is_none() && *span == view.descriptor.span;
+            if survey.live_keys() == 0 && is_current && is_whole {
+                self.node.upkeep().note_no_rows(self.header.range, Position::of(view));
+                // The output of a program would not show the reader that the range is empty.
+                if matches!(reply, Reply::Reduced { .. }) {
+                    *reply = Reply::Page(Page::default());
+                }
+            }
+        }
         if !survey.dead.is_empty() {
             let now_ms = self.node.now_ms();
             self.node.tables().dead_spans.learn(self.tenure(), shortcut, survey.dead, now_ms);
@@ -236,5 +259,16 @@ impl Leader<'_> {
     fn tenure(&self) -> Tenure {
         let generation = self.leadership.descriptor.generation;
         Tenure { range: self.header.range, term: self.leadership.term, generation }
+    }
+}
+
+/// The part of its span that a page has covered.
+fn passed_keys(span: &Span, direction: Direction, stopped_at: Option<&Bytes>) -> Span {
+    let Some(border) = stopped_at.map(|key| direction.border_after(key)) else {
+        return span.clone();
+    };
+    match direction {
+        Direction::Forward => Span::new(span.start.clone(), border),
+        Direction::Backward => Span::new(border, span.end.clone()),
     }
 }

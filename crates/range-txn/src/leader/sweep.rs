@@ -26,6 +26,7 @@ pub(crate) fn start_sweepers(node: &Arc<Node>) {
     node.environment.spawn(Box::pin(async move {
         while let Some(node) = after(&weak, interval_ms).await {
             node.evict_dead();
+            node.move_deletions();
         }
     }));
     let (weak, interval_ms) = (Arc::downgrade(node), node.config.sweep_interval_ms);

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use quorate_range_mvcc::{Decision, TransactionId, Verdict};
+use quorate_range_mvcc::{Decision, Query, TransactionId, Verdict};
 use quorate_range_placement::{RangeId, Span};
 
-use super::dead_spans::DeadSpans;
+use super::dead_spans::{DeadSpans, Shortcut, Tenure};
+use super::deletions::CrowdedSpans;
 use super::marks::Marks;
 use super::resolutions::NextResolutions;
 use super::{LockTable, MovedLock};
@@ -16,6 +17,7 @@ pub(crate) struct Tables {
     pub(crate) locks: LockTable,
     pub(super) marks: Marks,
     pub(super) dead_spans: DeadSpans,
+    pub(super) crowded: CrowdedSpans,
     pub(super) gates: BTreeMap<RangeId, Gate>,
     pub(super) resolutions: NextResolutions,
     /// The keys of the loads under way.
@@ -59,6 +61,19 @@ impl Tables {
             Verdict::Decided(decision) => self.decide(id, decision),
             Verdict::Undone(void) => self.locks.undo_at(keys, id, void),
         }
+    }
+
+    /// Removes the known dead keys from a query, for a view of the same moment.
+    pub(super) fn shortcut(&self, tenure: Tenure, query: &Query) -> Shortcut {
+        let mut shortcut = self.dead_spans.shortcut(tenure, query);
+        // A view can show a load before the dead spans know of it.
+        if shortcut.query.is_some()
+            && self.loading.iter().any(|load| query.spans.iter().any(|span| span.overlaps(load)))
+        {
+            shortcut.query = None;
+            shortcut.gaps.clear();
+        }
+        shortcut
     }
 
     pub(super) fn is_gated(&mut self, span: &Span, now_ms: u64) -> bool {

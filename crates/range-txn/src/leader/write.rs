@@ -202,6 +202,7 @@ impl Leader<'_> {
             | Command::Prepare(_)
             | Command::ResolveAll(_)
             | Command::Load(_)
+            | Command::MoveDeletions { .. }
             | Command::Fence(_)
             | Command::Collect { .. } => Err(Failure::Protocol),
         }

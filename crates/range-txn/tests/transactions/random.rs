@@ -34,6 +34,9 @@ fn histories_are_serializable_and_leave_nothing_behind() {
             if seed % 2 == 0 {
                 cluster.report_quorums();
             }
+            if seed % 3 != 0 {
+                cluster.raise_level();
+            }
             cluster.set_chaos(Some(Random::new(seed)));
             let mut clients = Vec::new();
             for node in 1..=4 {

@@ -239,6 +239,14 @@ impl Cluster {
         Arc::make_mut(&mut self.0.state().range(RangeId(2)).descriptor).replicas = voters.collect();
     }
 
+    /// Ranges begin at level 1.
+    pub(crate) fn raise_level(&self) {
+        self.0.engine.lock().unwrap().writer.upgrade_format();
+        for range in self.0.state().ranges.values_mut() {
+            range.state.raise_level(quorate_range_placement::FormatLevel::LATEST);
+        }
+    }
+
     pub(crate) fn fill_disk(&self) {
         self.0.state().is_disk_full = true;
     }
