@@ -2,7 +2,8 @@
 //! any, so the elapsed time shows how many exchanges follow each other.
 
 use quorate_range_cluster::{Config, Node};
-use quorate_range_placement::{NodeNumber, Span};
+use quorate_range_placement::system::Hold;
+use quorate_range_placement::{NodeNumber, Span, Timestamp};
 use quorate_range_simulator::MS;
 use quorate_range_txn::ScanOptions;
 use sql_cases::script::Server;
@@ -343,4 +344,27 @@ fn empty_ranges_do_not_enlarge_the_first_page() {
             }
         },
     );
+}
+
+#[test]
+fn a_hold_keeps_only_the_data_that_was_dropped_after_it() {
+    let configure = |config: &mut Config| {
+        (config.history_ms, config.collection_interval_ms) = (3000, 500);
+    };
+    play(configure, |scene| {
+        scene.query('a', WIDE);
+        let start = scene.start_of("wide");
+        scene.query('a', "CREATE TABLE later AS SELECT 1");
+        scene.query('a', "DROP TABLE wide");
+        // The horizon passes the drop and reaches the hold in one round, and then stands still.
+        let node = scene.first_node();
+        scene.call(async move {
+            let at = node.timestamp().await.unwrap();
+            node.hold(Hold { id: 1, at, expires: Timestamp::MAX }).await.unwrap();
+        });
+        scene.query('a', "DROP TABLE later");
+        assert_eq!(scene.rows_from(&start), 201);
+        scene.cluster.run_for(8000 * MS).unwrap();
+        assert_eq!(scene.rows_from(&start), 1);
+    });
 }
