@@ -27,7 +27,7 @@ const BOTTOM: usize = LEVELS - 1;
 const HIDDEN_DIVISOR: u64 = 4;
 /// It is also rewritten with more hidden spans than this, because every manifest repeats them.
 const HIDDEN_SPANS_MAX: usize = 64;
-/// With more tables, merges rewrite sorted loads too. Flushed tables are rarely full, and each commit
+/// With more tables, merges move only full ones. Flushed tables are rarely full, and each commit
 /// rewrites the list of all tables.
 const TABLES_FOR_MOVES_MAX: usize = 2048;
 
@@ -235,7 +235,8 @@ impl Planner<'_> {
         let Summary { first, last, tombstones, hidden, .. } = &table.summary;
         // The search for keys passes over hidden ones, but they count for the span of a table.
         Ok(!self.is_small(table)
-            && self.tree.runs().map(|run| run.len()).sum::<usize>() <= TABLES_FOR_MOVES_MAX
+            && (table.summary.plain_bytes >= self.config.table_bytes
+                || self.tree.runs().map(|run| run.len()).sum::<usize>() <= TABLES_FOR_MOVES_MAX)
             && *tombstones == 0
             && hidden.is_empty()
             && fences.overlapping(first, last).is_empty()

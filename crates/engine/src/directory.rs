@@ -41,6 +41,8 @@ pub(crate) struct Directory {
     open_files: Mutex<OpenFiles>,
     /// The tables that a tree, a view or a compaction can still read.
     used_tables: Mutex<BTreeSet<u64>>,
+    /// Tables that were written for an ingestion which will not happen.
+    pub(crate) abandoned_tables: Mutex<BTreeSet<u64>>,
     kept_root_bytes: AtomicUsize,
     pub(crate) written: Mutex<Written>,
     next_table: AtomicU64,
@@ -57,6 +59,7 @@ impl Directory {
             cache: Cache::new(config.cache_bytes),
             open_files: Mutex::new(OpenFiles::new(config.open_tables_max)),
             used_tables: Mutex::default(),
+            abandoned_tables: Mutex::default(),
             kept_root_bytes: 0.into(),
             written: Mutex::default(),
             next_table: 0.into(),

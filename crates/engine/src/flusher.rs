@@ -62,6 +62,8 @@ struct Compaction {
     destination: Destination,
     /// Tables from this number on are newer than its inputs.
     first_newer_table: u64,
+    /// So are the tables that were ingested since it began. Their numbers can be lower.
+    ingested: BTreeSet<u64>,
     /// The spans deleted since it began. It still reads their keys, so its output must hide them.
     deleted: Spans,
     /// Whether it only saves space. Flushes can go on without it.
@@ -100,7 +102,7 @@ impl Flusher {
         self.unless_failed(move |flusher| {
             assert_eq!(sealed.sequence, flusher.flushes, "buffers must be flushed in order");
             flusher.catch_up(sealed.buffer.memory_bytes() as u64)?;
-            flusher.write(&sealed)
+            flusher.write(sealed)
         })
     }
 
@@ -139,13 +141,18 @@ impl Flusher {
         }
     }
 
-    fn write(&mut self, sealed: &Sealed) -> Result<(), EngineError> {
+    fn write(&mut self, sealed: Sealed) -> Result<(), EngineError> {
         let deleted = &sealed.buffer.deleted;
         let mut dropped = BTreeSet::new();
         self.tree.delete(deleted, &mut dropped);
         if let Some(compaction) = &mut self.compaction {
             compaction.deleted = compaction.deleted.with(deleted.iter().cloned());
             compaction.inputs.retain(|number| !dropped.contains(number));
+        }
+        let ingested = sealed.ingested.map(|tables| tables.into_run()).unwrap_or_default();
+        let has_ingested = !ingested.is_empty();
+        if has_ingested {
+            self.add_ingested(ingested);
         }
         let layers = sealed.buffer.cursor(Direction::Ascending).into_iter().collect();
         let older = Vec::from_iter(self.tree.runs().cloned());
@@ -157,7 +164,7 @@ impl Flusher {
             }
         };
         lock(&self.directory.written).flushed_bytes += compaction::file_bytes(&run);
-        let has_changes = !run.is_empty() || !deleted.is_empty();
+        let has_changes = !run.is_empty() || !deleted.is_empty() || has_ingested;
         if !run.is_empty() {
             self.tree.fresh.insert(0, run);
         }
@@ -170,9 +177,18 @@ impl Flusher {
         self.retire(dropped)
     }
 
+    fn add_ingested(&mut self, run: Run) {
+        lock(&self.directory.written).flushed_bytes += compaction::file_bytes(&run);
+        if let Some(compaction) = &mut self.compaction {
+            compaction.ingested.extend(run.iter().map(|table| table.summary.number));
+        }
+        self.tree.fresh.insert(0, run);
+    }
+
     /// Removes the files of these tables and of earlier ones, as far as they are no longer in use.
     fn retire(&mut self, mut tables: BTreeSet<u64>) -> Result<(), EngineError> {
         self.retired.append(&mut tables);
+        self.retired.append(&mut lock(&self.directory.abandoned_tables));
         let mut unused = self.retired.extract_if(.., |table| !self.directory.is_used(*table));
         Ok(unused.try_for_each(|table| self.directory.remove_table(table))?)
     }
@@ -237,6 +253,7 @@ impl Flusher {
             moved: moved.iter().map(|table| table.summary.number).collect(),
             destination: *destination,
             first_newer_table: self.directory.next_table_number(),
+            ingested: BTreeSet::new(),
             deleted: Spans::default(),
             is_optional: false,
         }
@@ -251,7 +268,10 @@ impl Flusher {
         match compaction.destination {
             Destination::FreshRun if output.is_empty() => {}
             Destination::FreshRun => {
-                let is_newer = |run: &Run| run[0].summary.number >= compaction.first_newer_table;
+                let is_newer = |run: &Run| {
+                    let number = run[0].summary.number;
+                    number >= compaction.first_newer_table || compaction.ingested.contains(&number)
+                };
                 self.tree.fresh.insert(self.tree.fresh.partition_point(is_newer), output);
             }
             Destination::Level(level) => {

@@ -20,7 +20,8 @@ pub(crate) struct Rewrite {
     output: Output,
 }
 
-struct Output {
+/// Cuts sorted entries into tables.
+pub(crate) struct Output {
     directory: Arc<Directory>,
     config: Config,
     /// The borders that lie ahead.
@@ -39,13 +40,7 @@ impl Rewrite {
         older: Vec<Run>,
         borders: Vec<Vec<u8>>,
     ) -> Self {
-        let output = Output {
-            directory: Arc::clone(directory),
-            config,
-            borders: borders.into(),
-            builder: None,
-            tables: Vec::new(),
-        };
+        let output = Output::new(directory, config, borders);
         Self { input: Merge::new(layers, Direction::Ascending, &[]), older, output }
     }
 
@@ -55,7 +50,7 @@ impl Rewrite {
         while spent < budget {
             let Some(Entry { key, value }) = self.input.next(None, Tombstones::Yield)? else {
                 self.output.end_table()?;
-                return Ok(Some(Run::new(std::mem::take(&mut self.output.tables))));
+                return Ok(Some(self.output.take_run()));
             };
             spent += cost(&key, value.as_deref().unwrap_or_default());
             if value.is_some() || self.may_hide_a_value(&key)? {
@@ -78,8 +73,7 @@ impl Rewrite {
 
     /// Returns the numbers of the files that it has created.
     pub(crate) fn abandon(self) -> BTreeSet<u64> {
-        let finished = self.output.tables.iter().map(|table| table.summary.number);
-        finished.chain(self.output.builder.as_ref().map(TableBuilder::number)).collect()
+        self.output.table_numbers()
     }
 
     /// Asks the filters, and not only the spans of tables. So a key that was put and deleted within
@@ -100,7 +94,23 @@ fn cost(key: &[u8], value: &[u8]) -> u64 {
 }
 
 impl Output {
-    fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), EngineError> {
+    pub(crate) fn new(directory: &Arc<Directory>, config: Config, borders: Vec<Vec<u8>>) -> Self {
+        let directory = Arc::clone(directory);
+        Self { directory, config, borders: borders.into(), builder: None, tables: Vec::new() }
+    }
+
+    /// Takes the finished tables.
+    pub(crate) fn take_run(&mut self) -> Run {
+        Run::new(std::mem::take(&mut self.tables))
+    }
+
+    /// The files that it still has.
+    pub(crate) fn table_numbers(&self) -> BTreeSet<u64> {
+        let finished = self.tables.iter().map(|table| table.summary.number);
+        finished.chain(self.builder.as_ref().map(TableBuilder::number)).collect()
+    }
+
+    pub(crate) fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), EngineError> {
         while self.borders.pop_front_if(|border| **border <= *key).is_some() {
             self.end_table()?;
         }
@@ -115,7 +125,7 @@ impl Output {
         Ok(())
     }
 
-    fn end_table(&mut self) -> Result<(), EngineError> {
+    pub(crate) fn end_table(&mut self) -> Result<(), EngineError> {
         if let Some(builder) = self.builder.take() {
             self.tables.push(Arc::new(builder.finish()?));
         }

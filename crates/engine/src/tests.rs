@@ -3,6 +3,7 @@
 mod amplification;
 mod faults;
 mod format;
+mod ingest;
 mod model;
 mod recent;
 mod resources;

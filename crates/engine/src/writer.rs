@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::buffer::Buffer;
 use crate::cursor::Direction;
 use crate::error::EngineError;
+use crate::ingest::SortedTables;
 use crate::manifest::Format;
 use crate::recent::RecentKeys;
 use crate::scan::Scan;
@@ -20,7 +21,11 @@ pub const KEY_BYTES_MAX: usize = 16 << 20;
 pub struct Writer {
     buffer: Buffer,
     reader: Reader,
+    /// They travel with the buffer.
+    ingested: Option<Box<SortedTables>>,
     seals: u64,
+    /// The flushes after which readers see the last ingested tables.
+    ingested_by_flushes: u64,
     is_fork: bool,
 }
 
@@ -28,6 +33,7 @@ pub struct Writer {
 #[must_use = "later buffers cannot be flushed before this one"]
 pub struct Sealed {
     pub(crate) buffer: Buffer,
+    pub(crate) ingested: Option<Box<SortedTables>>,
     /// The number of earlier seals since the engine was opened.
     pub(crate) sequence: u64,
 }
@@ -35,7 +41,14 @@ pub struct Sealed {
 #[expect(clippy::needless_pass_by_value, reason = "whether it copies is the buffer's own choice")]
 impl Writer {
     pub(crate) fn new(reader: Reader) -> Self {
-        Self { buffer: Buffer::default(), reader, seals: 0, is_fork: false }
+        Self {
+            buffer: Buffer::default(),
+            reader,
+            ingested: None,
+            seals: 0,
+            ingested_by_flushes: 0,
+            is_fork: false,
+        }
     }
 
     /// Sets the value of a key.
@@ -64,6 +77,29 @@ impl Writer {
         if start < end {
             self.buffer.delete_span(Bytes::copy_from_slice(start)..Bytes::copy_from_slice(end));
         }
+    }
+
+    /// Replaces all keys in the spans of these tables. The old keys vanish at once, but the new ones
+    /// appear only when this buffer is flushed. Do not write in those spans until then.
+    ///
+    /// # Panics
+    /// If the last span of the tables was not ended, if an ingestion is pending, or in a fork.
+    pub fn ingest(&mut self, tables: SortedTables) {
+        assert!(!self.is_fork && tables.is_complete() && !self.is_ingesting());
+        for span in &tables.spans {
+            // Each deletion leaves a mark in the tables around it. Tombstones and unreadable keys count:
+            // a compaction must find no key within the new tables.
+            if self.scan(&span.start, &span.end).with_tombstones().next().is_some() {
+                self.buffer.delete_span(span.clone());
+            }
+        }
+        (self.ingested, self.ingested_by_flushes) = (Some(Box::new(tables)), self.seals + 1);
+    }
+
+    /// Whether ingested tables still wait for their flush.
+    pub fn is_ingesting(&self) -> bool {
+        let flushes = self.seals - self.reader.base().sealed.len() as u64;
+        flushes < self.ingested_by_flushes
     }
 
     /// The ascending spans that a [`Salvage`](crate::Salvage) has lost. Reads of their keys fail until
@@ -131,7 +167,11 @@ impl Writer {
 
     /// Publishes, and begins a new buffer. The sealed one stays readable.
     pub fn seal(&mut self) -> Sealed {
-        let sealed = Sealed { buffer: std::mem::take(&mut self.buffer), sequence: self.seals };
+        let sealed = Sealed {
+            buffer: std::mem::take(&mut self.buffer),
+            ingested: self.ingested.take(),
+            sequence: self.seals,
+        };
         self.seals += 1;
         self.reader.publish(|view| {
             view.buffer = Buffer::default();

@@ -40,6 +40,8 @@ pub struct Config {
     pub journal_bytes: usize,
     /// Bytes that one step reads, sends or applies for one range.
     pub slice_bytes: usize,
+    /// A snapshot of this size is written as tables of the engine. Smaller ones pass the write buffer.
+    pub ingest_bytes_min: u64,
     /// Threads that may apply entries at a time, including the lane's own.
     pub apply_threads: usize,
     /// Bytes of entries, above zero, that are worth waking one more of these threads.
@@ -73,6 +75,7 @@ impl Config {
             backlog_bytes_max: (memory_bytes / 16).min(64 << 20),
             journal_bytes: memory_bytes / 64,
             slice_bytes: 512 << 10,
+            ingest_bytes_min: 4 << 20,
             apply_threads: 1,
             share_bytes_min: 32 << 10,
             log_bytes_min: 64 << 20,
@@ -93,6 +96,7 @@ impl Config {
             backlog_bytes_max: 64 << 10,
             journal_bytes: 2 << 10,
             slice_bytes: 512,
+            ingest_bytes_min: 1 << 10,
             apply_threads: 2,
             share_bytes_min: 1,
             log_bytes_min: 2 * segment_bytes,

@@ -160,7 +160,7 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
     }
     applier.tombstones().for_each(|tombstone| host.note_tombstone(tombstone));
     opened.problem.into_iter().for_each(|problem| host.report(News::LogDamaged(problem)));
-    let files = FileWorker::new(opened.log.reader(), states.clone(), snapshots);
+    let files = FileWorker::new(opened.log.reader(), states.clone(), snapshots, config);
     Ok(Started {
         host,
         workers: Worker::all(opened.log, applier, flusher, count_file, files),
@@ -200,7 +200,7 @@ fn install(
     flusher: &mut Flusher,
     config: &Config,
 ) -> Result<(), HostError> {
-    let mut copying = applier.begin_installation(name)?;
+    let mut copying = applier.begin_installation(name, None)?;
     while copying == Copying::More {
         copying = applier.copy_slice()?;
         if applier.buffered_bytes() >= config.flush_bytes {

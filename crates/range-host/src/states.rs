@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
-use quorate_engine::{Read as _, Reader, View, Writer, Written};
+use quorate_engine::{Read as _, Reader, SortedTables, View, Writer, Written};
 use quorate_raft::EntryId;
 use quorate_range_mvcc::{Journal, RangeState};
 use quorate_range_placement::{Descriptor, FormatLevel, MergeRole, RangeId, Span};
@@ -117,6 +117,10 @@ impl States {
             }
         }
         Ok(Some(end))
+    }
+
+    pub(crate) fn begin_tables(&self) -> Option<SortedTables> {
+        self.reader.begin_tables()
     }
 
     /// For the applier, which alone publishes, and so needs no lock.

@@ -39,6 +39,8 @@ pub(super) struct Pipeline {
     pub(super) is_flushing: bool,
     /// When an installation copies its next slice; `None` unless it waits for that.
     pub(super) copy_due: Option<Millis>,
+    /// Whether an installation continues after the next flush.
+    copies_after_flush: bool,
     /// Requests for the next flush, and for the present one.
     pub(super) awaiting_seal: Vec<Reply<()>>,
     awaiting_flush: Vec<Reply<()>>,
@@ -173,6 +175,10 @@ impl Host {
                 ApplyDone::Copied(Copying::More) => {
                     self.pipeline.copy_due = Some(self.now.after(self.copy_pause_ms()));
                 }
+                ApplyDone::Copied(Copying::AfterFlush) => {
+                    self.pipeline.copies_after_flush = true;
+                    self.pipeline.flush_due = Some(self.now);
+                }
                 ApplyDone::Copied(Copying::Complete) => self.pipeline.flush_due = Some(self.now),
                 ApplyDone::Erased { range, rest } => {
                     self.flush_within(1);
@@ -216,6 +222,9 @@ impl Host {
             let _ = reply.send(Ok(()));
         }
         self.stats.flushes += 1;
+        if std::mem::take(&mut self.pipeline.copies_after_flush) {
+            self.pipeline.copy_due = Some(self.now);
+        }
         for stored in stored {
             match stored {
                 Stored::Removed(tombstone) => self.tombstone_flushed(&tombstone),

@@ -1,16 +1,18 @@
 //! Receives snapshots, one at a time.
 //!
 //! 1. Ask a peer for its record of the range, and [check](Host::accepts) it.
-//! 2. Fetch the rows in slices, into a file. A lost slice is requested again. A learner keeps to the
-//!    rate of moves.
+//! 2. Fetch the rows in slices, into a file, and those of a large range also into new tables. A lost
+//!    slice is requested again. A learner keeps to the rate of moves.
 //! 3. Check the record again, and let the range's log begin after it. From here on, a start
 //!    completes the installation from the file.
-//! 4. Copy the rows into the engine, and flush it. Then the replica continues, and the file goes.
+//! 4. Give the tables to the engine, or else copy the rows, and flush it. Then the replica continues,
+//!    and the file goes.
 
 use std::collections::BTreeMap;
 use std::mem;
 
 use bytes::Bytes;
+use quorate_engine::SortedTables;
 use quorate_raft::{
     EntryId, EntryIds, GroupId, HardState, LogIndex, Millis, Persist, Term, WriteId,
 };
@@ -71,6 +73,8 @@ struct Receiving {
     opened: Option<(Record, Term)>,
     /// The sender's history, which precedes its record.
     history: Option<EntryIds>,
+    /// All rows, if they were written as tables of the engine.
+    tables: Option<Box<SortedTables>>,
     step: Step,
     asked_at: Millis,
     repeats: u32,
@@ -183,6 +187,7 @@ impl Host {
                     wanted,
                     opened: None,
                     history: None,
+                    tables: None,
                     step,
                     asked_at,
                     repeats: 0,
@@ -281,7 +286,7 @@ impl Host {
         }
     }
 
-    pub(super) fn rows_staged(&mut self) {
+    pub(super) fn rows_staged(&mut self, tables: Option<Box<SortedTables>>) {
         if let Step::Staging(Some(next)) = &self.receiving().step {
             self.receiving().step = Step::Pausing(next.clone());
             return;
@@ -291,6 +296,7 @@ impl Host {
             return self.give_up_intake();
         }
         self.receiving().step = Step::Installing;
+        self.receiving().tables = tables;
         let range = record.id();
         if let Some(group) = self.groups.wake(range) {
             return group.raft.adopt(term, record.applied.clone(), SnapshotName::of(&record));
@@ -386,7 +392,8 @@ impl Host {
         let own = self.process.node;
         let (record, _) = self.receiving().opened.as_ref().expect("rows follow their record");
         let replica = record.replica_on(own);
-        self.queue_apply(ApplyJob::Install(name, replica));
+        let tables = self.receiving().tables.take();
+        self.queue_apply(ApplyJob::Install { name, replica, tables });
     }
 
     /// The pause after each slice of an installation.

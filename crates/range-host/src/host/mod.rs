@@ -405,7 +405,7 @@ impl Host {
             }
             FileDone::Repair(range, event) => self.repair_event(range, event),
             FileDone::Send(to, message) => self.send(to, message),
-            FileDone::Staged => self.rows_staged(),
+            FileDone::Staged(tables) => self.rows_staged(tables),
             FileDone::News(news) => self.report(news),
         }
     }

@@ -11,7 +11,7 @@ use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_engine::{Sealed, View, Writer};
+use quorate_engine::{Sealed, SortedTables, View, Writer};
 use quorate_raft::{Entry, EntryId, LogIndex, NodeId, Payload};
 use quorate_range_mvcc as mvcc;
 use quorate_range_placement::recovery::Damage;
@@ -48,7 +48,11 @@ pub(crate) enum ApplyJob {
         bytes: usize,
     },
     /// Begins to install a snapshot, unless this replica was removed meanwhile.
-    Install(SnapshotName, ReplicaId),
+    Install {
+        name: SnapshotName,
+        replica: ReplicaId,
+        tables: Option<Box<SortedTables>>,
+    },
     /// Does the next step of that.
     CopySlice,
     Retire {
@@ -236,10 +240,14 @@ impl Applier {
                     }
                     ApplyDone::Applied { replica: self.applying(range).map(Record::summary), bytes }
                 }
-                ApplyJob::Install(name, replica) if self.has_removed(name.range, replica) => {
+                ApplyJob::Install { name, replica, .. }
+                    if self.has_removed(name.range, replica) =>
+                {
                     ApplyDone::Copied(Copying::Complete)
                 }
-                ApplyJob::Install(name, _) => ApplyDone::Copied(self.begin_installation(name)?),
+                ApplyJob::Install { name, tables, .. } => {
+                    ApplyDone::Copied(self.begin_installation(name, tables)?)
+                }
                 ApplyJob::CopySlice => ApplyDone::Copied(self.copy_slice()?),
                 ApplyJob::Retire { range, proof } => {
                     self.retire(range, &proof);

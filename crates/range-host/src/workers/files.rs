@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_engine::SortedTables;
 use quorate_raft::{Entry, GroupId, Load, LoadId, LogIndex};
 use quorate_range_mvcc::{SplitPoint, split_point, stored_bytes};
 use quorate_range_placement::{NodeNumber, RangeId, Span};
@@ -11,12 +12,14 @@ use quorate_wal::WalError;
 use quorate_wal::shared::SharedReader;
 
 use super::Export;
+use super::staging::Staging;
+use crate::config::Config;
 use crate::error::HostError;
 use crate::loan::{LoanAnswer, remove_changes};
 use crate::message::{LogDescription, Message, Transfer};
 use crate::record::{Record, read_rows};
 use crate::request::{News, Refusal, Reply, SplitAt};
-use crate::snapshot_file::{SnapshotFile, SnapshotFiles};
+use crate::snapshot_file::SnapshotFiles;
 use crate::states::States;
 
 pub(crate) enum FileJob {
@@ -61,10 +64,15 @@ pub(crate) enum FileJob {
 }
 
 pub(crate) enum FileDone {
-    Loaded { range: RangeId, load: LoadId, entries: Vec<Entry> },
+    Loaded {
+        range: RangeId,
+        load: LoadId,
+        entries: Vec<Entry>,
+    },
     Repair(RangeId, RepairEvent),
     Send(NodeNumber, Message),
-    Staged,
+    /// After the last rows, it may have their tables.
+    Staged(Option<Box<SortedTables>>),
     News(News),
 }
 
@@ -72,14 +80,29 @@ pub(crate) struct FileWorker {
     log: SharedReader,
     states: States,
     snapshots: SnapshotFiles,
-    staging: Option<SnapshotFile>,
+    staging: Option<Staging>,
+    ingest_bytes_min: u64,
     scrubbed_last: u32,
     done: Vec<FileDone>,
 }
 
 impl FileWorker {
-    pub(crate) fn new(log: SharedReader, states: States, snapshots: SnapshotFiles) -> Self {
-        Self { log, states, snapshots, staging: None, scrubbed_last: 0, done: Vec::new() }
+    pub(crate) fn new(
+        log: SharedReader,
+        states: States,
+        snapshots: SnapshotFiles,
+        config: &Config,
+    ) -> Self {
+        let ingest_bytes_min = config.ingest_bytes_min;
+        Self {
+            log,
+            states,
+            snapshots,
+            staging: None,
+            ingest_bytes_min,
+            scrubbed_last: 0,
+            done: Vec::new(),
+        }
     }
 
     pub(super) fn work(
@@ -126,14 +149,18 @@ impl FileWorker {
                 let answer = Transfer::Rows { last: export.record.applied.last, from, rows };
                 self.done.push(FileDone::Send(to, Message::Transfer(transfer, answer)));
             }
-            FileJob::BeginSnapshot(record) => self.staging = Some(self.snapshots.create(&record)?),
+            FileJob::BeginSnapshot(record) => {
+                let is_large = record.state.bytes() >= self.ingest_bytes_min;
+                let tables = self.states.begin_tables().filter(|_| is_large);
+                self.staging = Some(Staging::begin(&self.snapshots, &record, tables)?);
+            }
+            FileJob::StageRows(rows) if rows.is_empty() => {
+                let staging = self.staging.take().expect("rows follow their record");
+                self.done.push(FileDone::Staged(staging.finish(&self.snapshots)?.map(Box::new)));
+            }
             FileJob::StageRows(rows) => {
-                let file = self.staging.as_mut().expect("rows follow their record");
-                file.write_rows(&rows)?;
-                if rows.is_empty() {
-                    self.snapshots.finish(file)?;
-                }
-                self.done.push(FileDone::Staged);
+                self.staging.as_mut().expect("rows follow their record").add(&rows)?;
+                self.done.push(FileDone::Staged(None));
             }
             FileJob::RemoveSnapshot => {
                 self.staging = None;

@@ -4,6 +4,7 @@
 mod apply;
 mod files;
 mod log;
+mod staging;
 
 use quorate_engine::{Flusher, Maintained};
 use quorate_wal::Prepared;

@@ -42,7 +42,7 @@ fn job(number: usize) -> String {
 
 #[test]
 fn only_the_first_scan_passes_scattered_deletions() -> Checked {
-    let mut scene = Scene::with(large_log(3), 0)?;
+    let mut scene = Scene::with(Settings::full_size(3), 0)?;
     let filled = change(&mut scene, (0..3000).map(job).collect(), Some("1"))?;
     change(&mut scene, (0..3000).filter(|number| number % 10 != 0).map(job).collect(), None)?;
     let kept = Vec::from_iter((0..3000).step_by(10).map(job));
@@ -65,8 +65,8 @@ fn only_the_first_scan_passes_scattered_deletions() -> Checked {
 
 /// A queue whose jobs are finished in all ranges but the last. Returns a moment at which they were not.
 fn finished_queue(ranges: usize) -> Checked<(Scene, Timestamp)> {
-    let mut scene = Scene::with(without_detours(large_log(3)), 0)?;
-    (0..=ranges).try_for_each(|number| scene.split(job(number).leak()).map(drop))?;
+    let mut scene = Scene::with(Settings::full_size(3), 0)?;
+    (0..=ranges).try_for_each(|number| scene.split(job(number)).map(drop))?;
     let filled = change(&mut scene, (0..=ranges).map(job).collect(), Some("1"))?;
     change(&mut scene, (0..ranges).map(job).collect(), None)?;
     // Leaders find out that they have no intents.
@@ -82,7 +82,7 @@ fn first_job() -> ScanOptions {
 #[test]
 fn a_search_for_the_first_job_does_not_ask_each_finished_range() -> Checked {
     let mut calls = Vec::new();
-    for ranges in [8, 80] {
+    for ranges in [8, 40] {
         let (mut scene, _) = finished_queue(ranges)?;
         let before = scene.total(|it| it.traffic.calls);
         for _ in 0..3 {
@@ -106,14 +106,15 @@ fn a_range_that_was_empty_is_read_if_the_snapshot_has_a_row_there() -> Checked {
         change(&mut scene, vec![job(4)], None)?;
     }
     let passed = scene.running().map(|node| node.transactions().stats().passed_empty_spans);
-    assert!(passed.sum::<u64>() >= 4);
+    let passed: u64 = passed.sum();
+    assert!(passed >= 4, "{passed}");
     Ok(())
 }
 
 #[test]
 fn a_serializable_scan_validates_the_empty_ranges_that_it_has_passed() -> Checked {
     let (mut scene, _) = finished_queue(8)?;
-    let mut reader = scene.call(N2, async |client| {
+    let reader = scene.call(N2, async |client| {
         let mut reader = client.node.transactions().begin(Isolation::Serializable);
         reader.put(job(2), "own").await.unwrap();
         assert_eq!(

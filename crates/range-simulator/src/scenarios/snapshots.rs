@@ -46,7 +46,7 @@ fn a_start_completes_a_snapshot_that_is_partly_flushed() -> Checked {
     let mut scene = Scene::with(small_log(), 0)?;
     scene.kill(N3);
     scene.churn()?;
-    scene.settings.host.flush_bytes = 512;
+    (scene.settings.host.flush_bytes, scene.settings.host.ingest_bytes_min) = (512, u64::MAX);
     scene.start(N3)?;
     let is_replacing = |world: &World| world.node(N3).unwrap().states().view(FIRST).is_none();
     scene.run_until("n3 copies the snapshot", 1, is_replacing)?;
@@ -56,6 +56,41 @@ fn a_start_completes_a_snapshot_that_is_partly_flushed() -> Checked {
     scene.crash(N3, Crash::PowerFailure, 0);
     scene.start(N3)?;
     assert!(!is_replacing(&scene));
+    scene.finish()
+}
+
+#[test]
+fn a_start_completes_a_snapshot_whose_tables_are_flushed_or_not() -> Checked {
+    for flushed in [0, 1] {
+        let mut scene = Scene::with(small_log(), 0)?;
+        scene.kill(N3);
+        scene.churn()?;
+        scene.start(N3)?;
+        let is_replacing = |world: &World| world.node(N3).unwrap().states().view(FIRST).is_none();
+        scene.run_until("n3 installs the snapshot", 1, is_replacing)?;
+        let goal = scene.status(N3).host.flushes + flushed;
+        scene.run_until("n3 flushes", 1, |world| world.status(N3).host.flushes >= goal)?;
+        scene.crash(N3, Crash::PowerFailure, 0);
+        scene.start(N3)?;
+        assert!(!is_replacing(&scene));
+        scene.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_large_snapshot_reaches_the_engine_in_one_write() -> Checked {
+    let mut scene = Scene::with(small_log(), 0)?;
+    scene.kill(N3);
+    let keys = Vec::from_iter((0..200).map(|key| &*format!("k{key:03}{}", "x".repeat(200)).leak()));
+    keys.chunks(20).try_for_each(|keys| scene.put(N1, keys))?;
+    scene.churn()?;
+    scene.start(N3)?;
+    scene.run_until("n3 has the snapshot", 10, |world| world.status(N3).host.snapshots > 0)?;
+    scene.run_for(3000 * MS)?;
+    assert!(scene.status(N3).host.snapshot_bytes > 40_000);
+    let written = scene.node(N3).unwrap().states().written();
+    assert!(4 * written.compacted_bytes < written.flushed_bytes, "{written:?}");
     scene.finish()
 }
 

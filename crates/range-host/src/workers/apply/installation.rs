@@ -1,9 +1,11 @@
-//! Copies a snapshot from its file into the engine.
+//! Puts a snapshot into the engine: as finished tables if it has them, and otherwise row by row from
+//! its file.
 //!
 //! Other ranges apply entries between the steps, and a flush may store any of them. The record then
 //! tells the next start to begin again.
 
 use bytes::Bytes;
+use quorate_engine::SortedTables;
 use quorate_range_placement::RangeId;
 
 use super::Applier;
@@ -14,19 +16,32 @@ use crate::snapshot_file::{SnapshotFile, SnapshotName};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Copying {
     More,
+    /// The next step needs a flush first.
+    AfterFlush,
     Complete,
 }
 
 pub(super) struct Installation {
     range: RangeId,
-    file: SnapshotFile,
+    source: Source,
     /// The engine's key from which old rows remain; `None` once all are deleted.
     delete_from: Option<Bytes>,
 }
 
+enum Source {
+    File(SnapshotFile),
+    Tables(Box<SortedTables>),
+    /// The engine has got the tables.
+    Ingested,
+}
+
 impl Applier {
     /// Hides the replica from readers, and notes which rows the snapshot replaces.
-    pub(crate) fn begin_installation(&mut self, name: SnapshotName) -> Result<Copying, HostError> {
+    pub(crate) fn begin_installation(
+        &mut self,
+        name: SnapshotName,
+        tables: Option<Box<SortedTables>>,
+    ) -> Result<Copying, HostError> {
         let (range, (mut record, file)) = (name.range, self.snapshots.read(name)?);
         record.upgrade_engine(&self.writer);
         self.unpublished.insert(range);
@@ -50,29 +65,44 @@ impl Applier {
         }
         record.replacing = Some(replaced);
         self.records.insert(range, record);
-        self.installation = Some(Installation { range, file, delete_from: Some(Bytes::new()) });
+        let source = tables.map_or(Source::File(file), Source::Tables);
+        self.installation = Some(Installation { range, source, delete_from: Some(Bytes::new()) });
         Ok(Copying::More)
     }
 
-    /// Deletes some of the old rows, or else copies some of the new ones.
+    /// Deletes some of the old rows, or else adds some of the new ones.
     pub(crate) fn copy_slice(&mut self) -> Result<Copying, HostError> {
         let mut installation = self.installation.take().expect("an installation has begun");
         let range = installation.range;
+        let mut next = Copying::More;
         if let Some(from) = &installation.delete_from {
             let span = self.running(range).replacing.clone().expect("the first step set it");
             installation.delete_from = self.delete_slice(range, &span, from)?;
         } else {
-            let rows = installation.file.read_rows()?;
-            if rows.is_empty() {
-                let record = &self.records[&range];
-                self.states.journal().add_replica(&record.descriptor.span, &record.state);
-                self.running(range).replacing = None;
-                self.unpublished.insert(range);
-                return Ok(Copying::Complete);
-            }
-            rows.into_iter().for_each(|(key, value)| self.writer.put(key, value));
+            next = self.add_rows(&mut installation.source)?;
         }
-        self.installation = Some(installation);
-        Ok(Copying::More)
+        if next == Copying::Complete {
+            let record = &self.records[&range];
+            self.states.journal().add_replica(&record.descriptor.span, &record.state);
+            self.running(range).replacing = None;
+            self.unpublished.insert(range);
+        } else {
+            self.installation = Some(installation);
+        }
+        Ok(next)
+    }
+
+    fn add_rows(&mut self, source: &mut Source) -> Result<Copying, HostError> {
+        if let Source::File(file) = source {
+            let rows = file.read_rows()?;
+            let next = if rows.is_empty() { Copying::Complete } else { Copying::More };
+            rows.into_iter().for_each(|(key, value)| self.writer.put(key, value));
+            return Ok(next);
+        }
+        if let Source::Tables(tables) = std::mem::replace(source, Source::Ingested) {
+            self.writer.ingest(*tables);
+        }
+        // Until that flush, readers of the replica would find no rows.
+        Ok(if self.writer.is_ingesting() { Copying::AfterFlush } else { Copying::Complete })
     }
 }

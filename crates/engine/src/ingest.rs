@@ -1,0 +1,93 @@
+//! Adds many sorted entries as finished tables, so that they pass neither a buffer nor a merge.
+//!
+//! 1. Any thread writes the entries to [`SortedTables`]. No manifest names these files yet, so a start
+//!    removes them.
+//! 2. [`Writer::ingest`](crate::Writer::ingest) deletes what their spans held, and gives them to the buffer.
+//! 3. The flush of that buffer adds them as a run of their own, in the same commit.
+//!
+//! No other run has a key within such a table, so compactions usually pass it down without a copy.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::directory::Directory;
+use crate::error::EngineError;
+use crate::lock;
+use crate::manifest::Format;
+use crate::rewrite::Output;
+use crate::run::Run;
+use crate::spans::{Span, key_after};
+use crate::view::Reader;
+
+/// Tables that do not belong to the key space yet. If they are dropped, the flusher removes their files.
+pub struct SortedTables {
+    directory: Arc<Directory>,
+    output: Output,
+    /// From the first to the last key of each completed span.
+    pub(crate) spans: Vec<Span>,
+    /// The first key of the present span.
+    first: Option<Bytes>,
+    last: Option<Vec<u8>>,
+}
+
+impl Reader {
+    /// `None` while the engine writes format 1, which cannot delete a span.
+    pub fn begin_tables(&self) -> Option<SortedTables> {
+        let directory = &self.directory;
+        (directory.format() >= Format::Two).then(|| SortedTables {
+            directory: Arc::clone(directory),
+            output: Output::new(directory, directory.config, Vec::new()),
+            spans: Vec::new(),
+            first: None,
+            last: None,
+        })
+    }
+}
+
+impl SortedTables {
+    /// The key of the previous entry.
+    pub fn last_key(&self) -> Option<&[u8]> {
+        self.last.as_deref()
+    }
+
+    /// Adds an entry to the present span.
+    ///
+    /// # Errors
+    /// [`EngineError::Disk`]. Drop the tables then.
+    ///
+    /// # Panics
+    /// If the key is not above the previous one.
+    pub fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
+        assert!(self.last_key() < Some(key), "the keys must rise");
+        self.first.get_or_insert_with(|| Bytes::copy_from_slice(key));
+        key.clone_into(self.last.get_or_insert_default());
+        self.output.write(key, Some(value))
+    }
+
+    /// Completes the present span, and makes its tables durable. The stored keys between it and the next
+    /// span will stay.
+    ///
+    /// # Errors
+    /// As [`add`](Self::add).
+    pub fn end_span(&mut self) -> Result<(), EngineError> {
+        if let Some((first, last)) = self.first.take().zip(self.last.as_ref()) {
+            self.spans.push(first..key_after(last));
+        }
+        self.output.end_table()
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.first.is_none()
+    }
+
+    pub(crate) fn into_run(mut self) -> Run {
+        self.output.take_run()
+    }
+}
+
+impl Drop for SortedTables {
+    fn drop(&mut self) {
+        lock(&self.directory.abandoned_tables).append(&mut self.output.table_numbers());
+    }
+}
