@@ -286,7 +286,7 @@ impl Node {
         }
     }
 
-    /// Collects the keys in the span that have a value.
+    /// Collects the keys in the span, also those of tombstones.
     fn find_keys(&self, span: &Span, keys: &mut Vec<Box<[u8]>>) {
         match self {
             Self::Leaf(slots) => {

@@ -113,7 +113,7 @@ impl RangeState {
 
     /// A timestamp that was handed out, and that is not far behind the range's newest version.
     pub fn recent_timestamp(&self) -> Timestamp {
-        self.horizon.max(self.last_commit_one).max(self.newest_version)
+        self.horizon.max(self.last_commit_one).max(self.newest_version).max(self.last_moved)
     }
 
     pub(crate) fn ban(&mut self, pass: Pass) {

@@ -34,8 +34,8 @@ pub struct Survey {
     deletions: u64,
     /// How often a live key has followed a dead one.
     interruptions: u64,
-    /// The range's `last_moved`. The read may miss deletions up to it.
-    last_moved: Timestamp,
+    /// The read may miss moved deletions up to this commit.
+    last_missed: Timestamp,
     passes_moved_heads: bool,
     keys_min: usize,
     gaps: Vec<Span>,
@@ -75,7 +75,8 @@ impl Survey {
     }
 
     pub(crate) fn begin(&mut self, since: Timestamp, last_moved: Timestamp) {
-        (self.last_moved, self.passes_moved_heads) = (last_moved, since < last_moved);
+        self.passes_moved_heads = since < last_moved;
+        self.last_missed = if self.passes_moved_heads { Timestamp::ZERO } else { last_moved };
     }
 
     /// A tombstone of the engine has no state.
@@ -134,7 +135,7 @@ impl Survey {
             let Run { since, keys, .. } = std::mem::take(&mut self.run);
             self.dead.push(DeadSpan {
                 span: span.clone(),
-                since: since.max(self.last_moved),
+                since: since.max(self.last_missed),
                 keys,
             });
         }
@@ -154,6 +155,6 @@ impl Survey {
             Direction::Forward => Span::new(entry.unwrap_or_else(|| span.start.clone()), exit),
             Direction::Backward => Span::new(exit, entry.unwrap_or_else(|| span.end.clone())),
         };
-        self.dead.push(DeadSpan { span, since: since.max(self.last_moved), keys });
+        self.dead.push(DeadSpan { span, since: since.max(self.last_missed), keys });
     }
 }

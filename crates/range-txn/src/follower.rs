@@ -17,7 +17,7 @@ use crate::Error;
 use crate::call::Call;
 use crate::message::{Failure, Operation, Question, Reply};
 use crate::node::Node;
-use crate::quiet::RANGES_PER_REQUEST;
+use crate::quiet::{Asker, RANGES_PER_REQUEST};
 use crate::writers::Fates;
 
 /// The replicas that a node closes in one interval, apart from quiet ones. Each takes a request.
@@ -162,7 +162,7 @@ impl Node {
             }
             touches
         });
-        let quiet = self.quiet_ranges(&spans, None).await;
+        let quiet = self.quiet_ranges(&spans, Asker::Background).await;
         let by_id = BTreeMap::from_iter(quiet.iter().map(|range| (range.descriptor.id, range)));
         replicas.retain(|own| {
             let Some(range) = by_id.get(&own.id).filter(|it| it.descriptor.span == own.span) else {

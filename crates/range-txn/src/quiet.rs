@@ -17,7 +17,8 @@
 use std::collections::BTreeMap;
 use std::pin::pin;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use quorate_range_mvcc::Pass;
 use quorate_range_placement::{
     Descriptor, FormatLevel, NodeNumber, RangeId, ReplicaId, Span, Timestamp, Witness,
@@ -61,10 +62,59 @@ pub(crate) struct Remaining {
     pub(crate) quiet_ranges: usize,
 }
 
+/// Who wants to know the quiet ranges.
+#[derive(Clone, Copy)]
+pub(crate) enum Asker {
+    /// It waits for all nodes.
+    Background,
+    /// A client waits for it, so it continues once all of its ranges are confirmed.
+    Scan(Option<Pass>),
+}
+
+/// What the nodes have answered so far.
+#[derive(Default)]
+struct Answers {
+    terms: BTreeMap<(RangeId, ReplicaId), u64>,
+    led: Vec<QuietRange>,
+}
+
+impl Answers {
+    fn add(&mut self, page: QuietPage) {
+        let witnesses = page.witnesses.iter();
+        self.terms
+            .extend(witnesses.map(|witness| ((witness.range, witness.replica), witness.term)));
+        self.led.extend(page.led);
+    }
+
+    /// Whether most voters have named the leader's term.
+    fn confirm(&self, QuietRange { descriptor, term, .. }: &QuietRange) -> bool {
+        let voters = descriptor.voters().filter_map(|node| descriptor.replica_on(node));
+        let agreeing =
+            voters.filter(|&voter| self.terms.get(&(descriptor.id, voter)) == Some(term));
+        2 * agreeing.count() > descriptor.voters().count()
+    }
+
+    fn cover(&self, spans: &[Span]) -> bool {
+        let mut rest = spans.to_vec();
+        for range in self.led.iter().filter(|range| self.confirm(range)) {
+            range.descriptor.span.remove_from(&mut rest);
+        }
+        rest.is_empty()
+    }
+
+    /// In the order of their keys.
+    fn into_confirmed(mut self) -> Vec<QuietRange> {
+        let mut quiet = std::mem::take(&mut self.led);
+        quiet.retain(|range| self.confirm(range));
+        quiet.sort_unstable_by(|one, other| one.descriptor.span.cmp(&other.descriptor.span));
+        quiet
+    }
+}
+
 impl Node {
     /// The quiet ranges that overlap these ascending spans, in the order of their keys. Finds none
     /// if it costs less to ask each range.
-    pub(crate) async fn quiet_ranges(&self, spans: &[Span], pass: Option<Pass>) -> Vec<QuietRange> {
+    pub(crate) async fn quiet_ranges(&self, spans: &[Span], asker: Asker) -> Vec<QuietRange> {
         let nodes = self.environment.nodes();
         if self.environment.format_level() < FormatLevel::THREE
             || !self.has_more_ranges(spans, nodes.len()).await
@@ -77,21 +127,18 @@ impl Node {
             }
             _ => spans.to_vec(),
         };
-        let answers =
-            join_all(nodes.into_iter().map(|node| self.all_pages(node, &spans, pass))).await;
-        let witnesses = answers.iter().flat_map(|answer| &answer.witnesses);
-        let terms = BTreeMap::<(RangeId, ReplicaId), u64>::from_iter(
-            witnesses.map(|witness| ((witness.range, witness.replica), witness.term)),
+        let pass = if let Asker::Scan(pass) = asker { pass } else { None };
+        let mut pending = FuturesUnordered::from_iter(
+            nodes.into_iter().map(|node| self.all_pages(node, &spans, pass)),
         );
-        let is_confirmed = |QuietRange { descriptor, term, .. }: &QuietRange| {
-            let voters = descriptor.voters().filter_map(|node| descriptor.replica_on(node));
-            let agreeing = voters.filter(|&voter| terms.get(&(descriptor.id, voter)) == Some(term));
-            2 * agreeing.count() > descriptor.voters().count()
-        };
-        let mut quiet =
-            Vec::from_iter(answers.into_iter().flat_map(|answer| answer.led).filter(is_confirmed));
-        quiet.sort_unstable_by(|one, other| one.descriptor.span.cmp(&other.descriptor.span));
-        quiet
+        let mut answers = Answers::default();
+        while let Some(answer) = pending.next().await {
+            answers.add(answer);
+            if matches!(asker, Asker::Scan(_)) && answers.cover(&spans) {
+                break;
+            }
+        }
+        answers.into_confirmed()
     }
 
     /// Takes out of ascending spans the quiet ranges that pass the test.
@@ -100,7 +147,7 @@ impl Node {
         mut spans: Vec<Span>,
         can_skip: impl Fn(&QuietRange) -> bool,
     ) -> Remaining {
-        let quiet = self.quiet_ranges(&spans, None).await;
+        let quiet = self.quiet_ranges(&spans, Asker::Background).await;
         for range in quiet.iter().filter(|range| can_skip(range)) {
             range.descriptor.span.remove_from(&mut spans);
         }

@@ -153,3 +153,21 @@ fn a_current_scan_passes_no_moved_key_but_dates_its_dead_spans_by_them() {
     assert!(survey.dead[0].span.contains(b"b"));
     assert_eq!(survey.dead[0].since, Timestamp(30));
 }
+
+#[test]
+fn a_scan_that_passes_moved_keys_dates_its_dead_spans_exactly() {
+    let mut runner = Runner::new();
+    for line in [
+        "raise_level to=3",
+        "commit_one id=1 at=10 'a=1' 'b=1' 'c=1'",
+        "commit_one id=2 at=20 'a-'",
+        "commit_one id=3 at=40 'c-'",
+        "move_deletions span='a..z'",
+    ] {
+        runner.execute(line);
+    }
+    let mut survey = Survey::new(1, Vec::new());
+    let scan = query(vec![Span::all()], Direction::Forward, Some(30), Selection::Rows(Filter::All));
+    runner.store().read(&scan, &BTreeMap::new(), &mut survey).unwrap().unwrap();
+    assert_eq!(survey.dead[0].since, Timestamp(20));
+}

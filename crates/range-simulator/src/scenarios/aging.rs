@@ -95,11 +95,22 @@ fn a_search_for_the_first_job_does_not_ask_each_finished_range() -> Checked {
 }
 
 #[test]
+fn a_scan_of_empty_ranges_does_not_wait_for_a_silent_follower() -> Checked {
+    let (mut scene, _) = finished_queue(8)?;
+    scene.pause(N3, 2000 * MS);
+    let began = scene.now();
+    assert_eq!(scan(&mut scene, first_job(), None)?, [job(8)]);
+    assert!(scene.now() - began < 100 * MS);
+    assert!(scene.node(N2).unwrap().transactions().stats().passed_empty_spans > 0);
+    Ok(())
+}
+
+#[test]
 fn a_range_that_was_empty_is_read_if_the_snapshot_has_a_row_there() -> Checked {
     let (mut scene, filled) = finished_queue(8)?;
     assert_eq!(scan(&mut scene, ScanOptions::default(), Some(filled))?.len(), 9);
     for direction in [Direction::Forward, Direction::Backward] {
-        let options = || ScanOptions { direction, ..ScanOptions::default() };
+        let options = || ScanOptions { direction, limit: Some(9), ..ScanOptions::default() };
         assert_eq!(scan(&mut scene, options(), None)?, [job(8)]);
         change(&mut scene, vec![job(4)], Some("2"))?;
         assert_eq!(scan(&mut scene, options(), None)?.len(), 2);

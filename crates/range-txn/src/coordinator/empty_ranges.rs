@@ -10,7 +10,7 @@
 //! 4. The scan passes those without a request, and reads all others as usual.
 //!
 //! The snapshot was handed out before step 3, so a quiet range has all commits up to it. If the range has
-//! no later commit, its newest versions are those of the snapshot. A wrong hint only wastes an exchange.
+//! no later commit, its newest versions are those of the snapshot. A wrong hint only costs time.
 
 use std::collections::VecDeque;
 
@@ -20,6 +20,7 @@ use quorate_range_placement::Span;
 
 use super::{Cursor, Transaction};
 use crate::follower::Source;
+use crate::quiet::Asker;
 
 /// The separate spans that a node remembers.
 const HINTS_MAX: usize = 256;
@@ -97,7 +98,8 @@ impl Transaction {
 
     async fn find_empty_ranges(&mut self, cursor: &Cursor, asked: Span) -> Option<EmptyRanges> {
         let at = cursor.at?;
-        let quiet = self.node.quiet_ranges(std::slice::from_ref(&asked), self.pass()).await;
+        let asker = Asker::Scan(self.pass());
+        let quiet = self.node.quiet_ranges(std::slice::from_ref(&asked), asker).await;
         let mut confirmed = VecDeque::<Span>::new();
         for range in &quiet {
             if range.is_empty && range.newest_version.max(range.horizon) <= at {

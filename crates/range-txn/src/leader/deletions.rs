@@ -2,11 +2,16 @@
 //!
 //! A move costs a write for each key, so only a scan that has suffered asks for one. The requests are
 //! hints in memory. If one is lost, the next scan repeats it.
+//!
+//! Followers serve the later pages of a long scan, and ask for no move. So after a move, the leader reads
+//! the scan's next page itself. If that page is crowded too, the next move follows.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::mem::replace;
 use std::sync::Arc;
 
-use quorate_range_mvcc::{Command, Outcome};
+use bytes::Bytes;
+use quorate_range_mvcc::{Command, Direction, Outcome, Query, Survey};
 use quorate_range_placement::{RangeId, Span};
 
 use super::Leader;
@@ -33,21 +38,34 @@ pub(crate) struct CrowdedSpans {
 struct CrowdedSpan {
     range: RangeId,
     span: Span,
+    /// Reads the keys that the scan had yet to pass.
+    next_page: Option<Query>,
 }
 
 impl CrowdedSpans {
-    pub(super) fn add(&mut self, range: RangeId, span: Span) {
+    /// Takes a crowded page of a query for one span.
+    pub(super) fn add(&mut self, range: RangeId, query: &Query, stopped_at: Option<&Bytes>) {
+        let (mut span, mut next_page) = (query.spans[0].clone(), None);
+        if let Some(border) = stopped_at.map(|key| query.direction.border_after(key)) {
+            let rest = match query.direction {
+                Direction::Forward => Span::new(border.clone(), replace(&mut span.end, border)),
+                Direction::Backward => Span::new(replace(&mut span.start, border.clone()), border),
+            };
+            let newest = Query { at: None, own: None, pass: None, ..query.clone() };
+            next_page = (!rest.is_empty()).then(|| Query { spans: vec![rest], ..newest });
+        }
         if self.in_progress.overlaps(&span) {
             return;
         }
         let touches = |other: &&mut CrowdedSpan| {
             other.range == range && other.span.start <= span.end && span.start <= other.span.end
         };
-        if let Some(CrowdedSpan { span: other, .. }) = self.waiting.iter_mut().find(touches) {
-            *other =
-                Span::new(span.start.min(other.start.clone()), span.end.max(other.end.clone()));
+        if let Some(other) = self.waiting.iter_mut().find(touches) {
+            let (start, end) = (other.span.start.clone(), other.span.end.clone());
+            let span = Span::new(span.start.min(start), span.end.max(end));
+            *other = CrowdedSpan { range, span, next_page };
         } else if self.waiting.len() < WAITING_MAX {
-            self.waiting.push_back(CrowdedSpan { range, span });
+            self.waiting.push_back(CrowdedSpan { range, span, next_page });
         }
     }
 
@@ -65,16 +83,16 @@ impl Node {
     pub(super) fn move_deletions(self: &Arc<Self>) {
         {
             let crowded = &mut self.tables().crowded;
-            if crowded.waiting.is_empty() || std::mem::replace(&mut crowded.has_task, true) {
+            if crowded.waiting.is_empty() || replace(&mut crowded.has_task, true) {
                 return;
             }
         }
         let node = Arc::clone(self);
         self.environment.spawn(Box::pin(async move {
             loop {
-                let Some(CrowdedSpan { range, span }) = node.tables().crowded.take() else { break };
-                if let Some(leadership) = node.environment.leadership(range) {
-                    let _ = Leader::unasked(&node, leadership).move_deletions(&span).await;
+                let Some(crowded) = node.tables().crowded.take() else { break };
+                if let Some(leadership) = node.environment.leadership(crowded.range) {
+                    let _ = Leader::unasked(&node, leadership).thin_out(crowded).await;
                 }
             }
         }));
@@ -82,6 +100,22 @@ impl Node {
 }
 
 impl Leader<'_> {
+    async fn thin_out(&self, crowded: CrowdedSpan) -> Result<(), Failure> {
+        self.move_deletions(&crowded.span).await?;
+        let Some(query) = crowded.next_page else { return Ok(()) };
+        let view = self.view_for(None)?;
+        if query.spans[0].intersection(&view.descriptor.span).as_ref() == Some(&query.spans[0]) {
+            let mut survey = Survey::default();
+            let page = self.node.read_page(&view, &query, None, &BTreeMap::new(), &mut survey)?;
+            if let Ok(page) = page
+                && survey.is_crowded(self.node.config.crowded_keys_min)
+            {
+                self.node.tables().crowded.add(crowded.range, &query, page.stopped_at());
+            }
+        }
+        Ok(())
+    }
+
     async fn move_deletions(&self, span: &Span) -> Result<(), Failure> {
         let Some(mut rest) = span.intersection(&self.leadership.descriptor.span) else {
             return Ok(());

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use quorate_range_mvcc::{
-    ChangeQuery, Direction, Fate, Outcome, Page, Pass, Query, Survey, TransactionId,
-    TransactionMeta, is_single_key,
+    ChangeQuery, Fate, Outcome, Page, Pass, Query, Survey, TransactionId, TransactionMeta,
+    is_single_key,
 };
 use quorate_range_placement::{FormatLevel, RangeId, Span, Timestamp};
 
@@ -235,8 +234,7 @@ impl Leader<'_> {
             && view.state.level() >= FormatLevel::THREE
         {
             if survey.is_crowded(self.node.config.crowded_keys_min) {
-                let passed = passed_keys(span, query.direction, reply.stopped_at());
-                self.node.tables().crowded.add(self.header.range, passed);
+                self.node.tables().crowded.add(self.header.range, query, reply.stopped_at());
             }
             // For an older snapshot, a skipped dead span could hide a newer row of this view.
             let is_current = query.since() >= view.state.newest_version();
@@ -259,16 +257,5 @@ impl Leader<'_> {
     fn tenure(&self) -> Tenure {
         let generation = self.leadership.descriptor.generation;
         Tenure { range: self.header.range, term: self.leadership.term, generation }
-    }
-}
-
-/// The part of its span that a page has covered.
-fn passed_keys(span: &Span, direction: Direction, stopped_at: Option<&Bytes>) -> Span {
-    let Some(border) = stopped_at.map(|key| direction.border_after(key)) else {
-        return span.clone();
-    };
-    match direction {
-        Direction::Forward => Span::new(span.start.clone(), border),
-        Direction::Backward => Span::new(border, span.end.clone()),
     }
 }
