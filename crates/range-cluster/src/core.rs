@@ -126,6 +126,7 @@ pub fn start(
     shared.spawn(Shared::read_roster);
     shared.spawn(Shared::refresh_doubted_routes);
     shared.spawn(Shared::split_hot_ranges);
+    shared.spawn(Shared::watch_spare_capacity);
     shared.spawn(Shared::place_ranges);
     shared.spawn(Shared::cancel_abandoned_merges);
     shared.spawn(Shared::remove_outdated_replicas);
@@ -305,8 +306,8 @@ impl Core {
     }
 
     fn follow_roster(&mut self) {
+        self.update_move_rate();
         let roster = &self.roster;
-        self.host.set_move_rate(roster.settings.move_bytes_per_second);
         self.host.set_level(roster.level);
         self.host.forget_forks(|node| roster.excludes(node));
         // Not the time of the step, which is 0 at the start.
@@ -321,6 +322,7 @@ impl Core {
         let oldest_start = self.transactions.oldest_start();
         self.update_roster();
         self.update_health();
+        self.update_move_rate();
         let (is_disk_full, is_draining) =
             (self.space == Space::Low, self.shared.known().is_draining());
         let Process { node, boot } = self.shared.process;
@@ -346,6 +348,15 @@ impl Core {
             peers.send_to_all(&Item::OnlySlow);
         }
         peers.watch(self.moment(), self.listening_since);
+    }
+
+    fn update_move_rate(&mut self) {
+        let mut rate = self.roster.settings.move_bytes_per_second;
+        if self.host.is_receiving_snapshot() {
+            let spare = &mut self.shared.learn().spare_capacity;
+            rate = spare.rate(rate, spare.moves);
+        }
+        self.host.set_move_rate(rate);
     }
 
     fn update_health(&mut self) {

@@ -62,6 +62,7 @@ mod rounds;
 #[cfg(test)]
 mod samples;
 mod shared;
+mod spare_capacity;
 mod splits;
 mod steps;
 mod survey;
@@ -91,6 +92,7 @@ pub use self::peer::PeerStatus;
 pub use self::peers::Traffic;
 pub use self::placement::Planned;
 pub use self::report::Report;
+pub use self::spare_capacity::RateKind;
 pub use self::steps::{PlacementCounts, StepError};
 pub use self::watchdog::{Access, Part, Pulse, Sickness};
 

@@ -21,6 +21,7 @@ use crate::peer::PeerStatus;
 use crate::peers::Traffic;
 use crate::placement::Planned;
 use crate::shared::{Order, Shared, lock};
+use crate::spare_capacity::RateKind;
 use crate::steps::{PlacementCounts, RangeCall, StepError, Target};
 
 /// Milliseconds without progress after which a node stops handing over its ranges.
@@ -134,9 +135,14 @@ impl Node {
         Some(Process { node, boot: self.shared.known().nodes.get(&node)?.boot? })
     }
 
-    /// Whether its processors were idle for much of the last seconds. False if the system does not tell.
-    pub fn has_spare_processors(&self) -> bool {
-        self.shared.known().processors.is_some_and(|processors| processors.has_spare())
+    /// The rate at which background work may run now. The work must ask again for each step.
+    pub fn background_rate(&self, configured: u64, kind: RateKind) -> u64 {
+        self.shared.learn().spare_capacity.rate(configured, kind)
+    }
+
+    /// Sets what the policy's rate of moves means on this node. At first, it is a limit.
+    pub fn set_move_rate_kind(&self, kind: RateKind) {
+        self.shared.learn().spare_capacity.moves = kind;
     }
 
     /// Bytes above which it splits the ranges that it leads.

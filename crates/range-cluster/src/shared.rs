@@ -28,6 +28,7 @@ use crate::peers::Peers;
 use crate::placement::Planned;
 use crate::report::Report;
 use crate::rounds::Barrier;
+use crate::spare_capacity::SpareCapacity;
 use crate::steps::PlacementCounts;
 use crate::timestamps::Timestamps;
 use crate::unnested::{ReadGuard, UnnestedLock, assert_not_reading};
@@ -64,6 +65,7 @@ pub(crate) struct Knowledge {
     pub(crate) room_bytes: Option<u64>,
     /// As of the last window of the load.
     pub(crate) processors: Option<Processors>,
+    pub(crate) spare_capacity: SpareCapacity,
     pub(crate) is_stopping: bool,
     pub(crate) doubt: Option<Doubt>,
     pub(crate) sickness: Option<Sickness>,
@@ -180,6 +182,7 @@ impl Shared {
             silent_since: BTreeMap::new(),
             room_bytes: None,
             processors: None,
+            spare_capacity: SpareCapacity::default(),
             is_stopping: false,
             doubt: None,
             sickness: None,

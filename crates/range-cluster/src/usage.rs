@@ -81,11 +81,22 @@ impl Shared {
         roster.level >= FormatLevel::THREE && roster.settings.heeds_processors()
     }
 
-    /// Asks the healthy nodes.
-    async fn usage_of_all(self: &Arc<Self>) -> Vec<(NodeNumber, Usage)> {
+    fn healthy_members(&self) -> Vec<NodeNumber> {
         let roster = self.roster();
         let members = roster.members().map(|node| node.number);
-        let nodes = Vec::from_iter(members.filter(|&node| self.known().is_healthy(node)));
+        members.filter(|&node| self.known().is_healthy(node)).collect()
+    }
+
+    /// Those of each healthy node. `None` if it does not answer, or does not know them.
+    pub(crate) async fn processors_of_all(self: &Arc<Self>) -> Vec<Option<Processors>> {
+        let nodes = self.healthy_members();
+        let mut answers = BTreeMap::from_iter(self.usage_of_all().await);
+        nodes.iter().map(|node| answers.remove(node)?.processors).collect()
+    }
+
+    /// Asks the healthy nodes.
+    async fn usage_of_all(self: &Arc<Self>) -> Vec<(NodeNumber, Usage)> {
+        let nodes = self.healthy_members();
         let replies =
             join_all(nodes.iter().map(|&node| self.ask(node, Question::Usage, PAGE_MS_MAX)));
         let replies = nodes.iter().copied().zip(replies.await);

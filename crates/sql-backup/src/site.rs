@@ -100,7 +100,9 @@ impl Site {
     /// Pauses until a step has taken as long as the rate demands. A new rate applies at once.
     pub(crate) async fn keep_rate(&self, began_ms: u64, bytes: u64) {
         loop {
-            let due_ms = began_ms + bytes * 1000 / self.settings().bytes_per_second;
+            let BackupSettings { bytes_per_second, rate_kind, .. } = self.settings();
+            let rate = self.store.node().background_rate(bytes_per_second, rate_kind);
+            let due_ms = began_ms + bytes * 1000 / rate;
             match due_ms.saturating_sub(self.now_ms()) {
                 0 => return,
                 left_ms => self.sleep(left_ms.min(LOOK_MS)).await,

@@ -396,6 +396,11 @@ impl Host {
         self.queue_apply(ApplyJob::Install { name, replica, tables });
     }
 
+    /// Whether it fetches or installs one.
+    pub fn is_receiving_snapshot(&self) -> bool {
+        self.intake.current.is_some()
+    }
+
     /// The pause after each slice of an installation.
     pub(super) fn copy_pause_ms(&self) -> u64 {
         let Intake { current, is_hurried, .. } = &self.intake;
@@ -457,6 +462,8 @@ impl Host {
         self.tell_sender(Transfer::Close);
         if self.intake.current.take().is_some_and(|receiving| receiving.step != Step::Opening) {
             self.file_job(FileJob::RemoveSnapshot);
+            // Only the flusher removes the tables of an unfinished transfer.
+            self.flush_within(1);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The settings of backups, with their defaults.
 
+use quorate_range_cluster::RateKind;
 use quorate_sql_schema::Catalog;
 
 use super::{ClusterSetting, Unit};
@@ -22,6 +23,8 @@ pub struct BackupSettings {
     pub hold_s: u64,
     /// The pace of backups, and of restores beside other data. Above zero.
     pub bytes_per_second: u64,
+    /// Whether that pace is also the highest.
+    pub rate_kind: RateKind,
     /// The public keys for all backups, sorted and separated by commas. Empty for no encryption.
     pub recipients: String,
     /// Seconds for which a failed request to S3 is repeated.
@@ -56,6 +59,7 @@ impl BackupSettings {
             // A daily backup may be an hour late.
             hold_s: number(ClusterSetting::BackupHold, 25 * HOUR_S),
             bytes_per_second: number(ClusterSetting::BackupRate, 32 << 20),
+            rate_kind: ClusterSetting::BackupRate.rate_kind(catalog),
             recipients: ClusterSetting::BackupRecipients.stored(catalog).unwrap_or_default().into(),
             retry_s: number(ClusterSetting::BackupRetryTime, 600),
         }

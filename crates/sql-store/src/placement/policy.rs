@@ -100,12 +100,14 @@ fn derive(catalog: &Catalog) -> Policy {
 }
 
 impl Shared {
-    /// Works only on the leader of the system range. Most versions of the catalog change no rule, and
+    /// Only the leader of the system range writes the policy. Most versions of the catalog change no rule, and
     /// cause no write.
     pub(crate) async fn publish_policy(self: Arc<Self>) {
         let mut compared = None;
         loop {
             self.sleep(WATCH_MS).await;
+            // The policy's format cannot say whether the operator has chosen its rate.
+            self.node.set_move_rate_kind(ClusterSetting::MoveRate.rate_kind(&self.catalog()));
             let (Some(stored), catalog) = (self.node.led_policy(), self.catalog()) else {
                 continue;
             };

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use quorate_range_cluster::RateKind;
 use quorate_range_placement::{self as placement, FormatLevel, REPLICAS_MAX, Rule};
 use quorate_sql_schema::{Catalog, Locale};
 use quorate_sql_types::{Result, SqlError};
@@ -272,6 +273,14 @@ impl ClusterSetting {
 
     pub(crate) fn stored_number(self, catalog: &Catalog) -> Option<u64> {
         self.stored(catalog)?.parse().ok()
+    }
+
+    /// A rate that the operator has set is a limit.
+    pub(super) fn rate_kind(self, catalog: &Catalog) -> RateKind {
+        match self.stored(catalog) {
+            None if catalog.is_loaded() => RateKind::Base,
+            _ => RateKind::Limit,
+        }
     }
 
     /// Takes a value in normal form. Other settings than those of a rule change nothing.
