@@ -14,7 +14,6 @@ use bytes::Bytes;
 use crate::directory::Directory;
 use crate::error::EngineError;
 use crate::lock;
-use crate::manifest::Format;
 use crate::rewrite::Output;
 use crate::run::Run;
 use crate::spans::{Span, key_after};
@@ -32,16 +31,17 @@ pub struct SortedTables {
 }
 
 impl Reader {
-    /// `None` while the engine writes format 1, which cannot delete a span.
-    pub fn begin_tables(&self) -> Option<SortedTables> {
+    /// Also [switches the engine to format 2](crate::Writer::upgrade_format), which can delete spans.
+    pub fn begin_tables(&self) -> SortedTables {
         let directory = &self.directory;
-        (directory.format() >= Format::Two).then(|| SortedTables {
+        directory.upgrade_format();
+        SortedTables {
             directory: Arc::clone(directory),
             output: Output::new(directory, directory.config, Vec::new()),
             spans: Vec::new(),
             first: None,
             last: None,
-        })
+        }
     }
 }
 

@@ -75,7 +75,7 @@ impl Config {
             backlog_bytes_max: (memory_bytes / 16).min(64 << 20),
             journal_bytes: memory_bytes / 64,
             slice_bytes: 512 << 10,
-            ingest_bytes_min: 4 << 20,
+            ingest_bytes_min: 8 << 20,
             apply_threads: 1,
             share_bytes_min: 32 << 10,
             log_bytes_min: 64 << 20,

@@ -164,10 +164,14 @@ impl Record {
         self.applied.configuration = configuration.clone();
     }
 
-    /// Lets the engine use the formats of the range's level. No range reaches a level before every
-    /// node has given up going back.
+    /// No range reaches a level before every node has given up going back.
+    pub(crate) fn permits_engine_upgrade(&self) -> bool {
+        self.state.level() >= FormatLevel::TWO
+    }
+
+    /// Lets the engine use the formats of the range's level.
     pub(crate) fn upgrade_engine(&self, writer: &Writer) {
-        if self.state.level() >= FormatLevel::TWO {
+        if self.permits_engine_upgrade() {
             writer.upgrade_format();
         }
     }

@@ -119,7 +119,7 @@ impl States {
         Ok(Some(end))
     }
 
-    pub(crate) fn begin_tables(&self) -> Option<SortedTables> {
+    pub(crate) fn begin_tables(&self) -> SortedTables {
         self.reader.begin_tables()
     }
 

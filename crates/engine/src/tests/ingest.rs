@@ -20,7 +20,7 @@ fn tables_of(
     model: &mut Model,
     value: u8,
 ) -> SortedTables {
-    let mut tables = engine.reader.begin_tables().unwrap();
+    let mut tables = engine.reader.begin_tables();
     for span in spans {
         let numbers = Vec::from_iter(span.clone().step_by(2));
         model.retain(|stored, _| {

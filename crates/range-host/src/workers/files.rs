@@ -151,7 +151,8 @@ impl FileWorker {
             }
             FileJob::BeginSnapshot(record) => {
                 let is_large = record.state.bytes() >= self.ingest_bytes_min;
-                let tables = self.states.begin_tables().filter(|_| is_large);
+                let tables = (is_large && record.permits_engine_upgrade())
+                    .then(|| self.states.begin_tables());
                 self.staging = Some(Staging::begin(&self.snapshots, &record, tables)?);
             }
             FileJob::StageRows(rows) if rows.is_empty() => {

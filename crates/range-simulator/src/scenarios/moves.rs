@@ -1,6 +1,7 @@
 //! Replicas that change their nodes.
 
-use quorate_range_cluster::{Lane, StepError};
+use quorate_range_cluster::{Lane, RateKind, StepError};
+use quorate_range_placement::Processors;
 
 use super::*;
 
@@ -74,6 +75,51 @@ fn a_move_keeps_to_its_rate() -> Checked {
     // The installation adds a quarter.
     let ideal = scene.status(N4).host.snapshot_bytes * 1250 * MS / RATE;
     assert!(ideal > 1000 * MS && (ideal..ideal + 800 * MS).contains(&(scene.now() - began)));
+    Ok(())
+}
+
+/// The time of a move from node 1, whose processors have this idle share. The other nodes are idle.
+fn time_of_a_move(kind: RateKind, idle_percent: u8) -> Checked<u64> {
+    let mut settings = large_log(4);
+    settings.cluster.load_window_ms = 200;
+    let mut scene = Scene::with(settings, 0)?;
+    scene.set_policy(|policy| policy.settings.move_bytes_per_second = 1000)?;
+    scene.run(N1, Script::put((0..30).map(|number| format!("{number:0100}"))))?.unwrap();
+    for (node, idle_percent) in [(N1, idle_percent), (N2, 100), (N3, 100), (N4, 100)] {
+        let own_percent = 100 - idle_percent;
+        scene.set_processors(node, Processors { own_percent, idle_percent, pool: None });
+    }
+    scene.node(N4).unwrap().set_move_rate_kind(kind);
+    scene.run_for(300 * MS)?;
+    let began = scene.now();
+    scene.execute(FIRST, swap(N3, N4))?;
+    Ok(scene.now() - began)
+}
+
+#[test]
+fn a_move_exceeds_only_a_base_rate_and_only_while_all_nodes_have_time_to_spare() -> Checked {
+    let limited = time_of_a_move(RateKind::Limit, 100)?;
+    assert!(2 * time_of_a_move(RateKind::Base, 100)? < limited);
+    for idle_percent in [5, 30] {
+        assert!(10 * time_of_a_move(RateKind::Base, idle_percent)? > 9 * limited);
+    }
+    Ok(())
+}
+
+#[test]
+fn an_abandoned_transfer_leaves_no_tables() -> Checked {
+    let mut scene = Scene::new(4)?;
+    scene.set_policy(|policy| policy.settings.move_bytes_per_second = 1000)?;
+    scene.run(N1, Script::put((0..60).map(|number| format!("{number:0100}"))))?.unwrap();
+    scene.run_for(2000 * MS)?;
+    scene.begin(FIRST, swap(N3, N4));
+    scene.run_until("n4 has some rows", 10, |world| world.status(N4).host.snapshot_bytes > 3000)?;
+    let staged = scene.storage(N4).files("data", ".table");
+    assert!(!staged.is_empty());
+    [N1, N2, N3].into_iter().for_each(|node| scene.kill(node));
+    scene.run_for(30_000 * MS)?;
+    let left = scene.storage(N4).files("data", ".table");
+    assert!(staged.iter().all(|(path, _)| left.iter().all(|(other, _)| other != path)), "{left:?}");
     Ok(())
 }
 
