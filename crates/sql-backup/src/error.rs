@@ -130,7 +130,10 @@ impl BackupError {
 
     /// Whether the same command may succeed later, once the cluster or the location is back.
     pub(crate) fn is_interruption(&self) -> bool {
-        self.may_pass() || matches!(self, Self::Abandoned | Self::Target { .. })
+        // The files were verified, so a later fault in one is that of this node or this location.
+        let is_of_location =
+            matches!(self, Self::Target { .. } | Self::File { .. } | Self::Key { .. });
+        self.may_pass() || is_of_location || matches!(self, Self::Abandoned)
     }
 
     /// Pauses if another attempt may succeed. `since_ms` is the first failure of this step.

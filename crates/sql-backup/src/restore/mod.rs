@@ -258,6 +258,12 @@ async fn publish(
     let mut ledger = Ledger::lock(transaction.for_ledger()).await?;
     let noted = ledger.job(job.started)?.staged.take();
     match RestoreRun::lock(transaction.for_ledger()).await? {
+        Some(run) if !run.has_its_rows(&job.store().node().roster()) => {
+            let message = "a forced recovery may have lost rows of this restore";
+            let hint = "Complete the recovery, and repeat the command.";
+            let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+            return Err(error.with_hint(hint).into());
+        }
         Some(run) => run.remove(transaction.for_ledger()).await?,
         None if noted.is_none() => return Ok(()),
         None => {}

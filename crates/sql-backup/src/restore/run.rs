@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_range_placement::{NodeNumber, Timestamp};
+use quorate_range_placement::{NodeNumber, Roster, Timestamp};
 use quorate_range_txn::{ScanOptions, Transaction};
 use quorate_sql_store::Store;
 use quorate_sql_types::Oid;
@@ -36,7 +36,7 @@ pub(crate) struct RestoreRun {
     /// The last backup of its chain. The needed files up to it are verified, and have this size.
     pub(super) verified: Name,
     pub(crate) bytes: u64,
-    /// The cluster's forced recoveries before it began.
+    /// The forced recoveries that were complete before it began.
     pub(super) recoveries: u32,
     /// The OIDs from which its numbering follows.
     pub(super) unused_oids: Range<Oid>,
@@ -82,9 +82,9 @@ impl RestoreRun {
         records::lock(transaction, Record::Restore.key()).await
     }
 
-    /// A forced recovery may have lost rows of parts that count as finished.
-    pub(super) fn has_its_rows(&self, store: &Store) -> bool {
-        self.recoveries == store.node().roster().recovered
+    /// A forced recovery may have lost rows of parts that count as finished, also before its end.
+    pub(super) fn has_its_rows(&self, roster: &Roster) -> bool {
+        self.recoveries >= roster.version.recoveries
     }
 
     pub(crate) fn reads(&self, series: Series) -> bool {
@@ -199,7 +199,25 @@ impl RestoreRun {
     fn is_hopeless(&self, site: &Site, now: Timestamp) -> bool {
         let waited_s = |since: Timestamp| now.unix_ms().saturating_sub(since.unix_ms()) / 1000;
         let is_late = self.interrupted.is_some_and(|at| waited_s(at) >= site.settings().hold_s);
-        !self.has_its_rows(&site.store)
+        !self.has_its_rows(&site.store.node().roster())
             || is_late && site.store.node().clock_agreement().permits_deletion()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use format_samples::Samples;
+    use quorate_range_placement::NodeRecord;
+
+    use super::*;
+
+    #[test]
+    fn a_recovery_voids_a_run_from_its_beginning() {
+        let mut samples = Samples::default();
+        let run = RestoreRun { recoveries: 0, ..samples.add::<RestoreRun>().remove(0) };
+        let mut roster = Roster::of_founders(1, vec![samples.add::<NodeRecord>().remove(0)]);
+        assert!(run.has_its_rows(&roster));
+        roster.version.recoveries = 1;
+        assert!(!run.has_its_rows(&roster));
     }
 }

@@ -60,7 +60,7 @@ impl Order<'_> {
         let Some(run) = RestoreRun::read(store).await? else { return Ok(None) };
         let numbering = Numbering::new(self.contents, run.unused_oids.clone());
         let mapping = Mapping::new(self.contents, &numbering);
-        if !run.has_its_rows(store)
+        if !run.has_its_rows(&store.node().roster())
             || numbering.staged != run.staged
             || run.mapping(store).await? != mapping
         {
@@ -90,7 +90,9 @@ impl Order<'_> {
             // Otherwise an earlier attempt has committed, but received no answer.
             remark = (other.job != job.started).then(|| {
                 let from = &other.address;
-                warning(format!("discarded an interrupted restore from {from}, which does not fit"))
+                warning(format!(
+                    "discarded an interrupted restore from {from}, which this one cannot continue"
+                ))
             });
         }
         let next = transfer::next_oid(&mut transaction).await?;

@@ -30,7 +30,10 @@ pub(super) struct Loading<'a> {
 /// directory, or without the key, fails to read it, and gives the part back.
 pub(crate) async fn help(site: &Site) {
     let Ok(Some(run)) = RestoreRun::read(&site.store).await else { return };
-    if run.has_its_rows(&site.store) {
+    // Another restore, such as a dry run, does not coordinate this run.
+    let is_coordinated =
+        Ledger::read(&site.store).await.is_ok_and(|mut ledger| ledger.job(run.job).is_ok());
+    if is_coordinated && run.has_its_rows(&site.store.node().roster()) {
         tokio::select! {
             biased;
             () = until_over(site, run.id) => {}

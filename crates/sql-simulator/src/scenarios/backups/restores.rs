@@ -318,3 +318,18 @@ fn at_level_2_one_node_loads_and_its_death_erases_the_rows() {
         assert_eq!(BTreeSet::from_iter(trial.take_readers()), [1].into());
     });
 }
+
+#[test]
+fn a_location_that_vanishes_keeps_the_rows() {
+    run(Conditions::Alone, short_history, |trial| {
+        let backup = trial.back_up_large_table();
+        let restore = trial.begin_restore(RESTORE);
+        trial.fault(1, Fault::SeesNothing);
+        let error = trial.answer(&restore).unwrap_err();
+        assert!(format!("{error:?}").contains("Repeat the command to continue"), "{error:?}");
+        trial.bucket.content().faults.clear();
+        trial.until_interrupted(1);
+        trial.query(1, RESTORE);
+        assert_eq!(trial.query_in(1, "copy", DIGEST), backup.digest);
+    });
+}
