@@ -145,6 +145,8 @@ pub(crate) struct State {
     pub(crate) serving: Option<Epoch>,
     /// The last epoch that the node has received.
     pub(crate) joined: Epoch,
+    /// Whether the node is about to stop, and must not join again.
+    pub(crate) has_resigned: bool,
     /// Why the last attempt to join has failed.
     pub(crate) join_failure: Option<SqlError>,
     /// The members at the last look.

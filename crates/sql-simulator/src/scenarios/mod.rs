@@ -13,6 +13,7 @@ mod levels;
 mod loads;
 mod migrations;
 mod replies;
+mod resignations;
 mod round_trips;
 mod scans;
 mod scene;

@@ -139,6 +139,7 @@ impl Server for Scene<'_> {
             "pause" => self.cluster.pause(node, PAUSE),
             "lead" => self.cluster.lead_all(node).unwrap(),
             "heal" => self.cluster.heal().unwrap(),
+            "close" => self.idle.retain(|session, _| node_of(*session) != node),
             "fill" => self.cluster.fill(node),
             "kill" | "restart" => {
                 self.cluster.kill(node, if verb == "kill" { LONG } else { 0 });

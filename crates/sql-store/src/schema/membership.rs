@@ -3,6 +3,8 @@
 //! DDL takes its locks on every member. If a member does not answer, DDL expels it, and bans its pass
 //! in all ranges. So each node either knows the lock, or can neither commit nor read a later
 //! snapshot. A wrong suspicion costs that node its open transactions, and it joins again.
+//!
+//! A ban writes to every range. So before a planned stop, a node resigns, which needs none.
 
 use std::sync::Arc;
 
@@ -12,6 +14,7 @@ use quorate_sql_schema::{Catalog, oids};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::{Head, Member};
+use crate::Store;
 use crate::errors::Attempt;
 use crate::message::{Answer, MemberQuestion, Question};
 use crate::sequences::raise_oid_counter;
@@ -29,10 +32,48 @@ const WATCH_MS: u64 = 100;
 /// Milliseconds between two looks for nodes that have left.
 const RETIREMENT_MS: u64 = 1000;
 
+impl Store {
+    /// Gives up the membership for good, so that no DDL has to wait for this node, or to ban it. Waits
+    /// for the end of its sessions. If that fails or is dropped, the node is later banned as usual.
+    pub async fn resign(&self) {
+        let shared = &self.shared;
+        // Step 1: from here on, the check after each new table lock fails.
+        let epoch = {
+            let mut state = shared.state();
+            state.has_resigned = true;
+            state.serving.take()
+        };
+        let Some(epoch) = epoch else { return };
+        lock(&shared.tickets).give_up();
+
+        // Step 2: a transaction keeps its table locks until its outcome is certain. So afterwards, the
+        // node would grant any strong lock, now and for ever.
+        while shared.has_table_locks() {
+            shared.sleep(RETRY_MS).await;
+        }
+
+        // Step 3: the members no longer need to ask.
+        let mut transaction = shared.side_transaction();
+        if let Ok(mut head) = Head::lock(&mut transaction, LockMode::Update).await {
+            head.members.retain(|member| member.epoch != epoch);
+            let _ = head.commit(transaction).await;
+        }
+    }
+}
+
 impl Shared {
+    fn has_table_locks(&self) -> bool {
+        let state = self.state();
+        !state.own_requests.is_empty() || state.locks.weak_requests().next().is_some()
+    }
+
     pub(crate) async fn stay_member(self: Arc<Self>) {
         loop {
-            if self.state().serving.is_none() {
+            let has_to_join = {
+                let state = self.state();
+                state.serving.is_none() && !state.has_resigned
+            };
+            if has_to_join {
                 let failure = self.join().await.err().map(|fault| fault.explain(&self.built_in));
                 self.state().join_failure = failure;
             }

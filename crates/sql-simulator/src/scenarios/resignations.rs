@@ -1,0 +1,66 @@
+//! A node that resigns before its stop needs no ban.
+
+use quorate_range_placement::NodeNumber;
+use quorate_range_simulator::{MS, Pending};
+use quorate_range_txn::{Epoch, Pass};
+use sql_cases::script::Server;
+
+use super::scene::{Scene, play};
+
+impl Scene<'_> {
+    fn resign_node_3(&mut self) -> Pending<()> {
+        let store = self.services.on(NodeNumber(3)).store().clone();
+        self.cluster.spawn(NodeNumber(3), async move { store.resign().await })
+    }
+
+    fn is_node_3_banned(&self) -> bool {
+        let ranges = self.services.on(NodeNumber(1)).store().node().states().all();
+        let oldest = Pass { node: NodeNumber(3), epoch: Epoch(1) };
+        ranges.iter().any(|range| range.state.is_banned(Some(oldest)))
+    }
+}
+
+#[test]
+fn ddl_after_a_planned_stop_neither_waits_nor_bans() {
+    play(
+        |_| {},
+        |scene| {
+            scene.query('c', "CREATE TABLE t (n int); INSERT INTO t VALUES (1)");
+            scene.direct("close 3");
+            let resignation = scene.resign_node_3();
+            scene.cluster.join(&resignation).unwrap();
+            scene.direct("kill 3");
+            let began = scene.cluster.now();
+            scene.query('a', "CREATE INDEX ON t (n)");
+            assert!(scene.cluster.now() - began < 900 * MS);
+            scene.direct("heal");
+            scene.query('c', "INSERT INTO t VALUES (2); ALTER TABLE t ADD m int");
+            assert!(!scene.is_node_3_banned());
+
+            scene.direct("restart 3");
+            scene.query('c', "ALTER TABLE t DROP m");
+            assert!(scene.is_node_3_banned());
+        },
+    );
+}
+
+#[test]
+fn a_node_stays_a_member_until_its_transactions_have_ended() {
+    play(
+        |_| {},
+        |scene| {
+            scene.query('a', "CREATE TABLE t (n int); CREATE TABLE other (n int)");
+            scene.query('c', "BEGIN; INSERT INTO t VALUES (1)");
+            scene.query('f', "BEGIN; SELECT FROM other");
+            let resignation = scene.resign_node_3();
+            scene.direct("wait 500");
+            scene.send('a', "CREATE INDEX ON t (n)");
+            assert_eq!(scene.receive('a'), None);
+            assert_eq!(scene.error('f', "INSERT INTO t VALUES (2)").code.as_str(), "40001");
+            assert!(resignation.is_running());
+            scene.direct("close 3");
+            assert_eq!(scene.receive('a').unwrap(), "");
+            scene.cluster.join(&resignation).unwrap();
+        },
+    );
+}
