@@ -1,5 +1,7 @@
 //! The work of a cluster follows what changes, and not what it stores.
 
+use std::collections::BTreeMap;
+
 use super::*;
 
 const FEED: &str = "SELECT count(*) FROM quorate.feed('t, busy', progress => '1 h')";
@@ -30,6 +32,21 @@ impl Trial<'_> {
         let [messages, entries, rows_read, sent_bytes] =
             std::array::from_fn(|place| after[place] - before[place]);
         Work { messages, entries, rows_read, sent_bytes }
+    }
+
+    /// The most entries that one range applies during a load.
+    fn entries_of_busiest_range(&mut self, load: impl FnOnce(&mut Self)) -> u64 {
+        let applied = |trial: &Self| {
+            let ranges = trial.services.on(NodeNumber(1)).store().node().states().all();
+            BTreeMap::from_iter(
+                ranges.iter().map(|range| (range.descriptor.id, range.last.index.0)),
+            )
+        };
+        let before = applied(self);
+        load(self);
+        let entries =
+            applied(self).into_iter().filter_map(|(id, last)| Some(last - before.get(&id)?));
+        entries.max().unwrap()
     }
 
     /// Takes about twenty seconds.
@@ -104,5 +121,45 @@ fn ranges_drop_the_rows_beyond_a_limit_and_duplicates() {
             assert_eq!(rows, all_rows);
             assert!(10 * few_bytes < all_bytes, "{query}: {few_bytes} of {all_bytes} bytes");
         }
+    });
+}
+
+#[test]
+fn an_increment_divides_a_loaded_table_into_parts() {
+    run(STEADY, short_history, |trial| {
+        trial.query(1, BACKUP);
+        let rows = "SELECT id, md5(id::text) body FROM generate_series(1, 2500) id";
+        trial.query(1, &format!("CREATE TABLE t AS {rows}"));
+        trial.until(|trial| {
+            trial.cluster.run_for(SECOND).unwrap();
+            trial.query(1, "SELECT count(*) > 12 FROM quorate.ranges") == "t"
+        });
+        let first_files = |trial: &Trial<'_>| trial.bucket.writers("-0001.data").len();
+        let before = first_files(trial);
+        trial.query(1, BACKUP);
+        assert!(first_files(trial) - before >= 6, "{}", first_files(trial) - before);
+    });
+}
+
+#[test]
+fn hash_partitions_spread_the_inserts_of_ascending_keys() {
+    run(STEADY, short_history, |trial| {
+        trial.query(1, "CREATE TABLE plain (id int PRIMARY KEY, body text)");
+        trial.query(1, "CREATE TABLE spread (LIKE plain INCLUDING ALL) PARTITION BY HASH (id)");
+        for remainder in 0..4 {
+            let bounds = format!("FOR VALUES WITH (MODULUS 4, REMAINDER {remainder})");
+            trial.query(1, &format!("CREATE TABLE part{remainder} PARTITION OF spread {bounds}"));
+        }
+        let [plain, spread] = ["plain", "spread"].map(|table| {
+            let rows = "SELECT id, repeat(md5(id::text), 8) FROM generate_series(1, 400) id";
+            trial.query(1, &format!("INSERT INTO {table} {rows}"));
+            trial.cluster.run_for(10 * SECOND).unwrap();
+            trial.entries_of_busiest_range(|trial| {
+                for id in 401..=440 {
+                    trial.query(1, &format!("INSERT INTO {table} VALUES ({id})"));
+                }
+            })
+        });
+        assert!(plain > 30 && 2 * spread <= plain, "{spread} beside {plain}");
     });
 }
