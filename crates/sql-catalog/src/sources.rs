@@ -293,7 +293,8 @@ impl<'a> Viewer<'a> {
             }
             Some(Source::Constraints(of_table, of_domain)) => {
                 self.tables(&out).try_for_each(|table| of_table(self, table, &mut out))?;
-                self.domains().try_for_each(|domain| of_domain(self, domain, &mut out))?;
+                let mut domains = self.sought_domains(&out).into_iter();
+                domains.try_for_each(|domain| of_domain(self, domain, &mut out))?;
             }
             None => {
                 return Err(SqlError::unsupported(format_args!(
@@ -311,6 +312,13 @@ impl<'a> Viewer<'a> {
             Relation::Table(table) => Some(&**table),
             _ => None,
         })
+    }
+
+    /// The domains that can have rows for a scan, ascending by OID.
+    fn sought_domains(self, out: &Sink<'_>) -> Vec<&'a Domain> {
+        let Some(schema) = self.sought_schema(out) else { return self.domains().collect() };
+        let members = self.catalog.user_oids(schema).filter_map(|oid| self.catalog.domain(oid));
+        members.map(|domain| &**domain).filter(|domain| self.is_listed(domain.schema)).collect()
     }
 
     /// `None` also for a schema that the catalog lacks: tables have rows in `pg_toast` too.
@@ -333,7 +341,8 @@ impl<'a> Viewer<'a> {
                 Vec::from_iter(catalog.relation(oid).or_else(|| catalog.constraint_holder(oid)))
             }
             Some((Key::Name, Value::Text(name))) => {
- catalog.relations_with_name(self.sought_schema(out), name).collect() }
+                catalog.relations_with_name(self.sought_schema(out), name).collect()
+            }
             // Zero stands for no object, and the catalog does not list the users of all objects.
             Some((Key::Needed, &Value::Oid(oid))) if matches!(catalog.relation(oid), Some(it) if !matches!(it, Relation::Index(..))) =>
             {

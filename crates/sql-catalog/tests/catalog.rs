@@ -1,7 +1,9 @@
 //! What the catalog hides. `tests/sql/logic/catalog` has answers recorded from PostgreSQL.
 
 use quorate_sql_catalog::{Viewer, virtual_tables};
-use quorate_sql_schema::{Catalog, Class, Column, Constraint, Object, Role, SearchPath, Table, VirtualScan, oids};
+use quorate_sql_schema::{
+    Catalog, Class, Column, Constraint, Object, Role, SearchPath, Table, VirtualScan, oids,
+};
 use quorate_sql_types::{FormatSettings, Oid, Type, Value, work};
 
 const USER: Oid = 20_000;

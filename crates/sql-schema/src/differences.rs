@@ -25,32 +25,32 @@ impl Catalog {
     }
 }
 
-    fn differing_keys<K: Ord + Copy, V: Clone>(
-        [first, second]: [&MapS<K, V>; 2],
-        is_same: impl Fn(&V, &V) -> bool,
-    ) -> BTreeSet<K> {
-        let mut keys = BTreeSet::new();
-        for [own, other] in [[first, second], [second, first]] {
-            let mut pending = Vec::from_iter(own.root());
-            while let Some(node) = pending.pop() {
-                let twin = first_key(&node).and_then(|key| node_starting_at(other.root(), key));
-                if twin.as_ref().is_some_and(|twin| twin.identity() == node.identity()) {
-                    continue;
-                }
-                pending.extend(node.left().into_iter().chain(node.right()));
-                // A node above a change is new, but still shares its entries.
-                let starts = twin.as_ref().and_then(first_key).zip(first_key(&node));
-                if starts.is_some_and(|(twin, own)| std::ptr::eq(twin, own)) {
-                    continue;
-                }
-                let differing = node.pairs().filter(|(key, value)| {
-                    other.get(*key).is_none_or(|other| !is_same(value, other))
-                });
-                keys.extend(differing.map(|(key, _)| *key));
+fn differing_keys<K: Ord + Copy, V: Clone>(
+    [first, second]: [&MapS<K, V>; 2],
+    is_same: impl Fn(&V, &V) -> bool,
+) -> BTreeSet<K> {
+    let mut keys = BTreeSet::new();
+    for [own, other] in [[first, second], [second, first]] {
+        let mut pending = Vec::from_iter(own.root());
+        while let Some(node) = pending.pop() {
+            let twin = first_key(&node).and_then(|key| node_starting_at(other.root(), key));
+            if twin.as_ref().is_some_and(|twin| twin.identity() == node.identity()) {
+                continue;
             }
+            pending.extend(node.left().into_iter().chain(node.right()));
+            // A node above a change is new, but still shares its entries.
+            let starts = twin.as_ref().and_then(first_key).zip(first_key(&node));
+            if starts.is_some_and(|(twin, own)| std::ptr::eq(twin, own)) {
+                continue;
+            }
+            let differing = node
+                .pairs()
+                .filter(|(key, value)| other.get(*key).is_none_or(|other| !is_same(value, other)));
+            keys.extend(differing.map(|(key, _)| *key));
         }
-        keys
     }
+    keys
+}
 
 fn first_key<'a, K: Ord + Clone, V: Clone, const SIZE: usize>(
     node: &NodeRef<'a, K, V, SIZE>,

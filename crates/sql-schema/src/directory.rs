@@ -54,7 +54,8 @@ pub enum TableFeature {
 impl TableFeature {
     const ALL: [Self; 3] = [Self::Options, Self::UnfinishedIndex, Self::IndexWithUserCode];
 
-    fn is_of(self, table: &Table) -> bool {
+    /// Whether the table has it.
+    pub fn is_of(self, table: &Table) -> bool {
         let has_user_code = |sql: &StoredSql| !sql.routines.is_empty() || !sql.casts.is_empty();
         match self {
             Self::Options => !table.options.is_empty(),

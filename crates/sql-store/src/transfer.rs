@@ -116,7 +116,8 @@ impl Store {
     /// can cause that.
     pub async fn abandon(&self, transaction: &mut Transaction, storages: Range<u32>) -> Result<()> {
         let catalog = self.confirmed_catalog().await?;
-        let mut later = catalog.relations_stored_in(StorageId(storages.start)..=StorageId(u32::MAX));
+        let mut later =
+            catalog.relations_stored_in(StorageId(storages.start)..=StorageId(u32::MAX));
         if later.next().and_then(Relation::storage).is_some_and(|own| storages.contains(&own.0)) {
             return Ok(());
         }

@@ -42,7 +42,8 @@ impl Shared {
 
     pub(crate) fn forget_dropped(&self) {
         let state = &mut *self.state();
-        let is_used = |storage| state.catalog.relations_stored_in(storage..=storage).next().is_some();
+        let is_used =
+            |storage| state.catalog.relations_stored_in(storage..=storage).next().is_some();
         state.growth.retain(is_used);
         state.counters.retain(is_used);
         lock(&self.usage).forget_dropped(&state.catalog);

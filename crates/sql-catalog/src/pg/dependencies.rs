@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_sql_schema::{Acl, Address, Class, Dependency, DependencyKind, Object, Part, Relation, oids};
+use quorate_sql_schema::{
+    Acl, Address, Class, Dependency, DependencyKind, Object, Part, Relation, oids,
+};
 use quorate_sql_types::{Oid, Value};
 
 use crate::{Sink, Viewer, emit, fill};
@@ -75,7 +77,8 @@ fn dependents(viewer: Viewer<'_>, out: &Sink<'_>) -> Vec<Oid> {
     let class = sought("classid");
     if class.is_none_or(|class| CLASSES_OF_RELATIONS.iter().any(|own| *own as Oid == class)) {
         let relations = viewer.candidates(out).into_iter();
-        let can_match = |own: &&Relation| class != Some(Class::Rule as Oid) || own.query().is_some();
+        let can_match =
+            |own: &&Relation| class != Some(Class::Rule as Oid) || own.query().is_some();
         objects.extend(relations.filter(can_match).map(Relation::oid));
     }
     let listed = |member: &Object| {

@@ -54,16 +54,14 @@ impl SqlTransaction {
 
     /// The second half.
     pub fn forget_unfinished_indexes(&mut self, table: Oid) {
-        if let Some(table) = self.catalog().table(table).filter(|it| has_unfinished_index(it)) {
+        if let Some(table) =
+            self.catalog().table(table).filter(|table| TableFeature::UnfinishedIndex.is_of(table))
+        {
             let mut table = Table::clone(table);
             table.indexes.retain(Index::is_ready);
             self.put(Object::Table(table.into()));
         }
     }
-}
-
-fn has_unfinished_index(table: &Table) -> bool {
-    !table.indexes.iter().all(Index::is_ready)
 }
 
 impl Shared {

@@ -8,9 +8,7 @@ use std::sync::Arc;
 
 use quorate_range_placement::{FormatLevel, Span};
 use quorate_range_txn::{Error, LockMode};
-use quorate_sql_schema::{
-    Catalog, Object, ObjectId, Sampling, Statistics, StorageId, Table,
-};
+use quorate_sql_schema::{Catalog, Object, ObjectId, Sampling, Statistics, StorageId, Table};
 use quorate_sql_types::text::parse_bool;
 
 use super::DEFAULT_STATISTICS_TARGET;
@@ -98,7 +96,7 @@ struct Schedule {
     /// The catalog that `waiting` follows.
     catalog: Arc<Catalog>,
     waiting: BTreeMap<StorageId, Waiting>,
-    /// Those that have a due time.
+    /// The waiting tables that have a due time.
     turns: BTreeSet<Turn>,
     /// When the routine renewals so far will have been paid for.
     paid_ms: u64,

@@ -45,6 +45,10 @@ impl Planner<'_> {
     }
 
     fn direct_system_scan(&self, mut scan: VirtualScan, filters: Vec<Expr>) -> Chosen {
+        // A scan that is repeated would look up a join's schema again, and might find another one.
+        if filters.iter().any(|test| test.reads(&|var| !scan.vars.contains(var))) {
+            scan.equal.clear();
+        }
         let demanded = Vec::from_iter(filters.iter().filter_map(|test| equality(test, &scan)));
         // A join may have added a key. Those of the filters come first, as a table uses the first.
         scan.equal.splice(..0, demanded);

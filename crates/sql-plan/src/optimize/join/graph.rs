@@ -115,7 +115,8 @@ impl Graph {
         for edge in &self.edges {
             for (column, oid) in edge.condition.equated() {
                 let Some((var, oid)) = column.as_var().zip(oid.as_var()) else { continue };
-                let (Some(&target), Some(&schemas)) = (self.owners.get(&var), self.owners.get(&oid))
+                let (Some(&target), Some(&schemas)) =
+                    (self.owners.get(&var), self.owners.get(&oid))
                 else {
                     continue;
                 };

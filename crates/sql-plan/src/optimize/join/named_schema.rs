@@ -15,14 +15,20 @@ use crate::tree::Kind;
 /// The only value that a column can have, if it is the OID in a scan of `pg_namespace` by name. NULL
 /// if no schema has that name.
 pub(super) fn only_oid(member: &Member, column: Var) -> Option<Expr> {
-    let Kind::Virtual(scan) = &member.node.kind else { return None };
+    // The subquery of a semi join still has its own filter.
+    let (source, own_filters) = match &member.node.kind {
+        Kind::Filter(conditions) => (&member.node.inputs[0], &conditions[..]),
+        _ => (&member.node, &[][..]),
+    };
+    let Kind::Virtual(scan) = &source.kind else { return None };
     let is_column = |var, name: &str| {
         scan.vars.position(var).is_some_and(|position| scan.table.columns[position].name == name)
     };
     if scan.table.oid != Class::Schema as Oid || !is_column(column, "oid") {
         return None;
     }
-    let (_, name) = member.filters.iter().flat_map(Expr::equated).find(|(column, value)| {
+    let filters = member.filters.iter().chain(own_filters);
+    let (_, name) = filters.flat_map(Expr::equated).find(|(column, value)| {
         column.as_var().is_some_and(|var| is_column(var, "nspname")) && can_run_early(value)
     })?;
     call("to_regnamespace", call("quote_ident", name.clone(), Type::TEXT)?, Type::OID)
