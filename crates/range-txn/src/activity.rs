@@ -14,6 +14,8 @@ const BUSY_EVENTS_MIN: u64 = 8;
 #[derive(Default)]
 pub(crate) struct Activity {
     events: AtomicU64,
+    /// The events that have turned out to be full pages.
+    full_pages: AtomicU64,
     window: Mutex<Window>,
 }
 
@@ -29,21 +31,29 @@ impl Activity {
     pub(crate) fn note(&self) {
         self.events.fetch_add(1, Ordering::Relaxed);
     }
+
+    /// Takes back the count of a request that has filled its page. A short delay does not harm a long
+    /// scan, and a statement that loads what it scans must not yield to itself.
+    pub(crate) fn note_full_page(&self) {
+        self.full_pages.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn count(&self) -> u64 {
+        self.events.load(Ordering::Relaxed).saturating_sub(self.full_pages.load(Ordering::Relaxed))
+    }
 }
 
 impl Node {
     /// Whether it has lately begun transactions, served requests, or applied writes as a follower.
     pub(crate) fn is_busy(&self) -> bool {
         let writes = self.environment.journal().published().count();
-        let (events, now_ms) =
-            (self.activity.events.load(Ordering::Relaxed) + writes, self.now_ms());
+        let (events, now_ms) = (self.activity.count() + writes, self.now_ms());
         let mut window = self.activity.window.lock().expect("no task panics while it counts");
         let is_busy = events >= window.events_before + BUSY_EVENTS_MIN;
         let age_ms = now_ms.saturating_sub(window.began_ms);
         if age_ms < WINDOW_MS {
             return is_busy || window.follows_busy;
         }
-        // The events before a load include its own scan. They slow down only its first rows.
         let follows_busy = is_busy && age_ms < 2 * WINDOW_MS;
         *window = Window { began_ms: now_ms, events_before: events, follows_busy };
         is_busy

@@ -30,6 +30,7 @@ mod steps;
 mod storms;
 mod thrift;
 mod timestamps;
+mod yielding;
 
 use std::ops::{Deref, DerefMut};
 

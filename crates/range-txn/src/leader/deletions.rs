@@ -63,6 +63,8 @@ impl CrowdedSpans {
         if let Some(other) = self.waiting.iter_mut().find(touches) {
             let (start, end) = (other.span.start.clone(), other.span.end.clone());
             let span = Span::new(span.start.min(start), span.end.max(end));
+            // A repeated scan may report an earlier page.
+            let next_page = if span == other.span { other.next_page.take() } else { next_page };
             *other = CrowdedSpan { range, span, next_page };
         } else if self.waiting.len() < WAITING_MAX {
             self.waiting.push_back(CrowdedSpan { range, span, next_page });
@@ -102,7 +104,10 @@ impl Node {
 impl Leader<'_> {
     async fn thin_out(&self, crowded: CrowdedSpan) -> Result<(), Failure> {
         self.move_deletions(&crowded.span).await?;
-        let Some(query) = crowded.next_page else { return Ok(()) };
+        let Some(mut query) = crowded.next_page else { return Ok(()) };
+        // The query of a program may cover many pages.
+        query.keys_max = query.keys_max.min(self.node.config.page_keys_max);
+        query.bytes_max = query.bytes_max.min(self.node.config.page_bytes_max);
         let view = self.view_for(None)?;
         if query.spans[0].intersection(&view.descriptor.span).as_ref() == Some(&query.spans[0]) {
             let mut survey = Survey::default();

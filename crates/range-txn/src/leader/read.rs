@@ -17,6 +17,9 @@ use crate::receipts::{Proof, ReadReply, Receipt, Receipted};
 use crate::upkeep::Position;
 use crate::{Deposed, RangeView};
 
+/// A page with a lower limit belongs to a short statement, even if it is full.
+const LONG_SCAN_ROWS_MIN: usize = 256;
+
 impl Leader<'_> {
     /// Afterwards, a view has each write in these spans whose timestamp was handed out before the
     /// request was sent, as a version or as an intent.
@@ -230,6 +233,11 @@ impl Leader<'_> {
         let shortened = shortcut.query.as_ref().unwrap_or(query);
         let mut page = self.node.read_page(view, shortened, program, fates, &mut survey)?;
         self.node.stats().scanned_keys += survey.visited_keys;
+        if query.rows_max >= LONG_SCAN_ROWS_MIN
+            && page.as_ref().is_ok_and(|reply| reply.stopped_at().is_some())
+        {
+            self.node.activity.note_full_page();
+        }
         if let (Ok(reply), [span]) = (&mut page, &query.spans[..])
             && view.state.level() >= FormatLevel::THREE
         {
