@@ -72,6 +72,7 @@ pub(crate) async fn restore(job: &Job, request: &RestoreRequest) -> Result<Compl
     let chain = repository.chain(&listing, last).await?;
     let mut objects = read_objects(repository, &chain, at).await?;
     let Roster { recovered, level, .. } = *store.node().roster();
+    refuse_during_recovery(&store.node().roster(), recovered)?;
     convert_recovery_counts(&mut objects, last.series.recoveries(), recovered, level);
     let contents = Contents::select(objects, request, &catalog)?;
     let trial = Numbering::trial(&contents);
@@ -142,6 +143,16 @@ fn convert_recovery_counts(objects: &mut [Object], in_source: u32, here: u32, le
             false => u32::MAX,
         };
     }
+}
+
+/// A forced recovery can lose loaded rows. `known` counts the recoveries that the caller has seen end.
+fn refuse_during_recovery(roster: &Roster, known: u32) -> Result {
+    if roster.version.recoveries <= known {
+        return Ok(());
+    }
+    let message = "a forced recovery has begun, and could lose the restored rows";
+    let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+    Err(error.with_hint("Complete `quorate sql recover`, and repeat this command.").into())
 }
 
 /// Returns the warnings.
@@ -257,13 +268,8 @@ async fn publish(
     // That can take long, and meanwhile jobs must report to the ledger.
     let mut ledger = Ledger::lock(transaction.for_ledger()).await?;
     let noted = ledger.job(job.started)?.staged.take();
+    refuse_during_recovery(&transaction.roster(), transaction.recoveries())?;
     match RestoreRun::lock(transaction.for_ledger()).await? {
-        Some(run) if !run.has_its_rows(&job.store().node().roster()) => {
-            let message = "a forced recovery may have lost rows of this restore";
-            let hint = "Complete the recovery, and repeat the command.";
-            let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
-            return Err(error.with_hint(hint).into());
-        }
         Some(run) => run.remove(transaction.for_ledger()).await?,
         None if noted.is_none() => return Ok(()),
         None => {}

@@ -210,14 +210,15 @@ mod tests {
     use quorate_range_placement::NodeRecord;
 
     use super::*;
+    use crate::restore::refuse_during_recovery;
 
     #[test]
     fn a_recovery_voids_a_run_from_its_beginning() {
         let mut samples = Samples::default();
         let run = RestoreRun { recoveries: 0, ..samples.add::<RestoreRun>().remove(0) };
         let mut roster = Roster::of_founders(1, vec![samples.add::<NodeRecord>().remove(0)]);
-        assert!(run.has_its_rows(&roster));
+        assert!(run.has_its_rows(&roster) && refuse_during_recovery(&roster, 0).is_ok());
         roster.version.recoveries = 1;
-        assert!(!run.has_its_rows(&roster));
+        assert!(!run.has_its_rows(&roster) && refuse_during_recovery(&roster, 0).is_err());
     }
 }
