@@ -334,11 +334,7 @@ impl Guest for SqlPort {
             tokio::join!(server.drain(timeout), console.drain(timeout));
             self.report_omitted_lines();
             if let Some(service) = self.service() {
-                let withdrawal = async {
-                    service.store().withdraw_tickets().await;
-                    service.store().resign().await;
-                };
-                let _ = tokio::time::timeout(WITHDRAWAL_TIMEOUT, withdrawal).await;
+                let _ = tokio::time::timeout(WITHDRAWAL_TIMEOUT, service.withdraw()).await;
             }
         })
     }

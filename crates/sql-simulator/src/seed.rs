@@ -125,10 +125,23 @@ impl Run<'_> {
                     self.cluster.pause(node, ISOLATION - 200 * MS);
                 }
                 ISOLATION + 500 * MS
+            } else if self.rng.chance(80) {
+                let node = self.rng.pick(&nodes);
+                self.stop_as_planned(node)?;
+                500 * MS
             } else {
                 self.cluster.strike()
             };
         }
+    }
+
+    /// The node's clients go on meanwhile, and its resignation may not end in time.
+    fn stop_as_planned(&mut self, node: NodeNumber) -> Checked {
+        let service = self.services.on(node);
+        self.cluster.spawn(node, async move { service.withdraw().await });
+        self.cluster.run_for(self.rng.pick(&[5, 50, 500]) * MS)?;
+        self.cluster.kill(node, 0);
+        Ok(())
     }
 
     /// Replaces the witnesses that have ended with their nodes.

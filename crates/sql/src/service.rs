@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, Either, select};
+use futures_util::future::{BoxFuture, Either, join, select};
 use quorate_range_cluster::Node;
 use quorate_range_placement::RangeId;
 use quorate_sql_constraints::compile_index;
@@ -19,7 +19,7 @@ use quorate_sql_types::work::Upcoming;
 use quorate_sql_types::{Result, SqlError, SqlState, Timestamp};
 
 use crate::cache::StatementCache;
-use crate::session::remove_abandoned_schemas;
+use crate::session::{remove_abandoned_schemas, until_schemas_are_removed};
 use crate::{Latencies, LogThrottle, Login, views};
 
 /// About twice the memory of a statement's tree and plan, for each token.
@@ -150,6 +150,14 @@ impl Service {
             .runtime()
             .spawn(Box::pin(remove_abandoned_schemas(Arc::downgrade(&service))));
         service
+    }
+
+    /// Prepares a planned stop, once the sessions have ended. Other nodes then need not wait for this
+    /// one, or ban it. Without a quorum, it does not end.
+    pub async fn withdraw(&self) {
+        // A node that has resigned could not drop them.
+        until_schemas_are_removed(self).await;
+        join(self.store.withdraw_tickets(), self.store.resign()).await;
     }
 
     /// Its tables.

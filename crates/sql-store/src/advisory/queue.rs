@@ -124,7 +124,7 @@ impl Shared {
             let (head, mut transaction) = (self.refresh().await?, self.side_transaction());
             for (key, mut queue) in keys.iter().zip(open(&mut transaction, keys).await?) {
                 self.prune(&mut queue);
-                queue.retain(|it| !is_banned(&head, it.member.epoch));
+                queue.retain(|it| !has_left(&head, it.member.epoch));
                 write(&mut transaction, key.clone(), &queue).await?;
             }
             transaction.commit().await?;
@@ -133,6 +133,7 @@ impl Shared {
     }
 }
 
-fn is_banned(head: &Head, epoch: Epoch) -> bool {
+/// Whether the member with this epoch is banned, or has resigned.
+fn has_left(head: &Head, epoch: Epoch) -> bool {
     head.departed.is_empty() && epoch <= head.last_epoch && !head.has_member(epoch)
 }

@@ -154,6 +154,11 @@ impl Tickets {
         *lock(&self.issued.get(&number)?.session.transaction)
     }
 
+    /// Whether no session or commit holds or awaits a lock.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.issued.is_empty()
+    }
+
     /// Ends every session that has a lock.
     pub(crate) fn give_up(&self) {
         for Ticket { session, .. } in self.issued.values().filter(|it| it.is_granted) {

@@ -19,7 +19,7 @@ use crate::errors::Attempt;
 use crate::message::{Answer, MemberQuestion, Question};
 use crate::sequences::raise_oid_counter;
 use crate::sessions::lock;
-use crate::store::Shared;
+use crate::store::{Shared, State};
 
 /// Milliseconds that a statement waits for its node to join.
 const JOIN_TIMEOUT_MS: u64 = 5000;
@@ -46,9 +46,9 @@ impl Store {
         let Some(epoch) = epoch else { return };
         lock(&shared.tickets).give_up();
 
-        // Step 2: a transaction keeps its table locks until its outcome is certain. So afterwards, the
-        // node would grant any strong lock, now and for ever.
-        while shared.has_table_locks() {
+        // Step 2: a transaction keeps its table locks and advisory locks until its outcome is certain. So
+        // afterwards, the node would grant any lock, now and for ever.
+        while shared.has_locks() {
             shared.sleep(RETRY_MS).await;
         }
 
@@ -62,9 +62,12 @@ impl Store {
 }
 
 impl Shared {
-    fn has_table_locks(&self) -> bool {
+    fn has_locks(&self) -> bool {
+        let has_advisory_locks = !lock(&self.tickets).is_empty();
         let state = self.state();
-        !state.own_requests.is_empty() || state.locks.weak_requests().next().is_some()
+        has_advisory_locks
+            || !state.own_requests.is_empty()
+            || state.locks.weak_requests().next().is_some()
     }
 
     pub(crate) async fn stay_member(self: Arc<Self>) {
@@ -88,8 +91,13 @@ impl Shared {
     /// The epoch for a new transaction. Waits while the node joins.
     pub(crate) async fn serving(&self) -> Result<Epoch> {
         for _ in 0..JOIN_TIMEOUT_MS / RETRY_MS {
-            if let Some(epoch) = self.state().serving {
+            let State { serving, has_resigned, .. } = *self.state();
+            if let Some(epoch) = serving {
                 return Ok(epoch);
+            }
+            // The caller may hold locks, for which the resignation waits.
+            if has_resigned {
+                return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "this node is stopping"));
             }
             self.sleep(RETRY_MS).await;
         }

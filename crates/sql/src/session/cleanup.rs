@@ -12,6 +12,9 @@ use crate::runner::drop_schema;
 
 /// How often a node looks for the schemas that a crash or a failed cleanup has left.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
+/// Before a stop, the node waits so many pauses for the removals.
+const STOP_PAUSES_MAX: usize = 50;
+const STOP_PAUSE: Duration = Duration::from_millis(10);
 
 impl Drop for Session {
     fn drop(&mut self) {
@@ -40,6 +43,16 @@ pub(crate) async fn remove_abandoned_schemas(service: Weak<Service>) {
         let pause = service.sleep(CLEANUP_INTERVAL);
         drop(service);
         pause.await;
+    }
+}
+
+/// Gives up after a short time. The schemas then stay until the node starts again.
+pub(crate) async fn until_schemas_are_removed(service: &Service) {
+    for _ in 0..STOP_PAUSES_MAX {
+        if service.store.abandoned_schemas().is_empty() {
+            return;
+        }
+        service.sleep(STOP_PAUSE).await;
     }
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use quorate_sql_resources::Share;
 use quorate_sql_store::SqlTransaction;
 
-pub(crate) use self::cleanup::remove_abandoned_schemas;
+pub(crate) use self::cleanup::{remove_abandoned_schemas, until_schemas_are_removed};
 pub use self::login::Login;
 use crate::environment::Environment;
 use crate::runner::{Runner, Slot};
