@@ -32,6 +32,8 @@ pub struct Survey {
     dead_keys: u64,
     /// The deleted keys among them.
     deletions: u64,
+    /// The visited keys that have a write intent.
+    unresolved: u64,
     /// How often a live key has followed a dead one.
     interruptions: u64,
     /// The read may miss moved deletions up to this commit.
@@ -74,6 +76,13 @@ impl Survey {
             && self.interruptions >= deletions_min / RUN_KEYS_MAX
     }
 
+    /// Whether the keys that it has passed would be crowded if their intents turned into deletions.
+    pub fn may_become_crowded(&self, deletions_min: u64) -> bool {
+        let rows = self.live_keys() - self.unresolved;
+        self.unresolved > 0
+            && self.deletions + self.unresolved >= deletions_min.max(DELETIONS_PER_ROW_MIN * rows)
+    }
+
     pub(crate) fn begin(&mut self, since: Timestamp, last_moved: Timestamp) {
         self.passes_moved_heads = since < last_moved;
         self.last_missed = if self.passes_moved_heads { Timestamp::ZERO } else { last_moved };
@@ -87,9 +96,9 @@ impl Survey {
         key: &Bytes,
         state: Option<&KeyState>,
     ) {
-        let is_live =
-            |it: &KeyState| it.newest().value.is_some() || it.intents.iter().any(Intent::is_write);
-        if state.is_some_and(is_live) {
+        let is_unresolved = state.is_some_and(|state| state.intents.iter().any(Intent::is_write));
+        if is_unresolved || state.is_some_and(|state| state.newest().value.is_some()) {
+            self.unresolved += u64::from(is_unresolved);
             return self.pass_live(span, direction, key);
         }
         self.deletions += u64::from(state.is_some_and(|state| state.intents.is_empty()));

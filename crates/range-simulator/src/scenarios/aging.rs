@@ -63,6 +63,30 @@ fn only_the_first_scan_passes_scattered_deletions() -> Checked {
     Ok(())
 }
 
+#[test]
+fn a_scan_that_meets_the_intents_of_deletions_has_them_moved_later() -> Checked {
+    let mut settings = Settings::full_size(3);
+    settings.cluster.transactions.buffer_bytes_max = 20_000;
+    let mut scene = Scene::with(settings, 0)?;
+    change(&mut scene, (0..6000).map(job).collect(), Some("1"))?;
+    scene.run_for(1000 * MS)?;
+    let deleter = scene.call(N2, async |client| {
+        let mut deleter = client.node.transactions().begin(Isolation::ReadCommitted);
+        for number in (0..6000).filter(|number| number % 10 != 0) {
+            deleter.delete_blind(job(number)).await.unwrap();
+        }
+        deleter
+    })?;
+    assert_eq!(scan(&mut scene, ScanOptions::default(), None)?.len(), 6000);
+    scene.run_for(500 * MS)?;
+    scene.call(N2, async move |_| deleter.commit().await)?.unwrap();
+    scene.run_for(2000 * MS)?;
+    let before = scanned_keys(&scene);
+    assert_eq!(scan(&mut scene, ScanOptions::default(), None)?.len(), 600);
+    assert_eq!(scanned_keys(&scene) - before, 600);
+    Ok(())
+}
+
 /// A queue whose jobs are finished in all ranges but the last. Returns a moment at which they were not.
 fn finished_queue(ranges: usize) -> Checked<(Scene, Timestamp)> {
     let mut scene = Scene::with(Settings::full_size(3), 0)?;

@@ -5,6 +5,9 @@
 //!
 //! Followers serve the later pages of a long scan, and ask for no move. So after a move, the leader reads
 //! the scan's next page itself. If that page is crowded too, the next move follows.
+//!
+//! The ANALYZE after a large DELETE often meets only its intents. The leader then reads that page again
+//! until they are resolved.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::replace;
@@ -24,6 +27,9 @@ const WAITING_MAX: usize = 64;
 /// On a busy node, an entry has this fraction of the usual keys, and a pause follows it.
 const BUSY_SLICE_DIVISOR: usize = 8;
 const BUSY_PAUSE_MS: u64 = 2;
+/// A page with many intents is read at most this often, with this pause.
+const LOOKS_MAX: usize = 50;
+const LOOK_PAUSE_MS: u64 = 100;
 
 /// The spans in which scans have passed many deleted keys.
 #[derive(Default)]
@@ -43,6 +49,15 @@ struct CrowdedSpan {
 }
 
 impl CrowdedSpans {
+    /// Takes a page of a query for one span, whose intents may turn into deletions.
+    pub(super) fn look_again(&mut self, range: RangeId, query: &Query) {
+        if self.waiting.len() < WAITING_MAX && self.waiting.iter().all(|other| other.range != range)
+        {
+            let next_page = Some(for_newest(query));
+            self.waiting.push_back(CrowdedSpan { range, span: Span::default(), next_page });
+        }
+    }
+
     /// Takes a crowded page of a query for one span.
     pub(super) fn add(&mut self, range: RangeId, query: &Query, stopped_at: Option<&Bytes>) {
         let (mut span, mut next_page) = (query.spans[0].clone(), None);
@@ -51,8 +66,8 @@ impl CrowdedSpans {
                 Direction::Forward => Span::new(border.clone(), replace(&mut span.end, border)),
                 Direction::Backward => Span::new(replace(&mut span.start, border.clone()), border),
             };
-            let newest = Query { at: None, own: None, pass: None, ..query.clone() };
-            next_page = (!rest.is_empty()).then(|| Query { spans: vec![rest], ..newest });
+            next_page =
+                (!rest.is_empty()).then(|| Query { spans: vec![rest], ..for_newest(query) });
         }
         if self.in_progress.overlaps(&span) {
             return;
@@ -78,6 +93,11 @@ impl CrowdedSpans {
         self.in_progress = next.as_ref().map(|next| next.span.clone()).unwrap_or_default();
         next
     }
+}
+
+/// The same query, apart from its transaction.
+fn for_newest(query: &Query) -> Query {
+    Query { at: None, own: None, pass: None, ..query.clone() }
 }
 
 impl Node {
@@ -108,15 +128,23 @@ impl Leader<'_> {
         // The query of a program may cover many pages.
         query.keys_max = query.keys_max.min(self.node.config.page_keys_max);
         query.bytes_max = query.bytes_max.min(self.node.config.page_bytes_max);
-        let view = self.view_for(None)?;
-        if query.spans[0].intersection(&view.descriptor.span).as_ref() == Some(&query.spans[0]) {
+        let keys_min = self.node.config.crowded_keys_min;
+        for _ in 0..LOOKS_MAX {
+            let (view, span) = (self.view_for(None)?, &query.spans[0]);
+            if span.intersection(&view.descriptor.span).as_ref() != Some(span) {
+                break;
+            }
             let mut survey = Survey::default();
             let page = self.node.read_page(&view, &query, None, &BTreeMap::new(), &mut survey)?;
-            if let Ok(page) = page
-                && survey.is_crowded(self.node.config.crowded_keys_min)
-            {
-                self.node.tables().crowded.add(crowded.range, &query, page.stopped_at());
+            drop(view);
+            // The read fails if it needs the fate of an intent.
+            if let Ok(page) = page {
+                if survey.is_crowded(keys_min) {
+                    self.node.tables().crowded.add(crowded.range, &query, page.stopped_at());
+                }
+                break;
             }
+            self.node.environment.sleep(LOOK_PAUSE_MS).await;
         }
         Ok(())
     }
