@@ -27,14 +27,15 @@ const WAITING_MAX: usize = 64;
 /// On a busy node, an entry has this fraction of the usual keys, and a pause follows it.
 const BUSY_SLICE_DIVISOR: usize = 8;
 const BUSY_PAUSE_MS: u64 = 2;
-/// A page with many intents is read at most this often, with this pause.
-const LOOKS_MAX: usize = 50;
-const LOOK_PAUSE_MS: u64 = 100;
+/// A page with intents is read at most this often, once in each interval of the sweeper.
+const LOOKS_MAX: u32 = 25;
 
 /// The spans in which scans have passed many deleted keys.
 #[derive(Default)]
 pub(crate) struct CrowdedSpans {
     waiting: VecDeque<CrowdedSpan>,
+    /// The pages with intents, at most one for each range. They wait apart, and so delay no move.
+    deferred: Vec<CrowdedSpan>,
     /// Whether a task works through them.
     has_task: bool,
     /// The keys that it has yet to reach in its present span.
@@ -46,15 +47,19 @@ struct CrowdedSpan {
     span: Span,
     /// Reads the keys that the scan had yet to pass.
     next_page: Option<Query>,
+    /// How often that read has met intents.
+    looks: u32,
 }
 
 impl CrowdedSpans {
     /// Takes a page of a query for one span, whose intents may turn into deletions.
-    pub(super) fn look_again(&mut self, range: RangeId, query: &Query) {
-        if self.waiting.len() < WAITING_MAX && self.waiting.iter().all(|other| other.range != range)
+    pub(super) fn look_again(&mut self, range: RangeId, query: &Query, looks: u32) {
+        if looks < LOOKS_MAX
+            && self.deferred.len() < WAITING_MAX
+            && self.deferred.iter().all(|other| other.range != range)
         {
             let next_page = Some(for_newest(query));
-            self.waiting.push_back(CrowdedSpan { range, span: Span::default(), next_page });
+            self.deferred.push(CrowdedSpan { range, span: Span::default(), next_page, looks });
         }
     }
 
@@ -79,10 +84,14 @@ impl CrowdedSpans {
             let (start, end) = (other.span.start.clone(), other.span.end.clone());
             let span = Span::new(span.start.min(start), span.end.max(end));
             // A repeated scan may report an earlier page.
-            let next_page = if span == other.span { other.next_page.take() } else { next_page };
-            *other = CrowdedSpan { range, span, next_page };
+            let has_advanced = match query.direction {
+                Direction::Forward => span.end != other.span.end,
+                Direction::Backward => span.start != other.span.start,
+            };
+            let next_page = if has_advanced { next_page } else { other.next_page.take() };
+            *other = CrowdedSpan { range, span, next_page, looks: 0 };
         } else if self.waiting.len() < WAITING_MAX {
-            self.waiting.push_back(CrowdedSpan { range, span, next_page });
+            self.waiting.push_back(CrowdedSpan { range, span, next_page, looks: 0 });
         }
     }
 
@@ -105,6 +114,9 @@ impl Node {
     pub(super) fn move_deletions(self: &Arc<Self>) {
         {
             let crowded = &mut self.tables().crowded;
+            if !crowded.has_task {
+                crowded.waiting.extend(crowded.deferred.drain(..));
+            }
             if crowded.waiting.is_empty() || replace(&mut crowded.has_task, true) {
                 return;
             }
@@ -128,23 +140,20 @@ impl Leader<'_> {
         // The query of a program may cover many pages.
         query.keys_max = query.keys_max.min(self.node.config.page_keys_max);
         query.bytes_max = query.bytes_max.min(self.node.config.page_bytes_max);
-        let keys_min = self.node.config.crowded_keys_min;
-        for _ in 0..LOOKS_MAX {
-            let (view, span) = (self.view_for(None)?, &query.spans[0]);
-            if span.intersection(&view.descriptor.span).as_ref() != Some(span) {
-                break;
+        let (view, span) = (self.view_for(None)?, &query.spans[0]);
+        if span.intersection(&view.descriptor.span).as_ref() != Some(span) {
+            return Ok(());
+        }
+        let mut survey = Survey::default();
+        match self.node.read_page(&view, &query, None, &BTreeMap::new(), &mut survey)? {
+            Ok(page) if survey.is_crowded(self.node.config.crowded_keys_min) => {
+                self.node.tables().crowded.add(crowded.range, &query, page.stopped_at());
             }
-            let mut survey = Survey::default();
-            let page = self.node.read_page(&view, &query, None, &BTreeMap::new(), &mut survey)?;
-            drop(view);
-            // The read fails if it needs the fate of an intent.
-            if let Ok(page) = page {
-                if survey.is_crowded(keys_min) {
-                    self.node.tables().crowded.add(crowded.range, &query, page.stopped_at());
-                }
-                break;
+            Ok(_) => {}
+            // The read needs the fate of an intent.
+            Err(_) => {
+                self.node.tables().crowded.look_again(crowded.range, &query, crowded.looks + 1);
             }
-            self.node.environment.sleep(LOOK_PAUSE_MS).await;
         }
         Ok(())
     }

@@ -244,7 +244,7 @@ impl Leader<'_> {
             if survey.is_crowded(self.node.config.crowded_keys_min) {
                 self.node.tables().crowded.add(self.header.range, query, reply.stopped_at());
             } else if survey.may_become_crowded(self.node.config.crowded_keys_min) {
-                self.node.tables().crowded.look_again(self.header.range, query);
+                self.node.tables().crowded.look_again(self.header.range, query, 0);
             }
             // For an older snapshot, a skipped dead span could hide a newer row of this view.
             let is_current = query.since() >= view.state.newest_version();
