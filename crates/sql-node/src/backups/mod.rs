@@ -33,7 +33,7 @@ enum CommandError {
     Client(#[from] ClientError),
     #[error(
         "{0}. The work has either ended completely, or has no effect: check, and repeat the command. \
-         If its node has stopped, it then continues from what is loaded (from format level 3 on)"
+         From format level 3 on, a restore whose node has stopped then continues"
     )]
     Lost(ClientError),
     #[error(
