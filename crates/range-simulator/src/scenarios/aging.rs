@@ -132,7 +132,9 @@ fn a_scan_of_empty_ranges_does_not_wait_for_a_silent_follower() -> Checked {
 #[test]
 fn a_range_that_was_empty_is_read_if_the_snapshot_has_a_row_there() -> Checked {
     let (mut scene, filled) = finished_queue(8)?;
-    assert_eq!(scan(&mut scene, ScanOptions::default(), Some(filled))?.len(), 9);
+    // Without a limit, a scan would ask all further ranges at once, and pass none.
+    let limited = ScanOptions { limit: Some(9), ..ScanOptions::default() };
+    assert_eq!(scan(&mut scene, limited, Some(filled))?.len(), 9);
     for direction in [Direction::Forward, Direction::Backward] {
         let options = || ScanOptions { direction, limit: Some(9), ..ScanOptions::default() };
         assert_eq!(scan(&mut scene, options(), None)?, [job(8)]);
