@@ -46,7 +46,7 @@ impl SpareCapacity {
         configured.saturating_mul(self.speedup)
     }
 
-    /// Takes the processors of all healthy nodes. `None` stands for those that are unknown.
+    /// Takes the processors of all healthy nodes. A node without figures has `None`.
     fn adapt(&mut self, nodes: &[Option<Processors>]) {
         if nodes.is_empty() || nodes.iter().any(|node| node.is_none_or(Processors::is_short)) {
             self.speedup = 1;

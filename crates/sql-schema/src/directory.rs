@@ -121,7 +121,7 @@ impl Directory {
         }
     }
 
-    /// For a schema, or an object in one that is neither a relation nor a routine.
+    /// Indexes a schema, or an object such as an enum. Relations and routines have their own indexes.
     pub(crate) fn edit_object(&mut self, edit: Edit, object: &Object) {
         let Some(Header { oid, parent, name, .. }) = object.header() else { return };
         self.edit_name(edit, name, parent.unwrap_or(NO_PARENT), oid);

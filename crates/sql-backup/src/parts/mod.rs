@@ -146,7 +146,7 @@ pub(crate) async fn set_stage<F: Frontier>(
     Ok(transaction.write_covered(F::RECORD.key(), next.as_ref().map(encode)).await?)
 }
 
-/// Replaces finished parts with those that `cut` returns for their slots. No worker writes a
+/// Calls `cut` for a new part in each slot that is empty or finished. No worker writes a
 /// finished part or an empty slot, so the frontier's lock covers them.
 pub(crate) async fn refill<F: Frontier>(
     store: &Store,
