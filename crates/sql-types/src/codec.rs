@@ -8,8 +8,9 @@
 //! 0x03..=0x05  numeric NaN, Infinity, -Infinity
 //! 0x10..=0x17  one varint: integer, oid, "char", date, time, timestamp, timestamptz, pg_lsn
 //! 0x20..=0x21  two varints: numeric (scale, units), timetz (time, offset)
+//! 0x22..=0x27  a length, and so many bytes, like the tags from 0x29 on
 //! 0x28         three varints: interval (months, days, microseconds)
-//! 0x2B..=0x3F  a length, and so many bytes:
+//! 0x29..=0x3F  a length, and so many bytes:
 //!                tsvector (see `search/vector.rs`), tsquery (its binary form)
 //!                ltree (its text), lquery (0, its text), ltxtquery (1, its text)
 //!                string with a sort key (value, key), which no row holds
@@ -57,6 +58,8 @@ pub(crate) const TIMESTAMPTZ: u8 = 0x16;
 pub(crate) const LSN: u8 = 0x17;
 pub(crate) const NUMERIC: u8 = 0x20;
 pub(crate) const TIMETZ: u8 = 0x21;
+/// From here to [`SHORT_TEXT`], a length follows each tag except [`INTERVAL`].
+const FIRST_WITH_LENGTH: u8 = 0x22;
 pub(crate) const INTERVAL: u8 = 0x28;
 pub(crate) const LTREE: u8 = 0x2B;
 pub(crate) const LTREE_QUERY: u8 = 0x2C;
@@ -143,7 +146,7 @@ pub fn skip(input: &mut &[u8]) -> Result<()> {
         INT..=LSN => (1, 0),
         NUMERIC | TIMETZ => (2, 0),
         INTERVAL => (3, 0),
-        LTREE..=BITS => (0, take_varint(input)? as usize),
+        FIRST_WITH_LENGTH..SHORT_TEXT => (0, take_varint(input)? as usize),
         tag @ SHORT_TEXT..SMALL_INT => (0, usize::from(tag - SHORT_TEXT)),
         _ => return Err(damaged()),
     };
@@ -235,8 +238,9 @@ pub(crate) fn put_body(tag: u8, out: &mut Vec<u8>, write: &dyn Fn(&mut Vec<u8>))
 pub(crate) fn take_value(input: &mut &[u8], depth: usize) -> Option<Value> {
     let tag = *input.split_off_first()?;
     let length = match tag {
-        LTREE..SHORT_TEXT if depth >= DEPTH_MAX => return None,
-        LTREE..SHORT_TEXT => take_varint(input).ok()? as usize,
+        INTERVAL => return Value::read_stored(tag, input, depth),
+        FIRST_WITH_LENGTH..SHORT_TEXT if depth >= DEPTH_MAX => return None,
+        FIRST_WITH_LENGTH..SHORT_TEXT => take_varint(input).ok()? as usize,
         SHORT_TEXT..SMALL_INT => usize::from(tag - SHORT_TEXT),
         _ => return Value::read_stored(tag, input, depth),
     };
