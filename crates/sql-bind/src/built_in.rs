@@ -34,12 +34,10 @@ impl Typer<'_, '_> {
             function = self.follow_casts_to_text(function, &mut args)?;
         }
         self.plan.changes_settings |= matches!(function.name(), "set_config" | "set_limit");
-        if let Some(sql) = self.lookup.recorded() {
-            sql.function_level = sql.function_level.max(function.since_level());
-        }
-        // A call such as `tsvector(name)` is a cast, which declares no level.
-        if resolved.result.is_since_level_2() {
-            self.lookup.note_new_syntax();
+        if self.lookup.is_recording() {
+            self.lookup.note_level(function.since_level());
+            // A call such as `tsvector(name)` is a cast, which declares no level.
+            self.lookup.note_level(resolved.result.since_level());
         }
         function = function.with_first_argument(args.first().and_then(Expr::as_constant));
         self.plan.reads_catalog |= function.reads_search_objects();
@@ -97,9 +95,7 @@ impl Typer<'_, '_> {
             return Ok(Expr::new(Op::Let, args, Type::REGTYPE));
         }
         if resolved.function.role() == Some(Role::CollationOf) {
-            if let Some(sql) = self.lookup.recorded() {
-                sql.function_level = sql.function_level.max(resolved.function.since_level());
-            }
+            self.lookup.note_level(resolved.function.since_level());
             return self.lookup.collation_for(args.remove(0));
         }
         let call = self.apply(&resolved, args)?;

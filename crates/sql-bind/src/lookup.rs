@@ -129,9 +129,7 @@ impl<'a> Lookup<'a> {
             );
         }
         let (ty, typmod) = resolve_type(type_name, self.scope())?;
-        if ty.is_since_level_2() {
-            self.note_new_syntax();
-        }
+        self.note_level(ty.since_level());
         plan.reads_catalog |= !ty.is_in_pg_catalog();
         if let Some(sql) = self.recorded().filter(|_| !ty.is_in_pg_catalog()) {
             let element = ty.element().unwrap_or(ty);
@@ -243,8 +241,13 @@ impl<'a> Lookup<'a> {
 
     /// Notes syntax that 0.3.0 lacks, which the catalog may store only from format level 2 on.
     pub(crate) fn note_new_syntax(&mut self) {
+        self.note_level(Some(2));
+    }
+
+    /// Notes a function, a type or syntax that the catalog may store only from this format level on.
+    pub(crate) fn note_level(&mut self, level: Option<u32>) {
         if let Some(sql) = self.recorded() {
-            sql.function_level = sql.function_level.max(Some(2));
+            sql.function_level = sql.function_level.max(level);
         }
     }
 

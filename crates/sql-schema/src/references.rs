@@ -55,7 +55,8 @@ impl Object {
             || self.oids().contains(&oids::CHECKPOINT)
     }
 
-    /// The format level that its newest function or extension needs. `None` if every release has them.
+    /// The format level that its newest function, type or extension needs. `None` if every release
+    /// has them.
     pub fn function_level(&self) -> Option<u32> {
         let mut walk = Walk::new(&|oid| oid);
         walk.object(&mut self.clone());
@@ -155,7 +156,7 @@ struct Walk<'a> {
     skips_constants: bool,
     has_new_type: bool,
     has_new_collation: bool,
-    /// The format level that the newest function or extension so far needs.
+    /// The format level that the newest function, type or extension so far needs.
     function_level: Option<u32>,
 }
 
@@ -200,6 +201,7 @@ impl<'a> Walk<'a> {
     fn needs_type(&mut self, ty: &mut Type) {
         *ty = ty.renumbered(self.new_oid);
         self.has_new_type |= ty.leaf().is_composite();
+        self.function_level = self.function_level.max(ty.since_level());
         Address::of_type(*ty).into_iter().for_each(|needed| self.needs(needed, Normal));
         ty.extension().into_iter().for_each(|name| self.needs_extension(name));
     }
@@ -302,7 +304,7 @@ impl<'a> Walk<'a> {
             name: _, typmod: _,
         } = column;
         self.at.part = Part::Column(*id);
-        self.has_new_type |= ty.is_since_level_2();
+        self.has_new_type |= ty.since_level().is_some();
         self.needs_type(ty);
         collation.iter_mut().for_each(|id| self.needs_collation(id));
         *missing = renumbered_value(missing, self.new_oid);

@@ -28,7 +28,7 @@ pub struct StoredSql {
     pub key_names: Vec<String>,
     /// In a routine's body, the name that can qualify an argument.
     pub routine_name: Option<String>,
-    /// The format level that its newest function needs. Level 1 cannot store this field, so
+    /// The format level that its newest function or type needs. Level 1 cannot store this field, so
     /// commits and restores refuse such a text until the level has risen.
     pub function_level: Option<u32>,
     /// The row types whose fields it reads or builds, unless it also names their relations.

@@ -96,6 +96,8 @@ struct Descriptor {
     extension: Option<&'static str>,
     /// Its strings compare in lower case.
     ignores_case: bool,
+    /// No definition may use it below this format level. Its extension can have a level too.
+    since_level: Option<u32>,
 }
 
 const ARRAY: Descriptor = Descriptor {
@@ -106,6 +108,7 @@ const ARRAY: Descriptor = Descriptor {
     readers: Readers::of::<base::array::ArrayOps>(),
     extension: None,
     ignores_case: false,
+    since_level: None,
 };
 
 macro_rules! types {
@@ -184,7 +187,7 @@ types! {
     REGPROC = 24, "regproc", "regproc", 4, Numeric, oid::OidOps, REGPROC_ARRAY = 1008;
     TEXT = 25, "text", "text", -1, String, string::TextOps, TEXT_ARRAY = 1009;
     OID = 26, "oid", "oid", 4, Numeric, oid::OidOps, OID_ARRAY = 1028;
-    TID = 27, "tid", "tid", 6, User, bytea::ByteaOps, TID_ARRAY = 1010;
+    TID = 27, "tid", "tid", 6, User, bytea::ByteaOps, TID_ARRAY = 1010 { since_level: Some(2) };
     XID = 28, "xid", "xid", 4, User, oid::OidOps, XID_ARRAY = 1011;
     OIDVECTOR = 30, "oidvector", "oidvector", -1, Array, array::ArrayOps, OIDVECTOR_ARRAY = 1013;
     JSON = 114, "json", "json", -1, User, json::JsonOps, JSON_ARRAY = 199;
@@ -203,10 +206,10 @@ types! {
     TIMESTAMPTZ = 1184, "timestamptz", "timestamp with time zone", 8, DateTime, temporal::TimestampTzOps, TIMESTAMPTZ_ARRAY = 1185;
     INTERVAL = 1186, "interval", "interval", 16, Timespan, temporal::IntervalOps, INTERVAL_ARRAY = 1187;
     TIMETZ = 1266, "timetz", "time with time zone", 12, DateTime, temporal::TimeTzOps, TIMETZ_ARRAY = 1270;
-    BIT = 1560, "bit", "bit", -1, BitString, bits::BitsOps, BIT_ARRAY = 1561;
-    VARBIT = 1562, "varbit", "bit varying", -1, BitString, bits::BitsOps, VARBIT_ARRAY = 1563;
+    BIT = 1560, "bit", "bit", -1, BitString, bits::BitsOps, BIT_ARRAY = 1561 { since_level: Some(2) };
+    VARBIT = 1562, "varbit", "bit varying", -1, BitString, bits::BitsOps, VARBIT_ARRAY = 1563 { since_level: Some(2) };
     NUMERIC = 1700, "numeric", "numeric", -1, Numeric, numeric::NumericOps, NUMERIC_ARRAY = 1231;
-    REFCURSOR = 1790, "refcursor", "refcursor", -1, User, string::TextOps, REFCURSOR_ARRAY = 2201;
+    REFCURSOR = 1790, "refcursor", "refcursor", -1, User, string::TextOps, REFCURSOR_ARRAY = 2201 { since_level: Some(2) };
     REGPROCEDURE = 2202, "regprocedure", "regprocedure", 4, Numeric, oid::OidOps, REGPROCEDURE_ARRAY = 2207;
     REGOPER = 2203, "regoper", "regoper", 4, Numeric, oid::OidOps, REGOPER_ARRAY = 2208;
     REGOPERATOR = 2204, "regoperator", "regoperator", 4, Numeric, oid::OidOps, REGOPERATOR_ARRAY = 2209;
@@ -215,14 +218,14 @@ types! {
     RECORD = 2249, "record", "record", -1, Pseudo, record::RecordOps, RECORD_ARRAY = 2287;
     ANYARRAY = 2277, "anyarray", "anyarray", -1, Pseudo, string::TextOps;
     VOID = 2278, "void", "void", 4, Pseudo, string::TextOps;
-    TRIGGER = 2279, "trigger", "trigger", 4, Pseudo, string::TextOps;
-    ANYELEMENT = 2283, "anyelement", "anyelement", 4, Pseudo, string::TextOps;
-    ANYNONARRAY = 2776, "anynonarray", "anynonarray", 4, Pseudo, string::TextOps;
+    TRIGGER = 2279, "trigger", "trigger", 4, Pseudo, string::TextOps { since_level: Some(2) };
+    ANYELEMENT = 2283, "anyelement", "anyelement", 4, Pseudo, string::TextOps { since_level: Some(2) };
+    ANYNONARRAY = 2776, "anynonarray", "anynonarray", 4, Pseudo, string::TextOps { since_level: Some(2) };
     UUID = 2950, "uuid", "uuid", 16, User, uuid::UuidOps, UUID_ARRAY = 2951;
     PG_LSN = 3220, "pg_lsn", "pg_lsn", 8, User, lsn::LsnOps, PG_LSN_ARRAY = 3221;
-    ANYENUM = 3500, "anyenum", "anyenum", 4, Pseudo, string::TextOps;
-    TSVECTOR = 3614, "tsvector", "tsvector", -1, User, search::TsVectorOps, TSVECTOR_ARRAY = 3643;
-    TSQUERY = 3615, "tsquery", "tsquery", -1, User, search::TsQueryOps, TSQUERY_ARRAY = 3645;
+    ANYENUM = 3500, "anyenum", "anyenum", 4, Pseudo, string::TextOps { since_level: Some(2) };
+    TSVECTOR = 3614, "tsvector", "tsvector", -1, User, search::TsVectorOps, TSVECTOR_ARRAY = 3643 { since_level: Some(2) };
+    TSQUERY = 3615, "tsquery", "tsquery", -1, User, search::TsQueryOps, TSQUERY_ARRAY = 3645 { since_level: Some(2) };
     REGCONFIG = 3734, "regconfig", "regconfig", 4, Numeric, oid::OidOps, REGCONFIG_ARRAY = 3735;
     REGDICTIONARY = 3769, "regdictionary", "regdictionary", 4, Numeric, oid::OidOps, REGDICTIONARY_ARRAY = 3770;
     JSONB = 3802, "jsonb", "jsonb", -1, User, json::JsonbOps, JSONB_ARRAY = 3807;
@@ -231,9 +234,9 @@ types! {
     REGROLE = 4096, "regrole", "regrole", 4, Numeric, oid::OidOps, REGROLE_ARRAY = 4097;
     REGCOLLATION = 4191, "regcollation", "regcollation", 4, Numeric, oid::OidOps, REGCOLLATION_ARRAY = 4192;
     XID8 = 5069, "xid8", "xid8", 8, User, integer::IntegerOps, XID8_ARRAY = 271;
-    ANYCOMPATIBLE = 5077, "anycompatible", "anycompatible", 4, Pseudo, string::TextOps;
-    ANYCOMPATIBLEARRAY = 5078, "anycompatiblearray", "anycompatiblearray", -1, Pseudo, string::TextOps;
-    ANYCOMPATIBLENONARRAY = 5079, "anycompatiblenonarray", "anycompatiblenonarray", 4, Pseudo, string::TextOps;
+    ANYCOMPATIBLE = 5077, "anycompatible", "anycompatible", 4, Pseudo, string::TextOps { since_level: Some(2) };
+    ANYCOMPATIBLEARRAY = 5078, "anycompatiblearray", "anycompatiblearray", -1, Pseudo, string::TextOps { since_level: Some(2) };
+    ANYCOMPATIBLENONARRAY = 5079, "anycompatiblenonarray", "anycompatiblenonarray", 4, Pseudo, string::TextOps { since_level: Some(2) };
     LTREE = 15200, "ltree", "ltree", -1, User, ltree::PathOps, LTREE_ARRAY = 15201 { extension: Some("ltree") };
     LQUERY = 15202, "lquery", "lquery", -1, User, ltree::QueryOps, LQUERY_ARRAY = 15203 { extension: Some("ltree") };
     LTXTQUERY = 15204, "ltxtquery", "ltxtquery", -1, User, ltree::QueryOps, LTXTQUERY_ARRAY = 15205 { extension: Some("ltree") };
@@ -265,12 +268,9 @@ impl Type {
         )
     }
 
-    /// Whether it is a type of `pg_catalog` that a node of format level 1 does not know.
-    pub fn is_since_level_2(self) -> bool {
-        matches!(self.leaf(), Self::REFCURSOR | Self::TRIGGER | Self::TID)
-            || matches!(self.leaf(), Self::TSVECTOR | Self::TSQUERY)
-            || self.leaf().category() == Category::BitString
-            || self.is_polymorphic() && self != Self::ANYARRAY
+    /// The format level from which every node knows it, or the type inside its domains and arrays.
+    pub fn since_level(self) -> Option<u32> {
+        self.leaf().descriptor().since_level
     }
 
     /// The enum with this OID, which is even.

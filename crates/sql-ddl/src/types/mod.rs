@@ -149,8 +149,10 @@ pub(crate) async fn alter_type(
 
 /// Checks USAGE on a type, and keeps its extension. Returns its definition, if it has one.
 async fn admit_type(writer: &mut Writer<'_>, ty: Type) -> Result<Option<Oid>> {
-    if ty.is_since_level_2() {
-        writer.require_level(FormatLevel::TWO, &format!("type {ty}")).await?;
+    if let Some(number) = ty.since_level() {
+        let level = u8::try_from(number).ok().and_then(FormatLevel::known);
+        let level = level.expect("a type's level is known to its program");
+        writer.require_level(level, &format!("type {ty}")).await?;
     }
     if let Some(extension) = ty.extension() {
         keep_extension(&mut writer.locks, extension).await?;
