@@ -14,7 +14,7 @@ use crate::partition::check_outside_partition_key;
 use crate::record::Field;
 use crate::rights::Rights;
 use crate::stored::add_once;
-use crate::system_column::bind_system_column;
+use crate::system_column::{bind_system_column, means_function};
 use crate::{Binder, Column, error};
 
 impl<'a> Binder<'a> {
@@ -49,9 +49,8 @@ impl<'a> Binder<'a> {
             return Ok(column);
         }
         check_outside_partition_key(&self.text.names, name)?;
-        // In `t.name`, a function of the row hides every system column but this one. Stored texts are
-        // bound again, so they rely on that order.
-        if name == "tableoid"
+        if SystemColumn::NAMES.contains(&name)
+            && !means_function(self, table, name)?
             && let Some(column) = bind_system_column(self, table, name, position)?
         {
             return Ok(column);
@@ -62,11 +61,6 @@ impl<'a> Binder<'a> {
         {
             let row = self.whole_row(table)?;
             return Ok(Column::new(name.to_owned(), self.call_with(&call, vec![row], Vec::new())?));
-        }
-        if SystemColumn::NAMES.contains(&name)
-            && let Some(column) = bind_system_column(self, table, name, position)?
-        {
-            return Ok(column);
         }
         let as_table = QualifiedName { database: None, schema: None, name: name.into(), position };
         Err(match table {

@@ -10,6 +10,7 @@ use crate::coerce::fit;
 use crate::extract::copy_expr;
 use crate::record::Field;
 use crate::stored::parts_of;
+use crate::system_column::bind_system_field;
 use crate::typer::Typer;
 use crate::{Binder, COLUMNS_MAX, Column, error};
 
@@ -65,6 +66,9 @@ impl<'a> Binder<'a> {
     }
 
     pub(crate) fn field(&mut self, record: &ast::Expr, name: &str) -> Result<Expr> {
+        if let Some(value) = bind_system_field(self, record, name)? {
+            return Ok(value);
+        }
         let record = self.expr(record)?;
         self.variable_field(&record, name)?.map_or_else(|| self.field_named(&record, name), Ok)
     }

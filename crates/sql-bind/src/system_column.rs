@@ -3,9 +3,10 @@
 //! A stored row has a revision, and does not know its transaction. So `xmin` can only tell whether
 //! one row has changed, and `xmax` only whether an upsert has updated.
 
-use quorate_sql_parser::ast::QualifiedName;
+use quorate_sql_functions::CallShape;
+use quorate_sql_parser::ast::{self, ExprKind, QualifiedName};
 use quorate_sql_plan::expr::{Expr, Op, Var};
-use quorate_sql_schema::{Privileges, Relation, SystemColumn};
+use quorate_sql_schema::{Privileges, Relation, RoutineKind, SystemColumn};
 use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
 
 use crate::layout::Term;
@@ -27,6 +28,69 @@ impl Handles {
     pub(crate) fn of_stored_row(handle: Var) -> Self {
         Self { own: Some(handle), replaced: None }
     }
+}
+
+/// Texts that are stored with a lower format level prefer a function of the row to a system column.
+const COLUMN_FIRST_LEVEL: u32 = 3;
+
+fn prefers_functions(lookup: &Lookup<'_>) -> bool {
+    lookup.stored().is_some_and(|sql| sql.function_level < Some(COLUMN_FIRST_LEVEL))
+}
+
+fn note_column_first(lookup: &mut Lookup<'_>) {
+    if let Some(sql) = lookup.recorded() {
+        sql.function_level = sql.function_level.max(Some(COLUMN_FIRST_LEVEL));
+    }
+}
+
+/// Whether `table.name` calls a function, although a system column has that name. It does so only in a text
+/// that an earlier release has stored, whose meaning must not change.
+pub(crate) fn means_function(
+    binder: &mut Binder<'_>,
+    table: Option<&QualifiedName>,
+    name: &str,
+) -> Result<bool> {
+    let Some(table) = table.filter(|_| name != "tableoid") else { return Ok(false) };
+    let row_type = [binder.text.names.entry(&binder.lookup, table)?.whole_type()];
+    let function = QualifiedName { database: None, schema: None, name: name.into(), position: 0 };
+    let call = CallShape::positional(&row_type);
+    if matches!(binder.lookup.find_routine(&function, call, RoutineKind::Function), Ok(None)) {
+        return Ok(false);
+    }
+    note_column_first(&mut binder.lookup);
+    Ok(prefers_functions(&binder.lookup))
+}
+
+/// Binds `(t).name` and `(t.*).name`. `None` unless `t` is a table, and `name` one of its system columns.
+pub(crate) fn bind_system_field(
+    binder: &mut Binder<'_>,
+    record: &ast::Expr,
+    name: &str,
+) -> Result<Option<Expr>> {
+    if !SystemColumn::NAMES.contains(&name) || prefers_functions(&binder.lookup) {
+        return Ok(None);
+    }
+    let (names, position) = (&binder.text.names, record.position);
+    let is_column =
+        |name| names.levels().iter().any(|level| !matches!(level.column(name, 0), Ok(None)));
+    let table = match &record.kind {
+        ExprKind::Star(Some(table)) => QualifiedName::clone(table),
+        ExprKind::Column(None, table) if !is_column(table) => {
+            QualifiedName { database: None, schema: None, name: table.clone(), position }
+        }
+        _ => return Ok(None),
+    };
+    let is_stored_row = |entry: &Entry<'_>| {
+        entry.table_oid.is_some() && entry.columns.iter().all(|column| column.name != name)
+    };
+    let variable = binder.text.variables.get().map(|variables| variables.named(&[&table.name]));
+    if matches!(variable, Some(Ok(Some(_))))
+        || !names.find_entry(&binder.lookup, &table)?.is_some_and(is_stored_row)
+    {
+        return Ok(None);
+    }
+    note_column_first(&mut binder.lookup);
+    Ok(bind_system_column(binder, Some(&table), name, position)?.map(|column| column.expr))
 }
 
 /// `None` if the reference means no table.

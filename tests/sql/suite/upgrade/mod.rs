@@ -155,6 +155,23 @@ async fn a_new_cluster_starts_at_the_level_that_its_founder_offers() {
 }
 
 #[tokio::test]
+#[ignore = "needs the released program: cargo xtask sql-upgrade"]
+async fn a_released_view_keeps_calling_a_function_that_a_system_column_now_hides() {
+    if released_level() < 2 {
+        // That release has no functions.
+        return;
+    }
+    let mut cluster = released_cluster(1).await;
+    let schema =
+        "CREATE TABLE t AS SELECT 1 AS id; CREATE FUNCTION xmin(t) RETURNS text RETURN 'called';
+        CREATE VIEW v AS SELECT t.xmin AS a, (t).xmin AS b FROM t";
+    query(&cluster, schema).await;
+    restart(&mut cluster, 0, program()).await;
+    assert_eq!(query(&cluster, "SELECT a || b FROM v").await, ["calledcalled"]);
+    assert_eq!(query(&cluster, "SELECT pg_typeof(t.xmin) FROM t").await, ["xid"]);
+}
+
+#[tokio::test]
 async fn level_2_runs_the_check_but_stores_no_call_of_it() {
     let cluster = crate::start(1, &["--hold-format-level=2"]).await;
     let session = &mut cluster.connect(0).await;
