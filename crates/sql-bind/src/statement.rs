@@ -193,7 +193,8 @@ pub(crate) fn result_columns(
 
 fn uses_several_tables(plan: &Plan, catalog: &Catalog) -> bool {
     let named = plan.relations.iter().map(|relation| relation.oid);
-    // A routine's rows come from its caller, such as NEW in a trigger. Each firing would pay otherwise.
+    // A change of a row type that a routine uses fences former members in all ranges. So the routine's
+    // statements need no timestamp for it, which each firing of an audit trigger would otherwise pay.
     let consulted = plan.consulted_rows.relations().filter(|_| plan.variables.is_empty());
     let mut used = named.chain(consulted);
     let is_table = |oid: &Oid| catalog.table(*oid).is_some();

@@ -91,6 +91,55 @@ fn a_ban_reaches_just_the_tables_whose_reads_can_change() {
 }
 
 #[test]
+fn a_ban_reaches_all_tables_if_a_routine_may_use_the_changed_columns() {
+    let declares = "() RETURNS int LANGUAGE plpgsql AS 'DECLARE copy HIGH; BEGIN RETURN 1; END'";
+    let dynamic = "() RETURNS void LANGUAGE plpgsql AS 'BEGIN EXECUTE user; END'";
+    let cases: [(&str, &str, &[&str]); 7] = [
+        (declares, "ALTER TABLE high ADD n int", &NAMES),
+        (declares, "GRANT SELECT ON high TO alice", &NAMES),
+        (declares, "CREATE INDEX ON high (id)", &["high"]),
+        (declares, "ALTER TABLE last ADD n int", &["last"]),
+        (dynamic, "ALTER TABLE last RENAME TO first", &NAMES),
+        ("(high) RETURNS int RETURN 1", "ALTER TABLE high ADD n int", &NAMES),
+        (
+            "() RETURNS int LANGUAGE sql AS 'SELECT (NULL::holder).id'",
+            "ALTER TABLE changed ADD m int",
+            &NAMES,
+        ),
+    ];
+    for (routine, statement, expected) in cases {
+        tell(|scene| {
+            let starts = NAMES.map(|table| scene.start_of(table));
+            scene.query('a', &format!("CREATE FUNCTION f{routine}"));
+            scene.direct("restart 3");
+            scene.query('c', "SELECT FROM last");
+            scene.query('a', statement);
+            assert_eq!(scene.tables_with_ban(&starts), expected, "{routine}; {statement}");
+        });
+    }
+}
+
+#[test]
+fn a_former_members_trigger_sees_no_outdated_columns_of_another_table() {
+    let trigger =
+        "CREATE FUNCTION measure() RETURNS trigger LANGUAGE plpgsql AS $$ DECLARE copy high;
+        BEGIN copy.id = 1; NEW.n = length(copy::text); RETURN NEW; END $$;
+        CREATE TRIGGER measure BEFORE UPDATE ON unrelated FOR EACH ROW EXECUTE FUNCTION measure()";
+    let update = "UPDATE unrelated SET n = 0 WHERE id = 1 RETURNING n";
+    tell(|scene| {
+        scene.query('a', trigger);
+        scene.send('c', update);
+        assert_eq!(scene.receive('c').as_deref(), Some("3"));
+        scene.query('c', "BEGIN; INSERT INTO last VALUES (1)");
+        scene.direct("pause 3");
+        scene.send('c', update);
+        scene.query('a', "ALTER TABLE high ADD n int");
+        scene.direct("wait 3000");
+        assert_ne!(scene.receive('c').unwrap(), "3");
+    });
+}
+
+#[test]
 fn ddl_needs_no_quorum_of_an_unrelated_table() {
     let with_planner = |config: &mut Config| config.plan_interval_ms = 500;
     tell_with(with_planner, |scene| {

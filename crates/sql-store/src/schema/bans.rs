@@ -13,7 +13,9 @@
 //! The second part takes a quorum and an entry in each range. So DDL on tables limits it to the tables
 //! whose reads it can affect. A former member can then still read the current rows of one unrelated
 //! table, whose definition is current too. A statement that depends on a second table takes a timestamp,
-//! even if it does not read that table (`Plan::has_unread_tables`).
+//! even if it does not read that table (`Plan::has_unread_tables`). But a routine can use a table's columns
+//! without a statement, as in `DECLARE copy orders%ROWTYPE`. So a change of columns, names or rights that
+//! a routine may depend on counts as a change of that routine.
 //!
 //! The pass stays listed, and each later DDL covers its own tables. Finishing the ban in the background
 //! would wake every range after each failure. Any other change, such as one of a role or a view, can
@@ -23,7 +25,7 @@ use std::collections::BTreeSet;
 
 use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{LockMode, Pass};
-use quorate_sql_schema::{Catalog, Object, ObjectId, Relation, StorageId, Table};
+use quorate_sql_schema::{Catalog, Object, ObjectId, Relation, RoutineBody, StorageId, Table};
 use quorate_sql_types::Oid;
 
 use super::{Changes, Head, Member};
@@ -74,6 +76,9 @@ impl BanScope {
                     if catalog.object(ObjectId::Oid(oid)).is_some() =>
                 {
                     scope.add_relation(catalog, oid);
+                    if !keeps_row_type(catalog, after.as_ref()) {
+                        scope.add_routines(catalog, oid);
+                    }
                 }
                 // The object is new. No former member knows it, so only its name can matter.
                 (ObjectId::Properties(_), _)
@@ -110,6 +115,20 @@ impl BanScope {
         }
     }
 
+    /// A statement on any table can call a routine, so a routine that depends on this table concerns all.
+    fn add_routines(&mut self, catalog: &Catalog, oid: Oid) {
+        if self.is_everything || catalog.table(oid).is_none() {
+            return;
+        }
+        let Some(database) = catalog.database_with(oid) else { return };
+        let definitions = catalog.definitions_around(oid);
+        let mut users = definitions.iter().flat_map(|definition| catalog.user_oids(*definition));
+        let headers = definitions.iter().filter_map(|definition| catalog.header(*definition));
+        let names = Vec::from_iter(headers.map(|header| header.name.to_ascii_lowercase()));
+        self.is_everything = users.any(|user| catalog.routine(user).is_some())
+            || catalog.routines(database).any(|routine| may_name(&routine.body, &names));
+    }
+
     fn add_storages(&mut self, catalog: &Catalog, objects: impl IntoIterator<Item = Oid>) {
         for table in objects.into_iter().filter_map(|oid| catalog.table(oid)) {
             self.storages.extend(Object::Table(table.clone()).storages());
@@ -139,12 +158,37 @@ impl BanScope {
         for namesake in catalog.relations_with_name(None, name) {
             if can_be_hidden(namesake.schema()) {
                 self.add_relation(catalog, namesake.oid());
+                self.add_routines(catalog, namesake.oid());
             }
         }
         // A table also defines a type.
         let mut types = catalog.members_named(None, name);
         self.is_everything |= types.any(|namesake| namesake.parent.is_some_and(can_be_hidden));
     }
+}
+
+/// Whether this is a table whose name and columns stay, as after CREATE INDEX or TRUNCATE.
+fn keeps_row_type(catalog: &Catalog, after: Option<&Object>) -> bool {
+    fn layout(table: &Table) -> impl Iterator<Item = impl PartialEq> {
+        let columns = table.columns.iter();
+        columns.map(|column| (&column.name, column.ty, column.typmod, column.collation))
+    }
+    let Some(Object::Table(after)) = after else { return false };
+    catalog.table(after.oid).is_some_and(|before| {
+        (before.schema, &before.name, before.owner) == (after.schema, &after.name, after.owner)
+            && layout(before).eq(layout(after))
+    })
+}
+
+/// Whether a body in quotes could mean one of these names, which are in lower case. It errs towards yes.
+fn may_name(body: &RoutineBody, names: &[String]) -> bool {
+    let (RoutineBody::PlPgSql(text) | RoutineBody::Sql(text)) = body else { return false };
+    let text = text.to_ascii_lowercase().replace("\"\"", "\"");
+    // Dynamic SQL and Unicode escapes can spell any name.
+    ["execute", "u&"]
+        .into_iter()
+        .chain(names.iter().map(String::as_str))
+        .any(|name| text.contains(name))
 }
 
 impl Shared {
