@@ -17,6 +17,10 @@ const IDLE_DIVISOR: u64 = 500;
 /// Full ranges that must still fit on a node after an optional move. Without this margin, balance
 /// would refill a disk that has just been relieved.
 const HEADROOM_RANGES: u64 = 4;
+/// Timestamps cost the system range's leader about this fraction of what all other ranges cost their leaders.
+const TIMESTAMP_SOURCE_DIVISOR: u64 = 8;
+/// Each of its other voters pays about this fraction, for confirming the leader's term.
+const TIMESTAMP_VOTER_DIVISOR: u64 = 24;
 
 pub(super) struct Draft<'a> {
     pub(super) survey: &'a Survey,
@@ -71,8 +75,29 @@ impl<'a> Draft<'a> {
                 draft.anticipate(at, action);
             }
         }
+        draft.charge_for_timestamps();
         draft.nodes.rank();
         draft
+    }
+
+    /// The system range works for the transactions of the whole cluster. So its voters count as leaders of a
+    /// part of all ranges, and balance gives them fewer others.
+    fn charge_for_timestamps(&mut self) {
+        let Some((system, others)) = self.ranges.split_first() else { return };
+        let is_relief = |node| self.nodes[node].is_serving() && !system.voters.contains(&node);
+        if system.report.descriptor.id != RangeId::SYSTEM || !self.nodes.slots().any(is_relief) {
+            return;
+        }
+        for measure in LEADER_MEASURES {
+            let total =
+                others.iter().map(|range| range.weight(measure)).fold(0, u64::saturating_add);
+            for &voter in &system.voters {
+                let is_source = system.leader == Some(voter);
+                let divisor =
+                    if is_source { TIMESTAMP_SOURCE_DIVISOR } else { TIMESTAMP_VOTER_DIVISOR };
+                self.nodes[voter].gain(measure, total / divisor);
+            }
+        }
     }
 
     pub(super) fn begin_stage(&mut self) {
