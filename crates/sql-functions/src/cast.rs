@@ -1,6 +1,7 @@
 //! Casts, and the common type of several expressions.
 
 use quorate_sql_types::datetime::DAY;
+use quorate_sql_types::vector::Precision;
 use quorate_sql_types::work;
 use quorate_sql_types::{
     Array, Bits, CastContext, Category, FormatContext, Interval, Numeric, Oid, Result,
@@ -236,6 +237,9 @@ impl Cast {
             (Value::Inet(inet), _) if to_string && target != Type::NAME => read(&inet.to_string()),
             _ if to_string || matches!(target, Type::JSON | Type::JSONB) => {
                 read(&text::to_string(&value, source, context)?)
+            }
+            _ if Precision::of(source).or(Precision::of(target)).is_some() => {
+                crate::extensions::cast_vector(&value, target)
             }
             (Value::Jsonb(document), _) => crate::json::cast_scalar(document.root(), target),
             (Value::Inet(inet), _) => Ok(inet.network().into()),

@@ -1,6 +1,7 @@
 //! The types and extensions that users create.
 
 use quorate_sql_types::search::{DictionarySettings, Mapping};
+use quorate_sql_types::vector::Precision;
 use quorate_sql_types::{Attribute, NAME_BYTES_MAX, UserTypes, quote_identifier, truncate_name};
 use quorate_sql_types::{EnumLabel, Oid, Result, SqlError, SqlState, Type, Typmod};
 
@@ -153,7 +154,10 @@ impl Catalog {
         let Some((schema, own)) = self.type_name(path.database, element) else {
             return "???".into();
         };
-        let name = quote_identifier(&own) + if ty.is_array() { "[]" } else { "" };
+        let name = match Precision::of(element) {
+            Some(_) if !element.is_domain() => typmod.format(ty).into(),
+            _ => quote_identifier(&own) + if ty.is_array() { "[]" } else { "" },
+        };
         let is_visible =
             self.resolve_type(path, None, &own).is_ok_and(|found| found.oid() == element.oid());
         match self.schema(schema).filter(|_| !is_visible) {

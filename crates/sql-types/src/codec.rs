@@ -9,6 +9,7 @@
 //! 0x10..=0x17  one varint: integer, oid, "char", date, time, timestamp, timestamptz, pg_lsn
 //! 0x20..=0x21  two varints: numeric (scale, units), timetz (time, offset)
 //! 0x22..=0x27  a length, and so many bytes, like the tags from 0x29 on
+//!                vector, halfvec (the components)
 //! 0x28         three varints: interval (months, days, microseconds)
 //! 0x29..=0x3F  a length, and so many bytes:
 //!                tsvector (see `search/vector.rs`), tsquery (its binary form)
@@ -60,6 +61,8 @@ pub(crate) const NUMERIC: u8 = 0x20;
 pub(crate) const TIMETZ: u8 = 0x21;
 /// From here to [`SHORT_TEXT`], a length follows each tag except [`INTERVAL`].
 const FIRST_WITH_LENGTH: u8 = 0x22;
+pub(crate) const VECTOR: u8 = 0x23;
+pub(crate) const HALFVEC: u8 = 0x24;
 pub(crate) const INTERVAL: u8 = 0x28;
 pub(crate) const LTREE: u8 = 0x2B;
 pub(crate) const LTREE_QUERY: u8 = 0x2C;

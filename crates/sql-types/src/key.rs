@@ -15,6 +15,7 @@
 //! timetz    two integers: the time in UTC, and the offset to the west
 //! inet      the bytes of an address (4 or 16); network; length of the prefix; address
 //! ltree     a string, with spaces for the dots
+//! vector    four bytes for each component; four zero bytes
 //! jsonb     0x00 for an empty array, else a node
 //! node      1 + its kind; a string, a numeric, or an integer for the count and a node for each item
 //! array     values; 0x00; integers: the number of dimensions, lengths, lower bounds

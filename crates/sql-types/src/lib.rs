@@ -28,6 +28,7 @@ mod types;
 mod typmod;
 mod user_types;
 mod value;
+pub mod vector;
 mod volatility;
 pub mod work;
 

@@ -240,6 +240,8 @@ types! {
     LTREE = 15200, "ltree", "ltree", -1, User, ltree::PathOps, LTREE_ARRAY = 15201 { extension: Some("ltree") };
     LQUERY = 15202, "lquery", "lquery", -1, User, ltree::QueryOps, LQUERY_ARRAY = 15203 { extension: Some("ltree") };
     LTXTQUERY = 15204, "ltxtquery", "ltxtquery", -1, User, ltree::QueryOps, LTXTQUERY_ARRAY = 15205 { extension: Some("ltree") };
+    VECTOR = 15630, "vector", "vector", -1, User, vector::SingleOps, VECTOR_ARRAY = 15631 { extension: Some("vector"), since_level: Some(3) };
+    HALFVEC = 15632, "halfvec", "halfvec", -1, User, vector::HalfOps, HALFVEC_ARRAY = 15633 { extension: Some("vector"), since_level: Some(3) };
     CITEXT = 15900, "citext", "citext", -1, String, string::TextOps, CITEXT_ARRAY = 15901 { extension: Some("citext"), ignores_case: true };
 }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::datetime::{HOUR, MINUTE, overflow};
+use crate::vector::{self, expect_dimensions};
 use crate::{Interval, Numeric, Result, SqlError, SqlState, Time, TimeTz, Timestamp, Type, Value};
 
 /// A type modifier, as PostgreSQL encodes it: drivers decode this number themselves.
@@ -48,6 +49,7 @@ impl IntervalField {
 const HEADER: i32 = 4;
 const LENGTH_MAX: i32 = 10 << 20;
 const BITS_MAX: i32 = 8 * LENGTH_MAX;
+const DIMENSIONS_MAX: i32 = vector::DIMENSIONS_MAX as i32;
 const ALL_FIELDS: i32 = 0x7FFF;
 const NO_PRECISION: i32 = 0xFFFF;
 const SECOND_DIGITS_MAX: i32 = 6;
@@ -75,6 +77,10 @@ impl Typmod {
             (Type::BIT | Type::VARBIT, &[length @ 1..=BITS_MAX]) => Ok(Self(length)),
             (Type::BIT | Type::VARBIT, _) => {
                 invalid(format!("length for type {name} must be from 1 to {BITS_MAX}"))
+            }
+            (Type::VECTOR | Type::HALFVEC, &[count @ 1..=DIMENSIONS_MAX]) => Ok(Self(count)),
+            (Type::VECTOR | Type::HALFVEC, _) => {
+                invalid(format!("dimensions for type {name} must be from 1 to {DIMENSIONS_MAX}"))
             }
             (Type::NUMERIC, &[precision]) => Self::new(ty, &[precision, 0]),
             (Type::NUMERIC, &[precision, scale]) => match (precision, scale) {
@@ -144,6 +150,10 @@ impl Typmod {
                 self.fit_text(value, context)?
             }
             Value::Bits(bits) => bits.fit(self.0 as usize, context)?,
+            Value::Vector(ref components) | Value::HalfVec(ref components) => {
+                expect_dimensions(self.0 as usize, components.len())?;
+                value
+            }
             Value::Numeric(number) => self.fit_numeric(&number)?.into(),
             Value::Time(time) => Time(round(time.0)?).into(),
             Value::TimeTz(time) => TimeTz { time: Time(round(time.time.0)?), ..time }.into(),
@@ -221,7 +231,7 @@ impl Typmod {
             Type::BPCHAR if self.0 < 0 => ty.name().into(),
             Type::BIT if self.0 < 0 => "\"bit\"".into(),
             _ if self.0 < 0 => ty.to_string(),
-            Type::BIT | Type::VARBIT => format!("{ty}({})", self.0),
+            Type::BIT | Type::VARBIT | Type::VECTOR | Type::HALFVEC => format!("{ty}({})", self.0),
             Type::BPCHAR | Type::VARCHAR if self.0 > HEADER => format!("{ty}({})", self.0 - HEADER),
             Type::NUMERIC if self.0 >= HEADER => {
                 let (precision, scale) = self.precision_and_scale();

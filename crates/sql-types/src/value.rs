@@ -251,6 +251,10 @@ variants! {
     Ltree(Arc<str>) = base::ltree::PathOps, [LTREE];
     /// `lquery` and `ltxtquery`. SQL cannot compare them.
     LtreeQuery(Arc<crate::ltree::Query>) = base::ltree::QueryOps, [LTREE_QUERY];
+    /// `vector`. See [`crate::vector`].
+    Vector(Arc<[f32]>) = base::vector::SingleOps, [VECTOR];
+    /// `halfvec`.
+    HalfVec(Arc<[f32]>) = base::vector::HalfOps, [HALFVEC];
     /// `bit` and `bit varying`.
     Bits(crate::Bits) = base::bits::BitsOps, [BITS];
     /// `pg_lsn`.

@@ -5,6 +5,7 @@ mod ordered;
 mod regression;
 
 use quorate_sql_types::key::Order;
+use quorate_sql_types::vector::Precision;
 use quorate_sql_types::{
     Array, FormatContext, Numeric, Result, Spread, SqlError, SqlState, Type, Value, check_size,
     text, work,
@@ -12,6 +13,7 @@ use quorate_sql_types::{
 
 use crate::CollationUse;
 use crate::comparison::checked_order;
+use crate::extensions::VectorTotal;
 use crate::json::build;
 use crate::registry::{Definition, Role, aggregate};
 use crate::scalar::bits::Bitwise;
@@ -105,7 +107,9 @@ impl Kind {
     pub(crate) fn can_merge(self, result: Type) -> bool {
         match self {
             // A sum of floats would depend on where the ranges are split.
-            Self::Sum | Self::Average => !matches!(result, Type::FLOAT4 | Type::FLOAT8),
+            Self::Sum | Self::Average => {
+                !matches!(result, Type::FLOAT4 | Type::FLOAT8 | Type::VECTOR | Type::HALFVEC)
+            }
             Self::Count | Self::Min | Self::Max | Self::BitAnd | Self::BitOr | Self::BitXor => true,
             _ => false,
         }
@@ -136,6 +140,7 @@ enum Memory {
     Json(Box<build::Builder>),
     Moments(Box<regression::Moments>),
     Standing(Box<Standing>),
+    Vectors(Box<VectorTotal>, Precision),
     /// With WITHIN GROUP, the direct argument comes before the values.
     List {
         values: Vec<Value>,
@@ -170,6 +175,12 @@ impl AggregateState {
                 Memory::Floats { sum: 0.0, deviations: 0.0 }
             }
             Kind::Variance(_) | Kind::Deviation(_) => Memory::Exact(Spread::EMPTY.into()),
+            Kind::Sum if let Some(precision) = Precision::of(result) => {
+                Memory::Vectors(VectorTotal::Sum(Value::Null).into(), precision)
+            }
+            Kind::Average if let Some(precision) = Precision::of(result) => {
+                Memory::Vectors(VectorTotal::Average(Vec::new()).into(), precision)
+            }
             Kind::Strings => Memory::Bytes(Vec::new()),
             Kind::Json(recipe) => {
                 Memory::Json(build::Builder::new(recipe, first_argument, result).into())
@@ -243,6 +254,7 @@ impl AggregateState {
             }
             Memory::Json(builder) => builder.add(arguments, context)?,
             Memory::Standing(standing) => standing.add(arguments),
+            Memory::Vectors(total, _) => total.add(value)?,
             Memory::Moments(moments) => {
                 moments.add(inexact(arguments.get(1).ok_or_else(mismatch)?)?, inexact(value)?)?;
             }
@@ -301,6 +313,7 @@ impl AggregateState {
                 work::read(text.len());
                 text.into()
             }
+            (Memory::Vectors(total, precision), _) => total.finish(self.count, *precision)?,
             (Memory::Json(builder), _) => builder.finish()?,
             (Memory::Moments(moments), Kind::Regression(statistic)) => moments.result(statistic),
             (Memory::Moments(_) | Memory::Standing(_), _) => return Err(mismatch()),
@@ -320,6 +333,7 @@ impl AggregateState {
                 Memory::Floats { .. } => 0,
                 Memory::Moments(_) => size_of::<regression::Moments>(),
                 Memory::Standing(standing) => standing.memory_size(),
+                Memory::Vectors(total, _) => total.memory_size(),
                 Memory::Json(builder) => builder.memory_size(),
                 Memory::Exact(spread) => size_of::<Spread>() + spread.heap_size(),
                 Memory::Bytes(bytes) => bytes.capacity(),

@@ -2,6 +2,7 @@
 //!
 //! Their functions are always in the registry. CREATE EXTENSION only gives them a schema.
 
+pub(crate) use self::vector::{Total as VectorTotal, cast as cast_vector};
 use crate::registry::Definition;
 
 /// Declares each module, and lists its `EXTENSION`.
@@ -26,6 +27,7 @@ extensions! {
     plpgsql,
     unaccent,
     uuid_ossp,
+    vector,
 }
 
 /// An extension that a database can install.
@@ -41,7 +43,7 @@ pub struct Extension {
     /// Its functions and operators, as lines of `postgres/signatures.txt`. Their OIDs lie between
     /// 15000 and 16383, and never change, because `regproc` values can be stored.
     pub(crate) signatures: &'static [&'static str],
-    /// As lines of `postgres/casts.txt`. These casts go through the text form.
+    /// As lines of `postgres/casts.txt`. `Cast::apply` converts their values.
     pub(crate) casts: &'static [&'static str],
     pub(crate) definitions: &'static [Definition],
 }

@@ -1,6 +1,7 @@
 //! The implementation of some overloads, and what other layers need to know about it.
 
 use quorate_sql_types::inverted::Operator;
+use quorate_sql_types::vector::Metric;
 
 use crate::aggregate::Kind;
 use crate::call::Scalar;
@@ -57,6 +58,8 @@ pub enum Role {
     Search(Operator),
     /// The same operator with its sides exchanged.
     SearchRight(Operator),
+    /// The distance of two vectors. A sort by it can search for the nearest rows.
+    Distance(Metric),
     /// `unnest`, whose rows have the fields of the array's elements.
     Unnest,
     /// Adds one element to the end of an array. PL/pgSQL can do that in place.

@@ -27,6 +27,7 @@ pub(crate) mod temporal;
 mod tid;
 pub(crate) mod unread;
 pub(crate) mod uuid;
+pub(crate) mod vector;
 
 use std::cmp::Ordering;
 use std::hash::Hasher;

@@ -29,6 +29,8 @@ pub(crate) const SAMPLES: &[(Type, &str)] = &[
     (Type::NUMERIC_ARRAY, "{-1.5,2}~{-1.50,2}<{0}"),
     (Type::INT2VECTOR, "<1 2"),
     (Type::LTREE, "<a<a.b<a-b"),
+    (Type::VECTOR, "[-1.5,2]<[0]~[-0]<[0,-1]<[1e-07]<[3e+38]"),
+    (Type::HALFVEC, "[-65504]<[0]~[-0]<[5.9604645e-08,1]<[2.5]"),
     (Type::TSVECTOR, "<a<b<a:2A<a:2~a:2,2<a b<é:1,300B"),
     (Type::TSQUERY, "<a~a:*B<é<!a<a|b<a&b"),
     (Type::BIT, "0<00<00000000<000000000<000000001<01<1<10<xFF<xFF0"),
