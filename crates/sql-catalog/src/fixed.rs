@@ -161,8 +161,19 @@ pub(crate) fn collation(ty: Type, declared: Option<CollationId>) -> Value {
     Value::Oid(if ty.is_collatable() { id.0 } else { 0 })
 }
 
+/// The access methods of the extension `vector`.
+pub(crate) const VECTOR_METHODS: [(Oid, DeclaredMethod); 2] =
+    [(15_634, DeclaredMethod::Hnsw), (15_635, DeclaredMethod::IvfFlat)];
+
 pub(crate) fn access_method(name: &str) -> Oid {
-    Fixed::of("pg_am").find([("amname", name.into())])
+    let of_vectors = VECTOR_METHODS.iter().find(|(_, method)| method.name() == name);
+    of_vectors.map_or_else(|| Fixed::of("pg_am").find([("amname", name.into())]), |(oid, _)| *oid)
+}
+
+/// NULL if no access method has this OID.
+pub(crate) fn access_method_name(oid: Oid) -> Value {
+    let of_vectors = VECTOR_METHODS.iter().find(|(own, _)| *own == oid);
+    of_vectors.map_or_else(|| Fixed::of("pg_am").get(oid, "amname"), |(_, own)| own.name().into())
 }
 
 /// The OID of the named operator class, or else of the type's default one.

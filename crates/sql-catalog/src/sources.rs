@@ -104,9 +104,8 @@ fn source(table: &str) -> Option<RowSource> {
         "pg_auth_members" => Database(roles::memberships),
         "pg_default_acl" => Database(roles::default_privileges),
         "pg_init_privs" => Database(roles::initial_privileges),
-        "pg_am" | "pg_language" | "pg_operator" | "pg_tablespace" => {
-            Database(|_, out| fixed::emit_rows(out))
-        }
+        "pg_language" | "pg_operator" | "pg_tablespace" => Database(|_, out| fixed::emit_rows(out)),
+        "pg_am" => Database(crate::pg::operator_classes::methods),
         "pg_opclass" => Database(crate::pg::operator_classes::classes),
         "pg_opfamily" => Database(crate::pg::operator_classes::families),
         "pg_trigger" => Relations(crate::pg::triggers::triggers),

@@ -202,8 +202,9 @@ fn shared_column(link: &Link, position: usize) -> Option<&Pair> {
 
 /// The positions of the first columns of an index, as far as a parent's key determines them.
 fn leading_columns(link: &Link, index: &Index) -> Vec<usize> {
-    let columns =
-        index.columns.iter().filter(|_| index.is_ready() && index.method != IndexMethod::Gin);
+    let columns = index.columns.iter().filter(|_| {
+        index.is_ready() && matches!(index.method, IndexMethod::Btree | IndexMethod::Hash)
+    });
     let shared = |column: &IndexColumn| {
         let pair = shared_column(link, column.position()?)?;
         (pair.equality == column.key_collation.for_equality()).then_some(pair.child)

@@ -45,7 +45,7 @@ enum Domain {
 }
 
 fn domain(holder: Holder, name: &str) -> Option<Domain> {
-    use DeclaredMethod::{Brin, Btree, Gin, Gist, Hash, SpGist};
+    use DeclaredMethod::{Brin, Btree, Gin, Gist, Hash, Hnsw, IvfFlat, SpGist};
     Some(match (holder, name) {
         (Holder::Table | Holder::Index(Btree | Hash | Gist | SpGist), "fillfactor") => {
             Domain::Integer(10.0..=100.0)
@@ -58,6 +58,9 @@ fn domain(holder: Holder, name: &str) -> Option<Domain> {
         (Holder::Index(Gin), "gin_pending_list_limit") => Domain::Integer(64.0..=INTEGER_MAX),
         (Holder::Index(Gist), "buffering") => Domain::Words(&["auto", "on", "off"]),
         (Holder::Index(Brin), "pages_per_range") => Domain::Integer(1.0..=131_072.0),
+        (Holder::Index(Hnsw), "m") => Domain::Integer(2.0..=100.0),
+        (Holder::Index(Hnsw), "ef_construction") => Domain::Integer(4.0..=1000.0),
+        (Holder::Index(IvfFlat), "lists") => Domain::Integer(1.0..=32_768.0),
         (Holder::Class(Summary::Signature), "siglen") => Domain::Integer(1.0..=2024.0),
         (Holder::Class(Summary::Bloom), "n_distinct_per_range") => Domain::Real(-1.0..=INTEGER_MAX),
         (Holder::Class(Summary::Bloom), "false_positive_rate") => Domain::Real(0.0001..=0.25),

@@ -74,6 +74,8 @@ rules! {
     AggregateAtRange = "aggregate_at_range",
     /// Drops duplicates, and rows beyond the limit of a sort, where the rows are. See `discard`.
     DiscardAtRange = "discard_at_range",
+    /// Finds the rows that are nearest to a vector where the rows are. See `nearest`.
+    NearestAtRange = "nearest_at_range",
     /// Skips the rows of OFFSET in the index, without fetching them.
     OffsetInIndex = "offset_in_index" => PlannedLimit(offset_in_index),
     /// Leaves out the partitions that cannot have wanted rows. See `access::partitions`.

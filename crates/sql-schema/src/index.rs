@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use quorate_sql_types::collation::{has_sort_keys, uncollate};
 use quorate_sql_types::inverted::TermClass;
 use quorate_sql_types::key::Order;
+use quorate_sql_types::vector::Metric;
 use quorate_sql_types::{Collation, CollationId, Oid, Type, Typmod, Value};
 
 use crate::{
@@ -54,7 +55,13 @@ impl Index {
             (None, IndexMethod::Btree) => DeclaredMethod::Btree,
             (None, IndexMethod::Hash) => DeclaredMethod::Hash,
             (None, IndexMethod::Gin) => DeclaredMethod::Gin,
+            (None, IndexMethod::Vector) => DeclaredMethod::Hnsw,
         }
+    }
+
+    /// The distance that a vector index serves. `None` for any other index.
+    pub fn metric(&self) -> Option<Metric> {
+        self.columns.first()?.listed_class()?.metric()
     }
 
     /// Stands for the table itself in a plan that finds rows by their `ctid`. It has no entries.
@@ -185,6 +192,8 @@ pub enum IndexMethod {
     Hash,
     /// By the terms of its values, in any of its columns.
     Gin,
+    /// By a short code of its one vector, which tells how near that can be to another.
+    Vector,
 }
 
 /// The steps of CONCURRENTLY. Running transactions are at most one step apart.

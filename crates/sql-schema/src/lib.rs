@@ -92,6 +92,7 @@ pub use storage::{
     Conflict, Cursor, Direction, Evaluator, IndexLookup, IndexedRow, KeySpan, Locked, Locking,
     Pending, Program, Pushed, Reads, Row, RowChange, Scan, Storage, TermSpan,
 };
+pub use storage::{FloorSource, Nearest};
 pub use storage::{PredictedCall, RowWrite, SortedColumn, Surplus, TriggerEvent, compare_values};
 pub use stored::{
     Binding, CollationBinding, ColumnName, Literal, RoutineBinding, StoredSql, TypeBinding,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use quorate_sql_types::inverted::Search;
 use quorate_sql_types::key::Order;
+use quorate_sql_types::vector::Metric;
 use quorate_sql_types::{LargeRef, Oid, Result, SqlError, Value};
 use serde::{Deserialize, Serialize};
 
@@ -232,6 +233,8 @@ pub struct Scan<'a> {
     pub pushed: Option<&'a Pushed>,
     /// The storage may leave these rows out, and need not.
     pub surplus: Option<&'a Surplus>,
+    /// Replaces the order of the index, which must be a vector index, the primary key or `None`.
+    pub nearest: Option<&'a Nearest>,
     /// Whether other reads must agree with this one.
     pub reads: Reads,
 }
@@ -254,6 +257,7 @@ impl<'a> Scan<'a> {
             expected: None,
             pushed: None,
             surplus: None,
+            nearest: None,
             reads: Reads::Several,
         }
     }
@@ -278,6 +282,28 @@ pub struct TermSpan {
     pub search: Search,
     /// Whether each row that has the right terms also matches the caller's `tsquery`.
     pub is_exact: bool,
+}
+
+/// Makes a scan return its rows by their *floors*, ascending. The floor of a row is a `float8` or NULL that
+/// its distance to the query does not sort before. It takes the place of the row's handle.
+///
+/// The floors from a vector index are estimates, and a few are too high. All others are certain.
+#[derive(Clone, Debug)]
+pub struct Nearest {
+    pub metric: Metric,
+    /// A vector, a bit string or NULL.
+    pub query: Value,
+    pub source: FloorSource,
+    /// The caller will probably stop once it is sure of this many nearest rows.
+    pub wanted: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum FloorSource {
+    /// The exact distance of the column at this position.
+    Column(usize),
+    /// The codes in the scan's index. A greater margin makes the floors lower, and so more reliable.
+    Codes { margin_tenths: u8 },
 }
 
 /// The order of a scan.

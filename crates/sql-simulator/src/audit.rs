@@ -114,6 +114,7 @@ fn prefixes(table: &Table, index: &Index, key: Row) -> Vec<Row> {
     match index.method {
         IndexMethod::Hash if key[0].is_null() => Vec::new(),
         IndexMethod::Btree | IndexMethod::Hash => vec![key],
+        IndexMethod::Vector => unreachable!("no workload has a vector index"),
         IndexMethod::Gin => {
             let terms = index.columns[0].term_class(table).terms(&key[0]).into_iter();
             terms.map(|term| vec![Value::from(term)]).collect()

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::advisory::await_tickets;
 use crate::format::record;
 use crate::locks::{Listed, Request, RequestId, Turn};
-use crate::rows::{ChangeRecipe, PushedReader};
+use crate::rows::{ChangeRecipe, PageRanker, PushedReader};
 use crate::schema::{Delta, Member};
 use crate::sequences::{Draw, Offer, Position};
 use crate::sessions::{self, SessionAnswer, SessionQuestion};
@@ -135,6 +135,9 @@ impl Extension for Shared {
     fn reducer(&self, program: &[u8], effort: Effort) -> Option<Box<dyn Reducer>> {
         if let Some(sampler) = statistics::PageSampler::load(program) {
             return Some(Box::new(sampler));
+        }
+        if let Some(ranker) = PageRanker::load(self.services.evaluator, program, effort) {
+            return Some(Box::new(ranker));
         }
         Some(Box::new(PushedReader::load(self.services.evaluator, program, effort).ok()?))
     }

@@ -4,7 +4,7 @@ use quorate_sql_schema::{Message, StoredObject};
 
 use crate::advisory::Place;
 use crate::message::{Answer, Question};
-use crate::rows::{ChangeRecipe, Recipe};
+use crate::rows::{ChangeRecipe, Ranking, Recipe};
 use crate::schema::Head;
 use crate::sequences::counter::Counter;
 use crate::statistics::StoredSample;
@@ -29,6 +29,7 @@ fn stored_and_sent_types_match_their_samples() {
     samples.add::<Question>();
     samples.add::<Answer>();
     samples.add::<Recipe>();
+    samples.add::<Ranking>();
     samples.add::<ChangeRecipe>();
     samples.check();
 }

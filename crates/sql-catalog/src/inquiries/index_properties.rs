@@ -4,14 +4,14 @@
 use quorate_sql_schema::{Index, IndexColumn, Relation};
 use quorate_sql_types::Oid;
 
-use crate::fixed::Fixed;
+use crate::fixed::access_method_name;
 
 pub(super) fn of_method(oid: Oid, property: &str) -> Option<bool> {
-    let name = Fixed::of("pg_am").get(oid, "amname");
+    let name = access_method_name(oid);
     let method = name.as_str().filter(|name| *name != "heap")?;
     Some(match property {
         "can_order" | "can_unique" => method == "btree",
-        "can_multi_col" => !matches!(method, "hash" | "spgist"),
+        "can_multi_col" => !matches!(method, "hash" | "spgist" | "hnsw" | "ivfflat"),
         "can_exclude" => !matches!(method, "gin" | "brin"),
         "can_include" => matches!(method, "btree" | "gist" | "spgist"),
         _ => return None,
@@ -29,7 +29,7 @@ pub(super) fn of_index(relation: &Relation, property: &str) -> Option<bool> {
     Some(match property {
         "clusterable" => matches!(method, "btree" | "gist"),
         "index_scan" => !matches!(method, "gin" | "brin"),
-        "bitmap_scan" => true,
+        "bitmap_scan" => !matches!(method, "hnsw" | "ivfflat"),
         "backward_scan" => matches!(method, "btree" | "hash"),
         _ => return None,
     })
@@ -51,7 +51,7 @@ pub(super) fn of_column(relation: &Relation, number: i64, property: &str) -> Opt
         "distance_orderable" => Some(false),
         "returnable" => Some(is_btree || order.is_none()),
         "search_array" => order.map(|_| is_btree),
-        "search_nulls" => order.map(|_| !matches!(method, "hash" | "gin")),
+        "search_nulls" => order.map(|_| !matches!(method, "hash" | "gin" | "hnsw" | "ivfflat")),
         _ => None,
     }
 }

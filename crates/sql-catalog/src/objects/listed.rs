@@ -59,7 +59,7 @@ impl Viewer<'_> {
                 "operator class" | "operator family",
                 [Value::Oid(method), Value::Text(name), Value::Oid(schema), ..],
             ) => {
-                let method = Fixed::of("pg_am").get(*method, "amname");
+                let method = crate::fixed::access_method_name(*method);
                 let (method, mut listed) =
                     (method.as_str()?, self.sql_text().listed_in(*schema, kind, name));
                 listed.description = format!("{} for access method {method}", listed.description);

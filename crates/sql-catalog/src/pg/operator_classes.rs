@@ -1,4 +1,4 @@
-//! `pg_opclass` and `pg_opfamily`: the fixed rows, and the classes of installed extensions.
+//! `pg_am`, `pg_opclass` and `pg_opfamily`: the fixed rows, and those of installed extensions.
 
 use quorate_sql_schema::{Class, Extension, OperatorClass, oids};
 use quorate_sql_types::{Oid, Type};
@@ -29,6 +29,15 @@ fn installed(objects: Objects<'_>) -> impl Iterator<Item = Installed<'_>> {
 /// The schema of an extension's class or family.
 pub(crate) fn schema_of(objects: Objects<'_>, oid: Oid) -> Option<Oid> {
     Some(installed(objects).find(|own| own.class.oid == oid || own.family == oid)?.extension.schema)
+}
+
+pub(crate) fn methods(objects: Objects<'_>, out: &mut Sink<'_>) {
+    fixed::emit_rows(out);
+    if objects.extensions().iter().any(|extension| extension.name == "vector") {
+        for (oid, method) in fixed::VECTOR_METHODS {
+            emit!(out, oid = oid, amname = method.name(), amtype = b'i');
+        }
+    }
 }
 
 pub(crate) fn classes(objects: Objects<'_>, out: &mut Sink<'_>) {

@@ -2,7 +2,7 @@
 
 use quorate_range_placement::FormatLevel;
 use quorate_sql_parser::ddl::{IndexDefinition, KeyColumn, Uniqueness};
-use quorate_sql_schema::DeclaredMethod::{self, Btree, Gist, Hash, SpGist};
+use quorate_sql_schema::DeclaredMethod::{self, Btree, Gist, Hash, Hnsw, IvfFlat, SpGist};
 use quorate_sql_schema::{IndexColumn, OperatorClass, Table};
 use quorate_sql_types::inverted::TermClass;
 use quorate_sql_types::{Collation, Result, SqlError, Type};
@@ -12,19 +12,23 @@ use crate::extension::keep_extension;
 use crate::parameters::class_options;
 use crate::parts::{Lookup, Writer};
 
-pub(super) fn method_of(definition: &IndexDefinition) -> Result<DeclaredMethod> {
+pub(super) fn method_of(
+    lookup: Lookup<'_>,
+    definition: &IndexDefinition,
+) -> Result<DeclaredMethod> {
     let name = definition.method.as_deref().unwrap_or(Btree.name());
     let method = match DeclaredMethod::named(name) {
         Some(Btree) => return Ok(Btree),
-        Some(method) => method,
-        None => return Err(error!(UNDEFINED_OBJECT, "access method \"{name}\" does not exist")),
+        Some(method) if !matches!(method, Hnsw | IvfFlat) => method,
+        Some(method) if lookup.find_extension("vector").is_ok() => method,
+        _ => return Err(error!(UNDEFINED_OBJECT, "access method \"{name}\" does not exist")),
     };
     let feature =
         if !matches!(definition.uniqueness, Uniqueness::None | Uniqueness::NoneNotDistinct) {
             "unique indexes"
         } else if !definition.included.is_empty() && !matches!(method, Gist | SpGist) {
             "included columns"
-        } else if matches!(method, Hash | SpGist) && definition.columns.len() > 1 {
+        } else if matches!(method, Hash | SpGist | Hnsw | IvfFlat) && definition.columns.len() > 1 {
             "multicolumn indexes"
         } else if definition.columns.iter().any(|column| column.order.is_some()) {
             "ASC/DESC options"
@@ -54,6 +58,9 @@ pub(super) async fn set_class(
         Some(class) if !class.accepts(ty) => return Err(mismatch(class.name, ty)),
         Some(class) => {
             default.is_none_or(|usual| usual.oid != class.oid).then(|| class.name.into())
+        }
+        None if (method, name) == (Hnsw, Some("bit_jaccard_ops")) => {
+            return Err(SqlError::unsupported("operator class bit_jaccard_ops"));
         }
         None => class_of_type(method, ty, name)?,
     };
@@ -89,6 +96,23 @@ pub(super) async fn set_class(
     }
 }
 
+/// A vector index needs a fixed number of dimensions, and its codes must fit into keys.
+pub(super) fn check_dimensions(column: &IndexColumn, table: &Table) -> Result<()> {
+    let count_max = match column.ty(table).base() {
+        Type::VECTOR => 2000,
+        Type::HALFVEC => 4000,
+        _ => 16_000,
+    };
+    match column.typmod(table).0 {
+        ..0 => Err(error!(INVALID_PARAMETER_VALUE, "column does not have dimensions")),
+        count if count <= count_max => Ok(()),
+        _ => Err(error!(
+            PROGRAM_LIMIT_EXCEEDED,
+            "column cannot have more than {count_max} dimensions for a vector index"
+        )),
+    }
+}
+
 /// The class with this name, or else the default one. A type prefers its own.
 fn listed_class(
     lookup: Lookup<'_>,
@@ -113,7 +137,10 @@ fn mismatch(class: &str, ty: Type) -> SqlError {
 fn class_of_type(method: DeclaredMethod, ty: Type, class: Option<&str>) -> Result<Option<String>> {
     let has_any = matches!(method, Btree | Hash);
     let method_name = method.name();
-    let lacks_hash = matches!(ty.base(), Type::BIT | Type::VARBIT | Type::TSVECTOR | Type::TSQUERY);
+    let lacks_hash = matches!(
+        ty.base(),
+        Type::BIT | Type::VARBIT | Type::TSVECTOR | Type::TSQUERY | Type::VECTOR | Type::HALFVEC
+    );
     let family = family(ty.base()).filter(|_| has_any && !(method == Hash && lacks_hash));
     let Some(class) = class else {
         let missing = || {

@@ -6,14 +6,14 @@ use quorate_sql_exec::Host;
 use quorate_sql_parser::ast::ExprKind;
 use quorate_sql_parser::ddl::{CreateIndex, IndexDefinition, KeyColumn, KeyPart, Uniqueness};
 use quorate_sql_schema::{
-    DeclaredMethod, Index, IndexColumn, IndexKind, KeyExpression, KeySource, NamedCollation, Table,
-    TableLock,
+    DeclaredMethod, Index, IndexColumn, IndexKind, IndexMethod, KeyExpression, KeySource,
+    NamedCollation, Table, TableLock,
 };
 use quorate_sql_store::Claim;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{Category, CollationId, Result, SqlError, SqlState};
 
-use super::classes::{method_of, set_class};
+use super::classes::{check_dimensions, method_of, set_class};
 use super::column::derived_collation;
 use super::partition::index::copy_index_to_partitions;
 use super::{Editor, reparse_stored};
@@ -160,7 +160,7 @@ impl Editor<'_, '_> {
                 "cannot use more than {KEY_COLUMNS_MAX} columns in an index"
             ));
         }
-        let method = method_of(definition)?;
+        let method = method_of(self.statement.writer.lookup(), definition)?;
         // The clause changes nothing, so level 1 accepts it, although it cannot store it.
         index.says_nulls_not_distinct = definition.uniqueness == Uniqueness::NoneNotDistinct
             && self.statement.writer.format_level() >= FormatLevel::TWO;
@@ -175,6 +175,9 @@ impl Editor<'_, '_> {
             index.columns.push(self.key_column(column, method).await?);
         }
         index.method = method.built_as(&index.columns, &self.table);
+        if index.method == IndexMethod::Vector {
+            check_dimensions(&index.columns[0], &self.table)?;
+        }
         index.included = definition
             .included
             .iter()

@@ -18,6 +18,7 @@ mod lookahead;
 mod lookup;
 mod merge;
 mod merge_append;
+mod nearest;
 mod order;
 pub(crate) mod page_output;
 pub(crate) mod partition_scan;
@@ -221,6 +222,7 @@ impl Run<'_> {
             Kind::IncrementalSort(sort) => {
                 Box::pin(order::PartialSorting::next(cursor.state(), sort, pull, self))
             }
+            Kind::NearestSort(sort) => Box::pin(nearest::sort(cursor.state(), sort, pull, self)),
             Kind::SortedAggregate(aggregate) => {
                 Box::pin(aggregate::SortedGroups::next(cursor.state(), aggregate, pull, self))
             }

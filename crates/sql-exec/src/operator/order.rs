@@ -15,7 +15,7 @@ use crate::spill::{SortColumn, Sorter};
 const SORTED_ROWS_MIN: usize = 32;
 
 /// Sorts the results of [`sortable_row`].
-fn sorter_for(keys: &[SortKey], pull: Pull<'_>) -> Sorter {
+pub(super) fn sorter_for(keys: &[SortKey], pull: Pull<'_>) -> Sorter {
     let columns = keys.iter().map(|key| {
         let plain = || {
             let place = pull.input().output.binary_search(&key.var);
@@ -40,7 +40,7 @@ pub(super) fn key_values<'a>(
 }
 
 /// The collated copies of the keys, and then the input's variables.
-fn sortable_row(keys: &[SortKey], input: &Node, row: &Variables) -> Result<Row> {
+pub(super) fn sortable_row(keys: &[SortKey], input: &Node, row: &Variables) -> Result<Row> {
     Ok(row.save_after(key_values(collated(keys), row)?, &input.output))
 }
 

@@ -10,7 +10,7 @@ use quorate_sql_schema::{
     self as schema, Index, KeySpan, Leaf, PartitionLayout, Pending, Row, Table, TableLock,
     compare_values,
 };
-use quorate_sql_types::{Result, SqlError, SqlState};
+use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
 use super::order::key_values;
 use super::scan::{self, ScannedTable, Scanning};
@@ -25,11 +25,16 @@ pub(crate) struct WantedKeys {
     leaves: BTreeSet<usize>,
     /// Keys that only one leaf can have.
     by_leaf: BTreeMap<usize, Vec<KeySpan>>,
+    /// The vector of a search for the nearest rows.
+    query: Option<Box<Value>>,
 }
 
 impl WantedKeys {
     /// Adds the keys for the current outer row.
     pub(super) async fn add(&mut self, scan: &Scan, run: &mut Run<'_>) -> Result<()> {
+        if let Some(nearest) = &scan.nearest {
+            self.query = Some(Box::pin(run.value(&nearest.query)).await?.into());
+        }
         let mut spans = &mut self.spans;
         if scan.partitions.is_some() {
             match Box::pin(prune(scan, run)).await?[..] {
@@ -39,6 +44,10 @@ impl WantedKeys {
             }
         }
         scan::add_spans(scan, &scan.ranges, spans, run).await
+    }
+
+    pub(super) fn query(&self) -> Option<&Value> {
+        self.query.as_deref()
     }
 
     fn take_for(&mut self, leaf: usize) -> Vec<KeySpan> {
@@ -245,9 +254,9 @@ impl LeafScans {
         run: &mut Run<'_>,
     ) -> Result<bool> {
         if !leaf.scanning.is_open() {
-            let spans = self.keys.get_or_insert_default().take_for(leaf.place);
-            leaf.scanning =
-                Scanning::open(scan, leaf.source(partitions_of(scan)), &spans, pull, run)?;
+            let keys = self.keys.get_or_insert_default();
+            let (spans, source) = (keys.take_for(leaf.place), leaf.source(partitions_of(scan)));
+            leaf.scanning = Scanning::open(scan, source, &spans, keys.query(), pull, run)?;
             count_leaf(pull, run);
             run.pace().await;
         }

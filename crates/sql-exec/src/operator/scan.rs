@@ -14,7 +14,7 @@ use quorate_sql_types::{Result, Value};
 
 use super::large;
 use super::partition_scan::{self, LeafScans, WantedKeys};
-use super::{Cursor, Demand, Pull, ready, term_search};
+use super::{Cursor, Demand, Pull, nearest, ready, term_search};
 use crate::program;
 use crate::run::Run;
 
@@ -97,7 +97,7 @@ impl Scanning {
                     return Ok(self.advance(scan, run));
                 }
             }
-            *self = Self::open(scan, ScannedTable::of(scan), &keys.spans, pull, run)?;
+            *self = Self::open(scan, ScannedTable::of(scan), &keys.spans, keys.query(), pull, run)?;
         }
         let cursor = self.cursor.as_mut().expect("the scan is open");
         self.page = RowPage::default();
@@ -111,12 +111,15 @@ impl Scanning {
 
     pub(super) fn open(
         scan: &Scan,
-        ScannedTable { table, index, columns }: ScannedTable<'_>,
+        source @ ScannedTable { table, index, columns }: ScannedTable<'_>,
         spans: &[KeySpan],
+        query: Option<&Value>,
         pull: Pull<'_>,
         run: &mut Run<'_>,
     ) -> Result<Self> {
         let pushed = program::compile(scan, columns, run)?;
+        let nearest = query.map(|query| nearest::ranking(scan, source, query, pull.demand, run));
+        let nearest = nearest.transpose()?;
         let precedes_write = matches!(scan.access, Access::BeforeWrite(_));
         // The lock returns the whole row, so an entry of an index needs no fetch.
         let needs_only_handles = precedes_write && scan.filter.is_empty();
@@ -136,6 +139,7 @@ impl Scanning {
             expected: pull.demand.likely(),
             pushed: pushed.as_ref(),
             surplus: surplus(scan, columns, pull.demand).as_ref(),
+            nearest: nearest.as_ref(),
             reads: if is_only { Reads::Only } else { Reads::Several },
         })?;
         Ok(Self { cursor: Some(cursor), columns: columns.clone(), ..Self::default() })

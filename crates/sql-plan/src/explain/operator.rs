@@ -139,6 +139,7 @@ impl Names<'_> {
                 vec![Field::list("Group Key", self.each(keys))]
             }
             Kind::Sort(keys) | Kind::MergeAppend(keys) => vec![order("Sort Key", keys)],
+            Kind::NearestSort(sort) => vec![order("Sort Key", &sort.keys)],
             Kind::IncrementalSort(sort) => {
                 let presorted = sort.keys[..sort.presorted].iter().map(|key| key.var);
                 vec![
@@ -167,6 +168,10 @@ impl Names<'_> {
     fn scan_details(&self, scan: &Scan, node: &Node) -> Vec<Field> {
         let mut details = self.partition_details(scan);
         details.push(Field::text("Keys", self.ranges(scan)));
+        details.extend(scan.nearest.as_ref().map(|nearest| {
+            let [key, query] = [&nearest.key, &nearest.query].map(|side| self.expr(side));
+            Field::text("Nearest at Range", format!("{key} {} {query}", nearest.metric.symbol()))
+        }));
         details.extend((scan.offset > 0).then(|| Field::count("Offset", scan.offset as u64)));
         let partial =
             self.vars(scan.aggregate.iter().flat_map(|partial| partial.vars())).join(", ");
@@ -338,6 +343,7 @@ fn name(node: &Node) -> String {
         Kind::Unique(_) => "Unique",
         Kind::Sort(_) => "Sort",
         Kind::IncrementalSort(_) => "Incremental Sort",
+        Kind::NearestSort(_) => "Nearest Sort",
         Kind::SortedAggregate(_) => "GroupAggregate",
         Kind::MergeAppend(_) => "Merge Append",
         Kind::Limit(_) => "Limit",
@@ -356,6 +362,9 @@ fn scan_name(scan: &Scan, node: &Node) -> String {
         (Access::LockOne(_), _) => return "Get and Lock Row".into(),
         (_, Some(index)) if index.method == IndexMethod::Gin => {
             return "Inverted Index Scan".into();
+        }
+        (_, Some(index)) if index.method == IndexMethod::Vector => {
+            return "Vector Index Scan".into();
         }
         (_, Some(index)) => index,
     };

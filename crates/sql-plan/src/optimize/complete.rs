@@ -45,7 +45,7 @@ impl Usage {
                 (self.runs / cost::BATCH_ROWS).ceil()
             }
             Kind::Cache(_) => 1.0,
-            Kind::Sort(_) | Kind::Aggregate(_) => self.runs,
+            Kind::Sort(_) | Kind::NearestSort(_) | Kind::Aggregate(_) => self.runs,
             _ => return self,
         };
         Self { runs, fraction: 1.0 }

@@ -21,7 +21,7 @@ const SCANNED_BYTE: f64 = 0.000_3;
 /// Fetching the row of an index entry, if the rows are adjacent.
 const ADJACENT_FETCH: f64 = 1.5;
 /// The same if they are spread over the table.
-const SCATTERED_FETCH: f64 = 3.2;
+pub(super) const SCATTERED_FETCH: f64 = 3.2;
 /// Bringing a row from its range into the executor.
 pub(super) const RETURNED_ROW: f64 = 0.4;
 /// Passing a row from one operator to the next.
@@ -40,6 +40,10 @@ const OPERATION: f64 = 0.06;
 const PARSED_DOCUMENT: f64 = 20.0;
 /// Comparing the trigrams of two short texts.
 const SIMILARITY: f64 = 3.0;
+/// The distance of two embeddings.
+pub(super) const DISTANCE: f64 = 0.4;
+/// Reading an entry of a vector index, and estimating its distance.
+pub(super) const ESTIMATED_DISTANCE: f64 = 0.1;
 /// One run of a correlated subquery. Its own plan is made later.
 const SUBQUERY: f64 = 10.0;
 /// Writing a row to a temporary file, and reading it back.
@@ -141,6 +145,9 @@ pub(super) fn evaluation<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> f64 {
                 ) =>
             {
                 cost += SIMILARITY;
+            }
+            Op::Call(function) if matches!(function.role(), Some(Role::Distance(_))) => {
+                cost += DISTANCE;
             }
             Op::Subquery(_) => cost += SUBQUERY,
             _ => cost += OPERATION,

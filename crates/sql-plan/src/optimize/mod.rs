@@ -17,7 +17,7 @@
 //!
 //! # Invariants
 //!
-//! - No result depends on statistics or on a [`Rule`].
+//! - No result depends on statistics or on a [`Rule`], except that a vector index can miss a near row.
 //! - A plan keeps more than the rows. Errors and volatile functions show when and how often an expression
 //!   runs, so each step that moves or copies an expression asks `Expr::is_volatile`, `is_repeatable` or
 //!   `can_fail`.
@@ -41,6 +41,7 @@ mod join;
 mod lists;
 mod lookup;
 mod min_max;
+mod nearest;
 mod normalize;
 mod order;
 mod partial_aggregate;

@@ -110,7 +110,9 @@ impl Planner<'_> {
             _ => 0,
         };
         let goal = Goal { rows: count.map(|count| (count + offset).max(1.0)), ..goal.all() };
-        let mut node = self.choose(input, Vec::new(), goal)?.node;
+        let search = if limit.ties.is_empty() { self.nearest_sort(&input, goal)? } else { None };
+        let plain = self.choose(input, Vec::new(), goal)?;
+        let mut node = self.cheaper(plain, search, goal).node;
         let cost = Cost {
             startup: node.cost.of_first(offset / node.rows),
             total: node.cost.of_first(goal.fraction(node.rows)),

@@ -127,6 +127,10 @@ impl Pruner {
             | Kind::IncrementalSort(IncrementalSort { keys, .. }) => {
                 keys.iter().for_each(|key| self.read_var(key.var));
             }
+            Kind::NearestSort(sort) => {
+                self.read_var(sort.floor);
+                sort.keys.iter().for_each(|key| self.read_var(key.var));
+            }
             Kind::Recursive(recursive) => recursive.vars.iter().for_each(|var| self.read_var(var)),
             Kind::Scan(scan) => scan.needs_handle = self.is_read(scan.vars.last()),
             // No lock loads the row of a view for its triggers.

@@ -38,7 +38,7 @@ pub use partition::{
 pub use policy::{PolicyCheck, PolicyMoment};
 pub(crate) use scan::ScanCorrelation;
 pub use scan::{Access, KeyBound, KeyMatch, KeyRange, PUSHED_DEPTH_MAX, Scan};
-pub use scan::{ComputedIndex, Consumer, TermSearch};
+pub use scan::{ComputedIndex, Consumer, NearestScan, TermSearch};
 pub use window::{Frame, FrameEdge, Measure, Window};
 
 use crate::expr::{AggregateSpec, Expr, Var, Vars};
@@ -122,6 +122,8 @@ pub enum Kind {
     Sort(Vec<SortKey>),
     /// Sorts an input that already has the order of the first keys.
     IncrementalSort(IncrementalSort),
+    /// Sorts by a distance below a limit, and stops reading once no later row can be nearer.
+    NearestSort(NearestSort),
     /// A part of the rows.
     Limit(Box<Limit>),
     /// The rows of each input in turn. All inputs set the same variables.
@@ -317,6 +319,15 @@ pub struct IncrementalSort {
     pub keys: Vec<SortKey>,
     /// The input is sorted by so many of the keys: at least one, and not all.
     pub presorted: usize,
+}
+
+/// See [`Kind::NearestSort`].
+#[derive(Clone, Debug)]
+pub struct NearestSort {
+    /// The whole order. The first key is the distance.
+    pub keys: Vec<SortKey>,
+    /// The input is sorted by this variable, and a row's distance is expected to be at least that.
+    pub floor: Var,
 }
 
 /// See [`Kind::Limit`].

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_sql_functions::IndexTest;
 use quorate_sql_schema::{Direction, Index, IndexColumn, Locking, RowLock, SortedColumn, Table};
 use quorate_sql_types::inverted::TermClass;
+use quorate_sql_types::vector::Metric;
 
 use super::{Aggregate, Definition, PartitionScan};
 use crate::expr::{Expr, Var, Vars};
@@ -40,6 +41,8 @@ pub struct Scan {
     pub aggregate: Option<Aggregate>,
     /// Present if the operator above it drops rows that a range can find too.
     pub consumer: Option<Consumer>,
+    /// If present, the rows come in the order of their floors, which the variable of the handle receives.
+    pub nearest: Option<Box<NearestScan>>,
     /// It leaves out so many rows at its start. Then it has neither filter nor aggregate.
     pub offset: usize,
     /// Which call of the storage it uses.
@@ -57,6 +60,20 @@ pub enum Consumer {
     Distinct(Vec<usize>),
     /// A sort below a limit. The count is known only when it runs.
     Sort(Vec<SortedColumn>),
+}
+
+/// The distance by which a [`Scan`] [ranks its rows](quorate_sql_schema::Nearest).
+#[derive(Clone, Debug)]
+pub struct NearestScan {
+    pub metric: Metric,
+    /// One side of the distance: a column, or the key of the scan's vector index.
+    pub key: Expr,
+    /// The other side, which is the same for all rows.
+    pub query: Expr,
+    /// Only an operator may use an index. As in pgvector, a function asks for an exact result.
+    pub may_estimate: bool,
+    /// About how many of the ranked rows the statement needs, before all filters.
+    pub wanted: usize,
 }
 
 /// The key and the predicate of an index, folded, on the variables of a row.
@@ -158,6 +175,7 @@ impl Scan {
             filter: Vec::new(),
             aggregate: None,
             consumer: None,
+            nearest: None,
             offset: 0,
             access: Access::Snapshot,
             computed: None,

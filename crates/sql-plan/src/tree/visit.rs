@@ -9,7 +9,7 @@ use super::{
 use super::{Announcement, ScanCorrelation, ViewCheck, VirtualScan, Window, With};
 use super::{Definition, Expand, Frame, FrameEdge, HashKeys, Join, KeyBound, KeyMatch, KeyRange};
 use super::{Kind, Limit, Lock, Merge, MergeArm, Node, OnConflict, Recheck, Scan, TermSearch};
-use super::{OperationTriggers, PlannedTrigger, PolicyCheck, TransitionScan};
+use super::{NearestScan, OperationTriggers, PlannedTrigger, PolicyCheck, TransitionScan};
 use crate::expr::{Expr, Var};
 
 /// A part of a plan that holds expressions.
@@ -48,6 +48,16 @@ impl<T: HasExprs> HasExprs for Option<T> {
     }
 }
 
+impl<T: HasExprs> HasExprs for Box<T> {
+    fn each(&self, visit: &mut dyn FnMut(&Expr)) {
+        T::each(self, visit);
+    }
+
+    fn each_mut(&mut self, visit: &mut dyn FnMut(&mut Expr)) {
+        T::each_mut(self, visit);
+    }
+}
+
 /// Writes both walks from one list of the fields that hold expressions.
 macro_rules! has_exprs {
     ($($type:ty { $($shape:pat => [$($field:ident),*]),* $(,)? })*) => {$(
@@ -74,7 +84,7 @@ has_exprs! {
         Self::Virtual(VirtualScan { equal, listed: None, .. }) => [equal],
         Self::Virtual(VirtualScan { equal, listed: Some(listed), .. }) => [equal, listed],
         Self::Window(window) => [window],
-        Self::Barrier | Self::IncrementalSort(_) | Self::MergeAppend(_) => [],
+        Self::Barrier | Self::IncrementalSort(_) | Self::NearestSort(_) | Self::MergeAppend(_) => [],
         Self::Filter(list) | Self::Gate(list) | Self::Distinct(list) | Self::Unique(list) => [list],
         Self::Compute(definitions) => [definitions],
         Self::Expand(Expand { sets, .. }) => [sets],
@@ -95,10 +105,10 @@ has_exprs! {
     AggregateCall { Self { args, filter, .. } => [args, filter] }
     Limit { Self { offset, count, ties } => [offset, count, ties] }
     Scan {
-        Self { ranges, filter, aggregate, partitions: None, .. } => [ranges, filter, aggregate],
-        Self { ranges, filter, aggregate, partitions: Some(partitions), .. } =>
-            [ranges, filter, aggregate, partitions],
+        Self { ranges, filter, aggregate, nearest, partitions, .. } =>
+            [ranges, filter, aggregate, nearest, partitions],
     }
+    NearestScan { Self { query, .. } => [query] }
     PartitionScan { Self { filters, order_values, .. } => [filters, order_values] }
     KeyFilter { Self { ranges, .. } => [ranges] }
     Window { Self { partition, order, frame, calls } => [partition, order, frame, calls] }
@@ -229,7 +239,7 @@ impl Kind {
             }
             Self::Change(change) => change.returning.iter().flatten().map(var).for_each(visit),
             Self::Unit | Self::Filter(_) | Self::Gate(_) | Self::Join(_) | Self::Cache(_) => {}
-            Self::ReadAhead(_) => {}
+            Self::ReadAhead(_) | Self::NearestSort(_) => {}
             Self::Distinct(_) | Self::Unique(_) | Self::Sort(_) | Self::Limit(_) => {}
             Self::Append | Self::MergeAppend(_) | Self::IncrementalSort(_) | Self::Barrier => {}
         }

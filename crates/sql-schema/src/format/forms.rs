@@ -451,6 +451,8 @@ enums! {
         1 Btree [message],
         2 Hash [message],
         3 Gin [message],
+        #[serde(skip)]
+        80 Vector [message],
     }
     IndexState in index_state {
         1 DeleteOnly [message],

@@ -6,6 +6,7 @@
 use std::sync::LazyLock;
 
 use quorate_sql_types::inverted::TermClass;
+use quorate_sql_types::vector::Metric;
 use quorate_sql_types::{Collation, Oid, Type};
 
 use crate::{IndexColumn, IndexMethod, Table};
@@ -19,9 +20,14 @@ pub enum DeclaredMethod {
     Gist,
     SpGist,
     Brin,
+    Hnsw,
+    IvfFlat,
 }
 
 impl DeclaredMethod {
+    /// The methods that the extension `vector` brings.
+    pub const OF_VECTORS: [Self; 2] = [Self::Hnsw, Self::IvfFlat];
+
     /// The word after USING.
     pub fn name(self) -> &'static str {
         match self {
@@ -31,13 +37,15 @@ impl DeclaredMethod {
             Self::Gist => "gist",
             Self::SpGist => "spgist",
             Self::Brin => "brin",
+            Self::Hnsw => "hnsw",
+            Self::IvfFlat => "ivfflat",
         }
     }
 
     /// The reverse of [`name`](Self::name).
     pub fn named(name: &str) -> Option<Self> {
         let all = [Self::Btree, Self::Hash, Self::Gin, Self::Gist, Self::SpGist, Self::Brin];
-        all.into_iter().find(|method| method.name() == name)
+        all.into_iter().chain(Self::OF_VECTORS).find(|method| method.name() == name)
     }
 
     /// Our nearest method for an index with this key. A B-tree is best for ranges, but it serves only
@@ -46,6 +54,7 @@ impl DeclaredMethod {
         match (self, key) {
             (Self::Btree, _) => IndexMethod::Btree,
             (Self::Hash, _) => IndexMethod::Hash,
+            (Self::Hnsw | Self::IvfFlat, _) => IndexMethod::Vector,
             (Self::Gist | Self::Brin, [only]) if only.ty(table).length() > 0 => IndexMethod::Btree,
             _ => IndexMethod::Gin,
         }
@@ -109,6 +118,18 @@ impl OperatorClass {
             "oid" => ty == Type::OID || ty.is_oid_alias(),
             own => own == ty.name(),
         }
+    }
+
+    /// The distance that it serves in a vector index.
+    pub fn metric(&self) -> Option<Metric> {
+        Some(match self.name.split_once('_')?.1 {
+            "l2_ops" => Metric::Euclidean,
+            "ip_ops" => Metric::NegativeInnerProduct,
+            "cosine_ops" => Metric::Cosine,
+            "l1_ops" => Metric::Taxicab,
+            "hamming_ops" => Metric::Hamming,
+            _ => return None,
+        })
     }
 
     /// How it divides values in an inverted index, in a database with this locale.

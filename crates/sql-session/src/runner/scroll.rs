@@ -73,6 +73,7 @@ pub(super) fn has_fixed_order(node: &Node) -> bool {
             | Kind::Barrier
             | Kind::Sort(_)
             | Kind::IncrementalSort(_)
+            | Kind::NearestSort(_)
             | Kind::Limit(_)
             | Kind::Append
             | Kind::MergeAppend(_)

@@ -187,7 +187,7 @@ fn duplicate_of(other: &[Value], findings: &Findings) -> (Problem, String) {
 }
 
 impl Comparison<'_> {
-    /// The columns in an entry. An inverted index stores none.
+    /// The columns in an entry. An inverted index and a vector index store none.
     fn decode(&self, entry: &txn::Row) -> Option<(Header, Row)> {
         let (Indexer { table, index, .. }, mut values) = (&self.indexer, Row::new());
         work::read(entry.value.len());
@@ -198,7 +198,7 @@ impl Comparison<'_> {
     /// Whether an entry names this row, and repeats its values.
     fn describes(&self, entry: &txn::Row, row: &CheckedRow) -> bool {
         let Indexer { table, index, .. } = self.indexer;
-        if index.method == IndexMethod::Gin {
+        if matches!(index.method, IndexMethod::Gin | IndexMethod::Vector) {
             return Header::of(&entry.value).is_ok_and(|header| header.id == row.id);
         }
         self.decode(entry).is_some_and(|(header, values)| {
@@ -213,6 +213,9 @@ impl Comparison<'_> {
         let Some((header, mut named)) = self.decode(entry) else { return Ok(Owner::Denies(None)) };
         let key = match index.method {
             IndexMethod::Gin => row_key_after_term(table, index, &entry.key),
+            IndexMethod::Vector => {
+                keys::row_and_code(&entry.key).map(|(row, _)| keys::row_span(table, row).start)
+            }
             IndexMethod::Btree | IndexMethod::Hash => Some(keys::row(table, header.id, &named)),
         };
         let Some(key) = key.filter(|key| key.len() <= KEY_BYTES_MAX) else {

@@ -18,6 +18,7 @@
 //! 0x10 storage columns row     any other entry, which ends with the columns of its row's key
 //! 0x10 storage hash row        an entry of a hash index; the hash is an integer column
 //! 0x10 storage part term row   an entry of an inverted index; the part is one byte
+//! 0x10 storage row code size   an entry of a vector index; the code's size has two bytes, big-endian
 //! 0x10 storage 0xff row ID     the present key of a row whose primary key has changed
 //! 0x10 storage 0xff 0xfa piece a piece of a large value: its epoch, its number, and the index
 //! 0x10 storage 0xff 0xfb piece the same for a value that only a change log has
@@ -40,6 +41,7 @@ use quorate_sql_schema::{
 use quorate_sql_types::inverted::after_ordered_term;
 use quorate_sql_types::key::{self, Order};
 use quorate_sql_types::{LargeRef, Result, SqlError, UserTypes, Value};
+use quorate_sql_types::{vector, work};
 use serde::Serialize;
 
 use super::large::PIECE_BYTES;
@@ -284,6 +286,28 @@ pub(crate) fn of_term(index: &Index, term: &[u8]) -> Vec<u8> {
 /// The columns of the row's key, in an entry with an ordered term.
 pub(crate) fn row_after_term(entry: &[u8]) -> Option<&[u8]> {
     after_ordered_term(entry.get(PREFIX_BYTES + 1..)?)
+}
+
+/// The entry of a vector index. The code of NULL is empty.
+pub(crate) fn of_vector(index: &Index, value: &Value, row_key: &[u8]) -> Bytes {
+    let mut bytes = prefix(index.storage);
+    bytes.extend(&row_key[PREFIX_BYTES..]);
+    let code_start = bytes.len();
+    if let Some((metric, components)) = index.metric().zip(vector::components(value)) {
+        // The rotation takes about a step for each four dimensions.
+        work::spend(components.len() / 4);
+        vector::encode(metric, &components, &mut bytes);
+    }
+    // A longer code makes the key too large anyway.
+    bytes.extend(((bytes.len() - code_start) as u16).to_be_bytes());
+    bytes.into()
+}
+
+/// The columns of the row's key and the code, in such an entry.
+#[inline]
+pub(crate) fn row_and_code(entry: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (rest, size) = entry.get(PREFIX_BYTES..)?.split_last_chunk()?;
+    rest.split_at_checked(rest.len().checked_sub(u16::from_be_bytes(*size).into())?)
 }
 
 /// The span of the row whose key has these encoded columns.

@@ -51,8 +51,8 @@ pub(crate) fn encode_row(table: &Table, header: Header, row: &[Value]) -> Bytes 
 
 pub(crate) fn encode_entry(table: &Table, index: &Index, id: RowId, row: &[Value]) -> Bytes {
     let mut bytes = Header::new(id).begin();
-    // A scan of an inverted index takes the key of the row from that of the entry.
-    if index.method != IndexMethod::Gin {
+    // Scans of the other methods take the key of the row from that of the entry.
+    if matches!(index.method, IndexMethod::Btree | IndexMethod::Hash) {
         covered(table, index).for_each(|position| codec::encode(&row[position], &mut bytes));
     }
     bytes.into_boxed_slice().into()

@@ -7,7 +7,7 @@ use quorate_range_txn::{Isolation, KEY_BYTES_MAX};
 use quorate_sql_schema::{IndexLookup, IndexedRow, Row, Table};
 
 use super::RowAccess;
-use super::scan::row_handle;
+use super::entries::row_handle;
 use crate::errors::Attempt;
 use crate::format::keys;
 use crate::format::row::{Handle, Projection};

@@ -85,6 +85,7 @@ impl Indexer<'_> {
         let keys = match index.method {
             IndexMethod::Hash if values[0].is_null() => Vec::new(),
             IndexMethod::Btree | IndexMethod::Hash => vec![keys::entry(index, &values, row_key)],
+            IndexMethod::Vector => vec![keys::of_vector(index, &values[0], row_key)],
             IndexMethod::Gin => self
                 .terms(&values)
                 .map(|term| keys::with_row(keys::of_term(index, &term), row_key))

@@ -9,6 +9,7 @@ mod by_index;
 mod count;
 mod discarder;
 mod edits;
+mod entries;
 mod held;
 mod indexer;
 mod inverted;
@@ -17,6 +18,7 @@ mod listed;
 mod lock;
 mod lock_ahead;
 mod lone;
+mod nearest;
 mod partitions;
 mod reader;
 mod references;
@@ -41,6 +43,9 @@ pub use lock_ahead::ParentKeys;
 
 pub(crate) use lone::ChangeRecipe;
 pub use lone::{LoneChange, LoneResult, LoneStatement};
+pub(crate) use nearest::PageRanker;
+#[cfg(test)]
+pub(crate) use nearest::Ranking;
 use quorate_sql_schema::{
     AdvisoryCall, Catalog, Conflict, Cursor, Enabled, IndexLookup, IndexedRow, Locked, Locking,
     Message, Operation, Pending, PredictedCall, Privileges, Row, RowLock, RowPage, RowWrite, Scan,

@@ -89,7 +89,7 @@ pub(super) struct Loaded {
 }
 
 impl Loaded {
-    fn new(program: Box<dyn Program>, all: &Projection) -> Self {
+    pub(super) fn new(program: Box<dyn Program>, all: &Projection) -> Self {
         let columns = program.tested_columns();
         let is_tested = |position| columns.is_empty() || columns.contains(&position);
         let deferred = Some(all.only(|position| !is_tested(position)))
@@ -260,10 +260,7 @@ pub(crate) struct PushedReader {
 
 impl PushedReader {
     pub(crate) fn load(evaluator: Evaluator, recipe: &[u8], effort: txn::Effort) -> Result<Self> {
-        let steps_left = match effort {
-            txn::Effort::Brief => BRIEF_STEPS_MAX,
-            txn::Effort::Long => LONG_STEPS_MAX,
-        };
+        let steps_left = steps_max(effort);
         let mut recipe = record::decode::<Recipe>(recipe)?;
         let mut discarder = None;
         if let Work::Discard { filter, surplus } = recipe.work {
@@ -325,6 +322,14 @@ impl txn::Reducer for PushedReader {
             encode_result(&row, &mut output);
         }
         Some(output.into())
+    }
+}
+
+/// The steps that a program may take for one request.
+pub(super) fn steps_max(effort: txn::Effort) -> usize {
+    match effort {
+        txn::Effort::Brief => BRIEF_STEPS_MAX,
+        txn::Effort::Long => LONG_STEPS_MAX,
     }
 }
 

@@ -8,7 +8,8 @@
 //!   writes among those keys, or if the program fails. So errors need no format between nodes.
 //! - An index lacks a column, or the statement locks. The scan reads entries, and fetches their rows in
 //!   batches. An offset drops entries before their rows are fetched.
-//! - An [inverted index](super::inverted) names candidates, which the scan fetches in the same way.
+//! - An [inverted index](super::inverted) or a [search for the nearest rows](super::nearest) names
+//!   candidates, which the scan fetches in the same way.
 //!
 //! For example, `SELECT name FROM users WHERE email > 'a' ORDER BY email` reads a page of the index on
 //! `email`. It sorts the keys of those rows, reads them, and returns them in the order of the entries.
@@ -21,22 +22,24 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_range_placement::{FormatLevel, Span, Timestamp};
+use quorate_range_placement::{FormatLevel, Span};
 use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, PageLimit, ScanOptions, Snapshot};
 use quorate_sql_resources::{BATCH_BYTES_MAX, Need, Reservation, Share, row_size};
 use quorate_sql_schema::{
-    Catalog, Cursor, Direction, Index, IndexMethod, Reads, Row, RowPage, Scan, Table, ValidFrom,
+    Catalog, Cursor, Direction, Index, IndexMethod, Reads, Row, RowPage, Scan, Table,
 };
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use super::RowAccess;
 use super::discarder::is_worth_sending;
+use super::entries::{rows_of_entries, with_row_handles};
 use super::inverted::{Candidates, Round, TermSearch};
 use super::large_page::LargePage;
+use super::nearest::{NearestSearch, SearchedScan};
 use super::reader::{Reader, Recipe, Work, page_length};
 use super::skip_scan::SkipScan;
 use crate::errors::Attempt;
-use crate::format::row::{Handle, Header, Projection};
+use crate::format::row::Projection;
 use crate::format::{keys, large};
 use crate::schema::Draft;
 use crate::store::Shared;
@@ -121,6 +124,7 @@ enum RowLocator {
     Entries(Projection),
     /// The cursor only stands for the statement's snapshot.
     Terms(Box<TermSearch>),
+    Nearest(Box<NearestSearch>),
 }
 
 struct Fetch {
@@ -160,18 +164,19 @@ impl Fetch {
 }
 
 impl Access {
+    fn fetch(locator: RowLocator) -> Self {
+        Self::Fetch(Fetch {
+            locator,
+            keys: VecDeque::new(),
+            batch_rows: FETCHED_ROWS_MAX,
+            rows: VecDeque::new(),
+            memory: Reservation::default(),
+        })
+    }
+
     /// Also returns the index whose keys the cursor reads.
     fn of<'a>(scan: &Scan<'a>, shared: &Shared, catalog: &Catalog) -> (Self, Option<&'a Index>) {
         let table = scan.table;
-        let fetch = |locator| {
-            Self::Fetch(Fetch {
-                locator,
-                keys: VecDeque::new(),
-                batch_rows: FETCHED_ROWS_MAX,
-                rows: VecDeque::new(),
-                memory: Reservation::default(),
-            })
-        };
         let Some(index) =
             scan.index.map(|place| &table.indexes[place]).filter(|index| !index.is_primary())
         else {
@@ -184,7 +189,7 @@ impl Access {
             let sample = StatisticsView::new(shared, catalog, &OwnRows::default()).sample(table);
             let terms = sample.as_ref().and_then(|sample| sample.index(index)?.terms.as_ref());
             let search = TermSearch::new(scan, index, terms).map(Box::new);
-            return (search.map(RowLocator::Terms).map_or(Self::Direct, fetch), None);
+            return (search.map(RowLocator::Terms).map_or(Self::Direct, Self::fetch), None);
         }
         // A lock returns whole rows, so their size must bound a batch of handles.
         if (!scan.with_handles || scan.derives_handles)
@@ -195,60 +200,10 @@ impl Access {
         let is_in_key =
             |position| table.primary_key().is_some_and(|key| key.has_key_column(position));
         (
-            fetch(RowLocator::Entries(Projection::of_entries(table, index).only(is_in_key))),
+            Self::fetch(RowLocator::Entries(Projection::of_entries(table, index).only(is_in_key))),
             Some(index),
         )
     }
-}
-
-/// The span of each entry's row. They share one allocation.
-fn rows_of_entries(
-    table: &Table,
-    projection: &Projection,
-    entries: &[txn::Row],
-) -> Result<impl Iterator<Item = Span>> {
-    let mut row = Row::new();
-    let mut bytes = Vec::new();
-    let mut places = Vec::with_capacity(entries.len());
-    for entry in entries {
-        let start = bytes.len();
-        let header = projection.read(&entry.value, &mut row)?;
-        keys::put_row(table, header.id, &row, &mut bytes);
-        places.push(start..bytes.len());
-        // The key with this byte is the next possible one.
-        bytes.push(0);
-    }
-    let bytes = Bytes::from(bytes);
-    Ok(places
-        .into_iter()
-        .map(move |key| Span { end: bytes.slice(key.start..=key.end), start: bytes.slice(key) }))
-}
-
-/// Turns the handle of each entry into that of its row.
-fn with_row_handles(table: &Table, index: Oid, entries: RowPage) -> Result<RowPage> {
-    let mut rows = entries.into_rows();
-    for row in &mut rows {
-        let Handle { header, read_at, .. } = Handle::of_row(table, row)?;
-        row[table.columns.len()] = row_handle(table, index, header, read_at, row);
-    }
-    Ok(RowPage::of_rows(rows))
-}
-
-/// The handle of the row whose entry has this header, version and values.
-pub(super) fn row_handle(
-    table: &Table,
-    index: Oid,
-    header: Header,
-    version: Timestamp,
-    values: &[Value],
-) -> Value {
-    // A loaded entry has no commit, but its row existed when the index became valid.
-    let valid_from = || table.indexes.iter().find(|own| own.oid == index).map(|own| own.valid_from);
-    let read_at = match (version == txn::LOADED).then(valid_from).flatten() {
-        Some(ValidFrom::Timestamp(built)) => Timestamp(built),
-        _ => version,
-    };
-    Handle { header, read_at, key: keys::row(table, header.id, values) }.to_value()
 }
 
 fn missing_row(table: &Table) -> SqlError {
@@ -331,7 +286,12 @@ impl RowAccess {
         let Scan { table, with_handles, skips_first_column: skips, .. } = *scan;
 
         // Step 1: choose the keys to read, and the columns to decode.
-        let (access, index) = Access::of(scan, &self.shared, &draft.catalog);
+        let (access, index) = match scan.nearest {
+            None => Access::of(scan, &self.shared, &draft.catalog),
+            Some(nearest) => {
+                (Access::fetch(RowLocator::Nearest(NearestSearch::new(scan, nearest)?)), None)
+            }
+        };
         let derives_handles = with_handles
             && matches!((&access, index), (Access::Direct, Some(index)) if !index.is_primary());
         let row_key = table.primary_key().filter(|_| derives_handles);
@@ -430,6 +390,11 @@ impl RowAccess {
             if rows.count() > 0 {
                 if scan.derives_handles {
                     rows = with_row_handles(&scan.table, scan.counted, rows)?;
+                } else if let Access::Fetch(Fetch {
+                    locator: RowLocator::Nearest(search), ..
+                }) = &mut scan.access
+                {
+                    rows = search.with_floors(&scan.table, rows)?;
                 }
                 scan.memory.resize(rows.memory_size(), &self.share)?;
                 self.verify_read().await?;
@@ -478,19 +443,11 @@ impl RowAccess {
             }
             return Ok(Some(rows));
         }
-        if let Access::Fetch(Fetch { locator: RowLocator::Terms(search), keys, .. }) =
-            &mut scan.access
+        if let Access::Fetch(Fetch {
+            locator: RowLocator::Terms(_) | RowLocator::Nearest(_), ..
+        }) = scan.access
         {
-            let round = Round { access: self, search, moment: &mut scan.cursor };
-            match Box::pin(round.run()).await? {
-                Candidates::Rows(rows) => {
-                    self.session.count_use(scan.counted, |usage| usage.read += rows.len() as u64);
-                    keys.extend(rows.iter().map(|row| keys::row_span(&scan.table, row)));
-                }
-                Candidates::AllFrom(row) => self.continue_in_table(scan, &row)?,
-                Candidates::End => return Ok(None),
-            }
-            return Ok(Some(RowPage::default()));
+            return Ok(Box::pin(self.find_candidates(scan)).await?.then(RowPage::default));
         }
 
         // Read the next page of the cursor. It has results, rows, or entries whose rows a later call
@@ -524,6 +481,29 @@ impl RowAccess {
         };
         keys.extend(rows_of_entries(&scan.table, entries, &page)?);
         Ok(Some(RowPage::default()))
+    }
+
+    /// Lets the scan's search name further rows. Returns false at the end.
+    async fn find_candidates(&mut self, scan: &mut OpenScan) -> Attempt<bool> {
+        let OpenScan { table, counted, cursor: moment, access, .. } = scan;
+        match access {
+            Access::Fetch(Fetch { locator: RowLocator::Nearest(search), keys, .. }) => {
+                let scan = SearchedScan { table, counted: *counted, moment, keys };
+                return self.list_nearest(search, scan).await;
+            }
+            Access::Fetch(Fetch { locator: RowLocator::Terms(search), keys, .. }) => {
+                match (Round { access: self, search, moment }).run().await? {
+                    Candidates::Rows(rows) => {
+                        self.session.count_use(*counted, |usage| usage.read += rows.len() as u64);
+                        keys.extend(rows.iter().map(|row| keys::row_span(table, row)));
+                    }
+                    Candidates::AllFrom(row) => self.continue_in_table(scan, &row)?,
+                    Candidates::End => return Ok(false),
+                }
+            }
+            _ => unreachable!("only a search has candidates"),
+        }
+        Ok(true)
     }
 
     /// Leaves an inverted index, and reads all rows from this one on.

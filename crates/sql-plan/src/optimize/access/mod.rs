@@ -21,6 +21,7 @@
 
 mod index_order;
 pub(super) mod key_test;
+mod nearest;
 mod partitions;
 mod paths;
 pub(super) mod pushed;
@@ -46,13 +47,17 @@ const UNION_SCANS_MAX: usize = 16;
 impl Planner<'_> {
     pub(super) fn scan(
         &mut self,
-        scan: Box<Scan>,
+        mut scan: Box<Scan>,
         mut filters: Vec<Expr>,
         goal: Goal<'_>,
     ) -> Subplan {
         rewrite::scan_conditions(self.rules, &scan, &mut filters);
         if let Some(whole) = scan.partitions.as_ref().filter(|whole| whole.family.is_none()) {
             return self.partitioned_scan(&scan, whole, filters, goal);
+        }
+        if let Some(nearest) = scan.nearest.take() {
+            self.note_parameters(&filters);
+            return self.nearest_scan(scan, &nearest, filters, goal);
         }
         let may_unite = self.rules.allow(Rule::IndexUnion) && goal.lookup.is_empty();
         let unions = (0..filters.len())

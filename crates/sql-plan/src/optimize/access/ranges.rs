@@ -41,6 +41,7 @@ pub(super) fn usable_tests<'t>(
             });
             usable
         }
+        IndexMethod::Vector => Vec::new(),
         IndexMethod::Gin => {
             let served =
                 tests.iter().copied().filter(|test| term_search(scan, place, test).is_some());
