@@ -86,9 +86,9 @@ impl Request {
             }
             Operation::Change(request) => &request.meta.home,
             Operation::Lock(request) => &request.want.key,
-            Operation::LockAll(request) | Operation::LockFree { request, .. } => {
-                &request.wants.first()?.key
-            }
+            Operation::LockAll(request)
+            | Operation::LockFree { request, .. }
+            | Operation::LockBeside { request, .. } => &request.wants.first()?.key,
             Operation::CommitOne(CommitOne { claims, .. })
             | Operation::CommitLast(CommitOne { claims, .. })
             | Operation::Prepare { prepare: Prepare { claims, .. }, .. } => &claims.first()?.key,
@@ -222,6 +222,12 @@ pub(crate) enum Operation {
     /// Resolves the intents of a small transaction, in an entry that others may share. Since level 2.
     Resolve(Resolution),
     Load(Load),
+    /// Like `LockFree`, but always reports the keys of the span that others hold for a change. Since
+    /// level 3.
+    LockBeside {
+        request: LockAllRequest,
+        around: Span,
+    },
 }
 
 impl Operation {
@@ -236,6 +242,7 @@ impl Operation {
             Self::Lock(request) => range.contains(&request.want.key),
             Self::Reserve(wants)
             | Self::LockAll(LockAllRequest { wants, .. })
+            | Self::LockBeside { request: LockAllRequest { wants, .. }, .. }
             | Self::LockFree { request: LockAllRequest { wants, .. }, .. } => {
                 wants.iter().all(|want| range.contains(&want.key))
             }
@@ -263,6 +270,7 @@ impl Operation {
                 | Self::Reduce { .. }
                 | Self::LockAll(_)
                 | Self::LockFree { .. }
+                | Self::LockBeside { .. }
                 | Self::Changes(_)
                 | Self::Barrier { .. }
                 | Self::Collection { phase: CollectionPhase::Settle, .. }
@@ -363,7 +371,7 @@ pub(crate) enum Reply {
     Grants {
         /// For the first wanted keys that are not busy: about a page of rows at most.
         grants: Vec<Grant>,
-        /// Ascending. Only `LockFree` has such keys.
+        /// Ascending. Only `LockFree` and `LockBeside` have such keys.
         busy: Vec<Bytes>,
     },
     Reduced {

@@ -39,12 +39,14 @@ pub struct BusyKeys {
     pub mode: LockMode,
     /// From the last reply that had any.
     keys: Vec<Bytes>,
+    /// Whether leaders list them even if the wanted keys are free.
+    is_always_listed: bool,
 }
 
 impl BusyKeys {
     /// None is known yet.
     pub fn new(span: Span, mode: LockMode) -> Self {
-        Self { span, mode, keys: Vec::new() }
+        Self { span, mode, keys: Vec::new(), is_always_listed: false }
     }
 
     /// Whether a request for this key can be saved.
@@ -97,6 +99,22 @@ impl Transaction {
         busy: &mut BusyKeys,
     ) -> Result<Vec<Option<Granted>>, Error> {
         self.lock_each(keys, busy.mode, Purpose::Read, Extent::Page, Some(busy), None).await
+    }
+
+    /// Takes the lock on a key for a change, unless that needs a wait. Also returns the ascending keys
+    /// in `around` that other transactions hold in this way, as far as the key's leader has them in
+    /// memory. So the list is only a hint, and it is empty if the lock was held before. Since level 3.
+    pub async fn lock_beside(
+        &mut self,
+        key: &Bytes,
+        around: Span,
+    ) -> Result<(Option<Granted>, Vec<Bytes>), Error> {
+        let mode = LockMode::NoKeyUpdate;
+        let mut busy = BusyKeys { is_always_listed: true, ..BusyKeys::new(around, mode) };
+        let keys = std::slice::from_ref(key);
+        let locking =
+            self.lock_each(keys, mode, Purpose::Tentative, Extent::All, Some(&mut busy), None);
+        Ok((locking.await?.pop().flatten(), busy.keys))
     }
 
     /// Lets the first key's leader choose and lock up to `count` of the keys, and returns those. It passes
@@ -356,6 +374,9 @@ impl Transaction {
             let slice = &rest[..node.slice_len(rest, &route)];
             let request = LockAllRequest { wants: slice.to_vec(), terms: terms.clone() };
             let operation = match &known {
+                Some(known) if known.is_always_listed => {
+                    Operation::LockBeside { request, around: known.span.clone() }
+                }
                 Some(known) => Operation::LockFree { request, around: known.span.clone(), quota },
                 None => Operation::LockAll(request),
             };

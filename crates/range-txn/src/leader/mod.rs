@@ -150,6 +150,9 @@ impl<'a> Leader<'a> {
             Operation::LockFree { request, around, quota } => {
                 Box::pin(leader.lock_free(&request, &around, quota)).await
             }
+            Operation::LockBeside { request, around } => {
+                Box::pin(leader.lock_beside(&request, &around)).await
+            }
             Operation::Reduce { query, program } => leader.read(&query, Some(&program)).await,
             Operation::Reserve(wants) => {
                 leader.acquire_with(&wants, PendingVersions::Ignore).await.map(|_| Reply::DONE)

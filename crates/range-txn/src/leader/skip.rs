@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_range_mvcc::TransactionId;
+use quorate_range_mvcc::{LockMode, TransactionId};
 use quorate_range_placement::Span;
 
 use super::{Leader, Ticket};
@@ -33,7 +33,33 @@ impl Leader<'_> {
         {
             busy = self.busy_keys(&around, want.ticket).await?;
         }
+        self.grant_free(request, busy, quota).await
+    }
 
+    /// Lists the keys in `around` that others hold for a change, and then grants the free wanted keys.
+    /// So of two such requests, usually only the later one sees the other's locks.
+    pub(super) async fn lock_beside(
+        &self,
+        request: &LockAllRequest,
+        around: &Span,
+    ) -> Result<Reply, Failure> {
+        let mut busy = Vec::new();
+        if let Some(want) = request.wants.first()
+            && let Some(around) = around.intersection(&self.leadership.descriptor.span)
+        {
+            let reader = Ticket { mode: LockMode::Share, ..want.ticket };
+            busy.extend(self.held(&around, reader).into_keys());
+        }
+        self.grant_free(request, busy, None).await
+    }
+
+    /// `busy` has the keys that are known to be held, ascending.
+    async fn grant_free(
+        &self,
+        request: &LockAllRequest,
+        mut busy: Vec<Bytes>,
+        quota: Option<Quota>,
+    ) -> Result<Reply, Failure> {
         let mut wants = request.wants.clone();
         wants.retain(|want| busy.binary_search(&want.key).is_err());
         if let Some(quota) = quota {
