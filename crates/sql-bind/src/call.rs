@@ -89,6 +89,12 @@ impl Binder<'_> {
         {
             return Ok(converted);
         }
+        if matches!(args.len(), 2 | 3)
+            && self.lookup.may_name_type(&name.name)
+            && let Some(constructor) = self.typer().find_range_constructor(call, &types)
+        {
+            return self.typer().construct_range(call, &constructor, args);
+        }
         if let Some(chosen) = self.lookup.choose_routine(name, shape, RoutineKind::Function)? {
             return self.routine_call(call, &chosen, args, &fields);
         }

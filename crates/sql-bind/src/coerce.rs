@@ -214,6 +214,7 @@ impl Typer<'_, '_> {
             Type::ANYNONARRAY | Type::ANYCOMPATIBLENONARRAY => !expr.ty.base().is_array(),
             Type::ANYCOMPATIBLEARRAY => expr.ty.base().is_array() || expr.ty == Type::UNKNOWN,
             Type::ANYENUM => expr.ty.is_enum(),
+            Type::ANYRANGE | Type::ANYCOMPATIBLERANGE if expr.ty.is_range() => true,
             _ => return self.convert_to_fit(expr, target, CastContext::Explicit, &refusal),
         };
         if fits { Ok(expr) } else { Err(refusal(expr.ty)) }

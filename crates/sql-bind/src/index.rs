@@ -117,10 +117,11 @@ pub(crate) fn find_arbiters<'a>(
             }
         }
         Arbiter::Keys(keys, predicate) => {
+            places.retain(|&place| !indexes[place].is_exclusion());
             infer_arbiters(binder, target, keys, predicate.as_ref(), &mut places)?;
         }
     }
-    if places.iter().any(|&place| !indexes[place].is_unique()) {
+    if places.iter().any(|&place| indexes[place].deferral.is_deferrable()) {
         return Err(deferrable_arbiter());
     }
     Ok(places)
@@ -159,7 +160,9 @@ fn infer_arbiters<'a>(
 }
 
 pub(crate) fn may_arbitrate(table: &Table, index: &Index) -> bool {
-    index.kind != IndexKind::Plain && index.is_ready() && table.is_complete(index)
+    (index.kind != IndexKind::Plain || index.is_exclusion())
+        && index.is_ready()
+        && table.is_complete(index)
 }
 
 pub(crate) fn deferrable_arbiter() -> SqlError {

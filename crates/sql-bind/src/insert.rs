@@ -286,6 +286,15 @@ fn bind_on_conflict<'a>(
     if assignments.is_empty() {
         return Ok(OnConflict { arbiters, is_for_any_key, update: None });
     }
+    if target
+        .table()
+        .is_some_and(|table| arbiters.iter().any(|at| table.indexes[*at].is_exclusion()))
+    {
+        return Err(error!(
+            WRONG_OBJECT_TYPE,
+            0, "ON CONFLICT DO UPDATE not supported with exclusion constraints"
+        ));
+    }
     let excluded = binder.plan.new_vars(target.old.count);
     let entry = target_entry(&binder.lookup, target, excluded).renamed("excluded");
     binder.level().entries.push(entry);

@@ -117,6 +117,7 @@ mod partition;
 mod policy;
 mod print;
 mod procedural;
+mod range_constructor;
 mod record;
 mod relation_chain;
 mod rights;

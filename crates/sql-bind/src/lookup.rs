@@ -180,9 +180,9 @@ impl<'a> Lookup<'a> {
                     note_text_form(plan, part);
                 }
                 // A time can be `now`, or depend on the session's zone.
-                plan.is_cacheable &= text::input_is_immutable(part)
+                plan.is_cacheable &= text::input_is_immutable(part.innermost())
                     || part.leaf().is_oid_alias()
-                    || part.leaf().is_user_defined();
+                    || part.innermost().is_user_defined();
             }
             row_types.into_iter().for_each(|own| self.record_attributes(own, None));
             if let Some(sql) = self.recorded() {

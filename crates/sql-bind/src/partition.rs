@@ -212,7 +212,7 @@ fn leaf_arbiters(
 ) -> Result<Vec<usize>> {
     if clause.is_for_any_key {
         let keys = leaf.indexes.iter().enumerate().filter(|(_, index)| may_arbitrate(leaf, index));
-        let places = keys.map(|(place, index)| index.is_unique().then_some(place));
+        let places = keys.map(|(place, index)| (!index.deferral.is_deferrable()).then_some(place));
         return places.collect::<Option<_>>().ok_or_else(deferrable_arbiter);
     }
     let places =

@@ -127,7 +127,7 @@ pub(crate) fn convert_loosely(
     typmod: Typmod,
 ) -> Result<Expr> {
     // Each assignment must read a literal such as `now` again.
-    if !text::input_is_immutable(ty.base()) && !ty.leaf().is_user_defined() {
+    if !text::input_is_immutable(ty.innermost()) && !ty.innermost().is_user_defined() {
         typer.settle(&mut value)?;
     }
     let lacks_cast = Cell::new(false);

@@ -126,6 +126,8 @@ fn stand_in(ty: Type) -> Type {
         Type::ANYCOMPATIBLE | Type::ANYCOMPATIBLENONARRAY => compatible,
         Type::ANYARRAY => element.array().unwrap_or(ty),
         Type::ANYCOMPATIBLEARRAY => compatible.array().unwrap_or(ty),
+        Type::ANYRANGE => Type::of_range(DRAWN_OIDS_END - 6, Type::VOID),
+        Type::ANYCOMPATIBLERANGE => Type::of_range(DRAWN_OIDS_END - 8, Type::VOID),
         _ => ty,
     }
 }

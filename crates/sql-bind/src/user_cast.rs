@@ -55,20 +55,26 @@ impl Typer<'_, '_> {
         Ok(Resolver::default().function(function.name(), &types_of(args))?.function)
     }
 
+    /// The type that has the name of a call.
+    pub(crate) fn type_called(&self, name: &ast::QualifiedName) -> Option<Type> {
+        if let Some(sql) = self.lookup.stored() {
+            return sql.types.iter().find(|own| own.name == parts_of(name)).map(|own| own.ty);
+        }
+        let written = ast::TypeName { name: name.clone(), modifiers: Vec::new(), is_array: false };
+        resolve_type(&written, self.lookup.scope()).ok().map(|(ty, _)| ty)
+    }
+
     /// `name(value)` is a cast to that enum, domain or type of an extension, if it needs no function.
     pub(crate) fn call_as_cast(&mut self, call: &ast::Call, value: &Expr) -> Result<Option<Expr>> {
         let written =
             ast::TypeName { name: call.name.clone(), modifiers: Vec::new(), is_array: false };
-        let found = match self.lookup.stored() {
-            Some(sql) => sql
-                .types
-                .iter()
-                .find(|known| known.name == parts_of(&call.name))
-                .map(|known| known.ty),
-            None => resolve_type(&written, self.lookup.scope()).ok().map(|(ty, _)| ty),
+        let is_callable = |ty: &Type| {
+            ty.is_enum()
+                || ty.is_domain()
+                || ty.extension().is_some()
+                || ty.is_user_defined() && ty.is_range()
         };
-        let is_callable = |ty: &Type| ty.is_enum() || ty.is_domain() || ty.extension().is_some();
-        let Some(ty) = found.filter(is_callable) else { return Ok(None) };
+        let Some(ty) = self.type_called(&call.name).filter(is_callable) else { return Ok(None) };
         // As with routines, only its schema's name reaches a temporary type.
         let temporary = self
             .lookup

@@ -33,6 +33,7 @@ SELECT 'pg_operator', oid, oprname, oprnamespace, oprowner, oprkind, oprcanmerge
     oprleft, oprright, oprresult, oprcom, oprnegate, oprcode::oid, 0, 0
 FROM pg_operator ORDER BY oid;
 SELECT 'pg_opfamily', * FROM pg_opfamily ORDER BY oid;
+SELECT 'pg_range', * FROM pg_range ORDER BY rngtypid;
 SELECT 'pg_tablespace', * FROM pg_tablespace ORDER BY oid;
-SELECT 'pg_type', * FROM pg_type WHERE oid < 10000 AND typtype IN ('b', 'p')
+SELECT 'pg_type', * FROM pg_type WHERE oid < 10000 AND typtype IN ('b', 'p', 'r')
   AND typelem NOT IN (SELECT reltype FROM pg_class WHERE reltype <> 0) ORDER BY oid;

@@ -8,8 +8,8 @@ use std::fmt::Display;
 
 use quorate_sql_bind::{Purpose, Scope, Style, print_expression, print_index_key, print_view};
 use quorate_sql_schema::{
-    Check, Column, ColumnId, Deferral, Domain, ForeignKey, Index, IndexColumn, IndexKind,
-    KeyAction, Relation, Rule, Table, View, part_oid,
+    Check, Column, ColumnId, Deferral, Domain, ExclusionOperator, ForeignKey, Index, IndexColumn,
+    IndexKind, KeyAction, Relation, Rule, Table, View, part_oid,
 };
 use quorate_sql_types::{Oid, Result, quote_identifier, quote_literal};
 
@@ -266,6 +266,7 @@ impl<'a> SqlText<'a> {
             Rule::Check(check) => format!("CHECK ({})", self.condition(table, check, style)?),
             Rule::Trigger(_) => "TRIGGER".into(),
             Rule::Foreign(key) => self.foreign_key(table, key),
+            Rule::Key(index) if index.is_exclusion() => self.exclusion(table, index, style)?,
             Rule::Key(index) => {
                 let kind = match index.kind {
                     IndexKind::Primary => "PRIMARY KEY",
@@ -283,6 +284,26 @@ impl<'a> SqlText<'a> {
         let state =
             if rule.is_enforced() { when(!rule.is_valid(), " NOT VALID") } else { " NOT ENFORCED" };
         Ok(Some(text + when(rule.says_no_inherit(), " NO INHERIT") + deferral + state))
+    }
+
+    fn exclusion(self, table: &Table, index: &Index, style: Style) -> Result<String> {
+        let part = |column: &IndexColumn| {
+            let key = print_index_key(column, table, style, &self.scope())?;
+            let operator = column.exclusion.map_or("", ExclusionOperator::symbol);
+            Ok(format!("{key}{} WITH {operator}", key_options(self, table, column)))
+        };
+        let predicate = index
+            .predicate
+            .as_ref()
+            .map(|sql| print_expression(sql, table, Purpose::IndexPredicate, style, &self.scope()));
+        Ok(format!(
+            "EXCLUDE USING {} ({}){}{}{}",
+            index.declared_method().name(),
+            join(index.columns.iter().map(part))?,
+            included(table, index),
+            clause(" WITH (", &storage_options(&index.options), ")"),
+            clause(" WHERE (", &predicate.transpose()?.unwrap_or_default(), ")"),
+        ))
     }
 
     fn foreign_key(self, table: &Table, key: &ForeignKey) -> String {

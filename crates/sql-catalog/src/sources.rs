@@ -46,7 +46,7 @@ pub(crate) enum Key {
 const EMPTY: &str = "pg_amop pg_amproc pg_conversion pg_event_trigger \
     pg_foreign_data_wrapper pg_foreign_server pg_foreign_table pg_largeobject \
     pg_largeobject_metadata pg_parameter_acl \
-    pg_prepared_xacts pg_range \
+    pg_prepared_xacts \
     pg_replication_origin pg_replication_origin_status pg_rules pg_seclabel \
     pg_seclabels pg_shseclabel pg_stat_subscription pg_stat_user_functions \
     pg_stat_wal_receiver pg_statistic pg_statistic_ext_data pg_stats_ext \
@@ -81,6 +81,7 @@ fn source(table: &str) -> Option<RowSource> {
         "pg_cast" => Database(aggregates::casts),
         "pg_statistic_ext" => Database(crate::pg::tuning::statistics_objects),
         "pg_enum" => Database(types::labels),
+        "pg_range" => Database(types::ranges),
         "pg_proc" => Database(crate::pg::routines::functions),
         "pg_collation" => Database(collations::collations),
         "pg_ts_config" => Database(crate::pg::search::configurations),

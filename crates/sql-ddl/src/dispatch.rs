@@ -34,6 +34,7 @@ use crate::types::alter_type;
 use crate::types::composite::create_composite;
 use crate::types::domain::{alter_domain, create_domain};
 use crate::types::enums::create_enum;
+use crate::types::range::create_range;
 use crate::view::create_view;
 use crate::{access, routine};
 
@@ -101,6 +102,7 @@ async fn run(ddl: &Ddl, statement: &mut Statement<'_>, tag: &mut String) -> Resu
         Refresh(name, form) => Box::pin(refresh(statement, name, *form)),
         CreateComposite(name, columns) => Box::pin(create_composite(statement, name, columns)),
         CreateDomain(create) => Box::pin(create_domain(statement, create)),
+        CreateRange(create) => Box::pin(create_range(statement, create)),
         AlterDomain(name, change) => Box::pin(alter_domain(statement, name, change)),
         DropCast(drop) => Box::pin(drop_cast(statement, drop)),
         Routine(class, written) => routine::start(*class, written, statement),

@@ -150,6 +150,18 @@ pub(crate) async fn reindex_objects(
             continue;
         };
         match &table.indexes[place] {
+            index if reindex.is_concurrent && index.is_exclusion() => {
+                let name = &index.name;
+                let refusal = error!(
+                    FEATURE_NOT_SUPPORTED,
+                    "cannot reindex exclusion constraint index \"{name}\" concurrently"
+                );
+                if reindex.kind == ObjectKind::Index {
+                    return Err(refusal);
+                }
+                let message = format!("{}, skipping", refusal.message);
+                statement.notices.push(Notice::warning(refusal.code, message));
+            }
             index if reindex.is_concurrent && !index.is_primary() && index.is_ready() => {
                 Box::pin(reindex_concurrently(statement, table.oid, index)).await?;
             }

@@ -53,6 +53,7 @@ fn can_rehearse(ddl: &Ddl) -> bool {
         Ddl::CreateView(_)
         | Ddl::CreateSequence(..)
         | Ddl::CreateEnum(..)
+        | Ddl::CreateRange(_)
         | Ddl::CreateComposite(..)
         | Ddl::CreateTrigger(_) => true,
         _ => false,

@@ -113,7 +113,9 @@ async fn allocate_oids(writer: &mut Writer<'_>, objects: &[Object]) -> Result<BT
     writer.locks.depend_on(&roles).await?;
     let storage_count = objects.iter().flat_map(Object::storages).count();
     writer.prefetch_oids(own.len() + storage_count).await?;
-    let is_type = |object: &&Object| matches!(object, Object::Enum(_) | Object::Domain(_));
+    let is_type = |object: &&Object| {
+        matches!(object, Object::Enum(_) | Object::Domain(_) | Object::RangeType(_))
+    };
     let types = BTreeSet::from_iter(objects.iter().filter(is_type).map(Object::id));
     let mut numbers = BTreeMap::new();
     for old in own {

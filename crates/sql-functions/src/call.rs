@@ -52,6 +52,7 @@ impl<'a> Call<'a> {
         jsonb -> Node<'a> { Value::Jsonb(document) => document.root() }
         tsvector -> &'a TsVector { Value::TsVector(vector) => vector }
         tsquery -> &'a TsQuery { Value::TsQuery(query) => query }
+        range -> &'a quorate_sql_types::Range { Value::Range(range) => range }
         array -> &'a Array { Value::Array(array) => array }
     }
 

@@ -82,7 +82,7 @@ fn to_vector(array: &Array, ty: Type) -> Result<Value> {
 
 impl Resolver {
     /// Whether a built-in or a user's cast applies unasked. The target may be a type that Quorate lacks.
-    pub(crate) fn is_implicit(&self, source: Type, target: Oid) -> bool {
+    pub fn is_implicit(&self, source: Type, target: Oid) -> bool {
         let leads_there = |[from, to]: &[Type; 2]| {
             *from == source.base() && to.oid() == target
                 || source.base().element().map(Type::base) == Some(*from)

@@ -55,4 +55,5 @@ pub use registry::{entries, entry_with_oid, extensions_with, function_oids, func
 pub use resolve::{Resolved, Resolver, resolve_function, resolve_operator};
 pub use scalar::partition_hash::{can_hash_partitions, partition_hash};
 pub use scalar::random::SeededRandom;
+pub use scalar::range::range_constructor;
 pub use sets::{Rows, elements};

@@ -9,9 +9,11 @@ const ARRAY: Oid = 2277;
 const ELEMENT: Oid = 2283;
 const NON_ARRAY: Oid = 2776;
 const ENUM: Oid = 3500;
+const RANGE: Oid = 3831;
 const COMPATIBLE: Oid = 5077;
 const COMPATIBLE_ARRAY: Oid = 5078;
 const COMPATIBLE_NON_ARRAY: Oid = 5079;
+const COMPATIBLE_RANGE: Oid = 5080;
 
 /// Whether this is a polymorphic type for which Quorate has actual types.
 pub(crate) fn is_supported(ty: Oid) -> bool {
@@ -26,6 +28,10 @@ pub struct Binding {
     array: Option<Type>,
     /// `anycompatible`, whose arguments are cast to their common type.
     compatible: Type,
+    /// `anyrange`, whose subtype is `element`.
+    range: Option<Type>,
+    /// `anycompatiblerange`, whose subtype is `compatible`.
+    compatible_range: Option<Type>,
 }
 
 impl Resolver {
@@ -43,6 +49,7 @@ impl Resolver {
     /// `None` if an argument has no implicit cast to its parameter.
     pub(crate) fn bind(&self, parameters: &[Oid], arguments: &[Type]) -> Option<Binding> {
         let (mut element, mut array, mut compatibles) = (None, None, Vec::new());
+        let (mut range, mut compatible_range) = (None, None);
         for (&parameter, &argument) in parameters.iter().zip(arguments) {
             // Only these can stand for a domain itself.
             let keeps_domain =
@@ -55,6 +62,11 @@ impl Resolver {
                 ELEMENT | ENUM => agrees(&mut element, argument),
                 NON_ARRAY => !argument.base().is_array() && agrees(&mut element, argument),
                 ARRAY => agrees(&mut array, argument) && agrees(&mut element, argument.element()?),
+                RANGE => agrees(&mut element, argument.subtype()?) && agrees(&mut range, argument),
+                COMPATIBLE_RANGE => {
+                    compatibles.push(argument.subtype()?);
+                    agrees(&mut compatible_range, argument)
+                }
                 COMPATIBLE | COMPATIBLE_NON_ARRAY | COMPATIBLE_ARRAY => {
                     compatibles.push(if keeps_domain { argument } else { argument.element()? });
                     true
@@ -77,7 +89,11 @@ impl Resolver {
         if compatible.base().is_array() && parameters.contains(&COMPATIBLE_NON_ARRAY) {
             return None;
         }
-        Some(Binding { element, array, compatible })
+        // No cast changes the subtype of a range.
+        if compatible_range.is_some_and(|range| range.subtype() != Some(compatible)) {
+            return None;
+        }
+        Some(Binding { element, array, compatible, range, compatible_range })
     }
 }
 
@@ -102,13 +118,11 @@ impl Binding {
 
     /// The actual type of a parameter or result.
     pub(crate) fn actual(&self, declared: Oid) -> Result<Type> {
-        let element = || {
-            self.element.ok_or_else(|| {
-                let message =
-                    "a polymorphic argument needs a type, but only untyped values were given";
-                SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-            })
+        let undecided = || {
+            let message = "a polymorphic argument needs a type, but only untyped values were given";
+            SqlError::new(SqlState::DATATYPE_MISMATCH, message)
         };
+        let element = || self.element.ok_or_else(undecided);
         let array_of = |ty: Type| {
             ty.array().ok_or_else(|| {
                 let message = format!("could not find array type for data type {ty}");
@@ -119,6 +133,8 @@ impl Binding {
             ELEMENT | NON_ARRAY | ENUM => element(),
             ARRAY => self.array.map_or_else(|| array_of(element()?), Ok),
             COMPATIBLE | COMPATIBLE_NON_ARRAY => Ok(self.compatible),
+            RANGE => self.range.ok_or_else(undecided),
+            COMPATIBLE_RANGE => self.compatible_range.ok_or_else(undecided),
             COMPATIBLE_ARRAY => array_of(self.compatible),
             _ => Type::try_from(declared),
         }
@@ -130,7 +146,7 @@ impl Binding {
             return self.actual(parameter);
         }
         // Such functions print values without their types. That fails only for these.
-        let (argument, element) = (argument.base(), argument.leaf());
+        let (argument, element) = (argument.base(), argument.innermost());
         let needs_type =
             element.is_oid_alias() || matches!(element, Type::CIDR | Type::TID | Type::UNKNOWN);
         Ok(match argument {

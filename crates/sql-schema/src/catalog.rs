@@ -465,6 +465,7 @@ impl Catalog {
             }
             Object::Publication(it) => drop(self.publications.insert(it.oid, it)),
             Object::Enum(ref member) => self.add_member(member.oid, object),
+            Object::RangeType(ref member) => self.add_member(member.oid, object),
             Object::Domain(ref member) => self.add_member(member.oid, object),
             Object::StatisticsObject(ref member) => self.add_member(member.oid, object),
             Object::Composite(composite) => self.add_relation(Relation::Composite(composite)),

@@ -103,6 +103,7 @@ headers! {
     StatisticsObject: Statistics, "statistics object", None;
     Enum: Type, "type", Some(Securable::Type);
     Domain: Type, "type", Some(Securable::Type);
+    RangeType: Type, "type", Some(Securable::Type);
     SearchConfiguration: SearchConfiguration, "text search configuration", None;
     SearchDictionary: SearchDictionary, "text search dictionary", None;
     NamedCollation: Collation, "collation", None;

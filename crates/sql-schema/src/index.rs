@@ -19,7 +19,7 @@ pub struct Index {
     /// Its name, and that of its constraint.
     pub name: String,
     pub kind: IndexKind,
-    /// The OID of its PRIMARY KEY or UNIQUE constraint. `None` after CREATE INDEX.
+    /// The OID of its PRIMARY KEY, UNIQUE or EXCLUDE constraint. `None` after CREATE INDEX.
     pub constraint: Option<Oid>,
     pub deferral: Deferral,
     pub method: IndexMethod,
@@ -97,6 +97,11 @@ impl Index {
     /// Whether a key without NULL has at most one entry at any moment.
     pub fn is_unique(&self) -> bool {
         self.kind != IndexKind::Plain && !self.deferral.is_deferrable()
+    }
+
+    /// Whether it enforces an exclusion constraint. Its kind is then plain.
+    pub fn is_exclusion(&self) -> bool {
+        self.columns.first().is_some_and(|column| column.exclusion.is_some())
     }
 
     /// Whether its columns identify a row of the table, so that a foreign key can reference them.
@@ -226,6 +231,8 @@ pub struct IndexColumn {
     pub collation: Option<CollationId>,
     /// How the entries compare strings. That also depends on the method and the operator class.
     pub key_collation: Collation,
+    /// The operator after WITH. All parts of an exclusion constraint have one.
+    pub exclusion: Option<ExclusionOperator>,
 }
 
 impl IndexColumn {
@@ -239,6 +246,7 @@ impl IndexColumn {
             class_options: Vec::new(),
             collation: None,
             key_collation: Collation::C,
+            exclusion: None,
         }
     }
 
@@ -324,6 +332,32 @@ impl IndexColumn {
             KeySource::Column(position) => &table.columns[*position].name,
             KeySource::Expression(expression) => &expression.name,
         }
+    }
+}
+
+/// Two rows violate an exclusion constraint if each part's operator is true of their values. At most
+/// one part has another operator than `=`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExclusionOperator {
+    Equal,
+    /// Of range values.
+    Overlaps,
+    /// Of range values.
+    Adjacent,
+}
+
+impl ExclusionOperator {
+    pub fn symbol(self) -> &'static str {
+        match self {
+            Self::Equal => "=",
+            Self::Overlaps => "&&",
+            Self::Adjacent => "-|-",
+        }
+    }
+
+    /// The reverse of [`symbol`](Self::symbol).
+    pub fn named(symbol: &str) -> Option<Self> {
+        [Self::Equal, Self::Overlaps, Self::Adjacent].into_iter().find(|own| own.symbol() == symbol)
     }
 }
 

@@ -85,6 +85,7 @@ impl IndexInputs {
             | Object::Cast(_)
             | Object::Enum(_)
             | Object::Domain(_)
+            | Object::RangeType(_)
             | Object::Composite(_)
             | Object::Table(_)
             | Object::View(_)
@@ -130,6 +131,7 @@ fn computes_alike(old: &Object, new: &Object) -> bool {
     match (old, new) {
         (Object::Routine(old), Object::Routine(new)) => have_same_code(old, new),
         (Object::Enum(old), Object::Enum(new)) => old.labels == new.labels,
+        (Object::RangeType(_), Object::RangeType(_)) => true,
         (Object::Domain(old), Object::Domain(new)) => have_same_constraints(old, new),
         (Object::Composite(old), Object::Composite(new)) => are_alike(&old.columns, &new.columns),
         (Object::Table(old), Object::Table(new)) => are_alike(&old.columns, &new.columns),

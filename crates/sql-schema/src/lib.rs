@@ -55,6 +55,7 @@ pub use directory::TableFeature;
 pub use domain::Domain;
 pub use format::StoredObject;
 pub use header::{Header, HeaderMut};
+pub use index::ExclusionOperator;
 pub use index::{Index, IndexColumn, IndexKind, IndexMethod, IndexState, KeyExpression, KeySource};
 pub use index_inputs::{IndexInputs, InputName};
 pub use lock::{
@@ -104,4 +105,4 @@ pub use table::{
 pub use term_sample::{ListedTerm, TermSample};
 pub use trigger::{Enabled, Transition, Trigger, TriggerConstraint, TriggerLevel, TriggerTiming};
 pub use tuning::{ColumnStorage, ColumnTuning, Compression, StatisticsObject};
-pub use user_type::Enum;
+pub use user_type::{Enum, RangeType};

@@ -7,6 +7,7 @@
 mod cluster;
 mod partition;
 mod policy;
+mod range_type;
 mod routine;
 mod search;
 mod statistics;
@@ -250,6 +251,7 @@ impl<'a> Walk<'a> {
             Object::Enum(definition) => self.enum_type(Arc::make_mut(definition)),
             Object::StatisticsObject(statistics) => self.statistics(Arc::make_mut(statistics)),
             Object::Domain(domain) => self.domain(Arc::make_mut(domain)),
+            Object::RangeType(own) => self.range_type(Arc::make_mut(own)),
             Object::Composite(composite) => self.composite(Arc::make_mut(composite)),
             Object::Publication(publication) => self.publication(Arc::make_mut(publication)),
             Object::Routine(routine) => self.routine(Arc::make_mut(routine)),
@@ -395,9 +397,10 @@ impl<'a> Walk<'a> {
             }
             #[rustfmt::skip]
             let IndexColumn {
-                source, collation,
+                source, collation, exclusion,
                 order: _, class: _, class_oid: _, class_options: _, key_collation: _,
             } = column;
+            self.function_level = self.function_level.max(exclusion.map(|_| 3));
             collation.iter_mut().for_each(|id| self.needs_collation(id));
             if let KeySource::Expression(expression) = source {
                 let KeyExpression { sql, ty, collation, typmod: _, name: _, statistics_target: _ } =

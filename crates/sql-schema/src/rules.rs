@@ -17,7 +17,7 @@ pub struct NamedRule<'a> {
 pub enum Rule<'a> {
     NotNull(&'a Column),
     Check(&'a Check),
-    /// PRIMARY KEY or UNIQUE.
+    /// PRIMARY KEY, UNIQUE or EXCLUDE.
     Key(&'a Index),
     Foreign(&'a ForeignKey),
     /// CREATE CONSTRAINT TRIGGER.

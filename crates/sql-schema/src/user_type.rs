@@ -3,7 +3,7 @@
 use quorate_sql_types::search::{DictionarySettings, Mapping};
 use quorate_sql_types::vector::Precision;
 use quorate_sql_types::{Attribute, NAME_BYTES_MAX, UserTypes, quote_identifier, truncate_name};
-use quorate_sql_types::{EnumLabel, Oid, Result, SqlError, SqlState, Type, Typmod};
+use quorate_sql_types::{CollationId, EnumLabel, Oid, Result, SqlError, SqlState, Type, Typmod};
 
 use crate::{Catalog, Class, Extension, Object, Relation, SearchPath, oids};
 
@@ -27,6 +27,28 @@ impl Enum {
     }
 }
 
+/// The result of CREATE TYPE … AS RANGE.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RangeType {
+    /// Its OID, which is even. Its array has the next one.
+    pub oid: Oid,
+    pub schema: Oid,
+    pub name: String,
+    pub owner: Oid,
+    /// The type of its bounds, which is built in.
+    pub subtype: Type,
+    /// The option COLLATION. It orders strings by their bytes.
+    pub collation: Option<CollationId>,
+    /// The function of SUBTYPE_DIFF. Only the catalog shows it.
+    pub difference: Option<Oid>,
+}
+
+impl RangeType {
+    pub fn ty(&self) -> Type {
+        Type::of_range(self.oid, self.subtype)
+    }
+}
+
 impl Extension {
     /// Every database of PostgreSQL has `plpgsql`, so migrations request it without using it.
     /// `pg_dump` skips it because of its low OID.
@@ -36,7 +58,11 @@ impl Extension {
 }
 
 impl Catalog {
-    /// The enum, domain or row type with this name in a schema.
+    pub fn range_type(&self, oid: Oid) -> Option<&RangeType> {
+        if let Object::RangeType(own) = self.member(oid)? { Some(own) } else { None }
+    }
+
+    /// The enum, domain, range type or row type with this name in a schema.
     pub fn type_named(&self, schema: Oid, name: &str) -> Option<Type> {
         let member = || {
             let mut members = self.members_named(Some(schema), name);
@@ -49,6 +75,7 @@ impl Catalog {
         (self.relation(object).and_then(Relation::row_type))
             .or_else(|| Some(self.enum_type(object)?.ty()))
             .or_else(|| Some(self.domain(object)?.ty()))
+            .or_else(|| Some(self.range_type(object)?.ty()))
     }
 
     /// The schema of an extension's type, if the database has installed it.

@@ -297,7 +297,8 @@ fn redact(access: UserAccess<'_>, mut error: SqlError) -> SqlError {
             rights.on(table.oid()).contains(Privileges::SELECT) && !is_secured(table.oid())
         })
     {
-        error.detail = None;
+        let is_exclusion = error.code == SqlState::EXCLUSION_VIOLATION;
+        error.detail = is_exclusion.then(|| "Key conflicts with existing key.".into());
     }
     error
 }

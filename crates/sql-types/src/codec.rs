@@ -10,6 +10,7 @@
 //! 0x20..=0x21  two varints: numeric (scale, units), timetz (time, offset)
 //! 0x22..=0x27  a length, and so many bytes, like the tags from 0x29 on
 //!                vector, halfvec (the components)
+//!                range value (flags, the bounds that exist)
 //! 0x28         three varints: interval (months, days, microseconds)
 //! 0x29..=0x3F  a length, and so many bytes:
 //!                tsvector (see `search/vector.rs`), tsquery (its binary form)
@@ -59,6 +60,7 @@ pub(crate) const TIMESTAMPTZ: u8 = 0x16;
 pub(crate) const LSN: u8 = 0x17;
 pub(crate) const NUMERIC: u8 = 0x20;
 pub(crate) const TIMETZ: u8 = 0x21;
+pub(crate) const RANGE: u8 = 0x22;
 /// From here to [`SHORT_TEXT`], a length follows each tag except [`INTERVAL`].
 const FIRST_WITH_LENGTH: u8 = 0x22;
 pub(crate) const VECTOR: u8 = 0x23;

@@ -19,6 +19,8 @@
 //! jsonb     0x00 for an empty array, else a node
 //! node      1 + its kind; a string, a numeric, or an integer for the count and a node for each item
 //! array     values; 0x00; integers: the number of dimensions, lengths, lower bounds
+//! range     0 if empty, else 1 and two cuts
+//! cut       0 (no lower bound) | 1, a body, and 0 (below it) or 1 (above it) | 2 (no upper bound)
 //! record    values; 0x00
 //! ```
 

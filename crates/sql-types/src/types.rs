@@ -1,9 +1,12 @@
 //! The types, under PostgreSQL's OIDs and names.
 
+mod ranges;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use self::ranges::RANGE_MARK;
 use crate::base::{self, Readers};
 use crate::type_names::MARKER;
 use crate::{Collation, SqlError, SqlState};
@@ -23,6 +26,8 @@ pub type Oid = u32;
 /// enum             0             even, below 2^30
 /// row type         0             2^30 + twice the OID of its relation
 /// domain           its base      even, below 2^30
+/// range type       a mark, and   even, below 2^30
+///                  its subtype
 /// array of these   the same      the next one
 /// ```
 ///
@@ -42,6 +47,8 @@ pub enum TypeKind {
     Enum,
     /// By another type, and constraints on its values.
     Domain,
+    /// By the type of its bounds. Built-in range types count as `Base`.
+    Range,
     /// By the columns of a relation.
     Composite,
 }
@@ -66,6 +73,8 @@ pub enum Category {
     Numeric = b'N',
     /// Types that no column of a user's table can have.
     Pseudo = b'P',
+    /// Range types.
+    Range = b'R',
     /// `text` and its kinds.
     String = b'S',
     /// `interval`.
@@ -230,6 +239,13 @@ types! {
     REGDICTIONARY = 3769, "regdictionary", "regdictionary", 4, Numeric, oid::OidOps, REGDICTIONARY_ARRAY = 3770;
     JSONB = 3802, "jsonb", "jsonb", -1, User, json::JsonbOps, JSONB_ARRAY = 3807;
     JSONPATH = 4072, "jsonpath", "jsonpath", -1, User, json::JsonPathOps, JSONPATH_ARRAY = 4073;
+    ANYRANGE = 3831, "anyrange", "anyrange", -1, Pseudo, range::RangeOps { since_level: Some(3) };
+    INT4RANGE = 3904, "int4range", "int4range", -1, Range, range::RangeOps, INT4RANGE_ARRAY = 3905 { since_level: Some(3) };
+    NUMRANGE = 3906, "numrange", "numrange", -1, Range, range::RangeOps, NUMRANGE_ARRAY = 3907 { since_level: Some(3) };
+    TSRANGE = 3908, "tsrange", "tsrange", -1, Range, range::RangeOps, TSRANGE_ARRAY = 3909 { since_level: Some(3) };
+    TSTZRANGE = 3910, "tstzrange", "tstzrange", -1, Range, range::RangeOps, TSTZRANGE_ARRAY = 3911 { since_level: Some(3) };
+    DATERANGE = 3912, "daterange", "daterange", -1, Range, range::RangeOps, DATERANGE_ARRAY = 3913 { since_level: Some(3) };
+    INT8RANGE = 3926, "int8range", "int8range", -1, Range, range::RangeOps, INT8RANGE_ARRAY = 3927 { since_level: Some(3) };
     REGNAMESPACE = 4089, "regnamespace", "regnamespace", 4, Numeric, oid::OidOps, REGNAMESPACE_ARRAY = 4090;
     REGROLE = 4096, "regrole", "regrole", 4, Numeric, oid::OidOps, REGROLE_ARRAY = 4097;
     REGCOLLATION = 4191, "regcollation", "regcollation", 4, Numeric, oid::OidOps, REGCOLLATION_ARRAY = 4192;
@@ -237,6 +253,7 @@ types! {
     ANYCOMPATIBLE = 5077, "anycompatible", "anycompatible", 4, Pseudo, string::TextOps { since_level: Some(2) };
     ANYCOMPATIBLEARRAY = 5078, "anycompatiblearray", "anycompatiblearray", -1, Pseudo, string::TextOps { since_level: Some(2) };
     ANYCOMPATIBLENONARRAY = 5079, "anycompatiblenonarray", "anycompatiblenonarray", 4, Pseudo, string::TextOps { since_level: Some(2) };
+    ANYCOMPATIBLERANGE = 5080, "anycompatiblerange", "anycompatiblerange", -1, Pseudo, range::RangeOps { since_level: Some(3) };
     LTREE = 15200, "ltree", "ltree", -1, User, ltree::PathOps, LTREE_ARRAY = 15201 { extension: Some("ltree") };
     LQUERY = 15202, "lquery", "lquery", -1, User, ltree::QueryOps, LQUERY_ARRAY = 15203 { extension: Some("ltree") };
     LTXTQUERY = 15204, "ltxtquery", "ltxtquery", -1, User, ltree::QueryOps, LTXTQUERY_ARRAY = 15205 { extension: Some("ltree") };
@@ -247,13 +264,13 @@ types! {
 
 /// PostgreSQL's other types. Naming one is a missing feature, not a user's mistake.
 const UNSUPPORTED: &str = "\
-    any anycompatiblemultirange anycompatiblerange anymultirange anyrange box cid circle \
-    cstring datemultirange daterange event_trigger fdw_handler gtsvector index_am_handler \
-    int4multirange int4range int8multirange int8range internal language_handler line lseg \
-    macaddr macaddr8 money nummultirange numrange path pg_brin_bloom_summary \
+    any anycompatiblemultirange anymultirange box cid circle \
+    cstring datemultirange event_trigger fdw_handler gtsvector index_am_handler \
+    int4multirange int8multirange internal language_handler line lseg \
+    macaddr macaddr8 money nummultirange path pg_brin_bloom_summary \
     pg_brin_minmax_multi_summary pg_ddl_command pg_dependencies pg_mcv_list pg_ndistinct \
     pg_snapshot point polygon table_am_handler tsm_handler tsmultirange \
-    tsrange tstzmultirange tstzrange txid_snapshot xml";
+    tstzmultirange txid_snapshot xml";
 
 impl Type {
     /// Whether each call of a routine decides what it stands for.
@@ -264,6 +281,8 @@ impl Type {
                 | Self::ANYARRAY
                 | Self::ANYNONARRAY
                 | Self::ANYENUM
+                | Self::ANYRANGE
+                | Self::ANYCOMPATIBLERANGE
                 | Self::ANYCOMPATIBLE
                 | Self::ANYCOMPATIBLEARRAY
                 | Self::ANYCOMPATIBLENONARRAY
@@ -287,9 +306,9 @@ impl Type {
     }
 
     /// The domain with this even OID. `None` if no type without a domain has the values of `base`,
-    /// which is so for an array of a domain over an array.
+    /// which is so for an array of a domain over an array. A user's range type leaves no room either.
     pub fn of_domain(oid: Oid, base: Self) -> Option<Self> {
-        let base = base.without_domains()?;
+        let base = base.without_domains().filter(|base| base.high_half() == 0)?;
         Some(Self(base.0 << Oid::BITS | Self::of_enum(oid).0))
     }
 
@@ -303,7 +322,7 @@ impl Type {
         let ty = Self(bits);
         Self::try_from(ty.oid()).ok()?;
         let is_valid = |base| ty.is_user_defined() && Self::try_from(base).is_ok();
-        ty.base_oid().is_none_or(is_valid).then_some(ty)
+        ty.base_oid().or(ty.subtype_oid()).is_none_or(is_valid).then_some(ty)
     }
 
     pub fn kind(self) -> TypeKind {
@@ -311,6 +330,7 @@ impl Type {
             _ if self.is_array() => TypeKind::Array,
             ..FIRST_USER_OID => TypeKind::Base,
             _ if self.base_oid().is_some() => TypeKind::Domain,
+            _ if self.subtype_oid().is_some() => TypeKind::Range,
             DRAWN_OIDS_END.. => TypeKind::Composite,
             _ => TypeKind::Enum,
         }
@@ -380,13 +400,18 @@ impl Type {
             DRAWN_OIDS_END.. => Self::of_row(definition).0,
             _ => definition.into(),
         };
-        let base = self.base_oid().map_or(0, |base| Self(base.into()).renumbered(new_oid).0);
-        Self(base << Oid::BITS | element | (self.0 % 2))
+        let base = self.base_oid().map(|base| Self(base.into()).renumbered(new_oid).0);
+        Self(base.unwrap_or(self.high_half().into()) << Oid::BITS | element | (self.0 % 2))
     }
 
     #[inline]
     fn base_oid(self) -> Option<Oid> {
-        Some((self.0 >> Oid::BITS) as Oid).filter(|base| *base != 0)
+        Some(self.high_half()).filter(|base| (1..RANGE_MARK).contains(base))
+    }
+
+    #[inline]
+    fn high_half(self) -> Oid {
+        (self.0 >> Oid::BITS) as Oid
     }
 
     /// The built-in type with this OID, if Quorate supports it.
@@ -533,10 +558,18 @@ impl Type {
             readers: Readers::of::<base::record::RecordOps>(),
             ..ARRAY
         };
+        const RANGE: Descriptor = Descriptor {
+            name: "range",
+            category: Category::Range,
+            readers: Readers::of::<base::range::RangeOps>(),
+            since_level: Some(3),
+            ..ARRAY
+        };
         built_in(self.oid()).unwrap_or_else(|| match self.kind() {
             TypeKind::Domain => self.base().descriptor(),
             TypeKind::Composite => &COMPOSITE,
             TypeKind::Enum => &ENUM,
+            TypeKind::Range => &RANGE,
             TypeKind::Array | TypeKind::Base => &ARRAY,
         })
     }

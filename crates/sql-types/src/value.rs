@@ -259,6 +259,8 @@ variants! {
     Bits(crate::Bits) = base::bits::BitsOps, [BITS];
     /// `pg_lsn`.
     Lsn(u64) = base::lsn::LsnOps, [LSN];
+    /// A value of any range type.
+    Range(Arc<crate::Range>) = base::range::RangeOps, [RANGE];
     /// A value of any enum.
     Enum(EnumValue) = base::enums::EnumOps, [ENUM];
     /// A string that compares by a [collation](crate::collation).
@@ -341,6 +343,9 @@ impl Value {
                 Self::Array(array) => ty.element().is_some_and(|element| {
                     work::spend(array.elements().len() / 8);
                     array.elements().iter().all(|value| value.has_type(element, definitions))
+                }),
+                Self::Range(range) => ty.subtype().is_some_and(|subtype| {
+                    range.values().all(|bound| bound.has_type(subtype, definitions))
                 }),
                 Self::Record(record) => definitions.attributes(ty).is_some_and(|attributes| {
                     let mut fields = record.values.iter().zip(&attributes);
@@ -433,6 +438,7 @@ conversions! {
     Interval => Interval,
     Array => Array,
     Record => Record,
+    crate::Range => Range,
     Jsonb => Jsonb,
     JsonPath => JsonPath,
     TsVector => TsVector,

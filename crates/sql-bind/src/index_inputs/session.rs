@@ -119,7 +119,7 @@ impl Findings {
 
     /// Such a value is an argument, or the code names its type, or a built-in function creates it.
     fn has_values_of(&self, category: Category) -> bool {
-        let is_sought = |ty: Type| ty.leaf().category() == category;
+        let is_sought = |ty: Type| ty.innermost().category() == category;
         let is_sought_oid = |oid: &Oid| Type::from_oid(*oid).is_some_and(is_sought);
         let creates_one = |function: &Entry| {
             is_sought_oid(&function.result) && !function.parameters.iter().any(is_sought_oid)

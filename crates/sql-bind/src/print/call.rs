@@ -9,7 +9,7 @@ use quorate_sql_parser::ast::{self, Exclusion, ExprKind, FrameBound, FrameUnit};
 use quorate_sql_plan::expr::{Aggregator, Expr, Op};
 use quorate_sql_plan::tree::FrameEdge;
 use quorate_sql_types::key::Order;
-use quorate_sql_types::{CastContext, Oid, Type};
+use quorate_sql_types::{CastContext, Oid, Type, Typmod};
 
 use super::Printer;
 use super::routine::found_without_schema;
@@ -71,6 +71,13 @@ impl Printer<'_> {
             ]),
         };
         self.attach(bound, term);
+    }
+
+    /// It has the present name of its type.
+    pub(crate) fn range_constructor(&mut self, bound: &mut Expr) {
+        let name = self.scope.catalog.format_type(self.scope.path, bound.ty, Typmod::NONE);
+        let arguments = list(self.terms(&bound.args), ", ");
+        self.attach(bound, Kind::Call.of(pieces![name, "(", arguments, ")"]));
     }
 
     /// An aggregate or a window function. `head` writes it up to its closing parenthesis, around

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use quorate_sql_functions::resolve_operator;
 use quorate_sql_schema::{
-    Deferral, Domain, IndexColumn, IndexKind, IndexState, KeyAction, ReplicaIdentity, Rule, Table,
+    ColumnId, Deferral, Domain, Index, IndexColumn, IndexKind, IndexState, KeyAction,
+    ReplicaIdentity, Rule, Table,
 };
 use quorate_sql_types::{Array, Result, Value};
 
@@ -22,8 +24,7 @@ pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
             .iter()
             .map(IndexColumn::position)
             .chain(index.included.iter().copied().map(Some));
-        let ids = positions
-            .map(|position| position.map_or(0, |position| table.columns[position].id).into());
+        let ids = positions.map(|position| column_id(table, position).into());
         emit!(
             out,
             indexrelid = index.oid,
@@ -33,6 +34,7 @@ pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
             indisunique = index.kind != IndexKind::Plain,
             indnullsnotdistinct = index.has_nulls_not_distinct(),
             indisprimary = index.kind == IndexKind::Primary,
+            indisexclusion = index.is_exclusion(),
             indimmediate = !index.deferral.is_deferrable(),
             indisvalid = index.is_ready() && table.is_complete(index),
             indisready = index.state != IndexState::DeleteOnly,
@@ -69,14 +71,7 @@ pub(crate) fn constraints(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>)
     let extended = viewer.catalog.with_derived_keys(table);
     let is_sought = |constraint| oid.is_none_or(|oid| oid == constraint);
     for constraint in extended.constraints().filter(|constraint| is_sought(constraint.oid)) {
-        let letter = match constraint.rule {
-            Rule::NotNull(_) => b'n',
-            Rule::Check(_) => b'c',
-            Rule::Key(index) if index.kind == IndexKind::Primary => b'p',
-            Rule::Key(_) => b'u',
-            Rule::Foreign(_) => b'f',
-            Rule::Trigger(_) => b't',
-        };
+        let letter = kind_letter(constraint.rule);
         if kind.is_some_and(|kind| *kind != Value::Char(letter)) {
             continue;
         }
@@ -96,6 +91,7 @@ pub(crate) fn constraints(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>)
                     conbin = Tree::Check.of(table, constraint.oid)
                 );
             }
+            Rule::Key(index) if index.is_exclusion() => columns = fill_exclusion(table, index, out),
             Rule::Key(index) => fill!(out, connoinherit = true, conindid = index.oid),
             Rule::Foreign(key) => fill!(
                 out,
@@ -151,6 +147,41 @@ pub(crate) fn of_domain(_: Viewer<'_>, domain: &Domain, out: &mut Sink<'_>) -> R
         );
     }
     Ok(())
+}
+
+fn kind_letter(rule: Rule<'_>) -> u8 {
+    match rule {
+        Rule::NotNull(_) => b'n',
+        Rule::Check(_) => b'c',
+        Rule::Key(index) if index.kind == IndexKind::Primary => b'p',
+        Rule::Key(index) if index.is_exclusion() => b'x',
+        Rule::Key(_) => b'u',
+        Rule::Foreign(_) => b'f',
+        Rule::Trigger(_) => b't',
+    }
+}
+
+/// Returns the constraint's columns.
+fn fill_exclusion(table: &Table, index: &Index, out: &mut Sink<'_>) -> Vec<ColumnId> {
+    let operators = index.columns.iter().map(|part| exclusion_operator(table, part));
+    fill!(
+        out,
+        connoinherit = true,
+        conindid = index.oid,
+        conexclop = Value::array(operators.collect())
+    );
+    index.columns.iter().map(|part| column_id(table, part.position())).collect()
+}
+
+/// Zero stands for an expression.
+fn column_id(table: &Table, position: Option<usize>) -> ColumnId {
+    position.map_or(0, |position| table.columns[position].id)
+}
+
+fn exclusion_operator(table: &Table, part: &IndexColumn) -> Value {
+    let ty = part.compared_type(table);
+    let resolved = part.exclusion.and_then(|own| resolve_operator(own.symbol(), Some(ty), ty).ok());
+    Value::Oid(resolved.map_or(0, |found| found.function.entry().oid))
 }
 
 fn action_letter(action: KeyAction) -> u8 {

@@ -1,10 +1,10 @@
-//! `pg_type` and `pg_enum`.
+//! `pg_type`, `pg_enum` and `pg_range`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_sql_bind::Style;
 use quorate_sql_functions::function_oids;
-use quorate_sql_schema::{Enum, Object, Relation, Securable, oids};
+use quorate_sql_schema::{DeclaredMethod, Enum, Object, Relation, Securable, oids};
 use quorate_sql_types::{NAME_BYTES_MAX, Oid, Type, Value};
 
 use crate::definitions::Tree;
@@ -134,6 +134,25 @@ fn describe_kind(sql_text: SqlText<'_>, ty: Type, out: &mut Sink<'_>) {
             typdefaultbin = domain.default.as_ref().map(|_| Tree::Default.of_domain(domain, 0)),
             typdefault = sql_text.domain_default(domain, Style::Plain).and_then(Result::ok),
         );
+    }
+}
+
+pub(crate) fn ranges(objects: Objects<'_>, out: &mut Sink<'_>) {
+    fixed::emit_rows(out);
+    for member in objects.catalog.members() {
+        let Object::RangeType(own) = member else { continue };
+        if objects.is_listed(own.schema) {
+            // There is no multirange. For zero, pg_dump would write an invalid name.
+            emit!(
+                out,
+                rngtypid = own.oid,
+                rngsubtype = own.subtype,
+                rngmultitypid = Value::Null,
+                rngcollation = fixed::collation(own.subtype, own.collation),
+                rngsubopc = fixed::operator_class(DeclaredMethod::Btree, own.subtype, None),
+                rngsubdiff = own.difference.unwrap_or(NO_FUNCTION),
+            );
+        }
     }
 }
 

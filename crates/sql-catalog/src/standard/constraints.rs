@@ -48,6 +48,7 @@ pub(crate) fn table_constraints(
             Rule::NotNull(_) | Rule::Check(_) => "CHECK",
             Rule::Foreign(_) => "FOREIGN KEY",
             Rule::Trigger(_) => continue,
+            Rule::Key(index) if index.is_exclusion() => continue,
             Rule::Key(index) if index.kind == IndexKind::Primary => "PRIMARY KEY",
             Rule::Key(index) => {
                 fill!(out, nulls_distinct = yes_no(index.kind == IndexKind::Unique));
@@ -86,11 +87,13 @@ pub(crate) fn checks(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> R
 
 pub(crate) fn key_columns(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
     let Some(relation) = viewer.objects().relation(table.oid) else { return Ok(()) };
-    for constraint in viewer
-        .catalog
-        .with_derived_keys(table)
-        .constraints()
-        .filter(|constraint| matches!(constraint.rule, Rule::Key(_) | Rule::Foreign(_)))
+    for constraint in
+        viewer.catalog.with_derived_keys(table).constraints().filter(|constraint| match constraint
+            .rule
+        {
+            Rule::Key(index) => !index.is_exclusion(),
+            rule => matches!(rule, Rule::Foreign(_)),
+        })
     {
         let columns = constraint
             .rule
@@ -166,6 +169,7 @@ pub(crate) fn used_tables(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>)
     for constraint in viewer.catalog.with_derived_keys(table).constraints() {
         let used = match constraint.rule {
             Rule::Foreign(key) => key.parent,
+            Rule::Key(index) if index.is_exclusion() => continue,
             Rule::Key(_) => table.oid,
             Rule::NotNull(_) | Rule::Check(_) | Rule::Trigger(_) => continue,
         };

@@ -75,7 +75,11 @@ impl<'a> Executor<'a> {
             self.transaction.set_timing(Some(&keys), Timing::Immediate);
             let mut enforcer = Enforcer { transaction: self.transaction, host: self.host };
             match Box::pin(enforcer.handle_events()).await {
-                Err(error) if error.code == SqlState::UNIQUE_VIOLATION => {}
+                Err(error)
+                    if matches!(
+                        error.code,
+                        SqlState::UNIQUE_VIOLATION | SqlState::EXCLUSION_VIOLATION
+                    ) => {}
                 result => {
                     return result
                         .map(|()| self.transaction.set_timing(Some(&keys), Timing::Deferred));

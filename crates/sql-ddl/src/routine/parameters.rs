@@ -15,8 +15,12 @@ const INPUTS_MAX: usize = 100;
 const PARAMETERS_MAX: usize = INPUTS_MAX + 1664;
 
 /// The polymorphic types that stand for the common type of their arguments.
-const COMPATIBLE: [Type; 3] =
-    [Type::ANYCOMPATIBLE, Type::ANYCOMPATIBLEARRAY, Type::ANYCOMPATIBLENONARRAY];
+const COMPATIBLE: [Type; 4] = [
+    Type::ANYCOMPATIBLE,
+    Type::ANYCOMPATIBLEARRAY,
+    Type::ANYCOMPATIBLENONARRAY,
+    Type::ANYCOMPATIBLERANGE,
+];
 
 pub(super) fn declared_type(
     lookup: Lookup<'_>,
@@ -179,14 +183,18 @@ fn problem_of(
 pub(super) fn check_polymorphism(routine: &Routine) -> Result<()> {
     let family = |ty: Type| ty.is_polymorphic().then(|| COMPATIBLE.contains(&ty));
     let mut results = routine.outputs().map(|output| output.ty).chain([routine.result]);
-    let is_open = |ty: &Type| {
-        ty.is_polymorphic() && routine.inputs().all(|input| family(input.ty) != family(*ty))
+    let is_open = |ty: &Type| match *ty {
+        // Several range types can have one subtype.
+        Type::ANYRANGE | Type::ANYCOMPATIBLERANGE => routine.inputs().all(|input| input.ty != *ty),
+        _ => ty.is_polymorphic() && routine.inputs().all(|input| family(input.ty) != family(*ty)),
     };
     let Some(ty) = results.find(is_open) else { return Ok(()) };
-    let choices = if COMPATIBLE.contains(&ty) {
-        "anycompatible, anycompatiblearray, or anycompatiblenonarray"
-    } else {
-        "anyelement, anyarray, anynonarray, or anyenum"
+    let choices = match ty {
+        Type::ANYRANGE | Type::ANYCOMPATIBLERANGE => ty.name(),
+        _ if COMPATIBLE.contains(&ty) => {
+            "anycompatible, anycompatiblearray, anycompatiblenonarray, or anycompatiblerange"
+        }
+        _ => "anyelement, anyarray, anynonarray, anyenum, or anyrange",
     };
     let detail = format!(
         "To resolve its result type {ty}, the function needs an argument of type {choices}."

@@ -134,7 +134,11 @@ fn mismatch(class: &str, ty: Type) -> SqlError {
 
 /// Checks a class that is not listed, and returns it unless it is the default. Only `btree` and `hash`
 /// have such classes.
-fn class_of_type(method: DeclaredMethod, ty: Type, class: Option<&str>) -> Result<Option<String>> {
+pub(crate) fn class_of_type(
+    method: DeclaredMethod,
+    ty: Type,
+    class: Option<&str>,
+) -> Result<Option<String>> {
     let has_any = matches!(method, Btree | Hash);
     let method_name = method.name();
     let lacks_hash = matches!(
@@ -154,7 +158,7 @@ fn class_of_type(method: DeclaredMethod, ty: Type, class: Option<&str>) -> Resul
     let stem = class.strip_suffix("_ops").unwrap_or_default();
     let accepted = match stem {
         _ if !has_any => None,
-        "array" | "enum" | "record" => Some(stem),
+        "array" | "enum" | "range" | "record" => Some(stem),
         "text_pattern" | "varchar_pattern" => Some("text"),
         "bpchar_pattern" => Some("bpchar"),
         _ if ty.is_string_of_extension() && family == Some(stem.trim_end_matches("_pattern")) => {
@@ -195,6 +199,7 @@ fn family(ty: Type) -> Option<&'static str> {
         _ if !ty.is_ordered() => None,
         _ if ty.is_array() => Some("array"),
         _ if ty.is_enum() => Some("enum"),
+        _ if ty.is_range() => Some("range"),
         _ if ty.is_oid_alias() => Some("oid"),
         Type::VARCHAR => Some("text"),
         Type::CIDR => Some("inet"),

@@ -15,7 +15,7 @@ use crate::names::{generate_constraint_name, reserve_relation_name};
 /// The constraints in one statement.
 const CONSTRAINTS_MAX: usize = 4096;
 
-/// A PRIMARY KEY or UNIQUE constraint.
+/// A PRIMARY KEY, UNIQUE or EXCLUDE constraint.
 pub(super) struct Key<'a> {
     pub(super) name: Option<&'a str>,
     pub(super) definition: &'a IndexDefinition,
@@ -346,4 +346,6 @@ fn repeats(later: &IndexDefinition, earlier: &IndexDefinition) -> bool {
     later.uniqueness == implied
         && later.columns == earlier.columns
         && later.included == earlier.included
+        && later.method == earlier.method
+        && later.predicate == earlier.predicate
 }

@@ -240,7 +240,7 @@ fn referenced_index<'a>(parent: &'a Table, columns: &[ColumnId]) -> Result<&'a I
     let matches = |index: &&Index| match columns {
         [] => index.kind == IndexKind::Primary,
         _ => {
-            (index.is_key() || index.deferral.is_deferrable())
+            (index.is_key() || index.deferral.is_deferrable() && !index.is_exclusion())
                 && index.columns.len() == columns.len()
                 && columns.iter().all(|id| index.has_key_column(parent.position_of(*id)))
         }

@@ -15,6 +15,7 @@ use quorate_sql_types::{Category, CollationId, Result, SqlError, SqlState};
 
 use super::classes::{check_dimensions, method_of, set_class};
 use super::column::derived_collation;
+use super::exclusion::{check_method, exclusion_operator};
 use super::partition::index::copy_index_to_partitions;
 use super::{Editor, reparse_stored};
 use crate::collation::{name_of_collation, use_collation};
@@ -69,6 +70,7 @@ pub(super) fn definition_of(
             class: column.class.clone(),
             class_parameters: parameters_of(&column.class_options),
             order,
+            exclusion: column.exclusion.map(|operator| operator.symbol().into()),
         })
     });
     let predicate = index
@@ -131,6 +133,7 @@ impl Editor<'_, '_> {
         label: &str,
     ) -> Result<Index> {
         let table = &self.table;
+        let label = if index.is_exclusion() { "excl" } else { label };
         let name = match name {
             Some(name) => reserve_relation_name(self.statement.locks(), table.schema, name)
                 .await
@@ -171,8 +174,17 @@ impl Editor<'_, '_> {
             Uniqueness::Primary => IndexKind::Primary,
         };
         index.columns.clear();
-        for column in &definition.columns {
-            index.columns.push(self.key_column(column, method).await?);
+        for written in &definition.columns {
+            if written.exclusion.is_some() {
+                check_method(method)?;
+                let writer = &mut self.statement.writer;
+                writer.require_level(FormatLevel::THREE, "an exclusion constraint").await?;
+            }
+            let column = self.key_column(written, method).await?;
+            let operator =
+                |symbol| exclusion_operator(symbol, &column, &index.columns, &self.table, method);
+            let exclusion = written.exclusion.as_deref().map(operator).transpose()?;
+            index.columns.push(IndexColumn { exclusion, ..column });
         }
         index.method = method.built_as(&index.columns, &self.table);
         if index.method == IndexMethod::Vector {

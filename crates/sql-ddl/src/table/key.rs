@@ -1,4 +1,4 @@
-//! PRIMARY KEY and UNIQUE.
+//! PRIMARY KEY, UNIQUE and EXCLUDE.
 
 use quorate_sql_parser::ddl::{Constraint, IndexDefinition, KeyPart, Uniqueness};
 use quorate_sql_schema::{Index, IndexColumn, IndexKind, Relation};
@@ -36,7 +36,7 @@ impl Editor<'_, '_> {
                     "column \"{name}\" named in key does not exist"
                 ));
             }
-            if key.columns[..place].contains(column) {
+            if column.exclusion.is_none() && key.columns[..place].contains(column) {
                 return Err(error!(
                     DUPLICATE_COLUMN,
                     "column \"{name}\" appears twice in {kind} constraint"

@@ -1,12 +1,13 @@
 //! Builds and changes tables. CREATE TABLE alters a table that has no columns and no rows.
 
 mod attributes;
-mod classes;
+pub(crate) mod classes;
 pub(crate) mod column;
 pub(crate) mod concurrent;
 mod constraint;
 pub(crate) mod create;
 mod defaults;
+mod exclusion;
 pub(crate) mod foreign_key;
 pub(crate) mod index;
 pub(crate) mod invalidation;

@@ -91,7 +91,7 @@ impl Editor<'_, '_> {
         }
         self.statement.transaction().check_keys().await.map_err(as_build_error)?;
         for place in 0..new.indexes.len() {
-            self.validate_deferrable(&new, place).await?;
+            self.validate_entries(&new, place).await?;
         }
         Ok(())
     }
@@ -160,11 +160,15 @@ impl Editor<'_, '_> {
             .build_index(&table, &table.indexes[place])
             .await
             .map_err(as_build_error)?;
-        self.validate_deferrable(&table, place).await
+        self.validate_entries(&table, place).await
     }
 
-    /// Writes find the duplicates in all other indexes.
-    async fn validate_deferrable(&mut self, table: &Arc<Table>, place: usize) -> Result<()> {
+    /// Checks a deferrable key or an exclusion constraint. Writes find the duplicates in other indexes.
+    async fn validate_entries(&mut self, table: &Arc<Table>, place: usize) -> Result<()> {
+        if table.indexes[place].is_exclusion() {
+            let transaction = self.statement.transaction();
+            return transaction.validate_exclusion(table, &table.indexes[place]).await;
+        }
         if !table.indexes[place].deferral.is_deferrable() {
             return Ok(());
         }

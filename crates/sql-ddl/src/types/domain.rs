@@ -45,6 +45,9 @@ pub(crate) async fn create_domain(
         return Err(error!(DATATYPE_MISMATCH, "\"{base}\" is not a valid base type for a domain"));
     }
     let oid = new_type_oid(&mut statement.writer).await?;
+    if base.leaf().is_user_defined() && base.leaf().is_range() {
+        return Err(SqlError::unsupported("a domain over a user's range type"));
+    }
     if Type::of_domain(oid, base).is_none() {
         return Err(SqlError::unsupported("a domain over an array of a domain over an array"));
     }

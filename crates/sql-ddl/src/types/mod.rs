@@ -3,6 +3,7 @@
 pub(crate) mod composite;
 pub(crate) mod domain;
 pub(crate) mod enums;
+pub(crate) mod range;
 pub(crate) mod stored_values;
 
 use std::collections::BTreeSet;
@@ -77,7 +78,7 @@ pub(crate) fn definition_of_type(lookup: Lookup<'_>, ty: Type) -> Result<Oid> {
         !ty.is_array() && lookup.header(*oid).is_ok_and(|own| own.kind == Some(Securable::Type))
     });
     own.ok_or_else(|| {
-        error!(WRONG_OBJECT_TYPE, "{ty} is not an enum, a domain or a composite type")
+        error!(WRONG_OBJECT_TYPE, "{ty} is not an enum, a domain, a range type or a composite type")
     })
 }
 

@@ -32,6 +32,7 @@ pub(crate) enum Kind {
     BitAnd,
     BitOr,
     BitXor,
+    RangeIntersection,
     Variance(Population),
     Deviation(Population),
     Strings,
@@ -67,6 +68,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     aggregate("bit_and(bit)", Kind::BitAnd).since_level(2),
     aggregate("bit_or(bit)", Kind::BitOr).since_level(2),
     aggregate("bit_xor(bit)", Kind::BitXor).since_level(2),
+    aggregate("range_intersect_agg(anyrange)", Kind::RangeIntersection).since_level(3),
     aggregate("var_pop", Kind::Variance(Population::Whole)),
     aggregate("var_samp, variance", Kind::Variance(Population::Sample)),
     aggregate("stddev_pop", Kind::Deviation(Population::Whole)),
@@ -385,6 +387,7 @@ fn fold(kind: Kind, result: Type, folded: &mut Value, next: &Value) -> Result<()
         (Kind::BitXor, Value::Bits(a), Value::Bits(b)) => {
             Bitwise::Xor.apply(a.digits(), b.digits())?
         }
+        (Kind::RangeIntersection, Value::Range(a), Value::Range(b)) => a.intersection(b).into(),
         // A sum of integers becomes a `numeric` only when it must.
         (_, Value::Int(a), Value::Int(b)) if a.checked_add(*b).is_some() => (a + b).into(),
         _ if result == Type::INT8 => return Err(SqlError::out_of_range(result)),

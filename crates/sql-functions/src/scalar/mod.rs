@@ -21,6 +21,7 @@ pub(crate) mod numeric;
 pub(crate) mod partition_hash;
 pub(crate) mod pattern;
 pub(crate) mod random;
+pub(crate) mod range;
 pub(crate) mod server;
 pub(crate) mod session;
 pub(crate) mod string;

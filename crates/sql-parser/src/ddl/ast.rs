@@ -49,6 +49,7 @@ pub enum Ddl {
     CreateSequence(NewName, Box<SequenceOptions>),
     /// `CREATE TYPE name AS ENUM (labels)`.
     CreateEnum(QualifiedName, Vec<String>),
+    CreateRange(Box<super::CreateRange>),
     /// `CREATE TYPE name AS (attributes)`.
     CreateComposite(QualifiedName, Vec<ColumnDefinition>),
     CreateDomain(Box<CreateDomain>),
@@ -114,7 +115,9 @@ impl Ddl {
             Self::InvalidateConstraints(_) => "UPDATE",
             Self::Refresh(..) => "REFRESH MATERIALIZED VIEW",
             Self::CreateSequence(..) => "CREATE SEQUENCE",
-            Self::CreateEnum(..) | Self::CreateComposite(..) => "CREATE TYPE",
+            Self::CreateEnum(..) | Self::CreateComposite(..) | Self::CreateRange(_) => {
+                "CREATE TYPE"
+            }
             Self::CreateDomain(_) => "CREATE DOMAIN",
             Self::AlterDomain(..) => "ALTER DOMAIN",
             Self::CreateExtension(_) => "CREATE EXTENSION",

@@ -3,7 +3,7 @@
 use quorate_sql_types::Result;
 
 use super::ast::*;
-use super::index::{included, nulls};
+use super::index::{included, key_column, nulls};
 use super::{column_names, default_only, refuse, set_once, storage_parameters};
 use crate::Tokens;
 
@@ -33,7 +33,6 @@ pub(super) fn of_table(tokens: &mut Tokens<'_>) -> Result<Constraint> {
 
 /// A rule for this column, or a table constraint that names its columns.
 pub(super) fn rule(tokens: &mut Tokens<'_>, column: Option<&str>) -> Result<Option<Rule>> {
-    refuse(tokens, "", "exclude")?;
     let rule = if tokens.eat_all(&["not", "null"]) {
         Rule::NotNull(column.map_or_else(|| tokens.identifier(), |name| Ok(name.into()))?)
     } else if tokens.eat("check") {
@@ -44,6 +43,8 @@ pub(super) fn rule(tokens: &mut Tokens<'_>, column: Option<&str>) -> Result<Opti
     } else if tokens.eat("unique") {
         let uniqueness = nulls(tokens);
         key(tokens, uniqueness, column)?
+    } else if column.is_none() && tokens.eat("exclude") {
+        exclusion(tokens)?
     } else if let Some(column) = column.filter(|_| tokens.peek("references")) {
         reference(tokens, vec![column.into()])?
     } else if column.is_none() && tokens.eat_all(&["foreign", "key"]) {
@@ -78,12 +79,10 @@ fn key(tokens: &mut Tokens<'_>, uniqueness: Uniqueness, column: Option<&str>) ->
         class: None,
         class_parameters: Vec::new(),
         order: None,
+        exclusion: None,
     };
     let columns = names.into_iter().map(plain).collect();
-    let parameters = storage_parameters(tokens)?;
-    if tokens.symbol(2) == "tablespace" && tokens.eat_all(&["using", "index"]) {
-        default_only(tokens, "tablespace", "pg_default")?;
-    }
+    let parameters = index_parameters(tokens)?;
     Ok(Rule::Key(IndexDefinition {
         uniqueness,
         columns,
@@ -92,6 +91,29 @@ fn key(tokens: &mut Tokens<'_>, uniqueness: Uniqueness, column: Option<&str>) ->
         predicate: None,
         parameters,
     }))
+}
+
+fn exclusion(tokens: &mut Tokens<'_>) -> Result<Rule> {
+    let method = tokens.after("using", Tokens::identifier)?;
+    let columns = tokens.parenthesized_list(|tokens| {
+        let column = key_column(tokens)?;
+        tokens.expect("with")?;
+        Ok(KeyColumn { exclusion: Some(tokens.operator()?.into()), ..column })
+    })?;
+    let (included, parameters) = (included(tokens)?, index_parameters(tokens)?);
+    let predicate = tokens.after("where", |tokens| {
+        tokens.parenthesized(|tokens| tokens.sourced(Tokens::expression)).map(Box::new)
+    })?;
+    let uniqueness = Uniqueness::None;
+    Ok(Rule::Key(IndexDefinition { uniqueness, columns, included, method, predicate, parameters }))
+}
+
+fn index_parameters(tokens: &mut Tokens<'_>) -> Result<Vec<Parameter>> {
+    let parameters = storage_parameters(tokens)?;
+    if tokens.symbol(2) == "tablespace" && tokens.eat_all(&["using", "index"]) {
+        default_only(tokens, "tablespace", "pg_default")?;
+    }
+    Ok(parameters)
 }
 
 fn reference(tokens: &mut Tokens<'_>, columns: Vec<String>) -> Result<Rule> {

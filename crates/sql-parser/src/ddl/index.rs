@@ -69,5 +69,5 @@ pub(super) fn key_column(tokens: &mut Tokens<'_>) -> Result<KeyColumn> {
         order.get_or_insert(Order::ASC).nulls_first =
             tokens.expect_any(&["first", "last"])? == "first";
     }
-    Ok(KeyColumn { part, collation, class, class_parameters, order })
+    Ok(KeyColumn { part, collation, class, class_parameters, order, exclusion: None })
 }

@@ -41,7 +41,8 @@ pub use search::{MappingChange, SearchAction, SearchOption, SearchStatement};
 pub use trigger::{CreateTrigger, TriggerChoice, TriggerEvent, TriggerSwitch, TriggerTiming};
 pub use tuning::{ClusteredTable, ColumnClause, CreateStatistics, StatisticsChange, Tuning};
 pub use user_type::{
-    AttributeChange, CreateExtension, ExtensionChange, HeaderChange, LabelPlace, TypeChange,
+    AttributeChange, CreateExtension, CreateRange, ExtensionChange, HeaderChange, LabelPlace,
+    TypeChange,
 };
 
 use crate::{QualifiedName, Tokens};

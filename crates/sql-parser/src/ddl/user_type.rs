@@ -1,4 +1,4 @@
-//! Enums, composite types and extensions.
+//! Enums, composite types, range types and extensions.
 
 use quorate_sql_types::Result;
 
@@ -7,6 +7,7 @@ use super::{
     ColumnDefinition, Ddl, DropPart, Renaming, RoleName, behavior, collation, object, refuse,
     set_once, value,
 };
+use crate::ast::TypeName;
 use crate::{QualifiedName, Tokens};
 
 #[derive(Clone, Debug)]
@@ -27,6 +28,18 @@ pub enum TypeChange {
     Attributes(Vec<AttributeChange>),
     /// `RENAME ATTRIBUTE`.
     RenameAttribute(Renaming),
+}
+
+/// `CREATE TYPE … AS RANGE`.
+#[derive(Clone, Debug)]
+pub struct CreateRange {
+    pub name: QualifiedName,
+    pub subtype: TypeName,
+    /// `SUBTYPE_OPCLASS`.
+    pub class: Option<String>,
+    pub collation: Option<QualifiedName>,
+    /// `SUBTYPE_DIFF`.
+    pub difference: Option<QualifiedName>,
 }
 
 /// A change of a composite type.
@@ -87,13 +100,41 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Ddl> {
             }
             return Ok(Ddl::CreateComposite(name, attributes));
         }
-        ("as", "range") => return Err(tokens.unsupported("a range type")),
+        ("as", "range") => return create_range(tokens, name),
         _ if tokens.peek("(") || tokens.at_end() => return Err(tokens.unsupported("a base type")),
         _ => tokens.expect_all(&["as", "enum"])?,
     }
     let is_empty = tokens.eat_all(&["(", ")"]);
     let labels = if is_empty { Vec::new() } else { tokens.parenthesized_list(Tokens::string)? };
     Ok(Ddl::CreateEnum(name, labels))
+}
+
+fn create_range(tokens: &mut Tokens<'_>, name: QualifiedName) -> Result<Ddl> {
+    tokens.expect_all(&["as", "range"])?;
+    let (mut subtype, mut class, mut collation) = (None, None, None);
+    let (mut difference, mut multirange) = (None, None);
+    tokens.parenthesized_list(|tokens| {
+        let (at, option) = (tokens.position(), tokens.label()?);
+        tokens.expect("=")?;
+        let named = match option.as_str() {
+            "subtype" => return set_once(&mut subtype, tokens.type_name()?, at),
+            "subtype_opclass" => &mut class,
+            "collation" => &mut collation,
+            "subtype_diff" => &mut difference,
+            // Every dump has it, although no multirange may follow.
+            "multirange_type_name" => &mut multirange,
+            "canonical" => return Err(tokens.unsupported("a range type with CANONICAL")),
+            _ => return Err(tokens.error(format!("type attribute \"{option}\" not recognized"))),
+        };
+        let position = tokens.position();
+        let quoted = tokens.eat_string();
+        let quoted =
+            quoted.map(|name| QualifiedName { database: None, schema: None, name, position });
+        set_once(named, quoted.map_or_else(|| tokens.qualified_name(), Ok)?, at)
+    })?;
+    let subtype = subtype.ok_or_else(|| tokens.error("type attribute \"subtype\" is required"))?;
+    let class = class.map(|class| class.name);
+    Ok(Ddl::CreateRange(CreateRange { name, subtype, class, collation, difference }.into()))
 }
 
 pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Ddl> {

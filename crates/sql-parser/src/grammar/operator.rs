@@ -123,7 +123,7 @@ impl Tokens<'_> {
     }
 
     /// An operator's symbol, or `OPERATOR(schema.symbol)`.
-    pub(super) fn operator(&mut self) -> Result<Operator> {
+    pub(crate) fn operator(&mut self) -> Result<Operator> {
         if let Some(common) = self.eat_any(&["=", "+", "-", "*", "<", ">", "<=", ">=", "<>"]) {
             return Ok(common.into());
         }

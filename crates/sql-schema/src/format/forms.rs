@@ -10,6 +10,7 @@ use super::conversion::{Stored, narrow};
 use super::macros::{enums, pairs, structs};
 use super::partition_forms::{Partition, PartitionKey};
 use super::policy_forms::Policy;
+use super::range_forms::{ExclusionOperator, RangeType};
 use super::routine_forms::{Routine, RoutineBinding, Trigger, UserCast};
 use super::search_forms::{SearchConfiguration, SearchDictionary};
 use super::tuning_forms::{ColumnTuning, StatisticsObject};
@@ -121,6 +122,8 @@ structs! {
         6 class_oid: Option<u32> [uint32, optional],
         #[serde(skip)]
         7 class_options: Vec<String> [string, repeated],
+        #[serde(skip)]
+        70 exclusion: Option<ExclusionOperator> [message, optional],
     }
     KeyExpression {
         1 sql: StoredSql [message, required],
@@ -492,6 +495,8 @@ enums! {
         21 SearchDictionary(content: SearchDictionary) [message],
         #[serde(skip)]
         40 StatisticsObject(content: StatisticsObject) [message],
+        #[serde(skip)]
+        70 RangeType(content: RangeType) [message],
     }
     Part in part {
         1 Whole [message],

@@ -8,6 +8,7 @@ mod forms;
 mod macros;
 mod partition_forms;
 mod policy_forms;
+mod range_forms;
 mod routine_forms;
 mod search_forms;
 mod tuning_forms;
@@ -60,6 +61,8 @@ impl StoredObject {
             search_forms::FIELD_TAGS,
             policy_forms::FIELD_TAGS,
             policy_forms::VARIANT_TAGS,
+            range_forms::FIELD_TAGS,
+            range_forms::VARIANT_TAGS,
             tuning_forms::FIELD_TAGS,
             tuning_forms::VARIANT_TAGS,
         ]

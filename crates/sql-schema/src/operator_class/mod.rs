@@ -111,6 +111,7 @@ impl OperatorClass {
         match self.input {
             "anyarray" => ty.is_array() && ty.is_ordered(),
             "anyenum" => ty.is_enum(),
+            "anyrange" => ty.is_range(),
             "text" | "varchar" => {
                 matches!(ty, Type::TEXT | Type::VARCHAR) || ty.is_string_of_extension()
             }
@@ -139,6 +140,7 @@ impl OperatorClass {
             ("jsonb_path_ops", _) => TermClass::JsonbPath,
             (_, "jsonb") => TermClass::Jsonb,
             (_, "anyarray") => TermClass::Array,
+            (_, "anyrange") => TermClass::Range,
             (_, "tsvector") => TermClass::Lexemes,
             (_, "tsquery") => TermClass::QueryLexemes,
             (_, "ltree") => TermClass::Path,

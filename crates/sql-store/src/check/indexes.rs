@@ -9,8 +9,9 @@ use quorate_sql_types::{Result, Value, work};
 use super::rows::{CheckedRow, RowCheck};
 use super::{CheckedTable, Findings, PAGE, Problem};
 use crate::errors::Attempt;
-use crate::format::keys;
 use crate::format::row::{Handle, Header, Projection};
+use crate::format::{exclusion, keys};
+use crate::rows::exclusion::{Candidate, ConflictSearch};
 use crate::rows::{Indexer, RowAccess, is_about_row};
 
 pub(super) struct IndexCheck {
@@ -103,7 +104,11 @@ impl IndexCheck {
                 self.look_up(std::mem::take(&mut wanted), comparison, findings, access).await?;
             }
         }
-        self.look_up(wanted, comparison, findings, access).await
+        self.look_up(wanted, comparison, findings, access).await?;
+        if comparison.indexer.index.is_exclusion() {
+            Box::pin(comparison.find_conflicts(batch, &self.name, findings, access)).await?;
+        }
+        Ok(())
     }
 
     async fn look_up(
@@ -152,7 +157,8 @@ impl IndexCheck {
             Stage::Counting { cursor, count, last } => {
                 if let Some(page) = access.inner.next_page(cursor).await? {
                     *count += page.len() as u64;
-                    if comparison.indexer.index.deferral.is_deferrable() {
+                    let index = comparison.indexer.index;
+                    if index.deferral.is_deferrable() && !index.is_exclusion() {
                         comparison
                             .find_duplicates(&page, last, &self.name, findings, access)
                             .await?;
@@ -241,6 +247,37 @@ impl Comparison<'_> {
         })
     }
 
+    /// Finds the rows that violate an exclusion constraint.
+    async fn find_conflicts(
+        &self,
+        batch: &[CheckedRow],
+        name: &str,
+        findings: &mut Findings,
+        access: &mut RowAccess,
+    ) -> Attempt {
+        let (mut rows, mut candidates) = (Vec::new(), Vec::new());
+        for row in batch.iter().filter(|row| row.has(self.indexer.inputs())) {
+            // A failing expression has been reported.
+            if let Ok(Some(own)) = Candidate::of_stored(&self.indexer, &row.values, &row.key) {
+                rows.push(row);
+                candidates.push(own);
+            }
+        }
+        let moment = self.checked.open(keys::rows_in(self.indexer.index.storage), access)?;
+        let mut search = ConflictSearch::at(moment, access, &self.indexer);
+        for violation in search.find(&candidates, usize::MAX).await? {
+            let detail = match findings.condition(&violation.row) {
+                Some(other) if self.indexer.table.primary_key().is_some() => {
+                    format!("It conflicts with the row with {other}.")
+                }
+                _ => "It conflicts with another row.".to_owned(),
+            };
+            let row = &rows[violation.candidate].values;
+            findings.add(Problem::DuplicateKey, name, Some(row), &detail)?;
+        }
+        Ok(())
+    }
+
     /// Each entry of a deferrable index names its row, so two of them can have the same key.
     async fn find_duplicates(
         &self,
@@ -271,6 +308,9 @@ impl Comparison<'_> {
 
 fn row_key_after_term(table: &Table, index: &Index, entry: &[u8]) -> Option<Bytes> {
     let (part, rest) = keys::split(entry)?.1.split_first()?;
+    if *part == exclusion::PART {
+        return Some(keys::row_span(table, exclusion::row_after_claim(entry)?).start);
+    }
     let columns = match index.columns.get(usize::from(*part))?.term_class(table) {
         // The terms of these classes are hashes.
         TermClass::Jsonb | TermClass::JsonbPath | TermClass::Array => {

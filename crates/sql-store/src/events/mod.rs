@@ -65,7 +65,8 @@ pub enum EventKind {
     Updated,
     /// Children need parents. Each row has the key, and then the child's address as a `Bytea`.
     Referenced,
-    /// Rows have taken these keys in a deferrable index.
+    /// Rows have taken these keys in a deferrable index. For an exclusion constraint, the row's address
+    /// follows.
     Taken,
     /// A change has fired a trigger.
     Triggered,

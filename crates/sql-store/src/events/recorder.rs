@@ -6,7 +6,7 @@ use quorate_range_placement::Timestamp;
 use quorate_sql_schema::{
     Catalog, ColumnId, ColumnMap, Deferral, IndexKind, KeyAction, Row, RowChange, Table,
 };
-use quorate_sql_types::{Result, Value};
+use quorate_sql_types::{Oid, Result, Value};
 
 use super::{Cause, Event, EventKind, Timing};
 use crate::format::row::Handle;
@@ -64,7 +64,15 @@ impl Recorder {
             )
         });
         let keys = table.indexes.iter().filter_map(|index| {
-            let constraint = index.constraint.filter(|_| index.deferral.is_deferrable())?;
+            let constraint = index.constraint?;
+            if index.is_exclusion() {
+                // Its rows come only from `exclude`.
+                let cause = cause(EventKind::Taken, constraint, index.deferral);
+                return Some(Watch::new(cause, Vec::new(), 0));
+            }
+            if !index.deferral.is_deferrable() {
+                return None;
+            }
             let exempt_nulls =
                 if index.kind == IndexKind::UniqueWithNulls { usize::MAX } else { 1 };
             Some(Watch::new(
@@ -163,6 +171,17 @@ impl Recorder {
         Self { watches: watches.collect(), place: 0 }
     }
 
+    /// Takes the next row's events for exclusion constraints, each with the constraint's OID.
+    pub(crate) fn exclude(&mut self, events: &mut Vec<(Oid, Row)>) {
+        for (constraint, row) in events.drain(..) {
+            let mut watches = self.watches.iter_mut();
+            if let Some(watch) = watches.find(|watch| watch.cause.constraint == constraint) {
+                watch.rows.push(row);
+                watch.places.push(self.place);
+            }
+        }
+    }
+
     pub(crate) fn insert(&mut self, row: &[Value], address: &[u8]) {
         self.watches.iter_mut().for_each(|watch| watch.add_new(self.place, row, address));
         self.place += 1;
@@ -221,6 +240,8 @@ impl Watch {
         // PostgreSQL enforces constraints with triggers whose names begin like this.
         let name = match self.cause.kind {
             EventKind::Referenced => "RI_ConstraintTrigger_c",
+            // PostgreSQL checks such an exclusion constraint before any trigger.
+            EventKind::Taken if self.cause.initially.is_none() => "",
             EventKind::Taken => "Unique_ConstraintTrigger",
             _ => "RI_ConstraintTrigger_a",
         };

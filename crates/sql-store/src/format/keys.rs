@@ -19,6 +19,7 @@
 //! 0x10 storage hash row        an entry of a hash index; the hash is an integer column
 //! 0x10 storage part term row   an entry of an inverted index; the part is one byte
 //! 0x10 storage row code size   an entry of a vector index; the code's size has two bytes, big-endian
+//! 0x10 storage 0x80 claim row  its entry for an [exclusion constraint](super::exclusion)
 //! 0x10 storage 0xff row ID     the present key of a row whose primary key has changed
 //! 0x10 storage 0xff 0xfa piece a piece of a large value: its epoch, its number, and the index
 //! 0x10 storage 0xff 0xfb piece the same for a value that only a change log has

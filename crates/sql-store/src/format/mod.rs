@@ -1,6 +1,7 @@
 //! The bytes of keys, rows and catalog records.
 
 pub(crate) mod descriptor;
+pub(crate) mod exclusion;
 pub(crate) mod keys;
 pub(crate) mod large;
 pub(crate) mod record;

@@ -164,6 +164,7 @@ fn objects() -> Vec<Object> {
             class_options: Vec::new(),
             collation: Some(quorate_sql_types::CollationId::C),
             key_collation: quorate_sql_types::Collation::C,
+            exclusion: None,
         }],
         predicate: Some(stored_sql()),
         reads: vec![1],

@@ -132,7 +132,7 @@ impl SqlTransaction {
     /// row for which the function fails gets no entry, and then no plan reads the index.
     ///
     /// # Errors
-    /// 23505.
+    /// 23505 or 23P01.
     pub async fn rebuild_outdated_index(&mut self, index: Oid) -> Result<Option<SkippedRows>> {
         let Some(Relation::Index(mut table, place)) = self.catalog().relation(index).cloned()
         else {
@@ -149,6 +149,9 @@ impl SqlTransaction {
         self.draft.note_index_builds(&self.access.shared, &table);
         let skipped =
             self.build_index_with(&table, &table.indexes[place], FailingRows::Skip).await?;
+        if table.indexes[place].is_exclusion() {
+            self.validate_exclusion(&table, &table.indexes[place]).await?;
+        }
         if skipped.is_some() {
             Arc::make_mut(&mut table).indexes[place].is_readable = false;
             self.put(Object::Table(table));

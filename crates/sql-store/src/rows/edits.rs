@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_range_txn::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_sql_resources::{Reservation, Share, row_size};
 use quorate_sql_schema::{Index, IndexState, Row, RowChange, Table};
-use quorate_sql_types::{LargeRef, Result, SqlError, SqlState, Value, work};
+use quorate_sql_types::{LargeRef, Oid, Result, SqlError, SqlState, Value, work};
 
 use super::Removal;
 use super::indexer::{Entries, Indexer, is_about_row};
@@ -21,8 +21,10 @@ pub(super) struct Edits<'a> {
     table: &'a Table,
     indexers: &'a [Indexer<'a>],
     pub(super) list: Vec<Edit<'a>>,
-    /// Deferrable keys that become free. A check of such a key must wait for this transaction.
+    /// Deferrable keys and claims that become free. A check of such a key must wait for this transaction.
     pub(super) freed: Vec<Bytes>,
+    /// The events of the last row for exclusion constraints, each with the constraint's OID.
+    pub(super) exclusive: Vec<(Oid, Row)>,
     share: Share,
     memory: Reservation,
 }
@@ -51,8 +53,8 @@ pub(super) enum Need<'a> {
 
 impl<'a> Edits<'a> {
     pub(super) fn new(table: &'a Table, indexers: &'a [Indexer<'a>], share: &Share) -> Self {
-        let (list, freed, memory) = Default::default();
-        Self { table, indexers, list, freed, share: share.clone(), memory }
+        let (list, freed, exclusive, memory) = Default::default();
+        Self { table, indexers, list, freed, exclusive, share: share.clone(), memory }
     }
 
     /// Takes the next of the rows, unless it is time to write.
@@ -144,7 +146,12 @@ impl<'a> Edits<'a> {
                         .inputs()
                         .any(|position| table.covers(index, position) && !is_same(position))
                 {
-                    self.add_entries(index, header.id, new, Entries { keys: kept, unique: None })?;
+                    self.add_entries(
+                        index,
+                        header.id,
+                        new,
+                        Entries { keys: kept, ..Entries::default() },
+                    )?;
                 }
             }
             self.remove_entries(index, header.id, before);
@@ -160,6 +167,9 @@ impl<'a> Edits<'a> {
         row: &[Value],
         entries: Entries,
     ) -> Result<()> {
+        if let (Some(exclusive), Some(constraint)) = (entries.exclusive, index.constraint) {
+            self.exclusive.push((constraint, exclusive.event_row));
+        }
         let mut unique = entries.unique.filter(|_| index.is_unique());
         for key in entries.keys {
             check_key(index, &key)?;
@@ -170,7 +180,11 @@ impl<'a> Edits<'a> {
         Ok(())
     }
 
-    fn remove_entries(&mut self, index: &Index, id: RowId, Entries { keys, unique }: Entries) {
+    fn remove_entries(&mut self, index: &Index, id: RowId, entries: Entries) {
+        let Entries { keys, unique, exclusive } = entries;
+        if let Some(exclusive) = exclusive {
+            self.freed.extend(exclusive.claims);
+        }
         for key in keys {
             let need = match &unique {
                 None => Need::Nothing,

@@ -10,7 +10,9 @@ use quorate_sql_types::work::lock;
 use quorate_sql_types::{Result, SqlError, Value};
 
 use super::edits::check_key;
+use super::exclusion::event_row;
 use crate::IndexProgram;
+use crate::format::exclusion::ExclusionKey;
 use crate::format::keys;
 use crate::services::Compiler;
 
@@ -39,6 +41,15 @@ pub(crate) struct Entries {
     pub(crate) keys: Vec<Bytes>,
     /// The values of the key, if no other row may have them.
     pub(crate) unique: Option<Row>,
+    /// Present if another row could conflict with it in an exclusion constraint.
+    pub(crate) exclusive: Option<Box<Exclusive>>,
+}
+
+/// A row's part in an exclusion constraint.
+pub(crate) struct Exclusive {
+    pub(crate) claims: Vec<Bytes>,
+    /// What its check needs to know.
+    pub(crate) event_row: Row,
 }
 
 impl Indexer<'_> {
@@ -91,7 +102,21 @@ impl Indexer<'_> {
                 .map(|term| keys::with_row(keys::of_term(index, &term), row_key))
                 .collect(),
         };
-        Ok(Entries { keys, unique: keys::is_unique(index, &values).then_some(values) })
+        if index.is_exclusion() {
+            return Ok(self.with_exclusion(keys, values, row_key));
+        }
+        let unique = keys::is_unique(index, &values).then_some(values);
+        Ok(Entries { keys, unique, exclusive: None })
+    }
+
+    fn with_exclusion(&self, mut keys: Vec<Bytes>, values: Row, row_key: &[u8]) -> Entries {
+        let exclusive = ExclusionKey::of(self.index, &values).map(|key| {
+            if self.index.method == IndexMethod::Gin {
+                keys.extend(key.entries(row_key));
+            }
+            Exclusive { claims: key.claims, event_row: event_row(values, row_key) }.into()
+        });
+        Entries { keys, unique: None, exclusive }
     }
 }
 

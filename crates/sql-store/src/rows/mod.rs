@@ -10,6 +10,7 @@ mod count;
 mod discarder;
 mod edits;
 mod entries;
+pub(crate) mod exclusion;
 mod held;
 mod indexer;
 mod inverted;
@@ -135,6 +136,9 @@ impl Storage for SqlTransaction {
         arbiters: &'a [usize],
         mode: Option<RowLock>,
     ) -> Pending<'a, Conflict> {
+        if arbiters.iter().any(|place| table.indexes[*place].is_exclusion()) {
+            return pending!(self.arbitrate_exclusions(table, row, arbiters));
+        }
         pending!(self.access.arbitrate(&self.draft.catalog, table, row, arbiters, mode))
     }
 

@@ -17,7 +17,7 @@
 //! block, it first locks its unique keys, since the client must learn of a duplicate at once.
 //!
 //! ON CONFLICT and SERIALIZABLE do not defer their keys. Nor does an INSERT whose routines run
-//! statements, or a small one with AFTER triggers.
+//! statements, or a small one with AFTER triggers or an [exclusion constraint](super::exclusion).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -79,7 +79,14 @@ impl SqlTransaction {
                     .split_off_first()
                     .copied()
                     .unwrap_or_else(|| self.access.new_row_id());
-                recorder.insert(row, &edits.insert(id, row, &|| self.access.name_large_value())?);
+                let address = edits.insert(id, row, &|| self.access.name_large_value())?;
+                if !edits.exclusive.is_empty() {
+                    recorder.exclude(&mut edits.exclusive);
+                    // A duplicate key is the error that comes first.
+                    let statement = &mut self.access.statement;
+                    statement.checks_keys_at_once |= statement.inserted_rows < BULK_ROWS_MIN;
+                }
+                recorder.insert(row, &address);
             }
             self.write_new(table, &admitted[..admitted.len() - rows.len()], edits).await?;
         }
@@ -140,6 +147,9 @@ impl SqlTransaction {
                     change = &prepared;
                 }
                 let address = edits.update(change, reviser, &|| self.access.name_large_value())?;
+                if !edits.exclusive.is_empty() {
+                    recorder.exclude(&mut edits.exclusive);
+                }
                 recorder.update(table, change, &address, self.bulk.last_own_version(table))?;
             }
             self.access.write_checked(edits).await?;

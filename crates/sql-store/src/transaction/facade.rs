@@ -62,13 +62,17 @@ impl SqlTransaction {
     /// one then reads the entry of the earlier one.
     ///
     /// # Errors
-    /// 23505.
+    /// 23505, or 23P01 if the index is that of an exclusion constraint.
     pub async fn check_distinct(
         &mut self,
         table: &Arc<Table>,
         place: usize,
         wanted: Vec<Row>,
     ) -> Result<()> {
+        if table.indexes[place].is_exclusion() {
+            let checked = Box::pin(self.check_exclusion(table, &table.indexes[place], wanted));
+            return checked.await.map_err(|fault| self.explain(fault));
+        }
         self.access
             .check_distinct(&self.draft, table, place, wanted)
             .await

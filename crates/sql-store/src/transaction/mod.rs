@@ -35,6 +35,7 @@ use crate::events::{Deferrals, EventQueue};
 use crate::locks::HeldLocks;
 use crate::nesting::{Nesting, NestingMark};
 use crate::past::Past;
+use crate::rows::exclusion::Unconfirmed;
 use crate::rows::{Bulk, HeldRows, RowAccess};
 use crate::schema::{Delta, Draft};
 use crate::sequences::OwnCounters;
@@ -79,6 +80,7 @@ pub struct SqlTransaction {
     pub(crate) bulk: OnDemand<Bulk>,
     change_log: OnDemand<ChangeLog>,
     events: OnDemand<EventQueue>,
+    pub(crate) unconfirmed: OnDemand<Unconfirmed>,
     pub(crate) samples: OnDemand<OwnSamples>,
     pub(crate) counters: OnDemand<OwnCounters>,
     pub(crate) past: OnDemand<Past>,
@@ -183,6 +185,7 @@ impl SqlTransaction {
             bulk: OnDemand::default(),
             change_log: OnDemand::default(),
             events: OnDemand::default(),
+            unconfirmed: OnDemand::default(),
             samples: OnDemand::default(),
             counters: OnDemand::default(),
             past: OnDemand::default(),
@@ -316,6 +319,9 @@ impl SqlTransaction {
             Box::pin(self.log_writer().write_truncations())
                 .await
                 .map_err(|fault| self.explain(fault))?;
+        }
+        if self.unconfirmed.if_made().is_some() {
+            Box::pin(self.confirm_exclusions()).await.map_err(|fault| self.explain(fault))?;
         }
         let mut delta = None;
         if changes_catalog || self.locks.has_strong() {

@@ -20,6 +20,7 @@ pub(crate) mod network;
 pub(crate) mod numeric;
 pub(crate) mod oid;
 pub mod pieces;
+pub(crate) mod range;
 pub(crate) mod record;
 pub(crate) mod search;
 pub(crate) mod string;

@@ -65,13 +65,13 @@ fn composite(ty: Type, attributes: &[Attribute<'_>], values: Vec<Value>) -> Resu
     Ok(Value::composite(ty, types, values))
 }
 
-/// Takes the text of one field, up to its comma or parenthesis. `None` if the input ends first.
-fn take_field(rest: &mut &str) -> Option<String> {
+/// Takes the text of one field, up to one of the `ends` outside quotes. `None` if the input ends first.
+pub(super) fn take_field(rest: &mut &str, ends: &[char]) -> Option<String> {
     let (mut field, mut is_quoted, mut chars) = (String::new(), false, rest.chars());
     loop {
         *rest = chars.as_str();
         match chars.next()? {
-            ',' | ')' if !is_quoted => return Some(field),
+            end if !is_quoted && ends.contains(&end) => return Some(field),
             '\\' => field.push(chars.next()?),
             '"' if is_quoted && chars.as_str().starts_with('"') => field.push(chars.next()?),
             '"' => is_quoted = !is_quoted,
@@ -147,8 +147,8 @@ impl Operations for RecordOps {
             values.push(if rest.starts_with([',', ')']) {
                 Value::Null
             } else {
-                let field =
-                    take_field(&mut rest).ok_or_else(|| malformed("The text ends too early."))?;
+                let field = take_field(&mut rest, &[',', ')'])
+                    .ok_or_else(|| malformed("The text ends too early."))?;
                 text::input(&field, *ty, *typmod, io.context)?
             });
         }

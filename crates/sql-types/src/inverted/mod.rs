@@ -11,6 +11,7 @@ mod jsonb;
 pub mod lexemes;
 mod network;
 mod paths;
+mod ranges;
 mod scalar;
 mod search;
 mod term;
@@ -44,6 +45,8 @@ pub enum TermClass {
     Path,
     /// The same for each element of an array.
     Paths,
+    /// The cells that cover a range value.
+    Range,
 }
 
 /// A test that an inverted index can serve. The indexed value is on its left.
@@ -176,6 +179,7 @@ impl TermClass {
             Self::Trigrams(locale) => action(&trigrams::Trigrams(locale)),
             Self::Path => action(&paths::Paths::Single),
             Self::Paths => action(&paths::Paths::InArray),
+            Self::Range => action(&ranges::Ranges),
         }
     }
 

@@ -32,7 +32,7 @@ pub fn input_is_immutable(ty: Type) -> bool {
     let ty = ty.leaf();
     !ty.is_oid_alias()
         && !ty.is_user_defined()
-        && !matches!(ty.category(), Category::DateTime | Category::Timespan)
+        && !matches!(ty.innermost().category(), Category::DateTime | Category::Timespan)
 }
 
 /// Appends a value in UTF-8. NULL appends nothing. The type matters only for OID aliases, `cidr`

@@ -201,6 +201,9 @@ impl<'a> Needs<'a> {
                 return Ok(old.labels.iter().all(|own| kept.contains(&(&own.name, &own.key))));
             }
             (Object::Domain(old), Object::Domain(new)) => return self.domain_fits(old, new),
+            (Object::RangeType(old), Object::RangeType(new)) => {
+                return Ok(old.subtype == new.subtype);
+            }
             (Object::NamedCollation(old), Object::NamedCollation(new)) => {
                 return Ok(old.locale.rules == new.locale.rules);
             }

@@ -242,6 +242,7 @@ impl Editor<'_, '_> {
                 && left.class == right.class
                 && left.class_oid == right.class_oid
                 && left.collation == right.collation
+                && left.exclusion == right.exclusion
         };
         let texts = |index: &Index| -> Result<Vec<_>> {
             index.stored_sql().map(|sql| self.normal_form(sql, Purpose::IndexKey)).collect()

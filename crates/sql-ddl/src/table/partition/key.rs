@@ -3,7 +3,8 @@
 use quorate_sql_bind::Purpose;
 use quorate_sql_parser::ddl::{KeyColumn, KeyPart, PartitionBy, Strategy};
 use quorate_sql_schema::{
-    DeclaredMethod, Index, IndexColumn, IndexKind, PartitionKey, PartitionStrategy, Table,
+    DeclaredMethod, ExclusionOperator, Index, IndexColumn, IndexKind, PartitionKey,
+    PartitionStrategy, Table,
 };
 use quorate_sql_store::{FormatLevel, rule_options};
 use quorate_sql_types::{Result, SqlError, Type};
@@ -138,7 +139,9 @@ pub(crate) fn check_partitioned(table: &Table) -> Result<()> {
             "NOT NULL on a partitioned table cannot be NO INHERIT"
         ));
     }
-    for index in table.indexes.iter().filter(|index| index.kind != IndexKind::Plain) {
+    for index in
+        table.indexes.iter().filter(|index| index.kind != IndexKind::Plain || index.is_exclusion())
+    {
         key.columns.iter().try_for_each(|part| check_unique(table, index, part))?;
     }
     Ok(())
@@ -146,7 +149,11 @@ pub(crate) fn check_partitioned(table: &Table) -> Result<()> {
 
 /// Each partition checks only its own rows, so equal keys must meet in one partition.
 fn check_unique(table: &Table, index: &Index, part: &IndexColumn) -> Result<()> {
-    let kind = if index.kind == IndexKind::Primary { "PRIMARY KEY" } else { "UNIQUE" };
+    let kind = match index.kind {
+        IndexKind::Primary => "PRIMARY KEY",
+        IndexKind::Plain => "EXCLUDE",
+        IndexKind::Unique | IndexKind::UniqueWithNulls => "UNIQUE",
+    };
     if part.position().is_none() {
         return Err(error!(
             FEATURE_NOT_SUPPORTED,
@@ -159,6 +166,7 @@ fn check_unique(table: &Table, index: &Index, part: &IndexColumn) -> Result<()> 
     let is_same = |column: &IndexColumn| {
         column.position() == part.position()
             && column.collation == part.collation
+            && column.exclusion.is_none_or(|operator| operator == ExclusionOperator::Equal)
             && column.compared_type(table) == part.compared_type(table)
     };
     if index.columns.iter().any(is_same) {

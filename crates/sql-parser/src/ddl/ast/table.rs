@@ -235,6 +235,8 @@ pub struct KeyColumn {
     pub class_parameters: Vec<Parameter>,
     /// Its direction and the place of NULL, if it states either.
     pub order: Option<Order>,
+    /// The operator after WITH, in an exclusion constraint.
+    pub exclusion: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

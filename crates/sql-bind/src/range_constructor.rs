@@ -1,0 +1,61 @@
+//! Calls that build a value of a user's range type. The catalog has no routines for them.
+
+use quorate_sql_functions::{Resolved, range_constructor};
+use quorate_sql_parser::ast;
+use quorate_sql_plan::expr::Expr;
+use quorate_sql_schema::{Class, RoutineKind};
+use quorate_sql_types::{Result, Type, TypeKind};
+
+use crate::call::{check_no_aggregate_clause, shape_of};
+use crate::lookup::Lookup;
+use crate::typer::Typer;
+
+impl Typer<'_, '_> {
+    /// The constructor that a call means, if it has the name of such a type.
+    pub(crate) fn find_range_constructor(
+        &mut self,
+        call: &ast::Call,
+        types: &[Type],
+    ) -> Option<Resolved> {
+        if !call.argument_names.is_empty() || call.variadic {
+            return None;
+        }
+        let ty = self.type_called(&call.name).filter(|ty| ty.kind() == TypeKind::Range)?;
+        let resolved = range_constructor(ty, types.len())?;
+        let resolver = self.lookup.resolver();
+        let mut pairs = types.iter().zip(&resolved.arguments);
+        let routine =
+            self.lookup.find_routine(&call.name, shape_of(call, types), RoutineKind::Function);
+        // A routine for exactly these types comes first, and so does a built-in function.
+        let is_meant = pairs.all(|(given, wanted)| resolver.is_implicit(*given, wanted.oid()))
+            && !matches!(routine, Ok(Some(chosen)) if chosen.matched.types == types)
+            && resolver.function(&call.name.name, types).is_err();
+        is_meant.then_some(resolved)
+    }
+
+    pub(crate) fn construct_range(
+        &mut self,
+        call: &ast::Call,
+        constructor: &Resolved,
+        args: Vec<Expr>,
+    ) -> Result<Expr> {
+        check_no_aggregate_clause(call)?;
+        // A stored text then depends on the type, and follows it to another name.
+        let written =
+            ast::TypeName { name: call.name.clone(), modifiers: Vec::new(), is_array: false };
+        self.lookup.type_named(self.plan, &written)?;
+        let mut bound = self.apply(constructor, args)?;
+        self.printer.show(|out| out.range_constructor(&mut bound));
+        Ok(bound)
+    }
+}
+
+impl Lookup<'_> {
+    /// A cheap test that most calls fail.
+    pub(crate) fn may_name_type(&self, name: &str) -> bool {
+        match self.stored() {
+            Some(sql) => !sql.types.is_empty(),
+            None => self.catalog().members_named(None, name).any(|own| own.class == Class::Type),
+        }
+    }
+}
