@@ -3,10 +3,10 @@
 use quorate_sql_parser::ast::{self, Subscript, TargetStep};
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_schema::Column;
-use quorate_sql_types::{CastContext, Result, SqlError, Type, Typmod};
+use quorate_sql_types::{CastContext, Result, SqlError, Typmod};
 
 use crate::coerce::array_of;
-use crate::composite::subscripted;
+use crate::composite::{subscripted, subscripted_part};
 use crate::domain::{unguarded, without_domain};
 use crate::extract::copy_expr;
 use crate::procedural::convert_loosely;
@@ -120,10 +120,11 @@ fn replace_part(
         );
     }
     match step {
-        TargetStep::Subscripts(subscripts) if ty == Type::JSONB => {
-            let path = binder.document_path(subscripts)?;
-            // No step can follow, since a document has no fields.
-            let part = replace_part(binder, Expr::null(ty), rest, value, column, cast_rules)?;
+        TargetStep::Subscripts(subscripts) if let Some(part_type) = subscripted_part(ty) => {
+            let path = binder.part_path(ty, subscripts)?;
+            // No step can follow, since such a part has no fields.
+            let part =
+                replace_part(binder, Expr::null(part_type), rest, value, column, cast_rules)?;
             binder.typer().function("[]=", [whole, part].into_iter().chain(path).collect())
         }
         TargetStep::Subscripts(subscripts) => {

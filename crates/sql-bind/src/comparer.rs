@@ -126,10 +126,11 @@ impl<'b> Comparer<'b> {
 }
 
 impl Lookup<'_> {
-    /// Checks that equal values can be found. Two types have equality, but no order.
+    /// Checks that equal values can be found. A few types have equality, but no order.
     pub(crate) fn check_groupable(&self, expr: &Expr) -> Result<()> {
-        let has_equality =
-            |ty: Type| ty.is_ordered() || matches!(ty.leaf(), Type::XID | Type::ACLITEM);
+        let has_equality = |ty: Type| {
+            ty.is_ordered() || matches!(ty.leaf(), Type::XID | Type::CID | Type::ACLITEM)
+        };
         self.check_comparable(expr, has_equality)
     }
 

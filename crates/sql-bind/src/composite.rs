@@ -1,4 +1,4 @@
-//! Arrays, and the subscripts of arrays and documents.
+//! Arrays, and the subscripts of arrays and other types.
 
 use quorate_sql_parser::ast::{self, ExprKind, Subscript};
 use quorate_sql_plan::expr::{Expr, Op};
@@ -18,6 +18,16 @@ pub(crate) fn subscripted(array: Type, subscripts: &[Subscript]) -> Result<Type>
         let reason = "it does not support subscripting";
         error!(DATATYPE_MISMATCH, 0, "cannot subscript type {array} because {reason}")
     })
+}
+
+/// What a subscript selects in a type that is no array. The functions `[]` and `[]=` read and replace it.
+pub(crate) fn subscripted_part(ty: Type) -> Option<Type> {
+    match ty {
+        Type::JSONB => Some(Type::JSONB),
+        Type::HSTORE => Some(Type::TEXT),
+        Type::POINT => Some(Type::FLOAT8),
+        _ => None,
+    }
 }
 
 impl Binder<'_> {
@@ -67,10 +77,14 @@ impl Binder<'_> {
         if let (Type::NAME, [Subscript::Index(index)]) = (array.ty, subscripts) {
             return Ok(Expr::new(Op::Element, vec![array, self.index(index)?], Type::CHAR));
         }
-        if array.ty == Type::JSONB {
-            let mut args = vec![array];
-            for key in self.document_path(subscripts)? {
-                args.push(self.typer().cast(key, Type::TEXT)?);
+        if subscripted_part(array.ty).is_some() {
+            let (ty, mut args) = (array.ty, vec![array]);
+            for key in self.part_path(ty, subscripts)? {
+                args.push(if ty == Type::JSONB {
+                    self.typer().cast(key, Type::TEXT)?
+                } else {
+                    key
+                });
             }
             return self.typer().function("[]", args);
         }
@@ -122,8 +136,16 @@ impl Binder<'_> {
         Ok(bounds)
     }
 
+    /// The subscripts of a type that has a [`subscripted_part`].
+    pub(crate) fn part_path(&mut self, ty: Type, subscripts: &[Subscript]) -> Result<Vec<Expr>> {
+        match ty {
+            Type::JSONB => self.document_path(subscripts),
+            _ => Ok(vec![self.only_subscript(ty, subscripts)?]),
+        }
+    }
+
     /// Each step is an `integer` or a `text`.
-    pub(crate) fn document_path(&mut self, subscripts: &[Subscript]) -> Result<Vec<Expr>> {
+    fn document_path(&mut self, subscripts: &[Subscript]) -> Result<Vec<Expr>> {
         let step = |subscript: &Subscript| {
             let Subscript::Index(key) = subscript else {
                 return Err(error!(
@@ -138,6 +160,20 @@ impl Binder<'_> {
             })
         };
         subscripts.iter().map(step).collect()
+    }
+
+    /// The key of an `hstore`, or the axis of a `point`.
+    fn only_subscript(&mut self, ty: Type, subscripts: &[Subscript]) -> Result<Expr> {
+        let [Subscript::Index(key)] = subscripts else {
+            return Err(error!(FEATURE_NOT_SUPPORTED, 0, "{ty} takes one subscript, and no slice"));
+        };
+        if ty == Type::POINT {
+            return self.index(key);
+        }
+        let key = self.expr(key)?;
+        self.typer().convert(key, Type::TEXT, CastContext::Assignment, &|_| {
+            error!(DATATYPE_MISMATCH, 0, "hstore subscript must have type text")
+        })
     }
 
     fn index(&mut self, index: &ast::Expr) -> Result<Expr> {

@@ -31,7 +31,7 @@ impl Typer<'_, '_> {
         if let Some(comparison) = Comparison::from_symbol(operator).filter(|_| are_alike) {
             bound.op = Op::Compare(comparison);
         }
-        Ok(bound)
+        if resolved.function.takes_columns() { self.guarded_row(bound) } else { Ok(bound) }
     }
 
     /// Spells the comparison out with AND and OR, from which the planner derives key ranges.

@@ -166,6 +166,7 @@ pub(crate) fn class_options(
 ) -> Result<Vec<String>> {
     let summary = match class {
         "tsvector_ops" | "gist_trgm_ops" | "gist_ltree_ops" | "gist__ltree_ops"
+        | "gist_hstore_ops"
             if method == DeclaredMethod::Gist =>
         {
             Summary::Signature

@@ -1,10 +1,11 @@
 //! The arguments of one call, as implementations read them.
 
+use quorate_sql_types::hstore::Hstore;
 use quorate_sql_types::json::Node;
 use quorate_sql_types::search::{TsQuery, TsVector};
 use quorate_sql_types::{
-    Array, Collation, Date, Inet, Interval, Numeric, Result, SqlError, SqlState, Time, TimeTz,
-    Timestamp, Value,
+    Array, Collation, Date, Inet, Interval, MacAddress, Numeric, Result, SqlError, SqlState, Time,
+    TimeTz, Timestamp, Value,
 };
 
 use crate::{Function, FunctionContext};
@@ -49,6 +50,10 @@ impl<'a> Call<'a> {
         timestamp -> Timestamp { Value::Timestamp(time) | Value::TimestampTz(time) => *time }
         interval -> Interval { Value::Interval(interval) => *interval }
         inet -> Inet { Value::Inet(inet) => *inet }
+        mac_address -> MacAddress { Value::MacAddress(address) => *address }
+        money -> i64 { Value::Money(cents) => *cents }
+        point -> [f64; 2] { Value::Point(point) => *point }
+        hstore -> &'a Hstore { Value::Hstore(hstore) => hstore }
         jsonb -> Node<'a> { Value::Jsonb(document) => document.root() }
         tsvector -> &'a TsVector { Value::TsVector(vector) => vector }
         tsquery -> &'a TsQuery { Value::TsQuery(query) => query }

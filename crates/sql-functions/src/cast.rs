@@ -9,8 +9,9 @@ use quorate_sql_types::{
 use quorate_sql_types::{SqlError, SqlState, Time, TimeTz, Timestamp, Type, Typmod, Value, text};
 use serde::{Deserialize, Serialize};
 
+use crate::extensions::hstore;
 use crate::registry::{listed_cast, type_facts};
-use crate::scalar::float;
+use crate::scalar::{float, money};
 use crate::{Resolver, Volatility};
 
 /// Just outside the range of timestamps, and well within that of their integers.
@@ -218,6 +219,14 @@ impl Cast {
                 let array = array.map(&|element| cast.apply(element.clone(), context))?;
                 if is_vector(target.oid()) { to_vector(&array, target) } else { Ok(array.into()) }
             }
+            (Value::Array(array), _) if target == Type::HSTORE => {
+                hstore::convert::from_array(array)
+            }
+            (Value::Hstore(pairs), _) if !to_string => {
+                hstore::convert::to_document(pairs, quorate_sql_types::json::quote, target)
+            }
+            // Unlike the text form, this cast keeps the declaration.
+            (Value::Xml(text), _) => read(text),
             (Value::Bpchar(text), _) if to_string => read(text.trim_end_matches(' ')),
             // Unlike the text form, this cast takes no number.
             (Value::Text(name), _)
@@ -244,6 +253,8 @@ impl Cast {
             (Value::Jsonb(document), _) => crate::json::cast_scalar(document.root(), target),
             (Value::Inet(inet), _) => Ok(inet.network().into()),
             (Value::Bits(bits), _) => crate::scalar::bits::cast(bits, target),
+            (Value::MacAddress(address), _) => address.cast(target),
+            _ if source == Type::MONEY || target == Type::MONEY => money::cast(&value),
             (Value::Int(number), _) => self.convert_integer(*number),
             (Value::Float4(number), _) => self.convert_float((*number).into()),
             (Value::Float8(number), _) => self.convert_float(*number),

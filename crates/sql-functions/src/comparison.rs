@@ -10,7 +10,7 @@ use crate::registry::{Body, Definition, define, scalar};
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
     define("=(!xid, _); =(xid, xid)", Body::Comparison(Comparison::Eq)),
-    define("<>(!xid, _); <>(xid, xid)", Body::Comparison(Comparison::Ne)),
+    define("<>(!xid|point, _); <>(xid, xid)", Body::Comparison(Comparison::Ne)),
     define("<", Body::Comparison(Comparison::Lt)),
     define("~<~", Body::Comparison(Comparison::Lt)).uses(PatternOrder),
     define("<=", Body::Comparison(Comparison::Le)),
@@ -64,7 +64,9 @@ impl Comparison {
 
 /// Arrays and records have comparisons whatever they hold, but some types have none.
 pub(crate) fn check_comparable(ty: Type) -> Result<()> {
-    let ty @ (Type::JSON | Type::JSONPATH) = ty.leaf() else { return Ok(()) };
+    let ty @ (Type::JSON | Type::JSONPATH | Type::POINT | Type::XML) = ty.leaf() else {
+        return Ok(());
+    };
     let message = format!("could not identify a comparison function for type {ty}");
     Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message))
 }

@@ -7,7 +7,7 @@ use crate::Function;
 use crate::candidate::{CallShape, Callee, Candidate};
 use crate::comparison::check_comparable;
 use crate::polymorphic::ANY;
-use crate::registry::{Body, Entry, overloads};
+use crate::registry::{Body, Entry, Role, overloads};
 
 const ARGUMENTS_MAX: usize = 100;
 
@@ -190,7 +190,7 @@ impl Resolver {
             .zip(given)
             .map(|(oid, ty)| binding.target(*oid, *ty, entry.result));
         let arguments: Result<Vec<_>> = targets.collect();
-        let (arguments, result) = match (arguments, binding.actual(entry.result)) {
+        let (mut arguments, result) = match (arguments, binding.actual(entry.result)) {
             (Ok(arguments), Ok(result)) => (arguments, result),
             (Err(error), _) | (_, Err(error)) => {
                 return if error.code == SqlState::FEATURE_NOT_SUPPORTED {
@@ -201,6 +201,9 @@ impl Resolver {
             }
         };
         let Some(definition) = entry.definition else { return Ok(None) };
+        if definition.role == Some(Role::ReadsFields) && given[0].is_row() {
+            arguments[0] = given[0].base();
+        }
         if definition.compares_elements {
             check_comparable(arguments[0])?;
         }

@@ -21,7 +21,7 @@ const SETTINGS: &str = "SET statement_timeout = 0; SET lock_timeout = 0; \
     SET default_transaction_isolation = 'read committed'; SET search_path = pg_catalog; \
     SET standard_conforming_strings = on; SET DateStyle = 'ISO, MDY'; SET TimeZone = 'UTC'; \
     SET IntervalStyle = postgres; SET extra_float_digits = 3; SET bytea_output = hex; \
-    SET row_security = off; SET client_min_messages = warning";
+    SET lc_monetary = 'C'; SET row_security = off; SET client_min_messages = warning";
 /// Not every version has each of the timeouts. The probes free the slot and the locks of an import
 /// whose machine has died.
 const SOURCE_SETTINGS: &str = "SET synchronous_commit = local; SET jit = off; \

@@ -6,13 +6,15 @@
 //! ```text
 //! 0x00..=0x02  NULL, false, true
 //! 0x03..=0x05  numeric NaN, Infinity, -Infinity
-//! 0x10..=0x17  one varint: integer, oid, "char", date, time, timestamp, timestamptz, pg_lsn
+//! 0x10..=0x18  one varint: integer, oid, "char", date, time, timestamp, timestamptz, pg_lsn, money
 //! 0x20..=0x21  two varints: numeric (scale, units), timetz (time, offset)
 //! 0x22..=0x27  a length, and so many bytes, like the tags from 0x29 on
 //!                vector, halfvec (the components)
 //!                range value (flags, the bounds that exist)
+//!                hstore (see `base/hstore.rs`), macaddr and macaddr8, point (x, y)
 //! 0x28         three varints: interval (months, days, microseconds)
 //! 0x29..=0x3F  a length, and so many bytes:
+//!                xml (its text)
 //!                tsvector (see `search/vector.rs`), tsquery (its binary form)
 //!                ltree (its text), lquery (0, its text), ltxtquery (1, its text)
 //!                string with a sort key (value, key), which no row holds
@@ -58,6 +60,7 @@ pub(crate) const TIME: u8 = 0x14;
 pub(crate) const TIMESTAMP: u8 = 0x15;
 pub(crate) const TIMESTAMPTZ: u8 = 0x16;
 pub(crate) const LSN: u8 = 0x17;
+pub(crate) const MONEY: u8 = 0x18;
 pub(crate) const NUMERIC: u8 = 0x20;
 pub(crate) const TIMETZ: u8 = 0x21;
 pub(crate) const RANGE: u8 = 0x22;
@@ -65,7 +68,11 @@ pub(crate) const RANGE: u8 = 0x22;
 const FIRST_WITH_LENGTH: u8 = 0x22;
 pub(crate) const VECTOR: u8 = 0x23;
 pub(crate) const HALFVEC: u8 = 0x24;
+pub(crate) const HSTORE: u8 = 0x25;
+pub(crate) const MAC_ADDRESS: u8 = 0x26;
+pub(crate) const POINT: u8 = 0x27;
 pub(crate) const INTERVAL: u8 = 0x28;
+pub(crate) const XML: u8 = 0x29;
 pub(crate) const LTREE: u8 = 0x2B;
 pub(crate) const LTREE_QUERY: u8 = 0x2C;
 pub(crate) const TSVECTOR: u8 = 0x2D;
@@ -148,7 +155,7 @@ pub fn decode_into(input: &mut &[u8], place: &mut Value) -> Result<()> {
 pub fn skip(input: &mut &[u8]) -> Result<()> {
     let (varints, bytes) = match *input.split_off_first().ok_or_else(damaged)? {
         NULL..=NEG_INFINITY | SMALL_INT.. => return Ok(()),
-        INT..=LSN => (1, 0),
+        INT..=MONEY => (1, 0),
         NUMERIC | TIMETZ => (2, 0),
         INTERVAL => (3, 0),
         FIRST_WITH_LENGTH..SHORT_TEXT => (0, take_varint(input)? as usize),

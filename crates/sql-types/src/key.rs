@@ -4,7 +4,7 @@
 //! ```text
 //! value     0x01 (NULL, first) | 0x02 body | 0x03 (NULL, last); DESC inverts the body
 //! integer   0x80 + n and n bytes, or 0x7F - n and n bytes if negative; big-endian
-//!           also boolean, "char", oid, pg_lsn, date, time, timestamps, and the span of an interval
+//!           also boolean, "char", oid, pg_lsn, money, date, time, timestamps, and the span of an interval
 //! float     8 bytes, with the sign bit set, or all bits inverted if negative
 //! string    its bytes, with 0x00 as 0x01 0x01 and 0x01 as 0x01 0x02; then 0x00
 //!           also the key of an enum's label
@@ -14,6 +14,9 @@
 //! magnitude the place of the point as an integer; 1 + each pair of digits; 0x00
 //! timetz    two integers: the time in UTC, and the offset to the west
 //! inet      the bytes of an address (4 or 16); network; length of the prefix; address
+//! macaddr   its bytes
+//! point     two floats
+//! hstore    see `base/hstore.rs`
 //! ltree     a string, with spaces for the dots
 //! vector    four bytes for each component; four zero bytes
 //! jsonb     0x00 for an empty array, else a node

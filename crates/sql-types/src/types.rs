@@ -67,6 +67,8 @@ pub enum Category {
     DateTime = b'D',
     /// Enums.
     Enum = b'E',
+    /// `point`.
+    Geometric = b'G',
     /// `inet` and `cidr`.
     Network = b'I',
     /// Numbers and OIDs.
@@ -198,13 +200,19 @@ types! {
     OID = 26, "oid", "oid", 4, Numeric, oid::OidOps, OID_ARRAY = 1028;
     TID = 27, "tid", "tid", 6, User, bytea::ByteaOps, TID_ARRAY = 1010 { since_level: Some(2) };
     XID = 28, "xid", "xid", 4, User, oid::OidOps, XID_ARRAY = 1011;
+    CID = 29, "cid", "cid", 4, User, oid::OidOps, CID_ARRAY = 1012 { since_level: Some(3) };
     OIDVECTOR = 30, "oidvector", "oidvector", -1, Array, array::ArrayOps, OIDVECTOR_ARRAY = 1013;
     JSON = 114, "json", "json", -1, User, json::JsonOps, JSON_ARRAY = 199;
+    XML = 142, "xml", "xml", -1, User, xml::XmlOps, XML_ARRAY = 143 { since_level: Some(3) };
     PG_NODE_TREE = 194, "pg_node_tree", "pg_node_tree", -1, Internal, string::TextOps;
+    POINT = 600, "point", "point", 16, Geometric, point::PointOps, POINT_ARRAY = 1017 { since_level: Some(3) };
     CIDR = 650, "cidr", "cidr", -1, Network, network::InetOps, CIDR_ARRAY = 651;
     FLOAT4 = 700, "float4", "real", 4, Numeric, float::Float4Ops, FLOAT4_ARRAY = 1021;
     FLOAT8 = 701, "float8", "double precision", 8, Numeric, float::Float8Ops, FLOAT8_ARRAY = 1022;
     UNKNOWN = 705, "unknown", "unknown", -2, Unknown, string::TextOps;
+    MACADDR8 = 774, "macaddr8", "macaddr8", 8, User, mac_address::MacAddressOps, MACADDR8_ARRAY = 775 { since_level: Some(3) };
+    MONEY = 790, "money", "money", 8, Numeric, money::MoneyOps, MONEY_ARRAY = 791 { since_level: Some(3) };
+    MACADDR = 829, "macaddr", "macaddr", 6, User, mac_address::MacAddressOps, MACADDR_ARRAY = 1040 { since_level: Some(3) };
     INET = 869, "inet", "inet", -1, Network, network::InetOps, INET_ARRAY = 1041;
     ACLITEM = 1033, "aclitem", "aclitem", 16, User, string::TextOps, ACLITEM_ARRAY = 1034;
     BPCHAR = 1042, "bpchar", "character", -1, String, string::BpcharOps, BPCHAR_ARRAY = 1014;
@@ -254,6 +262,7 @@ types! {
     ANYCOMPATIBLEARRAY = 5078, "anycompatiblearray", "anycompatiblearray", -1, Pseudo, string::TextOps { since_level: Some(2) };
     ANYCOMPATIBLENONARRAY = 5079, "anycompatiblenonarray", "anycompatiblenonarray", 4, Pseudo, string::TextOps { since_level: Some(2) };
     ANYCOMPATIBLERANGE = 5080, "anycompatiblerange", "anycompatiblerange", -1, Pseudo, range::RangeOps { since_level: Some(3) };
+    HSTORE = 15310, "hstore", "hstore", -1, User, hstore::HstoreOps, HSTORE_ARRAY = 15311 { extension: Some("hstore"), since_level: Some(3) };
     LTREE = 15200, "ltree", "ltree", -1, User, ltree::PathOps, LTREE_ARRAY = 15201 { extension: Some("ltree") };
     LQUERY = 15202, "lquery", "lquery", -1, User, ltree::QueryOps, LQUERY_ARRAY = 15203 { extension: Some("ltree") };
     LTXTQUERY = 15204, "ltxtquery", "ltxtquery", -1, User, ltree::QueryOps, LTXTQUERY_ARRAY = 15205 { extension: Some("ltree") };
@@ -264,13 +273,13 @@ types! {
 
 /// PostgreSQL's other types. Naming one is a missing feature, not a user's mistake.
 const UNSUPPORTED: &str = "\
-    any anycompatiblemultirange anymultirange box cid circle \
+    any anycompatiblemultirange anymultirange box circle \
     cstring datemultirange event_trigger fdw_handler gtsvector index_am_handler \
     int4multirange int8multirange internal language_handler line lseg \
-    macaddr macaddr8 money nummultirange path pg_brin_bloom_summary \
+    nummultirange path pg_brin_bloom_summary \
     pg_brin_minmax_multi_summary pg_ddl_command pg_dependencies pg_mcv_list pg_ndistinct \
-    pg_snapshot point polygon table_am_handler tsm_handler tsmultirange \
-    tstzmultirange txid_snapshot xml";
+    pg_snapshot polygon table_am_handler tsm_handler tsmultirange \
+    tstzmultirange txid_snapshot";
 
 impl Type {
     /// Whether each call of a routine decides what it stands for.
@@ -504,7 +513,7 @@ impl Type {
 
     /// Whether its values are [`crate::Value::Oid`].
     pub fn holds_oid(self) -> bool {
-        matches!(self, Self::OID | Self::XID) || self.is_oid_alias()
+        matches!(self, Self::OID | Self::XID | Self::CID) || self.is_oid_alias()
     }
 
     /// Whether COLLATE applies.
@@ -527,6 +536,9 @@ impl Type {
             self.leaf(),
             Self::VOID
                 | Self::XID
+                | Self::CID
+                | Self::POINT
+                | Self::XML
                 | Self::ACLITEM
                 | Self::JSON
                 | Self::JSONPATH

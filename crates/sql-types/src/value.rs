@@ -215,7 +215,7 @@ variants! {
     Char(u8) = base::string::CharOps, [CHAR];
     /// `bytea`.
     Bytea(Arc<[u8]>) = base::bytea::ByteaOps, [BYTEA];
-    /// `oid`, its aliases such as `regclass`, and `xid`.
+    /// `oid`, its aliases such as `regclass`, `xid` and `cid`.
     Oid(Oid) = base::oid::OidOps, [OID];
     /// `date`.
     Date(Date) = base::temporal::DateOps, [DATE];
@@ -255,6 +255,16 @@ variants! {
     Vector(Arc<[f32]>) = base::vector::SingleOps, [VECTOR];
     /// `halfvec`.
     HalfVec(Arc<[f32]>) = base::vector::HalfOps, [HALFVEC];
+    /// `hstore`.
+    Hstore(Arc<crate::hstore::Hstore>) = base::hstore::HstoreOps, [HSTORE];
+    /// `macaddr` and `macaddr8`.
+    MacAddress(crate::MacAddress) = base::mac_address::MacAddressOps, [MAC_ADDRESS];
+    /// `money`, in cents.
+    Money(i64) = base::money::MoneyOps, [MONEY];
+    /// `point`, as x and y. SQL cannot compare it.
+    Point([f64; 2]) = base::point::PointOps, [POINT];
+    /// `xml`. SQL cannot compare it.
+    Xml(Arc<str>) = base::xml::XmlOps, [XML];
     /// `bit` and `bit varying`.
     Bits(crate::Bits) = base::bits::BitsOps, [BITS];
     /// `pg_lsn`.
@@ -340,6 +350,7 @@ impl Value {
         (ty.readers().holds)(self)
             && match self {
                 Self::Int(number) => Self::integer(*number, ty).is_ok(),
+                Self::MacAddress(address) => address.bytes().len() == ty.length() as usize,
                 Self::Array(array) => ty.element().is_some_and(|element| {
                     work::spend(array.elements().len() / 8);
                     array.elements().iter().all(|value| value.has_type(element, definitions))

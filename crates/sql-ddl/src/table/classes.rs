@@ -143,7 +143,13 @@ pub(crate) fn class_of_type(
     let method_name = method.name();
     let lacks_hash = matches!(
         ty.base(),
-        Type::BIT | Type::VARBIT | Type::TSVECTOR | Type::TSQUERY | Type::VECTOR | Type::HALFVEC
+        Type::BIT
+            | Type::VARBIT
+            | Type::TSVECTOR
+            | Type::TSQUERY
+            | Type::VECTOR
+            | Type::HALFVEC
+            | Type::MONEY
     );
     let family = family(ty.base()).filter(|_| has_any && !(method == Hash && lacks_hash));
     let Some(class) = class else {

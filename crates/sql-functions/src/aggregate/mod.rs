@@ -17,7 +17,7 @@ use crate::extensions::VectorTotal;
 use crate::json::build;
 use crate::registry::{Definition, Role, aggregate};
 use crate::scalar::bits::Bitwise;
-use crate::scalar::{float, interval, transcendental};
+use crate::scalar::{float, interval, money, transcendental};
 use hypothetical::{Measure, Standing};
 use regression::Statistic;
 
@@ -56,6 +56,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     aggregate("count", Kind::Count).role(Role::Count),
     aggregate("regr_count", Kind::Count),
     aggregate("sum(integer|float|numeric|interval)", Kind::Sum),
+    aggregate("sum(money)", Kind::Sum).since_level(3),
     aggregate("avg", Kind::Average),
     aggregate("min", Kind::Min).role(Role::Min).compares_elements().uses(CollationUse::Order),
     aggregate("max", Kind::Max).role(Role::Max).compares_elements().uses(CollationUse::Order),
@@ -391,6 +392,7 @@ fn fold(kind: Kind, result: Type, folded: &mut Value, next: &Value) -> Result<()
         // A sum of integers becomes a `numeric` only when it must.
         (_, Value::Int(a), Value::Int(b)) if a.checked_add(*b).is_some() => (a + b).into(),
         _ if result == Type::INT8 => return Err(SqlError::out_of_range(result)),
+        (_, Value::Money(a), Value::Money(b)) => money::checked(a.checked_add(*b))?,
         (_, Value::Interval(a), Value::Interval(b)) => interval::add(*a, *b, 1)?.into(),
         (_, old @ (Value::Float4(_) | Value::Float8(_)), _) => {
             let (a, b) = (inexact(old)?, inexact(next)?);

@@ -8,7 +8,7 @@ use crate::registry::Definition;
 /// Declares each module, and lists its `EXTENSION`.
 macro_rules! extensions {
     ($($module:ident,)*) => {
-        $(mod $module;)*
+        $(pub(crate) mod $module;)*
 
         /// The extensions that CREATE EXTENSION accepts.
         pub static EXTENSIONS: &[Extension] = &[$($module::EXTENSION),*];
@@ -20,6 +20,7 @@ extensions! {
     btree_gin,
     btree_gist,
     citext,
+    hstore,
     ltree,
     pg_stat_statements,
     pg_trgm,

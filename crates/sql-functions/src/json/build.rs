@@ -116,7 +116,11 @@ impl Builder {
                 return Err(SqlError::invalid_parameter("key must not be null"));
             }
             Value::Null => return Err(null_key()),
-            Value::Array(_) | Value::Record(_) | Value::Json(_) | Value::Jsonb(_) => {
+            Value::Array(_)
+            | Value::Record(_)
+            | Value::Json(_)
+            | Value::Jsonb(_)
+            | Value::Hstore(_) => {
                 let message = "a key cannot be an array, a row or a JSON value";
                 return Err(SqlError::invalid_parameter(message));
             }
@@ -246,6 +250,7 @@ impl Writer<'_> {
             Value::Null => self.out.push_str("null"),
             Value::Bool(truth) => self.out.push_str(if *truth { "true" } else { "false" }),
             Value::Text(text) | Value::Bpchar(text) => quote(text, self.out),
+            Value::Hstore(hstore) => hstore.write_json(quote, self.out),
             Value::Json(_) | Value::Jsonb(_) => self.out.push_str(&shown()?),
             Value::Int(_) | Value::Float4(_) | Value::Float8(_) | Value::Numeric(_) => {
                 match shown()? {

@@ -42,7 +42,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("json_array_element, json_array_element_text", read::child),
     scalar("jsonb_array_element, jsonb_array_element_text", read::child),
     scalar("#>, #>>", |c| read::descendant(c, c.array(1)?.elements())).cheap(),
-    scalar("[]", |c| read::descendant(c, c.from(1))).cheap(),
+    scalar("[](jsonb, _)", |c| read::descendant(c, c.from(1))).cheap(),
     scalar("json_extract_path, json_extract_path_text", |c| read::descendant(c, c.from(1))),
     scalar("jsonb_extract_path, jsonb_extract_path_text", |c| read::descendant(c, c.from(1))),
     scalar("json_typeof", |c| Ok(read::outline(c)?.0.name().into())),
@@ -95,7 +95,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("#-, jsonb_delete_path", change::delete_path),
     scalar("jsonb_set, jsonb_set_lax", change::set),
     scalar("jsonb_insert", change::insert),
-    scalar("[]=", change::assign),
+    scalar("[]=(jsonb, ..)", change::assign),
     scalar("json_strip_nulls, jsonb_strip_nulls", change::strip_nulls),
     // Paths.
     scalar("@?", path::exists).role(Role::Search(Operator::PathExists)).uses(Pattern),
@@ -148,7 +148,7 @@ fn finished(draft: Draft<'_>) -> Result<Value> {
 }
 
 /// Makes a `json` or a `jsonb` of a valid text.
-fn typed(text: String, ty: Type) -> Result<Value> {
+pub(crate) fn typed(text: String, ty: Type) -> Result<Value> {
     work::read(text.len());
     if ty == Type::JSONB {
         Jsonb::parse(&text).map(Value::from)

@@ -80,6 +80,8 @@ pub enum Role {
     /// The query names the fields of the result, as for `json_to_record`. The binder then appends
     /// an argument: a record of NULLs with these names and types.
     TakesColumns,
+    /// It takes a `record`, but needs the row type, because it also reads the fields of NULL.
+    ReadsFields,
     /// `jsonb_populate_record_valid`. The binder replaces it for a row type, whose domains only a plan can check.
     TestsRecord,
     /// `current_setting`, whose result a routine can change within one expression.

@@ -6,7 +6,7 @@
 //! | `sqrt(float8)`, `pi()` | the overload with these parameters |
 //! | `+(integer, integer)` | the overloads on the types of a group, see [`GROUPS`] |
 //! | `-(date\|time, _)` | either of two types, and then any type |
-//! | `=(!xid, _)` | any type but this one |
+//! | `<>(!xid\|point, _)` | any type but these |
 //! | `round(numeric, ..)` | any further parameters, or none |
 //!
 //! Semicolons separate several selectors. Types have their names in `pg_type`.
@@ -31,7 +31,7 @@ pub(super) struct Selector {
 
 enum Parameter {
     Any,
-    AnyBut(Oid),
+    AnyBut(Vec<Oid>),
     OneOf(Vec<Oid>),
 }
 
@@ -42,7 +42,7 @@ impl Parameter {
             return Self::Any;
         }
         if let Some(excluded) = text.strip_prefix('!') {
-            return Self::AnyBut(oid(excluded));
+            return Self::AnyBut(excluded.split('|').map(oid).collect());
         }
         let members =
             |name| GROUPS.iter().find(|group| group.0 == name).map_or(name, |group| group.1);
@@ -52,7 +52,7 @@ impl Parameter {
     fn accepts(&self, ty: Oid) -> bool {
         match self {
             Self::Any => true,
-            Self::AnyBut(excluded) => ty != *excluded,
+            Self::AnyBut(excluded) => !excluded.contains(&ty),
             Self::OneOf(types) => types.contains(&ty),
         }
     }

@@ -34,6 +34,8 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     )
     .since_level(2),
     scalar("bit_send, varbit_send", send).since_level(2),
+    scalar("cash_send, cidsend, macaddr_send, macaddr8_send, point_send, xml_send", send)
+        .since_level(3),
     scalar("pg_column_size", column_size).since_level(2),
     scalar("||(text, text|anynonarray); ||(anynonarray, text)", concatenate).casts_to_text(),
 ];
@@ -180,7 +182,7 @@ fn format(call: &mut Call<'_>) -> Result<Value> {
     Ok((out + input.rest).into())
 }
 
-fn send(call: &mut Call<'_>) -> Result<Value> {
+pub(crate) fn send(call: &mut Call<'_>) -> Result<Value> {
     let mut bytes = Vec::new();
     binary::output(call.value(0)?, call.function.types[0], call.context, &mut bytes)?;
     Ok(bytes.into())

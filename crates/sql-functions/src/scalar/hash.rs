@@ -32,7 +32,7 @@ fn of_integer(call: &mut Call<'_>) -> Result<Value> {
 }
 
 /// Only the functions with a seed return all 64 bits.
-fn finish(call: &Call<'_>, bytes: &[u8]) -> Result<Value> {
+pub(crate) fn finish(call: &Call<'_>, bytes: &[u8]) -> Result<Value> {
     let bits = hash(bytes, call.optional_int(1).unwrap_or(0) as u64);
     Ok(super::integer::wrap(bits as i64, call.function.result))
 }

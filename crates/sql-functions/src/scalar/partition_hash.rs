@@ -17,7 +17,9 @@ pub fn can_hash_partitions(ty: Type) -> bool {
     use Category::{Boolean, DateTime, Enum, Network, Numeric, String, Timespan};
     let ty = ty.leaf().base();
     [Type::UUID, Type::BYTEA, Type::CHAR, Type::PG_LSN].contains(&ty)
+        || [Type::MACADDR, Type::MACADDR8, Type::HSTORE].contains(&ty)
         || !ty.is_string_of_extension()
+            && ty != Type::MONEY
             && [Boolean, DateTime, Enum, Network, Numeric, String, Timespan]
                 .contains(&ty.category())
 }
@@ -50,6 +52,8 @@ fn of_value(value: &Value) -> Result<u64> {
         Value::Collated(_) => of_value(&uncollate(value))?,
         Value::Bytea(bytes) => hash(bytes, SEED),
         Value::Uuid(bytes) => hash(bytes, SEED),
+        Value::MacAddress(address) => hash(address.bytes(), SEED),
+        Value::Hstore(pairs) => hash(&crate::extensions::hstore::hashed_bytes(pairs), SEED),
         Value::Date(date) => of_integer(date.0.into()),
         Value::Time(time) => of_integer(time.0),
         Value::TimeTz(zoned) => of_integer(zoned.time.0) ^ of_integer(-i64::from(zoned.offset)),

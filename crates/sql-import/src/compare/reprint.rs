@@ -1,8 +1,8 @@
 //! Gives equal values equal texts where no setting can: the target reads and prints them.
 //!
-//! `jsonb` and `tsvector` order their parts by the bytes of the database's encoding, and the
+//! `jsonb`, `tsvector` and `hstore` order their parts by the bytes of the database's encoding, and the
 //! parentheses of `jsonpath` depend on the version. `regclass` and its relatives depend on the
-//! search path.
+//! search path. Each output of `xml` drops one more line break at its start.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,8 @@ const UNSTABLE_COLUMNS: &str = "WITH RECURSIVE parts (whole, part) AS ( \
       SELECT oid, typelem FROM pg_type UNION ALL SELECT oid, typbasetype FROM pg_type \
       UNION ALL SELECT t.oid, atttypid FROM pg_type t JOIN pg_attribute ON attrelid = typrelid), \
     unstable (id) AS ( \
-      SELECT oid FROM pg_type WHERE oid = 'jsonpath'::regtype OR oid < 16384 AND typname ~ '^reg' \
-        OR oid IN ('jsonb'::regtype, 'tsvector'::regtype) AND getdatabaseencoding() <> 'UTF8' \
+      SELECT oid FROM pg_type WHERE oid < 16384 AND typname ~ '^(reg|jsonpath$|xml$)' \
+        OR typname IN ('jsonb', 'tsvector', 'hstore') AND getdatabaseencoding() <> 'UTF8' \
       UNION SELECT whole FROM parts JOIN unstable ON part = id) \
     SELECT attrelid, attname, format_type(atttypid, atttypmod) \
     FROM pg_attribute JOIN unstable ON atttypid = id";

@@ -139,6 +139,7 @@ impl OperatorClass {
             ("gin_trgm_ops" | "gist_trgm_ops", _) => TermClass::Trigrams(locale),
             ("jsonb_path_ops", _) => TermClass::JsonbPath,
             (_, "jsonb") => TermClass::Jsonb,
+            (_, "hstore") => TermClass::Pairs,
             (_, "anyarray") => TermClass::Array,
             (_, "anyrange") => TermClass::Range,
             (_, "tsvector") => TermClass::Lexemes,

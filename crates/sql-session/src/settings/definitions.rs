@@ -240,7 +240,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("wal_level", "logical", ReadOnly, "Logical replication is always available."),
         setting("wal_sender_timeout", "1min", TIMEOUT, "Ends the stream of a silent consumer."),
         setting("work_mem", "4MB", Integer { min: 64, max: i32::MAX as i64, units: MEMORY }, "The memory of a sort, join or aggregate before it uses the disk."),
-        setting("xmloption", "content", OnlyDefault, NO_EFFECT),
+        setting("xmloption", "content", OnlyDefault, "An xml value need not be a whole document."),
     ]
 };
 

@@ -313,7 +313,7 @@ fn row_key_after_term(table: &Table, index: &Index, entry: &[u8]) -> Option<Byte
     }
     let columns = match index.columns.get(usize::from(*part))?.term_class(table) {
         // The terms of these classes are hashes.
-        TermClass::Jsonb | TermClass::JsonbPath | TermClass::Array => {
+        TermClass::Jsonb | TermClass::JsonbPath | TermClass::Array | TermClass::Pairs => {
             rest.get(size_of::<u64>()..)?
         }
         _ => keys::row_after_term(entry)?,

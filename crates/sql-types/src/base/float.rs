@@ -129,7 +129,7 @@ fn float_rank(number: f64) -> u64 {
     }
 }
 
-fn from_key(key: &mut KeyReader<'_, '_>) -> Option<f64> {
+pub(super) fn from_key(key: &mut KeyReader<'_, '_>) -> Option<f64> {
     let rank = key.fixed(0, 8)? as u64;
     Some(f64::from_bits(if rank >> 63 == 1 { rank ^ 1 << 63 } else { !rank }))
 }

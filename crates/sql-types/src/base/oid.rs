@@ -1,4 +1,4 @@
-//! `oid`, `xid`, and the aliases whose text form is the name of an object, such as `regclass`.
+//! `oid`, `xid`, `cid`, and the aliases whose text form is the name of an object, such as `regclass`.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};

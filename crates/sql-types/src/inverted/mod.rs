@@ -10,6 +10,7 @@ mod array;
 mod jsonb;
 pub mod lexemes;
 mod network;
+mod pairs;
 mod paths;
 mod ranges;
 mod scalar;
@@ -47,6 +48,8 @@ pub enum TermClass {
     Paths,
     /// The cells that cover a range value.
     Range,
+    /// The keys and the pairs of an `hstore`.
+    Pairs,
 }
 
 /// A test that an inverted index can serve. The indexed value is on its left.
@@ -172,6 +175,7 @@ impl TermClass {
             Self::Jsonb => action(&jsonb::Documents::WithKeys),
             Self::JsonbPath => action(&jsonb::Documents::OnlyPaths),
             Self::Array => action(&array::Elements),
+            Self::Pairs => action(&pairs::Pairs),
             Self::Scalar => action(&scalar::Scalars),
             Self::Network => action(&network::Networks),
             Self::Lexemes => action(&lexemes::Vectors),

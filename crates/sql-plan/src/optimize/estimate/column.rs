@@ -179,7 +179,7 @@ fn interpolate(values: [&Value; 3]) -> Option<f64> {
 
 fn position(value: &Value) -> Option<f64> {
     Some(match value {
-        Value::Int(number) => *number as f64,
+        Value::Int(number) | Value::Money(number) => *number as f64,
         Value::Float4(number) => f64::from(*number),
         Value::Float8(number) => *number,
         Value::Numeric(number) => number.to_f64(),
