@@ -113,6 +113,10 @@ fn large_values() -> BTreeMap<Type, Vec<Value>> {
         (Type::JSONPATH, paths.map(String::from).into()),
         (Type::TSVECTOR, vec![(1..50_000).map(|number| format!("a{number}:{number} ")).collect()]),
         (Type::TSQUERY, vec![["a:*"; 200].join(" <-> "), ["a:* & 9"; 200].join(" | ")]),
+        (
+            Type::HSTORE,
+            vec![list(&|number| format!("{number}=>1")), format!("a=>{}", repeated("9"))],
+        ),
         (Type::TEXT_ARRAY, vec![format!("{{{}}}", list(&|number| number.to_string()))]),
         (Type::INT4_ARRAY, vec![format!("{{{}}}", list(&|number| number.to_string()))]),
     ];

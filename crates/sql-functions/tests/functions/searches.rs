@@ -48,6 +48,8 @@ fn fuzz_searches_of_each_class() {
         (TermClass::Path, Type::LTREE, Operator::Below, "a.b;a-b"),
         (TermClass::Path, Type::LTREE, Operator::Ancestor, &format!("{long}a;{long}a.b")),
         (TermClass::Scalar, Type::TEXT, Operator::Above, &format!("{long}b;{long}a")),
+        (TermClass::Pairs, Type::HSTORE, Operator::Contains, "a=>b, c=>NULL, d=>e;c=>NULL, a=>b"),
+        (TermClass::Pairs, Type::HSTORE, Operator::HasAllKeys, "a=>b, c=>NULL;{a,NULL,c}"),
         (TermClass::Network, Type::INET, Operator::Overlaps, "10.1.2.3/17;10.1.0.0/20"),
     ] {
         fuzz(10, &[sample], |bytes| {

@@ -74,3 +74,29 @@ fn level_1_runs_new_functions_but_stores_none() {
         }
     });
 }
+
+#[test]
+fn level_2_computes_with_plain_types_but_stores_none() {
+    let held = |config: &mut Config| config.release.offered = FormatLevel::TWO;
+    play(held, |scene| {
+        scene
+            .query('a', "CREATE TABLE t (n int); INSERT INTO t VALUES (1); CREATE TYPE pair AS ()");
+        scene.query('a', "SELECT sum(n::money), min(point(n, 0) <-> '(0,0)') FROM t");
+        for statement in [
+            "CREATE EXTENSION hstore",
+            "ALTER TABLE t ADD address macaddr",
+            "ALTER TABLE t ADD addresses macaddr8[]",
+            "ALTER TABLE t ALTER n TYPE money",
+            "ALTER TYPE pair ADD ATTRIBUTE command cid",
+            "CREATE DOMAIN letter AS xml",
+            "CREATE TABLE copy AS SELECT point(n, n) FROM t",
+            "CREATE FUNCTION f(money) RETURNS int RETURN 1",
+            "CREATE VIEW v AS SELECT n::money::text FROM t",
+            "CREATE VIEW v AS SELECT akeys('a=>1')",
+            "ALTER TABLE t ADD CHECK (xml_is_well_formed(n::text))",
+        ] {
+            let error = scene.error('a', statement);
+            assert_eq!(error.code, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "{statement}");
+        }
+    });
+}

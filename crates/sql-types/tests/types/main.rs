@@ -9,6 +9,7 @@ mod row_types; // the same for composite values
 mod samples;
 mod stored; // rows and keys
 mod work; // checkpoints
+mod xml;
 
 #[global_allocator]
 static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

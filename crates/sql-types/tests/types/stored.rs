@@ -111,6 +111,7 @@ fn version_1_keeps_its_bytes() {
     found += &line("json".into(), read("[ 1]", Type::JSON));
     let in_lower_case = Collation::C.in_lower_case(Collation::C);
     found += &line("collated".into(), in_lower_case.collate(&"A".into()));
+    found += &line("xml".into(), read("<a/>", Type::XML));
     found += &line("jsonpath".into(), read("$.a", Type::JSONPATH));
     for ty in [Type::LQUERY, Type::LTXTQUERY] {
         found += &format!("{} row {}\n", ty.name(), hex(row_of(&read("a", ty))));
@@ -121,6 +122,7 @@ fn version_1_keeps_its_bytes() {
         (TermClass::Jsonb, &document),
         (TermClass::JsonbPath, &document),
         (TermClass::Array, &array),
+        (TermClass::Pairs, &read("a=>b, c=>NULL", Type::HSTORE)),
     ] {
         let hashes =
             class.terms(value).into_iter().map(|term| u64::from_be_bytes(term.try_into().unwrap()));

@@ -28,9 +28,9 @@ async fn one_run_lists_all_obstacles_and_leaves_nothing() {
     let findings = [
         "ROLE reports: its hash is MD5",
         "transform_null_equals of reports",
-        "EXTENSION hstore: ",
+        "EXTENSION cube: ",
         "has large objects",
-        "column price: money",
+        "column area: circle",
         "column booked: tsrange",
         "rooms_pkey: needs TABLE public.rooms",
         "writers wait.\n    TABLE public.cache",
@@ -54,9 +54,8 @@ async fn one_run_lists_all_obstacles_and_leaves_nothing() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
 async fn skipped_obstacles_do_not_count() {
-    let shop =
-        Move::prepare(&format!("{SHOP}; CREATE EXTENSION hstore; SELECT lo_create(0)")).await;
-    let flags = ["--check", "--skip=EXTENSION hstore", "--skip=LARGE OBJECTS"];
+    let shop = Move::prepare(&format!("{SHOP}; CREATE EXTENSION cube; SELECT lo_create(0)")).await;
+    let flags = ["--check", "--skip=EXTENSION cube", "--skip=LARGE OBJECTS"];
     shop.expect(&flags, 0, "The import can start").await;
 }
 

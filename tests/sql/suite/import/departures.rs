@@ -133,7 +133,7 @@ async fn an_interrupted_amendment_outlasts_later_migrations() {
     let shop = Move::prepare(&format!("{SMALL}; {DAYS}")).await;
     drop(shop.following().await);
     let source = &mut shop.source().await;
-    rows(source, &format!("{DROP_MONDAY}; CREATE TABLE rooms (price money)")).await;
+    rows(source, &format!("{DROP_MONDAY}; CREATE TABLE rooms (area circle)")).await;
     shop.expect(&["--compare"], 1, "--skip 'TABLE public.rooms'").await;
     let migration = "DROP TABLE rooms, staging; CREATE TABLE staging (line text PRIMARY KEY); \
         CREATE TABLE friday PARTITION OF days FOR VALUES IN (5); INSERT INTO staging VALUES ('a'); \

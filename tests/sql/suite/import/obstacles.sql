@@ -2,14 +2,14 @@
 SET password_encryption = md5;
 CREATE USER reports PASSWORD 'old';
 ALTER ROLE reports SET transform_null_equals = on;
-CREATE EXTENSION hstore;
+CREATE EXTENSION cube;
 SELECT lo_create(0);
 
-CREATE TABLE rooms (id int PRIMARY KEY, price money, booked tsrange);
+CREATE TABLE rooms (id int PRIMARY KEY, area circle, booked tsrange);
 CREATE UNLOGGED TABLE cache (id int PRIMARY KEY, object oid);
 CREATE TABLE log (line text);
 CREATE RULE keep AS ON DELETE TO log DO INSTEAD NOTHING;
-CREATE FUNCTION origin() RETURNS text LANGUAGE sql AS $$ SELECT '(0,0)'::point::text $$;
+CREATE FUNCTION origin() RETURNS text LANGUAGE sql AS $$ SELECT '(0,0),0'::circle::text $$;
 
 -- PostgreSQL compresses a key. The longest one is neither among the first rows, nor in the longest.
 CREATE TABLE links (id int PRIMARY KEY, url text UNIQUE, body text);

@@ -98,7 +98,7 @@ async fn a_writer_that_overrides_the_fence_is_found() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
 async fn a_skipped_table_takes_its_parts_along() {
-    let table = r#"CREATE TABLE "Rooms" (id serial PRIMARY KEY, price money, t int REFERENCES t)
+    let table = r#"CREATE TABLE "Rooms" (id serial PRIMARY KEY, area circle, t int REFERENCES t)
             PARTITION BY HASH (id);
         CREATE TABLE room PARTITION OF "Rooms" FOR VALUES WITH (MODULUS 1, REMAINDER 0);
         CREATE INDEX ON "Rooms" (t); GRANT SELECT (id), INSERT ON "Rooms" TO clerk;
@@ -108,7 +108,7 @@ async fn a_skipped_table_takes_its_parts_along() {
     shop.expect(&["--check", skip], 0, "The import can start").await;
     shop.expect(&["--follow"], 1, "--skip 'TABLE public.Rooms'").await;
     shop.spawn(&["--follow", skip]).until("Following").await;
-    rows(&mut shop.source().await, r#"CREATE INDEX ON "Rooms" (price)"#).await;
+    rows(&mut shop.source().await, r#"CREATE INDEX ON "Rooms" USING gist (area)"#).await;
     shop.expect(&["--switch", "--watch=0"], 0, "Switched").await;
 }
 

@@ -114,7 +114,7 @@ async fn a_new_routine_is_never_open_to_all() {
         CREATE AGGREGATE \"Named\"(amount int) (SFUNC = int4pl, STYPE = int); \
         CREATE AGGREGATE tally(*) (SFUNC = int8inc, STYPE = bigint, INITCOND = 0); \
         CREATE AGGREGATE joined(VARIADIC int[]) (SFUNC = array_cat, STYPE = int[]); \
-        REVOKE ALL ON FUNCTION peek, total, \"Named\", tally, joined FROM PUBLIC; CREATE TABLE rooms (price money)";
+        REVOKE ALL ON FUNCTION peek, total, \"Named\", tally, joined FROM PUBLIC; CREATE TABLE rooms (area circle)";
     rows(&mut shop.source().await, migration).await;
     shop.expect(&["--compare"], 1, "--skip 'TABLE public.rooms'").await;
     let sql = "SELECT has_function_privilege('clerk', oid, 'EXECUTE') FROM pg_proc \
