@@ -1,7 +1,8 @@
 //! Applies built-in functions to bound arguments.
 
 use quorate_sql_functions::{
-    Argument, FunctionKind, Resolved, Resolver, Role, arrange_arguments, resolve_function,
+    Argument, FunctionKind, Resolved, Resolver, Role, SessionFunction, arrange_arguments,
+    resolve_function,
 };
 use quorate_sql_parser::ast;
 use quorate_sql_plan::expr::{Derivation, Expr, Op};
@@ -43,6 +44,13 @@ impl Typer<'_, '_> {
         self.plan.reads_catalog |= function.reads_search_objects();
         self.plan.calls_routines |= function.query_runner().is_some();
         self.plan.calls_volatile_routines |= function.query_runner().is_some();
+        if let Some(own @ (SessionFunction::CurrentSnapshot | SessionFunction::LargeObject(_))) =
+            function.session_function()
+        {
+            // Like a routine, it must agree with the statement's scans, so those need the snapshot.
+            self.plan.calls_routines = true;
+            self.plan.bounds_open_transactions |= own == SessionFunction::CurrentSnapshot;
+        }
         self.plan.has_feed |= function.is_feed();
         let reads_catalog = !function.is_operator() && function.reads_catalog();
         self.plan.reads_catalog |= reads_catalog;
@@ -98,7 +106,15 @@ impl Typer<'_, '_> {
             self.lookup.note_level(resolved.function.since_level());
             return self.lookup.collation_for(args.remove(0));
         }
-        let call = self.apply(&resolved, args)?;
+        let mut call = self.apply(&resolved, args)?;
+        if resolved.function.role() == Some(Role::Comment)
+            && !self.printer.is_active()
+            && call.args.get(1).and_then(Expr::as_constant).and_then(Value::as_str)
+                == Some("pg_largeobject")
+        {
+            call.args.truncate(1);
+            return self.function("quorate.large_object_comment", call.args);
+        }
         if resolved.function.role() == Some(Role::TestsRecord)
             && call.args[0].ty.base().is_composite()
         {

@@ -349,5 +349,6 @@ pub(crate) fn adopt_routines(plan: &mut Plan, inner: &Plan) {
     inner.routines.iter().for_each(|oid| need_execute(plan, *oid));
     plan.changes_settings |= inner.changes_settings;
     plan.calls_routines |= inner.calls_routines;
+    plan.bounds_open_transactions |= inner.bounds_open_transactions;
     plan.calls_volatile_routines |= inner.calls_volatile_routines;
 }

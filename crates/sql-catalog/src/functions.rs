@@ -3,7 +3,9 @@
 use quorate_sql_bind::{Style, resolve_type};
 use quorate_sql_functions::{CatalogFunction, EXTENSIONS, Measure, Searched, Subject, TypeSize};
 use quorate_sql_parser::parse_type_name;
-use quorate_sql_schema::{ColumnRef, Privileges, Relation, StorageId, Table, oids};
+use quorate_sql_schema::{
+    ColumnRef, LargeObjectSchema, Privileges, Relation, StorageId, Table, oids,
+};
 use quorate_sql_types::CollationId;
 use quorate_sql_types::{Oid, Result, SqlState, Type, Typmod, Value};
 
@@ -82,7 +84,7 @@ impl Viewer<'_> {
             }
             F::CurrentSchemas if arguments.flag() => schema_names(objects, self.path.searched()),
             F::CurrentSchemas => schema_names(objects, self.path.schemas.iter().copied()),
-            F::Description => objects.comment(oid, number.unwrap_or(0), arguments.text(1)).into(),
+            F::Description => objects.description(oid, number.unwrap_or(0), arguments.text(1))?,
             F::Expression => sql.expression(text(0), style).transpose()?.into(),
             F::SatisfiesHashPartition => sql.satisfies_hash_partition(values)?.into(),
             F::FindOid(ty) => sql.find_oid(ty, text(0))?,
@@ -162,6 +164,10 @@ impl Viewer<'_> {
         }
         Ok(self.objects().relation(oid).map(|relation| match (measure, relation) {
             _ if Arguments(arguments).text(1).is_some_and(|fork| fork != "main") => Vec::new(),
+            (Measure::Total | Measure::Relation, _) if oid == oids::PG_LARGEOBJECT => {
+                let hidden = LargeObjectSchema::of(self.catalog, self.path.database);
+                hidden.into_iter().flat_map(|own| own.tables).map(|table| table.storage).collect()
+            }
             (Measure::Total, Relation::Table(table)) => parts(table),
             (Measure::Indexes, Relation::Table(table)) => parts(table).split_off(1),
             (Measure::Indexes, _) => Vec::new(),

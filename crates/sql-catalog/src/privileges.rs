@@ -7,7 +7,7 @@ use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 use crate::pg::routines::listed_function;
 use crate::{Objects, SqlText, UserAccess, Viewer};
 
-impl Viewer<'_> {
+impl<'a> Viewer<'a> {
     /// `has_<subject>_privilege([user,] object, [column,] privileges)`, and `pg_has_role`.
     /// `None` if no object has that OID.
     pub(crate) fn has_privilege(
@@ -16,14 +16,9 @@ impl Viewer<'_> {
         mut arguments: &[Value],
     ) -> Result<Option<bool>> {
         let names_user = arguments.len() > if subject == Subject::Column { 3 } else { 2 };
-        let user = match names_user.then(|| arguments.split_off_first()).flatten() {
-            None => self.user,
-            Some(user) if user.as_str() == Some("public") => oids::PUBLIC,
-            Some(user) => self.sql_text().subject_oid(Subject::Role, user)?,
-        };
-        let rights = self.catalog.rights(user, self.path.database);
+        let rights = self.rights_of(names_user.then(|| arguments.split_off_first()).flatten())?;
         let object = self.sql_text().subject_oid(subject, &arguments[0])?;
-        let wanted = arguments[arguments.len() - 1].as_str().unwrap_or_default().to_uppercase();
+        let wanted = arguments[arguments.len() - 1].as_str().unwrap_or_default();
         let held = match subject {
             Subject::Role => None,
             _ => match self.access().held(&rights, subject, object, &arguments[1])? {
@@ -31,16 +26,54 @@ impl Viewer<'_> {
                 held => held,
             },
         };
-        let each = wanted.split(',').map(str::trim).map(|word| {
-            let answer = held
-                .as_ref()
-                .map_or_else(|| has_role(&rights, object, word), |held| held.has(word));
-            answer.ok_or_else(|| {
-                SqlError::invalid_parameter(format!("unrecognized privilege type: \"{word}\""))
-            })
-        });
-        Ok(Some(each.collect::<Result<Vec<_>>>()?.contains(&true)))
+        let has = |word: &str| {
+            held.as_ref().map_or_else(|| has_role(&rights, object, word), |held| held.has(word))
+        };
+        has_any(wanted, has).map(Some)
     }
+
+    /// `has_largeobject_privilege`, given the object's owner and grants. `None` if there is no object.
+    ///
+    /// # Errors
+    /// 42704 for an unknown role, and 22023 for an unknown privilege.
+    pub fn has_large_object_privilege(
+        self,
+        user: Option<&Value>,
+        object: Option<(Oid, &Acl)>,
+        wanted: &str,
+    ) -> Result<Option<bool>> {
+        let (rights, kind) = (self.rights_of(user)?, Securable::LargeObject);
+        let all_if = |has_all| if has_all { kind.all() } else { Privileges::NONE };
+        let none = Acl::default();
+        let (owner, acl) = object.unwrap_or((oids::PUBLIC, &none));
+        let held = Held {
+            kind,
+            granted: rights.granted(acl) | all_if(rights.is_superuser()),
+            grantable: rights.grantable(acl) | all_if(rights.acts_as(owner)),
+        };
+        has_any(wanted, |word| held.has(word)).map(|answer| object.map(|_| answer))
+    }
+
+    /// The rights of a named role, or else of the session's.
+    fn rights_of(self, user: Option<&Value>) -> Result<Rights<'a>> {
+        let user = match user {
+            None => self.user,
+            Some(user) if user.as_str() == Some("public") => oids::PUBLIC,
+            Some(user) => self.sql_text().subject_oid(Subject::Role, user)?,
+        };
+        Ok(self.catalog.rights(user, self.path.database))
+    }
+}
+
+/// Tests a list of privileges. `has` returns `None` for an unknown one.
+fn has_any(wanted: &str, has: impl Fn(&str) -> Option<bool>) -> Result<bool> {
+    let wanted = wanted.to_uppercase();
+    let each = wanted.split(',').map(str::trim).map(|word| {
+        has(word).ok_or_else(|| {
+            SqlError::invalid_parameter(format!("unrecognized privilege type: \"{word}\""))
+        })
+    });
+    Ok(each.collect::<Result<Vec<_>>>()?.contains(&true))
 }
 
 impl UserAccess<'_> {
@@ -141,7 +174,7 @@ impl Objects<'_> {
     }
 
     /// An array of `grantee=letters/grantor`.
-    pub(crate) fn acl_value(self, acl: &Acl) -> Value {
+    pub fn acl_value(self, acl: &Acl) -> Value {
         let name = |oid| match self.catalog.role(oid).map(|role| &role.name) {
             None if oid == oids::PUBLIC => String::new(),
             None => oid.to_string(),
@@ -173,7 +206,8 @@ impl Objects<'_> {
             b'f' => Securable::Function,
             b'n' => Securable::Schema,
             b'T' | b'l' => Securable::Type,
-            b'c' | b'L' | b'p' | b't' | b'F' | b'S' => Securable::Column,
+            b'L' => Securable::LargeObject,
+            b'c' | b'p' | b't' | b'F' | b'S' => Securable::Column,
             _ => return Err(SqlError::invalid_parameter("unrecognized object type abbreviation")),
         };
         Ok(self.acl_value(&Acl::initial(kind, owner)))

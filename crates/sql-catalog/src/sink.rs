@@ -75,6 +75,11 @@ impl<'a> Sink<'a> {
         self.row.clear();
     }
 
+    /// The latest row that it has kept.
+    pub fn last_row(&self) -> Option<&Row> {
+        self.rows.last()
+    }
+
     pub fn finish(self) -> Vec<Row> {
         self.rows
     }

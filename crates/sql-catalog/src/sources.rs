@@ -44,8 +44,7 @@ pub(crate) enum Key {
 
 /// Quorate lacks the objects that these list, or does not describe its built-in ones.
 const EMPTY: &str = "pg_amop pg_amproc pg_conversion pg_event_trigger \
-    pg_foreign_data_wrapper pg_foreign_server pg_foreign_table pg_largeobject \
-    pg_largeobject_metadata pg_parameter_acl \
+    pg_foreign_data_wrapper pg_foreign_server pg_foreign_table pg_parameter_acl \
     pg_prepared_xacts \
     pg_replication_origin pg_replication_origin_status pg_rules pg_seclabel \
     pg_seclabels pg_shseclabel pg_stat_subscription pg_stat_user_functions \
@@ -208,6 +207,8 @@ pub(crate) fn indexes(table: &str) -> &'static [(&'static str, Key)] {
         }
         "pg_depend" => &[("refobjid", Needed)],
         "pg_description" | "pg_shdescription" => &[("objoid", Oid)],
+        "pg_largeobject" => &[("loid", Oid)],
+        "pg_largeobject_metadata" => &[("oid", Oid)],
         "pg_stat_all_tables" | "pg_stat_user_tables" => &[("relid", Oid), ("relname", Name)],
         "pg_stat_all_indexes" | "pg_stat_user_indexes" => {
             &[("indexrelid", Oid), ("relid", Oid), ("relname", Name)]

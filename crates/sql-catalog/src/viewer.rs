@@ -129,8 +129,9 @@ impl<'a> Objects<'a> {
 
     /// Dumps and migration tools would take the schema `quorate` for a user's, so no table lists it.
     pub(crate) fn is_listed(&self, schema: Oid) -> bool {
-        let is_ours =
-            |schema: &Schema| schema.database.is_none_or(|database| database == self.database);
+        let is_ours = |schema: &Schema| {
+            schema.database.is_none_or(|database| database == self.database) && !schema.is_hidden()
+        };
         schema != oids::QUORATE && self.catalog.schema(schema).is_some_and(|schema| is_ours(schema))
     }
 

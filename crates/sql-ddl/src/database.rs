@@ -300,7 +300,7 @@ async fn put_new_schema(
     owner: Oid,
 ) -> Result<Oid> {
     let oid = writer.new_oid().await?;
-    let schema = Schema { oid, database: Some(database), name: name.into(), owner };
+    let schema = Schema::new(oid, Some(database), name, owner);
     writer.put(Object::Schema(schema.into()));
     Ok(oid)
 }

@@ -64,7 +64,13 @@ impl Comparison {
 
 /// Arrays and records have comparisons whatever they hold, but some types have none.
 pub(crate) fn check_comparable(ty: Type) -> Result<()> {
-    let ty @ (Type::JSON | Type::JSONPATH | Type::POINT | Type::XML) = ty.leaf() else {
+    let ty @ (Type::JSON
+    | Type::JSONPATH
+    | Type::POINT
+    | Type::XML
+    | Type::PG_SNAPSHOT
+    | Type::TXID_SNAPSHOT) = ty.leaf()
+    else {
         return Ok(());
     };
     let message = format!("could not identify a comparison function for type {ty}");

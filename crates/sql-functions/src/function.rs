@@ -136,6 +136,14 @@ impl Function {
         matches!(self.body(), Body::Feed)
     }
 
+    /// What the session runs for it.
+    pub fn session_function(&self) -> Option<crate::SessionFunction> {
+        match self.definition.body {
+            Body::Effect(crate::Effect::Session(function)) => Some(function),
+            _ => None,
+        }
+    }
+
     /// Whether a NULL argument makes the result NULL.
     pub fn is_strict(&self) -> bool {
         self.entry.is_strict

@@ -40,6 +40,7 @@ pub use hosted::effect::{
     AdvisoryAction, AdvisoryMode, CheckFunction, Effect, Measure, SessionFunction, SlotAction,
 };
 pub use hosted::inquiry::Inquiry;
+pub use hosted::large_object::LargeObjectFunction;
 pub use hosted::monitoring::CounterScope;
 pub use hosted::window::WindowFunction;
 pub use index_test::IndexTest;

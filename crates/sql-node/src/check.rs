@@ -34,6 +34,9 @@ const DATABASES: &str = "SELECT datname FROM pg_catalog.pg_database \
 const TABLES: &str = "SELECT c.oid, pg_catalog.format('%I.%I', n.nspname, c.relname) \
     FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
     WHERE c.relkind IN ('r', 'm') AND c.relpersistence <> 't' AND c.oid >= 16384";
+/// This table stands for the large objects of its database.
+const LARGE_OBJECTS: &str = "SELECT 'pg_catalog.pg_largeobject'::pg_catalog.regclass::pg_catalog.oid, \
+    'pg_catalog.pg_largeobject' WHERE EXISTS (SELECT FROM pg_catalog.pg_largeobject_metadata)";
 
 /// The flags of `quorate sql check`.
 #[derive(Debug, Args)]
@@ -186,6 +189,7 @@ impl DatabaseCheck<'_> {
         let mut rows = Vec::new();
         if self.flags.tables.is_empty() {
             rows = self.query(&format!("{TABLES} ORDER BY 2")).await?;
+            rows.extend(self.query(LARGE_OBJECTS).await?);
         }
         for name in &self.flags.tables {
             let root = format!("{}::pg_catalog.regclass", quote_literal(name));

@@ -49,6 +49,8 @@ pub struct Plan {
     /// Whether its result depends on the definition of a table that it need not read, as after the removal
     /// of a join. A node that has missed a change of that table learns so only from a new timestamp.
     pub has_unread_tables: bool,
+    /// Whether it calls `pg_current_snapshot`, for which failed nodes must be fenced before the snapshot.
+    pub bounds_open_transactions: bool,
     /// Present for CALL.
     pub procedure: Option<ProcedureCall>,
     /// An error that only running the statement raises, and not preparing it.

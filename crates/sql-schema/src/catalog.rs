@@ -100,7 +100,7 @@ impl Catalog {
             (oids::INFORMATION_SCHEMA, "information_schema"),
             (oids::QUORATE, "quorate"),
         ] {
-            let schema = Schema { oid, database: None, name: name.into(), owner: oids::FIRST_ROLE };
+            let schema = Schema::new(oid, None, name, oids::FIRST_ROLE);
             catalog.put(Object::Schema(schema.into()));
             catalog.put(readable(oid, Securable::Schema, oids::PUBLIC));
         }
@@ -115,12 +115,8 @@ impl Catalog {
     /// The stored objects of a new cluster.
     pub fn first_objects() -> [Object; 4] {
         let (owner, database) = (oids::FIRST_ROLE, oids::FIRST_DATABASE);
-        let public = Schema {
-            oid: oids::FIRST_PUBLIC,
-            database: Some(database),
-            name: "public".into(),
-            owner: oids::DATABASE_OWNER,
-        };
+        let public =
+            Schema::new(oids::FIRST_PUBLIC, Some(database), "public", oids::DATABASE_OWNER);
         let database =
             Database { oid: database, name: "postgres".into(), owner, ..Database::default() };
         [
@@ -281,6 +277,11 @@ impl Catalog {
     /// Whether the schema exists, and belongs to a session.
     pub fn is_temporary(&self, schema: Oid) -> bool {
         self.schema(schema).is_some_and(|it| it.is_temporary())
+    }
+
+    /// Whether the schema exists, and stores large objects.
+    pub fn is_hidden(&self, schema: Oid) -> bool {
+        self.schema(schema).is_some_and(|schema| schema.is_hidden())
     }
 
     /// Resolves the names in the setting `search_path`, and leaves out what the user may not use.

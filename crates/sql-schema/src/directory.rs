@@ -171,7 +171,12 @@ fn schema_range(schema: Option<Oid>) -> RangeInclusive<Oid> {
 }
 
 impl Catalog {
+    /// No name leads to the schema of large objects.
     pub fn schema_named(&self, database: Oid, name: &str) -> Option<&Arc<Schema>> {
+        self.any_schema_named(database, name).filter(|schema| !schema.is_hidden())
+    }
+
+    pub(crate) fn any_schema_named(&self, database: Oid, name: &str) -> Option<&Arc<Schema>> {
         let within = |parent| {
             let mut schemas = self.directory.named(name, parent..=parent);
             schemas.find_map(|oid| self.schema(oid).filter(|schema| schema.name == name))

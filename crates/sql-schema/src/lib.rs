@@ -17,6 +17,7 @@ mod format;
 mod header;
 mod index;
 mod index_inputs;
+mod large_objects;
 mod lock;
 mod object;
 mod operator_class;
@@ -58,6 +59,7 @@ pub use header::{Header, HeaderMut};
 pub use index::ExclusionOperator;
 pub use index::{Index, IndexColumn, IndexKind, IndexMethod, IndexState, KeyExpression, KeySource};
 pub use index_inputs::{IndexInputs, InputName};
+pub use large_objects::{LargeObjectSchema, LargeObjectTable};
 pub use lock::{
     AdvisoryCall, AdvisoryKey, AdvisoryLock, ColumnUse, RelationUse, RowLock, TableLock, Tenure,
     Wait,

@@ -26,6 +26,8 @@ pub mod oids {
     pub const PG_CATALOG: Oid = 11;
     /// The schema `public` of the first database.
     pub const FIRST_PUBLIC: Oid = 2200;
+    /// The table `pg_largeobject`.
+    pub const PG_LARGEOBJECT: Oid = 2613;
     pub const MONITOR: Oid = 3373;
     pub const READ_ALL_SETTINGS: Oid = 3374;
     pub const READ_ALL_STATS: Oid = 3375;
@@ -157,9 +159,16 @@ pub struct Schema {
     pub database: Option<Oid>,
     pub name: String,
     pub owner: Oid,
+    /// In the [schema of large objects](crate::LargeObjectSchema), the roles that their rows name by a
+    /// place in this list. Some may have been dropped.
+    pub named_roles: Vec<Oid>,
 }
 
 impl Schema {
+    pub fn new(oid: Oid, database: Option<Oid>, name: impl Into<String>, owner: Oid) -> Self {
+        Self { oid, database, name: name.into(), owner, named_roles: Vec::new() }
+    }
+
     /// The names of temporary schemas begin so. Users cannot choose such a name.
     pub const TEMPORARY_PREFIX: &str = "pg_temp_";
 

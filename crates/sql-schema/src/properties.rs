@@ -122,7 +122,8 @@ impl Catalog {
         Some(properties)
     }
 
-    fn default_acl(&self, kind: Securable, creator: Oid, parent: Oid) -> Option<Acl> {
+    /// The grants on a new object of a schema or database, unless they are the initial ones.
+    pub fn default_acl(&self, kind: Securable, creator: Oid, parent: Oid) -> Option<Acl> {
         let stated = |place| {
             let mut all = self.properties(place).default_acls.iter();
             all.find(|it| it.creator == creator && it.kind == kind).map(|it| it.acl.clone())

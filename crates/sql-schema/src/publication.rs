@@ -202,7 +202,10 @@ impl Catalog {
     }
 
     pub fn is_publishable(&self, table: &Table) -> bool {
-        table.materialized.is_none() && !table.is_unlogged && !self.is_temporary(table.schema)
+        table.materialized.is_none()
+            && !table.is_unlogged
+            && !self.is_temporary(table.schema)
+            && !self.is_hidden(table.schema)
     }
 
     /// Whether a publication has this table.

@@ -242,8 +242,8 @@ impl<'a> Walk<'a> {
             Object::Database(database) => self.database(Arc::make_mut(database)),
             Object::Role(role) => self.role(Arc::make_mut(role)),
             Object::Schema(schema) => {
-                let Schema { oid, database, name: _, owner } = Arc::make_mut(schema);
-                self.renumber([oid, owner].into_iter().chain(database));
+                let Schema { oid, database, name: _, owner, named_roles } = Arc::make_mut(schema);
+                self.renumber([oid, owner].into_iter().chain(database).chain(named_roles));
             }
             Object::Table(table) => self.table(Arc::make_mut(table)),
             Object::View(view) => self.view(Arc::make_mut(view)),

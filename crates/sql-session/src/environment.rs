@@ -47,7 +47,7 @@ pub(crate) struct Environment {
     pub(crate) login: Login,
     pub(crate) connection: Connection,
     pub(crate) slots: Slots,
-    /// The result of `pg_current_xact_id` in this transaction.
+    /// The result of `pg_current_xact_id` in this transaction, as other sessions see it.
     pub(crate) drawn_id: Option<i64>,
     pub(crate) interrupt: Arc<Interrupt>,
     pub(crate) channels: Channels,

@@ -9,6 +9,7 @@ use quorate_sql_functions::{
     AdvisoryAction, AdvisoryMode, ChannelFunction, CounterScope, Measure, SessionFunction,
     SlotAction,
 };
+use quorate_sql_routines::{count_lexemes, rewrite_search};
 use quorate_sql_schema::{
     AdvisoryCall, AdvisoryKey, AdvisoryLock, Privileges, Relation, Row, Storage, TableLock, Tenure,
     Wait, oids,
@@ -16,11 +17,14 @@ use quorate_sql_schema::{
 use quorate_sql_store::{
     Permit, ReadMode, SessionReport, Signal, SqlTransaction, StatementKey, Usage, UsageReset,
 };
-use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Value};
+use quorate_sql_types::{
+    Notice, Oid, Result, SqlError, SqlState, TransactionSnapshot, Type, Value,
+};
 
 use crate::access_rules::admit_function;
 use crate::channels::Sender;
 use crate::environment::Environment;
+use crate::large_objects;
 use crate::reads::snapshot_name;
 use crate::slots::{change_slot, emit_message, require_replication};
 use crate::views::counter_value;
@@ -71,18 +75,10 @@ impl Environment {
                 self.reset_statements(pattern).await?
             }
             SessionFunction::CountLexemes => {
-                Box::pin(quorate_sql_routines::count_lexemes(
-                    arguments,
-                    &mut self.reader_on(storage)?,
-                ))
-                .await?
+                Box::pin(count_lexemes(arguments, &mut self.reader_on(storage)?)).await?
             }
             SessionFunction::RewriteSearch => {
-                Box::pin(quorate_sql_routines::rewrite_search(
-                    arguments,
-                    &mut self.reader_on(storage)?,
-                ))
-                .await?
+                Box::pin(rewrite_search(arguments, &mut self.reader_on(storage)?)).await?
             }
             SessionFunction::Check(function) => {
                 Box::pin(self.run_check(function, arguments, storage)).await?
@@ -90,7 +86,11 @@ impl Environment {
             SessionFunction::EmitMessage => self.emit_message(arguments, storage).await?,
             SessionFunction::Slot(action) => self.slot_function(action, arguments).await?,
             SessionFunction::CurrentLsn => Value::Lsn(self.slots.current_position().await?.0),
-            SessionFunction::TransactionId => self.transaction_id().await?,
+            SessionFunction::TransactionId => self.transaction_id(transaction_in(storage)?).await?,
+            SessionFunction::CurrentSnapshot => Box::pin(current_snapshot(storage)).await?,
+            SessionFunction::LargeObject(function) => {
+                Box::pin(large_objects::call(function, arguments, storage, self)).await?
+            }
             SessionFunction::AssignedTransactionId => self.assigned_transaction_id(storage).await?,
             SessionFunction::Counter(scope, column) => self.counter(scope, column, oid(0)).await,
             SessionFunction::ResetCounters => {
@@ -238,9 +238,9 @@ impl Environment {
         &mut self,
         storage: &mut dyn Storage,
     ) -> Result<Value> {
-        let has_written =
-            (&*storage as &dyn Any).downcast_ref().is_some_and(SqlTransaction::has_written);
-        if has_written { self.transaction_id().await } else { Ok(self.drawn_id.into()) }
+        let transaction = transaction_in(storage)?;
+        let has_id = transaction.has_written() || transaction.drawn_id().is_some();
+        if has_id { self.transaction_id(transaction).await } else { Ok(Value::Null) }
     }
 
     pub(crate) async fn sessions(&mut self) -> Arc<[SessionReport]> {
@@ -354,6 +354,16 @@ impl Environment {
             self.notify(Notice::warning(SqlState::WARNING, message));
         }
     }
+}
+
+async fn current_snapshot(storage: &mut dyn Storage) -> Result<Value> {
+    let bound = transaction_in(storage)?.id_bound().await?;
+    Ok(TransactionSnapshot::below(bound.0).to_value())
+}
+
+pub(crate) fn transaction_in(storage: &mut dyn Storage) -> Result<&mut SqlTransaction> {
+    let transaction = (storage as &mut dyn Any).downcast_mut();
+    transaction.ok_or_else(|| SqlError::internal("a session's storage is no transaction"))
 }
 
 fn permit(access: UserAccess<'_>, target: &SessionReport) -> Result<Permit> {

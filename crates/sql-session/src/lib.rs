@@ -12,6 +12,7 @@ mod feed;
 mod functions;
 mod identity;
 mod interrupt;
+mod large_objects;
 mod latencies;
 mod locale;
 mod logging;
@@ -40,7 +41,7 @@ pub use latencies::Latencies;
 pub use locale::{AsciiCase, check_locale, databases_with_ascii_case, is_stored_locale};
 pub use logging::{LogLevel, LogLine, LogThrottle};
 pub use protocol::{
-    Bind, Client, Format, Formats, Named, Parse, Request, Response, Series, Status,
+    Bind, Client, Format, Formats, FunctionCall, Named, Parse, Request, Response, Series, Status,
 };
 pub use quorate_sql_functions::matches_regex;
 pub use quorate_sql_plan::ResultColumn;

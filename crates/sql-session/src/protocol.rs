@@ -38,6 +38,8 @@ pub enum Request {
     Close(Named),
     /// Ends a series of the requests above, and commits it outside a transaction block.
     Sync,
+    /// Calls a function without a statement. Like `Query`, it needs no `Sync`.
+    FunctionCall(Box<FunctionCall>),
     /// A `Query` that could not be read.
     BadQuery(SqlError),
     /// Another request that could not be read.
@@ -53,6 +55,14 @@ pub struct Bind {
     pub parameters: Vec<Option<Bytes>>,
     pub parameter_formats: Formats,
     pub result_formats: Formats,
+}
+
+#[derive(Debug)]
+pub struct FunctionCall {
+    /// Its OID in `pg_proc`.
+    pub function: Oid,
+    /// They name no portal and no statement.
+    pub arguments: Bind,
 }
 
 #[derive(Debug)]
@@ -131,6 +141,8 @@ pub enum Response<'a> {
     NoColumns,
     /// A count of 16 bits, then each field after its length of 32 bits. NULL has the length -1.
     Row(&'a [u8]),
+    /// Answers `FunctionCall` with one field, as in a row.
+    FunctionResult(&'a [u8]),
     /// The portal has reached its limit of rows.
     Suspended,
     /// The statement has ended, with this tag.

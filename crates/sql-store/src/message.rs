@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_cluster::Node;
-use quorate_range_placement::NodeNumber;
+use quorate_range_placement::{NodeNumber, Timestamp};
 use quorate_range_txn::{Edges, Effort, Extension, Reducer, Rewritten, Task, TransactionId};
 use quorate_sql_schema::TableLock;
 use quorate_sql_types::Oid;
@@ -20,6 +20,7 @@ use crate::sessions::{self, SessionAnswer, SessionQuestion};
 use crate::slots::Owner;
 use crate::statistics;
 use crate::store::Shared;
+use crate::transaction_ids::member_bound;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Question {
@@ -48,6 +49,8 @@ pub(crate) enum MemberQuestion {
     Requests,
     /// Which of these advisory tickets conflict with the mode, after a wait?
     Tickets { numbers: Vec<u64>, mode: TableLock, wait_ms: u64 },
+    /// Level 3: which is the member's lowest transaction ID that this snapshot cannot rely on?
+    IdBound(Timestamp),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -69,6 +72,8 @@ pub(crate) enum Answer {
     },
     /// `None` if the node has no block that it can continue.
     Offer(Option<Offer>),
+    /// At most the snapshot. `None` if that is too old.
+    IdBound(Option<Timestamp>),
 }
 
 impl Shared {
@@ -105,6 +110,9 @@ impl Shared {
             MemberQuestion::Tickets { numbers, mode, wait_ms } => Answer::Tickets(
                 await_tickets(&self.node, &self.tickets, numbers, mode, wait_ms).await,
             ),
+            MemberQuestion::IdBound(snapshot) => {
+                Answer::IdBound(member_bound(self, member.epoch, snapshot).await)
+            }
             MemberQuestion::Requests => {
                 Answer::Requests(self.state().own_requests.values().cloned().collect())
             }

@@ -42,6 +42,7 @@ pub use base::enums::{EnumLabel, EnumValue, labels_of};
 pub use base::mac_address::MacAddress;
 pub use base::pieces;
 pub use base::record::Record;
+pub use base::snapshot::TransactionSnapshot;
 pub use base::unread::LargeRef;
 pub use collation::{Collating, Collation, CollationId};
 pub use datetime::{Date, Interval, Time, TimeTz, TimeZone, Timestamp};

@@ -239,6 +239,7 @@ types! {
     ANYELEMENT = 2283, "anyelement", "anyelement", 4, Pseudo, string::TextOps { since_level: Some(2) };
     ANYNONARRAY = 2776, "anynonarray", "anynonarray", 4, Pseudo, string::TextOps { since_level: Some(2) };
     UUID = 2950, "uuid", "uuid", 16, User, uuid::UuidOps, UUID_ARRAY = 2951;
+    TXID_SNAPSHOT = 2970, "txid_snapshot", "txid_snapshot", -1, User, bytea::ByteaOps, TXID_SNAPSHOT_ARRAY = 2949 { since_level: Some(3) };
     PG_LSN = 3220, "pg_lsn", "pg_lsn", 8, User, lsn::LsnOps, PG_LSN_ARRAY = 3221;
     ANYENUM = 3500, "anyenum", "anyenum", 4, Pseudo, string::TextOps { since_level: Some(2) };
     TSVECTOR = 3614, "tsvector", "tsvector", -1, User, search::TsVectorOps, TSVECTOR_ARRAY = 3643 { since_level: Some(2) };
@@ -257,6 +258,7 @@ types! {
     REGNAMESPACE = 4089, "regnamespace", "regnamespace", 4, Numeric, oid::OidOps, REGNAMESPACE_ARRAY = 4090;
     REGROLE = 4096, "regrole", "regrole", 4, Numeric, oid::OidOps, REGROLE_ARRAY = 4097;
     REGCOLLATION = 4191, "regcollation", "regcollation", 4, Numeric, oid::OidOps, REGCOLLATION_ARRAY = 4192;
+    PG_SNAPSHOT = 5038, "pg_snapshot", "pg_snapshot", -1, User, bytea::ByteaOps, PG_SNAPSHOT_ARRAY = 5039 { since_level: Some(3) };
     XID8 = 5069, "xid8", "xid8", 8, User, integer::IntegerOps, XID8_ARRAY = 271;
     ANYCOMPATIBLE = 5077, "anycompatible", "anycompatible", 4, Pseudo, string::TextOps { since_level: Some(2) };
     ANYCOMPATIBLEARRAY = 5078, "anycompatiblearray", "anycompatiblearray", -1, Pseudo, string::TextOps { since_level: Some(2) };
@@ -278,8 +280,8 @@ const UNSUPPORTED: &str = "\
     int4multirange int8multirange internal language_handler line lseg \
     nummultirange path pg_brin_bloom_summary \
     pg_brin_minmax_multi_summary pg_ddl_command pg_dependencies pg_mcv_list pg_ndistinct \
-    pg_snapshot polygon table_am_handler tsm_handler tsmultirange \
-    tstzmultirange txid_snapshot";
+    polygon table_am_handler tsm_handler tsmultirange \
+    tstzmultirange";
 
 impl Type {
     /// Whether each call of a routine decides what it stands for.
@@ -539,6 +541,8 @@ impl Type {
                 | Self::CID
                 | Self::POINT
                 | Self::XML
+                | Self::PG_SNAPSHOT
+                | Self::TXID_SNAPSHOT
                 | Self::ACLITEM
                 | Self::JSON
                 | Self::JSONPATH

@@ -65,12 +65,15 @@ impl<'a> Fields<'a> {
             self.rest = rest;
             return Ok(Formats::default());
         }
-        let format = |fields: &mut Self| match i16::from_be_bytes(fields.bytes()?) {
+        self.list(Self::format).map(Formats)
+    }
+
+    pub(crate) fn format(&mut self) -> Result<Format> {
+        match i16::from_be_bytes(self.bytes()?) {
             0 => Ok(Format::Text),
             1 => Ok(Format::Binary),
             code => Err(SqlError::invalid_parameter(format!("unsupported format code: {code}"))),
-        };
-        self.list(format).map(Formats)
+        }
     }
 
     /// Bytes after the last field would mean another statement than the client has sent.

@@ -2,7 +2,7 @@
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use pgwire::messages::{DecodeContext, Message};
-use quorate_sql_session::{Bind, Named, Parse, Request, Series};
+use quorate_sql_session::{Bind, Formats, FunctionCall, Named, Parse, Request, Series};
 use quorate_sql_types::text::from_utf8;
 use quorate_sql_types::{Encoding, Result, SqlError, SqlState};
 
@@ -190,7 +190,7 @@ impl Input {
                 return fields.end().map(|()| Incoming::CopyFail(reason));
             }
             b'p' => return Ok(Incoming::Password(fields.rest.into())),
-            _ => return Err(SqlError::unsupported("a function call outside a statement")),
+            _ => Request::FunctionCall(function_call(&mut fields)?.into()),
         };
         fields.end().map(|()| Incoming::Request(request))
     }
@@ -211,6 +211,17 @@ pub(crate) fn read<T: Message>(mut body: BytesMut, strings: usize) -> Result<T> 
         Ok(message) if has_strings && body.is_empty() => Ok(message),
         _ => Err(malformed()),
     }
+}
+
+fn function_call(fields: &mut Fields<'_>) -> Result<FunctionCall> {
+    let function = u32::from_be_bytes(fields.bytes()?);
+    let arguments = Bind {
+        parameter_formats: fields.formats()?,
+        parameters: fields.list(|list| Ok(list.value()?.map(Bytes::copy_from_slice)))?,
+        result_formats: Formats(vec![fields.format()?]),
+        ..Bind::default()
+    };
+    Ok(FunctionCall { function, arguments })
 }
 
 fn named(fields: &mut Fields<'_>) -> Result<Named> {

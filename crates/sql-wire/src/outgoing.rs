@@ -46,6 +46,7 @@ impl Output {
             Response::Columns(columns, formats) => self.columns(columns, formats),
             Response::NoColumns => self.push(&NoData::new()),
             Response::Row(row) => self.frame(b'D', &[row]),
+            Response::FunctionResult(field) => self.frame(b'V', &[field]),
             Response::Suspended => self.push(&PortalSuspended::new()),
             Response::Complete(tag) => self.frame(b'C', &[tag.as_bytes(), &[0]]),
             Response::Empty => self.push(&EmptyQueryResponse::new()),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_range_mvcc::{Query, Row};
 use quorate_range_placement::Timestamp;
 
-use super::{Cursor, Savepoint, Transaction};
+use super::{Cursor, Isolation, Savepoint, Transaction};
 use crate::Error;
 
 /// A timestamp, and the own writes up to some point.
@@ -18,6 +18,24 @@ impl Transaction {
     /// With the own writes from before the open statement.
     pub fn vantage_at(&mut self, at: Timestamp) -> Result<Vantage, Error> {
         Ok(Vantage { at, opened: self.freeze_visibility()? })
+    }
+
+    /// What the open statement sees. If an earlier vantage has the same own writes, the two share their
+    /// boundary, so that it counts once towards the limit.
+    pub async fn statement_vantage(&mut self, earlier: Option<Vantage>) -> Result<Vantage, Error> {
+        let (at, opened) = (self.snapshot().await?, self.freeze_visibility()?);
+        let is_same = |other: &Savepoint| other.sequence(self.id) == opened.sequence(self.id);
+        let shared = earlier.map(|earlier| earlier.opened).filter(is_same);
+        Ok(Vantage { at, opened: shared.unwrap_or(opened) })
+    }
+
+    /// The latest that the isolation level permits, with all own writes.
+    pub async fn latest_vantage(&mut self) -> Result<Vantage, Error> {
+        let at = match self.isolation {
+            Isolation::ReadCommitted => self.new_snapshot().await?,
+            Isolation::RepeatableRead | Isolation::Serializable => self.snapshot().await?,
+        };
+        Ok(Vantage { at, opened: self.freeze_now()? })
     }
 
     /// What a cursor shows, once it has returned a row for which it [needs a timestamp](Cursor::needs_timestamp).

@@ -1,7 +1,9 @@
 //! `pg_description` and `pg_shdescription`.
 
-use quorate_sql_schema::{Address, CatalogRow, Class, Extension, Part, Properties, Relation};
-use quorate_sql_types::{Oid, Value};
+use quorate_sql_schema::{
+    Address, CatalogRow, Class, Extension, LargeObjectSchema, Part, Properties, Relation,
+};
+use quorate_sql_types::{Oid, Result, SqlError, Value};
 
 use crate::{Objects, Sink, emit};
 
@@ -26,6 +28,22 @@ pub(crate) fn descriptions(objects: Objects<'_>, out: &mut Sink<'_>) {
 }
 
 impl<'a> Objects<'a> {
+    /// The result of `obj_description` and its kin.
+    pub(crate) fn description(
+        self,
+        object: Oid,
+        column: i64,
+        table: Option<&str>,
+    ) -> Result<Value> {
+        // The binder has replaced the call if that name is a constant.
+        if table == Some("pg_largeobject")
+            && LargeObjectSchema::of(self.catalog, self.database).is_some()
+        {
+            return Err(SqlError::unsupported("a computed catalog name for a large object"));
+        }
+        Ok(self.comment(object, column, table).into())
+    }
+
     /// `table` names the table of `pg_catalog` that lists the object.
     pub(crate) fn comment(self, object: Oid, column: i64, table: Option<&str>) -> Option<&'a str> {
         let mut all =

@@ -90,6 +90,7 @@ pub(crate) fn default_privileges(objects: Objects<'_>, out: &mut Sink<'_>) {
                 Securable::Function => b'f',
                 Securable::Type => b'T',
                 Securable::Schema => b'n',
+                Securable::LargeObject => b'L',
                 _ => b'r',
             };
             emit!(

@@ -115,6 +115,7 @@ fn find_subject(lookup: Lookup<'_>, host: &dyn Host, subject: &Subject) -> Resul
             let table = lookup.find(table)?;
             (table.oid(), Part::Policy(find_policy(&table, name)?.oid))
         }
+        Subject::LargeObject(_) => unreachable!("its comment is not in the catalog"),
         Subject::Cast(types) => return Ok((find_owned_cast(lookup, host, types)?, Part::Whole)),
         Subject::Search(kind, name) => {
             (find_owned_search_object(lookup, *kind, name)?, Part::Whole)

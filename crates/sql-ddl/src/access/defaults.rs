@@ -22,6 +22,9 @@ pub(super) async fn set_default_privileges(
 ) -> Result<()> {
     let DefaultPrivileges { creators, schemas, grant } = defaults;
     let kind = securable(grant.class);
+    if kind == Securable::LargeObject {
+        writer.require_level(FormatLevel::THREE, "a default privilege on LARGE OBJECTS").await?;
+    }
     let mut privileges = Privileges::NONE;
     for privilege in &grant.privileges {
         if !privilege.columns.is_empty() {
@@ -69,7 +72,12 @@ fn default_acl_holders(
         return Ok(vec![lookup.database()]);
     }
     let place = |name: &String| match lookup.find_schema(name)? {
-        schema if schema.database.is_some() && kind != Securable::Schema => Ok(schema.oid),
+        schema
+            if schema.database.is_some()
+                && !matches!(kind, Securable::Schema | Securable::LargeObject) =>
+        {
+            Ok(schema.oid)
+        }
         _ => Err(error!(INVALID_GRANT_OPERATION, "schema \"{name}\" cannot get such objects")),
     };
     schemas.iter().map(place).collect()

@@ -19,7 +19,7 @@ const RESTRICTED_PREFIXES: [&str; 3] = ["pg_", "lo_", "quorate."];
 
 /// A statement with its roles resolved.
 pub(super) struct ResolvedGrant<'a> {
-    grant: &'a Grant,
+    pub(super) grant: &'a Grant,
     grantees: Vec<Oid>,
 }
 
@@ -108,6 +108,7 @@ fn grant_objects(
         Objects::Routines(class, names) => {
             return granted_routines(lookup, host, grant, *class, names);
         }
+        Objects::LargeObjects(_) => unreachable!("their grants are not in the catalog"),
         Objects::InSchemas(names) => {
             names.iter().map(|name| Ok(lookup.find_schema(name)?.oid)).collect::<Result<_>>()?
         }
@@ -230,7 +231,12 @@ fn named_privileges(
 }
 
 /// Among the user's roles, finds the grantor that can pass on most of the wanted privileges.
-fn best_grantor(lookup: Lookup<'_>, items: &[&AclItem], owner: Oid, wanted: Privileges) -> AclItem {
+pub(super) fn best_grantor(
+    lookup: Lookup<'_>,
+    items: &[&AclItem],
+    owner: Oid,
+    wanted: Privileges,
+) -> AclItem {
     let mut best = AclItem::new(oids::PUBLIC, owner, Privileges::NONE);
     if lookup.acts_as(owner) {
         best.privileges = wanted;
@@ -259,6 +265,7 @@ pub(super) fn securable(class: Class) -> Securable {
         Class::Sequence => Securable::Sequence,
         Class::Type | Class::Domain => Securable::Type,
         Class::Routine(_) => Securable::Function,
+        Class::LargeObject => Securable::LargeObject,
     }
 }
 
@@ -283,7 +290,7 @@ pub(super) fn dependent_privileges() -> SqlError {
         .with_hint("Add CASCADE to revoke what was granted with this right.")
 }
 
-fn shortfall(verb: Verb, done: Privileges, name: &str) -> Notice {
+pub(super) fn shortfall(verb: Verb, done: Privileges, name: &str) -> Notice {
     let (code, outcome) = match verb {
         Verb::Grant => (SqlState::PRIVILEGE_NOT_GRANTED, "were granted"),
         Verb::Revoke(_) => (SqlState::PRIVILEGE_NOT_REVOKED, "could be revoked"),

@@ -6,6 +6,7 @@
 mod comment;
 mod defaults;
 mod grant;
+mod large_objects;
 mod membership;
 mod owned;
 pub(crate) mod policy;
@@ -14,11 +15,14 @@ pub(crate) mod role;
 use self::comment::set_comment;
 use self::defaults::{set_default_privileges, set_session_default};
 use self::grant::change_privileges;
+use self::large_objects::{
+    change_large_object_privileges, comment_on_large_object, give_large_object,
+};
 use self::membership::change_memberships;
 use self::owned::{drop_owned, reassign_owned};
 use self::role::{alter_role, create_role, drop_role, rename_role};
 use quorate_sql_parser::QualifiedName;
-use quorate_sql_parser::access::{Access, Class};
+use quorate_sql_parser::access::{Access, Class, Objects, Subject};
 use quorate_sql_parser::ddl::ObjectKind;
 use quorate_sql_schema::{Catalog, Object, Pending, Properties, TableLock, Wait};
 use quorate_sql_store::Claim;
@@ -62,6 +66,10 @@ pub(crate) fn start<'a>(access: &'a Access, statement: &'a mut Statement<'_>) ->
         Access::Membership(change) => {
             Box::pin(change_memberships(&mut statement.writer, &mut statement.notices, change))
         }
+        Access::Grant(grant, Objects::LargeObjects(objects)) => {
+            let Statement { writer, notices, .. } = statement;
+            Box::pin(change_large_object_privileges(writer, notices, grant, objects))
+        }
         Access::Grant(grant, objects) => Box::pin(change_privileges(
             &mut statement.writer,
             statement.host,
@@ -76,6 +84,12 @@ pub(crate) fn start<'a>(access: &'a Access, statement: &'a mut Statement<'_>) ->
             Box::pin(reassign_owned(&mut statement.writer, roles, heir))
         }
         Access::DropOwned(roles, behavior) => Box::pin(drop_owned(statement, roles, *behavior)),
+        Access::GiveLargeObject(oid, owner) => {
+            Box::pin(give_large_object(&mut statement.writer, *oid, owner))
+        }
+        Access::Comment(Subject::LargeObject(oid), text) => {
+            Box::pin(comment_on_large_object(&mut statement.writer, *oid, text))
+        }
         Access::Comment(subject, text) => {
             Box::pin(set_comment(&mut statement.writer, statement.host, subject, text))
         }
@@ -111,6 +125,7 @@ fn object_named(lookup: Lookup<'_>, class: Class, name: &QualifiedName) -> Resul
         Class::Type => definition_of_type(lookup, find_type(lookup, ObjectKind::Type, name)?),
         Class::Domain => Ok(find_type(lookup, ObjectKind::Domain, name)?.oid()),
         Class::Table | Class::Sequence => Ok(lookup.find(name)?.oid()),
+        Class::LargeObject => unreachable!("the grammar names large objects by their OIDs"),
         Class::Routine(_) => unreachable!("the grammar names routines by their signatures"),
     }
 }

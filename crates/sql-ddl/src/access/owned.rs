@@ -5,6 +5,7 @@ use quorate_sql_schema::{Address, Catalog, Class, Header, Properties, oids};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{Oid, Result};
 
+use super::large_objects::{drop_large_objects, reassign_large_objects};
 use super::membership::{remove_members_without_grantor, remove_memberships};
 use super::policy::{policies_naming, remove_from_policies};
 use super::role::new_owner;
@@ -24,7 +25,7 @@ pub(super) async fn reassign_owned(
     for oid in lock_owned_objects(&mut writer.locks, &roles).await? {
         set_owner(writer, oid, heir)?;
     }
-    Ok(())
+    reassign_large_objects(writer, &roles, heir).await
 }
 
 pub(super) async fn drop_owned(
@@ -42,6 +43,7 @@ pub(super) async fn drop_owned(
         }
     }
     Removal::new(statement).run(&targets, behavior).await?;
+    drop_large_objects(&mut statement.writer, &roles).await?;
     for role in roles {
         remove_from_policies(&mut statement.writer, role).await?;
         revoke_everything(&mut statement.writer, role).await?;

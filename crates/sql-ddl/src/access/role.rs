@@ -10,6 +10,7 @@ use quorate_sql_scram::{ITERATIONS, Verifier, prepare};
 use quorate_sql_store::Claim;
 use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Typmod, Value, text};
 
+use super::large_objects::large_objects_needing;
 use super::membership::{change_memberships, remove_memberships};
 use super::owned::role_dependents;
 use crate::parts::{Inputs, Locks, Lookup, Notices, Writer};
@@ -173,7 +174,8 @@ pub(super) async fn drop_role(writer: &mut Writer<'_>, name: &RoleName) -> Resul
     let role = claim_role(&mut writer.locks, oid).await?;
     check_manages(writer.lookup(), &role, "drop")?;
     writer.locks.claim(&[Claim::Existence(oid)]).await?;
-    let ties = role_dependents(writer.lookup(), oid);
+    let mut ties = role_dependents(writer.lookup(), oid);
+    ties.extend(large_objects_needing(writer, oid).await?);
     if !ties.is_empty() {
         let error = error!(
             DEPENDENT_OBJECTS_STILL_EXIST,

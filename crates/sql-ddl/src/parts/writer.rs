@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_range_placement::Roster;
 use quorate_sql_schema::{Catalog, Object, Relation, Sequence, StorageId, Table};
-use quorate_sql_store::{FormatLevel, Position, SqlTransaction};
+use quorate_sql_store::{FormatLevel, LargeObjects, Position, SqlTransaction};
 use quorate_sql_types::{Oid, Result};
 
 use super::locks::Locks;
@@ -50,6 +50,15 @@ impl<'a> Writer<'a> {
         self.put(Object::Table(Arc::clone(&table)));
         self.locks.transaction.note_index_builds(&table);
         table
+    }
+
+    /// Their owners and grants are rows, but only DDL changes them.
+    pub(crate) fn large_objects(&mut self) -> LargeObjects<'_> {
+        self.large_objects_in(self.database())
+    }
+
+    pub(crate) fn large_objects_in(&mut self, database: Oid) -> LargeObjects<'_> {
+        LargeObjects::of(self.locks.transaction, database)
     }
 
     // `SqlTransaction` describes the methods below.

@@ -7,7 +7,8 @@ use crate::registry::{Body, Definition, define, scalar};
 pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("acldefault", CatalogFunction::AclDefault),
     catalog("aclexplode", CatalogFunction::AclExplode),
-    catalog("col_description, obj_description, shobj_description", CatalogFunction::Description),
+    catalog("col_description, shobj_description", CatalogFunction::Description),
+    catalog("obj_description", CatalogFunction::Description).role(crate::Role::Comment),
     catalog("pg_basetype", CatalogFunction::BaseType).since_level(2),
     catalog("pg_describe_object", CatalogFunction::DescribeObject).since_level(2),
     catalog("pg_identify_object", CatalogFunction::IdentifyObject).since_level(2),

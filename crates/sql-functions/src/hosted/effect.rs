@@ -1,7 +1,7 @@
 //! The functions that wait, and so cannot run inside the evaluator.
 
-use crate::CounterScope;
 use crate::registry::{Body, Definition, define};
+use crate::{CounterScope, LargeObjectFunction};
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
     define("nextval", Body::Effect(Effect::NextVal)),
@@ -22,6 +22,8 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         SessionFunction::AssignedTransactionId,
     )
     .since_level(2),
+    session("pg_current_snapshot, txid_current_snapshot", SessionFunction::CurrentSnapshot)
+        .since_level(3),
     session("pg_logical_emit_message", SessionFunction::EmitMessage),
     session(
         "pg_current_wal_lsn, pg_current_wal_flush_lsn, pg_current_wal_insert_lsn",
@@ -116,6 +118,10 @@ pub enum SessionFunction {
     TransactionId,
     /// `pg_current_xact_id_if_assigned`, `txid_current_if_assigned`
     AssignedTransactionId,
+    /// `pg_current_snapshot`, `txid_current_snapshot`
+    CurrentSnapshot,
+    /// Reads or changes a large object.
+    LargeObject(LargeObjectFunction),
     /// Returns this column of an object's counters.
     Counter(CounterScope, &'static str),
     /// `pg_stat_reset`, `pg_stat_reset_single_table_counters`

@@ -6,5 +6,6 @@
 pub(crate) mod catalog;
 pub(crate) mod effect;
 pub(crate) mod inquiry;
+pub(crate) mod large_object;
 pub(crate) mod monitoring;
 pub(crate) mod window;

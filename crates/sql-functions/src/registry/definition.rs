@@ -72,6 +72,8 @@ pub enum Role {
     TypeOf,
     /// COLLATION FOR, whose result the binder knows too.
     CollationOf,
+    /// `obj_description`. The binder replaces it for a large object, whose comment is a row.
+    Comment,
     /// A cast that is written as a call. Casting its argument does all the work.
     Identity,
     /// An argument names the time zone. PostgreSQL counts such a function as immutable, although

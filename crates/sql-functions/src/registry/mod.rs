@@ -30,6 +30,7 @@ const BUILT_IN: &[&[Definition]] = &[
     hosted::catalog::DEFINITIONS,
     hosted::effect::DEFINITIONS,
     hosted::inquiry::DEFINITIONS,
+    hosted::large_object::DEFINITIONS,
     hosted::monitoring::DEFINITIONS,
     hosted::window::DEFINITIONS,
     json::DEFINITIONS,
@@ -57,6 +58,7 @@ const BUILT_IN: &[&[Definition]] = &[
     scalar::range::DEFINITIONS,
     scalar::server::DEFINITIONS,
     scalar::session::DEFINITIONS,
+    scalar::snapshot::DEFINITIONS,
     scalar::string::DEFINITIONS,
     scalar::syntax::DEFINITIONS,
     scalar::time::DEFINITIONS,
@@ -97,6 +99,7 @@ const OWN: &[&str] = &[
     "quorate.check_table;regclass;record;sv!;0;0;relation;;\
      table_name:25 problem:25 object_name:25 row_condition:25 detail:25 remedy:25",
     "quorate.current_position;;int8;fv!;0;0",
+    "quorate.large_object_comment;oid;text;fs!;0;0",
     "quorate.feed;text int8 int8 text bool interval;record;sv;6;0;\
      tables after until filter initial progress;NULL NULL NULL NULL NULL NULL;\
      position:20 operation:25 table_name:25 old:3802 new:3802",

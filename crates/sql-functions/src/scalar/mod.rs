@@ -27,6 +27,7 @@ pub(crate) mod random;
 pub(crate) mod range;
 pub(crate) mod server;
 pub(crate) mod session;
+pub(crate) mod snapshot;
 pub(crate) mod string;
 pub(crate) mod syntax;
 pub(crate) mod time;

@@ -1,5 +1,7 @@
 //! The syntax trees of roles, grants and comments.
 
+use quorate_sql_types::Oid;
+
 use crate::ddl::{Behavior, RoleName, RoutineClass, RoutineName, SettingChange};
 use crate::{QualifiedName, TypeName};
 
@@ -28,6 +30,8 @@ pub enum Access {
     DropOwned(Vec<RoleName>, Behavior),
     /// `COMMENT ON subject IS text`. An empty text removes the comment.
     Comment(Subject, String),
+    /// `ALTER LARGE OBJECT oid OWNER TO role`.
+    GiveLargeObject(Oid, RoleName),
 }
 
 impl Access {
@@ -46,6 +50,7 @@ impl Access {
             Self::ReassignOwned(..) => "REASSIGN OWNED",
             Self::DropOwned(..) => "DROP OWNED",
             Self::Comment(..) => "COMMENT",
+            Self::GiveLargeObject(..) => "ALTER LARGE OBJECT",
         }
     }
 }
@@ -138,12 +143,14 @@ pub enum Class {
     Domain,
     /// FUNCTION, PROCEDURE or ROUTINE.
     Routine(RoutineClass),
+    LargeObject,
 }
 
 #[derive(Clone, Debug)]
 pub enum Objects {
     Named(Vec<QualifiedName>),
     Routines(RoutineClass, Vec<RoutineName>),
+    LargeObjects(Vec<Oid>),
     /// All of the class in these schemas.
     InSchemas(Vec<String>),
 }
@@ -179,4 +186,5 @@ pub enum Subject {
     Policy(QualifiedName, String),
     /// A cast, by its source and its target.
     Cast(Box<[TypeName; 2]>),
+    LargeObject(Oid),
 }

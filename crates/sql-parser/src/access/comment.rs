@@ -2,7 +2,7 @@
 
 use quorate_sql_types::Result;
 
-use super::{Access, Class, Subject, object_name, role_name};
+use super::{Access, Class, Subject, large_object, object_name, role_name};
 use crate::ddl::routine;
 use crate::{QualifiedName, Tokens};
 
@@ -38,6 +38,10 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
         "collation" => return tokens.qualified_name().map(Subject::Collation),
         "column" => return column(tokens),
         "cast" => return Ok(Subject::Cast(crate::ddl::cast::types(tokens)?.into())),
+        "large" => {
+            tokens.expect("object")?;
+            return large_object(tokens).map(Subject::LargeObject);
+        }
         "trigger" => {
             let name = tokens.identifier()?;
             tokens.expect("on")?;

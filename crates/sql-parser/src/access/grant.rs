@@ -3,7 +3,7 @@
 use quorate_sql_types::Result;
 
 use super::ast::*;
-use super::{object_name, role_name};
+use super::{large_object, object_name, role_name};
 use crate::Tokens;
 use crate::ddl::{RoleName, RoutineClass, behavior, routine, set_once};
 
@@ -31,6 +31,7 @@ pub(super) fn statement(tokens: &mut Tokens<'_>) -> Result<Access> {
             Class::Routine(own) => {
                 Objects::Routines(own, tokens.list(|tokens| routine::name_of(tokens, own))?)
             }
+            Class::LargeObject => Objects::LargeObjects(tokens.list(large_object)?),
             _ => Objects::Named(tokens.list(|tokens| object_name(tokens, class))?),
         };
         (class, objects)
@@ -53,11 +54,11 @@ pub(super) fn default_privileges(tokens: &mut Tokens<'_>) -> Result<Access> {
     }
     let opening = opening(tokens)?;
     tokens.expect("on")?;
-    if tokens.peek_all(&["large", "objects"]) {
-        return Err(tokens.unsupported("a default privilege on LARGE OBJECTS"));
-    }
-    let class =
-        plural(tokens, &["tables", "sequences", "types", "schemas", "functions", "routines"])?;
+    let class = if tokens.eat_all(&["large", "objects"]) {
+        Class::LargeObject
+    } else {
+        plural(tokens, &["tables", "sequences", "types", "schemas", "functions", "routines"])?
+    };
     Ok(Access::DefaultPrivileges(DefaultPrivileges {
         creators: creators.unwrap_or_else(|| vec![RoleName::Current]),
         schemas: schemas.unwrap_or_default(),
@@ -144,7 +145,8 @@ fn singular(tokens: &mut Tokens<'_>) -> Result<Class> {
         "function" => Class::Routine(RoutineClass::Function),
         "procedure" => Class::Routine(RoutineClass::Procedure),
         "routine" => Class::Routine(RoutineClass::Routine),
-        word @ ("foreign" | "language" | "large" | "parameter" | "tablespace") => {
+        "large" => return tokens.expect_all(&["large", "object"]).map(|()| Class::LargeObject),
+        word @ ("foreign" | "language" | "parameter" | "tablespace") => {
             return Err(tokens.unsupported(format_args!("a grant ON {}", word.to_uppercase())));
         }
         _ => return Ok(Class::Table),

@@ -6,7 +6,7 @@ mod grant;
 mod role;
 
 pub use ast::*;
-use quorate_sql_types::Result;
+use quorate_sql_types::{FormatSettings, Oid, Result, Type, Typmod, text};
 
 use crate::ddl::behavior;
 use crate::{QualifiedName, Tokens};
@@ -23,6 +23,7 @@ pub(crate) fn parse(tokens: &mut Tokens<'_>) -> Result<Option<Access>> {
             role::database_default
         }
         ["alter", "default", ..] => grant::default_privileges,
+        ["alter", "large", "object", _] => give_large_object,
         ["grant" | "revoke", ..] => return grant::statement(tokens).map(Some),
         ["reassign", ..] => reassign_owned,
         ["drop", "owned", ..] => drop_owned,
@@ -43,6 +44,19 @@ fn reassign_owned(tokens: &mut Tokens<'_>) -> Result<Access> {
 fn drop_owned(tokens: &mut Tokens<'_>) -> Result<Access> {
     tokens.expect_all(&["owned", "by"])?;
     Ok(Access::DropOwned(tokens.list(role_name)?, behavior(tokens)))
+}
+
+fn give_large_object(tokens: &mut Tokens<'_>) -> Result<Access> {
+    tokens.expect_all(&["large", "object"])?;
+    let object = large_object(tokens)?;
+    tokens.expect_all(&["owner", "to"])?;
+    Ok(Access::GiveLargeObject(object, role_name(tokens)?))
+}
+
+fn large_object(tokens: &mut Tokens<'_>) -> Result<Oid> {
+    let number = tokens.number()?;
+    let value = text::input(&number, Type::OID, Typmod::NONE, &FormatSettings::default())?;
+    Ok(value.as_oid().expect("it has that type"))
 }
 
 fn object_name(tokens: &mut Tokens<'_>, class: Class) -> Result<QualifiedName> {

@@ -50,7 +50,7 @@ use crate::{QualifiedName, Tokens};
 /// PostgreSQL's other objects. A longer name comes before its prefix.
 const UNSUPPORTED_OBJECTS: &str = "access method,\
     conversion,default conversion,event trigger,foreign data wrapper,\
-    foreign table,language,large object,operator,\
+    foreign table,language,operator,\
     procedural language,rule,server,\
     subscription,tablespace,transform,user mapping";
 const UNSUPPORTED_COMMANDS: &str = "import foreign schema,security label";

@@ -117,6 +117,7 @@ pub enum Securable {
     Type,
     /// A function, a procedure or an aggregate.
     Function,
+    LargeObject,
 }
 
 impl Securable {
@@ -131,6 +132,7 @@ impl Securable {
             Self::Sequence => P::SELECT | P::UPDATE | P::USAGE,
             Self::Type => P::USAGE,
             Self::Function => P::EXECUTE,
+            Self::LargeObject => P::SELECT | P::UPDATE,
         }
     }
 
@@ -139,7 +141,9 @@ impl Securable {
         match self {
             Self::Database => Privileges::TEMPORARY | Privileges::CONNECT,
             Self::Type | Self::Function => self.all(),
-            Self::Schema | Self::Table | Self::Column | Self::Sequence => Privileges::NONE,
+            Self::Schema | Self::Table | Self::Column | Self::Sequence | Self::LargeObject => {
+                Privileges::NONE
+            }
         }
     }
 }

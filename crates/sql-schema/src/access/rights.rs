@@ -120,6 +120,11 @@ impl Rights<'_> {
         each.fold(Privileges::NONE, |sum, it| sum | it)
     }
 
+    /// What the list permits.
+    pub fn granted(&self, acl: &Acl) -> Privileges {
+        self.sum(acl, |item| item.privileges)
+    }
+
     /// What the list lets it pass on.
     pub fn grantable(&self, acl: &Acl) -> Privileges {
         self.sum(acl, |item| item.grantable)

@@ -180,6 +180,8 @@ structs! {
         2 database: Option<u32> [uint32, optional],
         3 name: String [string],
         4 owner: u32 [uint32],
+        #[serde(skip)]
+        90 named_roles: Vec<u32> [uint32, repeated],
     }
     Statistics {
         1 storage: u32 [uint32],
@@ -431,6 +433,8 @@ enums! {
         5 Sequence [message],
         6 Type [message],
         7 Function [message],
+        #[serde(skip)]
+        90 LargeObject [message],
     }
     KeyAction in key_action {
         1 NoAction [message],

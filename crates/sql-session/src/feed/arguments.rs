@@ -101,7 +101,8 @@ impl Tables {
 }
 
 fn has_feed(relation: &Relation, catalog: &Catalog) -> bool {
-    matches!(relation, Relation::Table(table) if !catalog.is_temporary(table.schema))
+    matches!(relation, Relation::Table(table) 
+        if !catalog.is_temporary(table.schema) && !catalog.is_hidden(table.schema))
 }
 
 fn find_table(name: &str, viewer: &Viewer<'_>) -> Result<Oid> {

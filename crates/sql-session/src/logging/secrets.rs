@@ -117,6 +117,7 @@ impl Names {
                 | Access::DefaultPrivileges(_)
                 | Access::ReassignOwned(..)
                 | Access::DropOwned(..)
+                | Access::GiveLargeObject(..)
                 | Access::Comment(..) => Self::Everywhere,
             },
             Statement::Ddl(_) => Self::AtStart,

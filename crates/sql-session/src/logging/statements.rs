@@ -71,6 +71,7 @@ impl Environment {
             Request::Bind(bind) | Request::Series(Series { bind, .. }) => {
                 (text_of(&bind.statement), Some(Stage::Bind))
             }
+            Request::FunctionCall(_) => (None, Some(Stage::Query)),
             Request::Describe(Named::Statement(name)) => (text_of(name), None),
             _ => (None, None),
         };

@@ -8,7 +8,9 @@ use quorate_sql_catalog::UserAccess;
 use quorate_sql_constraints::{CheckScope, Enforcer, TableCheck};
 use quorate_sql_functions::CheckFunction;
 use quorate_sql_routines::Runtime as _;
-use quorate_sql_schema::{DeclaredMethod, Privileges, Relation, Storage, Table};
+use quorate_sql_schema::{
+    DeclaredMethod, LargeObjectSchema, Privileges, Relation, Storage, Table, oids,
+};
 use quorate_sql_store::Finding;
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState, Type, Value};
@@ -71,6 +73,11 @@ fn subject_of_check(
     let (table, scope) = match (function, relation) {
         (CheckFunction::Table, Relation::Table(table)) => (table, CheckScope::All),
         (CheckFunction::Rows, Relation::Table(table)) => (table, CheckScope::Rows),
+        (CheckFunction::Table, Relation::Virtual(_)) if oid == oids::PG_LARGEOBJECT => {
+            access.rights().require(oid, Privileges::MAINTAIN)?;
+            let hidden = LargeObjectSchema::of(access.catalog(), access.database());
+            return Ok((hidden.into_iter().flat_map(|own| own.tables).collect(), CheckScope::All));
+        }
         // pg_amcheck names these too. They store no rows.
         (CheckFunction::Rows, Relation::Sequence(_) | Relation::Virtual(_)) => {
             return Ok((Vec::new(), CheckScope::Rows));

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_parser::{Statement, without_constants};
-use quorate_sql_store::{Activity, Connection, Effect, Ending, SessionState, StatementKey};
+use quorate_sql_store::{
+    Activity, Connection, Effect, Ending, SessionState, SqlTransaction, StatementKey,
+};
 use quorate_sql_types::{Result, Value};
 
 use super::{Runner, tag_count};
@@ -62,9 +64,12 @@ impl Environment {
     }
 
     /// A timestamp that only this transaction has drawn.
-    pub(crate) async fn transaction_id(&mut self) -> Result<Value> {
-        if self.drawn_id.is_none() {
-            self.drawn_id = Some(self.slots.current_position().await?.timestamp().0.cast_signed());
+    pub(crate) async fn transaction_id(
+        &mut self,
+        transaction: &mut SqlTransaction,
+    ) -> Result<Value> {
+        let id = transaction.draw_id().await?.0.cast_signed();
+        if self.drawn_id.replace(id) != Some(id) {
             self.report_transaction_id();
         }
         Ok(self.drawn_id.into())

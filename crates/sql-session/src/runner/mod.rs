@@ -12,6 +12,7 @@ mod create_as;
 mod current_row;
 mod cursor;
 mod explain;
+mod function_call;
 mod leaf_locks;
 mod lone;
 mod plan_locks;

@@ -237,7 +237,7 @@ impl Runner<'_> {
         Ok(portal)
     }
 
-    fn decode_parameters(&self, bind: &Bind, types: &[Type]) -> Result<Vec<Value>> {
+    pub(super) fn decode_parameters(&self, bind: &Bind, types: &[Type]) -> Result<Vec<Value>> {
         let mut parameters = Vec::with_capacity(types.len());
         for (index, (bytes, &ty)) in bind.parameters.iter().zip(types).enumerate() {
             let value = match (bytes, bind.parameter_formats.of(index)) {

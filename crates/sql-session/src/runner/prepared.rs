@@ -50,7 +50,7 @@ impl Call {
     }
 }
 
-fn declared_type(oid: Oid, environment: &Environment) -> Result<Option<Type>> {
+pub(super) fn declared_type(oid: Oid, environment: &Environment) -> Result<Option<Type>> {
     match environment.catalog.type_with_oid(environment.path.database, oid) {
         None if oid != 0 => Err(SqlError::unsupported(format_args!("the type with the OID {oid}"))),
         ty => Ok(ty.filter(|&ty| ty != Type::UNKNOWN)),

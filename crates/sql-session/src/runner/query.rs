@@ -153,6 +153,9 @@ impl Runner<'_> {
             {
                 Box::pin(self.confirm_catalog()).await?;
             }
+            if plan.bounds_open_transactions {
+                Box::pin(self.storage().prepare_id_bound()).await?;
+            }
             match self.storage().begin_statement(&plan.relations, version, extent, locks).await? {
                 Begun::Ready => {
                     if !plan.leaf_uses.is_empty()
@@ -272,7 +275,10 @@ impl Runner<'_> {
         &mut self,
         mut invocation: Invocation<'_>,
     ) -> Result<Outcome> {
-        let is_whole = invocation.place == Place::Alone && !self.is_in_block(invocation.place);
+        // The arguments of EXECUTE may hold the transaction's ID, which must not outlast a retry.
+        let is_whole = invocation.place == Place::Alone
+            && !self.is_in_block(invocation.place)
+            && self.environment.drawn_id.is_none();
         let extent = if is_whole { Extent::WholeTransaction } else { Extent::Part };
         let isolation = self.environment.settings.modes.isolation;
         let mut attempts =

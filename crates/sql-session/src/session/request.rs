@@ -48,8 +48,10 @@ impl Session {
         }
         self.phase = Phase::Running;
         self.environment.statement_time = self.environment.service.now();
-        let ends_series =
-            matches!(request, Request::Query(_) | Request::BadQuery(_) | Request::Sync);
+        let ends_series = matches!(
+            request,
+            Request::Query(_) | Request::BadQuery(_) | Request::FunctionCall(_) | Request::Sync
+        );
         let result = match request {
             Request::Query(text) => self.simple_query(text.into(), client).await,
             // The log has a duration for each message.
@@ -274,6 +276,9 @@ impl Session {
                     Named::Portal(name) => drop(self.environment.portals.remove(&name)),
                 }
                 client.send(Response::Closed);
+            }
+            Request::FunctionCall(call) => {
+                Box::pin(self.runner().call_function(call, client)).await?;
             }
             Request::Sync => self.runner().commit_if_implicit().await?,
             Request::BadQuery(error) | Request::Bad(error) => return Err(error),

@@ -19,7 +19,7 @@ use self::counters::{database_counter_rows, index_counter_rows, table_counter_ro
 pub(crate) use self::snapshot::StatisticsSnapshot;
 pub(crate) use self::statistics::SampleReader;
 use crate::environment::Environment;
-use crate::{access_rules, backups, slots};
+use crate::{access_rules, backups, large_objects, slots};
 
 const STATEMENTS: Oid = oids::QUORATE + 3;
 
@@ -92,6 +92,9 @@ impl Environment {
                 let sessions = self.sessions().await;
                 let now = self.slots.current_position().await?;
                 Ok(slots::stream_rows(&sessions, now, self.access(), out()))
+            }
+            "pg_description" | "pg_largeobject" | "pg_largeobject_metadata" => {
+                Box::pin(large_objects::catalog_rows(scan, storage, self)).await
             }
             "pg_stats" => self.sample_reader().distribution_rows(out()).await,
             "pg_prepared_statements" => Ok(self.statements.rows(out())),

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use quorate_range_placement::FormatLevel;
-use quorate_sql_schema::{Object, StoredObject};
+use quorate_sql_schema::{Object, Securable, StoredObject};
 use quorate_sql_types::{Result, SqlError};
 
 use super::record;
@@ -20,7 +20,20 @@ pub(crate) fn encode(object: &Object, level: FormatLevel) -> Option<Bytes> {
     if level < FormatLevel::LATEST && object.function_level() > Some(level.number().into()) {
         return None;
     }
+    if level < FormatLevel::THREE && concerns_large_objects(object) {
+        return None;
+    }
     Some([vec![level.number()], stored.to_tagged()].concat().into())
+}
+
+fn concerns_large_objects(object: &Object) -> bool {
+    match object {
+        Object::Schema(schema) => schema.is_hidden(),
+        Object::Properties(properties) => {
+            properties.default_acls.iter().any(|default| default.kind == Securable::LargeObject)
+        }
+        _ => false,
+    }
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Result<Object> {

@@ -42,7 +42,7 @@ pub(super) fn homes_for_orphans(objects: &[Object], free_oid: Oid) -> Changes {
         homes.insert(database);
         let name = format!("lost_{oid}");
         let owner = oids::FIRST_ROLE;
-        new.push(Object::Schema(Schema { oid, database: Some(database), name, owner }.into()));
+        new.push(Object::Schema(Schema::new(oid, Some(database), name, owner).into()));
         // Its own grants may be lost as well, so none must remain.
         new.push(Object::Properties(Properties::new(oid).into()));
     }
@@ -134,7 +134,8 @@ mod tests {
     fn homes(survivors: impl IntoIterator<Item = Object>) -> Changes {
         let name = "public".into();
         let owner = oids::FIRST_ROLE;
-        let public = Schema { oid: APP_PUBLIC, database: Some(APP), name, owner };
+        let public =
+            Schema { oid: APP_PUBLIC, database: Some(APP), name, owner, named_roles: Vec::new() };
         let mut objects = Vec::from(Catalog::first_objects());
         objects.extend(survivors.into_iter().chain([Object::Schema(public.into())]));
         homes_for_orphans(&objects, FREE)

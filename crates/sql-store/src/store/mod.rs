@@ -8,6 +8,7 @@
 //! | `Counters` | the reserved and cached values of sequences |
 //! | `IndexPrograms` | the compiled expressions of indexes |
 //! | `Tickets` | advisory locks |
+//! | `IdRegister` | the transaction IDs that are open, or have lately committed |
 //! | `State` | the cached catalog, the membership, the table locks, and what follows the catalog |
 //!
 //! `Shared` itself has the protocols that need the catalog or the membership, and the background tasks.
@@ -35,6 +36,7 @@ use crate::sequences::Counters;
 use crate::sessions::{Monitor, Peers};
 use crate::slots::SlotState;
 use crate::statistics::{Growth, SampleCache};
+use crate::transaction_ids::IdRegister;
 use crate::{Services, SqlTransaction};
 
 /// The SQL data of a cluster, as one node sees it. Cheap to clone.
@@ -65,6 +67,7 @@ impl Store {
             monitor: Monitor::default(),
             counters: Counters::default(),
             tickets: Mutex::default(),
+            ids: Mutex::default(),
         });
         shared.node.transactions().extend(Arc::<Shared>::downgrade(&shared));
         let tasks: [Task<()>; _] = [
@@ -140,6 +143,7 @@ pub(crate) struct Shared {
     pub(crate) counters: Counters,
     pub(crate) programs: IndexPrograms,
     pub(crate) tickets: Mutex<Tickets>,
+    pub(crate) ids: Mutex<IdRegister>,
 }
 
 /// One mutex covers all of this, so that a statement reads the catalog together with the epoch under

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use quorate_range_placement::{FormatLevel, Roster};
+use quorate_range_placement::{FormatLevel, Roster, Timestamp};
 use quorate_range_txn::Transaction;
 use quorate_sql_schema::{
     AdvisoryCall, Catalog, ColumnId, Cursor, Index, KeySpan, Message, Row, Scan, StorageId, Table,
@@ -19,7 +19,7 @@ use crate::statistics::{OwnRows, StatisticsView};
 use crate::transfer::CopySource;
 use crate::{
     Cause, CheckRequest, CheckStep, Event, Lsn, Notification, ParentKeys, ReportedTask,
-    SqlTransaction, StorageCheck, Task, Timing, level, notifications, schema,
+    SqlTransaction, StorageCheck, Task, Timing, level, notifications, schema, transaction_ids,
 };
 
 impl SqlTransaction {
@@ -146,6 +146,36 @@ impl SqlTransaction {
     /// The nodes of the cluster, as far as this one knows.
     pub fn roster(&self) -> Arc<Roster> {
         self.access.shared.node.roster()
+    }
+
+    /// The result of `pg_current_xact_id`: a timestamp that only this transaction has drawn.
+    pub async fn draw_id(&mut self) -> Result<Timestamp> {
+        if !self.reads_past() {
+            self.enter().await?;
+        }
+        self.own_id.make().draw(&self.access).await.map_err(|fault| self.explain(fault))
+    }
+
+    /// The same, if it has one already.
+    pub fn drawn_id(&self) -> Option<Timestamp> {
+        self.own_id.if_drawn()
+    }
+
+    /// Every transaction with a lower ID has ended, and the statement's snapshot sees its commit.
+    ///
+    /// # Errors
+    /// 40001 if a node has failed around the snapshot, or has forgotten the commits since.
+    pub async fn id_bound(&mut self) -> Result<Timestamp> {
+        self.own_id.make().bound(&mut self.access).await.map_err(|fault| self.explain(fault))
+    }
+
+    /// Comes before a statement that will call [`Self::id_bound`], so that earlier failures cause no error.
+    pub async fn prepare_id_bound(&mut self) -> Result<()> {
+        if self.access.inner.current_snapshot().is_some() {
+            return Ok(());
+        }
+        let fenced = transaction_ids::fence_lost_members(&self.access.shared).await;
+        fenced.map_err(|fault| self.explain(fault))
     }
 
     /// Makes notifications part of the commit.

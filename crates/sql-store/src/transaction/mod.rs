@@ -12,6 +12,8 @@
 //! | `EventQueue` | stored and deferred events | `Nesting`, through `EventScheduler` |
 //! | `ChangeLog` | what replication slots need | `RowAccess` and more, through `LogWriter` |
 //! | `Bulk` | gathered rows and loaded storages | `RowAccess` |
+//! | `OwnId` | the result of `pg_current_xact_id` | `RowAccess` |
+//! | `Descriptors` | open large objects | the whole transaction, through `LargeObjects` |
 //!
 //! `SqlTransaction` itself has the work that spans many parts: the start and end of a statement, writes
 //! of rows, DDL, savepoints and the commit. `facade` passes other calls on to one part.
@@ -32,6 +34,7 @@ use crate::advisory::AdvisoryLocks;
 use crate::change_log::ChangeLog;
 use crate::errors::{self, Attempt, Fault};
 use crate::events::{Deferrals, EventQueue};
+use crate::large_objects::Descriptors;
 use crate::locks::HeldLocks;
 use crate::nesting::{Nesting, NestingMark};
 use crate::past::Past;
@@ -41,6 +44,7 @@ use crate::schema::{Delta, Draft};
 use crate::sequences::OwnCounters;
 use crate::statistics::{OwnSamples, Written};
 use crate::store::Shared;
+use crate::transaction_ids::OwnId;
 use crate::verify::Verified;
 
 /// A running transaction. Dropping it rolls it back.
@@ -84,6 +88,8 @@ pub struct SqlTransaction {
     pub(crate) samples: OnDemand<OwnSamples>,
     pub(crate) counters: OnDemand<OwnCounters>,
     pub(crate) past: OnDemand<Past>,
+    pub(crate) own_id: OnDemand<OwnId>,
+    pub(crate) descriptors: OnDemand<Descriptors>,
 }
 
 /// What the session's role and settings decide.
@@ -161,6 +167,7 @@ pub struct Savepoint {
     hold_count: usize,
     change_count: usize,
     loaded_count: usize,
+    descriptor_count: u64,
     deferrals: Deferrals,
     nesting: NestingMark,
     written: BTreeMap<StorageId, Written>,
@@ -189,6 +196,8 @@ impl SqlTransaction {
             samples: OnDemand::default(),
             counters: OnDemand::default(),
             past: OnDemand::default(),
+            own_id: OnDemand::default(),
+            descriptors: OnDemand::default(),
             access,
         }
     }
@@ -264,6 +273,7 @@ impl SqlTransaction {
             hold_count: self.advisory.count(),
             change_count: self.draft.seal(),
             loaded_count: self.bulk.if_made().map_or(0, Bulk::savepoint),
+            descriptor_count: self.descriptors.if_made().map_or(0, |open| open.opened_count()),
             deferrals: self.events.deferrals().clone(),
             nesting: self.nesting.mark(),
             written: self.written.clone(),
@@ -281,6 +291,9 @@ impl SqlTransaction {
         self.held = HeldRows::default();
         if let Some(bulk) = self.bulk.if_made() {
             bulk.roll_back(savepoint.loaded_count);
+        }
+        if let Some(descriptors) = self.descriptors.if_made() {
+            descriptors.close_since(savepoint.descriptor_count);
         }
         self.nesting.restore(savepoint.nesting);
         self.scheduler().restore_deferrals(&savepoint.deferrals);
@@ -337,6 +350,7 @@ impl SqlTransaction {
         }
         let epoch = self.access.epoch();
         let holds = self.advisory.holds_for_commit(&self.access.session);
+        let id = self.own_id.if_made().and_then(OwnId::guard_for_commit);
         let Self {
             access: RowAccess { shared, mut inner, .. },
             locks,
@@ -347,10 +361,13 @@ impl SqlTransaction {
         } = self;
         // If the locks ended while the commit was in doubt, DDL could overlook its rows.
         let locks = Arc::new(locks);
-        inner.keep_until_decided(Box::new((locks.clone(), shared_locks, holds)));
+        inner.keep_until_decided(Box::new((locks.clone(), shared_locks, holds, id.clone())));
         let committed = Box::pin(inner.commit()).await;
         let at =
             committed.map_err(|error| explain(&shared, epoch, &draft.catalog, error.into()))?;
+        if let Some(id) = id {
+            id.close(at);
+        }
 
         // Step 3: free the table locks. The members receive the new definitions with that message.
         if let Some(locks) = Arc::into_inner(locks) {

@@ -1,9 +1,10 @@
-//! `bytea` and `tid`.
+//! `bytea`, and the types whose values are bytes too: `tid` and the snapshots.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use super::snapshot::TransactionSnapshot;
 use super::{ALLOCATION, Io, Operations, tid};
 use crate::codec::{BYTEA, put_bytes};
 use crate::key::{KeyReader, put_string};
@@ -32,8 +33,12 @@ impl Operations for ByteaOps {
     }
 
     fn read_text(text: &str, io: Io<'_>) -> Result<Value> {
-        if io.ty == Type::TID {
-            return tid::read_text(text);
+        match io.ty {
+            Type::TID => return tid::read_text(text),
+            Type::PG_SNAPSHOT | Type::TXID_SNAPSHOT => {
+                return Ok(TransactionSnapshot::read_text(text)?.to_value());
+            }
+            _ => {}
         }
         text.strip_prefix("\\x").map_or_else(|| parse_escaped(text), parse_hex).map(Value::from)
     }
@@ -41,16 +46,22 @@ impl Operations for ByteaOps {
     fn write_text(bytes: &Arc<[u8]>, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
         match io.ty {
             Type::TID => tid::write_text(bytes, out),
+            Type::PG_SNAPSHOT | Type::TXID_SNAPSHOT => {
+                TransactionSnapshot::decode(bytes)?.write_text(out);
+            }
             _ => write_bytea(bytes, io.context.settings().bytea_output, out),
         }
         Ok(())
     }
 
     fn read_binary(input: &mut &[u8], io: Io<'_>) -> Result<Value> {
-        if io.ty == Type::TID {
-            return Err(tid::no_binary_form());
+        match io.ty {
+            Type::TID => Err(tid::no_binary_form()),
+            Type::PG_SNAPSHOT | Type::TXID_SNAPSHOT => {
+                Ok(TransactionSnapshot::read_binary(input)?.to_value())
+            }
+            _ => Ok(std::mem::take(input).into()),
         }
-        Ok(std::mem::take(input).into())
     }
 
     fn write_binary(bytes: &Arc<[u8]>, io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {

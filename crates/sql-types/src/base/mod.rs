@@ -27,6 +27,7 @@ pub(crate) mod point;
 pub(crate) mod range;
 pub(crate) mod record;
 pub(crate) mod search;
+pub(crate) mod snapshot;
 pub(crate) mod string;
 pub(crate) mod temporal;
 mod tid;
