@@ -19,16 +19,16 @@ const PARTITION: &str = "the partition ";
 /// The starts of the names that go with a table, if the table's own name follows.
 const PARTS: [&str; 3] = ["", PARTITION, "the publishing of "];
 /// The starts of the names whose hashes may change. The copy has no event triggers to drop.
-const AMENDABLE: [&str; 6] = [
+const AMENDABLE: [&str; 7] = [
     "the indexes of ",
     "the rights on ",
     "the comments on ",
     "the event triggers",
+    // Only in the stored definitions of an import that an earlier program has begun.
+    "a large object",
     TABLE,
     POSTPONED_STEPS,
 ];
-/// The only new object that the copy cannot get.
-const LARGE_OBJECT: &str = "a large object";
 const CHANGES_SHOWN_MAX: usize = 5;
 
 /// How the source's schema has moved away from the copy's, as far as the import can follow.
@@ -115,7 +115,7 @@ impl Definitions {
         });
         let changes =
             names.into_iter().filter_map(|name| match (self.0.get(name), current.0.get(name)) {
-                (None, _) => (name == LARGE_OBJECT).then(|| format!("{name} was created")),
+                (None, _) => None,
                 (_, None) => Some(format!("{name} was dropped")),
                 (before, now) => (before != now).then(|| format!("{name} was altered")),
             });

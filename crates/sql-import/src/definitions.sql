@@ -61,7 +61,7 @@ WITH schemas AS (
         UNION ALL SELECT oid, lanacl FROM pg_language UNION ALL SELECT oid, nspacl FROM pg_namespace
     ) built_in (oid, acl) WHERE oid < 16384 AND acl IS NOT NULL
     UNION ALL SELECT 'the comments on objects', d::text FROM pg_description d
-        WHERE objoid >= 16384 AND classoid <> 'pg_publication'::regclass
+        WHERE objoid >= 16384 AND classoid NOT IN ('pg_publication'::regclass, 'pg_largeobject'::regclass)
     UNION ALL SELECT 'the publication ' || pubname, p::text FROM publications p
     -- Version 14 lacks this catalog, so only its dependencies can be read.
     UNION ALL SELECT format('the publishing of the schema %I in %I', nspname, pubname), ''
@@ -80,7 +80,6 @@ WITH schemas AS (
     UNION ALL SELECT 'the search configuration ' || mapcfg::regconfig, m::text
         FROM pg_ts_config_map m WHERE mapcfg >= 16384
     UNION ALL SELECT 'the rights on future objects', a::text FROM pg_default_acl a
-    UNION ALL SELECT 'a large object', '' WHERE EXISTS (SELECT FROM pg_largeobject_metadata)
     UNION ALL SELECT 'the rights on the database', ROW(datdba::regrole, datconnlimit, a)::text
         FROM pg_database, unnest(coalesce(datacl, acldefault('d', datdba))) a
         WHERE datname = current_database()

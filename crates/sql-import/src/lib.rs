@@ -19,6 +19,7 @@ mod follow;
 mod gains;
 mod grants;
 mod jobs;
+mod large_objects;
 mod phases;
 mod publication;
 mod quote;

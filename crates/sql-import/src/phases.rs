@@ -15,8 +15,8 @@ use crate::slot::{self, Position, Snapshot};
 use crate::state::{self, Phase, State};
 use crate::table::{self, LABEL, Table, Tracking};
 use crate::{
-    Import, ImportError, Result, check, compare, copy, database, dump, effects, roles, schema,
-    way_back,
+    Import, ImportError, Result, check, compare, copy, database, dump, effects, large_objects,
+    roles, schema, way_back,
 };
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
@@ -95,6 +95,7 @@ impl Work<'_> {
         let Self { import, publication, source, target } = self;
         import.report("Creating roles and tables.");
         roles::record_skipped(import, target).await?;
+        large_objects::record_skipped(import, target).await?;
         roles::copy(import, source, target).await?;
         let properties = database::properties(import, source, target).await?;
         target.query(&properties).await?;
@@ -122,6 +123,7 @@ impl Work<'_> {
 
     async fn copy_rows(&mut self, tables: &[Table]) -> Result<()> {
         copy::published(self.import, &mut self.source, &mut self.target).await?;
+        large_objects::copy(self.import, &mut self.source, &mut self.target).await?;
         self.import.report("Building indexes.");
         schema::create(self.import, &mut self.target, Stage::Indexes).await?;
         // After an interruption, the tables come from several snapshots. Foreign keys need one.

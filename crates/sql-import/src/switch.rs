@@ -17,7 +17,10 @@ use crate::state::{self, Phase};
 use crate::table::Table;
 use crate::turn::Turn;
 use crate::unpublished::{self, Fingerprints};
-use crate::{Import, ImportError, Result, copy, fence, rewrites, roles, schema, slot, way_back};
+use crate::{
+    Import, ImportError, Result, copy, fence, large_objects, rewrites, roles, schema, slot,
+    way_back,
+};
 
 /// The writers stop only after a round of catching up that was this short.
 const ROUND_TIME_MAX: Duration = Duration::from_secs(1);
@@ -145,6 +148,7 @@ impl Work<'_> {
         sequences: &mut Sequences,
     ) -> Result<()> {
         copy::unpublished(self.import, tables, &follower.claim()).await?;
+        large_objects::copy(self.import, &mut self.source, &mut self.target).await?;
         sequences.copy(self.import, &mut self.source, &mut self.target).await
     }
 
@@ -181,8 +185,12 @@ impl Work<'_> {
         tables: &[Table],
     ) -> Result<Option<String>> {
         let end = slot::mark(&mut self.source).await?;
+        let Self { import, source, target, .. } = self;
         match follower.first_change(end).await? {
-            None => unpublished::first_change(&mut self.source, &mut self.target, tables).await,
+            None if large_objects::have_changed(import, source, target).await? => {
+                Ok(Some("pg_largeobject".into()))
+            }
+            None => unpublished::first_change(source, target, tables).await,
             found => Ok(found),
         }
     }

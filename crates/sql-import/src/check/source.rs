@@ -79,14 +79,20 @@ const REQUIREMENTS: &[Rule] = &[
     },
     Rule {
         verdict: Verdict::Fails,
-        subjects: "SELECT 'LARGE OBJECTS' FROM pg_largeobject_metadata LIMIT 1",
-        problem: "The database has large objects, which Quorate lacks.",
-        advice: "Move them to bytea columns with lo_get, and remove them with lo_unlink. To leave \
-            them behind, add --skip 'LARGE OBJECTS'.",
+        subjects: "SELECT 'LARGE OBJECTS' FROM pg_largeobject_metadata \
+            WHERE NOT has_table_privilege('pg_largeobject', 'SELECT') LIMIT 1",
+        problem: "The database has large objects, and the user cannot read pg_largeobject.",
+        advice: "Grant it pg_read_all_data. To leave them behind, add --skip 'LARGE OBJECTS'.",
     },
 ];
 
 const DIFFERENCES: &[Rule] = &[
+    Rule {
+        verdict: Verdict::Differs,
+        subjects: "SELECT 'LARGE OBJECTS' FROM pg_largeobject_metadata LIMIT 1",
+        problem: "The database has large objects. The copy gets their changes only at the switch.",
+        advice: "Allow for two scans of pg_largeobject in --max-pause.",
+    },
     Rule {
         verdict: Verdict::Differs,
         subjects: "SELECT name FROM getdatabaseencoding() name WHERE name <> 'UTF8'",
