@@ -154,7 +154,11 @@ pub(crate) fn model(ty: Type) -> Oid {
 
 /// A column of `pg_type` about the storage of values.
 pub(crate) fn type_property(ty: Type, column: &str) -> Value {
-    Fixed::of("pg_type").get(model(ty), column)
+    match (ty.base(), column) {
+        // PostgreSQL does not try to compress them.
+        (Type::VECTOR | Type::HALFVEC, "typstorage") => Value::Char(b'e'),
+        _ => Fixed::of("pg_type").get(model(ty), column),
+    }
 }
 
 /// The OID of a declared collation, or else of the type's. Zero if the type has none.

@@ -158,6 +158,17 @@ pub(crate) fn storage_options(holder: Holder, parameters: &[Parameter]) -> Resul
     Ok(options)
 }
 
+/// The two parameters have no effect here, but PostgreSQL could not restore a dump that breaks this rule.
+pub(crate) fn check_graph_size(options: &[String]) -> Result<()> {
+    let value = |prefix: &str, default: f64| {
+        options.iter().find_map(|own| own.strip_prefix(prefix)?.parse().ok()).unwrap_or(default)
+    };
+    if value("ef_construction=", 64.0) < 2.0 * value("m=", 16.0) {
+        return Err(error!(INVALID_PARAMETER_VALUE, "ef_construction must be at least twice m"));
+    }
+    Ok(())
+}
+
 /// The same for the parameters of an operator class.
 pub(crate) fn class_options(
     method: DeclaredMethod,

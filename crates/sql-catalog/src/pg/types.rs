@@ -97,6 +97,7 @@ fn describe(sql_text: SqlText<'_>, ty: Type, out: &mut Sink<'_>) {
         typnamespace = schema,
         typcategory = ty.category() as u8,
         typispreferred = false,
+        typstorage = fixed::type_property(ty, "typstorage"),
         typelem = ty.element().map_or(0, Type::oid),
         typarray = ty.array().map_or(0, Type::oid),
         typmodin = NO_FUNCTION,

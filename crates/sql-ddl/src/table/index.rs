@@ -20,7 +20,7 @@ use super::partition::index::copy_index_to_partitions;
 use super::{Editor, reparse_stored};
 use crate::collation::{name_of_collation, use_collation};
 use crate::names::{column_list, generate_relation_name, reserve_relation_name};
-use crate::parameters::{Holder, parameters_of, storage_options};
+use crate::parameters::{Holder, check_graph_size, parameters_of, storage_options};
 use crate::parts::{Lookup, Statement};
 
 pub(super) const KEY_COLUMNS_MAX: usize = 32;
@@ -187,9 +187,6 @@ impl Editor<'_, '_> {
             index.columns.push(IndexColumn { exclusion, ..column });
         }
         index.method = method.built_as(&index.columns, &self.table);
-        if index.method == IndexMethod::Vector {
-            check_dimensions(&index.columns[0], &self.table)?;
-        }
         index.included = definition
             .included
             .iter()
@@ -203,6 +200,10 @@ impl Editor<'_, '_> {
         index.reads.sort_unstable();
         index.reads.dedup();
         index.options = storage_options(Holder::Index(method), &definition.parameters)?;
+        if index.method == IndexMethod::Vector {
+            check_dimensions(&index.columns[0], &self.table)?;
+            check_graph_size(&index.options)?;
+        }
         // PostgreSQL could not restore a dump with such an index.
         let is_virtual = |position: usize| {
             self.table.columns[position]

@@ -93,8 +93,8 @@ impl Planner<'_> {
         }
         let table = self.estimator.table(scan);
         let found = (table.rows * self.estimator.selectivity_in(scan.vars, filters)).max(1.0);
-        let sample = table.index_sample(index).filter(|_| index.predicate.is_some());
-        let entries = (table.rows * sample.map_or(1.0, |sample| sample.fraction)).max(found);
+        let predicate = scan.predicate(place).map_or(&[][..], Expr::conjuncts);
+        let entries = (table.rows * self.estimator.selectivity_in(scan.vars, predicate)).max(found);
         let each_fetch = cost::SCATTERED_FETCH + cost::RETURNED_ROW + cost::testing(filters.iter());
         let cost = Cost::default()
             .after(2.0 * cost::REQUEST + entries * cost::ESTIMATED_DISTANCE)
