@@ -8,6 +8,7 @@ mod queue;
 mod shapes;
 mod side;
 mod throughput;
+mod vectors;
 mod workload;
 
 use std::path::PathBuf;
@@ -65,6 +66,15 @@ struct Options {
     /// Measure only the shapes with this text in their names.
     #[arg(long, default_value = "")]
     shapes: String,
+    /// The data of the row vectors: a NumPy file with a matrix of float32, one embedding in each row.
+    #[arg(long, required_if_eq("rows", "vectors"))]
+    embeddings: Option<PathBuf>,
+    /// The embeddings that go into the table. The file needs a tenth more for updates, and --searches more.
+    #[arg(long, default_value_t = 50_000, value_parser = value_parser!(u32).range(100..))]
+    embedding_rows: u32,
+    /// Embeddings that serve as queries.
+    #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..))]
+    searches: u32,
     /// Measure job queues instead, after this many jobs.
     #[arg(long, conflicts_with = "rows")]
     queue_jobs: Option<u32>,
@@ -95,6 +105,7 @@ impl Options {
 enum Row {
     Workload(Workload),
     Shapes,
+    Vectors,
     Failover,
     Growth(Item),
 }
@@ -104,7 +115,7 @@ impl ValueEnum for Row {
         static ALL: LazyLock<Vec<Row>> = LazyLock::new(|| {
             let workloads = Workload::value_variants().iter().copied().map(Row::Workload);
             let growths = [Item::Row, Item::Connection, Item::Range].map(Row::Growth);
-            workloads.chain([Row::Shapes, Row::Failover]).chain(growths).collect()
+            workloads.chain([Row::Shapes, Row::Vectors, Row::Failover]).chain(growths).collect()
         });
         &ALL
     }
@@ -113,6 +124,7 @@ impl ValueEnum for Row {
         let (name, help) = match self {
             Self::Workload(workload) => return workload.to_possible_value(),
             Self::Shapes => ("shapes", "everyday queries, on one node beside one PostgreSQL"),
+            Self::Vectors => ("vectors", "searches of --embeddings, on one node beside pgvector"),
             Self::Failover => ("failover", "kill -9 of a node; needs patroni and etcd in PATH"),
             Self::Growth(Item::Row) => ("row-cost", "--table-rows, beside a tenth"),
             Self::Growth(Item::Connection) => ("connection-cost", "--connections, beside a tenth"),
@@ -134,6 +146,7 @@ async fn main() -> ExitCode {
         match row {
             Row::Workload(workload) => workloads.push(workload),
             Row::Shapes => shapes::compare(&program, &options, &mut bars).await,
+            Row::Vectors => vectors::compare(&program, &options, &mut bars).await,
             Row::Failover => failover::compare(&program, options.pairs, &mut bars).await,
             Row::Growth(item) => growth::compare(&program, item, &options, &mut bars).await,
         }

@@ -20,7 +20,7 @@ const RATIO_MAX: f64 = 20.0;
 /// A block repeats its query for at least this long.
 const BLOCK: Duration = Duration::from_millis(50);
 /// JIT and parallel workers would add processor time to save elapsed time.
-const POSTGRES_SETTINGS: &str =
+pub(crate) const POSTGRES_SETTINGS: &str =
     "--shared-buffers=256MB --jit=off --max-parallel-workers-per-gather=0";
 
 struct Shape {
