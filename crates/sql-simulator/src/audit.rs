@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use quorate_sql_constraints::compile_index;
 use quorate_sql_schema::{
-    Index, IndexKind, IndexMethod, KeySpan, Privileges, Relation, RelationUse, Row, Scan, Storage,
-    Table, TableLock, TermSpan, oids,
+    FloorSource, Index, IndexKind, IndexMethod, KeySpan, Nearest, Privileges, Relation,
+    RelationUse, Row, Scan, Storage, Table, TableLock, TermSpan, oids,
 };
 use quorate_sql_session::{Login, Service, Session};
 use quorate_sql_store::{Begun, Extent, Isolation, PlanLocks, SqlTransaction, Store};
@@ -85,14 +85,18 @@ async fn check_table(transaction: &mut SqlTransaction, table: &Arc<Table>) -> Re
         }
         for (prefix, mut rows) in probes(table, index, expected) {
             let spans = &[span(index, prefix)];
-            let scan = Scan { index: Some(place), spans, ..Scan::all(table, &covered) };
+            // A search for NULL returns every row of a vector index, with the floor NULL.
+            let nearest = index.metric().map(|metric| {
+                let source = FloorSource::Codes { margin_tenths: 0 };
+                Nearest { metric, query: Value::Null, source, wanted: 1 }
+            });
+            let (nearest, with_handles) = (nearest.as_ref(), nearest.is_some());
+            let all = Scan::all(table, &covered);
+            let scan = Scan { index: Some(place), spans, nearest, with_handles, ..all };
+            let mut found = sorted(transaction, scan).await?;
+            found.iter_mut().for_each(|row| row.truncate(table.columns.len()));
             rows.sort();
-            assert_eq!(
-                sorted(transaction, scan).await?,
-                rows,
-                "{} differs from its table",
-                index.name
-            );
+            assert_eq!(found, rows, "{} differs from its table", index.name);
         }
     }
     Ok(())
@@ -114,7 +118,7 @@ fn prefixes(table: &Table, index: &Index, key: Row) -> Vec<Row> {
     match index.method {
         IndexMethod::Hash if key[0].is_null() => Vec::new(),
         IndexMethod::Btree | IndexMethod::Hash => vec![key],
-        IndexMethod::Vector => unreachable!("no workload has a vector index"),
+        IndexMethod::Vector => vec![Row::new()],
         IndexMethod::Gin => {
             let terms = index.columns[0].term_class(table).terms(&key[0]).into_iter();
             terms.map(|term| vec![Value::from(term)]).collect()
@@ -122,12 +126,16 @@ fn prefixes(table: &Table, index: &Index, key: Row) -> Vec<Row> {
     }
 }
 
-/// Adds the scans that would find stray entries. Only a B-tree can be read as a whole.
+/// Adds the scans that would find stray entries. Only a B-tree or a vector index can be read as a whole.
 fn probes(
     table: &Table,
     index: &Index,
     mut expected: BTreeMap<Row, Vec<Row>>,
 ) -> BTreeMap<Row, Vec<Row>> {
+    if index.method == IndexMethod::Vector {
+        expected.entry(Row::new()).or_default();
+        return expected;
+    }
     if index.method == IndexMethod::Btree {
         let all = expected.values().flatten().cloned().collect();
         // Other entries repeat their keys in their values.

@@ -190,6 +190,13 @@ CREATE VIEW near_tills AS SELECT labels['floor'], labels -> 'new' AS new, cash *
 INSERT INTO tills VALUES ('02:00:5e:10:00:0a', '02:00:5e:10:00:0a', -1200.5, '(1.5,0.1)', '<sum unit="€">1 &lt; 2</sum>', 'floor=>"1 \"a\"", new=>NULL');
 CREATE VIEW garden_aisles AS SELECT nlevel(path), name <-> 'garden' AS distance FROM aisles WHERE name % 'garden' OR path <@ 'shop.garden';
 INSERT INTO aisles VALUES ('shop.garden.tools', 'Garden tools', '2020-03-01');
+
+CREATE EXTENSION vector;
+CREATE TABLE likenesses (id int PRIMARY KEY, e vector(3), small halfvec(3) DEFAULT '[0,0.1,1]', former vector(3)[]);
+CREATE INDEX ON likenesses USING hnsw (e vector_cosine_ops) WITH (m = 8);
+CREATE INDEX ON likenesses USING hnsw ((binary_quantize(small)::bit(3)) bit_hamming_ops) WHERE id > 0;
+CREATE VIEW alike AS SELECT id FROM likenesses ORDER BY e::halfvec(3) <=> small, e <-> '[1,2,3]' LIMIT 5;
+INSERT INTO likenesses (id, e, former) VALUES (1, '[1e-07,-2.5,3]', '{"[1,2,3]"}');
 INSERT INTO suppliers VALUES ('Ann@Example.org', 'Ånn', 'Örebro', 'a10'), ('bob@example.org', 'Bob', 'Ystad', 'a9');
 CREATE VIEW known_suppliers AS SELECT max(email) AS email, string_agg(town, ' ' ORDER BY town COLLATE "de-x-icu") AS towns, min(shelf) AS shelf
     FROM suppliers WHERE email IN ('ANN@example.org', 'BOB@example.org') AND name <> 'CY';

@@ -47,6 +47,8 @@ const EXTREMES: &[(Type, &str)] = &[
     (Type::LTREE_ARRAY, "{}|{NULL}|{a,a.b}|{{a}}"),
     (Type::LQUERY, "*{65535}|!a%@*{,}.*"),
     (Type::LTXTQUERY, "_%|!(a & é@*)"),
+    (Type::VECTOR, "[0]|[1e-45]|[-3e38]|[3e38,1]"),
+    (Type::HALFVEC, "[0]|[6e-8]|[-65504]|[65504,1]"),
     (Type::UUID, "ffffffff-ffff-1fff-bfff-ffffffffffff"),
     (
         Type::INT4_ARRAY,

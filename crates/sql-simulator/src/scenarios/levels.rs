@@ -100,3 +100,25 @@ fn level_2_computes_with_plain_types_but_stores_none() {
         }
     });
 }
+
+#[test]
+fn level_2_stores_no_vectors() {
+    let held = |config: &mut Config| config.release.offered = FormatLevel::TWO;
+    play(held, |scene| {
+        scene.query('a', "CREATE TABLE t (b bit(3))");
+        for (statement, code) in [
+            ("CREATE EXTENSION vector", SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE),
+            (
+                "CREATE INDEX ON t (hamming_distance(b, B'101'))",
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            ),
+            (
+                "CREATE TABLE u AS SELECT subvector(vector_add('[1]', '[2]'), 1, 1)",
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            ),
+            ("CREATE INDEX ON t USING hnsw (b bit_hamming_ops)", SqlState::UNDEFINED_OBJECT),
+        ] {
+            assert_eq!(scene.error('a', statement).code, code, "{statement}");
+        }
+    });
+}

@@ -22,3 +22,4 @@ mod scripts;
 mod seeds;
 mod statistics;
 mod tenants;
+mod vectors;

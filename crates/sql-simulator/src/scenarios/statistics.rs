@@ -20,7 +20,7 @@ const COMMON: &str =
 const URGENT: &str = "wait 14000";
 
 impl Scene<'_> {
-    fn only_value(&mut self, session: char, statement: &str) -> String {
+    pub(super) fn only_value(&mut self, session: char, statement: &str) -> String {
         self.query(session, statement).rows[0][0].take().unwrap_or_default()
     }
 
