@@ -266,13 +266,7 @@ impl Cast {
             (Value::Char(byte), _) => Ok(i64::from(*byte as i8).into()),
             (Value::Oid(oid), _) if target == Type::INT4 => Ok((*oid as i32).into()),
             (Value::Oid(oid), _) => Ok(i64::from(*oid).into()),
-            (Value::Bytea(bytes), _) if target.is_integer() => {
-                if bytes.len() > target.length() as usize {
-                    return Err(SqlError::out_of_range(target));
-                }
-                let bits = bytes.iter().fold(0, |bits, byte| bits << 8 | i64::from(*byte));
-                Ok(crate::scalar::integer::wrap(bits, target))
-            }
+            (Value::Bytea(bytes), _) if target.is_integer() => bytes_to_integer(bytes, target),
             _ if self.saturates => Ok(self.convert_time(&value, context).unwrap_or_else(|_| {
                 let is_late = matches!(value, Value::Date(date) if date.0 > 0)
                     || matches!(value, Value::Timestamp(time) if time.0 > 0);
@@ -371,6 +365,14 @@ impl Cast {
             }
         })
     }
+}
+
+fn bytes_to_integer(bytes: &[u8], ty: Type) -> Result<Value> {
+    if bytes.len() > ty.length() as usize {
+        return Err(SqlError::out_of_range(ty));
+    }
+    let bits = bytes.iter().fold(0, |bits, byte| bits << 8 | i64::from(*byte));
+    Ok(crate::scalar::integer::wrap(bits, ty))
 }
 
 pub(crate) fn numeric_to_integer(number: &Numeric, ty: Type) -> Result<Value> {
