@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::KeyChange;
-use quorate_sql_schema::{Index, IndexKind, StorageId, Table};
+use quorate_sql_schema::{ExclusionOperator, Index, IndexColumn, IndexKind, StorageId, Table};
 use quorate_sql_store::LogEntry;
 use quorate_sql_store::history::{Origin, rows_span};
 use quorate_sql_types::work::yield_now;
@@ -346,9 +346,10 @@ pub(crate) fn entry_in(change: &KeyChange) -> Result<LogEntry> {
     LogEntry::decode(&change.key, change.new.clone().unwrap_or_default())
 }
 
-/// Also if it is deferrable, since a copy may check it at once.
+/// Also if it is deferrable, since a copy may check it at once. An exclusion constraint counts as a key on
+/// its parts with `=`.
 pub(crate) fn is_unique(index: &Index) -> bool {
-    index.kind != IndexKind::Plain
+    index.kind != IndexKind::Plain || index.is_exclusion()
 }
 
 fn moves(table: &Table, old: &[Value], new: &[Value]) -> impl Iterator<Item = KeyMove> {
@@ -363,7 +364,11 @@ fn moves(table: &Table, old: &[Value], new: &[Value]) -> impl Iterator<Item = Ke
 fn hash(index: &Index, row: &[Value]) -> Option<KeyHash> {
     let mut hasher = DefaultHasher::new();
     index.oid.hash(&mut hasher);
-    for value in index.positions().map(|position| &row[position]) {
+    let is_equated =
+        |part: &&IndexColumn| part.exclusion.is_none_or(|own| own == ExclusionOperator::Equal);
+    for value in
+        index.columns.iter().filter(is_equated).filter_map(|part| Some(&row[part.position()?]))
+    {
         if value.is_null() && index.kind == IndexKind::Unique {
             return None;
         }
