@@ -197,6 +197,10 @@ impl Cast {
             _ if self.is_noop() => Volatility::Immutable,
             (Some(facts), _) => facts.volatility,
             (None, Some(cast)) => cast.volatility(),
+            // PostgreSQL declares the text forms of all range types stable.
+            _ if self.source.leaf().is_range() || self.target.leaf().is_range() => {
+                Volatility::Stable
+            }
             _ if plain(self.source) && plain(self.target) && !styled => Volatility::Immutable,
             _ => Volatility::Stable,
         }

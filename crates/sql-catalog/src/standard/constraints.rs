@@ -153,6 +153,7 @@ pub(crate) fn used_columns(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>
     for constraint in viewer.catalog.with_derived_keys(table).constraints() {
         let (used, ids) = match constraint.rule {
             Rule::Foreign(key) => (key.parent, key.parent_columns.clone()),
+            Rule::Key(index) if index.is_exclusion() => continue,
             rule => (table.oid, rule.columns(table)),
         };
         let Some(used) = viewer.access().own(used) else { continue };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_sql_resources::{Reservation, Share};
-use quorate_sql_schema::{Catalog, SystemColumn, Table};
+use quorate_sql_schema::{Catalog, Index, SystemColumn, Table};
 use quorate_sql_types::{Result, Type, Value, name_types, quote_identifier, quote_literal, text};
 
 use crate::PlainFormat;
@@ -69,8 +69,9 @@ impl Problem {
     }
 
     /// `table` and `object` are quoted for SQL. An index has its schema.
-    fn remedy(self, table: &str, object: &str) -> String {
-        let reindex = format!("REINDEX INDEX CONCURRENTLY {object}");
+    fn remedy(self, table: &str, object: &str, index: Option<&Index>) -> String {
+        let manner = if index.is_some_and(Index::is_exclusion) { "" } else { "CONCURRENTLY " };
+        let reindex = format!("REINDEX INDEX {manner}{object}");
         match self {
             Self::UnreadableRow => format!("Restore {table} from a backup."),
             Self::MisplacedRow => "Delete the row, and insert it again.".into(),
@@ -204,7 +205,8 @@ impl Findings {
         let table = self.qualified(&self.table.name);
         let detail = name_types(detail, &PlainFormat::new(&self.catalog));
         let detail = detail[..detail.floor_char_boundary(DETAIL_BYTES_MAX)].to_owned();
-        let mut remedy = problem.remedy(&table, object);
+        let index = self.table.indexes.iter().find(|index| self.qualified(&index.name) == object);
+        let mut remedy = problem.remedy(&table, object, index);
         if self.table.materialized.is_some() {
             remedy = format!(
                 "Correct the tables of its query, and run REFRESH MATERIALIZED VIEW {table}."
