@@ -2,6 +2,7 @@
 
 mod access;
 mod backups;
+mod bookings;
 mod check;
 mod commands;
 mod ddl;

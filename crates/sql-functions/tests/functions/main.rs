@@ -25,6 +25,8 @@ fn parameter_types(entry: &Entry, element: Type) -> Option<Vec<Type>> {
     let actual = |oid: &u32| match oid {
         2277 | 5078 => element.array(),
         2276 | 2283 | 2776 | 5077 => Some(element),
+        // `anyrange`
+        3831 => Some(Type::INT4RANGE).filter(|range| range.subtype() == Some(element)),
         _ => Type::from_oid(*oid),
     };
     entry.parameters.iter().map(actual).collect()

@@ -43,6 +43,7 @@ const EXTREMES: &[(Type, &str)] = &[
     (Type::MACADDR8, "000000000000|ffffffffffffffff"),
     (Type::MONEY, "-92233720368547758.08|0|92233720368547758.07"),
     (Type::POINT, "0,0|-1e308,1e308|inf,nan"),
+    (Type::INT4RANGE, "empty|(,)|[-2147483648,0)|[0,2147483647)|[5,)"),
     (Type::LTREE, "|a|é.b_c.a"),
     (Type::LTREE_ARRAY, "{}|{NULL}|{a,a.b}|{{a}}"),
     (Type::LQUERY, "*{65535}|!a%@*{,}.*"),

@@ -50,6 +50,9 @@ fn fuzz_searches_of_each_class() {
         (TermClass::Scalar, Type::TEXT, Operator::Above, &format!("{long}b;{long}a")),
         (TermClass::Pairs, Type::HSTORE, Operator::Contains, "a=>b, c=>NULL, d=>e;c=>NULL, a=>b"),
         (TermClass::Pairs, Type::HSTORE, Operator::HasAllKeys, "a=>b, c=>NULL;{a,NULL,c}"),
+        (TermClass::Range, Type::INT8RANGE, Operator::Overlaps, "[-62,7000);[4095,4097]"),
+        (TermClass::Range, Type::NUMRANGE, Operator::Contains, "(-1.5,1e10];[2.25,300)"),
+        (TermClass::Range, Type::DATERANGE, Operator::ContainedBy, "[2030-01-01,);(1999-12-31,)"),
         (TermClass::Network, Type::INET, Operator::Overlaps, "10.1.2.3/17;10.1.0.0/20"),
     ] {
         fuzz(10, &[sample], |bytes| {
@@ -96,6 +99,14 @@ fn terms_and_paths_keep_their_bytes() {
         (TermClass::Trigrams(Collation::C), Type::TEXT, "Ab", b"  a\0 ab\0ab \0"),
         (TermClass::Lexemes, Type::TSVECTOR, "b:1A a", b"a\0b\0"),
         (TermClass::Path, Type::LTREE, "a.b", b"La\0Lb\0Pa b \0"),
+        (TermClass::Range, Type::INT8RANGE, "empty", b"E\0"),
+        (TermClass::Range, Type::INT8RANGE, "[-2,)", b"U>\x7f\xff\xff\xff\xff\xff\xff\xfe\0"),
+        (
+            TermClass::Range,
+            Type::INT8RANGE,
+            "[-194,-186)",
+            b"C\x7f\xff\xff\xff\xff\xff\xff\x3c\x02\0C\x7f\xff\xff\xff\xff\xff\xff\x40\x04\0",
+        ),
     ] {
         assert_eq!(class.terms(&read(value, ty).unwrap()).concat(), expected);
     }

@@ -137,6 +137,26 @@ fn duplicates_are_named_with_both_rows() {
 }
 
 #[test]
+fn overlaps_under_an_exclusion_constraint_are_named() {
+    let story = |scene: &mut Scene<'_>| {
+        scene.query(
+            'a',
+            "CREATE TABLE t (id int PRIMARY KEY, during int4range,
+                 CONSTRAINT x EXCLUDE USING gist (during WITH &&));
+             INSERT INTO t VALUES (1, '[1,5)'), (3, '[9,)')",
+        );
+        let (rows, entries) = (scene.stored("t"), scene.stored("x"));
+        scene.query('a', "DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (2, '[4,9)')");
+        scene.overwrite([rows, entries].concat(), Fate::Returns);
+        assert_eq!(scene.findings("t"), ["duplicate key / public.x / id = '2'"]);
+        assert_eq!(scene.error('a', "REINDEX INDEX x").code, SqlState::EXCLUSION_VIOLATION);
+        scene.query('a', "DELETE FROM t WHERE id = '2'");
+        assert_eq!(scene.findings("t"), [""; 0]);
+    };
+    play(|_| {}, story);
+}
+
+#[test]
 fn rows_with_wrong_values_can_be_corrected_or_deleted() {
     let story = |scene: &mut Scene<'_>| {
         scene.query(

@@ -122,3 +122,25 @@ fn level_2_stores_no_vectors() {
         }
     });
 }
+
+#[test]
+fn level_2_stores_no_range_type_and_no_exclusion_constraint() {
+    let held = |config: &mut Config| config.release.offered = FormatLevel::TWO;
+    play(held, |scene| {
+        scene.query('a', "CREATE TABLE t (n int); SELECT int4range(1, 3) @> 2");
+        for statement in [
+            "ALTER TABLE t ADD during tstzrange",
+            "ALTER TABLE t ADD ports int4range[]",
+            "ALTER TABLE t ADD EXCLUDE (n WITH =)",
+            "ALTER TABLE t ADD CHECK (n <@ int4range(1, 3))",
+            "CREATE INDEX ON t USING gist (int4range(n, NULL))",
+            "CREATE TABLE u AS SELECT 'empty'::daterange",
+            "CREATE DOMAIN period AS daterange",
+            "CREATE TYPE span AS RANGE (subtype = uuid)",
+            "CREATE FUNCTION f(anyrange) RETURNS int LANGUAGE sql AS 'SELECT 1'",
+        ] {
+            let error = scene.error('a', statement);
+            assert_eq!(error.code, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "{statement}");
+        }
+    });
+}

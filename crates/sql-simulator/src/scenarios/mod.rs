@@ -2,6 +2,7 @@
 
 mod backups;
 mod banned_readers;
+mod bookings;
 mod connection_limits;
 mod costs;
 mod damage;

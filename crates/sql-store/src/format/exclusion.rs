@@ -166,11 +166,9 @@ mod tests {
         let pairs = cuts.iter().flat_map(|lower| cuts.iter().map(move |upper| (lower, upper)));
         let ranges =
             Vec::from_iter(pairs.map(|(from, to)| Range::between(from.clone(), to.clone())));
-        let tests: [(_, fn(&Range, &Range) -> bool); 2] = [
-            (ExclusionOperator::Overlaps, Range::overlaps),
-            (ExclusionOperator::Adjacent, Range::is_adjacent_to),
-        ];
-        for (operator, holds) in tests {
+        for operator in [ExclusionOperator::Overlaps, ExclusionOperator::Adjacent] {
+            let is_overlap = operator == ExclusionOperator::Overlaps;
+            let holds = if is_overlap { Range::overlaps } else { Range::is_adjacent_to };
             let key = |range: &Range, room: i64| {
                 ExclusionKey::of(&index(operator), &[range.clone().into(), room.into()])
             };
