@@ -20,6 +20,7 @@ extensions! {
     btree_gin,
     btree_gist,
     citext,
+    fuzzystrmatch,
     hstore,
     ltree,
     pg_stat_statements,
