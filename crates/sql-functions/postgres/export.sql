@@ -35,3 +35,5 @@ SELECT oprname, pg_temp.names(oprleft, oprright), pg_temp.names(oprresult),
     concat('o', provolatile, CASE WHEN proisstrict THEN '!' END, CASE WHEN proleakproof THEN 'L' END), 0, o.oid::text
 FROM pg_operator o JOIN pg_proc p ON p.oid = oprcode
 ORDER BY 1, 2 \g (fieldsep=';') signatures.txt
+
+SELECT oid, oprcode::oid FROM pg_operator ORDER BY 1 \g operators.txt

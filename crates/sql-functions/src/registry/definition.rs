@@ -11,7 +11,7 @@ use crate::{CatalogFunction, CollationUse, Comparison, Effect, WindowFunction};
 /// A line of a module's table. The methods of the same names explain the properties.
 #[derive(Clone, Copy)]
 pub(crate) struct Definition {
-    /// In the notation of [`super::selector`].
+    /// In the notation of [`super::selector`]. Empty if the registry has derived it from an operator.
     pub selectors: &'static str,
     pub body: Body,
     pub role: Option<Role>,

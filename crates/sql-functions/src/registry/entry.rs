@@ -35,6 +35,8 @@ pub struct Entry {
     pub(crate) default_values: &'static str,
     /// The OUT parameters, each as its name, a colon, and the OID of its type.
     pub(crate) outputs: &'static str,
+    /// The OID of the operator that is another name for this function.
+    pub(crate) operator: Option<Oid>,
     pub(crate) definition: Option<&'static Definition>,
 }
 
@@ -93,6 +95,7 @@ impl Entry {
             names,
             default_values,
             outputs,
+            operator: None,
             definition: None,
         }
     }
@@ -117,6 +120,11 @@ impl Entry {
     /// Whether it belongs in `pg_proc`.
     pub fn is_listed_function(&self) -> bool {
         self.class != Class::Operator && self.oid != 0
+    }
+
+    /// Whether it has the definition of its operator, and none of its own.
+    pub fn only_calls_operator(&self) -> bool {
+        self.definition.is_some_and(|definition| definition.selectors.is_empty())
     }
 
     /// Whether Quorate has its body and all its types.

@@ -218,6 +218,10 @@ impl Registry {
         include_str!("../../postgres/types.txt").lines().for_each(|line| registry.add_type(line));
         // This adds the types of extensions.
         registry.type_oids.extend(Type::ALL.iter().map(|ty| (ty.name(), ty.oid())));
+        // Our row types of the catalog have other OIDs, so a function takes them as records.
+        registry
+            .type_oids
+            .extend(["pg_attribute", "pg_type"].map(|name| (name, Type::RECORD.oid())));
         include_str!("../../postgres/casts.txt").lines().for_each(|line| registry.add_cast(line));
 
         let exported = include_str!("../../postgres/signatures.txt").lines();
@@ -227,6 +231,7 @@ impl Registry {
         for definition in BUILT_IN.iter().copied().flatten() {
             registry.add_definition(definition, None);
         }
+        registry.add_operator_functions();
 
         for extension in EXTENSIONS {
             extension.casts.iter().for_each(|line| registry.add_cast(line));
@@ -268,6 +273,27 @@ impl Registry {
             self.copies.push(entry);
         } else {
             overloads.push(entry);
+        }
+    }
+
+    /// Lets the function behind each operator call that operator, unless it has a body of its own.
+    fn add_operator_functions(&mut self) {
+        let lines = include_str!("../../postgres/operators.txt").lines();
+        let functions =
+            BTreeMap::<Oid, Oid>::from_iter(lines.map(|line| fields(line, '|').map(number).into()));
+        let mut operators = BTreeMap::<Oid, _>::new();
+        for operator in self.overloads.values().flatten() {
+            if let Some(&function) = functions.get(&operator.oid) {
+                operators.insert(function, (operator.oid, operator.definition));
+            }
+        }
+        for entry in self.overloads.values_mut().flatten() {
+            let Some(&(operator, definition)) = operators.get(&entry.oid) else { continue };
+            entry.operator = Some(operator);
+            if let (None, Some(definition)) = (entry.definition, definition) {
+                entry.definition =
+                    Some(Box::leak(Box::new(scalar::transition::behind(definition))));
+            }
         }
     }
 

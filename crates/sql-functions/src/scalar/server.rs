@@ -1,7 +1,7 @@
 //! Functions about parts of a PostgreSQL server that a node lacks. Each answers like a primary
 //! server that does not use the part.
 
-use quorate_sql_types::{Result, SqlError, SqlState, Value};
+use quorate_sql_types::{NAME_BYTES_MAX, Result, SqlError, SqlState, Value};
 
 use crate::call::Call;
 use crate::registry::{Definition, rows, scalar};
@@ -56,12 +56,15 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         |_| Err(unavailable("could not get commit timestamp data")),
     )
     .since_level(2),
-    // Monitors ask for the age of `datfrozenxid` and its kin, which are zero. Nothing can wrap around.
-    scalar("age, mxid_age(xid)", |c| match c.int(0)? {
-        0 => Ok(Value::Int(0)),
-        _ => Err(SqlError::unsupported("the age of a transaction ID")),
+    // Nothing can wrap around, so monitors see no danger. And a tool that asks for the rows of the catalog
+    // that are younger than its last visit gets all rows, so it misses no change.
+    scalar("age, mxid_age(xid)", |_| Ok(Value::Int(0))).since_level(2),
+    scalar("nameconcatoid", |c| {
+        let (name, suffix) = (c.text(0)?, format!("_{}", c.int(1)?));
+        let kept = name.floor_char_boundary(NAME_BYTES_MAX - suffix.len());
+        Ok([&name[..kept], &suffix].concat().into())
     })
-    .since_level(2),
+    .since_level(3),
 ];
 
 fn unavailable(message: &str) -> SqlError {

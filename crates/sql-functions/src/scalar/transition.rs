@@ -1,19 +1,20 @@
-//! The functions behind operators and aggregates that users commonly name in CREATE AGGREGATE.
+//! The functions behind operators and aggregates.
 
-use quorate_sql_types::{Result, SqlError, Type, Value};
+use quorate_sql_types::{CastContext, Result, SqlError, Type, Value};
 
 use crate::call::Call;
-use crate::registry::{Definition, scalar};
-use crate::{CollationUse, resolve_operator};
+use crate::registry::{Body, Definition, entry_with_oid, scalar};
+use crate::{CollationUse, Resolver, find_cast};
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
-    scalar("int2pl, int4pl, int8pl, float4pl, float8pl, numeric_add", |c| operator(c, "+"))
-        .since_level(2),
-    scalar("int2mi, int4mi, int8mi, float4mi, float8mi, numeric_sub", |c| operator(c, "-"))
-        .since_level(2),
-    scalar("int2mul, int4mul, int8mul, float4mul, float8mul, numeric_mul", |c| operator(c, "*"))
-        .since_level(2),
-    scalar("textcat, byteacat", |c| operator(c, "||")).since_level(2),
+    // The registry adds the functions of all other operators, which need a later level.
+    scalar(
+        "int2pl, int4pl, int8pl, float4pl, float8pl, numeric_add, \
+         int2mi, int4mi, int8mi, float4mi, float8mi, numeric_sub, \
+         int2mul, int4mul, int8mul, float4mul, float8mul, numeric_mul, textcat, byteacat",
+        operator,
+    )
+    .since_level(2),
     scalar("int2larger, int4larger, int8larger, float8larger, numeric_larger", larger)
         .since_level(2),
     scalar("int2smaller, int4smaller, int8smaller, float8smaller, numeric_smaller", smaller)
@@ -26,6 +27,18 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         .uses(CollationUse::Order)
         .compares_elements()
         .since_level(2),
+    scalar(
+        "bytea_larger, date_larger, float4larger, interval_larger, network_larger, oidlarger, \
+         pg_lsn_larger, time_larger, timestamp_larger, timestamptz_larger, timetz_larger",
+        larger,
+    )
+    .since_level(3),
+    scalar(
+        "bytea_smaller, date_smaller, float4smaller, interval_smaller, network_smaller, oidsmaller, \
+         pg_lsn_smaller, time_smaller, timestamp_smaller, timestamptz_smaller, timetz_smaller",
+        smaller,
+    )
+    .since_level(3),
     scalar("boolor_statefunc", larger).since_level(2),
     scalar("booland_statefunc", smaller).since_level(2),
     scalar("int8inc, int8inc_any", |c| add(c.int(0)?, 1)).since_level(2),
@@ -36,9 +49,32 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     .since_level(2),
 ];
 
-fn operator(call: &mut Call<'_>, symbol: &str) -> Result<Value> {
-    let [left, right, _] = call.function.types;
-    resolve_operator(symbol, Some(left), right)?.function.call(call.arguments, call.context)
+/// The definition of the function behind an operator. No index serves its calls, as in PostgreSQL.
+pub(crate) fn behind(of_operator: &Definition) -> Definition {
+    let body = Body::Scalar(operator);
+    Definition {
+        selectors: "",
+        body,
+        role: None,
+        since_level: Some(3),
+        is_cheap: false,
+        ..*of_operator
+    }
+}
+
+fn operator(call: &mut Call<'_>) -> Result<Value> {
+    let own = call.function;
+    let entry = own.entry().operator.and_then(entry_with_oid).ok_or_else(|| own.misused())?;
+    let types = own.types.get(..call.arguments.len()).ok_or_else(|| own.misused())?;
+    let resolved = Resolver::default().entry(entry, types)?;
+    let mut arguments = call.arguments.to_vec();
+    // A comparison of different types may widen one side.
+    for ((argument, &given), &wanted) in arguments.iter_mut().zip(types).zip(&resolved.arguments) {
+        if let Some(cast) = find_cast(given, wanted, CastContext::Explicit) {
+            *argument = cast.for_comparison().apply(std::mem::take(argument), call.context)?;
+        }
+    }
+    resolved.function.with_collation(own.collation).call(&arguments, call.context)
 }
 
 /// Of two equal values, such as 1.0 and 1.00, the second wins.

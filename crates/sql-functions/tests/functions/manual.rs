@@ -10,6 +10,8 @@ const LINE_LENGTH_MAX: usize = 150;
 /// One paragraph with the implemented names. Short lines keep the page's history readable.
 fn paragraph(title: &str, belongs: impl Fn(&Entry) -> bool) -> String {
     let listed = entries().filter(|entry| entry.oid != 0 && entry.is_implemented());
+    // One sentence covers the hundreds of functions behind operators.
+    let listed = listed.filter(|entry| !entry.only_calls_operator());
     let names = BTreeSet::from_iter(listed.filter(|entry| belongs(entry)).map(|entry| entry.name));
     if names.is_empty() {
         return String::new();
