@@ -5,7 +5,7 @@ use std::mem::take;
 use quorate_sql_plan::Plan;
 use quorate_sql_plan::expr::{Expr, Var};
 use quorate_sql_schema::StoredSql;
-use quorate_sql_types::{Result, Type};
+use quorate_sql_types::{Result, Type, Value};
 
 use crate::budget::Budget;
 use crate::collation::Collator;
@@ -48,6 +48,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) catalog_calls: usize,
     /// Whether `$1` can be a parameter that the client supplies.
     pub(crate) takes_parameters: bool,
+    /// Present if the plan serves only these values.
+    pub(crate) parameter_values: Option<&'a [Value]>,
 }
 
 /// The parts that belong to one text: the statement, or a view or a default that it uses.
@@ -91,6 +93,7 @@ impl<'a> Binder<'a> {
             generations: Vec::new(),
             catalog_calls: 0,
             takes_parameters: matches!(parameters, Parameters::Inferred(_)),
+            parameter_values: None,
         }
     }
 

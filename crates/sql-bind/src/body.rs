@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use quorate_sql_parser::{Sourced, Statement, ast, parse, parse_body_statement, parse_expression};
+use quorate_sql_parser::{
+    Sourced, Statement, ast, parse, parse_body_statement, parse_expression, with_standard_strings,
+};
 use quorate_sql_plan::{RoutineCall, Variable};
 use quorate_sql_schema::{Catalog, Routine, RoutineBody, StoredSql};
-use quorate_sql_types::{Result, SqlError, Type, Typmod, Value};
+use quorate_sql_types::{Result, SqlError, StringSyntax, Type, Typmod, Value};
 
 use crate::body_result::{check_final_statement, shape_result};
 use crate::stored::record;
@@ -103,10 +105,12 @@ impl Variables for Arguments {
     }
 }
 
-/// The statements of a routine in SQL. RETURN becomes a query. Fails like [`parse`].
-pub fn parse_body(routine: &Routine) -> Result<Vec<Sourced<Statement>>> {
+/// The statements of a routine in SQL. RETURN becomes a query. The syntax applies to a body in quotes.
+/// Fails like [`parse`].
+pub fn parse_body(routine: &Routine, syntax: StringSyntax) -> Result<Vec<Sourced<Statement>>> {
     if let RoutineBody::Sql(text) = &routine.body {
-        let statements = parse(text)?.into_iter();
+        let text = with_standard_strings(text, syntax)?;
+        let statements = parse(&text)?.into_iter();
         return Ok(statements
             .map(|parsed| Sourced { tree: parsed.statement, text: text[parsed.span].into() })
             .collect());

@@ -15,6 +15,7 @@ fn is_row(expr: &Expr) -> bool {
 
 impl Binder<'_> {
     pub(crate) fn prefix(&mut self, operator: &str, operand: &ast::Expr) -> Result<Expr> {
+        let operator = self.lookup.operator_symbol(operator)?;
         let operand = self.expr(operand)?;
         let resolved = self.lookup.resolver().operator(operator, None, operand.ty)?;
         self.typer().apply(&resolved, vec![operand])
@@ -54,7 +55,7 @@ impl Binder<'_> {
         array: &ast::Expr,
     ) -> Result<Expr> {
         let operands = [self.expr(left)?, self.expr(array)?];
-        let operator = self.lookup.operator_symbol(operator);
+        let operator = self.lookup.operator_symbol(operator)?;
         self.typer().quantified_array(operands, operator, quantifier)
     }
 

@@ -81,7 +81,8 @@ impl Binder<'_> {
             ExprKind::Subscript(array, subscripts) => self.subscript(array, subscripts),
             ExprKind::Prefix(operator, operand) => self.prefix(operator, operand),
             ExprKind::Infix(left, operator, right) => {
-                self.infix(left, self.lookup.operator_symbol(operator), right)
+                let symbol = self.lookup.operator_symbol(operator)?;
+                self.infix(left, symbol, right)
             }
             ExprKind::And(operands) => self.logical(Op::And, operands, "AND"),
             ExprKind::Or(operands) => self.logical(Op::Or, operands, "OR"),

@@ -12,6 +12,7 @@ use quorate_sql_types::{Result, SqlError};
 use crate::index_inputs::SessionInfluence;
 use crate::lookup::Lookup;
 use crate::names::Clause;
+use crate::styled_text::hidden_settings;
 use crate::target::{Target, need_at};
 use crate::{Binder, Purpose, Scope, error};
 
@@ -26,9 +27,7 @@ pub(crate) fn plain_scan<'a>(
         let mut computed = binder.without_running(|binder| computed_indexes(binder, table, row))?;
         for (index, computed) in table.indexes.iter().zip(&mut computed) {
             // No condition implies FALSE, so no plan uses such an index.
-            if binder.lookup.catalog().index_calls_routine(index)
-                && !agrees_with(&binder.lookup, &mut binder.plan, table, index)
-            {
+            if !agrees_with(&binder.lookup, &mut binder.plan, table, index, computed) {
                 computed.predicate = Expr::truth(false);
             }
         }
@@ -37,11 +36,23 @@ pub(crate) fn plain_scan<'a>(
     Ok(Node::leaf(Kind::Scan(scan.into())))
 }
 
-/// Whether the session would get the same results from the index's routines as the index did.
-fn agrees_with(lookup: &Lookup<'_>, plan: &mut Plan, table: &Table, index: &Index) -> bool {
+/// Whether the session would get the same results from the index's expressions as the index did.
+fn agrees_with(
+    lookup: &Lookup<'_>,
+    plan: &mut Plan,
+    table: &Table,
+    index: &Index,
+    computed: &ComputedIndex,
+) -> bool {
     let Scope { catalog, path, format } = *lookup.scope();
-    let influence = SessionInfluence::on(catalog, table, index, path);
-    plan.index_formats = plan.index_formats | influence.formats;
+    let mut influence = SessionInfluence::default();
+    if catalog.index_calls_routine(index) {
+        influence = SessionInfluence::on(catalog, table, index, path);
+    }
+    for expr in computed.keys.iter().map(|key| &key.expr).chain([&computed.predicate]) {
+        influence.formats = influence.formats | hidden_settings(expr);
+    }
+    plan.formats = plan.formats | influence.formats;
     !influence.finds_other_functions
         && influence.formats.changed_in(format.settings()) == FormatSet::NONE
 }
@@ -137,26 +148,36 @@ fn infer_arbiters<'a>(
 ) -> Result<()> {
     binder.level().clause = Clause::OfRow("index expressions");
     let wanted = Vec::from_iter(binder.exprs(keys)?.into_iter().map(Expr::folded));
-    let facts =
-        Expr::connect(Op::And, binder.filter(predicate, Clause::Where)?).folded().into_conjuncts();
+    let mut condition = Expr::connect(Op::And, binder.filter(predicate, Clause::Where)?);
+    condition.replace(&mut |part| {
+        let Op::Parameter(place) = part.op else { return None };
+        Some(Expr::constant(binder.parameter_values?.get(place)?.clone(), part.ty))
+    });
+    let lacks_values = condition.any(&|part| matches!(part.op, Op::Parameter(_)));
+    let facts = condition.folded().into_conjuncts();
     let indexes = match target.table() {
         Some(table) => computed_indexes(binder, table, target.old)?,
         None => Vec::new(),
     };
     places.retain(|&place| {
-        let ComputedIndex { keys, predicate } = &indexes[place];
+        let keys = &indexes[place].keys;
         keys.iter().all(|key| wanted.iter().any(|given| given.has_value_of(&key.expr)))
             && wanted.iter().all(|given| keys.iter().any(|key| given.has_value_of(&key.expr)))
-            && predicate.follows_from(&facts)
     });
-    if places.is_empty() {
-        let missing = "there is no unique or exclusion constraint";
-        return Err(error!(
-            INVALID_COLUMN_REFERENCE,
-            0, "{missing} matching the ON CONFLICT specification"
-        ));
+    let covers_row = |place: &usize| indexes[*place].predicate.follows_from(&facts);
+    if lacks_values && !places.iter().all(covers_row) {
+        // The values decide which indexes count. So each run needs its own plan, and this one must not run.
+        binder.plan.depends_on_values = true;
+        binder.plan.refusal.get_or_insert_with(no_arbiter);
+        return Ok(());
     }
-    Ok(())
+    places.retain(covers_row);
+    if places.is_empty() { Err(no_arbiter()) } else { Ok(()) }
+}
+
+fn no_arbiter() -> SqlError {
+    let missing = "there is no unique or exclusion constraint";
+    error!(INVALID_COLUMN_REFERENCE, 0, "{missing} matching the ON CONFLICT specification")
 }
 
 pub(crate) fn may_arbitrate(table: &Table, index: &Index) -> bool {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use quorate_sql_parser::{Statement, ast};
 use quorate_sql_plan::expr::{Expr, InlineBody, Op};
 use quorate_sql_plan::tree::{Kind, Node};
-use quorate_sql_plan::{Plan, RoutineCall};
+use quorate_sql_plan::{FormatSet, Plan, RoutineCall};
 use quorate_sql_schema::{Routine, RoutineBody};
 use quorate_sql_types::{Oid, Result, Type, Volatility};
 
@@ -43,8 +43,12 @@ pub(crate) struct InlinedCall {
     pub(crate) values: Vec<Expr>,
 }
 
-fn only_query(routine: &Routine) -> Option<ast::Query> {
-    let [only] = <[_; 1]>::try_from(parse_body(routine).ok()?).ok()?;
+fn only_query(routine: &Routine, lookup: &Lookup<'_>, plan: &mut Plan) -> Option<ast::Query> {
+    if matches!(&routine.body, RoutineBody::Sql(text) if text.contains('\\')) {
+        plan.formats = plan.formats | FormatSet::STRING_SYNTAX;
+    }
+    let body = parse_body(routine, lookup.scope().string_syntax()).ok()?;
+    let [only] = <[_; 1]>::try_from(body).ok()?;
     let Statement::Query(query) = only.tree else { return None };
     Some(query)
 }
@@ -128,7 +132,7 @@ impl Inliner {
         {
             return None;
         }
-        let query = only_query(&call.routine).filter(is_one_expression)?;
+        let query = only_query(&call.routine, lookup, plan).filter(is_one_expression)?;
         let arguments = Arguments::new(&Arc::new(call.clone()), 1);
         let mut trial = self.trial_binder(lookup, budget, call.routine.oid, &arguments);
         let rows = body_rows(&mut trial, &query, call);
@@ -147,6 +151,7 @@ impl Inliner {
             Some(Expr::new(Op::Parameter(trial.plan.variables[place].slot), Vec::new(), part.ty))
         });
         plan.reads_catalog |= trial.plan.reads_catalog;
+        plan.formats = plan.formats | trial.plan.formats;
         InlineBody::new(body, &call.routine, args).inspect(|_| adopt_routines(plan, &trial.plan))
     }
 
@@ -154,6 +159,7 @@ impl Inliner {
     pub(crate) fn inlinable_query(
         &self,
         lookup: &Lookup<'_>,
+        plan: &mut Plan,
         budget: &Budget,
         printer: &Printing<'_>,
         call: &Arc<RoutineCall>,
@@ -174,7 +180,7 @@ impl Inliner {
         {
             return None;
         }
-        let query = only_query(routine)?;
+        let query = only_query(routine, lookup, plan)?;
         let arguments = Arguments::new(call, 1);
         let mut trial = self.trial_binder(lookup, budget, routine.oid, &arguments);
         trial.inliner.allow(Inlining::Nothing);

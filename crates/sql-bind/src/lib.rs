@@ -130,6 +130,7 @@ mod set_operation;
 mod signature;
 mod statement;
 mod stored;
+mod styled_text;
 mod subquery;
 mod system_column;
 mod table_function;
@@ -152,7 +153,7 @@ use quorate_sql_plan::Tree;
 use quorate_sql_plan::expr::{Expr, Var};
 use quorate_sql_plan::tree::{Kind, Node};
 use quorate_sql_schema::{Catalog, ColumnRef, SearchPath};
-use quorate_sql_types::{FormatContext, SqlError, Type};
+use quorate_sql_types::{FormatContext, SqlError, StringSyntax, Type};
 
 use crate::binder::Binder;
 
@@ -184,7 +185,7 @@ pub use trigger::has_row_trigger;
 pub use trigger_condition::{describe_trigger_condition, plan_trigger_condition};
 pub use user_aggregate::{SupportFunction, find_support_function, has_values_of};
 pub use variables::{TransitionTable, VariableConflict, Variables};
-pub use view::{describe_view, is_security_invoker};
+pub use view::{describe_view, is_security_invoker, view_column_origins};
 
 /// The most columns in a result, as in PostgreSQL.
 const COLUMNS_MAX: usize = 1_664;
@@ -197,6 +198,12 @@ pub struct Scope<'a> {
     pub path: &'a SearchPath,
     /// Reads literals.
     pub format: &'a dyn FormatContext,
+}
+
+impl Scope<'_> {
+    pub fn string_syntax(&self) -> StringSyntax {
+        self.format.settings().string_syntax
+    }
 }
 
 /// The parameters that a statement may use.

@@ -1,6 +1,7 @@
 //! Applies operators to bound operands.
 
 use quorate_sql_functions::{Comparison, Resolved, extensions_with};
+use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ast::Quantifier;
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_plan::too_complex;
@@ -8,6 +9,7 @@ use quorate_sql_schema::Extension;
 use quorate_sql_types::{Result, Type};
 
 use crate::coerce::array_of;
+use crate::coerce::check_database;
 use crate::domain::without_domain;
 use crate::extract::copy_expr;
 use crate::lookup::Lookup;
@@ -134,15 +136,30 @@ impl Lookup<'_> {
     }
 
     /// Removes the schema from `OPERATOR(schema.symbol)`, if an extension there has that operator.
-    pub(crate) fn operator_symbol<'t>(&self, written: &'t str) -> &'t str {
-        let Some((schema, symbol)) = written.rsplit_once('.') else { return written };
+    pub(crate) fn operator_symbol<'t>(&mut self, written: &'t str) -> Result<&'t str> {
+        let Some((mut schema, symbol)) = written.rsplit_once('.') else { return Ok(written) };
+        if let Some((database, rest)) = schema.rsplit_once('.')
+            && self.catalog().schema_named(self.path().database, schema).is_none()
+        {
+            if self.stored().is_none() {
+                let name = QualifiedName {
+                    database: Some(database.into()),
+                    schema: Some(rest.into()),
+                    name: symbol.into(),
+                    position: 0,
+                };
+                check_database(&name, self.scope())?;
+            }
+            self.note_level(Some(3));
+            schema = rest;
+        }
         let has_it = |own: &Extension| {
             self.schema_name(own.schema) == schema
                 && extensions_with(symbol).any(|known| known.name == own.name)
         };
         // A stored text may be older than the schema's name.
         let exists = self.stored().is_some() || self.extensions().iter().any(has_it);
-        if exists { symbol } else { written }
+        Ok(if exists || schema == "pg_catalog" { symbol } else { written })
     }
 }
 

@@ -57,7 +57,7 @@ pub(crate) fn rows_of<'a>(
     let mut node = plain_scan(&mut inner, &layout.model, alias, row)?;
     binder.plan.var_count = inner.plan.var_count;
     binder.plan.is_cacheable &= inner.plan.is_cacheable;
-    binder.plan.index_formats = binder.plan.index_formats | inner.plan.index_formats;
+    binder.plan.formats = binder.plan.formats | inner.plan.formats;
     binder.budget.spend(inner.budget.size())?;
     if let Kind::Scan(scan) = &mut node.kind {
         scan.partitions = Some(PartitionScan::new(Arc::clone(&layout)));

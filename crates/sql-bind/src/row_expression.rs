@@ -2,8 +2,8 @@
 
 use quorate_sql_functions::{Role, Volatility};
 use quorate_sql_parser::{Sourced, ast, parse_expression};
-use quorate_sql_plan::ColumnCollation;
 use quorate_sql_plan::expr::{Expr, Op, Vars};
+use quorate_sql_plan::{ColumnCollation, FormatSet};
 use quorate_sql_schema::{Column, ColumnId, StoredSql, Table};
 use quorate_sql_types::{CastContext, Result, Type, Typmod};
 
@@ -11,6 +11,7 @@ use crate::inline::Inlining;
 use crate::names::{Clause, Whole, row_vars, table_entry};
 use crate::select::column_name;
 use crate::stored::{as_stored, names_of, record};
+use crate::styled_text::{hidden_setting, hidden_settings, use_default_settings};
 use crate::{Binder, Parameters, Reach, Scope, error, unsupported};
 
 /// The job of an expression. It decides what the expression may contain, and its type.
@@ -103,7 +104,11 @@ impl Purpose<'_> {
             | Self::Statistics => {
                 return Ok(());
             }
-            Self::Generated(_) => "generation expression is not immutable",
+            Self::Generated(own) => return check_no_generated_input(expr, own, table),
+            // Pruning would compare its bounds with the session's form of the text.
+            Self::PartitionKey if hidden_settings(&expr.clone().folded()) != FormatSet::NONE => {
+                return Err(unsupported("the text of a float or a bytea in a partition key", 0));
+            }
             Self::PartitionKey => "a partition key can call only IMMUTABLE functions",
             Self::IndexKey => "an index expression can call only IMMUTABLE functions",
             Self::IndexPredicate => "the WHERE of an index can call only IMMUTABLE functions",
@@ -111,24 +116,41 @@ impl Purpose<'_> {
             Self::RowFilter if !expr.any(&|part| !counts_as_immutable(part)) => return Ok(()),
             Self::RowFilter => return Err(unsupported("a mutable function in a row filter", 0)),
         };
-        for (position, Column { id, name, generation, .. }) in table.columns.iter().enumerate() {
-            if matches!(self, Self::Generated(own) if own.id == *id || generation.is_some())
-                && expr.reads(&|var| var.0 == position)
-            {
-                return Err(error!(
-                    INVALID_OBJECT_DEFINITION,
-                    0, "a generated column cannot read \"{name}\", which is also generated"
-                ));
-            }
-        }
-        if expr.clone().folded().any(&|part| !counts_as_immutable(part)) {
-            return Err(error!(INVALID_OBJECT_DEFINITION, 0, "{message}"));
-        }
-        Ok(())
+        require_immutable(expr, message)
+    }
+
+    /// Earlier releases would compute such an expression with the session's settings.
+    fn needs_default_settings(self, expr: &Expr) -> bool {
+        use Purpose::{Generated, IndexKey, IndexPredicate, RowFilter};
+        matches!(self, Generated(_) | IndexKey | IndexPredicate | RowFilter)
+            && expr.clone().folded().any(&|part| !is_declared_immutable(part))
     }
 }
 
+fn check_no_generated_input(expr: &Expr, own: &Column, table: &Table) -> Result<()> {
+    for (position, Column { id, name, generation, .. }) in table.columns.iter().enumerate() {
+        if (own.id == *id || generation.is_some()) && expr.reads(&|var| var.0 == position) {
+            return Err(error!(
+                INVALID_OBJECT_DEFINITION,
+                0, "a generated column cannot read \"{name}\", which is also generated"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn require_immutable(expr: &Expr, message: &str) -> Result<()> {
+    if expr.clone().folded().any(&|part| !counts_as_immutable(part)) {
+        return Err(error!(INVALID_OBJECT_DEFINITION, 0, "{message}"));
+    }
+    Ok(())
+}
+
 fn counts_as_immutable(expr: &Expr) -> bool {
+    is_declared_immutable(expr) || hidden_setting(expr) != FormatSet::NONE
+}
+
+fn is_declared_immutable(expr: &Expr) -> bool {
     let names_zone =
         matches!(expr.op, Op::Call(function) if function.role() == Some(Role::NamesZone));
     names_zone || expr.op.declared_volatility() == Volatility::Immutable
@@ -166,6 +188,7 @@ pub fn describe_expression(
         let row = row_vars(&mut binder.plan, table);
         let expr = binder.row_expression(&source.tree, table, row, purpose, whole_row)?;
         let collation = binder.lookup.declared_collation(&expr);
+        binder.lookup.note_level(purpose.needs_default_settings(&expr).then_some(3));
         Ok((expr, column_name(&binder.text.names, &source.tree), collation))
     })?;
     purpose.check_routines(&expr)?;
@@ -194,7 +217,11 @@ pub fn compile_expression(
     let mut binder = Binder::new(scope, Parameters::None);
     binder.inliner.allow(Inlining::Nothing);
     let row = row_vars(&mut binder.plan, table);
-    binder.stored_expression(sql, table, row, purpose).map(Expr::folded)
+    let mut expr = binder.stored_expression(sql, table, row, purpose)?;
+    if matches!(purpose, Purpose::IndexKey | Purpose::FeedFilter | Purpose::RowFilter) {
+        use_default_settings(&mut expr)?;
+    }
+    Ok(expr.folded())
 }
 
 impl<'a> Binder<'a> {
@@ -294,8 +321,19 @@ impl<'a> Binder<'a> {
     fn expression_for(&mut self, expr: &ast::Expr, purpose: Purpose<'_>) -> Result<Expr> {
         let mut value = self.expr(expr)?;
         match purpose {
-            Purpose::Default(column) | Purpose::Generated(column) | Purpose::Using(column) => {
+            Purpose::Default(column) | Purpose::Using(column) => {
                 self.typer().assign(value, column, column.ty)
+            }
+            Purpose::Generated(column) => {
+                // As in PostgreSQL, the cast to the column's type need not be immutable.
+                if self.lookup.is_recording() {
+                    require_immutable(&value, "generation expression is not immutable")?;
+                }
+                let mut value = self.typer().assign(value, column, column.ty)?;
+                if !self.printer.is_active() {
+                    use_default_settings(&mut value)?;
+                }
+                Ok(value)
             }
             Purpose::Check | Purpose::DomainCheck => {
                 self.typer().require(value, Type::BOOL, "CHECK")

@@ -30,6 +30,7 @@ pub fn plan(
     context: &dyn PlanContext,
 ) -> Result<Plan> {
     let mut binder = Binder::new(scope, parameters);
+    binder.parameter_values = context.parameters();
     let rows = binder.statement(query)?;
     binder.finish(rows, context)
 }

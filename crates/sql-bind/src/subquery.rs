@@ -152,7 +152,7 @@ impl<'a> Binder<'a> {
         quantifier: Quantifier,
         query: &ast::Query,
     ) -> Result<Expr> {
-        let operator = self.lookup.operator_symbol(operator);
+        let operator = self.lookup.operator_symbol(operator)?;
         let Compared { rows, operands, test } = self.compared(left, operator, query)?;
         let kind = SubqueryKind::Any { operands: operands.len() };
         Ok(match quantifier {

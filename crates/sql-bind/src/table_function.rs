@@ -35,6 +35,7 @@ pub(crate) fn bind_functions<'a>(
         && let Op::Routine(call) = &only.expr.op
         && let Some(query) = binder.inliner.inlinable_query(
             &binder.lookup,
+            &mut binder.plan,
             &binder.budget,
             &binder.printer,
             call,

@@ -3,12 +3,13 @@
 use quorate_sql_parser::{Sourced, ast, parse_query};
 use quorate_sql_plan::tree::Kind;
 use quorate_sql_plan::{ResultColumn, Timing};
-use quorate_sql_schema::{StoredSql, View};
+use quorate_sql_schema::{ColumnRef, StoredSql, View};
 use quorate_sql_types::{FormatSettings, Result, Type, Typmod, text};
 
+use crate::inline::Inlining;
 use crate::statement::result_columns;
 use crate::stored::record;
-use crate::{Binder, Rows, Scope, error};
+use crate::{Binder, Parameters, Rows, Scope, error};
 
 /// Checks a view, and returns its stored form and its columns. Fails like [`plan`](crate::plan()).
 pub fn describe_view(
@@ -26,6 +27,16 @@ pub fn describe_view(
         result_columns(&mut binder.typer(), &mut rows)
     })?;
     Ok((recording.store(&query.text), columns))
+}
+
+/// For each column of a view, the column of a relation that it shows unchanged. Fails like
+/// [`plan`](crate::plan()).
+pub fn view_column_origins(view: &View, scope: &Scope<'_>) -> Result<Vec<Option<ColumnRef>>> {
+    let mut binder = Binder::new(scope, Parameters::None);
+    binder.rights.ignore_policies();
+    binder.inliner.allow(Inlining::Nothing);
+    let rows = binder.within_view(view, Binder::query)?;
+    Ok(rows.columns.iter().map(|column| column.origin).collect())
 }
 
 pub(crate) fn option<'v>(view: &'v View, name: &str) -> Option<&'v str> {

@@ -4,6 +4,7 @@ mod partition;
 pub(crate) mod routine;
 pub(crate) mod trigger;
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use quorate_sql_bind::{Purpose, Scope, Style, print_expression, print_index_key, print_view};
@@ -16,6 +17,7 @@ use quorate_sql_types::{Oid, Result, quote_identifier, quote_literal};
 use crate::SqlText;
 
 /// The kinds of `pg_node_tree`. Such a value only names its expression, and `pg_get_expr` prints it.
+/// Its cast to text fails, unless the value is in braces.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Tree {
     Default,
@@ -37,6 +39,22 @@ impl Tree {
         format!("{self:?} {} {part}", table.oid)
     }
 
+    /// `Keys` or `Predicate` for each index of a table. Queries for duplicate indexes compare these as text.
+    /// So each value names the first index with the same expressions.
+    pub(crate) fn of_indexes(self, text: SqlText<'_>, table: &Table) -> Vec<String> {
+        let has_rivals = table.indexes.iter().filter(|index| index.is_computed()).count() > 1;
+        let mut first_with = BTreeMap::new();
+        let reference = |index: &Index| {
+            let own = self.of(table, index.oid);
+            let printed = has_rivals.then(|| text.expression(&own, Style::Plain)?.ok()).flatten();
+            match printed {
+                Some(printed) => format!("{{{}}}", first_with.entry(printed).or_insert(own)),
+                None => format!("{{{own}}}"),
+            }
+        };
+        table.indexes.iter().map(reference).collect()
+    }
+
     /// For a routine or a trigger.
     pub(crate) fn of_object(self, oid: Oid) -> String {
         format!("{self:?} {oid} 0")
@@ -54,6 +72,7 @@ impl<'a> SqlText<'a> {
     }
 
     pub(crate) fn expression(self, tree: &str, style: Style) -> Option<Result<String>> {
+        let tree = tree.trim_matches(['{', '}']);
         let [kind, table, part] = Vec::from_iter(tree.split(' '))[..] else { return None };
         if let Some(routine) = self.objects().routine(table.parse().ok()?) {
             return (kind == "Default").then(|| self.routine_defaults(routine));
@@ -387,11 +406,6 @@ fn names(table: &Table, positions: impl IntoIterator<Item = usize>) -> String {
 
 fn join(parts: impl Iterator<Item = Result<String>>) -> Result<String> {
     Ok(parts.collect::<Result<Vec<_>>>()?.join(", "))
-}
-
-/// Unlike `quote_literal`, it leaves backslashes alone.
-fn plain_literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
 }
 
 /// Nothing without content.

@@ -27,6 +27,8 @@ pub struct Connection {
     input: BytesMut,
     output: BytesMut,
     pub(crate) key: Option<BackendKeyData>,
+    /// Whether the server has reported that `standard_conforming_strings` is off.
+    pub has_string_escapes: bool,
 }
 
 /// The result of a statement.
@@ -49,7 +51,14 @@ pub struct Canceller {
 
 impl Connection {
     pub(crate) fn new(host: Url, stream: Stream) -> Self {
-        Self { host, stream, input: BytesMut::new(), output: BytesMut::new(), key: None }
+        Self {
+            host,
+            stream,
+            input: BytesMut::new(),
+            output: BytesMut::new(),
+            key: None,
+            has_string_escapes: false,
+        }
     }
 
     /// The host and port that have answered.
@@ -98,6 +107,11 @@ impl Connection {
         let context = DecodeContext::new(ProtocolVersion::PROTOCOL3_0);
         loop {
             if let Some(message) = Backend::decode(&mut self.input, &context)? {
+                if let Backend::ParameterStatus(status) = &message
+                    && status.name == "standard_conforming_strings"
+                {
+                    self.has_string_escapes = status.value == "off";
+                }
                 return Ok(message);
             }
             self.input.reserve(READ_BYTES);

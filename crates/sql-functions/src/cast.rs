@@ -4,7 +4,8 @@ use quorate_sql_types::datetime::DAY;
 use quorate_sql_types::vector::Precision;
 use quorate_sql_types::work;
 use quorate_sql_types::{
-    Array, Bits, CastContext, Category, FormatContext, Interval, Numeric, Oid, Result,
+    Array, Bits, CastContext, Category, FormatContext, FormatSettings, Interval, Numeric, Oid,
+    Result, UserTypes,
 };
 use quorate_sql_types::{SqlError, SqlState, Time, TimeTz, Timestamp, Type, Typmod, Value, text};
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,9 @@ pub struct Cast {
     /// See [`Cast::for_comparison`]. Its serial form is a variant of the programs' operations.
     #[serde(skip)]
     saturates: bool,
+    /// See [`Cast::with_default_settings`]. A range has no other settings.
+    #[serde(skip)]
+    ignores_settings: bool,
 }
 
 /// The cast in a comparison must match a written one in a key of GROUP BY or of an index. Both give
@@ -43,7 +47,7 @@ pub fn find_cast(source: Type, target: Type, context: CastContext) -> Option<Cas
         (Some(from), Some(to)) if to.is_domain() => find_cast(from, to, context).is_some(),
         _ => exists(source, target.oid(), context),
     };
-    is_permitted.then_some(Cast { source, target, saturates: false })
+    is_permitted.then_some(Cast { source, target, saturates: false, ignores_settings: false })
 }
 
 /// The target may be a type that Quorate lacks.
@@ -65,6 +69,40 @@ fn exists(source: Type, target: Oid, context: CastContext) -> bool {
     // All other casts go through the text form.
     (facts.category == Category::String as u8 && context >= CastContext::Assignment)
         || (source.category() == Category::String && context == CastContext::Explicit)
+}
+
+/// Most values of `pg_node_tree` only name their expression, so a search in their text would find
+/// nothing. The others, which `sql-catalog` makes for known readers, begin as PostgreSQL's trees do.
+fn readable_tree(tree: &str) -> Result<&str> {
+    if tree.starts_with(['(', '{', '<']) {
+        return Ok(tree);
+    }
+    Err(SqlError::unsupported("reading this pg_node_tree as text")
+        .with_hint("Pass it to pg_get_expr, which prints the expression."))
+}
+
+/// Has the catalog of another context, but not its settings.
+struct DefaultSettings<'a> {
+    settings: FormatSettings,
+    names: &'a dyn FormatContext,
+}
+
+impl FormatContext for DefaultSettings<'_> {
+    fn settings(&self) -> &FormatSettings {
+        &self.settings
+    }
+
+    fn object_name(&self, ty: Type, oid: Oid) -> Option<String> {
+        self.names.object_name(ty, oid)
+    }
+
+    fn object_oid(&self, ty: Type, name: &str) -> Result<Oid> {
+        self.names.object_oid(ty, name)
+    }
+
+    fn user_types(&self) -> Option<&dyn UserTypes> {
+        self.names.user_types()
+    }
 }
 
 fn is_vector(ty: Oid) -> bool {
@@ -155,6 +193,12 @@ impl Cast {
         self.saturates
     }
 
+    /// The returned cast gives the same result in every session.
+    #[must_use]
+    pub fn with_default_settings(self) -> Self {
+        Self { ignores_settings: true, ..self }
+    }
+
     /// Whether the value stays as it is, as from `varchar` to `text` or `integer` to `bigint`.
     pub fn is_noop(&self) -> bool {
         match (self.source, self.target) {
@@ -206,16 +250,30 @@ impl Cast {
         }
     }
 
+    #[cold]
+    fn apply_with_default_settings(self, value: Value, names: &dyn FormatContext) -> Result<Value> {
+        let context = DefaultSettings { settings: FormatSettings::default(), names };
+        self.convert_value(value, &context)
+    }
+
     /// Converts a value, which may be NULL. The caller applies any type modifier afterwards.
     pub fn apply(&self, value: Value, context: &dyn FormatContext) -> Result<Value> {
         if value.is_null() || self.is_noop() {
             return Ok(value);
         }
         work::spend(1 + value.steps());
-        let Self { source, target, .. } = *self;
-        if let (Value::Int(number), Type::TEXT) = (&value, target) {
+        if let (Value::Int(number), Type::TEXT) = (&value, self.target) {
             return Ok(number.to_string().into());
         }
+        if self.ignores_settings {
+            return self.apply_with_default_settings(value, context);
+        }
+        self.convert_value(value, context)
+    }
+
+    #[inline]
+    fn convert_value(&self, value: Value, context: &dyn FormatContext) -> Result<Value> {
+        let Self { source, target, .. } = *self;
         let read = |text: &str| text::input(text, target, Typmod::NONE, context);
         let to_string = target.category() == Category::String;
         match (&value, self.of_elements()) {
@@ -238,6 +296,7 @@ impl Cast {
             {
                 context.object_oid(target, name).map(Value::Oid)
             }
+            (Value::Text(tree), _) if source == Type::PG_NODE_TREE => read(readable_tree(tree)?),
             (Value::Text(text) | Value::Bpchar(text), _) => read(text),
             (Value::Bool(value), _) if to_string && target != Type::NAME => {
                 read(&value.to_string())

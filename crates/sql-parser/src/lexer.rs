@@ -1,6 +1,7 @@
 //! Splits text into tokens, by PostgreSQL's lexical rules.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use quorate_sql_types::{Result, SqlError, SqlState, truncate_name, work};
 
@@ -76,6 +77,35 @@ pub(crate) fn split<'a>(
         }
     }
     Err(too_long())
+}
+
+/// Visits the bytes and the content of each string without a prefix, in a text whose backslashes start
+/// escapes.
+pub(crate) fn each_plain_string(
+    text: &str,
+    visit: &mut dyn FnMut(Range<usize>, &str),
+) -> Result<()> {
+    work::read(text.len());
+    let folded = &text.to_ascii_lowercase();
+    let mut lexer = Lexer { text, folded, start: 0, at: 0, signs_end: 0 };
+    let mut visit_all = || loop {
+        work::spend(1);
+        lexer.skip_space_and_comments()?;
+        lexer.start = lexer.at;
+        match [0, 1, 2].map(|ahead| lexer.byte(ahead)) {
+            [b'\'', ..] => {
+                let content = escape::backslashes(&lexer.string(Backslash::Escapes)?)?;
+                visit(lexer.start..lexer.at, &content);
+            }
+            [b'u', b'&', b'\''] => {
+                return Err(SqlError::unsupported("U&'…' with standard_conforming_strings = off"));
+            }
+            _ if lexer.token()?.0 == Kind::End => return Ok(()),
+            _ => {}
+        }
+    };
+    let outcome = visit_all();
+    outcome.map_err(|error| error.with_position(text[..lexer.start].chars().count() as u32 + 1))
 }
 
 /// Tells `((SELECT 1) UNION …)` from `((SELECT 1) + 1)` and from `((SELECT 1) a JOIN …)`.

@@ -10,6 +10,7 @@ mod grammar;
 mod lexer;
 mod mentions;
 pub mod plpgsql;
+mod strings;
 mod template;
 mod tokens;
 pub mod utility;
@@ -21,6 +22,7 @@ use quorate_sql_types::Result;
 pub use ast::{Expr, Identifier, QualifiedName, Query, Sourced, TypeName};
 pub use fingerprint::{fingerprint, without_constants};
 pub use mentions::Mentions;
+pub use strings::with_standard_strings;
 pub use template::{Literal, Template};
 pub use tokens::{Mark, Tokens};
 

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::TOKENS_MAX;
+use quorate_sql_types::StringSyntax;
+
 use crate::lexer::{self, Kind, Token};
+use crate::{TOKENS_MAX, with_standard_strings};
 
 const NOTICE_LEVELS: [&str; 5] = ["debug", "info", "log", "notice", "warning"];
 /// A string of one of these types is a name.
@@ -28,6 +30,8 @@ pub struct Mentions {
     pub converted_names: BTreeSet<String>,
     /// The contents of the strings, in lower case.
     pub strings: BTreeSet<String>,
+    /// Whether a text has a backslash, whose meaning can depend on a setting.
+    pub has_backslash: bool,
     /// The strings that may turn out to be names, once any text has an alias type.
     unread_strings: Vec<String>,
 }
@@ -35,6 +39,17 @@ pub struct Mentions {
 impl Mentions {
     /// Adds a text. One with a lexical error mentions nothing, since it cannot run.
     pub fn add(&mut self, text: &str) {
+        self.add_standard(text);
+        self.has_backslash |= text.contains('\\');
+        // A SET clause of this routine, or of its caller, can move the ends of the strings.
+        if text.contains("\\'")
+            && let Ok(translated) = with_standard_strings(text, StringSyntax::Escapes)
+        {
+            self.add_standard(&translated);
+        }
+    }
+
+    fn add_standard(&mut self, text: &str) {
         let folded = text.to_ascii_lowercase();
         let tokens = lexer::split(text, &folded, TOKENS_MAX).unwrap_or_default();
         let mut is_in_notice = false;

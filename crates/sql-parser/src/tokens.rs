@@ -7,6 +7,7 @@ use quorate_sql_types::{Keyword, Result, SqlError, SqlState, truncate_name, work
 
 use crate::DEPTH_MAX;
 use crate::ast::{Identifier, QualifiedName, Sourced};
+use crate::ddl::{ColumnName, dotted_name};
 use crate::lexer::{Kind, Token};
 
 /// A cursor over the tokens of a text.
@@ -155,6 +156,18 @@ impl<'a> Tokens<'a> {
             name.database = name.schema.replace(std::mem::replace(&mut name.name, self.label()?));
         }
         Ok(name)
+    }
+
+    /// `[[database.]schema.]table.column`.
+    pub(crate) fn column_with_table(&mut self) -> Result<ColumnName> {
+        let (position, mut parts) = (self.position(), dotted_name(self)?);
+        match [(); 5].map(|()| parts.pop()) {
+            [Some(column), Some(name), schema, database, None] => {
+                Ok(ColumnName { table: QualifiedName { database, schema, name, position }, column })
+            }
+            [_, None, ..] => Err(self.error("column name must be qualified")),
+            _ => Err(self.error("the name has too many parts")),
+        }
     }
 
     /// Consumes a string constant if one is next.

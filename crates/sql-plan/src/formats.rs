@@ -2,7 +2,7 @@
 
 use std::ops::{BitAnd, BitOr, Sub};
 
-use quorate_sql_types::FormatSettings;
+use quorate_sql_types::{FormatSettings, StringSyntax};
 
 /// Other names for the zone in which an index computes its keys.
 const UTC_NAMES: [&str; 4] = ["UTC", "Etc/UTC", "GMT", "Etc/GMT"];
@@ -20,6 +20,8 @@ impl FormatSet {
     pub const BYTEA_OUTPUT: Self = Self(8);
     /// `extra_float_digits`
     pub const FLOAT_DIGITS: Self = Self(16);
+    /// `standard_conforming_strings`
+    pub const STRING_SYNTAX: Self = Self(32);
 
     /// The setting with this name, if it is one of them.
     pub fn named(name: &str) -> Self {
@@ -29,6 +31,7 @@ impl FormatSet {
             "intervalstyle" => Self::INTERVAL_STYLE,
             "bytea_output" => Self::BYTEA_OUTPUT,
             "extra_float_digits" => Self::FLOAT_DIGITS,
+            StringSyntax::SETTING => Self::STRING_SYNTAX,
             _ => Self::NONE,
         }
     }
@@ -47,6 +50,7 @@ impl FormatSet {
             (Self::DATE_STYLE, settings.date_style != default.date_style),
             (Self::INTERVAL_STYLE, settings.interval_style != default.interval_style),
             (Self::BYTEA_OUTPUT, settings.bytea_output != default.bytea_output),
+            (Self::STRING_SYNTAX, settings.string_syntax != default.string_syntax),
             // All positive values print alike.
             (Self::FLOAT_DIGITS, settings.extra_float_digits <= 0),
         ];

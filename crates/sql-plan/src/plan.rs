@@ -65,8 +65,8 @@ pub struct Plan {
     pub has_feed: bool,
     /// False if the meaning of a literal depends on the time or on settings.
     pub is_cacheable: bool,
-    /// The settings that decide which indexes it may use.
-    pub index_formats: crate::FormatSet,
+    /// The settings that decide which indexes it may use, and what its inlined routines mean.
+    pub formats: crate::FormatSet,
     /// Those under which it was made. Some tell the executor which shortcuts it may take.
     pub rules: crate::Rules,
     /// About how many bytes of memory it takes.

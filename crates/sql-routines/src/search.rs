@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_sql_bind::{VariableConflict, Variables};
-use quorate_sql_parser::{Statement, parse};
+use quorate_sql_parser::{Statement, parse, with_standard_strings};
 use quorate_sql_plan::Variable;
 use quorate_sql_resources::Reservation;
 use quorate_sql_search::{Rewriter, vectors};
@@ -66,6 +66,7 @@ async fn start(text: &str, runtime: &mut dyn Runtime) -> Result<Results> {
         error.position = None;
         error.within(format_args!("SQL statement \"{text}\""))
     };
+    let text = &with_standard_strings(text, runtime.scope().string_syntax()).map_err(inside)?;
     let statement = match <[_; 1]>::try_from(parse(text).map_err(inside)?) {
         Ok([only]) if matches!(only.statement, Statement::Query(_)) => {
             runtime.prepare(text, only.statement)

@@ -13,7 +13,7 @@ use quorate_sql_parser::utility::Utility;
 use quorate_sql_parser::{Sourced, Statement};
 use quorate_sql_plan::{Plan, RoutineCall};
 use quorate_sql_schema::{Routine, RoutineBody, Row};
-use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
+use quorate_sql_types::{Result, SqlError, SqlState, StringSyntax, Type, Value};
 
 use crate::{PreparedStatement, Results, Runtime, cache};
 
@@ -22,6 +22,7 @@ const ALL_ROWS: u64 = u64::MAX;
 /// A body for the types of one call.
 struct Program {
     call: Arc<RoutineCall>,
+    syntax: StringSyntax,
     statements: Vec<PreparedStatement>,
 }
 
@@ -55,7 +56,7 @@ pub(crate) async fn rows(
 
 pub(crate) fn validate(routine: &Arc<Routine>, scope: &Scope<'_>) -> Result<()> {
     let check = || {
-        let statements = parse_body(routine)?;
+        let statements = parse_body(routine, scope.string_syntax())?;
         // Only a call decides what the names of a polymorphic body mean.
         if routine.inputs().any(|input| input.ty.is_polymorphic()) {
             return Ok(());
@@ -87,16 +88,19 @@ pub(crate) fn validate(routine: &Arc<Routine>, scope: &Scope<'_>) -> Result<()> 
 impl Program {
     fn of(call: &Arc<RoutineCall>, runtime: &mut dyn Runtime) -> Result<Arc<Self>> {
         let routine = &call.routine;
-        let suits = |known: &Self| Arc::ptr_eq(&known.call, call) || known.call == *call;
+        let syntax = runtime.scope().string_syntax();
+        let suits = |known: &Self| {
+            known.syntax == syntax && (Arc::ptr_eq(&known.call, call) || known.call == *call)
+        };
         if let Some(program) = runtime.programs().find(routine.oid, suits) {
             return Ok(program);
         }
-        let body =
-            runnable_body(call).map_err(|error| located(error, routine, " during startup"))?;
+        let body = runnable_body(call, syntax)
+            .map_err(|error| located(error, routine, " during startup"))?;
         let text_bytes = body.iter().map(|statement| statement.text.len()).sum();
         let statements =
             body.into_iter().map(|Sourced { tree, text }| runtime.prepare(&text, tree)).collect();
-        let program = Arc::new(Self { call: Arc::clone(call), statements });
+        let program = Arc::new(Self { call: Arc::clone(call), syntax, statements });
         cache::keep(runtime, routine.oid, Arc::clone(&program), text_bytes);
         Ok(program)
     }
@@ -147,8 +151,8 @@ fn located(mut error: SqlError, routine: &Routine, moment: &str) -> SqlError {
     error.within(format_args!("SQL function \"{}\"{moment}", routine.name))
 }
 
-fn runnable_body(call: &RoutineCall) -> Result<Vec<Sourced<Statement>>> {
-    let body = parse_body(&call.routine)?;
+fn runnable_body(call: &RoutineCall, syntax: StringSyntax) -> Result<Vec<Sourced<Statement>>> {
+    let body = parse_body(&call.routine, syntax)?;
     for Sourced { tree, text } in &body {
         let message = match tree {
             Statement::Utility(Utility::Control(_)) => {

@@ -264,7 +264,10 @@ impl<'a> Walk<'a> {
                 self.header(oid, schema, owner);
             }
             Object::Properties(properties) => self.properties(Arc::make_mut(properties)),
-            Object::Statistics(_) | Object::Settings(_) => {}
+            Object::Settings(settings) => {
+                settings.0.iter().for_each(|(name, value)| self.setting(name, value));
+            }
+            Object::Statistics(_) => {}
         }
     }
 
@@ -575,7 +578,8 @@ impl<'a> Walk<'a> {
         let Properties { object, acl, column_acls, comments, default_acls, settings } = properties;
         self.renumber([object]);
         acl.iter_mut().chain(column_acls.values_mut()).for_each(|acl| self.acl(acl));
-        for SessionDefault { database, name: _, value: _ } in settings {
+        for SessionDefault { database, name, value } in settings {
+            self.setting(name, value);
             self.renumber(database);
         }
         for DefaultAcl { oid, creator, acl, kind: _ } in default_acls {

@@ -35,12 +35,38 @@ pub struct FormatSettings {
     /// From -15 to 3. Above 0, a float prints the fewest digits that identify it.
     pub extra_float_digits: i32,
     pub bytea_output: ByteaOutput,
+    pub string_syntax: StringSyntax,
     /// `client_encoding`. Text forms are always UTF-8, but binary forms follow it.
     pub client_encoding: Encoding,
     /// The start of the transaction, in UTC.
     pub now: Timestamp,
     /// Whether they serve a function in an index, which belongs to no transaction.
     pub is_for_index: bool,
+}
+
+/// What a backslash means in a string constant without a prefix.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StringSyntax {
+    /// It is an ordinary character.
+    #[default]
+    Standard,
+    /// It starts an escape, as in `E'…'`.
+    Escapes,
+}
+
+impl StringSyntax {
+    pub const SETTING: &str = "standard_conforming_strings";
+
+    /// The syntax that a value of [`Self::SETTING`] chooses.
+    pub fn of_setting(value: &str) -> Self {
+        if crate::text::parse_bool(value) == Some(false) { Self::Escapes } else { Self::Standard }
+    }
+
+    /// A constant without a prefix, which reads as `text` in this syntax.
+    pub fn quote(self, text: &str) -> String {
+        let quoted = format!("'{}'", text.replace('\'', "''"));
+        if self == Self::Escapes { quoted.replace('\\', "\\\\") } else { quoted }
+    }
 }
 
 impl FormatSettings {
@@ -64,6 +90,7 @@ impl Default for FormatSettings {
             interval_style: IntervalStyle::Postgres,
             extra_float_digits: 1,
             bytea_output: ByteaOutput::Hex,
+            string_syntax: StringSyntax::Standard,
             client_encoding: Encoding::Utf8,
             now: Timestamp(0),
             is_for_index: false,

@@ -19,7 +19,7 @@ pub fn print_body(routine: &Arc<Routine>, scope: &Scope<'_>) -> Result<Option<St
         return Ok(None);
     }
     let call = Arc::new(RoutineCall::declared(routine));
-    let statements = parse_body(routine)?;
+    let statements = parse_body(routine, scope.string_syntax())?;
     let mut arguments = Arguments::new(&call, statements.len());
     let mut text = String::from("BEGIN ATOMIC\n");
     for (place, statement) in statements.iter().enumerate() {

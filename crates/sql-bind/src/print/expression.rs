@@ -139,7 +139,7 @@ impl Printer<'_> {
             _ if is_unsigned && (ty == Type::INT4 || ty == Type::NUMERIC && text.contains('.')) => {
                 (text, false)
             }
-            _ => (format!("'{}'", text.replace('\'', "''")), ty != Type::UNKNOWN),
+            _ => (self.scope.string_syntax().quote(&text), ty != Type::UNKNOWN),
         };
         Term::Constant { text: text.into(), ty: self.type_name(ty, typmod), needs_type }
     }

@@ -7,10 +7,10 @@ use quorate_sql_schema::{
     Parallel, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineParameter, RoutineSetting,
 };
 use quorate_sql_types::{
-    Oid, Result, SqlError, SqlState, Volatility, quote_identifier, split_identifiers,
+    Oid, Result, SqlError, SqlState, StringSyntax, Volatility, quote_identifier, split_identifiers,
 };
 
-use super::{clause, join, plain_literal, when};
+use super::{clause, join, when};
 use crate::SqlText;
 
 /// What a list of parameters shows.
@@ -111,7 +111,12 @@ impl SqlText<'_> {
             clause(" RETURNS ", &self.routine_result(routine).unwrap_or_default(), "\n"),
             language(routine),
             clause("", &properties(routine), "\n"),
-            String::from_iter(routine.settings.iter().map(set_clause)),
+            String::from_iter(
+                routine
+                    .settings
+                    .iter()
+                    .map(|setting| set_clause(setting, self.scope().string_syntax()))
+            ),
             print_body(routine, &self.scope())?.unwrap_or_else(|| quoted_body(routine)),
         ))
     }
@@ -138,11 +143,11 @@ fn properties(routine: &Routine) -> String {
     .concat()
 }
 
-fn set_clause(RoutineSetting { name, value }: &RoutineSetting) -> String {
+fn set_clause(RoutineSetting { name, value }: &RoutineSetting, syntax: StringSyntax) -> String {
     let list =
         split_identifiers(value, ',').filter(|list| name == "search_path" && !list.is_empty());
     let values = list.as_deref().unwrap_or(std::slice::from_ref(value));
-    let literals = Vec::from_iter(values.iter().map(|value| plain_literal(value)));
+    let literals = Vec::from_iter(values.iter().map(|value| syntax.quote(value)));
     format!(" SET {} TO {}\n", quote_identifier(name), literals.join(", "))
 }
 

@@ -6,7 +6,7 @@ use quorate_sql_schema::{
 };
 use quorate_sql_types::{Oid, Result, quote_identifier};
 
-use super::{clause, plain_literal, when};
+use super::{clause, when};
 use crate::SqlText;
 
 pub(crate) fn timing_words(timing: TriggerTiming) -> &'static str {
@@ -90,7 +90,8 @@ impl SqlText<'_> {
 
     pub(crate) fn trigger_action(self, trigger: &Trigger) -> String {
         let signature = self.routine_signature(trigger.function).unwrap_or_default();
-        let arguments = Vec::from_iter(trigger.arguments.iter().map(|text| plain_literal(text)));
+        let syntax = self.scope().string_syntax();
+        let arguments = Vec::from_iter(trigger.arguments.iter().map(|text| syntax.quote(text)));
         format!("EXECUTE FUNCTION {}({})", signature.trim_end_matches("()"), arguments.join(", "))
     }
 }

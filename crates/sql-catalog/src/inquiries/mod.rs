@@ -6,11 +6,12 @@ mod rights;
 use quorate_sql_bind::updatable_columns;
 use quorate_sql_functions::Inquiry;
 use quorate_sql_schema::{Operation, Privileges, Relation, StorageId, TriggerTiming, oids};
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Typmod, Value};
 
 use self::rights::{LANGUAGES, SERVERS, TABLESPACES, WRAPPERS};
 use crate::pg::cluster::DEFAULT_TABLESPACE;
 use crate::pg::relations::storage;
+use crate::standard::interval_fields;
 use crate::{Cell, SqlText, UserAccess, Viewer};
 
 /// The bits in the result of `pg_relation_is_updatable`.
@@ -32,16 +33,7 @@ impl Viewer<'_> {
         };
         Ok(match inquiry {
             Inquiry::IsSuperuser => self.access().rights().is_superuser().into(),
-            Inquiry::TypeNames => {
-                let types =
-                    arguments.iter().filter_map(Value::as_array).flat_map(|list| list.elements());
-                let name = |oid| {
-                    self.sql_text()
-                        .type_name(oid, None)
-                        .unwrap_or_else(|| if oid == 0 { "-" } else { "???" }.into())
-                };
-                Vec::from_iter(types.filter_map(Value::as_oid).map(name)).join(", ").into()
-            }
+            Inquiry::TypeNames => self.sql_text().names_in_type_list(arguments),
             Inquiry::MakeAclItem => rights::make_acl_item(self.objects(), arguments)?,
             Inquiry::StoredAcl => rights::acl_at(self.objects(), oid(0), oid(1), number(2)).into(),
             Inquiry::LanguagePrivilege => self.has_fixed_privilege(&LANGUAGES, arguments)?.into(),
@@ -81,6 +73,16 @@ impl Viewer<'_> {
             Inquiry::IndexPosition => {
                 relation.and_then(|own| index_properties::position(own, number(1))).value()
             }
+            Inquiry::TrueType => {
+                self.under_domain(arguments, ["atttypid", "typbasetype"], Type::OID)?
+            }
+            Inquiry::TrueTypmod => {
+                self.under_domain(arguments, ["atttypmod", "typtypmod"], Type::INT4)?
+            }
+            Inquiry::IntervalFields => {
+                let is_interval = oid(0) == Type::INTERVAL.oid();
+                interval_fields(Typmod(number(1) as i32)).filter(|_| is_interval).into()
+            }
             Inquiry::SequenceParameters => self.access().sequence_parameters(oid(0))?,
             Inquiry::TablespaceDatabases => {
                 let databases =
@@ -88,6 +90,28 @@ impl Viewer<'_> {
                 Value::array(databases.map(|(oid, _)| Value::Oid(oid)).collect())
             }
         })
+    }
+
+    /// Takes a row of `pg_attribute` and one of `pg_type`. Returns a field of the type if that is a
+    /// domain, and else a field of the column.
+    fn under_domain(
+        self,
+        rows: &[Value],
+        [of_column, of_domain]: [&str; 2],
+        ty: Type,
+    ) -> Result<Value> {
+        let field = |row: usize, name: &str, ty: Type| {
+            if let Some(Value::Record(record)) = rows.get(row)
+                && let Some(place) = record.names(self.format)?.iter().position(|own| own == name)
+                && record.types[place] == ty
+            {
+                return Ok(record.values[place].clone());
+            }
+            let message = "the function takes a row of pg_attribute and a row of pg_type";
+            Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message))
+        };
+        let is_domain = field(1, "typtype", Type::CHAR)? == Value::Char(b'd');
+        if is_domain { field(1, of_domain, ty) } else { field(0, of_column, ty) }
     }
 }
 
@@ -127,6 +151,14 @@ impl UserAccess<'_> {
 }
 
 impl SqlText<'_> {
+    fn names_in_type_list(self, arguments: &[Value]) -> Value {
+        let types = arguments.iter().filter_map(Value::as_array).flat_map(|list| list.elements());
+        let name = |oid| {
+            self.type_name(oid, None).unwrap_or_else(|| if oid == 0 { "-" } else { "???" }.into())
+        };
+        Vec::from_iter(types.filter_map(Value::as_oid).map(name)).join(", ").into()
+    }
+
     /// What statements can do to a relation, or to its column with this number, without triggers.
     fn operations(self, relation: &Relation, column: Option<i64>) -> i32 {
         if relation.noun() == "table" {

@@ -1,21 +1,25 @@
 //! `pg_index` and `pg_constraint`.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use quorate_sql_functions::resolve_operator;
 use quorate_sql_schema::{
-    ColumnId, Deferral, Domain, Index, IndexColumn, IndexKind, IndexState, KeyAction,
+    ColumnId, Deferral, Domain, ForeignKey, Index, IndexColumn, IndexKind, IndexState, KeyAction,
     ReplicaIdentity, Rule, Table,
 };
-use quorate_sql_types::{Array, Result, Value};
+use quorate_sql_types::{Array, Oid, Result, Type, Value};
 
 use crate::definitions::Tree;
 use crate::fixed::{collation, operator_class};
 use crate::{Sink, Viewer, emit, fill};
 
-pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
+pub(crate) fn indexes(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
     let sought = out.sought("indexrelid").and_then(Value::as_oid);
-    for index in table.indexes.iter().filter(|index| sought.is_none_or(|oid| oid == index.oid)) {
+    let [keys, predicates] = [Tree::Keys, Tree::Predicate]
+        .map(|tree| LazyCell::new(move || tree.of_indexes(viewer.sql_text(), table)));
+    let all = table.indexes.iter().enumerate();
+    for (place, index) in all.filter(|(_, index)| sought.is_none_or(|oid| oid == index.oid)) {
         let each_key = |value: &dyn Fn(&IndexColumn) -> Value| {
             Value::from(Array::vector(index.columns.iter().map(value).collect()))
         };
@@ -52,15 +56,47 @@ pub(crate) fn indexes(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
             indoption = each_key(&|key| Value::Int(
                 i64::from(key.order.descending) | i64::from(key.order.nulls_first) << 1
             )),
-            indexprs = index
-                .columns
-                .iter()
-                .find_map(IndexColumn::expression)
-                .map(|_| Tree::Keys.of(table, index.oid)),
-            indpred = index.predicate.as_ref().map(|_| Tree::Predicate.of(table, index.oid)),
+            indexprs = index.columns.iter().find_map(IndexColumn::expression).map(|_| &keys[place]),
+            indpred = index.predicate.as_ref().map(|_| &predicates[place]),
         );
     }
     Ok(())
+}
+
+fn fill_foreign_key(viewer: Viewer<'_>, table: &Table, key: &ForeignKey, out: &mut Sink<'_>) {
+    fill!(
+        out,
+        connoinherit = true,
+        conindid = key.index,
+        confrelid = key.parent,
+        confupdtype = action_letter(key.on_update),
+        confdeltype = action_letter(key.on_delete),
+        confmatchtype = if key.is_match_full { b'f' } else { b's' },
+        confkey = key.parent_columns.clone(),
+        confdelsetcols = key.cleared.clone(),
+        conpfeqop = equalities(viewer, table, key, |parent, child| [parent, child]),
+        conppeqop = equalities(viewer, table, key, |parent, _| [parent, parent]),
+        conffeqop = equalities(viewer, table, key, |_, child| [child, child]),
+    );
+}
+
+/// The operator `=` for each column of a foreign key. `operands` chooses among the types of the
+/// referenced column and the referencing one.
+fn equalities(
+    viewer: Viewer<'_>,
+    table: &Table,
+    key: &ForeignKey,
+    operands: fn(Type, Type) -> [Type; 2],
+) -> Option<Vec<Oid>> {
+    let parent = viewer.catalog.table(key.parent)?;
+    let type_of = |table: &Table, id: &ColumnId| {
+        table.columns.iter().find(|column| column.id == *id).map(|column| column.ty)
+    };
+    let operators = key.parent_columns.iter().zip(&key.columns).map(|(referenced, own)| {
+        let [left, right] = operands(type_of(parent, referenced)?, type_of(table, own)?);
+        Some(resolve_operator("=", Some(left), right).ok()?.function.entry().oid)
+    });
+    operators.collect()
 }
 
 pub(crate) fn constraints(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Result<()> {
@@ -93,17 +129,7 @@ pub(crate) fn constraints(viewer: Viewer<'_>, table: &Table, out: &mut Sink<'_>)
             }
             Rule::Key(index) if index.is_exclusion() => columns = fill_exclusion(table, index, out),
             Rule::Key(index) => fill!(out, connoinherit = true, conindid = index.oid),
-            Rule::Foreign(key) => fill!(
-                out,
-                connoinherit = true,
-                conindid = key.index,
-                confrelid = key.parent,
-                confupdtype = action_letter(key.on_update),
-                confdeltype = action_letter(key.on_delete),
-                confmatchtype = if key.is_match_full { b'f' } else { b's' },
-                confkey = key.parent_columns.clone(),
-                confdelsetcols = key.cleared.clone(),
-            ),
+            Rule::Foreign(key) => fill_foreign_key(viewer, table, key, out),
         }
         super::partitions::fill_inheritance(
             viewer.objects(),

@@ -1,7 +1,7 @@
 //! One row for each relation.
 
-use quorate_sql_bind::Style;
-use quorate_sql_schema::{Relation, Table, part_oid};
+use quorate_sql_bind::{Style, view_column_origins};
+use quorate_sql_schema::{Relation, Table, View, part_oid};
 use quorate_sql_types::{Oid, Result, Type};
 
 use super::columns;
@@ -202,22 +202,33 @@ pub(crate) fn sequence(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'
 }
 
 /// The dependencies of a view belong to its rule.
-pub(crate) fn rule(_: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
-    if relation.query().is_some() {
-        fill!(
-            out,
-            oid = part_oid(relation.oid(), 0),
-            rulename = "_RETURN",
-            ev_class = relation.oid()
-        );
-        emit!(
-            out,
-            ev_type = b'1',
-            ev_enabled = b'O',
-            is_instead = true,
-            ev_qual = "<>",
-            ev_action = "<>"
-        );
-    }
+pub(crate) fn rule(viewer: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -> Result<()> {
+    let materialized = viewer.catalog.table(relation.oid()).and_then(|table| table.as_view());
+    let view: &View = match (relation, &materialized) {
+        (Relation::View(view), _) => view,
+        (_, Some(view)) => view,
+        _ => return Ok(()),
+    };
+    fill!(out, oid = part_oid(relation.oid(), 0), rulename = "_RETURN", ev_class = relation.oid());
+    fill!(out, ev_type = b'1', ev_enabled = b'O', is_instead = true, ev_qual = "<>");
+    emit!(out, ev_action = query_tree(viewer, view)?);
     Ok(())
+}
+
+/// The parts of PostgreSQL's tree that tools read: the relations of a view, and the source of each
+/// column. PostgREST finds the keys of views by them.
+fn query_tree(viewer: Viewer<'_>, view: &View) -> Result<String> {
+    let list = |nodes: Vec<String>| match nodes.is_empty() {
+        true => "<>".to_owned(),
+        false => format!("({})", nodes.join(" ")),
+    };
+    let relations = view.query.bindings.iter();
+    let relations = relations.map(|named| format!("{{RANGETBLENTRY :relid {}}}", named.oid));
+    let origins = view_column_origins(view, &viewer.sql_text().scope())?;
+    let targets = origins.iter().zip(1..).map(|(origin, number)| {
+        let (table, column) = origin.map_or((0, 0), |origin| (origin.table, origin.column));
+        format!("{{TARGETENTRY :resno {number} :resorigtbl {table} :resorigcol {column}}}")
+    });
+    let (relations, targets) = (list(relations.collect()), list(targets.collect()));
+    Ok(format!("({{QUERY :rtable {relations} :targetList {targets}}})"))
 }

@@ -163,10 +163,7 @@ pub(super) fn describe_type(objects: Objects<'_>, ty: Type, typmod: Typmod, out:
         datetime_precision = sizes.fraction_digits,
     );
     if ty == Type::INTERVAL {
-        fill!(
-            out,
-            interval_type = typmod.format(ty).strip_prefix("interval ").map(str::to_uppercase)
-        );
+        fill!(out, interval_type = interval_fields(typmod));
     }
 }
 
@@ -210,4 +207,9 @@ impl Sizes {
             _ => none,
         }
     }
+}
+
+/// Such as `DAY TO SECOND(3)`.
+pub(crate) fn interval_fields(typmod: Typmod) -> Option<String> {
+    typmod.format(Type::INTERVAL).strip_prefix("interval ").map(str::to_uppercase)
 }

@@ -11,7 +11,7 @@ pub(crate) mod usage;
 
 use quorate_sql_schema::{Privileges, Relation};
 
-pub(crate) use self::columns::{Sizes, columns, element_types};
+pub(crate) use self::columns::{Sizes, columns, element_types, interval_fields};
 pub(crate) use self::constraints::{
     checks, foreign_keys, key_columns, table_constraints, used_columns, used_tables,
 };

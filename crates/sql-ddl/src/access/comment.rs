@@ -4,14 +4,14 @@ use quorate_sql_exec::Host;
 use quorate_sql_parser::access::{Class, Subject};
 use quorate_sql_parser::ddl::ObjectKind;
 use quorate_sql_schema::{Address, Extension, Part, Relation};
-use quorate_sql_types::{Oid, Result, SqlError};
+use quorate_sql_types::{Notice, Oid, Result, SqlError};
 
 use super::policy::find_policy;
 use super::role::check_manages;
 use super::{claim_properties, object_named, put_properties};
 use crate::collation::find_owned_collation;
 use crate::errors::wrong_kind;
-use crate::parts::{Lookup, Writer};
+use crate::parts::{Lookup, Notices, Writer};
 use crate::routine::cast::find_owned_cast;
 use crate::routine::lookup::find_user_routine;
 use crate::search::find_owned_search_object;
@@ -25,9 +25,17 @@ const COMMENT_BYTES_MAX: usize = 1 << 20;
 pub(super) async fn set_comment(
     writer: &mut Writer<'_>,
     host: &mut dyn Host,
+    notices: &mut Notices<'_>,
     subject: &Subject,
     text: &str,
 ) -> Result<()> {
+    // A dump names its database, but may be loaded into another.
+    if let Subject::Object(Class::Database, name) = subject
+        && let Err(missing) = super::database_oid(writer.catalog(), &name.name)
+    {
+        notices.push(Notice::warning(missing.code, missing.message.clone()));
+        return Ok(());
+    }
     // Dumps of PostgreSQL 10 and earlier repeat the description of this built-in extension.
     if let Subject::Extension(name) = subject
         && *name == Extension::always_present().name

@@ -91,7 +91,8 @@ pub(crate) fn start<'a>(access: &'a Access, statement: &'a mut Statement<'_>) ->
             Box::pin(comment_on_large_object(&mut statement.writer, *oid, text))
         }
         Access::Comment(subject, text) => {
-            Box::pin(set_comment(&mut statement.writer, statement.host, subject, text))
+            let Statement { writer, host, notices, .. } = statement;
+            Box::pin(set_comment(writer, *host, notices, subject, text))
         }
     }
 }

@@ -28,11 +28,11 @@ pub(crate) use column::{
 pub(crate) use constraint::{check_unused, deferral};
 pub(crate) use partition::forget_part;
 use quorate_sql_bind::{
-    Described, Purpose, Style, WholeRow, describe_expression, print_expression,
+    Described, Purpose, Scope, Style, WholeRow, describe_expression, print_expression,
 };
 use quorate_sql_exec::Host;
 use quorate_sql_parser::ddl::Behavior;
-use quorate_sql_parser::{Expr, Sourced, parse_expression};
+use quorate_sql_parser::{Expr, Sourced, parse_expression, with_standard_strings};
 use quorate_sql_schema::{Address, Index, Part, StoredSql, Table};
 use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Oid, Result};
@@ -94,10 +94,13 @@ fn reparse_stored(
     sql: &StoredSql,
     purpose: Purpose<'_>,
 ) -> Result<Box<Sourced<Expr>>> {
-    parsed(lookup.bind(host, |scope| print_expression(sql, table, purpose, Style::Plain, scope))?)
+    let print = |scope: &Scope<'_>| print_expression(sql, table, purpose, Style::Plain, scope);
+    parsed(&lookup.bind(host, print)?, host)
 }
 
-fn parsed(text: String) -> Result<Box<Sourced<Expr>>> {
+/// Reads a text that was printed for this session.
+fn parsed(text: &str, host: &dyn Host) -> Result<Box<Sourced<Expr>>> {
+    let text = with_standard_strings(text, host.settings().string_syntax)?.into_owned();
     Ok(Sourced { tree: parse_expression(&text)?, text }.into())
 }
 

@@ -112,7 +112,7 @@ impl Editor<'_, '_> {
         use_type(&mut self.statement.writer, after.ty, old.oid).await?;
         use_collation(&mut self.statement.writer, after.collation).await?;
 
-        let itself = parsed(quote_identifier(name).into_owned())?;
+        let itself = parsed(&quote_identifier(name), self.statement.host)?;
         let using = bind_table_expression(
             &mut self.statement.writer,
             self.statement.host,

@@ -20,6 +20,9 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     inquiry("pg_index_has_property", Inquiry::IndexProperty),
     inquiry("pg_index_column_has_property", Inquiry::IndexColumnProperty),
     inquiry("_pg_index_position", Inquiry::IndexPosition),
+    inquiry("_pg_truetypid", Inquiry::TrueType).since_level(3),
+    inquiry("_pg_truetypmod", Inquiry::TrueTypmod).since_level(3),
+    inquiry("_pg_interval_type", Inquiry::IntervalFields).since_level(3),
     inquiry("pg_sequence_parameters", Inquiry::SequenceParameters),
     inquiry("pg_tablespace_databases", Inquiry::TablespaceDatabases),
 ];
@@ -62,6 +65,12 @@ pub enum Inquiry {
     IndexColumnProperty,
     /// `_pg_index_position`
     IndexPosition,
+    /// `_pg_truetypid`
+    TrueType,
+    /// `_pg_truetypmod`
+    TrueTypmod,
+    /// `_pg_interval_type`
+    IntervalFields,
     /// `pg_sequence_parameters`
     SequenceParameters,
     /// `pg_tablespace_databases`

@@ -188,7 +188,9 @@ impl Shell {
                 "help" => script.push("\\?\n"),
                 _ => script.push(line.trim_start_matches('\u{feff}')),
             }
-            while let Some(item) = script.next_item() {
+            loop {
+                script.syntax = self.session.string_syntax();
+                let Some(item) = script.next_item() else { break };
                 if matches!(&item, Item::Command(command) if commands::is_quit(command))
                     && self.settings.restriction.is_none()
                 {

@@ -1,5 +1,7 @@
 //! Finds the ends of statements in text that arrives line by line, by psql's rules.
 
+use quorate_sql_types::StringSyntax;
+
 /// Enough for `CREATE OR REPLACE FUNCTION`.
 const FIRST_WORDS: usize = 4;
 
@@ -12,6 +14,8 @@ pub(super) struct Script {
     scanned: usize,
     within: Within,
     shape: Shape,
+    /// Follows the session's `standard_conforming_strings`.
+    pub(super) syntax: StringSyntax,
 }
 
 pub(super) enum Item {
@@ -165,7 +169,7 @@ impl Script {
                 }
                 Within::Statement if rest.starts_with("/*") => (2, Some(Within::Comment(1))),
                 Within::Statement => {
-                    let (length, opened) = token(rest, first);
+                    let (length, opened) = token(rest, first, self.syntax);
                     self.shape.note(&rest[..length]);
                     (length, opened)
                 }
@@ -219,10 +223,11 @@ pub(super) fn unquoted(text: &str) -> impl Iterator<Item = (usize, char)> {
 }
 
 /// The length of the first token or its opening, and what that opens.
-fn token(text: &str, first: char) -> (usize, Option<Within>) {
+fn token(text: &str, first: char, syntax: StringSyntax) -> (usize, Option<Within>) {
     let rest = &text[first.len_utf8()..];
     let quotes = |length: usize| (length, Some(Within::Quotes(text[..length].into())));
     match first {
+        '\'' if syntax == StringSyntax::Escapes => (1, Some(Within::Escapes)),
         '\'' | '"' => quotes(1),
         'e' | 'E' if rest.starts_with('\'') => (2, Some(Within::Escapes)),
         '$' if rest.starts_with(|c: char| c.is_ascii_digit()) => (1, None),

@@ -5,6 +5,7 @@ use std::{fmt, io};
 
 use quorate_sql_client::messages::response::TransactionStatus;
 use quorate_sql_client::{Backend, ClientError, Connection, Report, Target};
+use quorate_sql_types::StringSyntax;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::script::{Item, Script};
@@ -51,6 +52,11 @@ impl Session {
 
     pub(super) fn connection(&mut self) -> std::result::Result<&mut Connection, ClientError> {
         self.connection.as_mut().ok_or(ClientError::Lost(io::ErrorKind::NotConnected.into()))
+    }
+
+    pub(super) fn string_syntax(&self) -> StringSyntax {
+        let has_escapes = self.connection.as_ref().is_some_and(|open| open.has_string_escapes);
+        if has_escapes { StringSyntax::Escapes } else { StringSyntax::Standard }
     }
 
     /// Gives the connection up, and returns the fate of a request that was sent on it.

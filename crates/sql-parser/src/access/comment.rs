@@ -3,8 +3,8 @@
 use quorate_sql_types::Result;
 
 use super::{Access, Class, Subject, large_object, object_name, role_name};
-use crate::ddl::routine;
-use crate::{QualifiedName, Tokens};
+use crate::Tokens;
+use crate::ddl::{ColumnName, routine};
 
 pub(super) fn statement(tokens: &mut Tokens<'_>) -> Result<Access> {
     tokens.expect("on")?;
@@ -36,7 +36,10 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
         "extension" => return tokens.identifier().map(Subject::Extension),
         "publication" => return tokens.identifier().map(Subject::Publication),
         "collation" => return tokens.qualified_name().map(Subject::Collation),
-        "column" => return column(tokens),
+        "column" => {
+            let ColumnName { table, column } = tokens.column_with_table()?;
+            return Ok(Subject::Column(table, column));
+        }
         "cast" => return Ok(Subject::Cast(crate::ddl::cast::types(tokens)?.into())),
         "large" => {
             tokens.expect("object")?;
@@ -66,14 +69,4 @@ fn subject(tokens: &mut Tokens<'_>) -> Result<Subject> {
         }
     };
     Ok(Subject::Object(class, object_name(tokens, class)?))
-}
-
-/// `[schema.]table.column`.
-fn column(tokens: &mut Tokens<'_>) -> Result<Subject> {
-    let QualifiedName { database: schema, schema: Some(name), name: column, position } =
-        tokens.qualified_name()?
-    else {
-        return Err(tokens.error("column name must be qualified"));
-    };
-    Ok(Subject::Column(QualifiedName { database: None, schema, name, position }, column))
 }

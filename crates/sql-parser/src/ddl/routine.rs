@@ -285,12 +285,10 @@ fn parameter_mode(tokens: &mut Tokens<'_>) -> Option<ParameterMode> {
 fn declared_type(tokens: &mut Tokens<'_>) -> Result<DeclaredType> {
     let start = tokens.mark();
     if tokens.symbol(1) == "."
-        && let QualifiedName { database: schema, schema: Some(name), name: column, position } =
-            tokens.qualified_label()?
+        && let column = tokens.column_with_table()?
         && tokens.eat_all(&["%", "type"])
     {
-        let table = QualifiedName { database: None, schema, name, position };
-        return Ok(DeclaredType::OfColumn(ColumnName { table, column }));
+        return Ok(DeclaredType::OfColumn(column));
     }
     tokens.reset(start);
     tokens.type_name().map(DeclaredType::Named)

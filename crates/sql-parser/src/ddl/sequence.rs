@@ -3,9 +3,9 @@
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::ast::*;
-use super::{dotted_name, new_name, redundant, refuse, set_once};
+use super::{new_name, redundant, refuse, set_once};
+use crate::Tokens;
 use crate::tokens::parse_integer;
-use crate::{QualifiedName, Tokens};
 
 const FIRST_WORDS: &[&str] = &[
     "as",
@@ -102,15 +102,13 @@ fn bigint(tokens: &mut Tokens<'_>) -> Result<i64> {
 
 fn owner(tokens: &mut Tokens<'_>) -> Result<Option<ColumnName>> {
     tokens.expect("by")?;
-    let (position, mut parts) = (tokens.position(), dotted_name(tokens)?);
-    match [(); 5].map(|()| parts.pop()) {
-        [Some(word), None, ..] if word == "none" => Ok(None),
-        [Some(column), Some(name), schema, database, None] => Ok(Some(ColumnName {
-            table: QualifiedName { database, schema, name, position },
-            column,
-        })),
-        _ => Err(tokens
-            .error("invalid OWNED BY option")
-            .with_hint("Write a column with its table, or NONE.")),
+    if tokens.symbol(1) == "." {
+        return tokens.column_with_table().map(Some);
     }
+    if tokens.label()? == "none" {
+        return Ok(None);
+    }
+    Err(tokens
+        .error("invalid OWNED BY option")
+        .with_hint("Write a column with its table, or NONE."))
 }

@@ -122,7 +122,7 @@ impl Tokens<'_> {
         Ok(kind.at(position))
     }
 
-    /// An operator's symbol, or `OPERATOR(schema.symbol)`.
+    /// An operator's symbol, or `OPERATOR([database.]schema.symbol)`.
     pub(crate) fn operator(&mut self) -> Result<Operator> {
         if let Some(common) = self.eat_any(&["=", "+", "-", "*", "<", ">", "<=", ">=", "<>"]) {
             return Ok(common.into());
@@ -132,7 +132,10 @@ impl Tokens<'_> {
         if qualified && self.peek_label() {
             let schema = self.identifier()?;
             self.expect(".")?;
-            if schema != "pg_catalog" {
+            if self.peek_label() {
+                name = format!("{schema}.{}.", self.identifier()?);
+                self.expect(".")?;
+            } else if schema != "pg_catalog" {
                 name = schema + ".";
             }
         }

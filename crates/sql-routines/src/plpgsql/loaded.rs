@@ -52,7 +52,9 @@ impl Cached {
     }
 
     fn load(self: Arc<Self>, runtime: &mut dyn Runtime) -> Result<Loaded> {
-        let latest = work::lock(&self.latest).clone();
+        let latest = work::lock(&self.latest).clone().filter(|bindings| {
+            bindings.program.string_syntax.is_none_or(|own| own == runtime.scope().string_syntax())
+        });
         let is_current = |program: &Program| {
             program.lookups.iter().all(|lookup| lookup.still_holds(&runtime.scope()))
         };

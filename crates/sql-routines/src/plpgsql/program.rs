@@ -8,7 +8,7 @@ use quorate_sql_parser::plpgsql::{Condition, Counting, CurrentItem, ErrorField, 
 use quorate_sql_parser::utility::{Chain, Distance, Scroll};
 use quorate_sql_parser::{Statement, ast};
 use quorate_sql_schema::Column;
-use quorate_sql_types::{CollationId, Result, SqlError, Type, Typmod};
+use quorate_sql_types::{CollationId, Result, SqlError, StringSyntax, Type, Typmod};
 
 use super::compile::Lookup;
 use super::error;
@@ -32,6 +32,8 @@ pub(super) struct Program {
     pub(super) expression_count: usize,
     pub(super) conflict: VariableConflict,
     pub(super) prints_strict_parameters: bool,
+    /// The syntax in which the body was read. `None` if it has no backslash.
+    pub(super) string_syntax: Option<StringSyntax>,
     /// What the declarations have found in the catalog.
     pub(super) lookups: Vec<Lookup>,
     pub(super) trigger: Option<TriggerSite>,

@@ -2,9 +2,9 @@
 
 use quorate_range_placement::Timestamp;
 use quorate_sql_catalog::Viewer;
-use quorate_sql_parser::{Expr, Sourced, parse_expression};
+use quorate_sql_parser::{Expr, Sourced, parse_expression, with_standard_strings};
 use quorate_sql_schema::{Catalog, Relation};
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, StringSyntax, Type, Value};
 
 const PROGRESS_MS: u64 = 10_000;
 const FILTER_BYTES_MAX: usize = 64 << 10;
@@ -20,7 +20,7 @@ pub(super) struct Arguments<'a> {
 
 impl<'a> Arguments<'a> {
     /// NULL stands for the default.
-    pub(super) fn parse(values: &'a [Value]) -> Result<Self> {
+    pub(super) fn parse(values: &'a [Value], syntax: StringSyntax) -> Result<Self> {
         let [names, after, until, filter, initial, progress] =
             std::array::from_fn(|place| values.get(place).unwrap_or(&Value::Null));
         let (after, until) = (position(after)?, position(until)?);
@@ -34,7 +34,8 @@ impl<'a> Arguments<'a> {
             Value::Interval(interval) => u64::try_from(interval.span() / 1000).unwrap_or(u64::MAX),
             _ => PROGRESS_MS,
         };
-        let filter = filter.as_str().map(parse_filter).transpose().map_err(in_filter)?;
+        let filter = filter.as_str().map(|text| parse_filter(text, syntax));
+        let filter = filter.transpose().map_err(in_filter)?;
         let is_initial = initial.as_bool() == Some(true);
         Ok(Self { names: names.as_str(), after, until, filter, is_initial, progress_ms })
     }
@@ -45,12 +46,13 @@ fn position(value: &Value) -> Result<Option<Timestamp>> {
     position.map_err(|_| SqlError::invalid_parameter("a position must not be negative"))
 }
 
-fn parse_filter(text: &str) -> Result<Sourced<Expr>> {
+fn parse_filter(text: &str, syntax: StringSyntax) -> Result<Sourced<Expr>> {
     if text.len() > FILTER_BYTES_MAX {
         let message = format!("a filter can have at most {FILTER_BYTES_MAX} bytes");
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
-    Ok(Sourced { tree: parse_expression(text)?, text: text.into() })
+    let text = with_standard_strings(text, syntax)?;
+    Ok(Sourced { tree: parse_expression(&text)?, text: text.into() })
 }
 
 /// A client would look for the error's position in its statement.

@@ -57,7 +57,7 @@ struct FeedRows {
 impl Environment {
     pub(crate) async fn feed_rows(&self, arguments: &[Value]) -> Result<Box<dyn RowStream>> {
         let Arguments { names, after, until, filter, is_initial, progress_ms } =
-            Arguments::parse(arguments)?;
+            Arguments::parse(arguments, self.settings.current.format.string_syntax)?;
         if until.is_none() {
             self.settings.require_present("follow a feed without an end")?;
         }

@@ -30,7 +30,7 @@ pub(crate) struct Generic {
     definitions: UsableDefinitions,
     path: SearchPath,
     rules: Rules,
-    /// Those of the plan's `index_formats` that the session had changed.
+    /// Those of the plan's `formats` that the session had changed.
     changed_formats: FormatSet,
     editions: Vec<Edition>,
     /// Present if a custom plan could be better.
@@ -145,7 +145,7 @@ impl Planning<'_> {
         generic.definitions == self.catalog.usable_definitions(self.path)
             && generic.path == *self.path
             && generic.rules == self.settings.planning.rules
-            && generic.changed_formats == generic.plan.index_formats.changed_in(self.format)
+            && generic.changed_formats == generic.plan.formats.changed_in(self.format)
             && generic.editions.iter().all(still_holds)
     }
 
@@ -177,7 +177,7 @@ impl Planning<'_> {
         let tables = facts.tables.into_inner();
         let samples = tables.iter().filter_map(|table| table.statistics.sample.as_deref());
         Ok(Arc::new(Generic {
-            changed_formats: plan.index_formats.changed_in(self.format),
+            changed_formats: plan.formats.changed_in(self.format),
             plan: Arc::new(plan),
             definitions: self.catalog.usable_definitions(self.path),
             path: self.path.clone(),
@@ -197,6 +197,8 @@ impl Planning<'_> {
         }
         let values = &invocation.arguments(&generic.plan, self.scope()).ok()?;
         let is_wanted = match mode {
+            // A plan for the values may be able to run, as with parameters in the target of ON CONFLICT.
+            _ if generic.plan.refusal.is_some() => true,
             PlanCacheMode::Auto => generic.choice.as_ref()?.wants_custom(values),
             PlanCacheMode::Custom => generic.choice.is_some() || !values.is_empty(),
             PlanCacheMode::Generic => false,

@@ -1,10 +1,11 @@
 //! Prepares and describes statements, and evaluates the arguments of EXECUTE.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use quorate_sql_bind::{plan_arguments, resolve_type};
 use quorate_sql_parser::utility::Utility;
-use quorate_sql_parser::{Expr, Query, Sourced, Statement, TypeName};
+use quorate_sql_parser::{Expr, Query, Sourced, Statement, TypeName, with_standard_strings};
 use quorate_sql_plan::ResultColumn;
 use quorate_sql_resources::Reservation;
 use quorate_sql_schema::Catalog;
@@ -57,14 +58,28 @@ pub(super) fn declared_type(oid: Oid, environment: &Environment) -> Result<Optio
     }
 }
 
+impl Environment {
+    /// A client's text with standard strings. `None` if it needs no change.
+    #[inline]
+    pub(crate) fn translate_strings(&self, text: &str) -> Result<Option<Arc<String>>> {
+        Ok(match with_standard_strings(text, self.settings.current.format.string_syntax)? {
+            Cow::Owned(translated) => Some(translated.into()),
+            Cow::Borrowed(_) => None,
+        })
+    }
+}
+
 impl Runner<'_> {
-    pub(crate) async fn parse(&mut self, Parse { name, text, types }: Parse) -> Result<()> {
+    pub(crate) async fn parse(&mut self, Parse { name, mut text, types }: Parse) -> Result<()> {
         if name.is_empty() {
             self.environment.statements.remove("");
         }
         let declared = Some(
             types.iter().map(|oid| declared_type(*oid, self.environment)).collect::<Result<_>>()?,
         );
+        if let Some(translated) = self.environment.translate_strings(&text)? {
+            text = translated;
+        }
         let service = Arc::clone(&self.environment.service);
         let key = Key::of(&text, &declared, &self.environment.path);
         if let Some(source) = key.and_then(|key| service.cache.get(key, &text, &declared)) {

@@ -108,7 +108,7 @@ impl Session {
         Ok(())
     }
 
-    async fn simple_query(&mut self, text: Arc<String>, client: &mut dyn Client) -> Result<()> {
+    async fn simple_query(&mut self, mut text: Arc<String>, client: &mut dyn Client) -> Result<()> {
         self.environment.log.set_subject(Some(&text));
         self.environment.statements.remove("");
         self.environment.portals.remove("");
@@ -116,6 +116,9 @@ impl Session {
             && let Some(command) = Command::parse(&text)?
         {
             return Box::pin(self.answer_command(&text, command, client)).await;
+        }
+        if let Some(translated) = self.environment.translate_strings(&text)? {
+            text = translated;
         }
         let key = Key::of(&text, &None, &self.environment.path);
         if let Some(source) =

@@ -227,7 +227,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("server_version_num", "180000", ReadOnly, "That version as a number."),
         setting("session_authorization", "", OnlyDefault, "The user."),
         setting(REPLICATION_ROLE, "origin", Choice(&["origin", "replica", "local"]), "With replica, ordinary triggers and foreign keys do nothing."),
-        setting("standard_conforming_strings", "on", OnlyDefault, "A backslash in a plain string is a backslash."),
+        setting("standard_conforming_strings", "on", Bool, "If it is off, a backslash in a plain string starts an escape."),
         setting("statement_timeout", "0", TIMEOUT, "Fails a statement that takes longer."),
         setting("synchronize_seqscans", "on", Bool, NO_EFFECT),
         setting("synchronous_commit", "on", Choice(&["local", "remote_write", "remote_apply", "on", "off"]), "Has no effect: every commit waits for a majority of disks."),

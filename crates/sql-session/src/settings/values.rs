@@ -6,7 +6,7 @@ use quorate_range_placement::Timestamp;
 use quorate_sql_store::{Isolation, ReadMode};
 use quorate_sql_types::{
     ByteaOutput, DateStyle, Encoding, FormatSettings, IntervalStyle, Result, Severity, SqlError,
-    SqlState, TimeZone, split_identifiers,
+    SqlState, StringSyntax, TimeZone, split_identifiers,
 };
 
 use super::Identity;
@@ -216,6 +216,7 @@ impl Values {
             "extra_float_digits" => {
                 self.format.extra_float_digits = definition.number(&text)? as i32;
             }
+            StringSyntax::SETTING => self.format.string_syntax = StringSyntax::of_setting(&text),
             "search_path" => {
                 self.search_path =
                     split_identifiers(&text, ',').ok_or_else(|| definition.invalid(&text))?;

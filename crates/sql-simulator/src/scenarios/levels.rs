@@ -144,3 +144,25 @@ fn level_2_stores_no_range_type_and_no_exclusion_constraint() {
         }
     });
 }
+
+#[test]
+fn level_2_stores_nothing_that_needs_new_string_or_cast_rules() {
+    let held = |config: &mut Config| config.release.offered = FormatLevel::TWO;
+    play(held, |scene| {
+        scene.query('a', "CREATE TABLE t (x float8, at timestamptz)");
+        scene.query('a', "SET standard_conforming_strings = off");
+        scene.query('a', r"CREATE VIEW translated AS SELECT 'it\'s', int4pl(1, 1)");
+        for statement in [
+            "CREATE EXTENSION fuzzystrmatch",
+            "CREATE VIEW v AS SELECT int4eq(1, 1)",
+            "CREATE VIEW v AS SELECT 1 OPERATOR(postgres.pg_catalog.+) 1",
+            "CREATE INDEX ON t ((x::text))",
+            "ALTER TABLE t ADD day date GENERATED ALWAYS AS (at) STORED",
+            "ALTER ROLE postgres SET standard_conforming_strings = off",
+            "CREATE FUNCTION f() RETURNS int SET standard_conforming_strings = off RETURN 1",
+        ] {
+            let error = scene.error('a', statement);
+            assert_eq!(error.code, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "{statement}");
+        }
+    });
+}

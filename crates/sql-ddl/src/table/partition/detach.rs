@@ -197,7 +197,7 @@ async fn keep_bound_as_check(statement: &mut Statement<'_>, table: Oid) -> Resul
     let Some(text) = statement.bind(|scope| print_partition_constraint(&partition, scope))? else {
         return Ok(());
     };
-    let source = parsed(text)?;
+    let source = parsed(&text, statement.host)?;
     let sql = bind_table_expression(
         &mut statement.writer,
         statement.host,

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_sql_bind::{Scope, VariableConflict};
 use quorate_sql_functions::FunctionContext;
 use quorate_sql_parser::plpgsql::{self as syntax, SqlErrors};
+use quorate_sql_parser::with_standard_strings;
 use quorate_sql_plan::RoutineCall;
 use quorate_sql_types::{Result, SqlError, Type};
 
@@ -88,6 +89,7 @@ pub(super) fn compile(unit: &Unit<'_>, scope: &Scope<'_>) -> Result<Compiled> {
         expression_count: 0,
         conflict: VariableConflict::Error,
         prints_strict_parameters: false,
+        string_syntax: unit.text.contains('\\').then(|| scope.string_syntax()),
         lookups: Vec::new(),
         trigger: unit.trigger.clone(),
         trigger_facts: Vec::new(),
@@ -143,7 +145,8 @@ impl Compiler<'_> {
 
         let was_checked = call.is_some() && matches!(occasion, Occasion::Run { .. });
         let sql_errors = if was_checked { SqlErrors::Deferred } else { SqlErrors::AtOnce };
-        let body = syntax::parse(text, sql_errors)?;
+        let text = with_standard_strings(text, self.scope.string_syntax())?;
+        let body = syntax::parse(&text, sql_errors)?;
         if let Occasion::Run { variable_conflict, print_strict_params } = occasion {
             self.program.conflict = match body.variable_conflict.unwrap_or(variable_conflict) {
                 "use_variable" => VariableConflict::UseVariable,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_sql_bind::Variables;
 use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_parser::utility::Utility;
-use quorate_sql_parser::{Parsed, Statement, parse};
+use quorate_sql_parser::{Parsed, Statement, parse, with_standard_strings};
 use quorate_sql_plan::{self as plan, Variable};
 use quorate_sql_resources::Reservation;
 use quorate_sql_schema::Row;
@@ -121,12 +121,14 @@ impl Machine<'_> {
             using.push(argument);
         }
         let quote = Quote { kind: QuoteKind::Statement, text: text.into() };
-        let parsed = parse(&quote.text).map_err(|error| quote.blame(error))?;
+        let text = with_standard_strings(&quote.text, self.runtime.scope().string_syntax());
+        let text = text.map_err(|error| quote.blame(error))?;
+        let parsed = parse(&text).map_err(|error| quote.blame(error))?;
         let may_return_rows = parsed.last().is_some_and(|last| may_return_rows(&last.statement));
-        let is_select_into = parsed.last().is_some_and(|last| is_select_into(last, &quote.text));
+        let is_select_into = parsed.last().is_some_and(|last| is_select_into(last, &text));
         let statements = parsed.into_iter().map(|Parsed { statement, span }| {
             check_allowed(&statement, "EXECUTE of transaction commands is not implemented")?;
-            Ok(self.runtime.prepare(&quote.text[span], statement))
+            Ok(self.runtime.prepare(&text[span], statement))
         });
         let (statements, access) = (statements.collect::<Result<_>>()?, Access::Using(using));
         Ok(Ready { statements, access, quote, may_return_rows, is_select_into, _memory: memory })
