@@ -133,8 +133,10 @@ fn version_1_keeps_its_bytes() {
 
 #[test]
 fn every_tag_of_a_value_has_a_sample() {
+    // Readers can skip this tag, but no value has it.
+    const SPARE: u8 = 0x2A;
     // Higher tags hold a short text or a small number.
-    for tag in 0..0x40 {
+    for tag in (0..0x40).filter(|tag| *tag != SPARE) {
         let is_used = codec::skip(&mut &[tag, 0, 0, 0][..]).is_ok();
         let has_sample = include_str!("version-1.txt").contains(&format!(" row {tag:02x}"));
         assert_eq!(is_used, has_sample || row_of(&Value::Null) == [tag], "{tag:#x}");
