@@ -327,6 +327,7 @@ mod tests {
             message(b'B', b"p\0s\0\0\x01\0\x01\0\x01\0\0\0\x01x\0\0"),
             message(b'D', b"Pp\0"),
             message(b'E', b"p\0\0\0\0\x02"),
+            message(b'F', b"\0\0\x03\xb9\0\x01\0\x01\0\x01\0\0\0\x04\0\0\0\0\0\x01"),
             message(b'C', b"Ss\0"),
             message(b'd', b"1\t2\n"),
             message(b'f', b"no\0"),

@@ -279,3 +279,7 @@ ALTER TABLE flyers ALTER code SET (n_distinct = -0.5), CLUSTER ON flyer_bodies, 
 CREATE STATISTICS stock.flyer_codes (mcv) ON flags, (code IS NULL), lower(body) FROM flyers;
 ALTER STATISTICS stock.flyer_codes SET STATISTICS 20;
 COMMENT ON STATISTICS stock.flyer_codes IS 'For the archive';
+
+SELECT lo_from_bytea(900001, repeat('page', 1500)::bytea), lo_create(900002);
+COMMENT ON LARGE OBJECT 900001 IS 'a scan';
+GRANT SELECT ON LARGE OBJECT 900001 TO PUBLIC;

@@ -15,7 +15,7 @@ const SHOP: &str = include_str!("../dumps/shop.sql");
 const PLAIN: &str = "pg_dump --restrict-key=k";
 const ONLY_ROLES: &str = "pg_dumpall --restrict-key=k --roles-only";
 /// The pattern for types omits the keys of PostgreSQL's GiST, such as `gtrgm` and `ltree_gist`, and `sparsevec`.
-const LISTS: &str = r"\l \dn+ \dt \dt stock.* \di \dv \ds \du+ \drg \drds \dp \ddp \dT+ public.[^gls]*|s[^p]*|ltree|l*query \dF+ stock.* \dRp \dRp+ \d stock.*";
+const LISTS: &str = r"\l \dn+ \dt \dt stock.* \di \dv \ds \du+ \drg \drds \dp \ddp \dl+ \dT+ public.[^gls]*|s[^p]*|ltree|l*query \dF+ stock.* \dRp \dRp+ \d stock.*";
 /// Unaligned, so that the width of a comment affects no other line.
 const TEXT_SEARCH: &str = r"\a \dF \dFd+";
 const ROUTINES: &str = r"\df+ stock.* \df grams|heavy|stamp \da earliest \dC stock.unit \dd

@@ -43,6 +43,19 @@ class Check {
             }
             assert count == 20 - run;
         }
+
+        // The driver reaches large objects through the message FunctionCall.
+        plain.execute("CREATE TABLE papers (body oid, note oid)");
+        var bytes = "draft ".repeat(2000).getBytes();
+        var store = db.prepareStatement("INSERT INTO papers VALUES (?, ?)");
+        store.setBlob(1, new java.io.ByteArrayInputStream(bytes));
+        store.setClob(2, new javax.sql.rowset.serial.SerialClob("a note".toCharArray()));
+        store.execute();
+        db.commit();
+        var paper = plain.executeQuery("TABLE papers");
+        assert paper.next() && java.util.Arrays.equals(paper.getBlob(1).getBytes(1, 99_999), bytes);
+        paper.getBlob(1).truncate(5);
+        assert paper.getBlob(1).length() == 5 && paper.getClob(2).getSubString(3, 4).equals("note");
         db.setAutoCommit(true);
         assert db.getMetaData().getTables(null, "public", "items", null).next();
 

@@ -50,6 +50,8 @@ const EXTREMES: &[(Type, &str)] = &[
     (Type::LTXTQUERY, "_%|!(a & é@*)"),
     (Type::VECTOR, "[0]|[1e-45]|[-3e38]|[3e38,1]"),
     (Type::HALFVEC, "[0]|[6e-8]|[-65504]|[65504,1]"),
+    (Type::PG_SNAPSHOT, "1:1:|18446744073709551614:18446744073709551615:18446744073709551614"),
+    (Type::TXID_SNAPSHOT, "1:1:|18446744073709551614:18446744073709551615:"),
     (Type::UUID, "ffffffff-ffff-1fff-bfff-ffffffffffff"),
     (
         Type::INT4_ARRAY,

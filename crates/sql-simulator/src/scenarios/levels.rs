@@ -50,6 +50,24 @@ fn a_new_cluster_has_tagged_descriptors_and_refuses_nothing() {
 }
 
 #[test]
+fn level_2_has_no_large_objects_and_no_bound_of_open_transactions() {
+    let held = |config: &mut Config| config.release.offered = FormatLevel::TWO;
+    play(held, |scene| {
+        scene.query('a', "TABLE pg_largeobject_metadata; SELECT pg_current_xact_id()");
+        for statement in [
+            "SELECT lo_create(0)",
+            "ALTER DEFAULT PRIVILEGES GRANT SELECT ON LARGE OBJECTS TO PUBLIC",
+            "CREATE VIEW v AS SELECT lo_get(1)",
+            "SELECT pg_current_snapshot()",
+            "CREATE TABLE t (seen pg_snapshot)",
+        ] {
+            let error = scene.error('a', statement);
+            assert_eq!(error.code, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "{statement}");
+        }
+    });
+}
+
+#[test]
 fn level_1_runs_new_functions_but_stores_none() {
     play(old_program, |scene| {
         scene

@@ -258,3 +258,24 @@ fn taken(oid: Oid) -> SqlError {
     SqlError::new(SqlState::UNIQUE_VIOLATION, message)
         .with_detail(format!("Key (oid)=({oid}) already exists."))
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_sql_schema::oids;
+
+    use super::*;
+
+    /// Format level 3 stores these values, in an ordinary row.
+    #[test]
+    fn metadata_matches_its_sample() {
+        let (owner, all) = (20_000, Securable::LargeObject.all());
+        let grants = vec![
+            AclItem { grantable: Privileges::UPDATE, ..AclItem::new(owner, owner, all) },
+            AclItem::new(oids::PUBLIC, owner, Privileges::SELECT),
+        ];
+        let object = LargeObject { oid: 7, owner, acl: Some(Acl(grants)), size: 5003 };
+        let grants = Value::array([1, 1, 3, 2, 0, 1, 1, 0].map(Value::Int).into());
+        let expected = [Value::Oid(7), Value::Int(5003), Value::Int(1), grants];
+        assert_eq!(object.to_row(&[oids::PUBLIC, owner]), expected);
+    }
+}

@@ -54,6 +54,24 @@ fn fuzz_binary_forms() {
     }
 }
 
+#[test]
+fn fuzz_snapshots() {
+    let (ty, settings) = (Type::PG_SNAPSHOT, FormatSettings::default());
+    let read = |text: &str| text::input(text, ty, Typmod::NONE, &settings);
+    let samples = ["10:20:10,14,14,15", " 7: +7:"];
+    fuzz(1, &samples, |bytes| {
+        text::from_utf8(bytes)
+            .and_then(read)
+            .is_ok_and(|value| survives(value, &mut Value::Null, ty))
+    });
+    let forms = samples.map(|sample| binary_of(&read(sample).unwrap(), ty));
+    // Rows store these bytes too.
+    assert_eq!(forms[1], [&[0; 4][..], &7_u64.to_be_bytes(), &7_u64.to_be_bytes()].concat());
+    fuzz(1, &forms, |bytes| {
+        binary::input(bytes, ty, &settings).is_ok_and(|value| survives(value, &mut Value::Null, ty))
+    });
+}
+
 /// A path is stored as its normal form, which must therefore read back as itself.
 #[test]
 fn fuzz_paths() {

@@ -7,6 +7,7 @@ mod departures;
 mod endings;
 mod harm;
 mod interruptions;
+mod large_objects;
 mod migrations;
 mod refusals;
 mod rights;

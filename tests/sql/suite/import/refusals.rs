@@ -21,7 +21,6 @@ async fn ddl_stops_the_import_but_not_the_application() {
         ("DROP TABLE v CASCADE", "public.w was dropped"),
         ("ALTER TABLE log ADD CHECK (n > 0)", "public.log was altered"),
         ("ALTER TABLE t DROP CONSTRAINT t_pkey", "identity of public.t is gone"),
-        ("SELECT lo_create(0)", "a large object was created"),
     ] {
         let follower = shop.following().await;
         rows(&mut shop.source().await, sql).await;

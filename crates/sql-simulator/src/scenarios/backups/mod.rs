@@ -4,6 +4,7 @@ mod bucket;
 mod faults;
 mod files;
 mod growth;
+mod large_objects;
 mod restores;
 mod seeds;
 
