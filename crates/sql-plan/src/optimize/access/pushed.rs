@@ -20,7 +20,8 @@ pub fn can_push(expr: &Expr, row: Vars) -> bool {
 fn fits(expr: &Expr, row: Vars, depth_left: usize) -> bool {
     let is_cheap = match &expr.op {
         _ if depth_left == 0 => return false,
-        _ if expr.is_fixed_for(row) => return true,
+        // A program takes such values without a wait, but `pg_current_snapshot()` asks other nodes.
+        _ if expr.is_fixed_for(row) => return !expr.has_effects(),
         Op::Call(function) => function.is_cheap(),
         Op::Any(operator) | Op::All(operator) if operator.collation() != Collation::C => false,
         Op::Any(_) | Op::All(_) => super::key_test::list_length(&expr.args[1])
