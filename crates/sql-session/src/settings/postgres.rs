@@ -11,11 +11,12 @@ use super::units;
 pub(super) const RESTRICTED_KINDS: &str = "restrict_nonsystem_relation_kind";
 
 /// Another value would change results or rights.
-const ONLY_DEFAULT: [&str; 11] = [
+const ONLY_DEFAULT: [&str; 12] = [
     "allow_system_table_mods",
     "backslash_quote",
     "createrole_self_grant",
     "exit_on_error",
+    "lo_compat_privileges",
     "local_preload_libraries",
     "output_plugin_libraries",
     "scram_iterations",
