@@ -9,8 +9,8 @@
 //! ```
 //!
 //! Then `scale · Σ sign(x_i) q_i` estimates the cosine c of their angle, without bias. Its error is nearly
-//! normal, with the variance `(1 - c²) (d · scale² - 1) / (d - 1)`. For 384 dimensions and c = 0.5, that is a
-//! standard deviation of 0.033. The error shrinks with the angle, which helps if all vectors point one way.
+//! normal, with the variance `(1 - c²) (d · scale² - 1) / (d - 1)`. For 384 dimensions and c = 0.5, the
+//! standard deviation is 0.033. The error shrinks with the angle, which helps if all vectors point one way.
 //!
 //! A search must not miss a near vector. So it takes the greatest cosine whose estimate could have come out
 //! this low, within a *margin* of so many standard deviations.

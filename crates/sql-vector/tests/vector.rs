@@ -55,7 +55,8 @@ fn codes_and_distances_keep_their_bytes() {
     let [long, other] = [(); 2].map(|()| numbers.around(&[0.0; 300], 1.0));
     assert_eq!(
         hex(code(Metric::Euclidean, &long)),
-        "5d1c1f41cd3b913de47ecb7bb79fe07d4389e0df74adb4e85cfa3db95c81b5bcf09436863826755327dee9b0b890c512"
+        "5d1c1f41cd3b913de47ecb7bb79fe07d4389e0df74adb4e8\
+         5cfa3db95c81b5bcf09436863826755327dee9b0b890c512"
     );
     let distances = ANGULAR.map(|metric| metric.distance(&long, &other));
     assert_eq!(distances, [14.178318094170837, -0.6043064594268799, 0.9940222224070948]);

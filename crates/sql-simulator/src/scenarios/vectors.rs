@@ -134,8 +134,8 @@ fn a_filter_with_its_own_index_wins_if_it_is_selective() {
             'a',
             "CREATE EXTENSION vector; CREATE TABLE t (id int PRIMARY KEY, owner int, e vector(2));
              INSERT INTO t SELECT id, id / 10, ARRAY[id, 1] FROM generate_series(1, 1000) id;
-             CREATE INDEX by_owner ON t (owner); CREATE INDEX near ON t USING hnsw (e vector_l2_ops);
-             ANALYZE t",
+             CREATE INDEX by_owner ON t (owner);
+             CREATE INDEX near ON t USING hnsw (e vector_l2_ops); ANALYZE t",
         );
             for (clauses, method) in [
                 ("WHERE owner = 7 ORDER BY e <-> '[0,0]'", "Index Scan using by_owner"),

@@ -9,7 +9,9 @@ use super::{components, operands, precision};
 /// Converts between the two types, or between one of them and an array of numbers.
 pub(crate) fn cast(value: &Value, target: Type) -> Result<Value> {
     let Some(precision) = Precision::of(target) else {
-        return Ok(Value::array(components(value)?.iter().map(|number| (*number).into()).collect()));
+        return Ok(Value::array(
+            components(value)?.iter().map(|number| (*number).into()).collect(),
+        ));
     };
     let Value::Array(array) = value else {
         return precision.vector(components(value)?.into_owned());
@@ -38,7 +40,11 @@ fn out_of_range(problem: &str) -> SqlError {
 }
 
 /// Applies an operation to each pair of components.
-pub(super) fn combine(left: &Value, right: &Value, operation: fn(f32, f32) -> f32) -> Result<Value> {
+pub(super) fn combine(
+    left: &Value,
+    right: &Value,
+    operation: fn(f32, f32) -> f32,
+) -> Result<Value> {
     let (precision, [left, right]) = (precision(left), operands(left, right)?);
     let results = left.iter().zip(&*right).map(|(a, b)| precision.round(operation(*a, *b)));
     let results = Vec::from_iter(results);

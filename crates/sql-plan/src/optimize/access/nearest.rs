@@ -2,7 +2,7 @@
 //!
 //! | the floors come from | the ranges read | the filters run |
 //! |---|---|---|
-//! | a vector index | all its entries, which are short | after the fetch, so a selective one needs many fetches |
+//! | a vector index | all its entries, which are short | after the fetch, so selective ones cost much |
 //! | a column | the table, or a part of its primary key | at the ranges, before the distance |
 //!
 //! If a filter has an index of its own, the plan with a plain sort competes too.
