@@ -114,10 +114,9 @@ fn an_index_finds_the_nearest_rows_with_few_fetches_also_with_a_filter_and_after
         recalls.push(scene.recall(clusters, "<=>", "true"));
         assert!(recalls.iter().all(|recall| *recall >= 0.95), "{recalls:?}");
 
-        // The planner expects this filter to keep most rows, so the search needs a further round.
+        // The planner cannot know that this filter keeps only three rows, so the search needs a further round.
         let search = format!(
-            "SELECT id FROM t WHERE id % 500 + 1 <> id % 500 + (id % 500 > 0)::int \
-             ORDER BY e <-> {} LIMIT 5",
+            "SELECT id FROM t WHERE id % 500 < (SELECT 1) ORDER BY e <-> {} LIMIT 5",
             clusters.literal()
         );
         assert_eq!(scene.fetches(&search), 2 * ROWS);
