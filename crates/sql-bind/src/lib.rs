@@ -169,8 +169,8 @@ pub use index_inputs::{index_inputs, printable_search_objects};
 pub use key_action::{ChildChange, plan_key_action};
 pub use partition::compile_bounds;
 pub use print::{
-    print_body, print_expression, print_index_key, print_parameter_default, print_partition_bound,
-    print_partition_constraint, print_trigger_condition, print_view,
+    print_body, print_expression, print_index_key, print_operator, print_parameter_default,
+    print_partition_bound, print_partition_constraint, print_trigger_condition, print_view,
 };
 pub use procedural::{Destination, SimpleExpression, bind_conversion, bind_simple};
 pub use routine::{describe_parameter_default, plan_call};

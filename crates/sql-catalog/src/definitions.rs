@@ -7,7 +7,9 @@ pub(crate) mod trigger;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use quorate_sql_bind::{Purpose, Scope, Style, print_expression, print_index_key, print_view};
+use quorate_sql_bind::{
+    Purpose, Scope, Style, print_expression, print_index_key, print_operator, print_view,
+};
 use quorate_sql_schema::{
     Check, Column, ColumnId, Deferral, Domain, ExclusionOperator, ForeignKey, Index, IndexColumn,
     IndexKind, KeyAction, Relation, Rule, Table, View, part_oid,
@@ -308,7 +310,9 @@ impl<'a> SqlText<'a> {
     fn exclusion(self, table: &Table, index: &Index, style: Style) -> Result<String> {
         let part = |column: &IndexColumn| {
             let key = print_index_key(column, table, style, &self.scope())?;
-            let operator = column.exclusion.map_or("", ExclusionOperator::symbol);
+            let ty = column.compared_type(table);
+            let symbol = column.exclusion.map_or("", ExclusionOperator::symbol);
+            let operator = print_operator(ty, symbol, ty, &self.scope());
             Ok(format!("{key}{} WITH {operator}", key_options(self, table, column)))
         };
         let predicate = index

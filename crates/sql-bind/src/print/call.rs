@@ -13,9 +13,18 @@ use quorate_sql_types::{CastContext, Oid, Type, Typmod};
 
 use super::Printer;
 use super::routine::found_without_schema;
+use crate::Scope;
 use crate::call::{installed_extension, is_own, types_of};
 use crate::lookup::Lookup;
 use crate::window::BoundWindow;
+
+/// The schema of an extension's function, unless the search path has it.
+pub(super) fn hidden_home(function: Function, scope: &Scope<'_>) -> Option<Oid> {
+    let name = function.entry().extension()?.name;
+    let installed = &scope.catalog.database(scope.path.database)?.extensions;
+    let schema = installed.iter().find(|extension| extension.name == name)?.schema;
+    scope.path.searched().all(|searched| searched != schema).then_some(schema)
+}
 
 /// An argument before its function was chosen.
 pub(crate) struct Given {
@@ -170,14 +179,6 @@ impl Printer<'_> {
         ])
     }
 
-    /// The schema of an extension's function, unless the search path has it.
-    pub(super) fn hidden_home(&self, function: Function) -> Option<Oid> {
-        let name = function.entry().extension()?.name;
-        let installed = &self.scope.catalog.database(self.scope.path.database)?.extensions;
-        let schema = installed.iter().find(|extension| extension.name == name)?.schema;
-        self.scope.path.searched().all(|searched| searched != schema).then_some(schema)
-    }
-
     /// Whether a user's routine would take a call of this function of `pg_catalog`.
     fn is_shadowed(&self, function: Function, args: &[Expr]) -> bool {
         let lookup = Lookup::new(&self.scope, None);
@@ -194,7 +195,7 @@ impl Printer<'_> {
             return self.qualified(Some(quorate_sql_schema::oids::PG_CATALOG), &name.name);
         }
         if function.entry().extension().is_some() {
-            return self.qualified(self.hidden_home(function), &name.name);
+            return self.qualified(hidden_home(function, &self.scope), &name.name);
         }
         if is_own(name) {
             return self.qualified(Some(quorate_sql_schema::oids::QUORATE), &name.name);

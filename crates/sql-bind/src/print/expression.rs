@@ -9,7 +9,20 @@ use quorate_sql_parser::ast::{self, ExprKind, Quantifier, Subscript, Test};
 use quorate_sql_plan::expr::{Expr, Op, symbol};
 use quorate_sql_types::{CastContext, Category, Type, Typmod, Value, quote_identifier, text};
 
+use super::call::hidden_home;
 use super::{Note, Printer};
+use crate::Scope;
+
+/// An infix operator, with its schema if the search path lacks that. Without the schema, PostgreSQL would
+/// take an extension's operator for that of `text`, or find none.
+pub fn print_operator(left: Type, symbol: &str, right: Type, scope: &Scope<'_>) -> String {
+    let resolved = resolve_operator(symbol, Some(left), right).ok();
+    let home = resolved.and_then(|resolved| hidden_home(resolved.function, scope));
+    match home.and_then(|oid| scope.catalog.schema(oid)) {
+        Some(schema) => format!("OPERATOR({}.{symbol})", quote_identifier(&schema.name)),
+        None => symbol.into(),
+    }
+}
 
 impl Printer<'_> {
     /// The attached term, or else the term that the operation alone decides.
@@ -194,19 +207,12 @@ impl Printer<'_> {
         Term::Operator(self.operator_name(name, expr), self.operands(expr).collect())
     }
 
-    /// Without its schema, PostgreSQL would take an extension's operator for that of `text`.
     fn operator_name(&self, written: &str, expr: &Expr) -> String {
         let symbol = written.rsplit('.').next().unwrap_or(written);
-        let hidden_schema = || {
-            let [left, right] = &expr.args[..] else { return None };
-            let is_quantified = matches!(expr.op, Op::Any(_) | Op::All(_));
-            let right = right.ty.element().filter(|_| is_quantified).unwrap_or(right.ty);
-            let function = resolve_operator(symbol, Some(left.ty), right).ok()?.function;
-            self.scope.catalog.schema(self.hidden_home(function)?)
-        };
-        hidden_schema().map_or(symbol.into(), |schema| {
-            format!("OPERATOR({}.{symbol})", quote_identifier(&schema.name))
-        })
+        let [left, right] = &expr.args[..] else { return symbol.into() };
+        let is_quantified = matches!(expr.op, Op::Any(_) | Op::All(_));
+        let right = right.ty.element().filter(|_| is_quantified).unwrap_or(right.ty);
+        print_operator(left.ty, symbol, right, &self.scope)
     }
 
     fn quantified(&self, operator: &str, quantifier: &str, expr: &Expr) -> Term {

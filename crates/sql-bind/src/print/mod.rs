@@ -30,6 +30,7 @@ use crate::trigger_condition::{stored_trigger_condition, trigger_rows};
 use crate::{Binder, Parameters, Purpose, Rows, Scope};
 
 pub use self::body::print_body;
+pub use self::expression::print_operator;
 pub use self::partition::{print_partition_bound, print_partition_constraint};
 pub use self::routine::print_parameter_default;
 

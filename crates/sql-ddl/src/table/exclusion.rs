@@ -4,7 +4,9 @@ use quorate_sql_functions::resolve_operator;
 use quorate_sql_schema::DeclaredMethod::{self, Btree, Gist, Hash, SpGist};
 use quorate_sql_schema::{ExclusionOperator, IndexColumn, Table};
 use quorate_sql_types::inverted::Operator;
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_types::{Result, SqlError, Type};
+
+use crate::parts::Lookup;
 
 /// These tell their sides apart, whatever the type.
 const NOT_COMMUTATIVE: [&str; 10] = ["<", "<=", ">", ">=", "@>", "<@", "<<", ">>", "&<", "&>"];
@@ -18,6 +20,19 @@ pub(super) fn check_method(method: DeclaredMethod) -> Result<()> {
         ));
     }
     Ok(())
+}
+
+/// Removes the schema from an extension's operator on this type, which dumps write with it.
+pub(super) fn without_schema<'w>(lookup: Lookup<'_>, written: &'w str, ty: Type) -> &'w str {
+    let Some((schema, symbol)) = written.rsplit_once('.') else { return written };
+    let home = || {
+        let function = resolve_operator(symbol, Some(ty), ty).ok()?.function;
+        let name = function.entry().extension()?.name;
+        let database = lookup.current_database().ok()?;
+        let installed = database.extensions.iter().find(|extension| extension.name == name)?;
+        lookup.catalog().schema(installed.schema)
+    };
+    if home().is_some_and(|home| home.name == schema) { symbol } else { written }
 }
 
 /// Checks the operator after WITH. `earlier` has the parts before this one.

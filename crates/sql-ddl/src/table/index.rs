@@ -15,7 +15,7 @@ use quorate_sql_types::{Category, CollationId, Result, SqlError, SqlState};
 
 use super::classes::{check_dimensions, method_of, set_class};
 use super::column::derived_collation;
-use super::exclusion::{check_method, exclusion_operator};
+use super::exclusion::{check_method, exclusion_operator, without_schema};
 use super::partition::index::copy_index_to_partitions;
 use super::{Editor, reparse_stored};
 use crate::collation::{name_of_collation, use_collation};
@@ -183,7 +183,10 @@ impl Editor<'_, '_> {
             let column = self.key_column(written, method).await?;
             let operator =
                 |symbol| exclusion_operator(symbol, &column, &index.columns, &self.table, method);
-            let exclusion = written.exclusion.as_deref().map(operator).transpose()?;
+            let symbol = written.exclusion.as_deref().map(|qualified| {
+                without_schema(self.statement.lookup(), qualified, column.ty(&self.table))
+            });
+            let exclusion = symbol.map(operator).transpose()?;
             index.columns.push(IndexColumn { exclusion, ..column });
         }
         index.method = method.built_as(&index.columns, &self.table);
