@@ -39,6 +39,10 @@ use crate::format::row::{Handle, Projection};
 /// The first round lists this many candidates for each wanted row. A second round costs as much again, while
 /// a longer list costs little.
 const CANDIDATES_PER_WANTED_ROW: usize = 32;
+/// Up to this length, a list of short keys is a small output. A longer list makes the cursor ask for one page
+/// at a time, and for one range after the other. So it has less room to spare.
+const SHORT_LIST_MAX: usize = 2048;
+const LONG_LIST_CANDIDATES_PER_WANTED_ROW: usize = 8;
 const CANDIDATES_MIN: usize = 384;
 const CANDIDATES_MAX: usize = 1 << 16;
 const ROUND_GROWTH: usize = 16;
@@ -77,8 +81,9 @@ impl NearestSearch {
                 (Source::Rows { projection, position, filter }, wanted.saturating_add(1))
             }
         };
-        let count =
-            wanted.saturating_mul(CANDIDATES_PER_WANTED_ROW).clamp(CANDIDATES_MIN, CANDIDATES_MAX);
+        let short = wanted.saturating_mul(CANDIDATES_PER_WANTED_ROW).min(SHORT_LIST_MAX);
+        let long = wanted.saturating_mul(LONG_LIST_CANDIDATES_PER_WANTED_ROW);
+        let count = short.max(long).clamp(CANDIDATES_MIN, CANDIDATES_MAX);
         Ok(Box::new(Self {
             ranking: Ranking { metric, query: query.clone(), source, count, after: None },
             spans: keys::spans(scan.table, index, scan.spans)?,
