@@ -4,7 +4,7 @@ use quorate_sql_functions::{Resolved, range_constructor};
 use quorate_sql_parser::ast;
 use quorate_sql_plan::expr::Expr;
 use quorate_sql_schema::{Class, RoutineKind};
-use quorate_sql_types::{Result, Type, TypeKind};
+use quorate_sql_types::{Category, Result, Type, TypeKind};
 
 use crate::call::{check_no_aggregate_clause, shape_of};
 use crate::lookup::Lookup;
@@ -26,9 +26,10 @@ impl Typer<'_, '_> {
         let mut pairs = types.iter().zip(&resolved.arguments);
         let routine =
             self.lookup.find_routine(&call.name, shape_of(call, types), RoutineKind::Function);
-        // A routine for exactly these types comes first, and so does a built-in function.
+        // A routine that fits as well comes first, and so does any built-in function.
+        let own_fit = fit(types, &resolved.arguments);
         let is_meant = pairs.all(|(given, wanted)| resolver.is_implicit(*given, wanted.oid()))
-            && !matches!(routine, Ok(Some(chosen)) if chosen.matched.types == types)
+            && !matches!(routine, Ok(Some(chosen)) if fit(types, &chosen.matched.types) >= own_fit)
             && resolver.function(&call.name.name, types).is_err();
         is_meant.then_some(resolved)
     }
@@ -48,6 +49,19 @@ impl Typer<'_, '_> {
         self.printer.show(|out| out.range_constructor(&mut bound));
         Ok(bound)
     }
+}
+
+/// Ranks the parameters of an overload: first by exact types, and then by literals that stay strings.
+fn fit(arguments: &[Type], parameters: &[Type]) -> [usize; 2] {
+    let (mut exact, mut strings) = (0, 0);
+    for (&argument, &parameter) in arguments.iter().zip(parameters) {
+        if argument == Type::UNKNOWN {
+            strings += usize::from(parameter.category() == Category::String);
+        } else {
+            exact += usize::from(parameter == argument || parameter == argument.base());
+        }
+    }
+    [exact, strings]
 }
 
 impl Lookup<'_> {

@@ -61,7 +61,13 @@ impl Typer<'_, '_> {
             return sql.types.iter().find(|own| own.name == parts_of(name)).map(|own| own.ty);
         }
         let written = ast::TypeName { name: name.clone(), modifiers: Vec::new(), is_array: false };
-        resolve_type(&written, self.lookup.scope()).ok().map(|(ty, _)| ty)
+        let (ty, _) = resolve_type(&written, self.lookup.scope()).ok()?;
+        // As with routines, only its schema's name reaches a temporary type.
+        let (catalog, path) = (self.lookup.catalog(), self.lookup.path());
+        let is_hidden = name.schema.is_none()
+            && path.temporary.is_some()
+            && catalog.resolve_type(path, Some("pg_temp"), &name.name).ok() == Some(ty);
+        (!is_hidden).then_some(ty)
     }
 
     /// `name(value)` is a cast to that enum, domain or type of an extension, if it needs no function.
@@ -75,24 +81,11 @@ impl Typer<'_, '_> {
                 || ty.is_user_defined() && ty.is_range()
         };
         let Some(ty) = self.type_called(&call.name).filter(is_callable) else { return Ok(None) };
-        // As with routines, only its schema's name reaches a temporary type.
-        let temporary = self
-            .lookup
-            .path()
-            .temporary
-            .filter(|_| call.name.schema.is_none() && self.lookup.stored().is_none());
-        let in_temporary = |_| {
-            self.lookup
-                .catalog()
-                .resolve_type(self.lookup.path(), Some("pg_temp"), &call.name.name)
-                .ok()
-        };
         // Only a routine for exactly this type comes before the cast.
         let types = [value.ty];
         let routine =
             self.lookup.find_routine(&call.name, shape_of(call, &types), RoutineKind::Function);
         if matches!(routine, Ok(Some(chosen)) if chosen.matched.types == types)
-            || temporary.and_then(in_temporary) == Some(ty)
             || !call.argument_names.is_empty()
             || !self.lookup.casts_without_function(value.ty.base(), ty.base())
             // A new type must not change the meaning of a built-in function.
