@@ -41,13 +41,14 @@ use quorate_sql_schema::{Conflict, Index, Relation, Row, Table};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
+use self::search::Violation;
 pub(crate) use self::search::{Candidate, ConflictSearch};
 use super::lock::ascending;
 use super::{RowAccess, is_about_row};
 use crate::errors::{Attempt, key_text};
 use crate::format::exclusion::ExclusionKey;
-use crate::format::record;
 use crate::format::row::Handle;
+use crate::format::{keys, record};
 use crate::{PlainFormat, SqlTransaction};
 
 /// A larger batch takes no claims, since each costs a request.
@@ -207,7 +208,7 @@ impl SqlTransaction {
             claims.extend(access.claim(&candidate.key).await?);
             let mut search = ConflictSearch::newest(access, &indexer)?;
             if let Some(violation) = search.first(&[candidate]).await? {
-                access.check_is_visible(&violation.entry)?;
+                access.rely_on(&violation.entry).await?;
                 conflict = Conflict::Found;
                 break;
             }
@@ -231,6 +232,9 @@ impl SqlTransaction {
         let indexer = self.access.shared.programs.indexer(self.catalog(), table, index)?;
         match ConflictSearch::newest(&mut self.access, &indexer)?.first(candidates).await? {
             None => Ok(()),
+            Some(violation) if self.access.contradicts_reads(table, &violation) => {
+                Err(txn::Conflict::Write(violation.entry.key).into())
+            }
             Some(violation) => {
                 let own = &candidates[violation.candidate].values;
                 Err(self.exclusion_error(table, index, [own, &violation.values], occasion)?.into())
@@ -310,14 +314,27 @@ impl RowAccess {
         Ok(())
     }
 
-    /// A transaction with one snapshot must not skip its insert for a row that it cannot see.
-    fn check_is_visible(&self, entry: &txn::Row) -> Attempt {
+    /// Precedes the skipping of an insert for this entry. A transaction with one snapshot must see it.
+    async fn rely_on(&mut self, entry: &txn::Row) -> Attempt {
         if self.inner.isolation() != Isolation::ReadCommitted
             && entry.version > self.inner.current_snapshot()
         {
             return Err(txn::Conflict::Write(entry.key.clone()).into());
         }
+        // The commit does not validate a search at a new timestamp, but it validates this read.
+        if self.inner.isolation() == Isolation::Serializable {
+            self.inner.get_latest(entry.key.clone()).await?;
+        }
         Ok(())
+    }
+
+    /// Whether SERIALIZABLE may have looked for the conflicting row, and missed it. The client then
+    /// expects 40001, and finds the row in its next attempt.
+    fn contradicts_reads(&self, table: &Table, violation: &Violation) -> bool {
+        let has_searched = |index: &Index| self.inner.has_read(&keys::all_of(index.storage));
+        violation.entry.version > self.inner.current_snapshot()
+            && (self.inner.has_read(&Span::of_key(&violation.row_key))
+                || table.secondary_indexes().iter().any(has_searched))
     }
 }
 

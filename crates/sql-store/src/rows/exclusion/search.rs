@@ -74,6 +74,7 @@ pub(crate) struct Violation {
     /// The candidate's place.
     pub(crate) candidate: usize,
     pub(super) entry: txn::Row,
+    pub(super) row_key: Bytes,
     /// It has the index's inputs, and the primary key.
     pub(crate) row: Row,
     /// Those of the index's key.
@@ -218,7 +219,8 @@ impl<'a> ConflictSearch<'a> {
                 || index.columns[0].equates(&values[0], &candidate.values[0])
         };
         let values = self.indexer.values(&row)?.filter(is_same);
-        Ok(values.map(|values| Violation { candidate: place, entry, row, values }))
+        let row_key = stored.key;
+        Ok(values.map(|values| Violation { candidate: place, entry, row_key, row, values }))
     }
 
     async fn read(&mut self, spans: Vec<Span>, limit: usize) -> Attempt<Vec<txn::Row>> {
