@@ -6,8 +6,8 @@
 //! *guard* of the [group](crate::format::exclusion), is held only during the commit:
 //!
 //! 1. **Wait.** When a new entry is due for its check, the transaction locks the entry's *claims*. The
-//!    leader's answer lists the claims that others hold nearby. If one conflicts, the transaction gives its own
-//!    back, waits for that one, and begins again. The removal of an entry locks its claims too.
+//!    leader's answer lists the claims that others hold nearby. If one conflicts, the transaction gives its
+//!    own back, waits for that one, and begins again. The removal of an entry locks its claims too.
 //! 2. **Check.** It [searches](search) for a conflicting entry at a new timestamp, and fails with 23P01.
 //! 3. **Confirm.** The commit locks the guards of all its new entries. Then it repeats step 2 for each.
 //!
@@ -16,13 +16,13 @@
 //! Only step 3 matters for this. Let A and B add conflicting entries. Both lock the same guard, and each
 //! takes the timestamp of its search after its grant, at every isolation level.
 //!
-//! - If B's grant comes after A's commit, B's timestamp is above that commit. So B finds A's entry, and fails.
+//! - If B's grant comes after A's commit, B's timestamp is above that commit. So B finds A's entry.
 //! - Otherwise both have held the guard together: a failover has lost A's lock, or a deposed leader has
 //!   granted B's. Say that A's commit is first in the log. It leaves a stamp on the guard, or an intent,
 //!   which B's grant has not seen. So the range refuses B's commit with 40001
 //!   (`range-mvcc/src/key_state.rs`).
 //!
-//! Step 3 follows the transaction's last write, and so sees all its entries at once. The search relies on that.
+//! Step 3 follows the transaction's last write, and so sees all its entries at once, as the search needs.
 //!
 //! Steps 1 and 2 give the client PostgreSQL's waits, and its error at the statement. They rest on a leader's
 //! memory, and a large batch skips step 1. If two transactions miss each other there, the later commit fails.
