@@ -7,10 +7,10 @@
 mod cluster;
 mod partition;
 mod policy;
-mod range_type;
 mod routine;
 mod search;
 mod statistics;
+mod user_type;
 
 use std::mem::take;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use quorate_sql_types::{CollationId, EnumValue, Oid, Record, Type, Value};
 
 use crate::DependencyKind::{self, Automatic, Internal, Normal};
 use crate::{Acl, AclItem, Address, Binding, Check, CollationBinding, Column, ColumnId, Composite};
-use crate::{Constraint, Domain, NamedCollation, oids};
-use crate::{DefaultAcl, Enum, ForeignKey, Generation, Identity, Index, IndexColumn};
+use crate::{Constraint, NamedCollation, oids};
+use crate::{DefaultAcl, ForeignKey, Generation, Identity, Index, IndexColumn};
 use crate::{KeyExpression, KeySource, Literal, Materialized, Object, Part, PublicationEntry};
 use crate::{Properties, Publication, PublishedSchema, ReplicaIdentity, Schema, Sequence};
 use crate::{RoutineBinding, SessionDefault, StoredSql, Table, TypeBinding, View};
@@ -451,29 +451,6 @@ impl<'a> Walk<'a> {
         if let Some(column) = owned_by {
             self.renumber([&mut column.table]);
             self.needs((*column).into(), Automatic);
-        }
-    }
-
-    fn enum_type(&mut self, ty: &mut Enum) {
-        let Enum { oid, schema, owner, labels, name: _, known_recoveries: _ } = ty;
-        self.header(oid, schema, owner);
-        self.internal_part(Part::ArrayType, Part::Whole);
-        self.renumber(labels.iter_mut().map(|label| &mut label.oid));
-    }
-
-    fn domain(&mut self, domain: &mut Domain) {
-        #[rustfmt::skip]
-        let Domain {
-            oid, schema, owner, base, collation, default, not_null, checks, name: _, typmod: _,
-        } = domain;
-        self.header(oid, schema, owner);
-        self.needs_type(base);
-        collation.iter_mut().for_each(|id| self.needs_collation(id));
-        default.iter_mut().for_each(|sql| self.sql(sql));
-        self.internal_part(Part::ArrayType, Part::Whole);
-        checks.iter_mut().for_each(|check| self.check(check));
-        if let Some(Constraint { oid, name: _, is_unvalidated: _, no_inherit: _ }) = not_null {
-            self.constraint(oid, &[]);
         }
     }
 
