@@ -84,6 +84,19 @@ const REQUIREMENTS: &[Rule] = &[
         problem: "The database has large objects, and the user cannot read pg_largeobject.",
         advice: "Grant it pg_read_all_data. To leave them behind, add --skip 'LARGE OBJECTS'.",
     },
+    // A value of money counts the smallest units of the reader's locale. This query tries that locale
+    // on a literal, in a setting that lasts only as long as its transaction.
+    Rule {
+        verdict: Verdict::Fails,
+        subjects: "SELECT 'lc_monetary = ' || reset_val FROM pg_settings WHERE name = 'lc_monetary' \
+            AND EXISTS (SELECT FROM (SELECT atttypid FROM pg_attribute \
+                UNION ALL SELECT typbasetype FROM pg_type) used (id) \
+              WHERE id IN ('money'::regtype, 'money[]'::regtype)) \
+            AND CASE WHEN name = 'lc_monetary' THEN int8send(100) <> \
+              cash_send(('1' || left(set_config(name, reset_val, true), 0))::money) END",
+        problem: "The source's money does not have two decimal places, so all amounts would change.",
+        advice: "Change those columns to numeric first.",
+    },
 ];
 
 const DIFFERENCES: &[Rule] = &[

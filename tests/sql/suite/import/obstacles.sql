@@ -21,7 +21,7 @@ CREATE TABLE counted (id int PRIMARY KEY);
 CREATE INDEX ON counted (lines(id));
 INSERT INTO counted VALUES (1);
 
-CREATE TABLE harmless (id int PRIMARY KEY REFERENCES links, url text);
+CREATE TABLE harmless (id int PRIMARY KEY REFERENCES links, url text, price money);
 INSERT INTO harmless VALUES (1, repeat('x', 6000));
 CREATE INDEX ON harmless (md5(url));
 ALTER TABLE harmless ADD CHECK (id > 1) NOT VALID;
