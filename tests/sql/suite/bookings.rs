@@ -43,13 +43,15 @@ async fn book(client: usize, nodes: &[Target], progress: &Progress) {
                 "BEGIN ISOLATION LEVEL {level}; INSERT INTO stays VALUES ({id}, {room}, '[{start},{end})')"
             );
             let mut outcome = code(session.query(&insert).await);
+            // Only a commit can deadlock: if it waits for a lost claim, whose new holder wants the guard.
+            assert_ne!(outcome, "40P01", "{insert}");
             if outcome == "ok" {
                 outcome = code(session.query("COMMIT").await);
             }
             match outcome.as_str() {
                 "ok" => drop(progress.booked.borrow_mut().insert(id.to_string())),
                 "23P01" => drop(progress.refused.borrow_mut().insert(id.to_string())),
-                other => assert!(!matches!(other, "40P01" | "XX000"), "{other} for {insert}"),
+                other => assert_ne!(other, "XX000", "{insert}"),
             }
             if outcome != "ok" && session.query("ROLLBACK").await.is_err() {
                 break;
