@@ -89,7 +89,7 @@ fn drop_role_waits_for_a_new_object_of_the_role() {
 #[test]
 fn a_template_passes_on_its_objects() {
     tell(|scene| {
-        scene.query('a', "CREATE ROLE alice; ALTER LARGE OBJECT 1 OWNER TO alice");
+        scene.query('a', "CREATE USER alice; ALTER LARGE OBJECT 1 OWNER TO alice");
         scene.query('a', "CREATE DATABASE copy TEMPLATE postgres");
         scene.query('a', "SELECT lo_unlink(1)");
         scene.direct("login e alice copy");
