@@ -7,8 +7,8 @@ use std::sync::Arc;
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::{Error, Isolation, Transaction};
 use quorate_sql_resources::on_demand;
-use quorate_sql_schema::{Catalog, CatalogVersion, Object, Privileges, Relation, RelationUse};
-use quorate_sql_types::{Result, SqlError, SqlState};
+use quorate_sql_schema::{Acl, Catalog, CatalogVersion, Object, Privileges, Relation, RelationUse};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::errors::{Attempt, Fault};
 use crate::format::keys;
@@ -121,8 +121,7 @@ impl SqlTransaction {
         }
         let user = self.user();
         let present = self.access.shared.catalog();
-        let reader =
-            Reader { user, login: self.access.session.get().map_or(user, |session| session.user) };
+        let reader = self.reader_as(user);
         let Some(rights) = self.past.make().rights.as_mut().filter(|_| !present.is_superuser(user))
         else {
             return Ok(());
@@ -131,6 +130,25 @@ impl SqlTransaction {
             relations.iter().flat_map(|used| used.view_owner.into_iter().chain([used.oid]));
         rights.learn(reader, Vec::from_iter(objects), &present).await?;
         relations.iter().try_for_each(|used| rights.check_use(reader, used, &self.draft.catalog))
+    }
+
+    /// Whether a large object's grants fit the user's groups from the chosen moment to the present.
+    pub(crate) async fn permits_past_large_object(
+        &mut self,
+        user: Oid,
+        database: Oid,
+        table: Oid,
+        grants: &Acl,
+    ) -> Result<bool> {
+        let present = self.access.shared.catalog();
+        let reader = self.reader_as(user);
+        let Some(rights) = self.past.make().rights.as_mut() else { return Ok(true) };
+        rights.learn(reader, [table, database], &present).await?;
+        Ok(rights.permits_large_object(reader, database, table, grants))
+    }
+
+    fn reader_as(&self, user: Oid) -> Reader {
+        Reader { user, login: self.access.session.get().map_or(user, |session| session.user) }
     }
 
     /// Whether it reads a moment that its user has chosen.

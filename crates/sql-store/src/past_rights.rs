@@ -10,7 +10,7 @@ use std::sync::Arc;
 use quorate_range_placement::{Span, Timestamp};
 use quorate_range_txn::KeyChange;
 use quorate_sql_resources::{Reservation, Share};
-use quorate_sql_schema::{Catalog, Object, ObjectId, Privileges, Relation, RelationUse, View};
+use quorate_sql_schema::{Acl, Catalog, Object, ObjectId, Privileges, Relation, RelationUse, View};
 use quorate_sql_types::{Oid, Result, SqlError, work};
 
 use crate::Store;
@@ -186,6 +186,26 @@ impl PastRights {
                 .relation
                 .map_or(Ok(()), |relation| stage.catalog.check_table_rights(reader.user, relation))
         })
+    }
+
+    /// Whether these grants would always have let the reader read a large object, which this table stores.
+    pub(crate) fn permits_large_object(
+        &self,
+        reader: Reader,
+        database: Oid,
+        table: Oid,
+        grants: &Acl,
+    ) -> bool {
+        // No role has a right on the table's schema.
+        let checked = self.check(reader, table, None, Approach::ThroughView, |stage| {
+            let rights = stage.catalog.rights(reader.user, database);
+            if rights.is_superuser() || rights.granted(grants).contains(Privileges::SELECT) {
+                Ok(())
+            } else {
+                Err(rights.refusal(table))
+            }
+        });
+        checked.is_ok()
     }
 
     /// Checks what a plan reads from one relation. The plan was made with this catalog.

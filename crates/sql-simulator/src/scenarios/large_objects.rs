@@ -102,3 +102,36 @@ fn a_template_passes_on_its_objects() {
         scene.query('a', "DROP ROLE alice");
     });
 }
+
+#[test]
+fn an_imported_snapshot_needs_the_right_ever_since() {
+    let grant = "GRANT SELECT ON LARGE OBJECT 1 TO alice";
+    let revoke = "REVOKE SELECT ON LARGE OBJECT 1 FROM alice";
+    for (before, after, may_read) in [
+        (grant, &["SELECT lo_put(1, 0, 'a')", "SELECT lo_unlink(1)"][..], true),
+        (grant, &["CREATE ROLE bob", "GRANT SELECT ON LARGE OBJECT 1 TO bob"][..], true),
+        (grant, &[revoke][..], false),
+        (grant, &[revoke, grant][..], false),
+        (grant, &[revoke, "SELECT lo_unlink(1)"][..], false),
+        ("GRANT SELECT ON LARGE OBJECT 1 TO staff", &["GRANT staff TO alice"][..], false),
+    ] {
+        tell(|scene| {
+            scene.query('a', "CREATE ROLE alice; CREATE ROLE staff");
+            scene.query('a', before);
+            scene.query('b', "BEGIN ISOLATION LEVEL REPEATABLE READ");
+            let name = scene.query('b', "SELECT pg_export_snapshot()").rows[0][0].take().unwrap();
+            for statement in after {
+                scene.query('a', statement);
+            }
+            scene.query('c', "SET ROLE alice");
+            scene.query('c', "BEGIN ISOLATION LEVEL REPEATABLE READ");
+            scene.query('c', &format!("SET TRANSACTION SNAPSHOT '{name}'"));
+            if may_read {
+                assert_eq!(scene.object_text('c'), "....");
+            } else {
+                let error = scene.error('c', "SELECT lo_get(1)");
+                assert_eq!(error.code, SqlState::INSUFFICIENT_PRIVILEGE, "{after:?}");
+            }
+        });
+    }
+}

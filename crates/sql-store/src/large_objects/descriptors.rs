@@ -98,7 +98,7 @@ impl LargeObjects<'_> {
             Some(view) => view.object.clone(),
             None => self.latest(oid).await?,
         };
-        self.check_privileges(&object, needed)?;
+        self.check_privileges(&object, needed).await?;
 
         let Descriptors { slots, first_free, opened_count, memory, .. } =
             self.transaction.descriptors.make();
@@ -113,22 +113,6 @@ impl LargeObjects<'_> {
         *first_free = number + 1;
         *opened_count += 1;
         Ok(number as i64)
-    }
-
-    fn check_privileges(&self, object: &LargeObject, needed: Privileges) -> Result<()> {
-        let user = self.user;
-        // Only the past grants are at hand, and the user may have lost them since.
-        if self.transaction.reads_past()
-            && !self.transaction.access.shared.catalog().is_superuser(user)
-        {
-            return Err(SqlError::unsupported("reading a past large object without SUPERUSER"));
-        }
-        let rights = self.transaction.catalog().rights(user, self.database);
-        if rights.is_superuser() || rights.granted(&object.grants()).contains(needed) {
-            return Ok(());
-        }
-        let message = format!("permission denied for large object {}", object.oid);
-        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
     }
 
     /// The calls on a descriptor fail with 42704 if it is not open.

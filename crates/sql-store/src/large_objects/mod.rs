@@ -20,10 +20,12 @@
 //! | `metadata` | creates, finds, changes and removes objects |
 //! | `pages` | reads, writes and truncates bytes |
 //! | `descriptors` | the open objects of a transaction |
+//! | `rights` | checks who may open an object |
 
 mod descriptors;
 mod metadata;
 mod pages;
+mod rights;
 mod schema;
 
 use bytes::Bytes;
