@@ -46,6 +46,7 @@ pub(super) async fn change_privileges(
     objects: &Objects,
 ) -> Result<()> {
     let is_for_routines = matches!(objects, Objects::Routines(..));
+    let is_for_schemas = matches!(objects, Objects::InSchemas(_));
     let objects = grant_objects(writer.lookup(), host, grant, objects)?;
     let change = resolve_grant(&mut writer.locks, grant).await?;
     for object in objects {
@@ -53,6 +54,16 @@ pub(super) async fn change_privileges(
             if !writer.lookup().is_superuser() || checks_own_rights(function) {
                 notices.push(shortfall(Verb::Grant, Privileges::NONE, function.name));
             }
+            continue;
+        }
+        // All databases share the grants on this table, so one would open the objects of all.
+        if object == oids::PG_LARGEOBJECT && grant.verb == Verb::Grant {
+            if !is_for_schemas {
+                return Err(SqlError::unsupported("a grant on pg_largeobject").with_hint(
+                    "Grant single large objects, or pg_read_all_data for those of all databases.",
+                ));
+            }
+            notices.push(shortfall(Verb::Grant, Privileges::NONE, "pg_largeobject"));
             continue;
         }
         // A statement that changes nothing takes no claim. Otherwise any reader could hold up

@@ -135,3 +135,15 @@ fn an_imported_snapshot_needs_the_right_ever_since() {
         });
     }
 }
+
+#[test]
+fn a_grant_on_the_whole_catalog_opens_no_object() {
+    tell(|scene| {
+        scene.query(
+            'a',
+            "CREATE ROLE alice; GRANT SELECT ON ALL TABLES IN SCHEMA pg_catalog TO alice",
+        );
+        scene.query('a', "SET ROLE alice");
+        assert_eq!(scene.error('a', "TABLE pg_largeobject").code, SqlState::INSUFFICIENT_PRIVILEGE);
+    });
+}
