@@ -96,7 +96,8 @@ impl Rights<'_> {
 
     /// Its privileges on a whole object. Nothing if there is no such object.
     pub fn on(&self, object: Oid) -> Privileges {
-        let Some(Header { kind: Some(kind), owner, .. }) = self.catalog.header(object) else {
+        let Some(Header { kind: Some(kind), owner, parent, .. }) = self.catalog.header(object)
+        else {
             return Privileges::NONE;
         };
         let granted = match self.catalog.properties(object).acl.as_ref() {
@@ -105,7 +106,16 @@ impl Rights<'_> {
             None if self.acts_as(owner) => kind.all(),
             None => kind.public(),
         };
-        if granted == kind.all() { granted } else { granted | self.predefined(kind) }
+        // Setting back the counter of large objects would give the OIDs of removed ones to new ones.
+        let is_hidden_counter = || {
+            kind == Securable::Sequence
+                && parent.is_some_and(|schema| self.catalog.is_hidden(schema))
+        };
+        if granted == kind.all() || is_hidden_counter() {
+            granted
+        } else {
+            granted | self.predefined(kind)
+        }
     }
 
     /// What grants on this column alone permit.

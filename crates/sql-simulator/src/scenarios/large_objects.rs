@@ -147,3 +147,14 @@ fn a_grant_on_the_whole_catalog_opens_no_object() {
         assert_eq!(scene.error('a', "TABLE pg_largeobject").code, SqlState::INSUFFICIENT_PRIVILEGE);
     });
 }
+
+#[test]
+fn a_writer_of_all_data_cannot_set_the_counter() {
+    tell(|scene| {
+        scene.query('a', "CREATE ROLE alice IN ROLE pg_write_all_data");
+        scene.query('a', "SET ROLE alice");
+        let statement = "SELECT setval(n::oid::regclass, 268435456) FROM generate_series(16384, 18000) n \
+            WHERE n::oid::regclass::text = 'pg_large_objects.oids'";
+        assert_eq!(scene.error('a', statement).code, SqlState::INSUFFICIENT_PRIVILEGE);
+    });
+}
