@@ -12,7 +12,7 @@ use quorate_sql_types::{CastContext, Result, Type};
 /// The setting that changes the result of this operation, if PostgreSQL calls it immutable anyway.
 pub(crate) fn hidden_setting(expr: &Expr) -> FormatSet {
     let of_type = |ty: Type| match ty.base() {
-        Type::FLOAT4 | Type::FLOAT8 => FormatSet::FLOAT_DIGITS,
+        Type::FLOAT4 | Type::FLOAT8 | Type::POINT => FormatSet::FLOAT_DIGITS,
         Type::BYTEA => FormatSet::BYTEA_OUTPUT,
         _ => FormatSet::NONE,
     };

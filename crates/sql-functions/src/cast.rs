@@ -231,11 +231,14 @@ impl Cast {
 
     /// A cast is stable if it depends on the settings or the catalog.
     pub fn volatility(&self) -> Volatility {
-        let plain = |ty: Type| text::input_is_immutable(ty) && ty.category() != Category::Pseudo;
+        // The text of `money` follows `lc_monetary` in PostgreSQL, which must be able to load our dumps.
+        let plain = |ty: Type| {
+            text::input_is_immutable(ty) && ty.category() != Category::Pseudo && ty != Type::MONEY
+        };
         // PostgreSQL calls these text forms immutable, although settings change them.
         let styled = matches!(
             self.source.element().unwrap_or(self.source),
-            Type::FLOAT4 | Type::FLOAT8 | Type::BYTEA
+            Type::FLOAT4 | Type::FLOAT8 | Type::POINT | Type::BYTEA
         );
         match (listed_cast(self.source.oid(), self.target.oid()), self.of_elements()) {
             _ if self.is_noop() => Volatility::Immutable,
