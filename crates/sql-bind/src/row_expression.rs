@@ -119,8 +119,9 @@ impl Purpose<'_> {
         require_immutable(expr, message)
     }
 
-    /// Earlier releases would compute such an expression with the session's settings.
-    fn needs_default_settings(self, expr: &Expr) -> bool {
+    /// Whether an expression that should be immutable has a cast that is not. Earlier releases lack the
+    /// rules for such casts.
+    fn has_stable_cast(self, expr: &Expr) -> bool {
         use Purpose::{Generated, IndexKey, IndexPredicate, RowFilter};
         matches!(self, Generated(_) | IndexKey | IndexPredicate | RowFilter)
             && expr.clone().folded().any(&|part| !is_declared_immutable(part))
@@ -160,6 +161,8 @@ fn is_declared_immutable(expr: &Expr) -> bool {
 #[derive(Clone, Debug)]
 pub struct Described {
     pub sql: StoredSql,
+    /// Whether it should be immutable, but has a cast that reads settings or the catalog.
+    pub has_stable_cast: bool,
     /// The type of its result.
     pub ty: Type,
     /// The length or precision of that.
@@ -188,7 +191,7 @@ pub fn describe_expression(
         let row = row_vars(&mut binder.plan, table);
         let expr = binder.row_expression(&source.tree, table, row, purpose, whole_row)?;
         let collation = binder.lookup.declared_collation(&expr);
-        binder.lookup.note_level(purpose.needs_default_settings(&expr).then_some(3));
+        binder.lookup.note_level(purpose.has_stable_cast(&expr).then_some(3));
         Ok((expr, column_name(&binder.text.names, &source.tree), collation))
     })?;
     purpose.check_routines(&expr)?;
@@ -198,6 +201,7 @@ pub fn describe_expression(
     Ok(Described {
         columns: recording.sql.row.iter().map(|column| column.id).collect(),
         sql: recording.store(&source.text),
+        has_stable_cast: purpose.has_stable_cast(&expr),
         ty: expr.ty,
         typmod: expr.typmod,
         collation,
@@ -329,11 +333,7 @@ impl<'a> Binder<'a> {
                 if self.lookup.is_recording() {
                     require_immutable(&value, "generation expression is not immutable")?;
                 }
-                let mut value = self.typer().assign(value, column, column.ty)?;
-                if !self.printer.is_active() {
-                    use_default_settings(&mut value)?;
-                }
-                Ok(value)
+                self.typer().assign(value, column, column.ty)
             }
             Purpose::Check | Purpose::DomainCheck => {
                 self.typer().require(value, Type::BOOL, "CHECK")

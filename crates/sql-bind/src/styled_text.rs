@@ -1,8 +1,8 @@
 //! Casts that a stored expression may contain, although settings change their results.
 //!
-//! PostgreSQL calls the text of a float or a `bytea` immutable. It also permits any cast from a generation
-//! expression to the type of its column. But a row must give the same key and the same generated values
-//! whichever session writes it. So these casts use the default settings there.
+//! PostgreSQL calls the text of a float, a `point` or a `bytea` immutable. But a row must give the same key
+//! whichever session writes it. So indexes and filters use the default settings for these casts. A
+//! generated column keeps its value, and can follow the writer's settings.
 
 use quorate_sql_functions::{Volatility, find_cast, resolve_function, resolve_operator};
 use quorate_sql_plan::FormatSet;

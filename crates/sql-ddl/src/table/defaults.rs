@@ -1,6 +1,6 @@
 //! Where the values of a column come from: defaults, sequences and expressions.
 
-use quorate_sql_bind::{Purpose, resolve_type};
+use quorate_sql_bind::{Described, Purpose, resolve_type};
 use quorate_sql_parser::ast::ExprKind;
 use quorate_sql_parser::ddl::{DropPart, IdentityChange, SequenceOptions, ValueSource};
 use quorate_sql_parser::{Expr, Sourced};
@@ -107,6 +107,9 @@ impl Editor<'_, '_> {
                         "generation expression uses user-defined function"
                     )
                     .with_hint("Declare the column as STORED."));
+                }
+                if *is_virtual {
+                    check_virtual_casts(&described)?;
                 }
                 self.check_no_generation_reads(position)?;
                 self.table.columns[position].generation = Some(Generation {
@@ -276,4 +279,13 @@ pub(super) fn check_identity_type(ty: Type) -> Result<()> {
             "identity column type must be smallint, integer, or bigint",
         )),
     }
+}
+
+/// A virtual column is stored too, so it could not follow its reader's settings, or a renamed label.
+pub(super) fn check_virtual_casts(described: &Described) -> Result<()> {
+    if !described.has_stable_cast {
+        return Ok(());
+    }
+    Err(SqlError::unsupported("a virtual generated column with a cast whose result can change")
+        .with_hint("Declare the column as STORED."))
 }

@@ -9,7 +9,7 @@ use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_schema::{Column, ColumnId, ColumnRef, Dependency, Part, Relation, Table};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, quote_identifier};
 
-use super::defaults::check_identity_type;
+use super::defaults::{check_identity_type, check_virtual_casts};
 use super::index::definition_of;
 use super::statistics::rebind_statistics;
 use super::{Editor, bind_table_expression, parsed, position_of};
@@ -167,7 +167,11 @@ impl Editor<'_, '_> {
         let Statement { writer, host, .. } = &mut *self.statement;
         let described =
             bind_table_expression(writer, *host, old, &source, source_purpose(after)).await;
-        let sql = described.map_err(|error| uncastable(error, "default for ", after))?.sql;
+        let described = described.map_err(|error| uncastable(error, "default for ", after))?;
+        if after.generation.as_ref().is_some_and(|generation| generation.is_virtual) {
+            check_virtual_casts(&described)?;
+        }
+        let sql = described.sql;
         match &mut after.generation {
             Some(generation) => generation.expression = sql,
             None => after.default = Some(sql),

@@ -8,11 +8,13 @@
 
 use std::sync::Arc;
 
-use quorate_sql_plan::expr::Expr;
+use quorate_sql_plan::expr::{Expr, Var};
 use quorate_sql_plan::tree::{
     Action, Change, Definition, LeafChange, Node, OnConflict, PolicyMoment,
 };
-use quorate_sql_schema::{Conflict, Operation, Row, RowChange, RowWrite, Transition};
+use quorate_sql_schema::{
+    Conflict, Operation, Row, RowChange, RowWrite, Transition, TriggerLevel, TriggerTiming,
+};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use super::by_key::Search;
@@ -274,7 +276,15 @@ impl<'a> Writer<'a> {
         if !self.passes_triggers(Operation::Update, run).await? {
             return Ok(None);
         }
-        run.define(&stored.generated).await?;
+        for column in &stored.generated {
+            match unchanged_source(column, stored, assignments) {
+                Some(var) => {
+                    let value = run.state.row.get(var).clone();
+                    run.state.row.set(column.var, value);
+                }
+                None => run.define(std::slice::from_ref(column)).await?,
+            }
+        }
         if change.has_partitions() && !Box::pin(routing::fits(change, stored, run)).await? {
             return Box::pin(self.move_row(run)).await;
         }
@@ -405,4 +415,23 @@ impl<'a> Writer<'a> {
     pub(super) async fn flush(&mut self, run: &mut Run<'_>) -> Result<()> {
         if self.held.take().is_some() { run.storage.flush().await } else { Ok(()) }
     }
+}
+
+/// The old value of a generated column, if an update cannot have changed its inputs. The column must then
+/// keep that value: with this session's settings, its cast could give another.
+fn unchanged_source(
+    column: &Definition,
+    stored: &Change,
+    assignments: &[Definition],
+) -> Option<Var> {
+    let may_differ =
+        |var: Var| !stored.new.contains(var) || assignments.iter().any(|set| set.var == var);
+    let has_before_trigger = stored.triggers.iter().any(|group| {
+        group.operation == Operation::Update
+            && stored.fired(group, TriggerTiming::Before, TriggerLevel::Row).next().is_some()
+    });
+    if has_before_trigger || may_differ(column.var) || column.expr.reads(&may_differ) {
+        return None;
+    }
+    Some(stored.old.at(stored.new.position(column.var)?))
 }
