@@ -5,7 +5,7 @@ use quorate_sql_types::vector::Precision;
 use quorate_sql_types::work;
 use quorate_sql_types::{
     Array, Bits, CastContext, Category, FormatContext, FormatSettings, Interval, Numeric, Oid,
-    Result, UserTypes,
+    OtherSettings, Result,
 };
 use quorate_sql_types::{SqlError, SqlState, Time, TimeTz, Timestamp, Type, Typmod, Value, text};
 use serde::{Deserialize, Serialize};
@@ -79,30 +79,6 @@ fn readable_tree(tree: &str) -> Result<&str> {
     }
     Err(SqlError::unsupported("reading this pg_node_tree as text")
         .with_hint("Pass it to pg_get_expr, which prints the expression."))
-}
-
-/// Has the catalog of another context, but not its settings.
-struct DefaultSettings<'a> {
-    settings: FormatSettings,
-    names: &'a dyn FormatContext,
-}
-
-impl FormatContext for DefaultSettings<'_> {
-    fn settings(&self) -> &FormatSettings {
-        &self.settings
-    }
-
-    fn object_name(&self, ty: Type, oid: Oid) -> Option<String> {
-        self.names.object_name(ty, oid)
-    }
-
-    fn object_oid(&self, ty: Type, name: &str) -> Result<Oid> {
-        self.names.object_oid(ty, name)
-    }
-
-    fn user_types(&self) -> Option<&dyn UserTypes> {
-        self.names.user_types()
-    }
 }
 
 fn is_vector(ty: Oid) -> bool {
@@ -255,7 +231,7 @@ impl Cast {
 
     #[cold]
     fn apply_with_default_settings(self, value: Value, names: &dyn FormatContext) -> Result<Value> {
-        let context = DefaultSettings { settings: FormatSettings::default(), names };
+        let context = OtherSettings { settings: FormatSettings::default(), names };
         self.convert_value(value, &context)
     }
 

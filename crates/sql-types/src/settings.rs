@@ -26,6 +26,34 @@ pub trait FormatContext {
     fn report(&self, _notice: crate::Notice) {}
 }
 
+/// Has the catalog of another context, but not its settings.
+pub struct OtherSettings<'a> {
+    pub settings: FormatSettings,
+    pub names: &'a dyn FormatContext,
+}
+
+impl FormatContext for OtherSettings<'_> {
+    fn settings(&self) -> &FormatSettings {
+        &self.settings
+    }
+
+    fn object_name(&self, ty: Type, oid: Oid) -> Option<String> {
+        self.names.object_name(ty, oid)
+    }
+
+    fn object_oid(&self, ty: Type, name: &str) -> Result<Oid> {
+        self.names.object_oid(ty, name)
+    }
+
+    fn user_types(&self) -> Option<&dyn UserTypes> {
+        self.names.user_types()
+    }
+
+    fn report(&self, notice: crate::Notice) {
+        self.names.report(notice);
+    }
+}
+
 /// The default is that of PostgreSQL in UTC.
 #[derive(Clone, Debug)]
 pub struct FormatSettings {

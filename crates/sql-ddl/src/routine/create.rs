@@ -8,7 +8,9 @@ use quorate_sql_parser::ddl::{BodySource, CreateRoutine, Existing, Persistence, 
 use quorate_sql_routines::{ExtraCheck, validate};
 use quorate_sql_schema::{Object, Parallel, Routine, RoutineBody, RoutineKind};
 use quorate_sql_store::{Claim, FormatLevel};
-use quorate_sql_types::{Result, SqlError, Volatility, split_identifiers};
+use quorate_sql_types::{
+    OtherSettings, Result, SqlError, StringSyntax, Volatility, split_identifiers,
+};
 
 use super::lookup::claim_signature;
 use super::options::apply_options;
@@ -163,8 +165,15 @@ fn validate_body(
         lookup.temporary_schema(),
         names,
     );
-    let warnings =
-        lookup.bind(host, |scope| validate(routine, &Scope { path, ..*scope }, shadowing))?;
+    let syntax = routine.settings.iter().find(|setting| setting.name == StringSyntax::SETTING);
+    let warnings = lookup.bind(host, |scope| {
+        let mut settings = scope.format.settings().clone();
+        if let Some(setting) = syntax {
+            settings.string_syntax = StringSyntax::of_setting(&setting.value);
+        }
+        let format = OtherSettings { settings, names: scope.format };
+        validate(routine, &Scope { catalog: scope.catalog, path, format: &format }, shadowing)
+    })?;
     notices.extend(warnings);
     Ok(())
 }
