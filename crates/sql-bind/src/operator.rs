@@ -8,8 +8,8 @@ use quorate_sql_plan::too_complex;
 use quorate_sql_schema::Extension;
 use quorate_sql_types::{Result, Type};
 
-use crate::coerce::array_of;
-use crate::coerce::check_database;
+use crate::built_in::note_search;
+use crate::coerce::{array_of, check_database};
 use crate::domain::without_domain;
 use crate::extract::copy_expr;
 use crate::lookup::Lookup;
@@ -101,6 +101,7 @@ impl Typer<'_, '_> {
         }
         let mut function = resolved.function;
         let mut args = vec![left, array];
+        note_search(function.name(), &mut args);
         self.comparer().collate_call(&mut function, &mut args)?;
         let op = match quantifier {
             Quantifier::Any => Op::Any(function),

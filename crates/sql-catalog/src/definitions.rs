@@ -12,14 +12,14 @@ use quorate_sql_bind::{
 };
 use quorate_sql_schema::{
     Check, Column, ColumnId, Deferral, Domain, ExclusionOperator, ForeignKey, Index, IndexColumn,
-    IndexKind, KeyAction, Relation, Rule, Table, View, part_oid,
+    IndexKind, KeyAction, Relation, Rule, StoredSql, Table, View, part_oid,
 };
 use quorate_sql_types::{Oid, Result, quote_identifier, quote_literal};
 
 use crate::SqlText;
 
 /// The kinds of `pg_node_tree`. Such a value only names its expression, and `pg_get_expr` prints it.
-/// Its cast to text fails, unless the value is in braces.
+/// A search in its text fails, unless the value is in braces.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Tree {
     Default,
@@ -57,6 +57,14 @@ impl Tree {
         table.indexes.iter().map(reference).collect()
     }
 
+    /// Appends the texts of an expression that can be replaced, so that a checksum of the value changes too.
+    pub(crate) fn with_texts<'s>(
+        reference: String,
+        texts: impl IntoIterator<Item = &'s StoredSql>,
+    ) -> String {
+        texts.into_iter().fold(reference, |value, sql| value + " " + sql.text.as_str())
+    }
+
     /// For a routine or a trigger.
     pub(crate) fn of_object(self, oid: Oid) -> String {
         format!("{self:?} {oid} 0")
@@ -75,7 +83,7 @@ impl<'a> SqlText<'a> {
 
     pub(crate) fn expression(self, tree: &str, style: Style) -> Option<Result<String>> {
         let tree = tree.trim_matches(['{', '}']);
-        let [kind, table, part] = Vec::from_iter(tree.split(' '))[..] else { return None };
+        let [kind, table, part] = Vec::from_iter(tree.split(' ').take(3))[..] else { return None };
         if let Some(routine) = self.objects().routine(table.parse().ok()?) {
             return (kind == "Default").then(|| self.routine_defaults(routine));
         }

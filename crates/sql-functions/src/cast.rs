@@ -29,6 +29,9 @@ pub struct Cast {
     /// See [`Cast::with_default_settings`]. A range has no other settings.
     #[serde(skip)]
     ignores_settings: bool,
+    /// See [`Cast::for_search`].
+    #[serde(skip)]
+    is_searched: bool,
 }
 
 /// The cast in a comparison must match a written one in a key of GROUP BY or of an index. Both give
@@ -47,7 +50,13 @@ pub fn find_cast(source: Type, target: Type, context: CastContext) -> Option<Cas
         (Some(from), Some(to)) if to.is_domain() => find_cast(from, to, context).is_some(),
         _ => exists(source, target.oid(), context),
     };
-    is_permitted.then_some(Cast { source, target, saturates: false, ignores_settings: false })
+    is_permitted.then_some(Cast {
+        source,
+        target,
+        saturates: false,
+        ignores_settings: false,
+        is_searched: false,
+    })
 }
 
 /// The target may be a type that Quorate lacks.
@@ -73,11 +82,11 @@ fn exists(source: Type, target: Oid, context: CastContext) -> bool {
 
 /// Most values of `pg_node_tree` only name their expression, so a search in their text would find
 /// nothing. The others, which `sql-catalog` makes for known readers, begin as PostgreSQL's trees do.
-fn readable_tree(tree: &str) -> Result<&str> {
+fn searchable_tree(tree: &str) -> Result<&str> {
     if tree.starts_with(['(', '{', '<']) {
         return Ok(tree);
     }
-    Err(SqlError::unsupported("reading this pg_node_tree as text")
+    Err(SqlError::unsupported("searching in this pg_node_tree")
         .with_hint("Pass it to pg_get_expr, which prints the expression."))
 }
 
@@ -173,6 +182,12 @@ impl Cast {
     #[must_use]
     pub fn with_default_settings(self) -> Self {
         Self { ignores_settings: true, ..self }
+    }
+
+    /// The returned cast refuses a `pg_node_tree` in which a search could find nothing.
+    #[must_use]
+    pub fn for_search(self) -> Self {
+        Self { is_searched: self.source == Type::PG_NODE_TREE, ..self }
     }
 
     /// Whether the value stays as it is, as from `varchar` to `text` or `integer` to `bigint`.
@@ -275,7 +290,7 @@ impl Cast {
             {
                 context.object_oid(target, name).map(Value::Oid)
             }
-            (Value::Text(tree), _) if source == Type::PG_NODE_TREE => read(readable_tree(tree)?),
+            (Value::Text(tree), _) if self.is_searched => read(searchable_tree(tree)?),
             (Value::Text(text) | Value::Bpchar(text), _) => read(text),
             (Value::Bool(value), _) if to_string && target != Type::NAME => {
                 read(&value.to_string())

@@ -164,7 +164,10 @@ pub(crate) fn defaults(_: Viewer<'_>, relation: &Relation, out: &mut Sink<'_>) -
     };
     for column in table.columns.iter().filter(|column| column.stored_sql().is_some()) {
         fill!(out, oid = part_oid(table.oid, column.id), adrelid = table.oid, adnum = column.id);
-        emit!(out, adbin = Tree::Default.of(table, column.id));
+        emit!(
+            out,
+            adbin = Tree::with_texts(Tree::Default.of(table, column.id), column.stored_sql())
+        );
     }
     Ok(())
 }

@@ -26,8 +26,14 @@ pub(crate) fn policies(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resu
             },
             polpermissive = !policy.is_restrictive,
             polroles = policy.roles.clone(),
-            polqual = policy.using.as_ref().map(|_| Tree::Using.of(table, policy.oid)),
-            polwithcheck = policy.check.as_ref().map(|_| Tree::WithCheck.of(table, policy.oid)),
+            polqual = policy
+                .using
+                .as_ref()
+                .map(|sql| Tree::with_texts(Tree::Using.of(table, policy.oid), [sql])),
+            polwithcheck = policy
+                .check
+                .as_ref()
+                .map(|sql| Tree::with_texts(Tree::WithCheck.of(table, policy.oid), [sql])),
         );
     }
     Ok(())

@@ -64,7 +64,10 @@ pub(crate) fn entries(_: Viewer<'_>, table: &Table, out: &mut Sink<'_>) -> Resul
             oid = entry.oid,
             prpubid = entry.publication,
             prrelid = table.oid,
-            prqual = entry.filter.as_ref().map(|_| Tree::Filter.of(table, entry.publication)),
+            prqual = entry
+                .filter
+                .as_ref()
+                .map(|sql| Tree::with_texts(Tree::Filter.of(table, entry.publication), [sql])),
             prattrs = vector(&entry.columns),
         );
     }

@@ -77,7 +77,10 @@ fn user_row(objects: Objects<'_>, routine: &Routine, out: &mut Sink<'_>) {
         },
         prorettype = routine.result,
         prosrc = source(routine),
-        prosqlbody = is_standard.then(|| Tree::Body.of_object(routine.oid)),
+        prosqlbody = is_standard.then(|| Tree::with_texts(
+            Tree::Body.of_object(routine.oid),
+            routine.body.stored_sql()
+        )),
         proconfig = Vec::from_iter(settings),
         proacl = objects.stored_acl(routine.oid),
     );
@@ -115,7 +118,11 @@ fn parameter_columns(routine: &Routine, out: &mut Sink<'_>) {
         pronargs = routine.inputs().count(),
         pronargdefaults = defaults,
         proargtypes = Value::from(Array::vector(inputs.collect())),
-        proargdefaults = (defaults > 0).then(|| Tree::Default.of_object(routine.oid)),
+        proargdefaults = (defaults > 0).then(|| {
+            let texts =
+                routine.parameters.iter().filter_map(|parameter| parameter.default.as_ref());
+            Tree::with_texts(Tree::Default.of_object(routine.oid), texts)
+        }),
     );
 }
 

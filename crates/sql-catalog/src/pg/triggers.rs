@@ -78,7 +78,10 @@ fn row(relation: Oid, trigger: &Trigger, out: &mut Sink<'_>) {
         tgattr =
             Value::from(Array::vector(trigger.columns.iter().copied().map(Value::from).collect())),
         tgargs = Value::Bytea(arguments.collect()),
-        tgqual = trigger.condition.as_ref().map(|_| Tree::Condition.of_object(trigger.oid)),
+        tgqual = trigger
+            .condition
+            .as_ref()
+            .map(|sql| Tree::with_texts(Tree::Condition.of_object(trigger.oid), [sql])),
         tgoldtable = trigger.old_table.as_ref(),
         tgnewtable = trigger.new_table.as_ref(),
     );

@@ -132,7 +132,10 @@ fn describe_kind(sql_text: SqlText<'_>, ty: Type, out: &mut Sink<'_>) {
             typbasetype = domain.base,
             typtypmod = domain.typmod.0,
             typndims = i64::from(domain.base.is_array()),
-            typdefaultbin = domain.default.as_ref().map(|_| Tree::Default.of_domain(domain, 0)),
+            typdefaultbin = domain
+                .default
+                .as_ref()
+                .map(|sql| Tree::with_texts(Tree::Default.of_domain(domain, 0), [sql])),
             typdefault = sql_text.domain_default(domain, Style::Plain).and_then(Result::ok),
         );
     }
