@@ -17,6 +17,7 @@ use quorate_sql_types::{
 use super::create::store_routine;
 use super::options::apply_options;
 use super::parameters::{check_polymorphism, declare_parameters};
+use super::require_level_of_functions;
 use crate::extension::keep_extensions_of;
 use crate::names::creation_schema;
 use crate::parts::{Locks, Notices, Writer};
@@ -97,6 +98,7 @@ pub(crate) async fn create_aggregate(
     routine.result = result;
     let mut aggregate = with_tuning(writer, host, steps, options, &routine).await?;
     let functions = Vec::from_iter(aggregate.functions());
+    require_level_of_functions(writer, &functions).await?;
     aggregate.extensions = keep_extensions_of(&mut writer.locks, &functions).await?;
     routine.body = RoutineBody::Aggregate(aggregate);
     store_routine(writer, host, routine, create.existing).await.map(drop)

@@ -10,6 +10,7 @@ use quorate_sql_store::{Claim, FormatLevel};
 use quorate_sql_types::{Category, Notice, Oid, Result, SqlError, SqlState, Type};
 
 use super::lookup::find_routine;
+use super::require_level_of_functions;
 use crate::errors::vanished;
 use crate::extension::keep_extensions_of;
 use crate::parts::{Locks, Lookup, Notices, Statement, Writer};
@@ -65,6 +66,7 @@ pub(crate) async fn create_cast(
             "cast from type {source} to type {target} already exists"
         ));
     }
+    require_level_of_functions(writer, function.as_slice()).await?;
     let oid = writer.new_oid().await?;
     let extension = keep_extensions_of(&mut writer.locks, function.as_slice()).await?.pop();
     let cast =

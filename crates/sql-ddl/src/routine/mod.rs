@@ -17,11 +17,12 @@ use self::lookup::{find_signature, find_user_routine};
 use self::options::apply_options;
 pub(crate) use lookup::covers;
 use quorate_sql_exec::Host;
+use quorate_sql_functions::entry_with_oid;
 use quorate_sql_parser::ddl::{
     DropRoutines, HeaderChange, RoutineClass, RoutineName, RoutineOptions, RoutineStatement,
 };
 use quorate_sql_schema::{Address, Object, Pending, Routine, RoutineKind};
-use quorate_sql_store::Claim;
+use quorate_sql_store::{Claim, FormatLevel};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::header::alter_header;
@@ -154,4 +155,16 @@ fn is_aggregate(name: &RoutineName) -> SqlError {
 
 pub(crate) fn duplicate_function(name: &str) -> SqlError {
     error!(DUPLICATE_FUNCTION, "function \"{name}\" already exists with same argument types")
+}
+
+/// An aggregate or a cast stores only the OIDs of built-in functions, so no stored text notes their level.
+async fn require_level_of_functions(writer: &mut Writer<'_>, functions: &[Oid]) -> Result<()> {
+    for oid in functions {
+        let Some(entry) = entry_with_oid(*oid) else { continue };
+        let Some(number) = entry.since_level() else { continue };
+        let level = u8::try_from(number).ok().and_then(FormatLevel::known);
+        let level = level.expect("a function's level is known to its program");
+        writer.require_level(level, &format!("function {}", entry.name)).await?;
+    }
+    Ok(())
 }

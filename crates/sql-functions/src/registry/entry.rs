@@ -122,6 +122,11 @@ impl Entry {
         self.class != Class::Operator && self.oid != 0
     }
 
+    /// The format level from which every node has its body, apart from the level of an extension.
+    pub fn since_level(&self) -> Option<u32> {
+        self.definition?.since_level
+    }
+
     /// Whether it has the definition of its operator, and none of its own.
     pub fn only_calls_operator(&self) -> bool {
         self.definition.is_some_and(|definition| definition.selectors.is_empty())

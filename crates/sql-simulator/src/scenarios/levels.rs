@@ -173,6 +173,7 @@ fn level_2_stores_nothing_that_needs_new_string_or_cast_rules() {
         for statement in [
             "CREATE EXTENSION fuzzystrmatch",
             "CREATE VIEW v AS SELECT int4eq(1, 1)",
+            "CREATE AGGREGATE quotient(int) (sfunc = int4div, stype = int)",
             "CREATE VIEW v AS SELECT 1 OPERATOR(postgres.pg_catalog.+) 1",
             "CREATE INDEX ON t ((x::text))",
             "ALTER TABLE t ADD day date GENERATED ALWAYS AS (at) STORED",
