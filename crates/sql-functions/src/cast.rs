@@ -245,7 +245,11 @@ impl Cast {
     }
 
     #[cold]
-    fn apply_with_default_settings(self, value: Value, names: &dyn FormatContext) -> Result<Value> {
+    fn apply_with_default_settings(
+        self,
+        value: &Value,
+        names: &dyn FormatContext,
+    ) -> Result<Value> {
         let context = OtherSettings { settings: FormatSettings::default(), names };
         self.convert_value(value, &context)
     }
@@ -260,17 +264,17 @@ impl Cast {
             return Ok(number.to_string().into());
         }
         if self.ignores_settings {
-            return self.apply_with_default_settings(value, context);
+            return self.apply_with_default_settings(&value, context);
         }
-        self.convert_value(value, context)
+        self.convert_value(&value, context)
     }
 
     #[inline]
-    fn convert_value(&self, value: Value, context: &dyn FormatContext) -> Result<Value> {
+    fn convert_value(&self, value: &Value, context: &dyn FormatContext) -> Result<Value> {
         let Self { source, target, .. } = *self;
         let read = |text: &str| text::input(text, target, Typmod::NONE, context);
         let to_string = target.category() == Category::String;
-        match (&value, self.of_elements()) {
+        match (value, self.of_elements()) {
             (Value::Array(array), Some(cast)) => {
                 let array = array.map(&|element| cast.apply(element.clone(), context))?;
                 if is_vector(target.oid()) { to_vector(&array, target) } else { Ok(array.into()) }
@@ -302,16 +306,16 @@ impl Cast {
             // Unlike the text form, this cast always shows the prefix.
             (Value::Inet(inet), _) if to_string && target != Type::NAME => read(&inet.to_string()),
             _ if to_string || matches!(target, Type::JSON | Type::JSONB) => {
-                read(&text::to_string(&value, source, context)?)
+                read(&text::to_string(value, source, context)?)
             }
             _ if Precision::of(source).or(Precision::of(target)).is_some() => {
-                crate::extensions::cast_vector(&value, target)
+                crate::extensions::cast_vector(value, target)
             }
             (Value::Jsonb(document), _) => crate::json::cast_scalar(document.root(), target),
             (Value::Inet(inet), _) => Ok(inet.network().into()),
             (Value::Bits(bits), _) => crate::scalar::bits::cast(bits, target),
             (Value::MacAddress(address), _) => address.cast(target),
-            _ if source == Type::MONEY || target == Type::MONEY => money::cast(&value),
+            _ if source == Type::MONEY || target == Type::MONEY => money::cast(value),
             (Value::Int(number), _) => self.convert_integer(*number),
             (Value::Float4(number), _) => self.convert_float((*number).into()),
             (Value::Float8(number), _) => self.convert_float(*number),
@@ -324,12 +328,12 @@ impl Cast {
             (Value::Oid(oid), _) if target == Type::INT4 => Ok((*oid as i32).into()),
             (Value::Oid(oid), _) => Ok(i64::from(*oid).into()),
             (Value::Bytea(bytes), _) if target.is_integer() => bytes_to_integer(bytes, target),
-            _ if self.saturates => Ok(self.convert_time(&value, context).unwrap_or_else(|_| {
+            _ if self.saturates => Ok(self.convert_time(value, context).unwrap_or_else(|_| {
                 let is_late = matches!(value, Value::Date(date) if date.0 > 0)
                     || matches!(value, Value::Timestamp(time) if time.0 > 0);
                 (if is_late { AFTER_ALL_TIMES } else { BEFORE_ALL_TIMES }).into_value(target)
             })),
-            _ => self.convert_time(&value, context),
+            _ => self.convert_time(value, context),
         }
     }
 
