@@ -101,14 +101,8 @@ impl Editor<'_, '_> {
                     purpose,
                 )
                 .await?;
-                if *is_virtual && self.statement.catalog().names_routine(&described.sql) {
-                    return Err(error!(
-                        FEATURE_NOT_SUPPORTED,
-                        "generation expression uses user-defined function"
-                    )
-                    .with_hint("Declare the column as STORED."));
-                }
                 if *is_virtual {
+                    self.check_virtual_routines(&described.sql)?;
                     check_virtual_casts(&described)?;
                 }
                 self.check_no_generation_reads(position)?;
@@ -137,6 +131,17 @@ impl Editor<'_, '_> {
                 None
             }
         };
+        Ok(())
+    }
+
+    fn check_virtual_routines(&self, expression: &StoredSql) -> Result<()> {
+        if self.statement.catalog().names_routine(expression) {
+            return Err(error!(
+                FEATURE_NOT_SUPPORTED,
+                "generation expression uses user-defined function"
+            )
+            .with_hint("Declare the column as STORED."));
+        }
         Ok(())
     }
 
