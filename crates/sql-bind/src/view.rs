@@ -4,7 +4,7 @@ use quorate_sql_parser::{Sourced, ast, parse_query};
 use quorate_sql_plan::tree::Kind;
 use quorate_sql_plan::{ResultColumn, Timing};
 use quorate_sql_schema::{ColumnRef, StoredSql, View};
-use quorate_sql_types::{FormatSettings, Result, Type, Typmod, text};
+use quorate_sql_types::{FormatSettings, Result, SqlState, Type, Typmod, text};
 
 use crate::inline::Inlining;
 use crate::statement::result_columns;
@@ -35,8 +35,14 @@ pub fn view_column_origins(view: &View, scope: &Scope<'_>) -> Result<Vec<Option<
     let mut binder = Binder::new(scope, Parameters::None);
     binder.rights.ignore_policies();
     binder.inliner.allow(Inlining::Nothing);
-    let rows = binder.within_view(view, Binder::query)?;
-    Ok(rows.columns.iter().map(|column| column.origin).collect())
+    match binder.within_view(view, Binder::query) {
+        Ok(rows) => Ok(rows.columns.iter().map(|column| column.origin).collect()),
+        // A view that leads back to itself shows nothing. It must not fail a query on all views.
+        Err(error) if error.code == SqlState::INVALID_OBJECT_DEFINITION => {
+            Ok(vec![None; view.columns.len()])
+        }
+        Err(error) => Err(error),
+    }
 }
 
 pub(crate) fn option<'v>(view: &'v View, name: &str) -> Option<&'v str> {

@@ -129,13 +129,13 @@ fn a_former_members_trigger_sees_no_outdated_columns_of_another_table() {
     tell(|scene| {
         scene.query('a', trigger);
         scene.send('c', update);
-        assert_eq!(scene.receive('c').as_deref(), Some("3"));
+        assert_eq!(scene.receive('c').as_deref(), Some("3, UPDATE 1"));
         scene.query('c', "BEGIN; INSERT INTO last VALUES (1)");
         scene.direct("pause 3");
         scene.send('c', update);
         scene.query('a', "ALTER TABLE high ADD n int");
         scene.direct("wait 3000");
-        assert_ne!(scene.receive('c').unwrap(), "3");
+        assert_ne!(scene.receive('c').unwrap(), "3, UPDATE 1");
     });
 }
 
