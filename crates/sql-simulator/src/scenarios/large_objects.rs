@@ -108,7 +108,9 @@ fn an_imported_snapshot_needs_the_right_ever_since() {
     let grant = "GRANT SELECT ON LARGE OBJECT 1 TO alice";
     let revoke = "REVOKE SELECT ON LARGE OBJECT 1 FROM alice";
     for (before, after, may_read) in [
-        (grant, &["SELECT lo_put(1, 0, 'a')", "SELECT lo_unlink(1)"][..], true),
+        (grant, &["SELECT lo_put(1, 0, 'a')"][..], true),
+        ("ALTER LARGE OBJECT 1 OWNER TO alice", &["SELECT lo_unlink(1)"][..], true),
+        (grant, &[&*format!("{revoke}; SELECT lo_unlink(1)")][..], false),
         (grant, &["CREATE ROLE bob", "GRANT SELECT ON LARGE OBJECT 1 TO bob"][..], true),
         (grant, &[revoke][..], false),
         (grant, &[revoke, grant][..], false),

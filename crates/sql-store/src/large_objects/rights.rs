@@ -7,7 +7,7 @@
 use quorate_range_placement::Span;
 use quorate_range_txn as txn;
 use quorate_sql_schema::LargeObjectTable::Metadata;
-use quorate_sql_schema::{Acl, Privileges};
+use quorate_sql_schema::{Acl, Privileges, Securable};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use super::{LargeObject, LargeObjects, decode, key_of};
@@ -42,11 +42,13 @@ impl LargeObjects<'_> {
         rights.is_superuser() || rights.granted(&object.grants()).contains(needed)
     }
 
-    /// Like a dropped table, a removed object keeps its last grants. A parallel dump relies on that.
+    /// The commit that removes an object can also have revoked rights, which no version shows. So only its
+    /// owner may still read it. A parallel dump relies on that much.
     async fn check_history(&mut self, object: &LargeObject) -> Result<()> {
         let hidden = self.schema_for(object.oid).await?;
         let table = hidden.table(Metadata);
         let mut checked = object.grants();
+        let mut owner = object.owner;
         self.check_past_grants(object.oid, table.oid, &checked).await?;
 
         let since = self.keys().snapshot().await;
@@ -60,8 +62,14 @@ impl LargeObjects<'_> {
             let page = pages.next_page().await;
             let Some(changes) = self.explained(page)? else { return Ok(()) };
             for change in changes {
-                let Some(stored) = change.new else { continue };
-                let grants = self.object_in(&decode(&stored)?).await?.grants();
+                let grants = match change.new {
+                    Some(stored) => {
+                        let version = self.object_in(&decode(&stored)?).await?;
+                        owner = version.owner;
+                        version.grants()
+                    }
+                    None => Acl::initial(Securable::LargeObject, owner),
+                };
                 // Most changes only write bytes.
                 if grants != checked {
                     self.check_past_grants(object.oid, table.oid, &grants).await?;
