@@ -1,10 +1,12 @@
 //! Calls that build a value of a user's range type. The catalog has no routines for them.
 
+use std::cmp::Ordering;
+
 use quorate_sql_functions::{Resolved, range_constructor};
 use quorate_sql_parser::ast;
 use quorate_sql_plan::expr::Expr;
 use quorate_sql_schema::{Class, RoutineKind};
-use quorate_sql_types::{Category, Result, Type, TypeKind};
+use quorate_sql_types::{Category, Oid, Result, Type, TypeKind};
 
 use crate::call::{check_no_aggregate_clause, shape_of};
 use crate::lookup::Lookup;
@@ -26,10 +28,14 @@ impl Typer<'_, '_> {
         let mut pairs = types.iter().zip(&resolved.arguments);
         let routine =
             self.lookup.find_routine(&call.name, shape_of(call, types), RoutineKind::Function);
-        // A routine that fits as well comes first, and so does any built-in function.
+        // Any built-in function comes first, and so does a routine that fits better.
         let own_fit = fit(types, &resolved.arguments);
+        let loses_to_routine = matches!(routine, Ok(Some(chosen)) if match fit(types, &chosen.matched.types).cmp(&own_fit) {
+            Ordering::Equal => !self.lookup.finds_type_first(&call.name, ty, chosen.routine.schema),
+            order => order.is_gt(),
+        });
         let is_meant = pairs.all(|(given, wanted)| resolver.is_implicit(*given, wanted.oid()))
-            && !matches!(routine, Ok(Some(chosen)) if fit(types, &chosen.matched.types) >= own_fit)
+            && !loses_to_routine
             && resolver.function(&call.name.name, types).is_err();
         is_meant.then_some(resolved)
     }
@@ -65,6 +71,17 @@ fn fit(arguments: &[Type], parameters: &[Type]) -> [usize; 2] {
 }
 
 impl Lookup<'_> {
+    /// Whether the search path has the type's schema before the routine's. If the routine won then, any role
+    /// that may create in a later schema could take over the call. A stored text has recorded its winner.
+    fn finds_type_first(&self, name: &ast::QualifiedName, ty: Type, routine_schema: Oid) -> bool {
+        let type_schema = self.catalog().header(ty.oid()).and_then(|header| header.parent);
+        let mut earlier =
+            self.path().searched_for_routines().take_while(|schema| *schema != routine_schema);
+        self.stored().is_none()
+            && name.schema.is_none()
+            && earlier.any(|schema| Some(schema) == type_schema)
+    }
+
     /// A cheap test that most calls fail.
     pub(crate) fn may_name_type(&self, name: &str) -> bool {
         match self.stored() {

@@ -1,5 +1,7 @@
 //! The casts that users have created. A stored text sees only the casts that it has used from the start.
 
+use std::borrow::Cow;
+
 use std::sync::Arc;
 
 use quorate_sql_functions::{Function, Resolver, find_cast, is_listed_cast};
@@ -8,6 +10,7 @@ use quorate_sql_plan::expr::{Expr, Guard, Op, Var};
 use quorate_sql_schema::{RoutineKind, UserCast};
 use quorate_sql_types::{CastContext, Category, Result, Type};
 
+use crate::Scope;
 use crate::call::{check_no_aggregate_clause, shape_of, types_of};
 use crate::domain::relabelled;
 use crate::lookup::Lookup;
@@ -61,13 +64,15 @@ impl Typer<'_, '_> {
             return sql.types.iter().find(|own| own.name == parts_of(name)).map(|own| own.ty);
         }
         let written = ast::TypeName { name: name.clone(), modifiers: Vec::new(), is_array: false };
-        let (ty, _) = resolve_type(&written, self.lookup.scope()).ok()?;
+        let mut path = Cow::Borrowed(self.lookup.path());
         // As with routines, only its schema's name reaches a temporary type.
-        let (catalog, path) = (self.lookup.catalog(), self.lookup.path());
-        let is_hidden = name.schema.is_none()
-            && path.temporary.is_some()
-            && catalog.resolve_type(path, Some("pg_temp"), &name.name).ok() == Some(ty);
-        (!is_hidden).then_some(ty)
+        if let Some(temporary) = path.temporary.filter(|_| name.schema.is_none()) {
+            let permanent = path.to_mut();
+            permanent.temporary = None;
+            permanent.schemas.retain(|schema| *schema != temporary);
+        }
+        let scope = Scope { path: &path, ..*self.lookup.scope() };
+        resolve_type(&written, &scope).ok().map(|(ty, _)| ty)
     }
 
     /// `name(value)` is a cast to that enum, domain or type of an extension, if it needs no function.
