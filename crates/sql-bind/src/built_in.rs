@@ -183,8 +183,15 @@ pub(crate) fn define_result(
 /// for a comparison or a checksum, but most trees lack the nodes that a search would look for.
 pub(crate) fn note_search(function: &str, args: &mut [Expr]) {
     fn mark_casts(expr: &mut Expr) {
-        if let Op::Cast(cast) = &mut expr.op {
-            *cast = cast.for_search();
+        match &mut expr.op {
+            Op::Cast(cast) => *cast = cast.for_search(),
+            // The search sees only the checksum.
+            Op::Call(function)
+                if function.name() == "md5" || function.name().starts_with("sha") =>
+            {
+                return;
+            }
+            _ => {}
         }
         expr.args.iter_mut().for_each(mark_casts);
     }

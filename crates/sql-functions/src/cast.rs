@@ -224,7 +224,9 @@ impl Cast {
     pub fn volatility(&self) -> Volatility {
         // The text of `money` follows `lc_monetary` in PostgreSQL, which must be able to load our dumps.
         let plain = |ty: Type| {
-            text::input_is_immutable(ty) && ty.category() != Category::Pseudo && ty != Type::MONEY
+            text::input_is_immutable(ty)
+                && ty.category() != Category::Pseudo
+                && ty.leaf() != Type::MONEY
         };
         // PostgreSQL calls these text forms immutable, although settings change them.
         let styled = matches!(

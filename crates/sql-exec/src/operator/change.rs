@@ -277,7 +277,7 @@ impl<'a> Writer<'a> {
             return Ok(None);
         }
         for column in &stored.generated {
-            match unchanged_source(column, stored, assignments) {
+            match unchanged_source(column, stored, assignments, run) {
                 Some(var) => {
                     let value = run.state.row.get(var).clone();
                     run.state.row.set(column.var, value);
@@ -423,15 +423,20 @@ fn unchanged_source(
     column: &Definition,
     stored: &Change,
     assignments: &[Definition],
+    run: &Run<'_>,
 ) -> Option<Var> {
     let may_differ =
         |var: Var| !stored.new.contains(var) || assignments.iter().any(|set| set.var == var);
-    let has_before_trigger = stored.triggers.iter().any(|group| {
-        group.operation == Operation::Update
-            && stored.fired(group, TriggerTiming::Before, TriggerLevel::Row).next().is_some()
+    // As in PostgreSQL, it also counts if it does not fire.
+    let has_before_trigger = stored.relation.triggers().iter().any(|trigger| {
+        (trigger.timing, trigger.level) == (TriggerTiming::Before, TriggerLevel::Row)
+            && trigger.operations.contains(&Operation::Update)
     });
-    if has_before_trigger || may_differ(column.var) || column.expr.reads(&may_differ) {
+    if has_before_trigger || column.expr.reads(&may_differ) {
         return None;
     }
-    Some(stored.old.at(stored.new.position(column.var)?))
+    let old = stored.old.at(stored.new.position(column.var)?);
+    // After SET column = DEFAULT, nothing reads a large old value for the checks and RETURNING.
+    let is_missing = may_differ(column.var) && matches!(run.state.row.get(old), Value::Unread(_));
+    (!is_missing).then_some(old)
 }
