@@ -129,18 +129,26 @@ impl<'a> Lookup<'a> {
             );
         }
         let (ty, typmod) = resolve_type(type_name, self.scope())?;
+        self.note_type(plan, type_name, ty);
+        Ok((ty, typmod))
+    }
+
+    /// Makes a plan or a new stored text depend on the type that a name has led to.
+    pub(crate) fn note_type(&mut self, plan: &mut Plan, type_name: &TypeName, ty: Type) {
+        if self.stored().is_some() {
+            return;
+        }
         self.note_level(ty.since_level());
         plan.reads_catalog |= !ty.is_in_pg_catalog();
         if let Some(sql) = self.recorded().filter(|_| !ty.is_in_pg_catalog()) {
             let element = ty.element().unwrap_or(ty);
             let named = if type_name.is_array { element } else { ty };
-            add_once(&mut sql.types, TypeBinding { name: name(), ty: named });
+            add_once(&mut sql.types, TypeBinding { name: parts_of(&type_name.name), ty: named });
             match ty.extension() {
                 Some(extension) => add_once(&mut sql.extensions, extension.into()),
                 None => add_once(&mut sql.user_types, element.oid()),
             }
         }
-        Ok((ty, typmod))
     }
 
     /// Reads a string constant as a value of this type.

@@ -50,7 +50,7 @@ impl Typer<'_, '_> {
         // A stored text then depends on the type, and follows it to another name.
         let written =
             ast::TypeName { name: call.name.clone(), modifiers: Vec::new(), is_array: false };
-        self.lookup.type_named(self.plan, &written)?;
+        self.lookup.note_type(self.plan, &written, constructor.result);
         let mut bound = self.apply(constructor, args)?;
         self.printer.show(|out| out.range_constructor(&mut bound));
         Ok(bound)

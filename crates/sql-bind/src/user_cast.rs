@@ -1,7 +1,6 @@
 //! The casts that users have created. A stored text sees only the casts that it has used from the start.
 
 use std::borrow::Cow;
-
 use std::sync::Arc;
 
 use quorate_sql_functions::{Function, Resolver, find_cast, is_listed_cast};
@@ -10,14 +9,14 @@ use quorate_sql_plan::expr::{Expr, Guard, Op, Var};
 use quorate_sql_schema::{RoutineKind, UserCast};
 use quorate_sql_types::{CastContext, Category, Result, Type};
 
-use crate::Scope;
 use crate::call::{check_no_aggregate_clause, shape_of, types_of};
+use crate::coerce::modified;
 use crate::domain::relabelled;
 use crate::lookup::Lookup;
 use crate::routine::need_execute;
 use crate::stored::{add_once, parts_of};
 use crate::typer::Typer;
-use crate::{Reach, error, has_values_of, resolve_type};
+use crate::{Reach, Scope, error, has_values_of, resolve_type};
 
 /// WITH INOUT. The built-in casts to and from strings do its work.
 fn through_text(value: Expr, target: Type) -> Result<Expr> {
@@ -100,7 +99,8 @@ impl Typer<'_, '_> {
         }
         check_no_aggregate_clause(call)?;
         self.lookup.note_new_syntax();
-        let target = self.lookup.type_named(self.plan, &written)?;
+        self.lookup.note_type(self.plan, &written, ty);
+        let target = modified(ty, &written)?;
         let mut converted = self.cast_to_fit(value.clone(), target, call.name.position)?;
         let source = ast::ExprKind::Cast(ast::ExprKind::Null.at(0).into(), written.into()).at(0);
         self.printer.show(|out| out.expression(&source, &mut converted));
