@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod agent;
+pub mod detours;
 pub mod files;
 mod inheritance;
 pub mod probes;

@@ -126,6 +126,11 @@ impl FromStr for ServiceId {
     }
 }
 
+pub(crate) fn agent_uri(trust_domain: &str, datacenter: &str, node: &str) -> String {
+    let [datacenter, node] = [datacenter, node].map(|part| utf8_percent_encode(part, ESCAPED));
+    format!("spiffe://{trust_domain}/agent/client/dc/{datacenter}/id/{node}")
+}
+
 fn unescape(part: &str) -> Result<String, IdentityError> {
     Ok(percent_decode_str(part).decode_utf8().map_err(|_| IdentityError::Form)?.into_owned())
 }

@@ -1,9 +1,10 @@
 //! The certificates of services. An agent makes the key, and a server signs its public half.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use rcgen::{
-    ExtendedKeyUsagePurpose, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData,
+    ExtendedKeyUsagePurpose, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType,
     SignatureAlgorithm,
 };
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use crate::Seconds;
 use crate::answers::Leaf;
 use crate::authority::Authority;
 use crate::error::AuthorityError;
-use crate::identity::ServiceId;
+use crate::identity::{ServiceId, agent_uri};
 use crate::root::{colon_hex, common_params, timestamp};
 
 /// The key of a leaf that is not signed yet.
@@ -22,6 +23,11 @@ impl LeafKey {
     /// A new key on P-256.
     pub fn generate() -> Result<Self, AuthorityError> {
         Ok(Self(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?))
+    }
+
+    /// Reads a key that its owner has stored.
+    pub fn from_pem(pem: &str) -> Result<Self, AuthorityError> {
+        Ok(Self(KeyPair::from_pem(pem)?))
     }
 
     /// The half for [`Authority::sign`].
@@ -59,6 +65,11 @@ pub struct Signed {
 }
 
 impl Signed {
+    /// The certificate and its links to earlier roots, in PEM.
+    pub fn chain(&self) -> &str {
+        &self.chain
+    }
+
     /// From its signing to its end. Both are by the server's clock, so the agent's may be wrong.
     pub fn lifetime(&self) -> Duration {
         Duration::from_secs(self.not_after.saturating_sub(self.signed_at).max(1).unsigned_abs())
@@ -68,6 +79,14 @@ impl Signed {
     pub fn renewal_age(&self, random: u64) -> Duration {
         self.lifetime().mul_f64(0.6 + 0.3 * (random as f64 / u64::MAX as f64))
     }
+}
+
+/// What a certificate stands for.
+#[derive(Clone, Copy)]
+pub enum Bearer<'a> {
+    Service(&'a str),
+    /// The agent of this node. No proxy takes its certificate for that of a service.
+    Agent(&'a str),
 }
 
 struct PublicPoint<'a>(&'a [u8]);
@@ -100,15 +119,37 @@ impl Authority {
         public_key: &[u8],
         now: Seconds,
     ) -> Result<Signed, AuthorityError> {
-        Self::check_request(service, public_key)?;
-        let id = ServiceId {
-            trust_domain: self.trust_domain(),
-            datacenter: datacenter.to_owned(),
-            service: service.to_owned(),
+        self.sign_with_hosts(datacenter, Bearer::Service(service), &[], public_key, now)
+    }
+
+    /// As [`Authority::sign`], with names and IP addresses for clients outside the mesh.
+    pub fn sign_with_hosts(
+        &self,
+        datacenter: &str,
+        bearer: Bearer<'_>,
+        hosts: &[String],
+        public_key: &[u8],
+        now: Seconds,
+    ) -> Result<Signed, AuthorityError> {
+        let (Bearer::Service(name) | Bearer::Agent(name)) = bearer;
+        Self::check_request(name, public_key)?;
+        let trust_domain = self.trust_domain();
+        let uri = match bearer {
+            Bearer::Service(_) => {
+                let (datacenter, service) = (datacenter.to_owned(), name.to_owned());
+                ServiceId { trust_domain, datacenter, service }.to_string()
+            }
+            Bearer::Agent(_) => agent_uri(&trust_domain, datacenter, name),
         };
         let root = self.active_root()?;
         let not_after = root.not_after.min(now.saturating_add(self.lifetimes().leaf));
-        let mut params = common_params(id.to_string(), now, not_after)?;
+        let mut params = common_params(uri.clone(), now, not_after)?;
+        for host in hosts {
+            params.subject_alt_names.push(match host.parse::<IpAddr>() {
+                Ok(address) => SanType::IpAddress(address),
+                Err(_) => SanType::DnsName(host.as_str().try_into()?),
+            });
+        }
         params.is_ca = IsCa::ExplicitNoCa;
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
@@ -117,7 +158,7 @@ impl Authority {
             root_id: root.id,
             chain: leaf.pem() + &self.cross_certificates().concat(),
             serial_number: colon_hex(params.serial_number.as_ref().map_or(&[], AsRef::as_ref)),
-            uri: id.to_string(),
+            uri,
             signed_at: now,
             not_before: params.not_before.unix_timestamp(),
             not_after,

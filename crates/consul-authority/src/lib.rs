@@ -19,7 +19,7 @@ pub use error::AuthorityError;
 pub use former_keys::FormerKeys;
 pub use identity::{IdentityError, ServiceId};
 pub use keys::{KeyKind, PrivateKey};
-pub use leaves::{LeafKey, Signed};
+pub use leaves::{Bearer, LeafKey, Signed};
 
 /// A duration, or a time since 1970. Certificates have no finer unit.
 pub type Seconds = i64;

@@ -12,9 +12,12 @@ use crate::definitions::shows_life;
 /// The collection of the mesh's certificate authority. A mere read of the roots creates it, with
 /// [`Verb::Ensure`].
 pub const AUTHORITY: &str = "authority";
-/// The collection of all configuration entries. Servers create those of their settings with
+/// The collection of most configuration entries. Servers create the entries of their settings with
 /// [`Verb::Ensure`], which no request of a client uses.
 pub const MESH_COLLECTION: &str = "mesh";
+/// The collection of the entries of gateways. Lists of instances depend on these, and must not wake
+/// for every intention.
+pub const GATEWAY_COLLECTION: &str = "gateways";
 
 /// Reads the commands of a log, from its first.
 #[derive(Default)]
@@ -45,7 +48,9 @@ impl Authorship {
             }
         }
         operations.iter().any(|operation| match operation {
-            Operation::Document(Verb::Ensure, entry) if entry.collection == MESH_COLLECTION => {
+            Operation::Document(Verb::Ensure, entry)
+                if [MESH_COLLECTION, GATEWAY_COLLECTION].contains(&&*entry.collection) =>
+            {
                 false
             }
             Operation::Node(_, node) => !self.hosts.contains(&node.name),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_registry::{Command, Row};
 use quorate_store_service::BackendError;
-use quorate_store_service::machine::{KvMachine, MESH_LEVEL};
+use quorate_store_service::machine::{HTTP_MESH_LEVEL, KvMachine, MESH_LEVEL};
 use tokio::time::sleep;
 
 use crate::formats::json;
@@ -25,20 +25,47 @@ impl Store {
         Ok(self.backend.format_level().await? >= MESH_LEVEL)
     }
 
+    /// As [`Store::has_mesh_level`], for HTTP, routing and gateways.
+    pub async fn has_http_mesh_level(&self) -> Result<bool, Refusal> {
+        Ok(self.backend.format_level().await? >= HTTP_MESH_LEVEL)
+    }
+
     /// Raises the cluster's format level if necessary. Call it before a write of `feature`, such as
     /// "intentions". A rise is final, so check the caller's rights and input first.
     pub async fn require_mesh_level(&self, feature: &str) -> Result<(), Refusal> {
-        self.backend.require_format_level(MESH_LEVEL).await.map_err(|error| match error {
+        self.require_level(MESH_LEVEL, feature).await
+    }
+
+    /// As [`Store::require_mesh_level`], for HTTP, routing and gateways.
+    pub async fn require_http_mesh_level(&self, feature: &str) -> Result<(), Refusal> {
+        self.require_level(HTTP_MESH_LEVEL, feature).await
+    }
+
+    /// As [`Store::require_http_mesh_level`], but returns false if a server is old or down.
+    pub async fn reach_http_mesh_level(&self) -> Result<bool, Refusal> {
+        match self.backend.require_format_level(HTTP_MESH_LEVEL).await {
+            Ok(()) => self.wait_until_stored(HTTP_MESH_LEVEL).await.map(|()| true),
+            Err(BackendError::NotUpgraded(_)) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn require_level(&self, needed: u8, feature: &str) -> Result<(), Refusal> {
+        self.backend.require_format_level(needed).await.map_err(|error| match error {
             BackendError::NotUpgraded(servers) => Refusal::failed(format!(
-                "Cannot use {feature} until all servers support format level {MESH_LEVEL}: start \
+                "Cannot use {feature} until all servers support format level {needed}: start \
                  or upgrade {servers}, and try again"
             )),
             error => error.into(),
         })?;
-        // Until the level is in the store, an earlier program would still start on this directory.
+        self.wait_until_stored(needed).await
+    }
+
+    /// Until the level is in the store, an earlier program would still start on this directory.
+    async fn wait_until_stored(&self, needed: u8) -> Result<(), Refusal> {
         for _ in 0..FLUSH_POLLS_MAX {
             let stored = self.backend.handle().read_shared(KvMachine::stored_format_level).await;
-            if stored.is_ok_and(|level| level >= MESH_LEVEL) {
+            if stored.is_ok_and(|level| level >= needed) {
                 return Ok(());
             }
             sleep(FLUSH_POLL_INTERVAL).await;

@@ -3,12 +3,13 @@
 //! The caller reads the [target](Change::target), [plans](Change::plan), and proposes. The operations
 //! fail if the entry has changed in between, and the caller then starts again.
 
-use quorate_consul_catalog::acl::{Level, Rights};
+use quorate_consul_catalog::acl::{Level, Resource, Rights};
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_registry::{Document, Indexed, Operation, Registry, Stored};
 
 use crate::entry::{Entry, Kind};
 use crate::intentions::{Draft, ServiceIntentions, Source};
+use crate::routing::Routing;
 use crate::stored;
 
 /// A client's change of the mesh. Times are in RFC 3339, and IDs in lower case.
@@ -31,7 +32,7 @@ pub enum Change {
 }
 
 impl Change {
-    fn kind(&self) -> Kind {
+    pub fn kind(&self) -> Kind {
         match self {
             Self::Write(entry) => entry.kind(),
             Self::Delete { kind, .. } => *kind,
@@ -59,6 +60,17 @@ impl Change {
         }
     }
 
+    /// The entry that it writes, unless it changes single intentions.
+    pub fn written(&self) -> Option<&Entry> {
+        if let Self::Write(entry) = self { Some(entry) } else { None }
+    }
+
+    /// Refuses it if it would break a chain or a gateway. Call it after [`Change::plan`], because
+    /// the error can name other services.
+    pub fn check_routing(&self, routing: &Routing) -> Result<(), Refusal> {
+        routing.check_change(self.kind(), self.name().unwrap_or_default(), self.written())
+    }
+
     /// Checks the rights and the result. Returns no operations if there is nothing to delete.
     pub fn plan(
         &self,
@@ -71,6 +83,9 @@ impl Change {
             self.kind().require(rights, name, Level::Write)?;
         }
         let new = self.result(old.as_ref())?;
+        for destination in new.iter().flat_map(Entry::destinations) {
+            rights.require(Resource::Service, destination, Level::Read)?;
+        }
         if let (None, Some(created)) = (&old, &new) {
             // One entry serves all spellings, so a right for `DB` must not claim that of `db`.
             let shared = created.name().to_ascii_lowercase();

@@ -3,24 +3,32 @@
 use std::collections::BTreeSet;
 
 use quorate_consul_catalog::acl::WILDCARD;
-use quorate_consul_catalog::formats::json;
+use quorate_consul_catalog::definitions::envoy_json::{self, Tracing};
+use quorate_consul_catalog::definitions::expose::Expose;
+use quorate_consul_catalog::definitions::proxy::MeshGateway;
+use quorate_consul_catalog::formats::{GoDuration, json};
 use quorate_consul_catalog::limits::check_count;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_registry::Registry;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
 use crate::entry::Kind;
-use crate::fields::{Meta, check_meta, check_name, is_default};
+use crate::fields::{Meta, check_meta, check_service_name, check_timeout, is_default, refuse_if};
+use crate::http_mode::HttpMode;
+use crate::protocol::Protocol;
 use crate::stored;
 
 /// The name of the only `proxy-defaults`.
 pub(crate) const GLOBAL: &str = "global";
-/// Proxies carry all of them as TCP.
-const PROTOCOLS: [&str; 4] = ["tcp", "http", "http2", "grpc"];
 /// Keys of `Config` that proxies read as numbers. A mistake in them would reach every proxy at once.
-const NUMBERS: [&str; 3] =
-    ["handshake_timeout_ms", "local_connect_timeout_ms", "max_inbound_connections"];
+const NUMBERS: [&str; 5] = [
+    "handshake_timeout_ms",
+    "local_connect_timeout_ms",
+    "local_idle_timeout_ms",
+    "local_request_timeout_ms",
+    "max_inbound_connections",
+];
 /// Every proxy gets a copy of `Config`.
 const CONFIG_VALUES_MAX: usize = 1024;
 const OVERRIDES_MAX: usize = 1024;
@@ -36,6 +44,10 @@ pub struct ProxyDefaults {
     mode: String,
     #[serde(rename = "MutualTLSMode", skip_serializing_if = "is_default")]
     mutual_tls_mode: String,
+    #[serde(skip_serializing_if = "is_default")]
+    mesh_gateway: MeshGateway,
+    #[serde(skip_serializing_if = "is_default")]
+    expose: Expose,
     #[serde(skip_serializing_if = "is_default")]
     meta: Meta,
 }
@@ -54,6 +66,12 @@ pub struct ServiceDefaults {
     max_inbound_connections: u32,
     #[serde(skip_serializing_if = "is_default")]
     local_connect_timeout_ms: u32,
+    #[serde(skip_serializing_if = "is_default")]
+    local_request_timeout_ms: u32,
+    #[serde(skip_serializing_if = "is_default")]
+    mesh_gateway: MeshGateway,
+    #[serde(skip_serializing_if = "is_default")]
+    expose: Expose,
     #[serde(skip_serializing_if = "is_default")]
     upstream_config: Upstreams,
     #[serde(skip_serializing_if = "is_default")]
@@ -80,27 +98,76 @@ struct Upstream {
     connect_timeout_ms: u32,
     #[serde(skip_serializing_if = "is_default")]
     limits: Limits,
+    #[serde(skip_serializing_if = "is_default")]
+    passive_health_check: PassiveHealthCheck,
+    #[serde(skip_serializing_if = "is_default")]
+    mesh_gateway: MeshGateway,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Limits {
     max_connections: Option<u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    max_pending_requests: Option<u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    max_concurrent_requests: Option<u32>,
 }
 
-pub(crate) fn normalize_protocol(protocol: &mut str) -> Result<(), Refusal> {
-    protocol.make_ascii_lowercase();
-    if protocol.is_empty() || PROTOCOLS.contains(&&*protocol) {
-        return Ok(());
-    }
-    Err(Refusal::failed(format!("invalid protocol {protocol:?}: use {}", PROTOCOLS.join(", "))))
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct PassiveHealthCheck {
+    #[serde(skip_serializing_if = "is_default", serialize_with = "as_nanoseconds")]
+    interval: GoDuration,
+    #[serde(skip_serializing_if = "is_default")]
+    max_failures: u32,
+    #[serde(skip_serializing_if = "is_default")]
+    enforcing_consecutive_5xx: Option<u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    max_ejection_percent: Option<u32>,
+    #[serde(skip_serializing_if = "is_default", serialize_with = "as_nanoseconds")]
+    base_ejection_time: GoDuration,
 }
 
-fn check_service_name(field: &str, name: &str) -> Result<(), Refusal> {
-    if name == WILDCARD {
-        return Err(Refusal::failed(format!("{field} must name a service, not a wildcard")));
+fn check_mesh_gateway(MeshGateway { mode }: &MeshGateway) -> Result<(), Refusal> {
+    let is_known = ["", "none", "local", "remote"].contains(&&**mode);
+    refuse_if(!is_known, "MeshGateway.Mode must be none, local or remote")
+}
+
+/// Go's client reads these durations only as numbers.
+fn as_nanoseconds<S: Serializer>(duration: &GoDuration, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_u64(duration.0.as_nanos().try_into().unwrap_or(u64::MAX))
+}
+
+impl Upstream {
+    fn normalize(&mut self) -> Result<(), Refusal> {
+        Protocol::normalize(&mut self.protocol)?;
+        let check = &self.passive_health_check;
+        let percentages = [check.enforcing_consecutive_5xx, check.max_ejection_percent];
+        let is_too_high = percentages.into_iter().flatten().any(|percent| percent > 100);
+        refuse_if(is_too_high, "PassiveHealthCheck has a percentage above 100")?;
+        check_timeout("PassiveHealthCheck.Interval", check.interval)?;
+        check_timeout("PassiveHealthCheck.BaseEjectionTime", check.base_ejection_time)?;
+        check_mesh_gateway(&self.mesh_gateway)
     }
-    check_name(field, name)
+
+    fn add_to(&self, config: &mut Map<String, Value>) {
+        let Self { limits, passive_health_check: check, .. } = self;
+        add_if_set(config, "protocol", self.protocol.as_str().into());
+        add_if_set(config, "connect_timeout_ms", self.connect_timeout_ms.into());
+        for (key, count) in [
+            ("max_connections", limits.max_connections),
+            ("max_pending_requests", limits.max_pending_requests),
+            ("max_concurrent_requests", limits.max_concurrent_requests),
+        ] {
+            if let Some(count) = count {
+                config.entry("limits").or_insert(Value::Null)[key] = count.into();
+            }
+        }
+        if !is_default(check) {
+            config.insert("passive_health_check".to_owned(), json!(check));
+        }
+    }
 }
 
 impl ProxyDefaults {
@@ -113,7 +180,7 @@ impl ProxyDefaults {
         }
         GLOBAL.clone_into(&mut self.name);
         match self.config.get_mut("protocol") {
-            Some(Value::String(protocol)) => normalize_protocol(protocol)?,
+            Some(Value::String(protocol)) => Protocol::normalize(protocol)?,
             Some(_) => return Err(Refusal::failed("Config.protocol must be a string")),
             None => {}
         }
@@ -128,34 +195,89 @@ impl ProxyDefaults {
                 )));
             }
         }
+        Tracing::of(&self.config).map_err(Refusal::failed)?;
+        self.expose.check().map_err(Refusal::failed)?;
+        check_mesh_gateway(&self.mesh_gateway)?;
         let values = json::count_values(json::encode(&self.config).as_bytes());
         check_count("values in Config", values, CONFIG_VALUES_MAX)?;
         check_count("bytes in defaults", json::encoded_bytes(self), DEFAULTS_BYTES_MAX)?;
         check_meta(&self.meta)
+    }
+
+    pub(crate) fn protocol(&self) -> Option<Protocol> {
+        Protocol::of_config(&self.config)
+    }
+
+    pub(crate) fn http_services(&self) -> Vec<&str> {
+        Vec::from_iter(self.protocol().is_some_and(Protocol::is_http).then_some(WILDCARD))
+    }
+
+    pub(crate) fn without_http_settings(&self) -> Self {
+        let mut earlier = Self { expose: Expose::default(), ..self.clone() };
+        earlier.take_tracing();
+        earlier
+    }
+
+    fn take_tracing(&mut self) -> Map<String, Value> {
+        let is_tracing = |(key, value): &(String, Value)| {
+            envoy_json::is_for_tracing(key) && !value.is_null() && value != ""
+        };
+        let tracing;
+        (tracing, self.config) = std::mem::take(&mut self.config).into_iter().partition(is_tracing);
+        tracing
     }
 }
 
 impl ServiceDefaults {
     pub(crate) fn normalize(&mut self) -> Result<(), Refusal> {
         check_service_name("Name", &self.name)?;
-        normalize_protocol(&mut self.protocol)?;
+        Protocol::normalize(&mut self.protocol)?;
+        self.expose.check().map_err(Refusal::failed)?;
+        check_mesh_gateway(&self.mesh_gateway)?;
         let Upstreams { defaults, overrides } = &mut self.upstream_config;
         if !defaults.name.is_empty() {
             return Err(Refusal::failed("UpstreamConfig.Defaults.Name must be empty"));
         }
-        normalize_protocol(&mut defaults.protocol)?;
+        defaults.normalize()?;
         check_count("overrides", overrides.len(), OVERRIDES_MAX)?;
         let mut seen = BTreeSet::new();
-        for (place, Upstream { name, protocol, .. }) in overrides.iter_mut().enumerate() {
+        for (place, upstream) in overrides.iter_mut().enumerate() {
+            upstream.normalize()?;
+            let name = &upstream.name;
             let field = format!("UpstreamConfig.Overrides[{place}]");
             check_service_name(&format!("{field}.Name"), name)?;
-            normalize_protocol(protocol)?;
             if !seen.insert(name.to_ascii_lowercase()) {
                 return Err(Refusal::failed(format!("{field} defines {name:?} more than once")));
             }
         }
         check_count("bytes in defaults", json::encoded_bytes(self), DEFAULTS_BYTES_MAX)?;
         check_meta(&self.meta)
+    }
+
+    pub(crate) fn protocol(&self) -> Option<Protocol> {
+        Protocol::named(&self.protocol)
+    }
+
+    /// A protocol for all its upstreams counts for the service itself.
+    pub(crate) fn http_services(&self) -> Vec<&str> {
+        let Upstreams { defaults, overrides } = &self.upstream_config;
+        let own = [&self.protocol, &defaults.protocol].map(|protocol| (&self.name, protocol));
+        let all = overrides.iter().map(|upstream| (&upstream.name, &upstream.protocol)).chain(own);
+        let http =
+            all.filter(|(_, protocol)| Protocol::named(protocol).is_some_and(Protocol::is_http));
+        http.map(|(name, _)| name.as_str()).collect()
+    }
+
+    pub(crate) fn without_http_settings(&self) -> Self {
+        let mut earlier =
+            Self { local_request_timeout_ms: 0, expose: Expose::default(), ..self.clone() };
+        let Upstreams { defaults, overrides } = &mut earlier.upstream_config;
+        for upstream in overrides.iter_mut().chain([defaults]) {
+            let max_connections = upstream.limits.max_connections;
+            upstream.limits = Limits { max_connections, ..Limits::default() };
+            upstream.passive_health_check = PassiveHealthCheck::default();
+        }
+        earlier
     }
 }
 
@@ -164,7 +286,16 @@ impl ServiceDefaults {
 #[serde(default, rename_all = "PascalCase")]
 pub struct Defaults {
     proxy: ProxyDefaults,
-    pub(crate) service: ServiceDefaults,
+    service: ServiceDefaults,
+    /// The keys for tracing. They travel apart, because agents of 0.4.0 serve no proxy that has them.
+    #[serde(skip_serializing_if = "is_default")]
+    tracing: Map<String, Value>,
+    /// See [`HttpMode`]. Servers of 0.4.0 send neither this field nor the next.
+    #[serde(skip_serializing_if = "is_default")]
+    pub carries_http: bool,
+    /// Whether any chain can differ from a direct connection over TCP.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_chains: bool,
 }
 
 fn add_if_set(config: &mut Map<String, Value>, key: &str, value: Value) {
@@ -178,10 +309,20 @@ impl Defaults {
     pub fn of(registry: &Registry, service: &str) -> Self {
         let body =
             |kind, name| stored::find(registry, kind, name).map_or("{}", |found| &found.body);
+        let mut proxy: ProxyDefaults = json::stored(body(Kind::ProxyDefaults, GLOBAL));
+        let carries_http = HttpMode::of(registry).carries_http();
         Self {
-            proxy: json::stored(body(Kind::ProxyDefaults, GLOBAL)),
+            tracing: proxy.take_tracing(),
+            proxy,
             service: json::stored(body(Kind::ServiceDefaults, service)),
+            carries_http,
+            has_chains: carries_http || !stored::all(registry, Kind::ServiceResolver).is_empty(),
         }
+    }
+
+    /// The defaults for `Proxy.Expose`.
+    pub fn expose(&self) -> Expose {
+        self.service.expose.clone().or(&self.proxy.expose)
     }
 
     /// The defaults for `Proxy.Config`.
@@ -190,24 +331,21 @@ impl Defaults {
         add_if_set(&mut config, "protocol", own.protocol.as_str().into());
         add_if_set(&mut config, "max_inbound_connections", own.max_inbound_connections.into());
         add_if_set(&mut config, "local_connect_timeout_ms", own.local_connect_timeout_ms.into());
+        add_if_set(&mut config, "local_request_timeout_ms", own.local_request_timeout_ms.into());
+        config.extend(self.tracing.clone());
         config
     }
 
     /// The defaults for the `Config` of the upstream with this destination.
     pub fn upstream_config(&self, destination: &str) -> Map<String, Value> {
         let mut config = Map::new();
-        if let Some(protocol) = self.proxy.config.get("protocol") {
+        // With HTTP, it would hide the protocol of the destination's own defaults.
+        if let Some(protocol) = self.proxy.config.get("protocol").filter(|_| !self.carries_http) {
             add_if_set(&mut config, "protocol", protocol.clone());
         }
         let Upstreams { defaults, overrides } = &self.service.upstream_config;
         let own = overrides.iter().find(|upstream| upstream.name.eq_ignore_ascii_case(destination));
-        for upstream in [defaults].into_iter().chain(own) {
-            add_if_set(&mut config, "protocol", upstream.protocol.as_str().into());
-            add_if_set(&mut config, "connect_timeout_ms", upstream.connect_timeout_ms.into());
-            if let Some(count) = upstream.limits.max_connections {
-                config.insert("limits".to_owned(), json!({ "max_connections": count }));
-            }
-        }
+        [defaults].into_iter().chain(own).for_each(|upstream| upstream.add_to(&mut config));
         config
     }
 }

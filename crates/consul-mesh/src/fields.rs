@@ -3,10 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use quorate_consul_catalog::acl::WILDCARD;
+use quorate_consul_catalog::definitions::envoy_json;
+use quorate_consul_catalog::formats::GoDuration;
 use quorate_consul_catalog::formats::json::{self, is_same_name};
 use quorate_consul_catalog::refusal::Refusal;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 /// Answers repeat the name of a destination for each of its sources.
 const NAME_BYTES_MAX: usize = 256;
@@ -17,10 +20,30 @@ pub(crate) const TEXT_BYTES_MAX: usize = 512;
 
 pub(crate) type Meta = BTreeMap<String, String>;
 
-/// Fields whose keys are the user's own.
-const OPAQUE: [&str; 3] = ["Config", "Meta", "LegacyMeta"];
+/// Envoy refuses a much longer timeout, and with it all clusters or routes of a service.
+const TIMEOUT_MAX: GoDuration = GoDuration::seconds(365 * 24 * 3600);
+
+/// Fields whose content no table here describes.
+const OPAQUE: [&str; 4] = ["Config", "Meta", "LegacyMeta", "MeshGateway"];
+/// Fields with a block for each of the user's names.
+const KEYED: [&str; 2] = ["Subsets", "Failover"];
 /// Fields that hold one block. The JSON form of HCL puts a block into a list.
-const BLOCKS: [&str; 6] = ["Config", "Meta", "LegacyMeta", "UpstreamConfig", "Defaults", "Limits"];
+const BLOCKS: [&str; 14] = [
+    "Config",
+    "Meta",
+    "LegacyMeta",
+    "UpstreamConfig",
+    "Defaults",
+    "Limits",
+    "Expose",
+    "MeshGateway",
+    "PassiveHealthCheck",
+    "Match",
+    "HTTP",
+    "Destination",
+    "Redirect",
+    "TLS",
+];
 /// Fields that the server derives. Clients send them back with an entry that they have read.
 const DERIVED: [&str; 6] =
     ["CreateIndex", "ModifyIndex", "Hash", "Precedence", "CreatedAt", "UpdatedAt"];
@@ -37,27 +60,67 @@ const fn feature(name: &'static str, fields: &'static [&'static str]) -> Feature
     Feature { name, fields, neutral: "" }
 }
 
-const MISSING: &[Feature] = &[
+/// The kinds of entries that share their fields.
+#[derive(Clone, Copy)]
+pub(crate) enum Family {
+    /// Intentions and defaults.
+    Policy,
+    /// Resolvers, splitters, routers and gateways.
+    Routing,
+}
+
+impl Family {
+    fn missing(self) -> impl Iterator<Item = &'static Feature> {
+        let own = match self {
+            Self::Policy => MISSING_IN_POLICIES,
+            Self::Routing => MISSING_IN_ROUTING,
+        };
+        own.iter().chain(MISSING_EVERYWHERE)
+    }
+}
+
+const MISSING_IN_POLICIES: &[Feature] = &[
     feature("HTTP permissions", &["Permissions", "JWT"]),
-    feature("settings for HTTP", &["LocalRequestTimeoutMs", "MaxRequestHeadersKB", "RateLimits"]),
-    feature("exposed paths", &["Expose"]),
-    feature("gateways", &["Destination", "ExternalSNI"]),
-    Feature { neutral: "none", ..feature("gateways", &["MeshGateway", "OverrideMeshGateway"]) },
+    feature("limits for HTTP", &["MaxRequestHeadersKB", "RateLimits"]),
+    feature("destinations outside the catalog", &["Destination", "ExternalSNI"]),
+    Feature { neutral: "none", ..feature("mesh gateways", &["OverrideMeshGateway"]) },
     feature("transparent proxies", &["TransparentProxy"]),
     Feature { neutral: "direct", ..feature("transparent proxies", &["Mode"]) },
     Feature { neutral: "strict", ..feature("calls without mutual TLS", &["MutualTLSMode"]) },
-    feature("peers", &["Peer", "SourcePeer", "SamenessGroup", "SourceSamenessGroup"]),
-    feature("failover", &["FailoverPolicy", "PrioritizeByLocality"]),
     feature("extensions of Envoy", &["EnvoyExtensions", "EnvoyListenerJSON", "EnvoyClusterJSON"]),
     feature("access logs", &["AccessLogs"]),
-    feature("limits of requests", &["MaxPendingRequests", "MaxConcurrentRequests"]),
-    feature("passive checks in defaults", &["PassiveHealthCheck"]),
     feature(
         "exact balancing in defaults",
         &["BalanceInboundConnections", "BalanceOutboundConnections"],
     ),
     feature("addresses in intentions", &["DefaultAddr", "DefaultPort"]),
     Feature { neutral: "consul", ..feature("other types of sources", &["Type", "SourceType"]) },
+];
+const MISSING_IN_ROUTING: &[Feature] = &[
+    feature("federation", &["Datacenter", "Datacenters"]),
+    feature("several targets of a failover", &["Targets", "Policy"]),
+    feature("other policies of balancing", &["LoadBalancer"]),
+    feature("changes of headers", &["RequestHeaders", "ResponseHeaders"]),
+    feature("other conditions for retries", &["RetryOn"]),
+    feature("paths without letter case", &["CaseInsensitive"]),
+    feature(
+        "other settings for a gateway's TLS",
+        &["SDS", "TLSMinVersion", "TLSMaxVersion", "CipherSuites"],
+    ),
+    feature(
+        "limits in a gateway's entry",
+        &[
+            "Defaults",
+            "MaxConnections",
+            "MaxPendingRequests",
+            "MaxConcurrentRequests",
+            "PassiveHealthCheck",
+        ],
+    ),
+];
+const MISSING_EVERYWHERE: &[Feature] = &[
+    feature("peers", &["Peer", "SourcePeer", "SamenessGroup", "SourceSamenessGroup"]),
+    feature("failover by locality", &["FailoverPolicy", "PrioritizeByLocality"]),
     Feature {
         neutral: "default",
         ..feature("namespaces", &["Namespace", "SourceNS", "DestinationNS"])
@@ -101,15 +164,17 @@ fn asks_for_nothing(value: &Value, neutral: &str) -> bool {
 
 /// Removes the derived fields and those of missing features, at any depth. Returns the latter if
 /// they ask for anything.
-pub(crate) fn sift(value: &mut Value) -> Vec<Unenforced> {
+pub(crate) fn sift(value: &mut Value, family: Family) -> Vec<Unenforced> {
     let fields = match value {
         Value::Object(fields) => fields,
-        Value::Array(items) => return items.iter_mut().flat_map(sift).collect(),
+        Value::Array(items) => {
+            return items.iter_mut().flat_map(|item| sift(item, family)).collect();
+        }
         _ => return Vec::new(),
     };
     let mut found = Vec::new();
     fields.retain(|name, value| {
-        for missing in MISSING {
+        for missing in family.missing() {
             let Some(field) = find(missing.fields, name) else { continue };
             if asks_for_nothing(value, missing.neutral) {
                 return KEPT.contains(&field);
@@ -118,19 +183,42 @@ pub(crate) fn sift(value: &mut Value) -> Vec<Unenforced> {
             found.push(Unenforced { field, feature: missing.name, value: value.take() });
             return false;
         }
-        if let Some([block]) = value.as_array_mut().map(Vec::as_mut_slice)
-            && find(&BLOCKS, name).is_some()
-        {
-            *value = block.take();
+        if find(&BLOCKS, name).is_some() {
+            unlist(value);
         }
         match find(&OPAQUE, name) {
             Some("Config") => found.extend(sift_config(value)),
             Some(_) => {}
-            None => found.extend(sift(value)),
+            None if find(&KEYED, name).is_some() => found.extend(sift_keyed(value, family)),
+            None => found.extend(sift(value, family)),
         }
         find(&DERIVED, name).is_none()
     });
     found
+}
+
+fn unlist(value: &mut Value) {
+    if let Some([block]) = value.as_array_mut().map(Vec::as_mut_slice) {
+        *value = block.take();
+    }
+}
+
+/// The keys are no fields: a subset may have the name `peer`. HCL can give each key its own block.
+fn sift_keyed(value: &mut Value, family: Family) -> Vec<Unenforced> {
+    if let Some(parts) = value.as_array().filter(|parts| parts.iter().all(Value::is_object)) {
+        let pairs = Vec::from_iter(parts.iter().filter_map(Value::as_object).flatten());
+        let merged = Map::from_iter(pairs.iter().map(|&(key, block)| (key.clone(), block.clone())));
+        // With a repeated key, it stays a list, which does not decode.
+        if merged.len() == pairs.len() {
+            *value = merged.into();
+        }
+    }
+    let blocks = value.as_object_mut().into_iter().flat_map(Map::values_mut);
+    let sift_block = |block: &mut Value| {
+        unlist(block);
+        sift(block, family)
+    };
+    blocks.flat_map(sift_block).collect()
 }
 
 /// `Config` is free for any proxy to interpret, but xDS refuses to serve a proxy with these keys.
@@ -138,13 +226,10 @@ fn sift_config(config: &mut Value) -> Vec<Unenforced> {
     let mut found = Vec::new();
     if let Value::Object(keys) = config {
         keys.retain(|key, value| {
-            let key = key.to_ascii_lowercase();
-            let changes_envoy = key.starts_with("envoy_")
-                && (key.contains("_json") || key.ends_with("_socket_dir"));
-            if !changes_envoy || asks_for_nothing(value, "") {
+            if !envoy_json::changes_resources(key) || asks_for_nothing(value, "") {
                 return true;
             }
-            let field = format!("Config.{key}");
+            let field = format!("Config.{}", key.to_ascii_lowercase());
             found.push(Unenforced { field, feature: "extensions of Envoy", value: value.take() });
             false
         });
@@ -178,9 +263,17 @@ pub(crate) fn malformed(problem: impl std::fmt::Display) -> Refusal {
     Refusal::bad(format!("Request decoding failed: {problem}"))
 }
 
+/// [`decode_in`] the family of intentions and defaults.
+pub(crate) fn decode<T: DeserializeOwned>(value: Value) -> Result<T, Refusal> {
+    decode_in(Family::Policy, value)
+}
+
 /// Refuses unenforced fields, and unknown ones: a misspelt restriction must not pass.
-pub(crate) fn decode<T: DeserializeOwned>(mut value: Value) -> Result<T, Refusal> {
-    if let Some(unenforced) = sift(&mut value).first() {
+pub(crate) fn decode_in<T: DeserializeOwned>(
+    family: Family,
+    mut value: Value,
+) -> Result<T, Refusal> {
+    if let Some(unenforced) = sift(&mut value, family).first() {
         return Err(unenforced.refusal());
     }
     let (decoded, unknown) = json::decode(value).map_err(malformed)?;
@@ -202,6 +295,19 @@ pub(crate) fn check_name(field: &str, name: &str) -> Result<(), Refusal> {
         return Ok(());
     };
     Err(Refusal::failed(problem))
+}
+
+pub(crate) fn check_service_name(field: &str, name: &str) -> Result<(), Refusal> {
+    refuse_if(name == WILDCARD, format_args!("{field} must name a service, not a wildcard"))?;
+    check_name(field, name)
+}
+
+pub(crate) fn check_timeout(field: &str, timeout: GoDuration) -> Result<(), Refusal> {
+    refuse_if(timeout.0 > TIMEOUT_MAX.0, format_args!("{field} can be at most {TIMEOUT_MAX}"))
+}
+
+pub(crate) fn refuse_if(is_wrong: bool, problem: impl std::fmt::Display) -> Result<(), Refusal> {
+    if is_wrong { Err(Refusal::failed(problem)) } else { Ok(()) }
 }
 
 pub(crate) fn check_meta(meta: &Meta) -> Result<(), Refusal> {

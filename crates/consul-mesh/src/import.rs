@@ -15,6 +15,7 @@ use serde_json::Value;
 use crate::callers::Action;
 use crate::fields::Meta;
 use crate::intentions::Source;
+use crate::routing::Routing;
 use crate::salvage::{Salvage, Salvaged};
 use crate::stored;
 
@@ -59,7 +60,8 @@ impl Extension for MeshImport {
     fn finish(&mut self, imported: &mut Imported) -> Result<(), Refusal> {
         let Self { mut salvage, rows } = std::mem::take(self);
         add_rows(&mut salvage, rows);
-        let Salvaged { entries, losses } = salvage.finish();
+        let Salvaged { mut entries, mut losses } = salvage.finish();
+        losses.extend(Routing::default().retain_fitting(&mut entries));
         for entry in &entries {
             // Namespaces of Consul Enterprise can repeat the name of defaults.
             if stored::find(&imported.registry, entry.kind(), entry.name()).is_none() {

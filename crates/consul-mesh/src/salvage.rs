@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::callers::Action;
 use crate::entry::{Entry, Kind};
-use crate::fields::{self, Unenforced};
+use crate::fields::{self, Family, Unenforced};
 use crate::intentions::{ServiceIntentions, Source};
 
 /// The extensions of Envoy that cannot refuse a call.
@@ -24,7 +24,7 @@ const HARMLESS_EXTENSIONS: [&str; 3] =
 pub struct Salvage {
     /// By their destination in lower case.
     intentions: BTreeMap<String, ServiceIntentions>,
-    defaults: Vec<Entry>,
+    others: Vec<Entry>,
     /// The keys of `intentions` that must deny every call.
     closed: BTreeSet<String>,
     is_all_closed: bool,
@@ -85,6 +85,8 @@ impl Salvage {
                     self.close(&name, &format!("{title} [{refusal}]"));
                 }
             }
+            // Without one of its fields, it could send calls to the wrong place.
+            Ok(kind) if kind.is_for_routing() => self.add_whole(&title, entry),
             Ok(kind) => self.add_defaults(kind, &name, entry),
             Err(_) => self.lose(title),
         }
@@ -110,7 +112,7 @@ impl Salvage {
         for mut source in fields::items(fields::take(&mut entry, "Sources").unwrap_or_default()) {
             let name = text(&source, "Name").to_owned();
             let title = format!("the intention {name:?} => {destination:?}");
-            let unenforced = fields::sift(&mut source);
+            let unenforced = fields::sift(&mut source, Family::Policy);
             let source = match &unenforced[..] {
                 [] => fields::decode(source)?,
                 // No peer can connect. A local service of the same name is another caller.
@@ -137,7 +139,7 @@ impl Salvage {
 
     fn add_defaults(&mut self, kind: Kind, name: &str, mut entry: Value) {
         let title = format!("{} {name:?}", kind.name());
-        for unenforced in fields::sift(&mut entry) {
+        for unenforced in fields::sift(&mut entry, Family::Policy) {
             let part = format!("{} of {title}", unenforced.field);
             if !may_restrict(unenforced) {
                 self.lose(part);
@@ -148,14 +150,18 @@ impl Salvage {
                 self.close(name, &part);
             }
         }
+        self.add_whole(&title, entry);
+    }
+
+    fn add_whole(&mut self, title: &str, entry: Value) {
         match Entry::decode(entry) {
-            Ok(entry) => self.defaults.push(entry),
+            Ok(entry) => self.others.push(entry),
             Err(refusal) => self.lose(format!("{title} [{refusal}]")),
         }
     }
 
     pub(crate) fn finish(self) -> Salvaged {
-        let Self { intentions, defaults: mut entries, closed, is_all_closed, mut losses } = self;
+        let Self { intentions, others: mut entries, closed, is_all_closed, mut losses } = self;
         for (key, mut intentions) in intentions {
             if is_all_closed || closed.contains(&key) {
                 deny_all(&mut intentions);

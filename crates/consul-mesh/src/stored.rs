@@ -10,20 +10,23 @@ use quorate_registry::{Document, Operation, Registry, Stored, Verb};
 
 use crate::COLLECTION;
 use crate::entry::{Entry, Kind};
+use crate::http_mode;
 
 const BY_ID: &str = "id";
+/// Its name has its version. See [`next_revision`].
+const REVISION: &str = "settings/revision-1";
 
 fn document_id(folder: &str, name: &str) -> String {
     format!("{folder}/{}", name.to_ascii_lowercase())
 }
 
 pub fn find<'a>(registry: &'a Registry, kind: Kind, name: &str) -> Option<&'a Stored<Document>> {
-    registry.document(COLLECTION, &document_id(kind.name(), name))
+    registry.document(kind.collection(), &document_id(kind.name(), name))
 }
 
 /// All entries of a kind, ordered by name.
 pub fn all(registry: &Registry, kind: Kind) -> Vec<Stored<Document>> {
-    registry.documents(COLLECTION, &document_id(kind.name(), ""))
+    registry.documents(kind.collection(), &document_id(kind.name(), ""))
 }
 
 pub fn with_intention<'a>(registry: &'a Registry, id: &str) -> Option<&'a Stored<Document>> {
@@ -52,7 +55,7 @@ pub(crate) fn replacement(
     let Some(entry) = new.or(old) else { return Vec::new() };
     let verb = if new.is_some() { Verb::SetAt(old_index) } else { Verb::DeleteAt(old_index) };
     let id = document_id(entry.kind().name(), entry.name());
-    let mut operations = vec![document(verb, COLLECTION, id, &new)];
+    let mut operations = vec![document(verb, entry.kind().collection(), id, &new)];
     let (old_ids, new_ids) = (ids(old), ids(new));
     for id in old_ids.difference(&new_ids) {
         operations.push(document(Verb::Delete, COLLECTION, document_id(BY_ID, id), &()));
@@ -65,5 +68,26 @@ pub(crate) fn replacement(
 
 /// The operation that creates an entry of the settings, unless one of its name exists.
 pub fn bootstrap(entry: &Entry) -> Operation {
-    document(Verb::Ensure, COLLECTION, document_id(entry.kind().name(), entry.name()), entry)
+    let kind = entry.kind();
+    document(Verb::Ensure, kind.collection(), document_id(kind.name(), entry.name()), entry)
+}
+
+/// Belongs into each transaction that depends on [`crate::Routing`]. It fails if another has come
+/// between, so two entries that are each valid cannot break a chain together. Intentions do not
+/// take part, so their writers cannot starve it.
+pub fn next_revision(registry: &Registry) -> Operation {
+    let index = registry.document(COLLECTION, REVISION).map_or(0, |stored| stored.modify_index);
+    document(Verb::SetAt(index), COLLECTION, REVISION.to_owned(), &index)
+}
+
+/// Whether servers below the format level of HTTP would ignore any of this document.
+pub fn needs_http_level(document: &Document) -> bool {
+    let folder = document.id.split_once('/').map_or("", |(folder, _)| folder);
+    match Kind::parse(folder) {
+        Ok(Kind::ServiceIntentions) => false,
+        Ok(kind) => {
+            kind.collection() == document.collection && Entry::of(kind, document).needs_http_level()
+        }
+        Err(_) => document.collection == COLLECTION && document.id == http_mode::DOCUMENT,
+    }
 }

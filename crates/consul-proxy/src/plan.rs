@@ -73,6 +73,12 @@ impl Plan {
     /// Reads an answer of `/v1/agent/service/ID`.
     pub(crate) fn registered(answer: Value) -> Result<Self, ProxyError> {
         let service = ProxyService::runnable(answer)?;
+        if let Some(kind) = service.gateway_kind() {
+            let kind = kind.name();
+            return Err(ProxyError::Unsupported(format!(
+                "gateways (Kind {kind:?}) without Envoy: run `connect envoy`"
+            )));
+        }
         let upstreams = service.proxy.upstreams.iter().map(Upstream::registered);
         let plan = Self {
             service: service.proxy.destination_service_name.clone(),

@@ -8,7 +8,7 @@ use quorate_fuzz::fuzz;
 use crate::messages::discovery::DiscoveryRequest;
 use crate::resources::Kind;
 use crate::session::Session;
-use crate::{Resources, Settings, Telemetry, fixtures};
+use crate::{Resources, Role, Settings, Telemetry, fixtures};
 
 #[test]
 fn fuzz_envoy_settings() {
@@ -19,9 +19,18 @@ fn fuzz_envoy_settings() {
         Telemetry::of(&service, &variable).ok()?;
         let callers = Callers::uniform(Action::Allow).with(&service.id, Action::Deny);
         let settings = Settings::of(&service).ok()?;
-        Some(Resources::new(&fixtures::state(&service, &callers, &[]), Some(&settings)))
+        let role = Role::Sidecar(fixtures::sidecar(&service, &callers, None));
+        Some(Resources::new(&fixtures::state(&service, role), Some(&settings)))
     };
-    fuzz(20, &[fixtures::registration().to_string()], |bytes| translate(bytes).is_some());
+    let with_http = r#"{"Kind": "connect-proxy", "Port": 1, "Proxy": {"DestinationServiceName": "a",
+        "Expose": {"Paths": [{"Path": "/a?b", "ListenerPort": 2, "LocalPathPort": 3}]},
+        "Config": {"protocol": "grpc", "local_idle_timeout_ms": 1,
+            "envoy_listener_tracing_json": "{\"a\": [1, null]}",
+            "envoy_extra_static_clusters_json": "{\"name\": \"a\"}, {\"name\": \"b\"}"}}}"#;
+    let gateway = r#"{"Kind": "ingress-gateway", "Proxy": {"Config":
+        {"envoy_gateway_bind_addresses": {"a": [{"Address": "::1", "Port": -1}]}}}}"#;
+    let samples = [&fixtures::registration().to_string(), with_http, gateway];
+    fuzz(20, &samples, |bytes| translate(bytes).is_some());
 }
 
 #[test]

@@ -10,9 +10,9 @@
 //!   messages              the part of Envoy's API that we use
 //! ```
 //!
-//! Envoy drains the connections of a listener that changes. So listeners and clusters depend only on
-//! the proxy's registration. Certificates, intentions and instances travel as secrets and endpoints,
-//! which Envoy replaces in place.
+//! Envoy drains the connections of a listener that changes. So listeners depend only on the
+//! proxy's registration, on protocols, and on the entry of a gateway. Certificates, intentions, instances
+//! and weights travel as secrets, endpoints and routes, which Envoy replaces in place.
 
 mod bootstrap;
 #[cfg(test)]
@@ -26,10 +26,13 @@ mod settings;
 mod state;
 mod stream;
 
-pub use bootstrap::{AgentTls, Bootstrap, ClientCertificate, Telemetry};
+pub use bootstrap::{AgentTls, Bootstrap, ClientCertificate, Telemetry, TokenPlace};
 pub use resources::Resources;
 pub use settings::Settings;
-pub use state::{Instance, Place, ProxyState, Target};
+pub use state::{
+    Ingress, Instance, Place, Pool, ProxyState, Reach, Role, Sidecar, Terminated, TerminatedSubset,
+    Terminating,
+};
 pub use stream::{ResourceSource, answer};
 
 /// The version of Envoy that the tests run. Nomad chooses its image by it.

@@ -1,12 +1,17 @@
 //! Reads Envoy's part of a registration. `Config` may also have keys for other proxies.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use quorate_consul_catalog::definitions::proxy::{Proxy, ProxyError, ProxyService, Upstream};
+use quorate_consul_catalog::definitions::envoy_json::{self, Tracing};
+use quorate_consul_catalog::definitions::expose::ExposedPath;
+use quorate_consul_catalog::definitions::proxy::{
+    BindAddress, Proxy, ProxyError, ProxyService, Upstream,
+};
 use quorate_consul_catalog::definitions::proxy_config::{
     self, Number, ProxyConfig, UpstreamConfig,
 };
-use quorate_consul_catalog::formats::GoDuration;
+use quorate_consul_catalog::formats::{GoDuration, json};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -17,6 +22,13 @@ use crate::state::Place;
 pub struct Settings {
     /// `None` for a proxy without a port.
     pub(crate) public_listener: Option<Place>,
+    /// Where it and the exposed paths listen.
+    pub(crate) public_host: IpAddr,
+    /// Empty for a sidecar. A port is 0 if the entry of an ingress gateway decides it.
+    pub(crate) gateway_addresses: BTreeSet<SocketAddr>,
+    /// How a gateway calls every service.
+    pub(crate) gateway_calls: CallSettings,
+    pub(crate) tracing: Tracing,
     /// `None` for an application that takes no calls.
     pub(crate) application: Option<Place>,
     pub(crate) config: ProxyConfig,
@@ -27,6 +39,11 @@ pub struct Settings {
 
 pub(crate) struct UpstreamSettings {
     pub(crate) listener: Place,
+    pub(crate) calls: CallSettings,
+}
+
+#[derive(Default)]
+pub(crate) struct CallSettings {
     pub(crate) config: UpstreamConfig,
     pub(crate) envoy: EnvoyUpstreamConfig,
 }
@@ -35,6 +52,38 @@ pub(crate) struct UpstreamSettings {
 #[serde(default)]
 pub(crate) struct EnvoyConfig {
     pub(crate) balance_inbound_connections: Balance,
+}
+
+/// For requests to the application. Zero is no limit.
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct LocalTimeouts {
+    pub(crate) local_request_timeout_ms: Number,
+    pub(crate) local_idle_timeout_ms: Number,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct GatewayBinding {
+    envoy_gateway_no_default_bind: bool,
+    envoy_gateway_bind_tagged_addresses: bool,
+    envoy_gateway_bind_addresses: BTreeMap<String, OneOrListed>,
+}
+
+/// HCL's form in JSON puts a block into a list.
+#[derive(Deserialize)]
+#[serde(try_from = "Value")]
+struct OneOrListed(BindAddress);
+
+impl TryFrom<Value> for OneOrListed {
+    type Error = serde_json::Error;
+
+    fn try_from(mut value: Value) -> Result<Self, Self::Error> {
+        if let Some([block]) = value.as_array_mut().map(Vec::as_mut_slice) {
+            value = block.take();
+        }
+        json::decode(value).map(|(address, _other_keys)| Self(address))
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -85,8 +134,24 @@ impl Settings {
             host => bindable("bind_address", host)?,
         };
         let port = config.port(service.port);
+        let is_public = |exposed: &ExposedPath| Some(exposed.listener_port) == port;
+        if service.gateway_kind().is_none() && service.proxy.expose.paths.iter().any(is_public) {
+            let problem = "an exposed path has the port of the public listener";
+            return Err(ProxyError::Invalid(problem.to_owned()));
+        }
+        decode::<LocalTimeouts>(&service.proxy.config)?;
+        let (gateway_addresses, gateway_calls) = match service.gateway_kind() {
+            Some(_) => {
+                (gateway_addresses(service, host)?, CallSettings::of(&service.proxy.config)?)
+            }
+            None => Default::default(),
+        };
         Ok(Self {
             public_listener: port.map(|port| SocketAddr::new(host, port).into()),
+            public_host: host,
+            gateway_addresses,
+            gateway_calls,
+            tracing: Tracing::of(&service.proxy.config)?,
             application: application(&service.proxy),
             config,
             envoy: decode(&service.proxy.config)?,
@@ -98,11 +163,35 @@ impl Settings {
                 .collect::<Result<_, _>>()?,
         })
     }
+
+    /// The address of the exposed paths.
+    pub fn public_host(&self) -> IpAddr {
+        self.public_host
+    }
 }
 
-impl UpstreamSettings {
-    fn of(upstream: &Upstream) -> Result<Self, ProxyError> {
-        let envoy: EnvoyUpstreamConfig = decode(&upstream.config)?;
+fn gateway_addresses(
+    service: &ProxyService,
+    host: IpAddr,
+) -> Result<BTreeSet<SocketAddr>, ProxyError> {
+    let binding: GatewayBinding = decode(&service.proxy.config)?;
+    let tagged =
+        service.tagged_addresses.values().filter(|_| binding.envoy_gateway_bind_tagged_addresses);
+    let named = binding.envoy_gateway_bind_addresses.values().map(|listed| &listed.0);
+    let mut addresses = BTreeSet::new();
+    for BindAddress { address, port } in tagged.chain(named) {
+        let host = bindable("an address of the gateway", address)?;
+        addresses.insert(SocketAddr::new(host, u16::try_from(*port).unwrap_or(0)));
+    }
+    if !binding.envoy_gateway_no_default_bind {
+        addresses.insert(SocketAddr::new(host, service.port));
+    }
+    Ok(addresses)
+}
+
+impl CallSettings {
+    fn of(config: &Map<String, Value>) -> Result<Self, ProxyError> {
+        let envoy: EnvoyUpstreamConfig = decode(config)?;
         if let Some(check) = &envoy.passive_health_check {
             let percentages = [check.max_ejection_percent, check.enforcing_consecutive_5xx];
             if percentages.iter().flatten().any(|percent| percent.0 > 100) {
@@ -111,6 +200,12 @@ impl UpstreamSettings {
                 ));
             }
         }
+        Ok(Self { config: decode(config)?, envoy })
+    }
+}
+
+impl UpstreamSettings {
+    fn of(upstream: &Upstream) -> Result<Self, ProxyError> {
         let listener = match &*upstream.local_bind_socket_path {
             "" => {
                 let host = bindable("LocalBindAddress", upstream.local_bind_host())?;
@@ -118,7 +213,7 @@ impl UpstreamSettings {
             }
             path => Place::Socket { path: path.to_owned(), mode: socket_mode(upstream)? },
         };
-        Ok(Self { listener, config: decode(&upstream.config)?, envoy })
+        Ok(Self { listener, calls: CallSettings::of(&upstream.config)? })
     }
 }
 
@@ -126,8 +221,7 @@ impl UpstreamSettings {
 /// relies on.
 pub(crate) fn decode<T: DeserializeOwned>(config: &Map<String, Value>) -> Result<T, ProxyError> {
     for (key, _) in config.iter().filter(|(_, value)| !value.is_null() && *value != "") {
-        let name = key.to_lowercase();
-        if name.starts_with("envoy_") && (name.contains("_json") || name.ends_with("_socket_dir")) {
+        if envoy_json::changes_resources(key) {
             return Err(ProxyError::Unsupported(format!("the Envoy setting {key}")));
         }
     }
@@ -175,6 +269,14 @@ mod tests {
                 "support the Envoy setting envoy_public_listener_json",
             ),
             ("Config", "ENVOY_bootstrap_JSON_tpl", json!("{}"), "ENVOY_bootstrap_JSON_tpl"),
+            ("Config", "envoy_tracing_json", json!("{}], [{}"), "envoy_tracing_json: trailing"),
+            (
+                "Config",
+                "envoy_extra_static_clusters_json",
+                json!(r#"{"name": "local_app"}"#),
+                "other than",
+            ),
+            ("Config", "local_request_timeout_ms", json!("1s"), "local_request_timeout_ms"),
             ("Config", "bind_address", json!("web.example"), "bind_address is \"web.example\""),
             ("Config", "bind_port", json!(65536), "bind_port: \"65536\" is not"),
             ("Config", "max_inbound_connections", json!(-1), "max_inbound_connections: \"-1\""),

@@ -4,17 +4,22 @@
 //! no key, and keeps its format level. Any server can sign, or change the document at its index.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use quorate_consul_authority::{
-    Authority, AuthorityError, FormerKeys, Handover, KeyKind, Seconds, Signed,
+    Authority, AuthorityError, Bearer, FormerKeys, Handover, KeyKind, Seconds, Signed,
 };
 use quorate_consul_catalog::acl::{Level, Resource};
 use quorate_consul_catalog::authorship::AUTHORITY;
-use quorate_consul_catalog::formats::{GoDuration, json, now, random_uuid};
+use quorate_consul_catalog::formats::{Base64, GoDuration, json, now, random_uuid};
+use quorate_consul_catalog::limits::check_count;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_catalog::store::document;
 use quorate_consul_catalog::work::Steps;
+use quorate_consul_mesh::gateways::is_dns_name;
+use quorate_consul_mesh::http_mode::HttpMode;
+use quorate_consul_mesh::{Entry, Kind, stored};
 use quorate_registry::{Document, Operation, Registry, Scope, Stored, Verb};
 use quorate_store_service::{BackendError, Consistency};
 use serde::{Deserialize, Serialize};
@@ -22,7 +27,7 @@ use tokio::time::sleep;
 
 use crate::access;
 use crate::consul::Consul;
-use crate::messages::SigningRequest;
+use crate::messages::{AgentSigningRequest, SigningRequest};
 use crate::settings::AuthorityOptions;
 
 pub(crate) const DOCUMENT: &str = "state";
@@ -30,6 +35,8 @@ pub(crate) const DOCUMENT: &str = "state";
 pub(crate) const FORMER_KEYS: &str = "former-keys-1";
 /// Attempts to change the authority while other servers do.
 const ATTEMPTS_MAX: usize = 8;
+/// In the certificate of an agent.
+const AGENT_HOSTS_MAX: usize = 64;
 /// Interval at which roots are pruned and renewed.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -98,8 +105,13 @@ pub(crate) async fn create(consul: &Consul) -> Result<(), Refusal> {
 }
 
 /// Returns whether the conditions of the operations have held.
-async fn write(consul: &Consul, operations: Vec<Operation>) -> Result<bool, Refusal> {
+async fn write(consul: &Consul, mut operations: Vec<Operation>) -> Result<bool, Refusal> {
     consul.start_mesh("the certificate authority").await?;
+    // No proxy has run before the first authority, so no application relies on TCP.
+    let store = consul.store();
+    if store.read(HttpMode::of).await? == HttpMode::Unused && store.has_http_mesh_level().await? {
+        operations.push(HttpMode::Enabled.operation(Verb::Ensure));
+    }
     Ok(consul.store().write(operations).await?.is_ok())
 }
 
@@ -159,19 +171,83 @@ pub(crate) async fn keep_up(consul: &Consul) {
 
 /// On a member: signs the key of a service, if the token may write that service.
 pub(crate) async fn sign(consul: &Consul, request: SigningRequest) -> Result<Signed, Refusal> {
-    let settings = consul.settings();
-    settings.connect.require_enabled()?;
+    consul.settings().connect.require_enabled()?;
     let rights = access::resolve(consul, &request.token, None, Consistency::Linearizable).await?;
     rights.require(Resource::Service, &request.service, Level::Write)?;
+    let SigningRequest { service, public_key, for_ingress, .. } = request;
+    let hosts = if for_ingress { hosts_of_ingress(consul, &service).await? } else { Vec::new() };
+    issue(consul, Order { name: service, bearer: |name| Bearer::Service(name), hosts, public_key })
+        .await
+}
+
+/// Only an operator can write the entry, so a gateway's token cannot choose these names.
+async fn hosts_of_ingress(consul: &Consul, gateway: &str) -> Result<Vec<String>, Refusal> {
+    let name = gateway.to_owned();
+    let read =
+        move |registry: &Registry| stored::find(registry, Kind::IngressGateway, &name).cloned();
+    let entry =
+        consul.store().read(read).await?.map(|found| Entry::of(Kind::IngressGateway, &found));
+    Ok(match entry.filter(|entry| entry.name() == gateway) {
+        Some(Entry::Ingress(entry)) => {
+            entry.certified_names(&consul.settings().zones()).into_iter().collect()
+        }
+        _ => Vec::new(),
+    })
+}
+
+/// On a server of `consul agent`: signs the key of an agent, if the token may write its node.
+pub(crate) async fn sign_agent(
+    consul: &Consul,
+    request: AgentSigningRequest,
+) -> Result<Signed, Refusal> {
+    let AgentSigningRequest { node, public_key, hosts, token } = request;
+    let security = &consul.links().security;
+    consul.settings().connect.require_enabled()?;
+    if !security.admits_tokens {
+        return Err(Refusal::forbidden("The servers need auto_encrypt { allow_tls = true }"));
+    }
+    let rights = access::resolve(consul, &token, None, Consistency::Linearizable).await?;
+    rights.require(Resource::Node, &node, Level::Write)?;
+    check_count("names in auto_encrypt", hosts.len(), AGENT_HOSTS_MAX)?;
+    let is_own = |host: &str| {
+        let is_reserved = host.eq_ignore_ascii_case(&security.server_name)
+            || host.to_ascii_lowercase().contains(".ingress.");
+        host.parse::<IpAddr>().is_ok() || (is_dns_name(host) && !is_reserved)
+    };
+    if let Some(host) = hosts.iter().find(|host| !is_own(host)) {
+        return Err(Refusal::bad(format!(
+            "auto_encrypt cannot certify {host:?}: use no wildcard, and no name of servers or gateways"
+        )));
+    }
+    // An upgrade of the agents must not end the way back for the servers.
+    if !consul.store().has_mesh_level().await? {
+        return Err(Refusal::failed(
+            "The mesh has no certificate authority yet: run `consul connect ca rotate`",
+        ));
+    }
+    issue(consul, Order { name: node, bearer: |name| Bearer::Agent(name), hosts, public_key }).await
+}
+
+/// A certificate to which its client has the right.
+struct Order {
+    name: String,
+    bearer: fn(&str) -> Bearer<'_>,
+    hosts: Vec<String>,
+    public_key: Base64,
+}
+
+async fn issue(consul: &Consul, order: Order) -> Result<Signed, Refusal> {
     // The first leaf creates the authority and raises the format level. Bad input must do neither.
-    Authority::check_request(&request.service, &request.public_key.0).map_err(Refusal::bad)?;
+    Authority::check_request(&order.name, &order.public_key.0).map_err(Refusal::bad)?;
     // The time comes before the read, so that no leaf outlives the trust in its root.
-    let time = now().unix_timestamp();
+    let (time, settings) = (now().unix_timestamp(), consul.settings());
     let Record { authority, .. } = signer(consul, time).await?;
     let is_slow = matches!(authority.key_kind(), Ok(KeyKind::Rsa(_)));
     let signed = consul.workers.run(if is_slow { Steps::Long } else { Steps::Short }, move |_| {
-        let SigningRequest { service, public_key, .. } = &request;
-        authority.sign(&settings.datacenter, service, &public_key.0, time).map_err(Refusal::bad)
+        let Order { name, bearer, hosts, public_key } = &order;
+        authority
+            .sign_with_hosts(&settings.datacenter, bearer(name), hosts, &public_key.0, time)
+            .map_err(Refusal::bad)
     });
     signed.await
 }

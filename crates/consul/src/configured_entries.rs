@@ -6,7 +6,9 @@ use std::io;
 use std::sync::Arc;
 
 use quorate_consul_catalog::refusal::Refusal;
-use quorate_consul_mesh::{Salvage, stored};
+use quorate_consul_catalog::store::Store;
+use quorate_consul_mesh::http_mode::HttpMode;
+use quorate_consul_mesh::{Entry, Routing, Salvage, stored};
 use quorate_registry::{Command, Operation, Registry, Row, Snapshot};
 
 use crate::consul::{Consul, lock};
@@ -27,11 +29,20 @@ impl Consul {
     /// On a member: stores the entries of `config_entries` that do not exist.
     pub(crate) async fn create_missing_entries(&self) -> Result<(), Refusal> {
         let (store, settings) = (self.store(), self.settings());
+        let mut missing = Vec::new();
         for entry in Salvage::of_settings(&settings.config_entries).entries {
             let (kind, name) = (entry.kind(), entry.name().to_owned());
-            if store.read(move |registry| stored::find(registry, kind, &name).is_some()).await? {
-                continue;
+            if !store.read(move |registry| stored::find(registry, kind, &name).is_some()).await? {
+                missing.push(entry);
             }
+        }
+        let mut is_complete = true;
+        if missing.iter().any(Entry::needs_http_level) {
+            is_complete = store.has_http_mesh_level().await?;
+            missing =
+                if is_complete { self.fitting(missing).await? } else { below_http_level(&missing) };
+        }
+        for entry in missing {
             // Earlier releases ignored the setting, so it must not close the way back to them.
             if !store.has_mesh_level().await? {
                 return Err(Refusal::failed("the cluster does not use the mesh"));
@@ -43,9 +54,29 @@ impl Consul {
                 written => _ = written?,
             }
         }
-        *lock(&self.server().entries_stored_for) = Arc::downgrade(&settings);
+        if is_complete {
+            *lock(&self.server().entries_stored_for) = Arc::downgrade(&settings);
+        }
         Ok(())
     }
+
+    /// Leaves out the entries that a client could not write either.
+    async fn fitting(&self, mut entries: Vec<Entry>) -> Result<Vec<Entry>, Refusal> {
+        let read = |registry: &Registry| (Routing::documents(registry), HttpMode::of(registry));
+        let (documents, mode) = self.store().read(read).await?;
+        let unfit = entries.extract_if(.., |entry| entry.needs_http() && !mode.carries_http());
+        let describe =
+            |entry: Entry| format!("{} {:?} [it needs HTTP]", entry.kind().name(), entry.name());
+        let mut losses = Vec::from_iter(unfit.map(describe));
+        losses.extend(Routing::decode(&documents).retain_fitting(&mut entries));
+        losses.iter().for_each(|loss| tracing::error!("config_entries: left out {loss}"));
+        Ok(entries)
+    }
+}
+
+/// What release 0.4.0 would have stored. Settings never raise the format level.
+fn below_http_level(entries: &[Entry]) -> Vec<Entry> {
+    entries.iter().filter_map(Entry::without_http_settings).collect()
 }
 
 /// The entries of the settings that a snapshot lacks. They become part of its restore, so that no
@@ -57,9 +88,17 @@ pub(crate) struct MissingEntries {
 
 impl MissingEntries {
     /// Begins with all entries that can be stored.
-    pub(crate) fn of(settings: &Settings, row_bytes_max: usize) -> Self {
+    pub(crate) async fn of(
+        settings: &Settings,
+        store: &Store,
+        row_bytes_max: usize,
+    ) -> Result<Self, Refusal> {
+        let mut entries = Salvage::of_settings(&settings.config_entries).entries;
+        if entries.iter().any(Entry::needs_http_level) && !store.has_http_mesh_level().await? {
+            entries = below_http_level(&entries);
+        }
         let mut missing = Self { rows: BTreeMap::new() };
-        for entry in Salvage::of_settings(&settings.config_entries).entries {
+        for entry in entries {
             match rows_of(vec![stored::bootstrap(&entry)], row_bytes_max) {
                 Ok(rows) => missing.rows.extend(rows),
                 Err(error) => {
@@ -67,7 +106,7 @@ impl MissingEntries {
                 }
             }
         }
-        missing
+        Ok(missing)
     }
 
     /// Drops the entries that this step of the restore brings.

@@ -18,6 +18,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
 
 use crate::endpoints::catalog::rendered::Renderings;
+use crate::endpoints::mesh::routing::RoutingCache;
 use crate::following::Following;
 use crate::links::Links;
 use crate::memory::Memory;
@@ -78,6 +79,7 @@ pub(crate) struct Server {
     pub(crate) roll: Roll,
     pub(crate) sightings: Sightings,
     pub(crate) renderings: Renderings,
+    pub(crate) routing: RoutingCache,
 }
 
 impl Server {

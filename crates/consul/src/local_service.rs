@@ -27,7 +27,10 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 enum DefaultsSource {
     /// The service is no proxy.
     Unneeded,
-    Followed(Followed<Known>),
+    Followed {
+        feed: Followed<Known>,
+        last: Arc<Defaults>,
+    },
     /// The servers are down or of an earlier release, or the token may not read the destination.
     Missing {
         retry_at: Instant,
@@ -72,7 +75,8 @@ impl LocalService {
         let definition =
             self.definition().inspect_err(|_| self.defaults = DefaultsSource::Unneeded)?;
         let mut service = definition.to_service("");
-        let destination = definition.destinations().next();
+        let own_name = definition.gateway_kind().map(|_| definition.name.as_str());
+        let destination = definition.destinations().next().or(own_name);
         if let Some(defaults) = self.defaults_of(destination).await {
             service = with_defaults(&service, &defaults).unwrap_or(service);
         }
@@ -81,14 +85,15 @@ impl LocalService {
         Ok(value)
     }
 
-    /// Fails if the last answer had to do without its defaults. A running proxy would replace its
+    /// The defaults of the last answer. Fails if it had to do without them. A running proxy would replace its
     /// listeners, and then again when the defaults arrive.
-    pub(crate) fn require_defaults(&self) -> Result<(), Refusal> {
-        match self.defaults {
+    pub(crate) fn require_defaults(&self) -> Result<Option<&Defaults>, Refusal> {
+        match &self.defaults {
             DefaultsSource::Missing { .. } => Err(Refusal::failed(
                 "No server has sent the proxy's defaults: check that the servers have a leader, and are upgraded",
             )),
-            _ => Ok(()),
+            DefaultsSource::Followed { last, .. } => Ok(Some(last)),
+            DefaultsSource::Unneeded => Ok(None),
         }
     }
 
@@ -101,7 +106,7 @@ impl LocalService {
         let follow = self.consul.follow_defaults(destination, &self.token);
         let mut followed = timeout(DEFAULTS_PATIENCE, follow).await.ok()?.ok()?;
         let defaults = followed.latest().ok()?.decode::<Defaults>().ok()?;
-        self.defaults = DefaultsSource::Followed(followed);
+        self.defaults = DefaultsSource::Followed { feed: followed, last: Arc::clone(&defaults) };
         Some(defaults)
     }
 
@@ -111,7 +116,7 @@ impl LocalService {
         let new_defaults = async {
             match defaults {
                 DefaultsSource::Unneeded => std::future::pending().await,
-                DefaultsSource::Followed(followed) => followed.changed().await,
+                DefaultsSource::Followed { feed, .. } => feed.changed().await,
                 DefaultsSource::Missing { retry_at } => sleep_until(*retry_at).await,
             }
         };

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use quorate_consul_agent::detours::Detours;
 use quorate_consul_agent::files::{self, StateError};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
@@ -27,6 +28,9 @@ pub(crate) struct Remembered {
     pub(crate) earlier_founders: Vec<BTreeSet<String>>,
     /// The tokens from `/v1/agent/token`, by kind.
     pub(crate) tokens: BTreeMap<String, String>,
+    /// The checks that go through a proxy. Release 0.4.0 drops them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) detours: Detours,
 }
 
 pub(crate) struct Memory {
@@ -137,5 +141,14 @@ mod tests {
             memory.change_now(|it| it.id = id.to_owned()).unwrap();
         }
         assert_eq!(std::fs::read_to_string(path).unwrap(), file);
+    }
+
+    #[test]
+    fn detours_keep_their_format() {
+        let detours =
+            r#","detours":{"c":{"proxy_id":"p","service_id":"s","address":"[::1]:21500"}}}"#;
+        let text = SAMPLE[..SAMPLE.len() - 1].to_owned() + detours;
+        let remembered: Remembered = serde_json::from_str(&text).unwrap();
+        assert_eq!(serde_json::to_string(&remembered).unwrap(), text);
     }
 }

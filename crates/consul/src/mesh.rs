@@ -2,15 +2,20 @@
 
 use std::sync::Arc;
 
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_mesh::Callers;
 
 use crate::consul::Consul;
 use crate::following::{Followed, Known};
 
-fn path(route: &str, service: &str) -> String {
-    format!("connect/{route}/{}", utf8_percent_encode(service, NON_ALPHANUMERIC))
+/// For any part of a URL.
+pub(crate) fn escaped(text: &str) -> PercentEncode<'_> {
+    utf8_percent_encode(text, NON_ALPHANUMERIC)
+}
+
+pub(crate) fn path(route: &str, service: &str) -> String {
+    format!("connect/{route}/{}", escaped(service))
 }
 
 impl Consul {

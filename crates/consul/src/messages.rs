@@ -62,6 +62,8 @@ pub(crate) enum Message {
     LookUp(Inquiry),
     /// Answered by a [`quorate_consul_authority::Signed`]. Servers below format level 5 refuse it.
     Sign(SigningRequest),
+    /// Answered likewise. Release 0.4.0 refuses it.
+    SignAgent(AgentSigningRequest),
 }
 
 /// Asks for the certificate of a service. The server chooses all else in it.
@@ -70,6 +72,19 @@ pub(crate) struct SigningRequest {
     pub(crate) service: String,
     pub(crate) public_key: Base64,
     /// Of the client that wants the certificate, not of the agent.
+    pub(crate) token: String,
+    /// Whether it also needs the hosts in the entry of the ingress gateway with this name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) for_ingress: bool,
+}
+
+/// Asks for the certificate of an agent's ports, with `auto_encrypt`.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct AgentSigningRequest {
+    pub(crate) node: String,
+    pub(crate) public_key: Base64,
+    /// Names and IP addresses.
+    pub(crate) hosts: Vec<String>,
     pub(crate) token: String,
 }
 
@@ -151,6 +166,8 @@ pub(crate) enum Question {
     },
     /// The usable proxies and native instances of a service. Release 0.3.0 refuses it.
     Proxies(String),
+    /// The usable ingress gateways of a service. Release 0.4.0 refuses it.
+    Ingress(String),
     /// The result of a prepared query.
     Query(String),
     Node(String),
@@ -208,6 +225,9 @@ fn messages_of_version_1_keep_their_form() {
         r#"{"Move":{"member":1,"url":"http://a:1"}}"#,
         r#"{"Meet":{"cluster":7,"member":1,"url":"http://a:1","version":3,"incarnations":{"1":9},"others":["http://b:1"]}}"#,
         r#"{"Sign":{"service":"n","public_key":"BAE=","token":""}}"#,
+        r#"{"Sign":{"service":"n","public_key":"BAE=","token":"","for_ingress":true}}"#,
+        r#"{"SignAgent":{"node":"a","public_key":"BAE=","hosts":["localhost"],"token":""}}"#,
+        r#"{"LookUp":{"question":{"Ingress":"n"},"token":"","freshness":"Local","only_passing":true}}"#,
         r#"{"Heard":{"url":"http://a:1","hosts":["b"]}}"#,
         r#"{"Write":{"identity":{"node":"a","secret":"s"},"operations":[{"Service":["Set",{"node":"a","id":"i","name":"n","tags":[],"address":"","port":1,"details":""}]}],"token":"","tokens":{}}}"#,
         r#"{"LookUp":{"question":{"Proxies":"n"},"token":"","freshness":"Local","only_passing":true}}"#,

@@ -136,6 +136,8 @@ pub struct Settings {
     /// From `ports`, with any type: earlier releases started with every value.
     sidecar_min_port: serde_json::Value,
     sidecar_max_port: serde_json::Value,
+    expose_min_port: serde_json::Value,
+    expose_max_port: serde_json::Value,
     /// With any type, for the same reason.
     server_rejoin_age_max: serde_json::Value,
     pub(crate) domain: String,
@@ -428,15 +430,13 @@ impl Settings {
     pub(crate) fn sidecars(&self) -> SidecarSettings {
         const MIN_PORT: u16 = 21000;
         const MAX_PORT: u16 = 21255;
-        let bound = |given: &serde_json::Value, default| match given {
-            serde_json::Value::Null => Some(default),
-            _ => u16::try_from(given.as_u64()?).ok().filter(|&port| port > 0),
-        };
-        let bounds =
-            bound(&self.sidecar_min_port, MIN_PORT).zip(bound(&self.sidecar_max_port, MAX_PORT));
         SidecarSettings {
             datacenter: self.datacenter.clone(),
-            ports: bounds.map(|(min, max)| min..=max),
+            ports: mesh::port_range(
+                &self.sidecar_min_port,
+                &self.sidecar_max_port,
+                MIN_PORT..=MAX_PORT,
+            ),
         }
     }
 

@@ -130,7 +130,7 @@ impl Prepared {
     /// Opens `ports.grpc` and `ports.grpc_tls`. A port that cannot open is only logged, so call this
     /// after binding all ports that a start needs.
     pub async fn open_grpc_ports(&mut self) -> Vec<GrpcListener> {
-        self.grpc_ports.open(&self.settings).await
+        self.grpc_ports.open(&self.settings, &self.data_directory).await
     }
 
     /// Lets the checks together use this many file descriptors, from 4 to 1,024. The default is 64.
@@ -158,6 +158,7 @@ impl Prepared {
             roll: Default::default(),
             sightings: Default::default(),
             renderings: Default::default(),
+            routing: Default::default(),
         })))
     }
 
@@ -212,6 +213,7 @@ impl Prepared {
         let Self { sources, settings, agent, memory, links, spawner, grpc_ports, .. } = self;
         let persisted = settings.acl.enable_token_persistence.then(|| memory.get().tokens.clone());
         let settings = Arc::new(settings);
+        agent.set_detours(memory.get().detours.clone());
         let consul = Arc::new(Consul {
             role,
             sources,

@@ -45,8 +45,8 @@ mod warming;
 pub use alarms::{Alarm, AlarmAction, AlarmKind, Alarms};
 pub use author::Author;
 pub use command::{
-    Command, FOLLOW_LEVEL, FORMAT_LEVEL, LEVEL_0_COMMAND_BYTES_MAX, MESH_LEVEL, MemberAttributes,
-    Publication, REGISTRY_LEVEL, TOKEN_DIGEST_BYTES, Token, USERS_LEVEL,
+    Command, FOLLOW_LEVEL, FORMAT_LEVEL, HTTP_MESH_LEVEL, LEVEL_0_COMMAND_BYTES_MAX, MESH_LEVEL,
+    MemberAttributes, Publication, REGISTRY_LEVEL, TOKEN_DIGEST_BYTES, Token, USERS_LEVEL,
 };
 pub use database::{Applied, Database, DatabaseConfig};
 pub use error::{CommandError, MachineError};

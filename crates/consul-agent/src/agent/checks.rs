@@ -15,6 +15,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
 use super::{Agent, Subject, aliases};
+use crate::detours;
 use crate::probes::Probe;
 use crate::registrations::Registrations;
 
@@ -172,6 +173,8 @@ impl CheckState {
         sleep(Duration::from_millis(random_u64() % FIRST_DELAY_MAX_MS)).await;
         let (mut successes, mut failures) = (0_u32, 0_u32);
         loop {
+            let redirected = self.redirected_probe(agent);
+            let probe = redirected.as_deref().unwrap_or(probe);
             let (health, output) = probe.run(&agent.descriptors).await;
             let settled = if health == Health::Critical {
                 (successes, failures) = (0, failures.saturating_add(1));
@@ -189,6 +192,12 @@ impl CheckState {
             }
             sleep(interval.0.max(INTERVAL_MIN)).await;
         }
+    }
+
+    /// Boxed, so that the tasks of other checks stay small.
+    fn redirected_probe(&self, agent: &Agent) -> Option<Box<Probe>> {
+        let check = detours::redirected(&self.definition, agent.detour_of(&self.definition)?)?;
+        Probe::of(&check, &agent.options.tls).ok()?.map(Box::new)
     }
 
     async fn expire(&self, agent: &Agent) {

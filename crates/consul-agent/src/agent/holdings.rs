@@ -138,6 +138,11 @@ impl Holdings {
         self.bytes
     }
 
+    /// The checks of the service with this ID.
+    pub fn checks_of(&self, id: &str) -> impl Iterator<Item = &CheckDefinition> + use<'_> {
+        self.checks_of.get(id).into_iter().flatten().map(|id| &*self.checks[id])
+    }
+
     /// Everything that a change of the subject can affect.
     pub(super) fn excerpt(&self, subject: &Subject) -> Registrations {
         let Subject::Items { owners, checks } = subject else { return self.registrations.clone() };

@@ -9,11 +9,13 @@ mod plan;
 mod synchronization;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use quorate_consul_catalog::definitions::CheckDefinition;
 use quorate_consul_catalog::formats::GoDuration;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_net::tls::ClientTlsOptions;
@@ -21,6 +23,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::detours::Detours;
 use crate::probes::Descriptors;
 use crate::registrations::{self, Registrations};
 pub use aliases::Reader;
@@ -56,6 +59,7 @@ pub struct Agent {
     /// Whether `attempted` has a value. Every request asks, so this needs no lock.
     has_attempted: AtomicBool,
     options: Options,
+    detours: watch::Sender<Detours>,
     reader: OnceLock<Reader>,
 }
 
@@ -99,6 +103,7 @@ impl Agent {
             attempted: watch::Sender::default(),
             has_attempted: AtomicBool::new(false),
             options,
+            detours: watch::Sender::default(),
             reader: OnceLock::new(),
         }
     }
@@ -115,6 +120,18 @@ impl Agent {
     /// Follows the registrations.
     pub fn changes(&self) -> watch::Receiver<Arc<Holdings>> {
         self.holdings.subscribe()
+    }
+
+    /// Takes effect at the next run of each check.
+    pub fn set_detours(&self, detours: Detours) {
+        self.detours.send_replace(detours);
+    }
+
+    /// Where a check goes in place of its own address.
+    fn detour_of(&self, check: &CheckDefinition) -> Option<SocketAddr> {
+        let detour = self.detours.borrow().get(&check.check_id)?.clone();
+        let has_proxy = self.holdings.borrow().services.contains_key(&detour.proxy_id);
+        (has_proxy && detour.service_id == check.service_id).then_some(detour.address)
     }
 
     /// The running check with this ID.

@@ -1,6 +1,8 @@
 //! Nodes, services and checks as clients send them, and the details that the registry keeps as text.
 
 mod check;
+pub mod envoy_json;
+pub mod expose;
 mod life;
 pub mod proxy;
 pub mod proxy_config;
@@ -16,6 +18,7 @@ use serde_json::{Map, Value};
 pub use self::check::{CheckDefinition, Scripts};
 pub(crate) use self::life::shows_life;
 pub use self::life::{agent_check, member_of, node_check};
+use self::proxy::GatewayKind;
 pub use self::sidecar::{Sidecar, sidecar_of};
 use crate::formats::{GoDuration, is_uuid, json};
 use crate::limits::OUTPUT_BYTES_MAX;
@@ -278,7 +281,25 @@ impl ServiceDetails {
     }
 }
 
+/// The gateway that this instance is, if any.
+pub fn gateway_kind(service: &Service) -> Option<GatewayKind> {
+    // Spares most services the decoding.
+    let details = service.details.contains("-gateway").then_some(&service.details)?;
+    GatewayKind::named(&json::stored::<ServiceDetails>(details).kind)
+}
+
 impl ServiceDefinition {
+    pub fn gateway_kind(&self) -> Option<GatewayKind> {
+        GatewayKind::named(&self.kind)
+    }
+
+    /// Its own port, and the ports of its exposed paths.
+    pub fn listening_ports(&self) -> Vec<u16> {
+        let expose = json::decode::<expose::Expose>(field(&self.proxy, "Expose").clone());
+        let paths = expose.map(|(expose, _)| expose.paths).unwrap_or_default();
+        paths.iter().map(|path| path.listener_port).chain([self.port]).collect()
+    }
+
     /// The services for which this one is a proxy.
     pub fn destinations(&self) -> impl Iterator<Item = &str> {
         destinations(&self.kind, &self.proxy)

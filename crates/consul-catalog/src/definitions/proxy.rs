@@ -1,4 +1,4 @@
-//! The `Proxy` of a service of the kind `connect-proxy`.
+//! The `Proxy` of a service of the kind `connect-proxy`, or of a gateway.
 //!
 //! Agents and the catalog keep it as JSON, because they accept any content there for other programs.
 //! Code that runs a proxy decodes it with [`ProxyService::runnable`], which refuses what it cannot do.
@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use thiserror::Error;
 
+use super::expose::Expose;
 use crate::formats::json;
 use crate::refusal::Refusal;
 
@@ -17,6 +18,28 @@ pub const PROXY_KIND: &str = "connect-proxy";
 pub const UPSTREAMS_MAX: usize = 512;
 
 const LOOPBACK: &str = "127.0.0.1";
+
+/// A proxy at the edge of the mesh. Its configuration entry has the same kind and name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GatewayKind {
+    /// Takes calls from outside.
+    Ingress,
+    /// Takes calls for services without a proxy.
+    Terminating,
+}
+
+impl GatewayKind {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ingress => "ingress-gateway",
+            Self::Terminating => "terminating-gateway",
+        }
+    }
+
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Ingress, Self::Terminating].into_iter().find(|kind| kind.name() == name)
+    }
+}
 
 /// Why no proxy can run a registration.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -42,7 +65,7 @@ impl From<ProxyError> for Refusal {
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct ProxyService {
-    /// [`PROXY_KIND`].
+    /// [`PROXY_KIND`], or the name of a [`GatewayKind`].
     pub kind: String,
     /// Unique on the node.
     #[serde(rename = "ID")]
@@ -54,6 +77,8 @@ pub struct ProxyService {
     /// The port of its public listener.
     pub port: u16,
     pub meta: BTreeMap<String, String>,
+    /// A gateway can listen at these too.
+    pub tagged_addresses: BTreeMap<String, BindAddress>,
     /// The datacenter of the agent.
     pub datacenter: String,
     /// Its settings, with the defaults from configuration entries.
@@ -62,20 +87,47 @@ pub struct ProxyService {
     pub content_hash: String,
 }
 
+/// Where a gateway listens. Nomad sends a negative port for none.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct BindAddress {
+    pub address: String,
+    pub port: i64,
+}
+
 impl ProxyService {
     /// Decodes an answer of `/v1/agent/service/ID`, and checks that a proxy can run it.
     pub fn runnable(answer: Value) -> Result<Self, ProxyError> {
         let (service, _other_fields): (Self, _) =
             json::decode(answer).map_err(|error| ProxyError::Invalid(error.to_string()))?;
         let Self { kind, id, .. } = &service;
+        if service.gateway_kind().is_some() {
+            service.proxy.check_features()?;
+            invalid_if(!service.proxy.upstreams.is_empty(), "a gateway can have no Upstreams")?;
+            return Ok(service);
+        }
         if kind.ends_with("-gateway") {
-            return Err(ProxyError::Unsupported(format!("gateways (Kind {kind:?})")));
+            return Err(ProxyError::Unsupported(format!("gateways of the Kind {kind:?}")));
         }
         if kind != PROXY_KIND {
             return Err(ProxyError::Invalid(format!("the Kind of {id:?} is not {PROXY_KIND:?}")));
         }
         service.proxy.check(&service.datacenter)?;
         Ok(service)
+    }
+
+    /// `None` for a sidecar.
+    pub fn gateway_kind(&self) -> Option<GatewayKind> {
+        GatewayKind::named(&self.kind)
+    }
+
+    /// The service whose rights it needs: a gateway itself, or the destination of a sidecar.
+    pub fn represented(&self) -> &str {
+        if self.gateway_kind().is_some() {
+            &self.service
+        } else {
+            &self.proxy.destination_service_name
+        }
     }
 }
 
@@ -115,10 +167,9 @@ pub struct Proxy {
     /// Empty or `strict` in a proxy that can run.
     #[serde(rename = "MutualTLSMode", skip_serializing_if = "is_unset")]
     pub mutual_tls_mode: String,
-    /// Off in a proxy that can run.
     #[serde(skip_serializing_if = "is_unset")]
-    pub expose: Map<String, Value>,
-    /// Likewise.
+    pub expose: Expose,
+    /// Off in a proxy that can run.
     #[serde(skip_serializing_if = "is_unset")]
     pub access_logs: Map<String, Value>,
     /// Empty in a proxy that can run.
@@ -198,7 +249,7 @@ pub struct Upstream {
     pub destination_port: String,
 }
 
-fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -243,19 +294,21 @@ impl Proxy {
         if self.local_service_address.is_empty() { LOOPBACK } else { &self.local_service_address }
     }
 
-    /// Checks that a proxy in this datacenter can do all that the settings ask for.
-    pub fn check(&self, datacenter: &str) -> Result<(), ProxyError> {
+    fn check_features(&self) -> Result<(), ProxyError> {
         unsupported_if(self.mode == "transparent", "transparent proxies (Proxy.Mode)")?;
-        let exposes = turns_on(&self.expose, "Checks") || turns_on(&self.expose, "Paths");
-        unsupported_if(exposes, "exposed paths (Proxy.Expose)")?;
         unsupported_if(turns_on(&self.access_logs, "Enabled"), "access logs (Proxy.AccessLogs)")?;
         let has_extensions = !self.envoy_extensions.is_empty();
         unsupported_if(has_extensions, "Envoy extensions (Proxy.EnvoyExtensions)")?;
         let is_strict = ["", "strict"].contains(&&*self.mutual_tls_mode);
         unsupported_if(!is_strict, "permissive mutual TLS (Proxy.MutualTLSMode)")?;
         let has_ports = !self.local_service_ports.is_empty();
-        unsupported_if(has_ports, "named ports in the mesh (Proxy.LocalServicePorts)")?;
+        unsupported_if(has_ports, "named ports in the mesh (Proxy.LocalServicePorts)")
+    }
 
+    /// Checks that a sidecar in this datacenter can do all that the settings ask for.
+    pub fn check(&self, datacenter: &str) -> Result<(), ProxyError> {
+        self.check_features()?;
+        self.expose.check().map_err(ProxyError::Invalid)?;
         invalid_if(!["", "direct"].contains(&&*self.mode), "Mode must be direct")?;
         invalid_if(
             ["", "*"].contains(&&*self.destination_service_name),

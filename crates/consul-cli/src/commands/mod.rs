@@ -6,6 +6,7 @@ mod autopilot;
 mod catalog;
 mod config;
 mod connect_ca;
+mod connect_http;
 mod envoy;
 mod event;
 mod intention;
@@ -35,6 +36,7 @@ const FAMILIES: &[&[Command]] = &[
     acl::token::COMMANDS,
     config::COMMANDS,
     connect_ca::COMMANDS,
+    connect_http::COMMANDS,
     intention::COMMANDS,
     login::COMMANDS,
     tls::COMMANDS,
@@ -86,7 +88,10 @@ const GROUPS: &[Group] = &[
 ];
 
 const UNSUPPORTED: &[Unsupported] = &[
-    Unsupported { name: "connect expose", reason: "the mesh has no gateways" },
+    Unsupported {
+        name: "connect expose",
+        reason: "write the entry ingress-gateway with `config write`",
+    },
     Unsupported {
         name: "connect redirect-traffic",
         reason: "the mesh has no transparent proxies; declare upstreams",

@@ -5,13 +5,18 @@ use std::error::Error;
 use goldenscript::Context;
 use quorate_consul_catalog::acl::policies::Granted;
 use quorate_consul_catalog::acl::{Level, Resource, Rights};
+use quorate_consul_catalog::authorship::AUTHORITY;
 use quorate_consul_catalog::formats::hcl;
 use quorate_consul_catalog::refusal::Refusal;
+use quorate_consul_catalog::store::document;
+use quorate_consul_mesh::chain::{Chain, Step};
+use quorate_consul_mesh::http_mode::{HttpMode, http_services};
 use quorate_consul_mesh::intentions::{Draft, load};
 use quorate_consul_mesh::{
-    Action, COLLECTION, Callers, Change, DefaultPolicy, Defaults, Entry, Kind, Salvage, stored,
+    Action, COLLECTION, Callers, Change, DefaultPolicy, Defaults, Entry, GATEWAY_COLLECTION, Kind,
+    Protocol, Routing, Salvage, stored,
 };
-use quorate_registry::{Command, Operation, Registry};
+use quorate_registry::{Command, Operation, Registry, Verb};
 use serde_json::{Value, json};
 
 #[test]
@@ -63,6 +68,35 @@ fn change(words: &[&str]) -> Result<Change, Refusal> {
     })
 }
 
+/// A line for each route.
+fn describe(chain: &Chain) -> Vec<String> {
+    assert_eq!(*chain, serde_json::from_value(json!(chain)).unwrap());
+    let target = |place: usize| {
+        let other = chain.targets[place]
+            .failover
+            .map(|other| format!(" or {}", chain.targets[other].label()));
+        chain.targets[place].label() + &other.unwrap_or_default()
+    };
+    let step = |step| match step {
+        Step::Target(place) => target(place),
+        Step::Split(place) => {
+            let shares = chain.splits[place].shares.iter();
+            Vec::from_iter(
+                shares.map(|share| format!("{}% {}", json!(share.weight), target(share.target))),
+            )
+            .join(", ")
+        }
+    };
+    let routes = chain
+        .routes
+        .iter()
+        .flatten()
+        .map(|branch| format!("{} -> {}", json!(branch.route.conditions()), step(branch.next)));
+    routes
+        .chain([format!("{} {} -> {}", chain.protocol, chain.service, step(chain.otherwise))])
+        .collect()
+}
+
 impl Mesh {
     fn run_line(&mut self, line: &str) -> Result<String, Refusal> {
         let (_, rest) = line.split_once(' ').unwrap_or_default();
@@ -80,7 +114,8 @@ impl Mesh {
             }
             ["write", ..] => self.change(&Change::Write(Entry::decode(parsed())?))?,
             ["salvage", ..] => {
-                let salvaged = Salvage::of_settings(&parsed());
+                let mut salvaged = Salvage::of_settings(&parsed());
+                salvaged.losses.extend(Routing::default().retain_fitting(&mut salvaged.entries));
                 self.registry = Registry::default();
                 self.apply(salvaged.entries.iter().map(stored::bootstrap).collect());
                 lines = salvaged.losses;
@@ -93,8 +128,15 @@ impl Mesh {
                         .to_string(),
                 );
             }
+            ["chain", service, ref protocol @ ..] => {
+                let protocol = protocol.first().and_then(|name| Protocol::named(name));
+                lines = describe(&Chain::compile(&self.routing(), service, protocol)?);
+            }
+            ["http", ref event @ ..] => lines.push(self.http(event)),
             ["stored"] => {
-                let documents = self.registry.documents(COLLECTION, "");
+                let documents = [COLLECTION, GATEWAY_COLLECTION]
+                    .map(|name| self.registry.documents(name, ""))
+                    .concat();
                 lines.extend(
                     documents.iter().map(|stored| format!("{} {}", stored.id, stored.body)),
                 );
@@ -106,8 +148,34 @@ impl Mesh {
 
     fn change(&mut self, change: &Change) -> Result<(), Refusal> {
         let target = change.target(&self.registry).cloned();
-        self.apply(change.plan(target.as_deref(), &self.rights)?);
+        let operations = change.plan(target.as_deref(), &self.rights)?;
+        if change.kind() != Kind::ServiceIntentions {
+            change.check_routing(&self.routing())?;
+        }
+        self.apply(operations);
         Ok(())
+    }
+
+    fn routing(&self) -> Routing {
+        Routing::decode(&Routing::documents(&self.registry))
+    }
+
+    fn http(&mut self, event: &[&str]) -> String {
+        match event {
+            ["authority"] => {
+                self.apply(vec![document(Verb::Set, AUTHORITY, "state".to_owned(), &0)]);
+            }
+            ["enable"] => self.apply(vec![HttpMode::Enabled.operation(Verb::Set)]),
+            ["revision"] => self.apply(vec![stored::next_revision(&self.registry)]),
+            _ => {}
+        }
+        let documents = self.registry.documents(COLLECTION, "");
+        let new = documents.iter().filter(|document| stored::needs_http_level(document));
+        let (mode, services) = (HttpMode::of(&self.registry), http_services(&self.routing(), []));
+        format!(
+            "{mode:?} for {services:?}; of level 6: {:?}",
+            Vec::from_iter(new.map(|document| &document.id))
+        )
     }
 
     fn apply(&mut self, operations: Vec<Operation>) {

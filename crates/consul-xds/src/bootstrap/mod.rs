@@ -6,13 +6,17 @@ mod tests;
 
 use std::net::{IpAddr, SocketAddr};
 
+use quorate_consul_catalog::definitions::envoy_json::Tracing;
 use quorate_consul_catalog::definitions::proxy::ProxyService;
 use serde_json::{Value, json};
 
 pub use self::telemetry::Telemetry;
+use crate::messages::json::extension;
 use crate::state::Place;
 
 const AGENT_CLUSTER: &str = "local_agent";
+const TOKEN_HEADER: &str = "x-consul-token";
+const TOKEN_SECRET: &str = "token";
 /// Envoy's default of 100 is too low for the expression that denies a caller.
 const PATTERN_INSTRUCTIONS_MAX: u32 = 1 << 20;
 
@@ -26,12 +30,34 @@ pub struct Bootstrap<'a> {
     pub tls: Option<AgentTls>,
     /// Empty for none.
     pub token: &'a str,
+    pub token_place: TokenPlace,
     /// Where Envoy serves its administration pages.
     pub admin: SocketAddr,
     /// A file that logs the requests for those pages.
     pub admin_log: Option<&'a str>,
     /// Its metrics.
     pub telemetry: Telemetry,
+    pub tracing: Tracing,
+}
+
+/// How Envoy keeps the token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenPlace {
+    /// As a secret, which the administration pages hide.
+    Secret,
+    /// As a header, which they show.
+    Header,
+}
+
+impl TokenPlace {
+    /// The best place for a version such as `1.40.2`. An unknown version counts as recent.
+    pub fn in_envoy(version: &str) -> Self {
+        /// From this version on, a filter of a cluster can add a secret to a request.
+        const FIRST_WITH_SECRETS: [u32; 2] = [1, 35];
+        let numbers: Result<Vec<u32>, _> = version.split('.').take(2).map(str::parse).collect();
+        let is_old = numbers.is_ok_and(|numbers| numbers[..] < FIRST_WITH_SECRETS[..]);
+        if is_old { Self::Header } else { Self::Secret }
+    }
 }
 
 /// How Envoy and its agent authenticate each other.
@@ -68,8 +94,15 @@ impl Bootstrap<'_> {
         });
         let clusters =
             [self.agent_cluster()].into_iter().chain(self.telemetry.clusters(self.admin));
-        json!({
-            "node": { "id": self.service.id, "cluster": self.service.proxy.destination_service_name },
+        let clusters = clusters.chain(self.tracing.clusters.iter().cloned());
+        let in_header = self
+            .token_in(TokenPlace::Header)
+            .map(|token| json!({ "key": TOKEN_HEADER, "value": token }));
+        let in_secret = self.token_in(TokenPlace::Secret).map(|token| {
+            json!({ "name": TOKEN_SECRET, "generic_secret": { "secret": { "inline_string": token } } })
+        });
+        let mut bootstrap = json!({
+            "node": { "id": self.service.id, "cluster": self.service.represented() },
             "admin": { "address": address(&self.admin.into()), "access_log": admin_log.as_slice() },
             "layered_runtime": { "layers": [{
                 "name": "base",
@@ -78,6 +111,7 @@ impl Bootstrap<'_> {
             "static_resources": {
                 "clusters": Vec::from_iter(clusters),
                 "listeners": self.telemetry.listeners(),
+                "secrets": in_secret.as_slice(),
             },
             "dynamic_resources": {
                 "cds_config": from_agent,
@@ -88,14 +122,22 @@ impl Bootstrap<'_> {
                     "set_node_on_first_message_only": true,
                     "grpc_services": [{
                         "envoy_grpc": { "cluster_name": AGENT_CLUSTER, "retry_policy": retries },
-                        "initial_metadata": [{ "key": "x-consul-token", "value": self.token }],
+                        "initial_metadata": in_header.as_slice(),
                     }],
                 },
             },
             "stats_config": { "stats_tags": self.telemetry.tags(self.service) },
             "stats_sinks": self.telemetry.sinks,
             "stats_flush_interval": format!("{:.3}s", self.telemetry.flush_interval.as_secs_f64()),
-        })
+        });
+        if let Some(tracing) = &self.tracing.of_bootstrap {
+            bootstrap["tracing"] = tracing.clone();
+        }
+        bootstrap
+    }
+
+    fn token_in(&self, place: TokenPlace) -> Option<&str> {
+        Some(self.token).filter(|token| self.token_place == place && !token.is_empty())
     }
 
     fn agent_cluster(&self) -> Value {
@@ -107,11 +149,34 @@ impl Bootstrap<'_> {
                 "connection_keepalive": { "interval": "30s", "timeout": "10s" },
             } },
         });
+        if self.token_in(TokenPlace::Secret).is_some() {
+            cluster["typed_extension_protocol_options"][OPTIONS]["http_filters"] = token_filters();
+        }
         if let Some(tls) = &self.tls {
             cluster["transport_socket"] = tls.transport();
         }
         cluster
     }
+}
+
+/// Adds the secret token to each request for the agent.
+fn token_filters() -> Value {
+    let credential = extension(
+        "envoy.http.injected_credentials.generic",
+        "extensions.http.injected_credentials.generic.v3.Generic",
+        json!({ "credential": { "name": TOKEN_SECRET }, "header": TOKEN_HEADER }),
+    );
+    let injector = extension(
+        "envoy.filters.http.credential_injector",
+        "extensions.filters.http.credential_injector.v3.CredentialInjector",
+        json!({ "overwrite": true, "credential": credential }),
+    );
+    let codec = extension(
+        "envoy.filters.http.upstream_codec",
+        "extensions.filters.http.upstream_codec.v3.UpstreamCodec",
+        json!({}),
+    );
+    json!([injector, codec])
 }
 
 impl AgentTls {
@@ -136,11 +201,6 @@ impl AgentTls {
         } });
         extension("tls", "extensions.transport_sockets.tls.v3.UpstreamTlsContext", context)
     }
-}
-
-fn extension(name: &str, message: &str, mut config: Value) -> Value {
-    config["@type"] = format!("type.googleapis.com/envoy.{message}").into();
-    json!({ "name": name, "typed_config": config })
 }
 
 fn cluster(name: &str, place: &Place) -> Value {

@@ -1,7 +1,7 @@
 //! Envoy's metrics: their tags, their receivers, and listeners that publish single administration
 //! pages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ const EXTRACTED_TAGS: [(&str, &str); 3] = [
         "consul.destination.datacenter",
         r"^cluster\.(.+\.default\.([^.]+)\.(?:internal|query)\.[^.]+\.consul\.)",
     ),
-    ("consul.upstream.service", r"^tcp\.upstream\.((.+)\.default\.default\.[^.]+\.)"),
+    ("consul.upstream.service", r"^(?:tcp|http)\.upstream\.((.+)\.default\.default\.[^.]+\.)"),
 ];
 
 #[derive(Default, Deserialize)]
@@ -46,7 +46,7 @@ struct Config {
 /// The checked settings of Envoy's metrics. The public fields come from flags.
 pub struct Telemetry {
     /// Where Envoy serves `/ready`.
-    pub ready_listener: Option<SocketAddr>,
+    pub ready_listeners: BTreeSet<SocketAddr>,
     pub scrape_path: String,
     /// Answers Prometheus in place of Envoy.
     pub scrape_backend: Option<SocketAddr>,
@@ -76,7 +76,7 @@ impl Telemetry {
         let flush_interval =
             config.envoy_stats_flush_interval.filter(|interval| !interval.is_zero());
         Ok(Self {
-            ready_listener: None,
+            ready_listeners: BTreeSet::new(),
             scrape_path: "/metrics".to_owned(),
             scrape_backend: None,
             prometheus_listener: bind_address(
@@ -91,7 +91,7 @@ impl Telemetry {
     }
 
     pub(super) fn tags(&self, service: &ProxyService) -> Vec<Value> {
-        let name = service.proxy.destination_service_name.as_str();
+        let name = service.represented();
         let usual = [
             ("local_cluster", name),
             ("consul.source.service", name),
@@ -124,16 +124,18 @@ impl Telemetry {
         let stats = self.stats_listener.map(|bound| {
             page_listener("envoy_metrics", bound, json!({ "prefix": "/stats" }), &to_admin)
         });
-        let ready = self.ready_listener.map(|bound| {
-            page_listener("envoy_ready", bound, json!({ "path": "/ready" }), &to_admin)
+        let ready = self.ready_listeners.iter().enumerate().map(|(place, &bound)| {
+            let name =
+                if place == 0 { "envoy_ready".to_owned() } else { format!("envoy_ready_{place}") };
+            page_listener(&name, bound, json!({ "path": "/ready" }), &to_admin)
         });
-        [prometheus, stats, ready].into_iter().flatten().collect()
+        prometheus.into_iter().chain(stats).chain(ready).collect()
     }
 
     /// What the listeners lead to.
     pub(super) fn clusters(&self, admin: SocketAddr) -> impl Iterator<Item = Value> {
-        let has_listeners =
-            self.prometheus_listener.or(self.stats_listener).or(self.ready_listener).is_some();
+        let has_listeners = self.prometheus_listener.or(self.stats_listener).is_some()
+            || !self.ready_listeners.is_empty();
         let admin = has_listeners.then(|| cluster(ADMIN_CLUSTER, &admin.into()));
         admin
             .into_iter()
@@ -141,7 +143,7 @@ impl Telemetry {
     }
 }
 
-/// Passes on reads of the matching pages. Other administration pages show the token, or stop Envoy.
+/// Passes on reads of the matching pages. Other administration pages can stop Envoy.
 fn page_listener(name: &str, bound: SocketAddr, mut pages: Value, route: &Value) -> Value {
     pages["headers"] = json!([{ "name": ":method", "string_match": { "exact": "GET" } }]);
     let router = extension(

@@ -10,7 +10,7 @@ fn every_setting_reaches_the_bootstrap() {
         _ => None,
     };
     let mut telemetry = Telemetry::of(&service, &variable).unwrap();
-    telemetry.ready_listener = "[::1]:9104".parse().ok();
+    telemetry.ready_listeners.insert("[::1]:9104".parse().unwrap());
     telemetry.scrape_backend = "127.0.0.1:9105".parse().ok();
     let bootstrap = Bootstrap {
         service: &service,
@@ -24,11 +24,19 @@ fn every_setting_reaches_the_bootstrap() {
             }),
         }),
         token: "TOKEN",
+        token_place: TokenPlace::Secret,
+        tracing: Tracing::of(&service.proxy.config).unwrap(),
         admin: "127.0.0.1:19000".parse().unwrap(),
         admin_log: Some("admin.log"),
         telemetry,
     };
     assert_golden("bootstrap.json", &bootstrap.to_json());
+}
+
+#[test]
+fn only_an_old_envoy_gets_the_token_as_a_header() {
+    let places = ["1.9.0", "1.34.9", "1.35.0", "2.0", ""].map(TokenPlace::in_envoy);
+    assert_eq!(places.map(|place| place == TokenPlace::Header), [true, true, false, false, false]);
 }
 
 #[test]

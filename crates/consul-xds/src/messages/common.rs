@@ -28,6 +28,7 @@ messages! {
         6 resource_api_version: i32 = [int32],
     }
     DataSource {
+        1 filename: String = [string],
         3 inline_string: String = [string],
     }
     TransportSocket {

@@ -11,6 +11,7 @@ messages! {
         1 name: String = [string],
         2 address: Option<Address> = [message],
         3 filter_chains: Vec<FilterChain> = [message, repeated],
+        9 listener_filters: Vec<ListenerFilter> = [message, repeated],
         16 traffic_direction: i32 = [int32],
         20 connection_balance_config: Option<ConnectionBalanceConfig> = [message],
         29 enable_reuse_port: Option<bool> = [message],
@@ -18,7 +19,20 @@ messages! {
     ConnectionBalanceConfig {
         1 exact_balance: Option<Empty> = [message],
     }
+    ListenerFilter {
+        1 name: String = [string],
+        3 typed_config: Option<Any> = [message],
+    }
+    FilterChainMatch {
+        6 source_prefix_ranges: Vec<CidrRange> = [message, repeated],
+        11 server_names: Vec<String> = [string, repeated],
+    }
+    CidrRange {
+        1 address_prefix: String = [string],
+        2 prefix_len: Option<u32> = [message],
+    }
     FilterChain {
+        1 filter_chain_match: Option<FilterChainMatch> = [message],
         3 filters: Vec<Filter> = [message, repeated],
         6 transport_socket: Option<TransportSocket> = [message],
         9 transport_socket_connect_timeout: Option<Duration> = [message],

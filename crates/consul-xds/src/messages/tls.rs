@@ -4,6 +4,7 @@ use super::common::{ConfigSource, DataSource};
 
 pub(crate) const TLS_1_2: i32 = 3;
 pub(crate) const TLS_1_3: i32 = 4;
+pub(crate) const SAN_DNS: i32 = 2;
 pub(crate) const SAN_URI: i32 = 3;
 
 messages! {
@@ -20,6 +21,9 @@ messages! {
     }
     CommonTlsContext {
         1 tls_params: Option<TlsParameters> = [message],
+        2 tls_certificates: Vec<TlsCertificate> = [message, repeated],
+        3 validation_context: Option<CertificateValidationContext> = [message],
+        4 alpn_protocols: Vec<String> = [string, repeated],
         6 tls_certificate_sds_secret_configs: Vec<SdsSecretConfig> = [message, repeated],
         7 validation_context_sds_secret_config: Option<SdsSecretConfig> = [message],
     }
@@ -50,9 +54,21 @@ messages! {
     }
     StringMatcher {
         1 exact: String = [string],
+        2 prefix: String = [string],
+        3 suffix: String = [string],
         5 safe_regex: Option<RegexMatcher> = [message],
     }
     RegexMatcher {
         2 regex: String = [string],
+    }
+}
+
+impl StringMatcher {
+    pub(crate) fn exactly(exact: String) -> Self {
+        Self { exact, ..Self::default() }
+    }
+
+    pub(crate) fn matching(regex: String) -> Self {
+        Self { safe_regex: Some(RegexMatcher { regex }), ..Self::default() }
     }
 }

@@ -1,20 +1,36 @@
 //! Translates the state of a proxy into Envoy's resources.
+//!
+//! `sidecar`, `ingress` and `terminating` each assemble one kind of proxy. They share `inbound` and
+//! `outbound`, the two ends of a call in the mesh.
 
 mod clusters;
 mod complement;
+mod exposed;
+mod guards;
+mod http;
+mod inbound;
+mod ingress;
 mod listeners;
+mod outbound;
+mod routes;
+mod sidecar;
+mod terminating;
 #[cfg(test)]
 mod tests;
 mod tls;
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
+use self::guards::Closing;
+pub(crate) use self::guards::is_guard;
 use crate::messages::cluster::{Cluster, ClusterLoadAssignment};
 use crate::messages::listener::Listener;
+use crate::messages::route::RouteConfiguration;
 use crate::messages::tls::Secret;
 use crate::messages::{Any, Packed as _};
 use crate::settings::Settings;
-use crate::state::ProxyState;
+use crate::state::{ProxyState, Role};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(test, derive(serde::Serialize))]
@@ -23,12 +39,13 @@ pub(crate) enum Kind {
     Endpoints,
     Secret,
     Listener,
+    Route,
 }
 
 impl Kind {
     /// In the order in which Envoy must get changes.
-    pub(crate) const ALL: [Self; 4] =
-        [Self::Cluster, Self::Endpoints, Self::Secret, Self::Listener];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Cluster, Self::Endpoints, Self::Secret, Self::Listener, Self::Route];
 
     pub(crate) fn type_url(self) -> &'static str {
         match self {
@@ -36,19 +53,20 @@ impl Kind {
             Self::Endpoints => ClusterLoadAssignment::TYPE_URL,
             Self::Secret => Secret::TYPE_URL,
             Self::Listener => Listener::TYPE_URL,
+            Self::Route => RouteConfiguration::TYPE_URL,
         }
     }
 
     /// Envoy asks for all clusters and listeners, and then for the parts that they name.
     pub(crate) fn is_requested_by_name(self) -> bool {
-        matches!(self, Self::Endpoints | Self::Secret)
+        matches!(self, Self::Endpoints | Self::Secret | Self::Route)
     }
 
     pub(crate) fn parts(self) -> &'static [Self] {
         match self {
             Self::Cluster => &[Self::Endpoints, Self::Secret],
-            Self::Listener => &[Self::Secret],
-            Self::Endpoints | Self::Secret => &[],
+            Self::Listener => &[Self::Secret, Self::Route],
+            Self::Endpoints | Self::Secret | Self::Route => &[],
         }
     }
 }
@@ -57,53 +75,73 @@ impl Kind {
 pub(crate) type Named = BTreeMap<String, Any>;
 
 /// What one Envoy should have. It keeps its own resources of a kind that is missing here.
-/// Not `Debug`, because it contains a private key.
+/// Not `Debug`, because it contains private keys.
 #[derive(Default)]
-pub struct Resources(BTreeMap<Kind, Named>);
+pub struct Resources {
+    kinds: BTreeMap<Kind, Named>,
+    /// `None` while nothing is known.
+    closing: Option<Closing>,
+}
 
 impl Resources {
-    /// Without settings, there are only secrets and endpoints. So an invalid setting does not keep
-    /// certificates and intentions from a running Envoy.
+    /// Without settings, there are no listeners and clusters. So an invalid setting does not keep
+    /// certificates, intentions and instances from a running Envoy.
     pub fn new(state: &ProxyState<'_>, settings: Option<&Settings>) -> Self {
-        let mut resources = Self::default();
-        let upstreams = &state.service.proxy.upstreams;
-        resources.add_secret(&tls::own_certificate(state));
-        resources.add_secret(&tls::callers(state));
-        for (upstream, target) in upstreams.iter().zip(state.targets) {
-            let (name, Some(target)) = (state.name_of(upstream), target) else { continue };
-            resources.add_secret(&tls::callee(state, &name, &target.service));
-            resources.add(Kind::Endpoints, &name, clusters::endpoints(&name, target).pack());
+        let mut resources = Self::refusing_all(state.roots);
+        match &state.role {
+            Role::Sidecar(role) => sidecar::add(&mut resources, state, role, settings),
+            Role::Ingress(role) => ingress::add(&mut resources, state, role, settings),
+            Role::Terminating(role) => terminating::add(&mut resources, state, role, settings),
         }
-
-        let Some(settings) = settings else { return resources };
-        resources.add(Kind::Cluster, clusters::APPLICATION, clusters::application(settings).pack());
-        let mut listeners = Vec::from_iter(listeners::public(settings));
-        for (upstream, settings) in upstreams.iter().zip(&settings.upstreams) {
-            let name = state.name_of(upstream);
-            resources.add(Kind::Cluster, &name, clusters::upstream(&name, settings).pack());
-            listeners.push(listeners::upstream(state, upstream, settings));
-        }
-        let listeners = listeners.iter().map(|listener| (listener.name.clone(), listener.pack()));
-        resources.0.insert(Kind::Listener, listeners.collect());
         resources
     }
 
-    /// Makes a running Envoy refuse all new callers. Contains only the roots, which are public.
+    /// Makes a running Envoy refuse all new callers and requests. Contains only the roots, which
+    /// are public.
     pub fn refusing_all(roots: &str) -> Self {
-        let mut resources = Self::default();
-        resources.add_secret(&tls::no_callers(roots));
-        resources
+        Self { kinds: BTreeMap::new(), closing: Some(Closing::new(roots)) }
     }
 
     pub(crate) fn of(&self, kind: Kind) -> Option<&Named> {
-        self.0.get(&kind)
+        self.kinds.get(&kind)
+    }
+
+    /// The resource for a name that Envoy asks for.
+    pub(crate) fn named(&self, kind: Kind, name: &str) -> Option<Cow<'_, Any>> {
+        match self.of(kind).and_then(|all| all.get(name)) {
+            Some(resource) => Some(Cow::Borrowed(resource)),
+            None => self.closing.as_ref()?.resource(kind, name).map(Cow::Owned),
+        }
     }
 
     pub(crate) fn add(&mut self, kind: Kind, name: &str, resource: Any) {
-        self.0.entry(kind).or_default().insert(name.to_owned(), resource);
+        self.kinds.entry(kind).or_default().insert(name.to_owned(), resource);
     }
 
     fn add_secret(&mut self, secret: &Secret) {
         self.add(Kind::Secret, &secret.name, secret.pack());
+    }
+
+    fn add_endpoints(&mut self, endpoints: &ClusterLoadAssignment) {
+        self.add(Kind::Endpoints, &endpoints.cluster_name, endpoints.pack());
+    }
+
+    fn add_routes(&mut self, routes: &RouteConfiguration) {
+        self.add(Kind::Route, &routes.name, routes.pack());
+    }
+
+    /// Envoy deletes every cluster and listener that these lack.
+    fn complete(&mut self, clusters: &[Cluster], listeners: &[Listener]) {
+        let clusters = clusters.iter().map(|cluster| (cluster.name.clone(), cluster.pack()));
+        let listeners = listeners.iter().map(|listener| (listener.name.clone(), listener.pack()));
+        self.kinds
+            .extend([(Kind::Cluster, clusters.collect()), (Kind::Listener, listeners.collect())]);
+    }
+
+    /// Leaves the guards of these services as Envoy has them.
+    fn spare(&mut self, services: BTreeSet<String>) {
+        if let Some(closing) = &mut self.closing {
+            closing.spared = services;
+        }
     }
 }

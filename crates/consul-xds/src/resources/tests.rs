@@ -1,25 +1,34 @@
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use quorate_consul_catalog::definitions::proxy::ProxyService;
 use quorate_consul_catalog::formats::{hex, sha256};
-use quorate_consul_mesh::{Action, Callers};
+use quorate_consul_mesh::chain::{Chain, Target};
+use quorate_consul_mesh::{Action, Callers, Protocol};
 use serde_json::{Value, json};
 
 use super::*;
 use crate::fixtures::{self, assert_golden};
-use crate::{Instance, Target};
+use crate::{Instance, Pool, Reach, Sidecar, Terminating};
 
-fn target(weights: &[u32]) -> Option<Target> {
-    let instances = weights
-        .iter()
-        .zip(22000..)
-        .map(|(&weight, port)| Instance { address: ([127, 0, 0, 1], port).into(), weight });
-    Some(Target { service: "db".to_owned(), instances: instances.collect() })
+fn pool(weights: &[u32]) -> Pool {
+    let instance = |(&weight, port)| Instance {
+        place: SocketAddr::from(([127, 0, 0, 1], port)).into(),
+        weight,
+    };
+    Pool {
+        service: "db".to_owned(),
+        instances: weights.iter().zip(22000..).map(instance).collect(),
+    }
 }
 
-fn translate(callers: &Callers, targets: &[Option<Target>]) -> Resources {
+fn translate_role(service: &ProxyService, role: Role) -> Resources {
+    Resources::new(&fixtures::state(service, role), Some(&Settings::of(service).unwrap()))
+}
+
+fn translate(callers: &Callers, pool: Option<&Pool>) -> Resources {
     let service = fixtures::service();
-    Resources::new(
-        &fixtures::state(&service, callers, targets),
-        Some(&Settings::of(&service).unwrap()),
-    )
+    translate_role(&service, Role::Sidecar(fixtures::sidecar(&service, callers, pool)))
 }
 
 fn remove_unset(value: &mut Value) {
@@ -29,7 +38,10 @@ fn remove_unset(value: &mut Value) {
             fields.retain(|name, field| {
                 // Only in these does 0 mean something.
                 let keeps_zero = ["nanos", "max_session_keys"].contains(&name.as_str());
-                !field.is_null() && *field != "" && (*field != 0 || keeps_zero)
+                !field.is_null()
+                    && *field != ""
+                    && *field != json!([])
+                    && (*field != 0 || keeps_zero)
             });
             fields.values_mut().for_each(remove_unset);
         }
@@ -42,12 +54,12 @@ fn remove_unset(value: &mut Value) {
 fn every_setting_reaches_the_resources() {
     let callers =
         Callers::uniform(Action::Allow).with("api", Action::Deny).with("a b", Action::Deny);
-    let resources = translate(&callers, &[target(&[7]), target(&[7])]);
-    let mut shown = json!(resources.0);
+    let resources = translate(&callers, Some(&pool(&[7])));
+    let mut shown = json!(resources.kinds);
     remove_unset(&mut shown);
     // JSON does not show the numbers of the fields.
     let encoded =
-        resources.0.values().flat_map(Named::values).flat_map(prost::Message::encode_to_vec);
+        resources.kinds.values().flat_map(Named::values).flat_map(prost::Message::encode_to_vec);
     shown["sha256"] = hex(&sha256(&Vec::from_iter(encoded))).into();
     assert_golden("resources.json", &shown);
 }
@@ -59,7 +71,7 @@ fn the_list_of_allowed_callers_is_never_empty() {
         (none.clone(), "spiffe://no-service.invalid"),
         (none.with("a b", Action::Allow), "spiffe://mesh.consul/ns/default/dc/dc1/svc/a%20b"),
     ] {
-        let mut secret = json!(translate(&callers, &[]).0[&Kind::Secret]["callers"]);
+        let mut secret = json!(translate(&callers, None).kinds[&Kind::Secret]["callers"]);
         remove_unset(&mut secret);
         let names = &secret["validation_context"]["match_typed_subject_alt_names"];
         assert_eq!(*names, json!([{ "san_type": 3, "matcher": { "exact": uri } }]));
@@ -67,31 +79,64 @@ fn the_list_of_allowed_callers_is_never_empty() {
 }
 
 #[test]
-fn only_the_registration_changes_listeners_and_clusters() {
+fn certificates_intentions_and_instances_change_no_listener_or_cluster() {
     let (service, callers) = (fixtures::service(), Callers::uniform(Action::Deny));
-    let state = ProxyState {
-        roots: "new",
-        chain: "new",
-        key: "new",
-        ..fixtures::state(&service, &callers, &[])
-    };
+    let role = Sidecar { leaf: Arc::default(), ..fixtures::sidecar(&service, &callers, None) };
+    let state = ProxyState { roots: "new", ..fixtures::state(&service, Role::Sidecar(role)) };
     let after = Resources::new(&state, Some(&Settings::of(&service).unwrap()));
-    let before = translate(&Callers::uniform(Action::Allow), &[target(&[1]), None]);
+    let before = translate(&Callers::uniform(Action::Allow), Some(&pool(&[1])));
     for kind in Kind::ALL {
         assert_eq!(before.of(kind) != after.of(kind), kind.is_requested_by_name(), "{kind:?}");
     }
 }
 
 #[test]
-fn unknown_instances_and_invalid_settings_delete_nothing() {
+fn unknown_chains_and_invalid_settings_delete_nothing_and_delay_no_intention() {
     let (service, callers) = (fixtures::service(), Callers::uniform(Action::Deny));
-    let resources = Resources::new(&fixtures::state(&service, &callers, &[None, None]), None);
-    assert_eq!(Vec::from_iter(resources.0.into_keys()), [Kind::Secret]);
+    let role = || fixtures::sidecar(&service, &callers, None);
+    for resources in [
+        Resources::new(&fixtures::state(&service, Role::Sidecar(role())), None),
+        translate_role(&service, Role::Sidecar(Sidecar { upstreams: vec![None, None], ..role() })),
+    ] {
+        assert_eq!(Vec::from_iter(resources.kinds.into_keys()), [Kind::Secret, Kind::Route]);
+    }
+}
+
+#[test]
+fn a_guard_that_the_proxy_lacks_admits_nobody_unless_its_service_is_awaited() {
+    let service =
+        ProxyService::runnable(json!({"Kind": "terminating-gateway", "Port": 1})).unwrap();
+    let role = Terminating { services: Vec::new(), awaited: vec!["late".to_owned()] };
+    let resources = translate_role(&service, Role::Terminating(role));
+    let shown = |kind, name| resources.named(kind, name).map(|found| json!(*found).to_string());
+    assert!(shown(Kind::Secret, "callers/gone/").unwrap().contains("no-service.invalid"));
+    assert!(shown(Kind::Route, "inbound/gone/v1").unwrap().contains(r#""routes":[]"#));
+    for (kind, name) in [
+        (Kind::Secret, "callers/late/"),
+        (Kind::Route, "inbound/late/v1"),
+        (Kind::Secret, "leaf/gone"),
+    ] {
+        assert_eq!(shown(kind, name), None, "{name}");
+    }
+}
+
+#[test]
+fn a_subset_shares_no_cluster_with_a_service_of_the_same_label() {
+    let upstream = |name, port| json!({"DestinationName": name, "LocalBindPort": port});
+    let proxy = json!({"DestinationServiceName": "a", "Upstreams": [upstream("db", 1), upstream("v1.db", 2)]});
+    let service = ProxyService::runnable(json!({"Kind": "connect-proxy", "Proxy": proxy})).unwrap();
+    let mut role = fixtures::sidecar(&service, &Callers::uniform(Action::Deny), None);
+    let subset =
+        Target { service: "db".to_owned(), subset_name: "v1".to_owned(), ..Target::default() };
+    let chain = Chain { targets: vec![subset], ..Chain::direct("db", Protocol::Tcp) };
+    role.upstreams[0] = Some(Reach { chain: Arc::new(chain), pools: vec![None] });
+    let clusters = &translate_role(&service, Role::Sidecar(role)).kinds[&Kind::Cluster];
+    assert_eq!(clusters.keys().filter(|name| name.contains("v1.db.")).count(), 2);
 }
 
 #[test]
 fn weights_stay_within_what_envoy_accepts() {
-    let assignment = clusters::endpoints("db", &target(&[0, u32::MAX, 5]).unwrap());
+    let assignment = clusters::endpoints("db", &pool(&[0, u32::MAX, 5]));
     let weights =
         assignment.endpoints[0].lb_endpoints.iter().map(|endpoint| endpoint.load_balancing_weight);
     assert_eq!(Vec::from_iter(weights.flatten()), [u32::MAX / 2, 5]);
@@ -100,7 +145,8 @@ fn weights_stay_within_what_envoy_accepts() {
 #[test]
 fn an_upstream_also_accepts_its_name_in_lower_case() {
     let (service, callers) = (fixtures::service(), Callers::uniform(Action::Deny));
-    let state = fixtures::state(&service, &callers, &[]);
+    let state =
+        fixtures::state(&service, Role::Sidecar(fixtures::sidecar(&service, &callers, None)));
     let context = tls::callee(&state, "cluster", "Db").validation_context.unwrap();
     let names = context.match_typed_subject_alt_names.into_iter();
     let uris = Vec::from_iter(names.map(|name| name.matcher.unwrap().exact));

@@ -1,116 +1,177 @@
-//! Mutual TLS, which also enforces the intentions.
+//! TLS within the mesh and at its gateways. For TCP, it also enforces the intentions.
 //!
-//! The public listener accepts only the certificates of allowed callers. Envoy's filter `rbac` would
-//! not do: it decides when the caller's first byte arrives, so a denied caller that stays silent can
-//! read all that the application sends.
+//! A TCP listener accepts only the certificates of allowed callers. Envoy's network filter `rbac`
+//! would not do: it decides when the caller's first byte arrives, so a denied caller that stays
+//! silent can read all that the application sends.
 
-use quorate_consul_mesh::Action;
+use quorate_consul_authority::Leaf;
+use quorate_consul_mesh::gateways::{LinkedService, is_dns_name};
+use quorate_consul_mesh::{Action, Callers, Protocol};
 
-use super::complement;
+use super::{complement, guards};
 use crate::messages::Packed;
 use crate::messages::common::{ConfigSource, DataSource, TransportSocket};
 use crate::messages::tls::{
-    CertificateValidationContext, CommonTlsContext, DownstreamTlsContext, RegexMatcher, SAN_URI,
+    CertificateValidationContext, CommonTlsContext, DownstreamTlsContext, SAN_DNS, SAN_URI,
     SdsSecretConfig, Secret, StringMatcher, SubjectAltNameMatcher, TLS_1_2, TLS_1_3,
     TlsCertificate, TlsParameters, UpstreamTlsContext,
 };
 use crate::state::ProxyState;
 
-/// The names of secrets. Each upstream has another, with the name of its cluster.
-const OWN_CERTIFICATE: &str = "leaf";
-const CALLERS: &str = "callers";
+/// The name of a secret. Each target of an upstream has another, with the name of its cluster.
+pub(super) const OWN_CERTIFICATE: &str = "leaf";
 /// No certificate of the mesh has this URI.
 const NO_SERVICE: &str = "spiffe://no-service.invalid";
-const DNS_NAME_BYTES_MAX: usize = 253;
-const DNS_LABEL_BYTES_MAX: usize = 63;
 
-/// For the public listener. A resumed session would skip the check of the caller's certificate.
-pub(super) fn inbound() -> TransportSocket {
+/// For calls from the mesh. A resumed session would skip the check of the caller's certificate.
+pub(super) fn inbound(leaf_secret: &str, callers_secret: &str) -> TransportSocket {
     transport(&DownstreamTlsContext {
-        common_tls_context: Some(context(CALLERS)),
+        common_tls_context: Some(mutual(leaf_secret, callers_secret)),
         require_client_certificate: Some(true),
         disable_stateless_session_resumption: true,
         disable_stateful_session_resumption: true,
     })
 }
 
-/// For the cluster of an upstream. It resumes no session either.
-pub(super) fn outbound(cluster: &str) -> TransportSocket {
+/// For the cluster of a target. It resumes no session either.
+pub(super) fn outbound(cluster: &str, server_name: &str) -> TransportSocket {
     transport(&UpstreamTlsContext {
-        common_tls_context: Some(context(cluster)),
+        common_tls_context: Some(mutual(OWN_CERTIFICATE, cluster)),
         // A service can have any name, but servers refuse a handshake with an invalid one.
-        sni: if is_dns_name(cluster) { cluster.to_owned() } else { String::new() },
+        sni: if is_dns_name(server_name) { server_name.to_owned() } else { String::new() },
         max_session_keys: Some(0),
     })
 }
 
-fn is_dns_name(name: &str) -> bool {
-    let is_label = |label: &str| {
-        (1..=DNS_LABEL_BYTES_MAX).contains(&label.len())
-            && label.trim_matches('-') == label
-            && label.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter))
+/// For the clients of an ingress gateway, which have no certificate.
+pub(super) fn from_outside(protocol: Protocol) -> TransportSocket {
+    let context = CommonTlsContext {
+        tls_certificate_sds_secret_configs: vec![secret(OWN_CERTIFICATE)],
+        alpn_protocols: offers(protocol),
+        ..versions()
     };
-    name.len() <= DNS_NAME_BYTES_MAX && name.split('.').all(is_label)
+    transport(&DownstreamTlsContext {
+        common_tls_context: Some(context),
+        ..DownstreamTlsContext::default()
+    })
+}
+
+/// For the instances behind a terminating gateway; `None` without TLS.
+pub(super) fn to_outside(link: &LinkedService, protocol: Protocol) -> Option<TransportSocket> {
+    let file = |name: &String| {
+        (!name.is_empty()).then(|| DataSource { filename: name.clone(), ..DataSource::default() })
+    };
+    let own = file(&link.cert_file).map(|chain| TlsCertificate {
+        certificate_chain: Some(chain),
+        private_key: file(&link.key_file),
+    });
+    let name = (!link.sni.is_empty()).then(|| SubjectAltNameMatcher {
+        san_type: SAN_DNS,
+        matcher: Some(StringMatcher::exactly(link.sni.clone())),
+    });
+    let context = CommonTlsContext {
+        tls_certificates: Vec::from_iter(own),
+        validation_context: Some(CertificateValidationContext {
+            trusted_ca: Some(file(&link.ca_file)?),
+            match_typed_subject_alt_names: Vec::from_iter(name),
+        }),
+        alpn_protocols: offers(protocol).into_iter().take(1).collect(),
+        ..versions()
+    };
+    let sni = link.sni.clone();
+    Some(transport(&UpstreamTlsContext {
+        common_tls_context: Some(context),
+        sni,
+        max_session_keys: None,
+    }))
+}
+
+/// The names for ALPN, the preferred one first.
+fn offers(protocol: Protocol) -> Vec<String> {
+    let names: &[&str] = match protocol {
+        Protocol::Tcp => &[],
+        Protocol::Http => &["http/1.1"],
+        Protocol::Http2 | Protocol::Grpc => &["h2", "http/1.1"],
+    };
+    names.iter().map(ToString::to_string).collect()
 }
 
 fn transport(context: &impl Packed) -> TransportSocket {
     TransportSocket { name: "tls".to_owned(), typed_config: Some(context.pack()) }
 }
 
-fn context(peers: &str) -> CommonTlsContext {
-    let secret = |name: &str| SdsSecretConfig {
-        name: name.to_owned(),
-        sds_config: Some(ConfigSource::same_stream()),
+fn secret(name: &str) -> SdsSecretConfig {
+    SdsSecretConfig { name: name.to_owned(), sds_config: Some(ConfigSource::same_stream()) }
+}
+
+fn versions() -> CommonTlsContext {
+    let versions = TlsParameters {
+        tls_minimum_protocol_version: TLS_1_2,
+        tls_maximum_protocol_version: TLS_1_3,
     };
+    CommonTlsContext { tls_params: Some(versions), ..CommonTlsContext::default() }
+}
+
+fn mutual(own: &str, peers: &str) -> CommonTlsContext {
     CommonTlsContext {
-        tls_params: Some(TlsParameters {
-            tls_minimum_protocol_version: TLS_1_2,
-            tls_maximum_protocol_version: TLS_1_3,
-        }),
-        tls_certificate_sds_secret_configs: vec![secret(OWN_CERTIFICATE)],
+        tls_certificate_sds_secret_configs: vec![secret(own)],
         validation_context_sds_secret_config: Some(secret(peers)),
+        ..versions()
     }
 }
 
-pub(super) fn own_certificate(state: &ProxyState<'_>) -> Secret {
+pub(super) fn own_certificate(name: &str, leaf: &Leaf) -> Secret {
     Secret {
-        name: OWN_CERTIFICATE.to_owned(),
+        name: name.to_owned(),
         tls_certificate: Some(TlsCertificate {
-            certificate_chain: Some(inline(state.chain)),
-            private_key: Some(inline(state.key)),
+            certificate_chain: Some(inline(&leaf.cert_pem)),
+            private_key: Some(inline(&leaf.private_key_pem)),
         }),
         validation_context: None,
     }
 }
 
 /// Accepts the services that the intentions allow.
-pub(super) fn callers(state: &ProxyState<'_>) -> Secret {
-    let exceptions = Vec::from_iter(state.callers.exceptions().map(|name| state.uri_of(name)));
-    let uris = match state.callers.otherwise() {
-        Action::Deny => exceptions.into_iter().map(exactly).collect(),
+pub(super) fn callers(state: &ProxyState<'_>, name: &str, callers: &Callers) -> Secret {
+    let exceptions = Vec::from_iter(callers.exceptions().map(|name| state.uri_of(name)));
+    let uris = match callers.otherwise() {
+        Action::Deny => exceptions.into_iter().map(StringMatcher::exactly).collect(),
         Action::Allow => {
             let prefix = state.uri_of("");
             let denied = Vec::from_iter(exceptions.iter().map(|uri| &uri[prefix.len()..]));
-            complement::patterns(&prefix, &denied).into_iter().map(matching).collect()
+            complement::patterns(&prefix, &denied)
+                .into_iter()
+                .map(StringMatcher::matching)
+                .collect()
         }
     };
-    accepting(state.roots, CALLERS, uris)
+    accepting(state.roots, name, uris)
 }
 
-pub(super) fn no_callers(roots: &str) -> Secret {
-    accepting(roots, CALLERS, Vec::new())
+/// Accepts every service of the mesh, but no agent.
+pub(super) fn any_caller(state: &ProxyState<'_>) -> Secret {
+    let services = StringMatcher { prefix: state.uri_of(""), ..StringMatcher::default() };
+    accepting(state.roots, guards::ANY_CALLER, vec![services])
+}
+
+pub(super) fn no_callers(roots: &str, name: &str) -> Secret {
+    accepting(roots, name, Vec::new())
 }
 
 /// Accepts only the service to which an upstream leads.
 pub(super) fn callee(state: &ProxyState<'_>, cluster: &str, service: &str) -> Secret {
     let callees = state.identity_of(service).accepted_callees();
-    accepting(state.roots, cluster, callees.iter().map(ToString::to_string).map(exactly).collect())
+    accepting(
+        state.roots,
+        cluster,
+        callees.iter().map(ToString::to_string).map(StringMatcher::exactly).collect(),
+    )
 }
 
 fn accepting(roots: &str, name: &str, mut uris: Vec<StringMatcher>) -> Secret {
     // To Envoy, an empty list means any name.
     if uris.is_empty() {
-        uris.push(exactly(NO_SERVICE.to_owned()));
+        uris.push(StringMatcher::exactly(NO_SERVICE.to_owned()));
     }
     let names =
         uris.into_iter().map(|uri| SubjectAltNameMatcher { san_type: SAN_URI, matcher: Some(uri) });
@@ -124,14 +185,6 @@ fn accepting(roots: &str, name: &str, mut uris: Vec<StringMatcher>) -> Secret {
     }
 }
 
-fn exactly(exact: String) -> StringMatcher {
-    StringMatcher { exact, safe_regex: None }
-}
-
-fn matching(regex: String) -> StringMatcher {
-    StringMatcher { exact: String::new(), safe_regex: Some(RegexMatcher { regex }) }
-}
-
 fn inline(text: &str) -> DataSource {
-    DataSource { inline_string: text.to_owned() }
+    DataSource { inline_string: text.to_owned(), ..DataSource::default() }
 }

@@ -3,6 +3,9 @@
 //! Envoy subscribes to each kind of resource with a request. It answers every response with another
 //! request, which repeats the response's nonce, and has an error if Envoy rejects the resources.
 //! A kind has at most one unanswered response. So a slow Envoy skips states, and nothing queues up.
+//!
+//! No request may fail because of the order of updates. So a cluster arrives before the listeners
+//! and routes that name it, and leaves after them.
 
 #[cfg(test)]
 mod tests;
@@ -11,8 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
 
+use crate::messages::Any;
 use crate::messages::discovery::{DiscoveryRequest, DiscoveryResponse};
-use crate::resources::{Kind, Named, Resources};
+use crate::resources::{Kind, Named, Resources, is_guard};
 
 /// Resources of one kind that a stream may ask for by name.
 const NAMES_MAX: usize = 4096;
@@ -23,7 +27,7 @@ const REASON_CHARACTERS_MAX: usize = 1024;
 #[derive(Debug, Error, PartialEq, Eq)]
 pub(crate) enum Violation {
     #[error(
-        "Quorate serves only clusters, endpoints, secrets and listeners of xDS v3, not {0:.200}"
+        "Quorate serves only clusters, endpoints, secrets, listeners and routes of xDS v3, not {0:.200}"
     )]
     UnknownKind(String),
     #[error("a request may name at most {NAMES_MAX} resources")]
@@ -87,21 +91,20 @@ impl Session {
 
     /// The next response, if any is due. Call it until it returns `None`.
     pub(crate) fn respond(&mut self, resources: &Resources) -> Option<DiscoveryResponse> {
-        Kind::ALL.into_iter().find_map(|kind| self.respond_with(kind, resources.of(kind)?))
+        Kind::ALL.into_iter().find_map(|kind| self.respond_with(kind, resources))
     }
 
-    fn respond_with(&mut self, kind: Kind, current: &Named) -> Option<DiscoveryResponse> {
-        // A listener must not accept connections for a cluster that Envoy does not have yet. Secrets
-        // wait for no other kind, because they carry the intentions.
-        if self.awaits(kind) || (kind == Kind::Listener && self.awaits(Kind::Cluster)) {
+    fn respond_with(&mut self, kind: Kind, resources: &Resources) -> Option<DiscoveryResponse> {
+        if self.awaits(kind) {
             return None;
         }
+        let due = self.due(kind, resources)?;
         let subscription = self.subscriptions.get_mut(&kind)?;
-        let due = if kind.is_requested_by_name() {
-            subscription.take_changed(current)?
+        if kind.is_requested_by_name() {
+            subscription.sent.get_or_insert_default().extend(due.clone());
         } else {
-            subscription.take_all(current)?
-        };
+            subscription.sent = Some(due.clone());
+        }
         self.responses += 1;
         let nonce = self.responses.to_string();
         subscription.unanswered = Some(nonce.clone());
@@ -117,6 +120,45 @@ impl Session {
         })
     }
 
+    /// The content of the next response of a kind.
+    fn due(&self, kind: Kind, resources: &Resources) -> Option<Named> {
+        let subscription = self.subscriptions.get(&kind)?;
+        // Envoy answers once new clusters are ready for calls.
+        let has_clusters = !self.awaits(Kind::Cluster);
+        match kind {
+            Kind::Cluster => {
+                let mut clusters = Named::new();
+                if self.may_name_old_clusters(resources) {
+                    clusters.extend(subscription.sent.clone().unwrap_or_default());
+                }
+                clusters.extend(resources.of(kind)?.clone());
+                subscription.unless_sent(&clusters)
+            }
+            Kind::Listener => {
+                subscription.unless_sent(resources.of(kind).filter(|_| has_clusters)?)
+            }
+            // Secrets wait for no other kind, because they carry intentions.
+            Kind::Endpoints | Kind::Secret => {
+                Some(Named::from_iter(subscription.changed(kind, resources)))
+                    .filter(|due| !due.is_empty())
+            }
+            // So do some routes. Each travels alone, because Envoy skips the rest of a response
+            // after an invalid route.
+            Kind::Route => {
+                let changed = || subscription.changed(kind, resources);
+                let guard = changed().find(|(name, _)| is_guard(kind, name));
+                guard
+                    .or_else(|| changed().next().filter(|_| has_clusters))
+                    .map(|route| [route].into())
+            }
+        }
+    }
+
+    fn may_name_old_clusters(&self, resources: &Resources) -> bool {
+        let is_behind = |kind| self.awaits(kind) || self.due(kind, resources).is_some();
+        is_behind(Kind::Listener) || is_behind(Kind::Route)
+    }
+
     fn awaits(&self, kind: Kind) -> bool {
         self.subscriptions.get(&kind).is_some_and(|subscription| subscription.unanswered.is_some())
     }
@@ -124,21 +166,16 @@ impl Session {
 
 impl Subscription {
     /// All resources, if any differs. Envoy deletes what such a response lacks.
-    fn take_all(&mut self, current: &Named) -> Option<Named> {
-        (self.sent.as_ref() != Some(current)).then(|| self.sent.insert(current.clone()).clone())
+    fn unless_sent(&self, current: &Named) -> Option<Named> {
+        (self.sent.as_ref() != Some(current)).then(|| current.clone())
     }
 
     /// The requested resources that differ. Envoy keeps what such a response lacks.
-    fn take_changed(&mut self, current: &Named) -> Option<Named> {
-        let sent = self.sent.get_or_insert_default();
-        let changed: Named = current
-            .iter()
-            .filter(|&(name, resource)| {
-                self.names.contains(name) && sent.get(name) != Some(resource)
-            })
-            .map(|(name, resource)| (name.clone(), resource.clone()))
-            .collect();
-        sent.extend(changed.clone());
-        (!changed.is_empty()).then_some(changed)
+    fn changed(&self, kind: Kind, resources: &Resources) -> impl Iterator<Item = (String, Any)> {
+        self.names.iter().filter_map(move |name| {
+            let resource = resources.named(kind, name)?;
+            let sent = self.sent.as_ref().and_then(|sent| sent.get(name));
+            (sent != Some(&*resource)).then(|| (name.clone(), resource.into_owned()))
+        })
     }
 }

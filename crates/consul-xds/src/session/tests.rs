@@ -1,7 +1,6 @@
-use Kind::{Cluster, Endpoints, Listener, Secret};
+use Kind::{Cluster, Endpoints, Listener, Route, Secret};
 
 use super::*;
-use crate::messages::Any;
 use crate::messages::discovery::ErrorDetail;
 
 /// A session whose resources are texts: the name, which is one letter, and then a version.
@@ -75,6 +74,39 @@ fn listeners_wait_for_clusters_but_intentions_do_not() {
     assert_eq!(story.sent(), "s2");
     story.answer(Cluster, "");
     assert_eq!(story.sent(), "l1m1");
+}
+
+#[test]
+fn a_cluster_comes_before_its_route_and_leaves_after_it() {
+    let mut story = Story::settled();
+    story.set(Route, "r1");
+    story.answer(Route, "r");
+    assert_eq!(story.sent(), "r1");
+    story.answer(Route, "r");
+
+    story.resources = Resources::default();
+    for (kind, text) in [(Cluster, "d1"), (Listener, "l1"), (Route, "r2")] {
+        story.set(kind, text);
+    }
+    assert_eq!(story.sent(), "c1d1");
+    story.answer(Cluster, "");
+    assert_eq!(story.sent(), "r2");
+    story.answer(Route, "r");
+    assert_eq!(story.sent(), "d1");
+}
+
+#[test]
+fn the_route_with_the_intentions_travels_first_and_alone() {
+    let mut story = Story::settled();
+    story.set(Cluster, "d1");
+    story.set(Route, "a1");
+    story.resources.add(Route, "inbound", Any { type_url: String::new(), value: "i1".into() });
+    let names = vec!["a".to_owned(), "inbound".to_owned()];
+    story
+        .session
+        .receive(DiscoveryRequest { resource_names: names, ..story.request(Route, "") })
+        .unwrap();
+    assert_eq!(story.sent(), "c1d1 e1 s1 i1");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crate::settings::Settings;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Subject {
     /// `[tag.]name.service`, `_name._tag.service` as in RFC 2782, `name.node`, `name.query`,
-    /// `name.connect`, or a name below `in-addr.arpa` or `ip6.arpa`.
+    /// `name.connect`, `name.ingress`, or a name below `in-addr.arpa` or `ip6.arpa`.
     Listed(Question),
     /// `0a000001.addr`: the target of an SRV record whose service has an address of its own.
     Address(IpAddr),
@@ -67,7 +67,9 @@ fn in_domain(labels: &[&str], datacenter: &str) -> Subject {
     }
     let local = labels.strip_suffix(&[datacenter, "dc"]).or(labels.strip_suffix(&[datacenter]));
     Subject::Listed(match local.unwrap_or(labels) {
-        [] | ["service" | "node" | "addr" | "query" | "connect"] => return Subject::Branch,
+        [] | ["service" | "node" | "addr" | "query" | "connect" | "ingress"] => {
+            return Subject::Branch;
+        }
         [name, "_tcp" | "_udp", "query"] if name.starts_with('_') => {
             Question::Query(name[1..].to_owned())
         }
@@ -80,6 +82,7 @@ fn in_domain(labels: &[&str], datacenter: &str) -> Subject {
             tag: (!tag.is_empty()).then(|| tag.join(".")),
         },
         [name, "connect"] => Question::Proxies((*name).to_owned()),
+        [name, "ingress"] => Question::Ingress((*name).to_owned()),
         [name @ .., "node"] => Question::Node(name.join(".")),
         [name @ .., "query"] => Question::Query(name.join(".")),
         [digits, "addr"] => return address(digits).map_or(Subject::Unknown, Subject::Address),
@@ -125,6 +128,7 @@ mod tests {
             ("v1.2.web.service.dc1.consul", service(Some("v1.2"))),
             ("_web._tcp.service.consul", service(None)),
             ("_web._v1.consul", service(Some("v1"))),
+            ("web.ingress.consul", Subject::Listed(Question::Ingress("web".to_owned()))),
             ("a.b.node.consul", Subject::Listed(Question::Node("a.b".to_owned()))),
             ("0a000001.addr.dc1.consul", Subject::Address([10, 0, 0, 1].into())),
             ("1.0.0.10.in-addr.arpa", Subject::Listed(Question::Reverse([10, 0, 0, 1].into()))),

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use super::names::{self, Subject};
 use crate::access;
 use crate::consul::{Consul, TokenKind};
-use crate::endpoints::catalog::rendered::InstanceListKey;
+use crate::endpoints::catalog::rendered::{InstanceListKey, Reach};
 use crate::messages::{Freshness, Inquiry, Message, Place, Places, Question};
 use crate::remote::client::Client;
 use crate::settings::Settings;
@@ -103,7 +103,9 @@ pub(crate) async fn find(consul: &Arc<Consul>, inquiry: &Inquiry) -> Result<Plac
     );
     let (mut selector, ttl, rights) = match inquiry.question.clone() {
         Question::Service { name, tag } => (Selector::of_service(name, tag), None, rights),
-        Question::Proxies(name) => (Selector::of_proxies(name), None, rights),
+        Question::Proxies(name) | Question::Ingress(name) => {
+            (Selector::of_proxies(name), None, rights)
+        }
         Question::Query(name) => {
             let found =
                 backend.read_registry(consistency, move |it| queries::find(it, &name)).await?;
@@ -124,7 +126,11 @@ pub(crate) async fn find(consul: &Arc<Consul>, inquiry: &Inquiry) -> Result<Plac
         Question::Reverse(ip) => return with_address(consul, ip, rights, consistency).await,
     };
     selector.only_passing |= inquiry.only_passing;
-    let (listing, shared) = (InstanceListKey::of_selector(&selector), Arc::clone(consul));
+    let listing = match inquiry.question {
+        Question::Ingress(_) => InstanceListKey::new(&selector.service, Reach::Ingress),
+        _ => InstanceListKey::of_selector(&selector),
+    };
+    let shared = Arc::clone(consul);
     let current = move |it: &Registry| shared.server().renderings.current(it, listing);
     let (rendering, _) = backend.read_registry(consistency, current).await?;
     let settings = consul.settings();

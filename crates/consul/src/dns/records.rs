@@ -143,7 +143,10 @@ async fn without_following(
             match question {
                 Question::Node(_) => first.map(|node| of_node(node, kind)),
                 Question::Reverse(_) => first.map(|place| pointer(place, &places, zone, kind)),
-                Question::Service { .. } | Question::Proxies(_) | Question::Query(_) => {
+                Question::Service { .. }
+                | Question::Proxies(_)
+                | Question::Ingress(_)
+                | Question::Query(_) => {
                     ttl = places
                         .ttl
                         .unwrap_or_else(|| service_ttl(&settings.dns_config, &places.service));

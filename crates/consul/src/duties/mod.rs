@@ -2,6 +2,7 @@
 
 mod agents;
 mod entries;
+mod http_as_tcp;
 mod moves;
 mod own_node;
 mod servers;
@@ -37,7 +38,12 @@ impl Consul {
                 Role::Client(client) => {
                     let (catalog, mut left) =
                         (RemoteCatalog { consul: &self, client }, client.has_left.subscribe());
+                    let certify = async {
+                        Box::pin(self.renew_agent_certificate(client)).await;
+                        std::future::pending::<()>().await;
+                    };
                     tokio::select! {
+                        () = certify => {}
                         () = client.stay_attached(&self) => {}
                         () = synchronize(&self.agent, &catalog) => {}
                         _ = left.wait_for(|&has_left| has_left) => {}
@@ -49,6 +55,7 @@ impl Consul {
             of_role,
             watches::run(&self),
             self.following.sweep(),
+            self.free_detours(),
             self.reload_when_changed()
         );
     }
@@ -79,6 +86,7 @@ impl Consul {
             follow_leader(server),
             authority::keep_up(self),
             entries::run(self),
+            http_as_tcp::run(self),
             self.expire_tokens(),
             self.record_last_seen(),
             with_links

@@ -205,6 +205,7 @@ impl Visit {
                 reply(&access::entitlement(consul, &secret, consistency).await?)
             }
             Message::Sign(request) => reply(&authority::sign(consul, request).await?),
+            Message::SignAgent(request) => reply(&authority::sign_agent(consul, request).await?),
             Message::LookUp(inquiry) => reply(&dns::find(consul, &inquiry).await?),
         }
     }

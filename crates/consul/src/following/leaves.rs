@@ -27,6 +27,26 @@ const ROOTS_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Between two checks of the token of a leaf.
 const RIGHTS_INTERVAL: Duration = Duration::from_secs(30);
 
+/// What a certificate must be good for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LeafUse {
+    Mesh,
+    /// Also for the hosts in the entry of an ingress gateway. A changed entry needs another leaf.
+    Ingress {
+        entry_index: u64,
+    },
+}
+
+impl LeafUse {
+    /// Names the feed. No service in the mesh has a `/` in its name.
+    pub(crate) fn subject(self, service: &str) -> String {
+        match self {
+            Self::Mesh => service.to_owned(),
+            Self::Ingress { entry_index } => format!("{service}/{entry_index}"),
+        }
+    }
+}
+
 impl Consul {
     /// Follows the certificate of a service. A server checks the token at each renewal.
     pub(crate) async fn follow_leaf(
@@ -34,31 +54,48 @@ impl Consul {
         service: &str,
         token: &str,
     ) -> Result<Followed<Leaf>, Refusal> {
+        self.follow_leaf_for(LeafUse::Mesh, service, token).await
+    }
+
+    pub(crate) async fn follow_leaf_for(
+        self: &Arc<Self>,
+        purpose: LeafUse,
+        service: &str,
+        token: &str,
+    ) -> Result<Followed<Leaf>, Refusal> {
         self.settings().connect.require_enabled()?;
         ServiceId::check_name(service).map_err(Refusal::bad)?;
         let start = |publisher: Publisher<Leaf>| {
-            let renewer =
-                Renewer { consul: Arc::clone(self), service: service.into(), token: token.into() };
+            let renewer = Renewer {
+                consul: Arc::clone(self),
+                purpose,
+                service: service.into(),
+                token: token.into(),
+            };
             publisher.spawn(self, |publisher| renewer.repeat(publisher));
         };
-        let key = Key::new(service, Holder::token(token));
+        let key = Key::new(&purpose.subject(service), Holder::token(token));
         self.following.leaves.join(key, Reader::Proxy, Instant::now(), start)?.ready().await
     }
 }
 
 /// A certificate, and when the agent got it.
-struct Held {
-    signed: Signed,
+pub(super) struct Held {
+    pub(super) signed: Signed,
     since: Instant,
     date: SystemTime,
 }
 
 impl Held {
+    pub(super) fn new(signed: Signed) -> Self {
+        Self { signed, since: Instant::now(), date: SystemTime::now() }
+    }
+
     fn age(&self) -> Duration {
         self.since.elapsed().max(self.date.elapsed().unwrap_or_default())
     }
 
-    async fn until_old(&self) {
+    pub(super) async fn until_old(&self) {
         let due = self.signed.renewal_age(random_u64());
         while let Some(rest) = due.checked_sub(self.age()) {
             sleep(rest.min(CLOCK_INTERVAL)).await;
@@ -68,6 +105,7 @@ impl Held {
 
 struct Renewer {
     consul: Arc<Consul>,
+    purpose: LeafUse,
     service: String,
     token: String,
 }
@@ -89,7 +127,7 @@ impl Renewer {
                         tokio::select! {
                             () = held.until_old() => {}
                             () = self.until_denied() => {}
-                            () = self.until_rotated(&mut roots, &held.signed.root_id) => {}
+                            () = self.consul.until_rotated(&mut roots, &held.signed.root_id) => {}
                         }
                         last = Some(held);
                         continue;
@@ -117,12 +155,13 @@ impl Renewer {
             service: self.service.clone(),
             public_key: Base64(key.public().to_vec()),
             token: self.token.clone(),
+            for_ingress: self.purpose != LeafUse::Mesh,
         };
         let signed = match self.consul.client() {
             Some(client) => client.ask(&Message::Sign(request)).await?,
             None => authority::sign(&self.consul, request).await?,
         };
-        Ok((key, Held { signed, since: Instant::now(), date: SystemTime::now() }))
+        Ok((key, Held::new(signed)))
     }
 
     /// Waits until the token seems to have lost its right, which a renewal then settles. Otherwise
@@ -138,19 +177,23 @@ impl Renewer {
             }
         }
     }
+}
 
+impl Consul {
     /// Waits until another root is active. Each version of the roots is judged only once, because
     /// a leaf can be newer than the roots that this agent knows.
-    async fn until_rotated(&self, followed: &mut Option<Followed<Known>>, root_id: &str) {
+    pub(super) async fn until_rotated(
+        self: &Arc<Self>,
+        followed: &mut Option<Followed<Known>>,
+        root_id: &str,
+    ) {
         loop {
             let latest = match followed {
                 Some(roots) => {
                     roots.changed().await;
                     roots.latest()
                 }
-                None => {
-                    self.consul.follow_roots().await.and_then(|new| followed.insert(new).latest())
-                }
+                None => self.follow_roots().await.and_then(|new| followed.insert(new).latest()),
             };
             match latest.and_then(|known| known.decode::<Roots>()) {
                 Ok(roots) if roots.active_root_id == root_id => {}

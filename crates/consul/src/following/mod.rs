@@ -4,6 +4,7 @@
 //! to reach a leader leaves that value in place. Only the refusal of a server withdraws it.
 //! Feeds belong to a token, so the servers decide what each reader may see.
 
+mod agent_certificate;
 mod answers;
 mod feeds;
 mod leaves;
@@ -18,6 +19,7 @@ use tokio::time::sleep;
 pub(crate) use self::answers::Known;
 use self::feeds::{Feeds, SWEEP_INTERVAL};
 pub(crate) use self::feeds::{Followed, Reader};
+pub(crate) use self::leaves::LeafUse;
 
 /// All feeds of an agent.
 pub(crate) struct Following {

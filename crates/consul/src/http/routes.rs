@@ -10,7 +10,7 @@ use crate::endpoints::acl::{logins, methods, policies, templates, tokens};
 use crate::endpoints::agent::{self, information, metrics, monitor};
 use crate::endpoints::catalog::{health, reads, writes};
 use crate::endpoints::cluster::{members, operator, snapshot, usage};
-use crate::endpoints::mesh::{decisions, defaults, entries, intentions};
+use crate::endpoints::mesh::{chains, decisions, defaults, entries, gateways, http, intentions};
 use crate::endpoints::{certificates, events, kv, queries, sessions, txn};
 use crate::exchange::{Answer, Call};
 
@@ -51,11 +51,13 @@ static ROUTES: &[Route] = routes! {
     GET "catalog/services" reads::services;
     GET "catalog/service/" reads::service;
     GET "catalog/connect/" reads::proxies;
+    GET "catalog/gateway-services/" gateways::services;
     GET "health/node/" health::node;
     GET "health/checks/" health::checks;
     GET "health/state/" health::state;
     GET "health/service/" health::service;
     GET "health/connect/" health::proxies;
+    GET "health/ingress/" health::ingress;
 
     GET "agent/services" agent::services;
     GET "agent/service/" agent::service;
@@ -94,8 +96,11 @@ static ROUTES: &[Route] = routes! {
     GET "config/" entries::read;
     DELETE "config/" entries::delete;
     GET "connect/defaults/" defaults::read;
-    GET "discovery-chain/" defaults::discovery_chain;
-    POST "discovery-chain/" defaults::discovery_chain;
+    GET "connect/chains" chains::for_agent;
+    GET "discovery-chain/" chains::discovery_chain;
+    POST "discovery-chain/" chains::discovery_chain;
+    GET "connect/http" http::read;
+    PUT "connect/http" http::write;
     GET "connect/intentions" intentions::list;
     POST "connect/intentions" intentions::create;
     GET "connect/intentions/" intentions::read;
@@ -170,8 +175,7 @@ static ROUTES: &[Route] = routes! {
 };
 
 /// Prefixes of Consul's other paths, and their feature. The first match counts.
-const UNSUPPORTED: [(&[&str], &str); 7] = [
-    (&["/v1/health/ingress/", "/v1/catalog/gateway-services/"], "gateways"),
+const UNSUPPORTED: [(&[&str], &str); 6] = [
     (&["/v1/operator/keyring", "/v1/operator/segment", "/v1/coordinate/"], "gossip"),
     (
         &["/v1/operator/area", "/v1/peering", "/v1/internal/federation", "/api/multicluster/"],

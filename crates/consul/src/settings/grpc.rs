@@ -3,8 +3,10 @@
 //! Earlier releases ignored these settings, so none of them may stop a start. They are therefore
 //! decoded only when the ports open, and a port with a problem stays closed.
 
+use std::path::Path;
+
 use quorate_consul_catalog::formats::json::{decode, is_same_name};
-use quorate_net::tls::TlsServer;
+use quorate_net::tls::{TlsServer, with_own_certificate};
 use quorate_net::url::Url;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -61,10 +63,10 @@ fn read<T: DeserializeOwned + Default>(setting: &str, value: &Value) -> Result<T
 
 impl Settings {
     /// The usable ports. Logs why any other stays closed.
-    pub(crate) fn grpc_ports(&self) -> Vec<GrpcPort> {
+    pub(crate) fn grpc_ports(&self, data_directory: &Path) -> Vec<GrpcPort> {
         let mut usable = Vec::new();
         // TLS comes first, so that it wins if both have the same number.
-        for ports in [self.secure_grpc_ports(), self.plain_grpc_ports()] {
+        for ports in [self.secure_grpc_ports(data_directory), self.plain_grpc_ports()] {
             match ports {
                 Ok(ports) => usable.extend(ports),
                 Err(error) => tracing::warn!(%error, "a port for gRPC stays closed"),
@@ -89,7 +91,7 @@ impl Settings {
         Ok(urls.into_iter().map(|url| GrpcPort { url, tls: None, number }).collect())
     }
 
-    fn secure_grpc_ports(&self) -> Result<Vec<GrpcPort>, SettingsError> {
+    fn secure_grpc_ports(&self, data_directory: &Path) -> Result<Vec<GrpcPort>, SettingsError> {
         let Grpc { ports, addresses, tls } = &self.grpc_entries;
         let number = read("ports.grpc_tls", &ports.grpc_tls)?;
         let urls = self.urls(
@@ -100,8 +102,11 @@ impl Settings {
         if urls.is_empty() {
             return Ok(Vec::new());
         }
-        let options = self.tls_of_grpc(&read("tls.grpc", &tls.grpc)?)?;
-        let server = TlsServer::open(&options).map_err(|error| invalid("tls.grpc", error))?;
+        let options =
+            self.tls_of_grpc(&read("tls.grpc", &tls.grpc)?, &read("tls.grpc", &tls.grpc)?)?;
+        let server = with_own_certificate(&options, data_directory, &urls)
+            .and_then(|options| TlsServer::open(&options))
+            .map_err(|error| invalid("tls.grpc", error))?;
         Ok(urls
             .into_iter()
             .map(|url| GrpcPort { url, tls: Some(server.clone()), number })
@@ -136,10 +141,13 @@ mod tests {
             ),
         ] {
             let settings = load(text);
-            let error =
-                settings.plain_grpc_ports().and(settings.secure_grpc_ports()).err().unwrap();
+            let error = settings
+                .plain_grpc_ports()
+                .and(settings.secure_grpc_ports(Path::new("")))
+                .err()
+                .unwrap();
             assert!(error.to_string().contains(problem), "{text}: {error}");
-            assert!(settings.grpc_ports().is_empty());
+            assert!(settings.grpc_ports(Path::new("")).is_empty());
         }
     }
 
@@ -157,7 +165,9 @@ mod tests {
                 "http://127.0.0.1:7",
             ),
         ] {
-            let found = Vec::from_iter(load(text).grpc_ports().into_iter().map(|port| port.url));
+            let found = Vec::from_iter(
+                load(text).grpc_ports(Path::new("")).into_iter().map(|port| port.url),
+            );
             assert_eq!(Url::list(&found), urls);
         }
     }

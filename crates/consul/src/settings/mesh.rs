@@ -1,11 +1,41 @@
-//! The settings `default_intention_policy` and `config_entries`. Earlier releases started with any value
-//! of these, so a mistake gives a warning, and denies calls.
+//! The settings `default_intention_policy` and `config_entries`, and the ports of proxies. Earlier
+//! releases started with any value of these, so a mistake stops no start, and denies calls.
+
+use std::ops::RangeInclusive;
 
 use quorate_consul_mesh::{Action, DefaultPolicy, Salvage};
+use serde_json::Value;
 
 use super::Settings;
 
+const EXPOSED_CHECK_PORTS: RangeInclusive<u16> = 21500..=21755;
+
+/// `None` if a bound is 0 or invalid.
+pub(super) fn port_range(
+    min: &Value,
+    max: &Value,
+    default: RangeInclusive<u16>,
+) -> Option<RangeInclusive<u16>> {
+    let bound = |given: &Value, default: &u16| match given {
+        Value::Null => Some(*default),
+        _ => u16::try_from(given.as_u64()?).ok().filter(|&port| port > 0),
+    };
+    Some(bound(min, default.start())?..=bound(max, default.end())?)
+}
+
 impl Settings {
+    pub(crate) fn exposed_check_ports(&self) -> Option<RangeInclusive<u16>> {
+        port_range(&self.expose_min_port, &self.expose_max_port, EXPOSED_CHECK_PORTS)
+    }
+
+    /// The ends of the names in DNS, with and without the datacenter.
+    pub(crate) fn zones(&self) -> Vec<String> {
+        let domains = [&self.domain, &self.alt_domain].into_iter().filter(|it| !it.is_empty());
+        domains
+            .flat_map(|domain| [domain.clone(), format!("{}.{domain}", self.datacenter)])
+            .collect()
+    }
+
     /// `None` if `default_intention_policy` is not set.
     pub(crate) fn intention_policy(&self) -> Option<DefaultPolicy> {
         let setting = &self.default_intention_policy;
@@ -36,7 +66,7 @@ mod tests {
     fn the_entries_of_all_sources_stay_apart_and_mistakes_only_warn() {
         let sources = [
             r#"config_entries { bootstrap { kind = "proxy-defaults", name = "global" }
-               bootstrap { kind = "service-router", name = "a" } }"#,
+               bootstrap { kind = "api-gateway", name = "a" } }"#,
             r#"{"config_entries": {"bootstrap": [{"Kind": "service-intentions", "Name": "db",
                "Sources": [{"Name": "a", "Action": "deny"}, {"Name": "b", "Action": "allow"}]}]}}"#,
             "config_entries = 1, default_intention_policy = true",
@@ -50,7 +80,7 @@ mod tests {
         assert_eq!(
             Vec::from_iter(settings.warnings()),
             [
-                "config_entries: left out service-router \"a\"",
+                "config_entries: left out api-gateway \"a\"",
                 "default_intention_policy: true counts as deny: use allow or deny"
             ]
         );

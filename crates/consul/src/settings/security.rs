@@ -12,6 +12,7 @@ use quorate_net::tls::{
 };
 use ring::hmac;
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::{Settings, SettingsError, invalid};
 
@@ -52,6 +53,16 @@ pub(super) struct AutoEncrypt {
     allow_tls: bool,
     /// On an agent: it does so.
     tls: bool,
+    /// Further names in the certificate of its ports. Earlier releases started with any value.
+    dns_san: Value,
+    ip_san: Value,
+}
+
+/// The part of `tls.grpc` that no other stanza has.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct GrpcChoice {
+    use_auto_cert: bool,
 }
 
 impl Stanza {
@@ -164,25 +175,45 @@ impl Settings {
 
     /// An agent with `auto_encrypt` needs no certificate, and Consul ignores a key without one.
     fn without_stray_key(&self, mut stanza: Stanza) -> Stanza {
-        if self.auto_encrypt.tls && !self.server && stanza.cert_file.is_empty() {
+        if self.uses_auto_encrypt() && stanza.cert_file.is_empty() {
             stanza.key_file.clear();
         }
         stanza
     }
 
+    pub(crate) fn uses_auto_encrypt(&self) -> bool {
+        self.auto_encrypt.tls && !self.server
+    }
+
+    /// The names and addresses for the certificate of an agent with `auto_encrypt`.
+    pub(crate) fn auto_encrypt_hosts(&self) -> Vec<String> {
+        let lists = [&self.auto_encrypt.dns_san, &self.auto_encrypt.ip_san];
+        let given =
+            lists.into_iter().filter_map(Value::as_array).flatten().filter_map(Value::as_str);
+        ["localhost", "127.0.0.1", "::1"].into_iter().chain(given).map(str::to_owned).collect()
+    }
+
     pub(super) fn has_https_certificate(&self) -> bool {
-        !self.https_stanza().cert_file.is_empty() || (self.auto_encrypt.tls && !self.server)
+        !self.https_stanza().cert_file.is_empty() || self.uses_auto_encrypt()
     }
 
     /// For `ports.grpc_tls`, given the stanza `tls.grpc`.
-    pub(super) fn tls_of_grpc(&self, own: &Stanza) -> Result<TlsOptions, SettingsError> {
-        let mut options = own.or(&self.general_stanza(false)).options(TlsSide::Client)?;
+    pub(super) fn tls_of_grpc(
+        &self,
+        own: &Stanza,
+        choice: &GrpcChoice,
+    ) -> Result<TlsOptions, SettingsError> {
+        let mut options =
+            self.without_stray_key(own.or(&self.general_stanza(false))).options(TlsSide::Client)?;
+        options.automatic =
+            options.cert_file.is_none() && choice.use_auto_cert && self.uses_auto_encrypt();
         // As in Consul, `verify_incoming` at the top level does not cover this port.
         options.client_cert_auth =
             own.verify_incoming.or(self.tls.defaults.verify_incoming) == Some(true);
         options.trusted_ca_file = options.trusted_ca_file.filter(|_| options.client_cert_auth);
-        if options.cert_file.is_none() {
-            return Err(invalid("ports.grpc_tls", "this port needs cert_file and key_file"));
+        if options.cert_file.is_none() && !options.automatic {
+            let remedy = "this port needs cert_file and key_file, or auto_encrypt and tls.grpc.use_auto_cert";
+            return Err(invalid("ports.grpc_tls", remedy));
         }
         if options.client_cert_auth && options.trusted_ca_file.is_none() {
             return Err(invalid("tls.grpc", "verifying certificates needs ca_file or ca_path"));
@@ -233,7 +264,7 @@ impl Settings {
         let [incoming, outgoing, verifies_server_name] =
             [stanza.verify_incoming, stanza.verify_outgoing, stanza.verify_server_hostname]
                 .map(|it| it == Some(true));
-        let by_token = self.auto_encrypt.tls && !self.server;
+        let by_token = self.uses_auto_encrypt();
         let uses_certificates = incoming || outgoing || verifies_server_name || by_token;
         let lacks_authority = (uses_certificates && rpc.trusted_ca_file.is_none())
             || (https.client_cert_auth

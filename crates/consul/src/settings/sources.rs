@@ -14,10 +14,12 @@ const SYNONYMS: [(&str, &str); 3] =
 /// Lists of blocks. Any other list of blocks is one block in parts.
 const LISTS: [&str; 3] = ["services", "checks", "watches"];
 /// Names in `ports` for which [`super::Ports`] has no room, and their fields in the settings.
-const MOVED_PORTS: [(&str, &str); 3] = [
+const MOVED_PORTS: [(&str, &str); 5] = [
     ("serf_lan", "serf_lan_port"),
     ("sidecar_min_port", "sidecar_min_port"),
     ("sidecar_max_port", "sidecar_max_port"),
+    ("expose_min_port", "expose_min_port"),
+    ("expose_max_port", "expose_max_port"),
 ];
 
 /// The merged sources, and a warning for each unknown name.

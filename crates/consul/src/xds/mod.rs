@@ -1,7 +1,12 @@
 //! Gives each Envoy the state of its proxy. `quorate-consul-xds` translates and sends it.
 
+mod exposed_checks;
+mod gateways;
+mod pools;
 mod ports;
+mod proxy;
 mod sidecar;
+mod sources;
 mod streams;
 mod upstreams;
 
@@ -52,7 +57,7 @@ impl ResourceSource for Subscriber {
     ) -> BoxFuture<'static, Refusal> {
         let subscriber = self.clone();
         Box::pin(async move {
-            let Err(refusal) = sidecar::follow(&subscriber, &proxy_id, &resources).await;
+            let Err(refusal) = proxy::follow(&subscriber, &proxy_id, &resources).await;
             // Envoy keeps its configuration when a stream ends. That is right in an outage. But an
             // Envoy with a deleted token would miss every later denial.
             if is_lasting(&refusal) {

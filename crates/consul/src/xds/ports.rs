@@ -1,6 +1,7 @@
 //! Opens the ports for gRPC.
 
 use std::io;
+use std::path::Path;
 
 use quorate_net::socket::Listener;
 use quorate_net::tls::TlsServer;
@@ -25,9 +26,13 @@ pub(crate) struct OpenPorts {
 }
 
 impl OpenPorts {
-    pub(crate) async fn open(&mut self, settings: &Settings) -> Vec<GrpcListener> {
+    pub(crate) async fn open(
+        &mut self,
+        settings: &Settings,
+        data_directory: &Path,
+    ) -> Vec<GrpcListener> {
         let mut listeners = Vec::new();
-        for GrpcPort { url, tls, number } in settings.grpc_ports() {
+        for GrpcPort { url, tls, number } in settings.grpc_ports(data_directory) {
             match bind(settings, &url).await {
                 Ok(listener) => {
                     tracing::info!(%url, "serving xDS");

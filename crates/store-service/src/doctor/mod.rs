@@ -41,6 +41,7 @@ pub fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
         findings.extend(rules::examine(member, cluster.now));
     }
     findings.extend(following(cluster));
+    findings.extend(http_as_tcp(cluster));
     findings.extend(backups::examine(cluster));
     findings.extend(versions(cluster));
     findings.extend(builds(cluster));
@@ -115,6 +116,27 @@ fn following(cluster: &ClusterFacts) -> Option<Finding> {
              (docs/operating/migrate-from-etcd.md)",
         )
     })
+}
+
+fn http_as_tcp(cluster: &ClusterFacts) -> Option<Finding> {
+    let services_on = |page: &Page| {
+        let samples = page.labelled("quorate_mesh_http_as_tcp_services{service=");
+        let (unnamed, named): (Vec<_>, Vec<_>) =
+            samples.filter(|(_, count)| *count > 0.0).partition(|(name, _)| name.is_empty());
+        let others =
+            unnamed.iter().map(|(_, count)| format!("{count} that only the command below lists"));
+        Vec::from_iter(named.iter().map(|(name, _)| (*name).to_owned()).chain(others))
+    };
+    let pages = cluster.members.iter().filter_map(|member| member.page.as_ref());
+    let names = pages.map(services_on).find(|names| !names.is_empty())?;
+    Some(Finding::warning(
+        format!(
+            "the mesh carries TCP for services that name an HTTP protocol: {}",
+            names.join(", ")
+        ),
+        "run `quorate consul connect http` to list them. Once all agents are upgraded, add -enable \
+         (docs/operating/mesh-http.md)",
+    ))
 }
 
 fn progress(member: &MemberFacts, cluster: &ClusterFacts) -> Option<Finding> {

@@ -14,6 +14,7 @@ mod grpc;
 mod health;
 mod host;
 mod memory;
+mod mesh;
 mod registering;
 mod sampled;
 
@@ -49,6 +50,8 @@ pub struct Metrics {
     quota: Gauge,
     pub backups: BackupMetrics,
     pub health: HealthMetrics,
+    #[doc(hidden)]
+    pub mesh: mesh::MeshMetrics,
     /// The log, the store and proposals.
     pub runtime: RuntimeMetrics,
     /// Connections to and from other members.
@@ -87,6 +90,7 @@ impl Metrics {
             ),
             activity: ActivityMetrics::register(&mut registry),
             backups: BackupMetrics::register(&mut registry),
+            mesh: mesh::MeshMetrics::register(&mut registry),
             quota,
             health: HealthMetrics::register(&mut registry),
             runtime: RuntimeMetrics::register(&mut registry),

@@ -163,7 +163,7 @@ async fn bad_input_is_named_and_changes_nothing() {
         ),
         (service, r#"{"Name": "a", "Namespace": "other"}"#, 400, "namespaces"),
         ("agent/check/register", r#"{"Name": "serfhealth", "TTL": "1s"}"#, 400, "reserved"),
-        ("health/ingress/a", "", 501, "Quorate does not support gateways"),
+        ("peering/token", "", 501, "Quorate does not support federation"),
     ] {
         let answer = client.ask("PUT", path, body).await;
         assert!(answer.status == status && answer.body.contains(text), "{text}: {answer:?}");

@@ -80,6 +80,8 @@ GET health/checks/web | | 200 web
 GET health/state/any | | 200 web
 GET health/service/web | | 200 web
 GET health/connect/db | | 200 web
+GET health/ingress/db | | 200 edge
+GET catalog/gateway-services/edge | | 200 db
 GET agent/services | | 200 web
 GET agent/service/web | | 200 web
 GET agent/checks | | 200 web
@@ -113,6 +115,9 @@ GET agent/connect/ca/leaf/web | | 200 CertPEM
 PUT config | {"Kind": "proxy-defaults"} | 200 true
 GET config/service-intentions/db | | 200 $INTENTION
 GET connect/defaults/db | | 200 global
+GET connect/chains?service=:api | | 200 grpc
+GET connect/http | | 200 api
+PUT connect/http | {"Enabled": true} | 200 true
 DELETE config/proxy-defaults/global | | 200 {}
 GET discovery-chain/db | | 200 resolver
 POST discovery-chain/db | {} | 200 resolver
@@ -248,6 +253,12 @@ async fn every_route_needs_the_rights_of_its_row() {
     web["Check"] = json!({"TTL": "1h", "Status": "passing"});
     root.put("agent/service/register", web).await;
     root.until("health/checks/web", "/0/Status", "passing").await;
+    root.put("agent/service/register", json!({"Name": "edge", "Kind": "ingress-gateway"})).await;
+    let listener = json!({"Port": 1, "Services": [{"Name": "db"}]});
+    root.put("config", json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [listener]}))
+        .await;
+    root.put("config", json!({"Kind": "service-defaults", "Name": "api", "Protocol": "grpc"}))
+        .await;
     let method = root.put("acl/auth-method", Key(1).method("m")).await;
     let rule = root.put("acl/binding-rule", rule("m", "role")).await;
     let id = async |path| {

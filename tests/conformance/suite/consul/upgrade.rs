@@ -13,14 +13,14 @@ use crate::number;
 use crate::upgrade::{format_level, released};
 
 /// The format level that adds auth methods and the mesh.
-const MESH_LEVEL: usize = 5;
+pub(super) const MESH_LEVEL: usize = 5;
 
-fn released_level() -> usize {
+pub(super) fn released_level() -> usize {
     number("QUORATE_RELEASED_LEVEL", 0)
 }
 
 /// Restarts a member with this program; `None` for this build.
-async fn restart(agents: &mut Agents, member: usize, program: Option<&Path>) {
+pub(super) async fn restart(agents: &mut Agents, member: usize, program: Option<&Path>) {
     assert_eq!(agents.cluster.stop(member).await, Some(0));
     agents.cluster.install(member, program);
     agents.start_member(member);
@@ -36,7 +36,7 @@ async fn cluster_before_mesh(count: usize, upgraded: usize) -> Option<Agents> {
 }
 
 /// Servers of the release, of which the first `upgraded` then get this build.
-async fn released_cluster(count: usize, upgraded: usize) -> Agents {
+pub(super) async fn released_cluster(count: usize, upgraded: usize) -> Agents {
     let entries = r#"config_entries { bootstrap {
         kind = "service-intentions" name = "vault" sources { name = "*" action = "deny" }
     } }"#;
@@ -101,7 +101,7 @@ async fn logins_and_the_mesh_wait_for_the_last_server() {
     }
     root.put("acl/binding-rule", rule("m", "service")).await;
     log_in(&agents.clients[2], &Key(1), "m").await;
-    assert_eq!(format_level(&agents.cluster, 2).await, Some(5));
+    assert_eq!(format_level(&agents.cluster, 2).await, Some(6));
 }
 
 #[tokio::test]
@@ -166,7 +166,7 @@ async fn only_new_data_raises_the_level() {
     let later = snapshot_with_method().await;
     assert_eq!(format_level(&agents.cluster, 0).await, Some(4));
     assert_eq!(root.exchange("PUT snapshot", &later).await.0, 200);
-    assert_eq!(format_level(&agents.cluster, 0).await, Some(5));
+    assert_eq!(format_level(&agents.cluster, 0).await, Some(6));
     log_in(guest, &Key(1), "m").await;
 }
 

@@ -17,6 +17,15 @@ const HOT_RESTART_ARGUMENTS: [&str; 7] = [
     "--use-dynamic-base-id",
 ];
 
+/// Such as `1.40.2`. `None` if the program is missing, or is a script that prints something else.
+pub(super) fn version(program: &str) -> Option<String> {
+    let mut envoy = Command::new(program);
+    let output = envoy.arg("--version").env_remove("CONSUL_HTTP_TOKEN").output().ok()?;
+    // As in `envoy  version: COMMIT/1.40.2/Clean/RELEASE/BoringSSL`.
+    let text = String::from_utf8_lossy(&output.stdout);
+    Some(text.split_once("version: ")?.1.split('/').nth(1)?.to_owned())
+}
+
 /// The bootstrap contains the token. So Envoy inherits it as an open file that has no name.
 pub(super) fn exec(program: &str, bootstrap: &str, arguments: &[String]) -> io::Result<Infallible> {
     let mut file = tempfile::tempfile()?;

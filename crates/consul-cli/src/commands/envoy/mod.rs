@@ -1,24 +1,27 @@
 //! `consul connect envoy`.
 
+mod gateway;
 mod grpc;
 mod launch;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 
-use quorate_consul_catalog::definitions::proxy::ProxyService;
+use quorate_consul_catalog::definitions::envoy_json::Tracing;
+use quorate_consul_catalog::definitions::proxy::{GatewayKind, ProxyService};
 use quorate_consul_client::Request;
-use quorate_consul_xds::{Bootstrap, Settings, Telemetry};
+use quorate_consul_xds::{Bootstrap, Settings, Telemetry, TokenPlace};
 
 use crate::frame::{Agent, Command, Context as _, Failure, Flag, HTTP, Line, Outcome, output};
 
 pub(super) const COMMANDS: &[Command] = &[Command {
     name: "connect envoy",
-    summary: "Run Envoy as the sidecar of a service",
+    summary: "Run Envoy as the sidecar of a service, or as a gateway",
     operands: "[-- ARGUMENTS OF ENVOY]",
     details: "The sidecar must be registered with this agent, and the agent needs a port for gRPC.\n\
               The token needs service:write for the service.\n\n  \
-              consul connect envoy -sidecar-for web -- --log-level debug",
-    flags: &[FLAGS, WITHOUT_EFFECT, GATEWAYS, METRICS_WITH_TLS, HTTP],
+              consul connect envoy -sidecar-for web -- --log-level debug\n  \
+              consul connect envoy -gateway ingress -register -service edge -address 10.0.0.1:8888",
+    flags: &[FLAGS, gateway::FLAGS, WITHOUT_EFFECT, MESH_GATEWAYS, METRICS_WITH_TLS, HTTP],
     run,
 }];
 
@@ -28,6 +31,7 @@ const FLAGS: &[Flag] = &[
     Flag::value("proxy-id", "ID", "the proxy's own registration").variable("CONNECT_PROXY_ID"),
     Flag::switch("bootstrap", "print Envoy's bootstrap, which contains the token, and exit"),
     Flag::value("envoy-binary", "PROGRAM", "the Envoy to run").default("envoy"),
+    Flag::value("envoy-version", "VERSION", "its version, if that program is not at hand"),
     Flag::value("admin-bind", "HOST:PORT", "Envoy's administration pages")
         .default("localhost:19000"),
     Flag::value("admin-access-log-path", "FILE", "log the requests for those pages"),
@@ -47,23 +51,15 @@ const FLAGS: &[Flag] = &[
     Flag::value("prometheus-backend-port", "PORT", "pass those requests to this local port"),
 ];
 
-/// Consul ignores the first five for a sidecar too. Nomad always passes `-address`.
 const WITHOUT_EFFECT: &[Flag] = &[
-    Flag::value("address", "ADDRESS", "no effect"),
     Flag::value("wan-address", "ADDRESS", "no effect"),
-    Flag::value("bind-address", "ADDRESS", "no effect"),
-    Flag::value("service", "NAME", "no effect"),
-    Flag::value("deregister-after-critical", "TIME", "no effect"),
-    Flag::value("envoy-version", "VERSION", "no effect"),
     Flag::switch("ignore-envoy-compatibility", "no effect"),
     Flag::switch("omit-deprecated-tags", "no effect"),
     Flag::switch("enable-config-gen-logging", "no effect"),
 ];
 
-const GATEWAYS: &[Flag] = &[
-    Flag::value("gateway", "KIND", "not supported"),
+const MESH_GATEWAYS: &[Flag] = &[
     Flag::switch("mesh-gateway", "not supported"),
-    Flag::switch("register", "not supported"),
     Flag::switch("expose-servers", "not supported"),
 ];
 
@@ -75,7 +71,7 @@ const METRICS_WITH_TLS: &[Flag] = &[
 ];
 
 fn run(line: &Line) -> Outcome {
-    refuse(line, GATEWAYS, "gateways")?;
+    refuse(line, MESH_GATEWAYS, "mesh gateways")?;
     refuse(line, METRICS_WITH_TLS, "TLS for Envoy's metrics")?;
     let agent = line.agent()?;
     let service = registration(line, &agent)?;
@@ -87,9 +83,11 @@ fn run(line: &Line) -> Outcome {
         agent: grpc::place(&url),
         tls: grpc::tls(line, &url)?,
         token: &token,
+        token_place: token_place(line, &token),
         admin: admin_address(line.text("admin-bind"))?,
         admin_log: line.value("admin-access-log-path"),
         telemetry: telemetry(line, &service)?,
+        tracing: Tracing::of(&service.proxy.config).map_err(Failure::new)?,
     };
     if line.is_on("bootstrap") {
         return output::json(&bootstrap.to_json(), "  ");
@@ -99,6 +97,22 @@ fn run(line: &Line) -> Outcome {
     Err(Failure::new(format_args!(
         "Cannot run {program}: {error}. Install Envoy, or set -envoy-binary."
     )))
+}
+
+fn token_place(line: &Line, token: &str) -> TokenPlace {
+    if token.is_empty() {
+        return TokenPlace::Secret;
+    }
+    let version = line.value("envoy-version").map(str::to_owned);
+    let version =
+        version.or_else(|| launch::version(line.text("envoy-binary"))).unwrap_or_default();
+    let place = TokenPlace::in_envoy(&version);
+    if place == TokenPlace::Header {
+        output::warn(format_args!(
+            "Envoy {version} shows the token on its administration pages: upgrade it"
+        ));
+    }
+    place
 }
 
 fn refuse(line: &Line, flags: &[Flag], feature: &str) -> Outcome {
@@ -111,10 +125,17 @@ fn refuse(line: &Line, flags: &[Flag], feature: &str) -> Outcome {
 }
 
 fn registration(line: &Line, agent: &Agent) -> Result<ProxyService, Failure> {
-    let id = match [line.value("proxy-id"), line.value("sidecar-for")] {
-        [Some(id), _] => id.to_owned(),
-        [None, Some(service)] => super::proxy::sidecar_of(line, service)?,
-        [None, None] => return Err(Failure::usage("Set -sidecar-for or -proxy-id")),
+    let kind = gateway::kind(line)?;
+    let id = match (kind, line.value("proxy-id"), line.value("sidecar-for")) {
+        (Some(_), _, Some(_)) => {
+            return Err(Failure::usage("Set only one of -gateway and -sidecar-for"));
+        }
+        (Some(kind), _, None) => gateway::id(line, agent, kind)?,
+        (None, Some(id), _) => id.to_owned(),
+        (None, None, Some(service)) => super::proxy::sidecar_of(line, service)?,
+        (None, None, None) => {
+            return Err(Failure::usage("Set -sidecar-for, -proxy-id or -gateway"));
+        }
     };
     if line.is_on("no-central-config") {
         let mut service = ProxyService::default();
@@ -125,8 +146,15 @@ fn registration(line: &Line, agent: &Agent) -> Result<ProxyService, Failure> {
         return Ok(ProxyService { id, ..service });
     }
     let answer = agent.json(Request::get("agent/service").segment(&id));
-    ProxyService::runnable(answer.context(format_args!("Error reading the proxy {id}"))?)
-        .map_err(Failure::new)
+    let service =
+        ProxyService::runnable(answer.context(format_args!("Error reading the proxy {id}"))?)
+            .map_err(Failure::new)?;
+    match kind.filter(|&kind| Some(kind) != service.gateway_kind()) {
+        Some(kind) => {
+            Err(Failure::new(format_args!("The Kind of {id:?} is not {:?}", kind.name())))
+        }
+        None => Ok(service),
+    }
 }
 
 fn admin_address(text: &str) -> Result<SocketAddr, Failure> {
@@ -146,7 +174,12 @@ fn telemetry(line: &Line, service: &ProxyService) -> Result<Telemetry, Failure> 
             "Set both -envoy-ready-bind-address and -envoy-ready-bind-port, or neither",
         ));
     }
-    telemetry.ready_listener = host.zip(port).map(SocketAddr::from);
+    telemetry.ready_listeners.extend(host.zip(port).map(SocketAddr::from));
+    // The listeners of its entry come and go, so its check needs another.
+    let has_address = line.is_given("address") || line.is_on("register");
+    if gateway::kind(line)? == Some(GatewayKind::Ingress) && has_address {
+        telemetry.ready_listeners.insert(gateway::own_address(line)?);
+    }
     telemetry.scrape_backend = line
         .parsed::<u16>("prometheus-backend-port")?
         .map(|port| (Ipv4Addr::LOCALHOST, port).into());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_consul_catalog::acl::Resource;
 use quorate_consul_catalog::definitions::ServiceDetails;
-use quorate_consul_catalog::definitions::proxy::{DestinationType, Proxy};
+use quorate_consul_catalog::definitions::proxy::{DestinationType, PROXY_KIND, Proxy};
 use quorate_consul_catalog::formats::json;
 use quorate_consul_catalog::limits::check_count;
 use quorate_consul_catalog::refusal::Refusal;
@@ -33,6 +33,9 @@ pub(crate) fn with_defaults(service: &Service, defaults: &Defaults) -> Option<Se
     let mut details: ServiceDetails = json::stored(&service.details);
     let mut proxy = Proxy::decode(&details.proxy).ok()?;
     add_missing(&mut proxy.config, defaults.proxy_config());
+    if details.kind == PROXY_KIND {
+        proxy.expose = proxy.expose.or(&defaults.expose());
+    }
     for upstream in &mut proxy.upstreams {
         if upstream.destination_type == DestinationType::Service {
             add_missing(&mut upstream.config, defaults.upstream_config(&upstream.destination_name));

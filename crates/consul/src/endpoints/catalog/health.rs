@@ -64,6 +64,10 @@ pub(crate) async fn proxies(call: &Call) -> Answer {
     instances(call, Reach::Mesh).await
 }
 
+pub(crate) async fn ingress(call: &Call) -> Answer {
+    instances(call, Reach::Ingress).await
+}
+
 async fn instances(call: &Call, reach: Reach) -> Answer {
     if call.value("filter").is_empty()
         && !call.has("pretty")
@@ -111,8 +115,7 @@ async fn list_instances(call: &Call, (selection, origin): (Selection, Origin)) -
     let worst = worst_shown(call)?;
     let reply = call.render(move |call, work| {
         let datacenter = &call.settings.datacenter;
-        let checks = json!([render::check(&Indexed::default())]);
-        let filter = call.filter(&render::instance(&Placement::default(), datacenter, checks))?;
+        let filter = call.filter(&render::instance_sample())?;
         let mut instances = selection.shown(call, work);
         instances.retain(|instance| instance.health() <= worst);
         let accepted = work.over(instances).filter(|instance| {

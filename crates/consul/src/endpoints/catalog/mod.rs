@@ -1,6 +1,7 @@
 //! The catalog: nodes, their services, and the health of both.
 
 pub(crate) mod defaults;
+mod gateways;
 pub(crate) mod health;
 pub(crate) mod proxies;
 pub(crate) mod reads;

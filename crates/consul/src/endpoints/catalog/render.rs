@@ -149,6 +149,11 @@ pub(super) fn instance(instance: &Placement, datacenter: &str, checks: Value) ->
     Value::from_iter([("Node", node), ("Service", service), ("Checks", checks)])
 }
 
+/// Has the fields that a filter of instances may name.
+pub(crate) fn instance_sample() -> Value {
+    instance(&Placement::default(), "", json!([check(&Indexed::default())]))
+}
+
 /// An instance in an answer. It can have too many checks to render them all at once.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]

@@ -6,12 +6,14 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use axum::body::Bytes;
+use quorate_consul_catalog::definitions::proxy::GatewayKind;
 use quorate_consul_catalog::queries::Selector;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_catalog::work::{Steps, Work, Workers};
 use quorate_registry::{Placement, Registry, Scope};
 use tokio::sync::OnceCell;
 
+use super::gateways::Gateways;
 use super::proxies::Proxies;
 use super::{defaults, render};
 use crate::cache::Cache;
@@ -27,8 +29,10 @@ const TEXT_BYTES_MAX: usize = 8 << 20;
 pub(crate) enum Reach {
     /// Those with its name.
     Direct,
-    /// Its proxies, and its native instances.
+    /// Its proxies, its native instances, and its terminating gateways.
     Mesh,
+    /// Its ingress gateways.
+    Ingress,
 }
 
 /// Names a list of instances.
@@ -65,11 +69,16 @@ impl InstanceListKey {
 pub(crate) struct Renderings {
     cache: Cache<InstanceListKey, Arc<Rendering>>,
     pub(super) proxies: Proxies,
+    gateways: Gateways,
 }
 
 impl Default for Renderings {
     fn default() -> Self {
-        Self { cache: Cache::new(CACHED_BYTES_MAX), proxies: Proxies::default() }
+        Self {
+            cache: Cache::new(CACHED_BYTES_MAX),
+            proxies: Proxies::default(),
+            gateways: Gateways::default(),
+        }
     }
 }
 
@@ -98,18 +107,28 @@ impl Renderings {
         listing: InstanceListKey,
     ) -> (Arc<Rendering>, Origin) {
         let InstanceListKey { service, reach } = &listing;
-        let origin = match reach {
+        let gateways = match reach {
+            Reach::Direct => None,
+            Reach::Mesh => Some(self.gateways.of(registry, GatewayKind::Terminating, service)),
+            Reach::Ingress => Some(self.gateways.of(registry, GatewayKind::Ingress, service)),
+        };
+        let mut origin = match reach {
             Reach::Direct => Origin::of(registry, vec![Scope::Service(service.clone())]),
             Reach::Mesh => self.proxies.origin(registry, service),
+            Reach::Ingress => Origin::of(registry, vec![Scope::Restore]),
         };
+        gateways.iter().for_each(|linked| linked.add_scopes(registry, &mut origin));
         let index = origin.index;
         if let Some(known) = self.cache.get(&listing).filter(|known| known.index == index) {
             return (known, origin);
         }
-        let instances: Arc<[Placement]> = match reach {
-            Reach::Direct => registry.placements(Some(service)).into(),
-            Reach::Mesh => self.proxies.placements(registry, service).into(),
+        let mut instances = match reach {
+            Reach::Direct => registry.placements(Some(service)),
+            Reach::Mesh => self.proxies.placements(registry, service),
+            Reach::Ingress => Vec::new(),
         };
+        gateways.iter().for_each(|linked| linked.add_placements(registry, &mut instances));
+        let instances: Arc<[Placement]> = instances.into();
         let weights = instances.iter().map(|_| OnceLock::new()).collect();
         let new = Arc::new(Rendering { listing, index, instances, weights, text: OnceCell::new() });
         match new.instances.len() {

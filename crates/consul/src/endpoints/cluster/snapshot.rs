@@ -11,8 +11,8 @@ use quorate_consul_catalog::formats::{now, random_uuid};
 use quorate_consul_catalog::import::{Imported, import};
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_login::LoginImport;
-use quorate_consul_mesh::MeshImport;
-use quorate_registry::{Command, Registry, Snapshot};
+use quorate_consul_mesh::{MeshImport, stored};
+use quorate_registry::{Command, Registry, Row, Snapshot};
 use serde_json::json;
 use tokio::sync::{SemaphorePermit, mpsc};
 use tokio::task::spawn_blocking;
@@ -70,7 +70,7 @@ pub(crate) async fn restore(call: &Call) -> Answer {
         let emit = |command| sender.blocking_send(command).map_err(io::Error::other);
         unpack(&archive, row_bytes_max, emit)
     });
-    let mut missing = MissingEntries::of(&call.settings, request_bytes_max);
+    let mut missing = MissingEntries::of(&call.settings, call.store(), request_bytes_max).await?;
     let mut roots = RestoredRoots::default();
     while let Some(mut command) = commands.recv().await {
         missing.note(&command);
@@ -92,7 +92,11 @@ pub(crate) async fn restore(call: &Call) -> Answer {
             // The parts can take minutes.
             call.current_rights().await?.require(Resource::Acl, "", Level::Write)?;
         }
-        if restores_mesh_data(&command) {
+        if restores_http_mesh(&command) {
+            call.store()
+                .require_http_mesh_level("a snapshot with HTTP or gateways in its mesh")
+                .await?;
+        } else if restores_mesh_data(&command) {
             call.store().require_mesh_level("a snapshot with auth methods or a mesh").await?;
         }
         write_step(call, command).await?;
@@ -111,6 +115,12 @@ pub(crate) async fn restore(call: &Call) -> Answer {
         Vec::from_iter(skipped.iter().map(|(kind, count)| format!("{kind} ({count})"))).join(", ");
     tracing::warn!(skipped = list, "the snapshot of Consul has parts that were not restored");
     Ok(Reply::text(format!("Skipped: {list}\n")))
+}
+
+fn restores_http_mesh(command: &Command) -> bool {
+    let needs_level =
+        |row: &Row| matches!(row, Row::Document(document) if stored::needs_http_level(document));
+    matches!(command, Command::Stage { rows, .. } if rows.iter().any(|(_, row)| needs_level(row)))
 }
 
 async fn write_step(call: &Call, command: Command) -> Result<(), Refusal> {

@@ -8,16 +8,27 @@ use quorate_consul_mesh::{Change, Entry, Kind, stored};
 use quorate_registry::Registry;
 use serde_json::{Value, json};
 
-use super::{apply, scope};
+use super::{apply, scopes};
+use crate::endpoints::catalog::render;
 use crate::exchange::{Answer, Call, Reply};
 
 fn expected_index(call: &Call) -> Result<Option<u64>, Refusal> {
     if call.value("cas").is_empty() { Ok(None) } else { call.number("cas") }
 }
 
+/// Also refuses a filter that names an unknown field. It would fail only when a proxy uses it.
+fn decode(body: Value) -> Result<Entry, Refusal> {
+    let entry = Entry::decode(body)?;
+    if let Entry::Resolver(resolver) = &entry {
+        let sample = render::instance_sample();
+        resolver.subsets.iter().try_for_each(|(name, subset)| subset.check(name, &sample))?;
+    }
+    Ok(entry)
+}
+
 pub(crate) async fn write(call: &Call) -> Answer {
     let body: Value = call.decode().await?;
-    let entry = call.consul.workers.run(Steps::Long, move |_| Entry::decode(body.clone())).await?;
+    let entry = call.consul.workers.run(Steps::Long, move |_| decode(body.clone())).await?;
     Ok(call.json(&apply(call, Change::Write(entry), expected_index(call)?).await?))
 }
 
@@ -38,8 +49,9 @@ pub(crate) async fn read(call: &Call) -> Answer {
     };
     let (kind, wanted) = (Kind::parse(kind)?, name.to_owned());
     kind.require(&call.rights, name, Level::Read)?;
-    let (document, origin) =
-        call.read(scope(), move |registry| stored::find(registry, kind, &wanted).cloned()).await?;
+    let (document, origin) = call
+        .read_all(scopes(), move |registry| stored::find(registry, kind, &wanted).cloned())
+        .await?;
     let Some(document) = document else {
         let text = format!("Config entry not found for {:?} / {name:?}", kind.name());
         return Ok(Reply::from(Refusal::missing(text)).read_at(origin));
@@ -64,7 +76,7 @@ async fn list(call: &Call) -> Answer {
         }
         documents
     };
-    let (documents, origin) = call.read(scope(), collect).await?;
+    let (documents, origin) = call.read_all(scopes(), collect).await?;
     let reply = call.render(move |call, work| {
         let filter = call.filter(&wanted.map_or(Value::Null, Kind::filter_sample))?;
         let shown = work.over(&documents).filter_map(|(kind, document)| {

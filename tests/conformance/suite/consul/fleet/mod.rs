@@ -75,6 +75,12 @@ impl Host {
         self.restart_with_flags(&[]);
     }
 
+    /// Restarts it with this build.
+    pub(super) fn upgrade(&mut self) {
+        self.program = None;
+        self.restart();
+    }
+
     fn restart_with_flags(&mut self, further: &[&str]) {
         let http = self.client.address.rsplit(':').next().unwrap();
         let flags = format!(

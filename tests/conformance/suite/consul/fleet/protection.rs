@@ -1,9 +1,17 @@
 //! Certificates, keys and tokens between agents and servers.
 
+use std::sync::Arc;
+
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testkit::process::until;
+use testkit::process::{free_port, until};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::super::DENY;
 use super::{EXPECT_THREE, Host, three_servers};
@@ -169,4 +177,50 @@ async fn an_agent_in_consuls_directory_keeps_its_id_its_token_and_its_maintenanc
     server.client.until("catalog/node/a", "/Node/ID", id).await;
     server.client.until("health/state/critical", "/0/CheckID", "_node_maintenance").await;
     assert!(!agent.log().contains("WARN"), "{}", agent.log());
+}
+
+#[tokio::test]
+async fn the_mesh_signs_the_ports_of_an_agent_with_auto_encrypt() {
+    let (authority, https, grpc) = (Authority::new(), free_port(), free_port());
+    let server = Host::alone(&format!(
+        "{}auto_encrypt {{ allow_tls = true }}",
+        authority.settings("server")
+    ))
+    .await;
+    let automatic = |name: &str| {
+        format!(
+            "{}{}auto_encrypt {{ tls = true, dns_san = [{name:?}] }}\n",
+            server.join(),
+            authority.settings("")
+        )
+    };
+    let ports = format!(
+        "ports {{ https = {https}, grpc_tls = {grpc} }}\ntls {{ grpc {{ use_auto_cert = true }} }}"
+    );
+    let _agent = Host::start("a", &(automatic("a.example") + &ports));
+    for path in ["connect/ca/rotate", "connect/ca/rotate?drop-old-roots"] {
+        server.client.put(path, "").await;
+        let mut roots = RootCertStore::empty();
+        let pem = server.client.ask("GET", "connect/ca/roots?pem", "").await.body;
+        roots.add_parsable_certificates(
+            CertificateDer::pem_slice_iter(pem.as_bytes()).map(Result::unwrap),
+        );
+        let config = ClientConfig::builder_with_provider(ring::default_provider().into());
+        let config =
+            config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
+        let connector = TlsConnector::from(Arc::new(config.with_no_client_auth()));
+        for (port, name) in [(https, "localhost"), (grpc, "127.0.0.1"), (https, "a.example")] {
+            until(&format!("a certificate for {name}"), async || {
+                let Ok(stream) = TcpStream::connect(("127.0.0.1", port)).await else {
+                    return false;
+                };
+                connector.connect(name.try_into().unwrap(), stream).await.is_ok()
+            })
+            .await;
+        }
+    }
+    let ports = format!("ports {{ https = {} }}", free_port());
+    Host::start("b", &(automatic("server.dc1.consul") + &ports))
+        .until_logged("cannot certify")
+        .await;
 }

@@ -194,13 +194,15 @@ async fn a_snapshot_of_consul_brings_its_decisions_and_its_defaults() {
     let skipped = String::from_utf8(skipped).unwrap();
     assert_eq!(status, 200, "{skipped}");
     for part in [
-        r#"service-router "web""#,
-        r#"MeshGateway of service-defaults "web""#,
         r#""team/batch" => "default/db" of another namespace"#,
         r#""default/web" => "*/*" without effect"#,
     ] {
         assert!(skipped.contains(part), "{part}: {skipped}");
     }
+    assert_eq!(
+        client.get("discovery-chain/web").await["Chain"]["StartNode"],
+        "router:web.default.default"
+    );
     for (destination, allowed) in [("db", "web"), ("cache", "web admin other"), ("other", "admin")]
     {
         for source in ["web", "batch", "admin", "other"] {
@@ -215,7 +217,9 @@ async fn a_snapshot_of_consul_brings_its_decisions_and_its_defaults() {
         client.get("connect/defaults/web").await,
         json!({
             "Proxy": {"Name": "global", "Config": {"local_connect_timeout_ms": 1000, "own": {"a": ["b"]}}},
-            "Service": {"Name": "web", "Protocol": "http"},
+            "Service": {"Name": "web", "Protocol": "http", "MeshGateway": {"Mode": "local"}},
+            "CarriesHttp": true,
+            "HasChains": true,
         })
     );
 }

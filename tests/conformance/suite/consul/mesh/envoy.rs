@@ -142,7 +142,9 @@ async fn envoy_understands_every_field_of_the_golden_files() {
     let dump: Value = serde_json::from_str(&admin.page("/config_dump?include_eds").await).unwrap();
     for kind in ["Cluster", "Endpoints", "Secret", "Listener"] {
         for resource in localize(RESOURCES)[kind].as_object().unwrap().values() {
-            assert!(has(&dump, resource), "Envoy lacks {resource}");
+            // Only a listener for HTTP asks for this secret.
+            let is_unused = resource["name"] == "callers/*";
+            assert!(is_unused || has(&dump, resource), "Envoy lacks {resource}");
         }
     }
 

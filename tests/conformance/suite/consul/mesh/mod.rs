@@ -2,11 +2,16 @@
 
 mod calls;
 mod certificates;
+mod chains;
 mod envoy;
 mod faults;
 mod foreign;
+mod gateways;
 mod harness;
+mod http;
 mod limits;
 mod own_proxy;
 mod shares;
+mod upgrade;
+mod web;
 mod xds;

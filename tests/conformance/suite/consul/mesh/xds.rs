@@ -12,11 +12,16 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use super::harness::{LOOPBACK, Service, agent, grpc_address, set_intention, token_of};
+use super::gateways::set_identities;
+use super::harness::{
+    LOOPBACK, Service, agent, agent_settings, grpc_address, set_intention, token_of,
+};
 use crate::consul::DENY;
 use crate::consul::fleet::Host;
 
 const STREAM: &str = "StreamAggregatedResources";
+const SECRET: &str = "extensions.transport_sockets.tls.v3.Secret";
+const ENDPOINTS: &str = "config.endpoint.v3.ClusterLoadAssignment";
 
 #[derive(Clone, prost::Message)]
 struct Request {
@@ -31,6 +36,17 @@ struct Request {
     response_nonce: String,
 }
 
+impl Request {
+    fn of(proxy_id: &str, message: &str, names: &[&str]) -> Self {
+        Self {
+            node: Some(proxy_id.to_owned()),
+            resource_names: names.iter().map(ToString::to_string).collect(),
+            type_url: format!("type.googleapis.com/envoy.{message}"),
+            response_nonce: String::new(),
+        }
+    }
+}
+
 #[derive(prost::Message)]
 struct Response {
     #[prost(bytes, repeated, tag = 2)]
@@ -39,22 +55,25 @@ struct Response {
     nonce: String,
 }
 
-/// Subscribes to a proxy's key and to its allowed callers.
-struct Secrets {
+/// Subscribes to one kind of resource.
+struct Subscription {
     request: Request,
     requests: mpsc::UnboundedSender<Request>,
     responses: Streaming<Response>,
 }
 
-impl Secrets {
+impl Subscription {
+    /// For the key of a sidecar, and its allowed callers.
     async fn open(agent: &Host, method: &str, proxy_id: &str, token: &str) -> Result<Self, Status> {
-        let request = Request {
-            node: Some(proxy_id.to_owned()),
-            resource_names: vec!["leaf".to_owned(), "callers".to_owned()],
-            type_url: "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret"
-                .to_owned(),
-            response_nonce: String::new(),
-        };
+        Self::send(agent, method, Request::of(proxy_id, SECRET, &["leaf", "callers"]), token).await
+    }
+
+    async fn send(
+        agent: &Host,
+        method: &str,
+        request: Request,
+        token: &str,
+    ) -> Result<Self, Status> {
         let (requests, queue) = mpsc::unbounded_channel();
         requests.send(request.clone()).unwrap();
         let mut call = tonic::Request::new(UnboundedReceiverStream::new(queue));
@@ -70,9 +89,13 @@ impl Secrets {
     /// Acknowledges the next response, and returns it as text.
     async fn next(&mut self) -> Result<String, Status> {
         let response = timeout(PATIENCE, self.responses.message()).await.unwrap()?.unwrap();
-        let _ =
-            self.requests.send(Request { response_nonce: response.nonce, ..self.request.clone() });
+        self.acknowledge(response.nonce);
         Ok(String::from_utf8_lossy(&response.resources.concat()).into_owned())
+    }
+
+    /// Returns whether the stream is open.
+    fn acknowledge(&self, response_nonce: String) -> bool {
+        self.requests.send(Request { response_nonce, ..self.request.clone() }).is_ok()
     }
 
     /// The stream must forbid all callers, reveal nothing, and end.
@@ -89,7 +112,7 @@ async fn a_stream_needs_the_right_to_its_service_at_all_times() {
     let (web, other) =
         (Service::prepare(&agent, "web", Some("db")).await, token_of(&agent, "db").await);
     let id = format!("{}-sidecar-proxy", web.proxy.name());
-    let mut own = Secrets::open(&agent, STREAM, &id, &web.token).await.unwrap();
+    let mut own = Subscription::open(&agent, STREAM, &id, &web.token).await.unwrap();
     assert!(own.next().await.unwrap().contains("PRIVATE KEY"));
     set_intention(&agent, "app", "web", "allow").await;
     assert!(own.next().await.unwrap().ends_with("/svc/app"));
@@ -99,7 +122,10 @@ async fn a_stream_needs_the_right_to_its_service_at_all_times() {
         (STREAM, "", Code::InvalidArgument),
         (STREAM, &"long".repeat(1 << 17), Code::OutOfRange),
     ] {
-        assert_eq!(Secrets::open(&agent, method, id, "root").await.err().unwrap().code(), code);
+        assert_eq!(
+            Subscription::open(&agent, method, id, "root").await.err().unwrap().code(),
+            code
+        );
     }
     let mut refused = vec![(own, Code::PermissionDenied)];
     for (id, token, code) in [
@@ -109,7 +135,7 @@ async fn a_stream_needs_the_right_to_its_service_at_all_times() {
         ("unknown", "root", Code::NotFound),
         (web.proxy.name(), "root", Code::InvalidArgument),
     ] {
-        refused.push((Secrets::open(&agent, STREAM, id, token).await.unwrap(), code));
+        refused.push((Subscription::open(&agent, STREAM, id, token).await.unwrap(), code));
     }
     let token = agent.client.with(&web.token).get("acl/token/self").await;
     let path = format!("acl/token/{}", token["AccessorID"].as_str().unwrap());
@@ -126,7 +152,7 @@ async fn a_token_with_many_streams_keeps_no_other_proxy_out() {
     let agent = agent().await;
     let open = async |service: &Service| {
         let id = format!("{}-sidecar-proxy", service.proxy.name());
-        let mut stream = Secrets::open(&agent, STREAM, &id, &service.token).await?;
+        let mut stream = Subscription::open(&agent, STREAM, &id, &service.token).await?;
         stream.next().await.map(|_| stream)
     };
     let greedy = Service::prepare(&agent, "greedy", None).await;
@@ -137,6 +163,114 @@ async fn a_token_with_many_streams_keeps_no_other_proxy_out() {
     }
     let _admitted = open(&web).await.unwrap();
     assert_eq!(open(&greedy).await.err().unwrap().code(), Code::ResourceExhausted);
+}
+
+#[tokio::test]
+async fn a_gateway_gets_only_the_keys_that_its_token_may_write() {
+    let agent = agent().await;
+    let links = json!([{"Name": "db"}, {"Name": "vault"}]);
+    agent
+        .client
+        .put("config", json!({"Kind": "terminating-gateway", "Name": "exit", "Services": links}))
+        .await;
+    // A destination in its registration gives a gateway no identity.
+    let proxy = json!({"DestinationServiceName": "db"});
+    for (id, name) in [("own", "exit"), ("twin", "EXIT")] {
+        let gateway = json!({
+            "Kind": "terminating-gateway", "ID": id, "Name": name, "Port": 1, "Proxy": proxy,
+        });
+        agent.client.put("agent/service/register", gateway).await;
+    }
+    let open = async |id, token: &str, names: &[&str]| {
+        Subscription::send(&agent, STREAM, Request::of(id, SECRET, names), token).await.unwrap()
+    };
+    let (token, keys) = (
+        token_of(&agent, "exit").await,
+        ["leaf", "leaf/db", "leaf/vault", "leaf/web", "callers/db/"],
+    );
+    set_identities(&agent, &token, &["exit", "db", "web"]).await;
+    set_intention(&agent, "app", "db", "allow").await;
+    let (mut own, mut received) = (open("own", &token, &keys).await, String::new());
+    while !(received.contains("leaf/db") && received.contains("/svc/app")) {
+        received += &own.next().await.unwrap();
+    }
+    set_identities(&agent, &token, &["exit", "web"]).await;
+    agent.client.put("connect/ca/rotate", "").await;
+    while !received.contains("no-service.invalid") {
+        received += &own.next().await.unwrap();
+    }
+    assert_eq!(received.matches("BEGIN PRIVATE KEY").count(), 1, "{received}");
+
+    assert_eq!(
+        open("own", &token_of(&agent, "db").await, &keys).await.refusal().await,
+        Code::PermissionDenied
+    );
+    let twin = open("twin", "root", &keys).await.next().await.unwrap();
+    assert!(twin.contains("no-service.invalid") && !twin.contains("PRIVATE KEY"), "{twin}");
+}
+
+/// Each of 50 services has 20 proxies, which call the next service.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_changed_instance_reaches_only_its_callers_among_1000_proxies() {
+    const SERVICES: usize = 50;
+    let proxies = (0..1000).map(|number| {
+        let (own, next) = (number % SERVICES, (number + 1) % SERVICES);
+        let upstreams = format!(r#"upstreams {{ destination_name = "s{next}", local_bind_port = 1 }}"#);
+        let proxy = format!(r#"proxy {{ destination_service_name = "s{own}", {upstreams} }}"#);
+        format!(r#"services {{ kind = "connect-proxy", id = "p{number}", name = "p{own}", port = {}, {proxy} }}"#, number + 2)
+    });
+    let agent = Host::alone(&(agent_settings() + &Vec::from_iter(proxies).join("\n"))).await;
+    agent
+        .client
+        .put("config", json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}}))
+        .await;
+    let roots = agent.client.get("connect/ca/roots").await;
+    let (updates, mut updated) = mpsc::unbounded_channel();
+    for service in 0..SERVICES {
+        let path = format!("health/connect/s{service}");
+        agent.client.until(&path, "/19/Service/Kind", "connect-proxy").await;
+    }
+    for service in 0..SERVICES {
+        let token = token_of(&agent, &format!("s{service}")).await;
+        let cluster = format!(
+            "s{}.default.dc1.internal.{}",
+            (service + 1) % SERVICES,
+            roots["TrustDomain"].as_str().unwrap()
+        );
+        for number in (service..1000).step_by(SERVICES) {
+            let request = Request::of(&format!("p{number}"), ENDPOINTS, &[&cluster]);
+            let (mut stream, updates) = (
+                Subscription::send(&agent, STREAM, request, &token).await.unwrap(),
+                updates.clone(),
+            );
+            stream.next().await.unwrap();
+            tokio::spawn(async move {
+                while stream
+                    .responses
+                    .message()
+                    .await
+                    .is_ok_and(|it| it.is_some_and(|it| stream.acknowledge(it.nonce)))
+                {
+                    let _ = updates.send(service);
+                }
+            });
+        }
+    }
+    // Each round also shows that the round before has sent nothing more.
+    for changed in [7, 30, 7, 1] {
+        let is_down = agent.client.get("agent/checks").await
+            [format!("_service_maintenance:p{changed}")]
+        .is_null();
+        agent
+            .client
+            .put(&format!("agent/service/maintenance/p{changed}?enable={is_down}"), "")
+            .await;
+        set_intention(&agent, "s0", &format!("s{changed}"), "allow").await;
+        for _ in 0..1000 / SERVICES {
+            assert_eq!(timeout(PATIENCE, updated.recv()).await.unwrap(), Some(changed - 1));
+        }
+    }
 }
 
 #[tokio::test]
@@ -220,8 +354,10 @@ async fn the_command_runs_envoy_or_names_its_problem() {
         agent.command(&format!("connect envoy -sidecar-for {} {flags}", web.proxy.name())).await
     };
     for (flags, cause) in [
-        ("-gateway ingress", "does not support gateways (-gateway)"),
-        ("-mesh-gateway", "does not support gateways"),
+        ("-gateway mesh", "does not support mesh gateways (-gateway)"),
+        ("-gateway ingress", "only one of -gateway and -sidecar-for"),
+        ("-register", "-register needs -gateway"),
+        ("-mesh-gateway", "does not support mesh gateways"),
         ("-prometheus-cert-file a", "(-prometheus-cert-file)"),
         ("-proxy-id absent", "unknown service ID"),
         ("-grpc-addr https://127.0.0.1:1", "set -grpc-ca-file"),
@@ -248,7 +384,7 @@ async fn the_command_runs_envoy_or_names_its_problem() {
         (ended.status, &*ended.stderr),
         (Some(7), "--config-path --disable-hot-restart -l debug .\n")
     );
-    assert!(ended.stdout.contains(r#""value":"root""#));
+    assert!(ended.stdout.contains(r#""inline_string":"root""#));
     assert_eq!(
         run("-envoy-binary ./envoy -- --base-id 2").await.stderr,
         "--config-path --base-id 2  .\n"

@@ -1,0 +1,85 @@
+//! Whether proxies carry the HTTP protocols as HTTP.
+//!
+//! Release 0.4.0 accepted these protocols, and carried them as TCP. A mesh that has run in that way
+//! keeps doing so until an operator decides, because HTTP changes what its applications receive.
+
+use std::collections::BTreeSet;
+
+use quorate_consul_catalog::authorship::AUTHORITY;
+use quorate_consul_catalog::definitions::ServiceDetails;
+use quorate_consul_catalog::definitions::proxy::Proxy;
+use quorate_consul_catalog::formats::json;
+use quorate_consul_catalog::store::document;
+use quorate_registry::{Operation, Registry, Service, Stored, Verb};
+use serde::{Deserialize, Serialize};
+
+use crate::COLLECTION;
+use crate::protocol::Protocol;
+use crate::routing::Routing;
+
+/// Its name has its version.
+pub(crate) const DOCUMENT: &str = "settings/http-1";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HttpMode {
+    /// An operator has chosen it, or the mesh has begun with it.
+    Enabled,
+    /// An operator has chosen it.
+    Disabled,
+    /// The mesh has no authority yet, so no proxy has run.
+    Unused,
+    /// The mesh has begun below the format level of HTTP.
+    Inherited,
+}
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Choice {
+    enabled: bool,
+}
+
+impl HttpMode {
+    pub fn of(registry: &Registry) -> Self {
+        match registry.document(COLLECTION, DOCUMENT) {
+            Some(stored) if json::stored::<Choice>(&stored.body).enabled => Self::Enabled,
+            Some(_) => Self::Disabled,
+            None if registry.documents(AUTHORITY, "").is_empty() => Self::Unused,
+            None => Self::Inherited,
+        }
+    }
+
+    pub fn carries_http(self) -> bool {
+        matches!(self, Self::Enabled | Self::Unused)
+    }
+
+    /// Stores it as a choice. With [`Verb::Ensure`], an earlier choice stays.
+    pub fn operation(self, verb: Verb) -> Operation {
+        document(verb, COLLECTION, DOCUMENT.to_owned(), &Choice { enabled: self.carries_http() })
+    }
+}
+
+/// The services for which an entry or a registration names an HTTP protocol. `*` stands for
+/// `proxy-defaults`.
+pub fn http_services<'a>(
+    routing: &Routing,
+    registered: impl IntoIterator<Item = &'a Stored<Service>>,
+) -> BTreeSet<String> {
+    let mut names = routing.http_services();
+    // Spares most services the decoding.
+    for service in registered.into_iter().filter(|service| service.details.contains("\"protocol\""))
+    {
+        let details: ServiceDetails = json::stored(&service.details);
+        let (Some(own), Ok(proxy)) = (details.destinations().next(), Proxy::decode(&details.proxy))
+        else {
+            continue;
+        };
+        let upstreams = proxy.upstreams.iter();
+        let all = upstreams.map(|upstream| (&*upstream.destination_name, &upstream.config));
+        for (name, config) in all.chain([(own, &proxy.config)]) {
+            if Protocol::of_config(config).is_some_and(Protocol::is_http) {
+                names.insert(name.to_owned());
+            }
+        }
+    }
+    names
+}

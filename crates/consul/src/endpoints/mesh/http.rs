@@ -1,0 +1,97 @@
+//! `/v1/connect/http`: whether the mesh carries the HTTP protocols as HTTP.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_consul_catalog::acl::{Level, Resource, Rights, WILDCARD};
+use quorate_consul_catalog::refusal::Refusal;
+use quorate_consul_catalog::work::Steps;
+use quorate_consul_mesh::Entry;
+use quorate_consul_mesh::http_mode::{HttpMode, http_services};
+use quorate_registry::{Operation, Registry, Verb};
+use quorate_store_service::{BackendError, Consistency};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::{ATTEMPTS_MAX, Surroundings};
+use crate::consul::Consul;
+use crate::exchange::{Answer, Call};
+
+/// The services that name an HTTP protocol. Reads all services.
+pub(crate) async fn services(
+    consul: &Arc<Consul>,
+    consistency: Consistency,
+) -> Result<BTreeSet<String>, Refusal> {
+    let own = Arc::clone(consul);
+    let read = move |registry: &Registry| {
+        (own.server().routing.current(registry), registry.services(None))
+    };
+    let (version, registered) = consul.store().backend.read_registry(consistency, read).await?;
+    let routing = version.decode(&consul.workers).await?;
+    consul.workers.run(Steps::Long, move |_| Ok(http_services(&routing, &registered))).await
+}
+
+/// Any client may read `proxy-defaults`, for which the wildcard stands.
+pub(crate) fn is_shown(rights: &Rights, service: &str) -> bool {
+    service == WILDCARD || rights.reads(Resource::Service, service)
+}
+
+pub(crate) async fn read(call: &Call) -> Answer {
+    let mode = call.store().backend.read_registry(call.consistency(), HttpMode::of).await?;
+    let mut names = services(&call.consul, call.consistency()).await?;
+    names.retain(|name| is_shown(&call.rights, name));
+    Ok(call.json(&json!({ "Enabled": mode.carries_http(), "Services": names })))
+}
+
+pub(crate) async fn write(call: &Call) -> Answer {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Choice {
+        enabled: bool,
+    }
+    let Choice { enabled } = call.decode_exactly().await?;
+    call.rights.require(Resource::Mesh, "", Level::Write)?;
+    let mode = if enabled { HttpMode::Enabled } else { HttpMode::Disabled };
+    for _ in 0..ATTEMPTS_MAX {
+        let consul = Arc::clone(&call.consul);
+        let Surroundings { routing, next_revision, mode: current } =
+            call.store().read(move |registry| Surroundings::of(&consul, registry)).await?;
+        // Without a change, the level stays, and with it the way back to the earlier release.
+        if current == mode || (current == HttpMode::Inherited && !enabled) {
+            return Ok(call.json(&true));
+        }
+        let routing = routing.decode(&call.consul.workers).await?;
+        if let Some(entry) = routing.needing_http().filter(|_| !enabled) {
+            let (kind, name) = (entry.kind().name(), entry.name());
+            return Err(Refusal::failed(format!(
+                "The {kind} {name:?} needs HTTP: delete or change it first"
+            )));
+        }
+        call.store().require_http_mesh_level("HTTP in the mesh").await?;
+        if call.store().write(vec![next_revision, mode.operation(Verb::Set)]).await?.is_ok() {
+            tracing::info!(enabled, "changed whether the mesh carries HTTP");
+            return Ok(call.json(&true));
+        }
+    }
+    Err(BackendError::Overload.into())
+}
+
+/// Refuses an entry that needs HTTP while the mesh carries TCP. Returns the operation that enables
+/// HTTP, if this is the first time that an upgraded mesh names it: no service changes unasked then.
+pub(super) async fn admit(
+    call: &Call,
+    entry: &Entry,
+    mode: HttpMode,
+) -> Result<Option<Operation>, Refusal> {
+    if entry.needs_http() && !mode.carries_http() {
+        return Err(Refusal::failed(format!(
+            "This {} needs HTTP, which the mesh carries as TCP: run `consul connect http -enable`",
+            entry.kind().name()
+        )));
+    }
+    let is_first = mode == HttpMode::Inherited
+        && !entry.http_services().is_empty()
+        && services(&call.consul, Consistency::Linearizable).await?.is_empty();
+    let enables = is_first && call.store().reach_http_mesh_level().await?;
+    Ok(enables.then(|| HttpMode::Enabled.operation(Verb::Ensure)))
+}

@@ -1,0 +1,253 @@
+//! Ingress and terminating gateways: their lists, and the calls through Envoy.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+use testkit::http_client::try_ask;
+use testkit::process::{free_port, run, until};
+
+use super::harness::{
+    Application, Kind, LOOPBACK, Service, agent, set_intention, token_of, until_answered,
+    until_refused,
+};
+use super::web::{
+    Connection, application, caller, declare, envoy, instance, outcome, until_outcome,
+};
+use crate::consul::fleet::Host;
+
+/// Gives the token with this secret the identities of these services.
+pub(super) async fn set_identities(agent: &Host, token: &str, services: &[&str]) {
+    let id = agent.client.with(token).get("acl/token/self").await["AccessorID"].take();
+    let identities = Vec::from_iter(services.iter().map(|name| json!({"ServiceName": name})));
+    agent
+        .client
+        .put(
+            &format!("acl/token/{}", id.as_str().unwrap()),
+            json!({"ServiceIdentities": identities}),
+        )
+        .await;
+}
+
+async fn register_external(agent: &Host, name: &str, host: &str, port: u16, tag: &str) {
+    let service = json!({
+        "ID": format!("{name}-{tag}"), "Service": name, "Address": host, "Port": port,
+        "Tags": [tag],
+    });
+    agent
+        .client
+        .put(
+            "catalog/register",
+            json!({"Node": "outside", "Address": LOOPBACK, "Service": service}),
+        )
+        .await;
+}
+
+fn terminating(services: &Value) -> Value {
+    json!({"Kind": "terminating-gateway", "Name": "exit", "Services": services})
+}
+
+#[tokio::test]
+async fn the_lists_of_a_service_have_its_gateways() {
+    let agent = agent().await;
+    for (id, name, kind) in [
+        ("a", "exit", "terminating"),
+        ("b", "EXIT", "terminating"),
+        ("c", "exit", "ingress"),
+        ("d", "edge", "ingress"),
+    ] {
+        let gateway = json!({"ID": id, "Name": name, "Kind": format!("{kind}-gateway"), "Port": 1});
+        agent.client.put("agent/service/register", gateway).await;
+    }
+    let ids = |list: Value| {
+        Vec::from_iter(list.as_array().unwrap().iter().map(|it| it["Service"]["ID"].clone()))
+    };
+    let waiting =
+        format!("health/connect/db?index={}", agent.client.index("health/connect/db").await);
+    let (woken, _) = tokio::join!(
+        agent.client.get(&waiting),
+        agent.client.put("config", terminating(&json!([{"Name": "db"}])))
+    );
+    assert_eq!(ids(woken), ["a"]);
+    let index = agent.client.index("health/connect/db").await;
+    set_intention(&agent, "a", "db", "allow").await;
+    assert_eq!(agent.client.index("health/connect/db").await, index);
+
+    let listeners = json!([{"Port": 9000, "Services": [{"Name": "db"}]}]);
+    agent
+        .client
+        .put("config", json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": listeners}))
+        .await;
+    assert_eq!(ids(agent.client.get("health/ingress/db").await), ["d"]);
+    let row = &agent.client.get("catalog/gateway-services/edge").await[0];
+    assert_eq!(
+        json!([row["Service"], row["Port"], row["Protocol"]]),
+        json!([{"Name": "db"}, 9000, "tcp"])
+    );
+    assert_eq!(agent.client.with("").get("health/ingress/db").await, json!([]));
+    agent.client.call("DELETE", "config/terminating-gateway/exit", "").await;
+    assert_eq!(agent.client.get("health/connect/db").await, json!([]));
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn an_ingress_gateway_chooses_by_host_under_the_intentions() {
+    let (agent, [ready, tcp, http, admin]) = (agent().await, [(); 4].map(|()| free_port()));
+    let db = Service::start(&agent, Kind::Ours, "db", None).await;
+    let mut proxies = Vec::new();
+    for name in ["web", "api", "other"] {
+        declare(&agent, name, "http").await;
+        proxies.push(instance(&agent, name, application(name).await, json!({})).await);
+    }
+    set_intention(&agent, "edge", "*", "allow").await;
+    let token = token_of(&agent, "edge").await;
+    let flags = format!(
+        "-gateway ingress -register -service edge -address {LOOPBACK}:{ready} -admin-bind {LOOPBACK}:{admin}"
+    );
+    let _edge = envoy(&agent, &token, &flags);
+    let page = async |port, path| {
+        try_ask(&format!("{LOOPBACK}:{port}"), "GET", path, &[], "")
+            .await
+            .map(|it| it.body)
+            .unwrap_or_default()
+    };
+    until("a gateway without an entry", async || page(ready, "/ready").await.contains("LIVE"))
+        .await;
+    let dump = page(admin, "/config_dump").await;
+    assert!(dump.contains("local_agent") && !dump.contains(&token));
+
+    let entry = |has_tls: bool, last_host: &str| {
+        let services = json!([
+            {"Name": "web"}, {"Name": "api", "Hosts": ["API.example", "a.example:1"]},
+            {"Name": "other", "Hosts": [last_host]},
+        ]);
+        let listeners = json!([
+            {"Port": tcp, "Services": [{"Name": "db"}]},
+            {"Port": http, "Protocol": "http", "Services": services},
+        ]);
+        json!({
+            "Kind": "ingress-gateway", "Name": "edge", "TLS": {"Enabled": has_tls},
+            "Listeners": listeners,
+        })
+    };
+    agent.client.put("config", entry(false, "*")).await;
+    until_answered(tcp, db.application.port).await;
+    for (host, name) in [
+        ("web.ingress.consul:1", "web"),
+        (&format!("api.example:{http}"), "api"),
+        ("a.example:1", "api"),
+        ("a.example", "other"),
+    ] {
+        until_outcome(http, &format!("/\nhost: {host}"), name).await;
+    }
+    let mut open = Connection::open(http).await.unwrap();
+    let body = open.get("/\nx-forwarded-client-cert: URI=forged").await.body;
+    assert!(body.contains("/svc/edge") && !body.contains("forged"), "{body}");
+    set_intention(&agent, "edge", "other", "deny").await;
+    open.until("/", "403").await;
+
+    let roots = agent.path("roots.pem");
+    std::fs::write(&roots, agent.client.ask("GET", "connect/ca/roots?pem", "").await.body).unwrap();
+    set_intention(&agent, "edge", "other", "allow").await;
+    for (last_host, host, name) in
+        [("b.example", "web.ingress.consul", "web"), ("c.example", "c.example", "other")]
+    {
+        agent.client.put("config", entry(true, last_host)).await;
+        until(&format!("a verified call to {host}"), async || {
+            let mut curl = Command::new("curl");
+            curl.args([
+                "-s",
+                "--noproxy",
+                "*",
+                "--connect-to",
+                &format!("::{LOOPBACK}:"),
+                &format!("https://{host}:{http}/"),
+                "--cacert",
+            ])
+            .arg(&roots);
+            run(curl).await.stdout.starts_with(name)
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn a_terminating_gateway_stands_for_each_of_its_services() {
+    let (agent, db, port) = (agent().await, Application::start().await, free_port());
+    register_external(&agent, "db", LOOPBACK, db.port, "v1").await;
+    register_external(&agent, "web", "localhost", application("one").await, "v1").await;
+    register_external(&agent, "web", LOOPBACK, application("two").await, "v2").await;
+    declare(&agent, "web", "http").await;
+    set_intention(&agent, "app", "*", "allow").await;
+    let token = token_of(&agent, "exit").await;
+    set_identities(&agent, &token, &["exit", "db", "web"]).await;
+    let exit = envoy(
+        &agent,
+        &token,
+        &format!("-gateway terminating -register -service exit -address {LOOPBACK}:{port}"),
+    );
+    exit.until_logged("starting workers").await;
+    agent.client.put("config", terminating(&json!([{"Name": "db"}, {"Name": "web"}]))).await;
+    let (own, (_app, web)) = (
+        Service::start(&agent, Kind::Ours, "app", Some("db")).await,
+        caller(&agent, "app", "web").await,
+    );
+    until_answered(own.upstream, db.port).await;
+    until_outcome(web, "/", "two").await;
+
+    let resolver = json!({
+        "Kind": "service-resolver", "Name": "web", "DefaultSubset": "v1",
+        "Subsets": {"v1": {"Filter": "v1 in Service.Tags"}},
+    });
+    agent.client.put("config", resolver).await;
+    let mut open = Connection::open(web).await.unwrap();
+    until("only the subset", async || open.tally(10).await.into_keys().eq(["one"])).await;
+    let body = open.get("/\nhost: caller").await.body;
+    assert!(body.contains("host: localhost") && body.contains("/svc/app"), "{body}");
+
+    set_intention(&agent, "app", "db", "deny").await;
+    until_refused(own.upstream).await;
+    assert_eq!(outcome(web, "/").await, "one");
+    // Its connection to the gateway is open, and must not outlast the right.
+    set_identities(&agent, &token, &["exit", "db"]).await;
+    until("a refusal", async || open.get("/").await.status != 200).await;
+    assert!(open.tally(10).await.into_keys().all(|outcome| outcome != "one"));
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn a_terminating_gateway_verifies_its_instances() {
+    let (agent, https) = (agent().await, free_port());
+    for command in ["tls ca create", "tls cert create -server", "tls cert create -cli"] {
+        assert_eq!(agent.command(command).await.status, Some(0));
+    }
+    let file = |name: &str| agent.path(&format!("{name}.pem"));
+    let (ca, cert, key) =
+        (file("consul-agent-ca"), file("dc1-server-consul-0"), file("dc1-server-consul-0-key"));
+    // Another agent stands in for a service with mutual TLS.
+    let stanza = format!(
+        "ca_file = {ca:?}, cert_file = {cert:?}, key_file = {key:?}, verify_incoming = true"
+    );
+    let _bank =
+        Host::alone(&format!("ports {{ https = {https} }}\ntls {{ https {{ {stanza} }} }}")).await;
+    register_external(&agent, "bank", LOOPBACK, https, "v1").await;
+    declare(&agent, "bank", "http").await;
+    set_intention(&agent, "app", "bank", "allow").await;
+    let _exit = envoy(
+        &agent,
+        "root",
+        &format!(
+            "-gateway terminating -register -service exit -address {LOOPBACK}:{}",
+            free_port()
+        ),
+    );
+    let (_app, port) = caller(&agent, "app", "bank").await;
+    for (name, expected) in [("server.dc1.consul", r#"["dc1"]"#), ("other.example", "503")] {
+        let link = json!({
+            "Name": "bank", "CAFile": ca, "CertFile": file("dc1-cli-consul-0"),
+            "KeyFile": file("dc1-cli-consul-0-key"), "SNI": name,
+        });
+        agent.client.put("config", terminating(&json!([link]))).await;
+        until_outcome(port, "/v1/catalog/datacenters", expected).await;
+    }
+}

@@ -1,0 +1,335 @@
+//! Envoy with HTTP: exposed paths, intentions for each request, and routing.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use serde_json::{Value, json};
+use testkit::process::{free_port, until};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
+
+use super::harness::{LOOPBACK, agent, agent_settings, set_intention};
+use super::web::{Connection, application, caller, declare, instance, outcome, until_outcome};
+use crate::consul::fleet::Host;
+
+const UPGRADE: &str = "/health\nconnection: upgrade\nupgrade: websocket";
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn an_exposed_listener_serves_no_other_path() {
+    let (agent, port, exposed) = (agent().await, application("web").await, free_port());
+    let paths = json!([{"Path": "/health", "LocalPathPort": port, "ListenerPort": exposed}]);
+    let defaults = |paths: Value| {
+        json!({
+            "Kind": "service-defaults", "Name": "web", "Expose": {"Paths": paths},
+        })
+    };
+    agent.client.put("config", defaults(paths)).await;
+    let _web = instance(&agent, "web", port, json!({})).await;
+    until_outcome(exposed, "/health?verbose", "web").await;
+    for path in [
+        "/",
+        "/private",
+        "/health/",
+        "/healthy",
+        "/HEALTH",
+        "//health",
+        "/health/../private",
+        "/private/../health",
+        "/health%2f..%2fprivate",
+        "/%68ealth",
+        "/health;/private",
+        "http://localhost/private",
+        "/private\nx-envoy-original-path: /health",
+    ] {
+        assert_eq!(outcome(exposed, path).await, "404", "{path}");
+    }
+    assert_eq!(outcome(exposed, UPGRADE).await, "403");
+    let mut open = Connection::open(exposed).await.unwrap();
+    let page = open.get("/health\nx-forwarded-client-cert: URI=forged").await;
+    assert!(page.status == 200 && !page.body.contains("forged"), "{page:?}");
+    agent.client.put("config", defaults(json!([]))).await;
+    until("the end of the path", async || {
+        !open.try_get("/health").await.is_ok_and(|page| page.status == 200)
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn checks_go_through_envoy_also_after_a_restart() {
+    let listener = free_port();
+    let ports = format!("ports {{ expose_min_port = {listener}, expose_max_port = {listener} }}");
+    let (mut agent, port) =
+        (Host::alone(&(agent_settings() + &ports)).await, application("web").await);
+    // The agent cannot reach the application at this address.
+    let check = |id: &str, service: &str| {
+        json!({
+            "Name": id, "ServiceID": service, "HTTP": format!("http://127.0.0.2:{port}/{id}"),
+            "Interval": "1s",
+        })
+    };
+    agent.client.put("agent/service/register", json!({"Name": "db"})).await;
+    agent.client.put("agent/check/register", check("foreign", "db")).await;
+    let _thief = instance(
+        &agent,
+        "thief",
+        port,
+        json!({"DestinationServiceID": "db", "Expose": {"Checks": true}}),
+    )
+    .await;
+    let _web = instance(&agent, "web", port, json!({"Expose": {"Checks": true}})).await;
+    agent.client.put("agent/check/register", check("own", "web")).await;
+    agent.client.until("agent/checks", "/own/Status", "passing").await;
+    assert_eq!(
+        [outcome(listener, "/own").await, outcome(listener, "/foreign").await],
+        ["web", "404"]
+    );
+    assert_eq!(agent.client.get("agent/checks").await["foreign"]["Status"], "critical");
+
+    // Envoy cannot reach this agent, and so cannot cause the detour again.
+    std::fs::write(
+        agent.path("settings.hcl"),
+        format!("server = true, bootstrap = true\n{}", crate::consul::DENY),
+    )
+    .unwrap();
+    agent.restart();
+    agent.until_healthy("s").await;
+    let mut renamed = check("own", "web");
+    renamed["HTTP"] = format!("http://127.0.0.2:{port}/own?again").into();
+    agent.client.put("agent/check/register", renamed).await;
+    let output = async || agent.client.get("agent/checks").await["own"]["Output"].to_string();
+    until("a check through Envoy", async || output().await.contains("GET /own?again HTTP")).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn each_request_is_balanced_and_authorized() {
+    let agent = agent().await;
+    declare(&agent, "web", "http").await;
+    set_intention(&agent, "app", "web", "allow").await;
+    let _one = instance(&agent, "web-v1", application("one").await, json!({})).await;
+    let _two = instance(&agent, "web-v2", application("two").await, json!({})).await;
+    let ((_app, port), (_odd, odd_port)) =
+        (caller(&agent, "app", "web").await, caller(&agent, "app;x", "web").await);
+    until_outcome(port, "/", "one").await;
+    let mut open = Connection::open(port).await.unwrap();
+    open.until("/", "two").await;
+    agent.client.put("agent/service/maintenance/web-v1?enable=true", "").await;
+    until("only the second instance", async || open.tally(10).await.into_keys().eq(["two"])).await;
+
+    let body = open.get("/\nx-forwarded-client-cert: URI=forged").await.body;
+    let names =
+        Vec::from_iter(body.lines().filter(|line| line.starts_with("x-forwarded-client-cert")));
+    assert!(
+        matches!(names[..], [only] if only.ends_with("/svc/app") && !only.contains("forged")),
+        "{body}"
+    );
+    let mut socket = Connection::open(port).await.unwrap();
+    assert_eq!(socket.get(UPGRADE).await.status, 101);
+    socket.0.write_u32(7).await.unwrap();
+    assert_eq!(socket.0.read_u32().await.unwrap(), 7);
+
+    // Both forms of the rule: a list of allowed callers, and a list of denied callers.
+    for (source, action, expected) in
+        [("app", "deny", "403"), ("*", "allow", "403"), ("app", "allow", "two")]
+    {
+        set_intention(&agent, source, "web", action).await;
+        open.until("/", expected).await;
+        assert!(open.tally(5).await.into_keys().eq([expected]));
+        assert_eq!(outcome(port, UPGRADE).await, if expected == "403" { "403" } else { "101" });
+    }
+    until_outcome(odd_port, "/", "403").await;
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn only_a_configured_timeout_ends_a_request() {
+    let agent = agent().await;
+    declare(&agent, "web", "http").await;
+    set_intention(&agent, "app", "web", "allow").await;
+    let _web = instance(&agent, "web", application("web").await, json!({})).await;
+    let (_app, port) = caller(&agent, "app", "web").await;
+    until_outcome(port, "/", "web").await;
+    // Envoy's own default is 15 s.
+    assert_eq!(outcome(port, "/slow/16000").await, "web");
+    let limited = json!({
+        "Kind": "service-defaults", "Name": "web", "Protocol": "http",
+        "LocalRequestTimeoutMs": 200,
+    });
+    agent.client.put("config", limited).await;
+    until_outcome(port, "/slow/1000", "504").await;
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn grpc_passes_and_is_traced() {
+    let (agent, port, collector) =
+        (agent().await, free_port(), tokio::net::TcpListener::bind((LOOPBACK, 0)).await.unwrap());
+    let (_reporter, health) = tonic_health::server::health_reporter();
+    tokio::spawn(
+        tonic::transport::Server::builder()
+            .add_service(health)
+            .serve(([127, 0, 0, 1], port).into()),
+    );
+    let address = json!({"socket_address": {"address": LOOPBACK, "port_value": collector.local_addr().unwrap().port()}});
+    let cluster = json!({
+        "name": "zipkin",
+        "load_assignment": {"cluster_name": "zipkin", "endpoints": [{"lb_endpoints": [{"endpoint": {"address": address}}]}]},
+    });
+    let provider = json!({"name": "envoy.tracers.zipkin", "typed_config": {
+        "@type": "type.googleapis.com/envoy.config.trace.v3.ZipkinConfig",
+        "collector_cluster": "zipkin", "collector_endpoint": "/spans", "collector_endpoint_version": "HTTP_JSON",
+    }});
+    let config = json!({
+        "protocol": "grpc",
+        "envoy_extra_static_clusters_json": cluster.to_string(),
+        "envoy_tracing_json": json!({"http": provider}).to_string(),
+        "envoy_listener_tracing_json": json!({"@type": "any", "provider": provider}).to_string(),
+    });
+    agent.client.put("config", json!({"Kind": "proxy-defaults", "Config": config})).await;
+    set_intention(&agent, "app", "web", "allow").await;
+    let _web = instance(&agent, "web", port, json!({})).await;
+    let (_app, upstream) = caller(&agent, "app", "web").await;
+    let channel =
+        tonic::transport::Endpoint::from_shared(format!("http://{LOOPBACK}:{upstream}")).unwrap();
+    let mut client = HealthClient::new(channel.connect_lazy());
+    let mut check = async || {
+        client.check(HealthCheckRequest::default()).await.map(drop).map_err(|status| status.code())
+    };
+    until("an answer", async || check().await.is_ok()).await;
+    set_intention(&agent, "app", "web", "deny").await;
+    until("a denial", async || check().await == Err(tonic::Code::PermissionDenied)).await;
+    let (mut spans, mut start) = (
+        tokio::time::timeout(testkit::process::PATIENCE, collector.accept())
+            .await
+            .unwrap()
+            .unwrap()
+            .0,
+        [0; 11],
+    );
+    spans.read_exact(&mut start).await.unwrap();
+    assert_eq!(&start, b"POST /spans");
+}
+
+/// Two versions of `web`, as the subsets `v1` and `v2`.
+async fn two_versions(agent: &Host, resolver: Value) -> [testkit::server::Server; 2] {
+    declare(agent, "web", "http").await;
+    set_intention(agent, "app", "web", "allow").await;
+    let subsets =
+        json!({"v1": {"Filter": "v1 in Service.Tags"}, "v2": {"Filter": "v2 in Service.Tags"}});
+    let mut entry = json!({
+        "Kind": "service-resolver", "Name": "web", "DefaultSubset": "v1", "Subsets": subsets,
+    });
+    entry.as_object_mut().unwrap().extend(resolver.as_object().unwrap().clone());
+    agent.client.put("config", entry).await;
+    let versions = [
+        instance(agent, "web-v1", application("one").await, json!({})).await,
+        instance(agent, "web-v2", application("two").await, json!({})).await,
+    ];
+    for proxy in &versions {
+        proxy.until_logged("starting workers").await;
+    }
+    versions
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn weights_shift_without_a_failed_request() {
+    let agent = agent().await;
+    let _versions = two_versions(&agent, json!({})).await;
+    let (_app, port) = caller(&agent, "app", "web").await;
+    until_outcome(port, "/", "one").await;
+    let (is_done, mut open) =
+        (Arc::new(AtomicBool::new(false)), Connection::open(port).await.unwrap());
+    let (stops, mut steady) = (Arc::clone(&is_done), Connection::open(port).await.unwrap());
+    let load = tokio::spawn(async move {
+        while !stops.load(Ordering::SeqCst) {
+            let page = steady.get("/").await;
+            assert_eq!(page.status, 200, "{page:?}");
+        }
+    });
+    for (second, expected) in [(10, 5..=40), (50, 70..=130), (100, 200..=200)] {
+        let splits = json!([
+            {"Weight": 100 - second, "ServiceSubset": "v1"},
+            {"Weight": second, "ServiceSubset": "v2"},
+        ]);
+        agent
+            .client
+            .put("config", json!({"Kind": "service-splitter", "Name": "web", "Splits": splits}))
+            .await;
+        until("the new shares", async || {
+            expected.contains(open.tally(200).await.get("two").unwrap_or(&0))
+        })
+        .await;
+    }
+    // Each round deletes the cluster in use.
+    for (subset, name) in [("v1", "one"), ("v2", "two")].repeat(5) {
+        let splits = json!([{"Weight": 100, "ServiceSubset": subset}]);
+        agent
+            .client
+            .put("config", json!({"Kind": "service-splitter", "Name": "web", "Splits": splits}))
+            .await;
+        open.until("/", name).await;
+    }
+    is_done.store(true, Ordering::SeqCst);
+    load.await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn routes_choose_a_subset_and_a_failover_replaces_it() {
+    let agent = agent().await;
+    let _versions =
+        two_versions(&agent, json!({"Failover": {"v1": {"ServiceSubset": "v2"}}})).await;
+    let second = |conditions: Value| {
+        json!({
+            "Match": {"HTTP": conditions}, "Destination": {"ServiceSubset": "v2"},
+        })
+    };
+    let routes = json!([
+        {
+            "Match": {"HTTP": {"PathPrefix": "/new/"}},
+            "Destination": {"ServiceSubset": "v2", "PrefixRewrite": "/"},
+        },
+        {
+            "Match": {"HTTP": {"PathPrefix": "/slow"}},
+            "Destination": {"RequestTimeout": "200ms", "IdleTimeout": "1m", "RetryOnStatusCodes": [503]},
+        },
+        second(json!({"PathExact": "/exact", "Methods": ["PUT", "GET"]})),
+        second(json!({"PathExact": "/put", "Methods": ["PUT"]})),
+        second(json!({"PathRegex": "/id/[0-9]{2}"})),
+        second(json!({"Header": [{"Name": "X-Canary", "Present": true}, {"Name": "x-user", "Prefix": "adm", "Invert": true}]})),
+        second(json!({"Header": [{"Name": "x-mail", "Suffix": ".org"}]})),
+        second(json!({"QueryParam": [{"Name": "a", "Present": true}, {"Name": "b", "Exact": "1"}]})),
+    ]);
+    agent
+        .client
+        .put("config", json!({"Kind": "service-router", "Name": "web", "Routes": routes}))
+        .await;
+    let (_app, port) = caller(&agent, "app", "web").await;
+    until_outcome(port, "/", "one").await;
+    let mut open = Connection::open(port).await.unwrap();
+    assert!(open.get("/new/page").await.body.starts_with("two\nGET /page "));
+    for (request, expected) in [
+        ("/new/../page", "one"),
+        ("/a/../exact", "two"),
+        ("/exactly", "one"),
+        ("/put", "one"),
+        ("/id/12", "two"),
+        ("/id/123", "one"),
+        ("/\nx-canary: 1\nx-user: guest", "two"),
+        ("/\nx-canary: 1\nx-user: admin", "one"),
+        ("/\nx-mail: a.org", "two"),
+        ("/?a&b=1", "two"),
+        ("/?b=1", "one"),
+        ("/slow/2000", "504"),
+    ] {
+        assert_eq!(open.get(request).await.outcome(), expected, "{request}");
+    }
+    for (is_down, expected) in [(true, "two"), (false, "one")] {
+        agent.client.put(&format!("agent/service/maintenance/web-v1?enable={is_down}"), "").await;
+        open.until("/", expected).await;
+    }
+}
