@@ -3,6 +3,8 @@
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use quorate_consul_client::{Client, Request};
 use quorate_consul_mesh::Callers;
 use quorate_net::socket::{Address, Socket};
@@ -66,6 +68,7 @@ struct Admitted {
     tunnel: Tunnel<UnbufferedServerConnection>,
     application: Socket,
     counted: Counted,
+    caller: String,
 }
 
 impl Inbound {
@@ -86,14 +89,28 @@ impl Inbound {
         handshakes: &Handshakes,
     ) {
         // Boxed, so that an open connection does not keep the memory of its setup.
-        let Admitted { mut tunnel, application, counted: _counted } =
+        let Admitted { mut tunnel, application, counted: _counted, caller } =
             match Box::pin(self.admit(socket, open, handshakes)).await {
                 Ok(admitted) => admitted,
                 Err(refusal) => return self.report(from, &refusal),
             };
-        if let Err(broken) = tunnel.relay(application).await {
+        // With a waker of its own, so that traffic takes no lock that all connections share.
+        let mut denial = FuturesUnordered::from_iter([self.until_denied(&caller)]);
+        if let Err(broken) = tunnel.relay_until(application, denial.select_next_some()).await {
             tracing::debug!("the connection from {from} broke: {}", broken.cause);
         }
+    }
+
+    /// Unknown intentions close nothing: a replaced token must not end the calls in progress.
+    async fn until_denied(&self, caller: &str) -> io::Error {
+        let mut callers = self.callers.clone();
+        while callers.catch_up().is_none_or(|callers| callers.allows(caller)) {
+            callers.changed().await;
+        }
+        self.warnings
+            .denied
+            .log(format_args!("closed a connection: {caller:?} may no longer call this service"));
+        ErrorKind::PermissionDenied.into()
     }
 
     async fn admit(
@@ -113,12 +130,15 @@ impl Inbound {
 
         let peer = credentials.identify(tunnel.peer_certificates(), UnixTime::now());
         let connected = async {
-            self.authorize(peer?.id.service)?;
+            let caller = peer?.id.service;
+            self.authorize(&caller)?;
             let counted = open.admit(self.public.connections_max).ok_or(Refusal::Full)?;
-            Ok((self.connect().await?, counted))
+            Ok((self.connect().await?, counted, caller))
         };
         match connected.await {
-            Ok((application, counted)) => Ok(Admitted { tunnel, application, counted }),
+            Ok((application, counted, caller)) => {
+                Ok(Admitted { tunnel, application, counted, caller })
+            }
             Err(refusal) => {
                 tunnel.refuse();
                 Err(refusal)
@@ -126,12 +146,12 @@ impl Inbound {
         }
     }
 
-    fn authorize(&self, caller: String) -> Result<(), Refusal> {
+    fn authorize(&self, caller: &str) -> Result<(), Refusal> {
         let callers = self.callers.latest().ok_or(Refusal::UnknownIntentions)?;
-        if callers.allows(&caller) {
+        if callers.allows(caller) {
             return Ok(());
         }
-        Err(Refusal::Denied { reason: callers.decide(&caller).reason, caller })
+        Err(Refusal::Denied { reason: callers.decide(caller).reason, caller: caller.to_owned() })
     }
 
     async fn connect(&self) -> Result<Socket, Refusal> {

@@ -6,6 +6,7 @@ mod balancer;
 mod credentials;
 mod discovery;
 mod following;
+mod ignored;
 mod inbound;
 mod outbound;
 mod plan;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_consul_client::{Client, Request, Response};
@@ -10,6 +10,7 @@ use quorate_consul_mesh::Callers;
 use quorate_net::socket::Listener;
 use quorate_net::url::Url;
 use quorate_process::signals::stop_requested;
+use serde_json::Value;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -20,7 +21,7 @@ use crate::outbound::Outbound;
 use crate::plan::{Plan, Public, Upstream};
 use crate::port::{self, Port, Route, Workers};
 use crate::warning::Warning;
-use crate::{Error, Options, PlanSource};
+use crate::{Error, Options, PlanSource, ignored};
 
 /// The pause before another attempt to open a port.
 const LISTEN_PAUSE: Duration = Duration::from_secs(1);
@@ -74,11 +75,19 @@ async fn follow_plan(client: &Client, source: PlanSource) -> Result<Followed<Pla
     };
     let (name, request) =
         ("the registration".to_owned(), Request::get("agent/service").segment(&id));
+    let (for_warnings, warned_of) = (client.clone(), Mutex::new(Value::Null));
     let decode = move |answer: &Response| {
         if answer.is_missing() {
             return Err(Error::Unregistered(id.clone()));
         }
-        Ok(Plan::registered(answer.json()?)?)
+        let answer: Value = answer.json()?;
+        let plan = Plan::registered(answer.clone())?;
+        let mut warned_of = warned_of.lock().unwrap_or_else(PoisonError::into_inner);
+        if *warned_of != answer {
+            warned_of.clone_from(&answer);
+            tokio::spawn(ignored::warn(for_warnings.clone(), answer));
+        }
+        Ok(plan)
     };
     decode(&client.send_allowing_missing(&request.clone().timeout(START_TIMEOUT)).await?)?;
     // An agent that restarts while the servers are down knows the registration, but not its defaults.

@@ -111,15 +111,31 @@ impl<S: Side> Tunnel<S> {
     }
 
     /// Copies in both directions until both have ended.
-    pub(crate) async fn relay(&mut self, mut application: Socket) -> Result<(), Broken> {
+    pub(crate) async fn relay(&mut self, application: Socket) -> Result<(), Broken> {
+        self.relay_until(application, std::future::pending()).await
+    }
+
+    /// As [`Self::relay`], but breaks the connection when `end` gives a reason.
+    pub(crate) async fn relay_until(
+        &mut self,
+        mut application: Socket,
+        end: impl Future<Output = io::Error>,
+    ) -> Result<(), Broken> {
         if let Some(agreed) = &mut self.records.agreed {
             tracing::trace!(handshake = ?agreed.kind, suite = ?agreed.suite, "a connection begins");
             agreed.certificates = Vec::new();
         }
-        let Err(cause) = self.copy(&mut application).await else { return Ok(()) };
-        // A side that breaks the connection has often sent its reason just before.
-        yield_now().await;
-        let _ = poll_fn(|context| Poll::Ready(self.poll_step(context, &mut application))).await;
+        let cause = tokio::select! {
+            biased;
+            cause = end => cause,
+            copied = self.copy(&mut application) => {
+                let Err(cause) = copied else { return Ok(()) };
+                // A side that breaks the connection has often sent its reason just before.
+                yield_now().await;
+                let _ = poll_fn(|context| Poll::Ready(self.poll_step(context, &mut application))).await;
+                cause
+            }
+        };
         // A plain close would make a part of the data look like all of it.
         if self.sending != Flow::Ended {
             reset_on_close(&self.peer);

@@ -183,3 +183,32 @@ async fn a_proxy_that_cannot_know_the_intentions_refuses() {
     web.proxy.until_logged("cannot update the intentions").await;
     assert!(is_closed(web.public).await && call(app.upstream).await.is_err());
 }
+
+#[tokio::test]
+async fn a_denial_closes_only_the_connections_of_its_caller() {
+    let agent = agent().await;
+    let Pair { app, web } = Pairing::OURS.start(&agent, &agent).await;
+    set_intention(&agent, "other", "web", "allow").await;
+    let other = Service::start(&agent, Ours, "other", Some("web")).await;
+    other.until_reaches(&web).await;
+    let (mut denied, mut allowed) = (app.call().await.unwrap(), other.call().await.unwrap());
+    set_intention(&agent, "app", "web", "deny").await;
+    until("the end of the connection", async || denied.exchange().await.is_err()).await;
+    allowed.exchange().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_proxy_names_what_it_ignores() {
+    let agent = agent().await;
+    let defaults = json!({
+        "Kind": "service-defaults", "Name": "app", "Protocol": "http", "Expose": {"Checks": true},
+    });
+    agent.client.put("config", defaults).await;
+    agent
+        .client
+        .put("config", json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": "1s"}))
+        .await;
+    let Pair { app, .. } = Pairing::OURS.start(&agent, &agent).await;
+    app.proxy.until_logged("ignores the protocol http, Expose").await;
+    app.proxy.until_logged("ignores its resolver").await;
+}
