@@ -123,6 +123,7 @@ Usage: cargo xtask COMMAND
   consul-differential [--sequences N]
                              the same for Consul's API, with the real consul in PATH
   mesh                       test the mesh with other proxies; QUORATE_TEST_CONSUL=PATH adds Consul's
+  nomad                      shift the traffic of a job of the real Nomad; needs root
   console-load [...]         measure the processor time of puts with and without open consoles
   consul-load [...]          measure the cost of Consul's agents, and health queries beside Consul
   big-store [--keys N ...]   measure memory, disk and start time with many keys
@@ -247,6 +248,7 @@ fn execute_suite(name: &str, options: &[&str]) -> Option<Result<()>> {
             suites::consul_differential(Profile::Debug, value("--sequences", SEQUENCES)?)
         }
         ("mesh", []) => suites::mesh(Profile::Debug),
+        ("nomad", []) => suites::nomad(Profile::Debug),
         ("clients", []) => suites::clients(PROFILE),
         (
             "differential",

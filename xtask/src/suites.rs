@@ -86,8 +86,19 @@ pub(crate) fn mesh(profile: Profile) -> Result<()> {
     tools::require(&["go"])?;
     let mut authority = test_command(profile, "quorate-consul-authority");
     run_command(authority.args(["--", "--ignored", "go_accepts_every_valid_leaf"]))?;
-    let tests = ["consul::mesh::foreign", "consul::mesh::envoy"];
+    let tests = [
+        "consul::mesh::foreign",
+        "consul::mesh::envoy",
+        "consul::mesh::http",
+        "consul::mesh::gateways",
+    ];
     conformance(profile, &tests, &[("QUORATE_TEST_ENVOY", "envoy")])
+}
+
+/// Shifts the traffic of a job of the real Nomad, while the leading server is killed. Needs root.
+pub(crate) fn nomad(profile: Profile) -> Result<()> {
+    tools::require(&["cni", "curl", "envoy", "ip", "jq", "nomad", "python"])?;
+    conformance(profile, &["consul::mesh::nomad"], &[])
 }
 
 /// Rotates faults on real members.
@@ -137,7 +148,12 @@ fn upgrade_from(profile: Profile, release: Release, variables: &[(&str, &str)]) 
     let program = released::program(release)?;
     let program = program.to_str().context("the path of the repository is not UTF-8")?;
     let release = [("QUORATE_RELEASED", program), ("QUORATE_RELEASED_LEVEL", release.format_level)];
-    conformance(profile, &["upgrade::"], &[variables, &release].concat())
+    tools::require(&["envoy"])?;
+    conformance(
+        profile,
+        &["upgrade::"],
+        &[variables, &release, &[("QUORATE_TEST_ENVOY", "envoy")]].concat(),
+    )
 }
 
 /// Runs the tests of membership, repair and users on clusters that were restored from a backup.
@@ -285,8 +301,8 @@ pub(crate) fn s3_backups() -> Result<()> {
 /// Sends the same requests to the `consul` in `PATH` and to quorate. All answers must be equal.
 pub(crate) fn consul_differential(profile: Profile, sequences: &str) -> Result<()> {
     ensure!(exists("consul", "version"), "put Consul 1.8.7 into PATH, such as that of Debian 11");
-    let test = ["--exact", "consul::differential::a_real_consul_gives_the_same_answers"];
-    conformance(profile, &test, &[("QUORATE_SEQUENCES", count(sequences)?)])
+    let tests = ["consul::differential::a_real_consul", "consul::mesh::chains::a_real_consul"];
+    conformance(profile, &tests, &[("QUORATE_SEQUENCES", count(sequences)?)])
 }
 
 /// Runs a suite with programs of etcd, which are Go modules.

@@ -29,7 +29,7 @@ const DEFAULT_ENDPOINTS: [&str; 2] = ["127.0.0.1:2379", "127.0.0.1:8500"];
 
 /// Runs all tested pages, also after one has failed.
 pub(crate) fn run(program: Program<'_>) -> Result<()> {
-    crate::tools::require(&["curl", "openssl", "postgresql", "python"])?;
+    crate::tools::require(&["curl", "envoy", "openssl", "postgresql", "python"])?;
     let pages = FOLDERS.iter().map(|folder| tested_pages(&root().join(folder)));
     let pages = pages.collect::<Result<Vec<_>>>()?.concat();
     run::run("cargo", &["build", "--quiet", "--workspace", "--example", "http_service"])?;

@@ -10,6 +10,7 @@ mod gateways;
 mod harness;
 mod http;
 mod limits;
+mod nomad;
 mod own_proxy;
 mod shares;
 mod upgrade;
