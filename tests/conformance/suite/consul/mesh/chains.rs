@@ -226,6 +226,10 @@ impl Both {
             is_broken |=
                 self.consul.status("GET", &format!("discovery-chain/{service}"), "").await == 500;
         }
+        // Nor does it check gateways for `proxy-defaults`. It then refuses their own entries.
+        for gateway in self.consul.get("config/ingress-gateway").await.as_array().unwrap() {
+            is_broken |= self.consul.status("PUT", "config", &gateway.to_string()).await == 500;
+        }
         assert!(expected.status == 200 && is_broken, "{}", self.history);
         self.history += "BROKEN";
         false

@@ -1,5 +1,6 @@
 //! Ingress and terminating gateways: their lists, and the calls through Envoy.
 
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -40,6 +41,17 @@ async fn register_external(agent: &Host, name: &str, host: &str, port: u16, tag:
             json!({"Node": "outside", "Address": LOOPBACK, "Service": service}),
         )
         .await;
+}
+
+/// Waits until the application of this name answers, behind a certificate that these roots verify.
+async fn until_verified(url: &str, roots: &Path, name: &str) {
+    until(&format!("a verified call to {url}"), async || {
+        let mut curl = Command::new("curl");
+        curl.args(["-s", "--noproxy", "*", "--connect-to", &format!("::{LOOPBACK}:"), url]);
+        curl.arg("--cacert").arg(roots);
+        run(curl).await.stdout.starts_with(name)
+    })
+    .await;
 }
 
 fn terminating(services: &Value) -> Value {
@@ -152,21 +164,7 @@ async fn an_ingress_gateway_chooses_by_host_under_the_intentions() {
         [("b.example", "web.ingress.consul", "web"), ("c.example", "c.example", "other")]
     {
         agent.client.put("config", entry(true, last_host)).await;
-        until(&format!("a verified call to {host}"), async || {
-            let mut curl = Command::new("curl");
-            curl.args([
-                "-s",
-                "--noproxy",
-                "*",
-                "--connect-to",
-                &format!("::{LOOPBACK}:"),
-                &format!("https://{host}:{http}/"),
-                "--cacert",
-            ])
-            .arg(&roots);
-            run(curl).await.stdout.starts_with(name)
-        })
-        .await;
+        until_verified(&format!("https://{host}:{http}/"), &roots, name).await;
     }
 }
 
