@@ -50,7 +50,7 @@ impl Entrance<'_> {
                 duration(self.timeouts.local_idle_timeout_ms),
             )
         };
-        let mut all = routes::for_any_host(&self.routes, vec![routes::for_any_path(action)]);
+        let mut all = routes::to_application(&self.routes, vec![routes::for_any_path(action)]);
         let rules = json!({ "rbac": { "rules": { "policies": policies(state, self.callers) } } });
         let rules = pack("extensions.filters.http.rbac.v3.RBACPerRoute", rules);
         all.virtual_hosts[0].typed_per_filter_config =

@@ -70,7 +70,7 @@ fn routes(listener: &IngressListener, callees: &Callees<'_>) -> RouteConfigurati
         name: service.name.clone(),
         domains: domains(service, listener.port, &declared),
         routes: callees[&*service.name].routes(),
-        typed_per_filter_config: Vec::new(),
+        ..VirtualHost::default()
     };
     let name = format!("ingress:{}", listener.port);
     RouteConfiguration { name, virtual_hosts: listener.services.iter().map(host).collect() }
