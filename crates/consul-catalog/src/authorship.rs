@@ -12,6 +12,8 @@ use crate::definitions::shows_life;
 /// The collection of the mesh's certificate authority. A mere read of the roots creates it, with
 /// [`Verb::Ensure`].
 pub const AUTHORITY: &str = "authority";
+/// The document of that collection that has the authority itself.
+pub const AUTHORITY_STATE: &str = "state";
 /// The collection of most configuration entries. Servers create the entries of their settings with
 /// [`Verb::Ensure`], which no request of a client uses.
 pub const MESH_COLLECTION: &str = "mesh";

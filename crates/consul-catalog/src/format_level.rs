@@ -41,15 +41,6 @@ impl Store {
         self.require_level(HTTP_MESH_LEVEL, feature).await
     }
 
-    /// As [`Store::require_http_mesh_level`], but returns false if a server is old or down.
-    pub async fn reach_http_mesh_level(&self) -> Result<bool, Refusal> {
-        match self.backend.require_format_level(HTTP_MESH_LEVEL).await {
-            Ok(()) => self.wait_until_stored(HTTP_MESH_LEVEL).await.map(|()| true),
-            Err(BackendError::NotUpgraded(_)) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
-    }
-
     async fn require_level(&self, needed: u8, feature: &str) -> Result<(), Refusal> {
         self.backend.require_format_level(needed).await.map_err(|error| match error {
             BackendError::NotUpgraded(servers) => Refusal::failed(format!(
@@ -58,11 +49,7 @@ impl Store {
             )),
             error => error.into(),
         })?;
-        self.wait_until_stored(needed).await
-    }
-
-    /// Until the level is in the store, an earlier program would still start on this directory.
-    async fn wait_until_stored(&self, needed: u8) -> Result<(), Refusal> {
+        // Until the level is in the store, an earlier program would still start on this directory.
         for _ in 0..FLUSH_POLLS_MAX {
             let stored = self.backend.handle().read_shared(KvMachine::stored_format_level).await;
             if stored.is_ok_and(|level| level >= needed) {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consul_catalog::authorship::AUTHORITY;
+use quorate_consul_catalog::authorship::{AUTHORITY, AUTHORITY_STATE};
 use quorate_consul_catalog::definitions::ServiceDetails;
 use quorate_consul_catalog::definitions::proxy::Proxy;
 use quorate_consul_catalog::formats::json;
@@ -43,7 +43,8 @@ impl HttpMode {
         match registry.document(COLLECTION, DOCUMENT) {
             Some(stored) if json::stored::<Choice>(&stored.body).enabled => Self::Enabled,
             Some(_) => Self::Disabled,
-            None if registry.documents(AUTHORITY, "").is_empty() => Self::Unused,
+            // Its collection says nothing: a restore leaves a list of former keys there.
+            None if registry.document(AUTHORITY, AUTHORITY_STATE).is_none() => Self::Unused,
             None => Self::Inherited,
         }
     }

@@ -4,20 +4,18 @@
 //! no key, and keeps its format level. Any server can sign, or change the document at its index.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use quorate_consul_authority::{
     Authority, AuthorityError, Bearer, FormerKeys, Handover, KeyKind, Seconds, Signed,
 };
 use quorate_consul_catalog::acl::{Level, Resource};
-use quorate_consul_catalog::authorship::AUTHORITY;
+use quorate_consul_catalog::authorship::{AUTHORITY, AUTHORITY_STATE};
 use quorate_consul_catalog::formats::{Base64, GoDuration, json, now, random_uuid};
 use quorate_consul_catalog::limits::check_count;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_catalog::store::document;
 use quorate_consul_catalog::work::Steps;
-use quorate_consul_mesh::gateways::is_dns_name;
 use quorate_consul_mesh::http_mode::HttpMode;
 use quorate_consul_mesh::{Entry, Kind, stored};
 use quorate_registry::{Document, Operation, Registry, Scope, Stored, Verb};
@@ -26,11 +24,12 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::access;
+use crate::agent_names::AgentNames;
 use crate::consul::Consul;
 use crate::messages::{AgentSigningRequest, SigningRequest};
 use crate::settings::AuthorityOptions;
 
-pub(crate) const DOCUMENT: &str = "state";
+pub(crate) const DOCUMENT: &str = AUTHORITY_STATE;
 /// Its name has its version. It is apart, because servers of 0.4.0 drop unknown fields of the state.
 pub(crate) const FORMER_KEYS: &str = "former-keys-1";
 /// Attempts to change the authority while other servers do.
@@ -209,16 +208,15 @@ pub(crate) async fn sign_agent(
     let rights = access::resolve(consul, &token, None, Consistency::Linearizable).await?;
     rights.require(Resource::Node, &node, Level::Write)?;
     check_count("names in auto_encrypt", hosts.len(), AGENT_HOSTS_MAX)?;
-    let is_own = |host: &str| {
-        let is_reserved = host.eq_ignore_ascii_case(&security.server_name)
-            || host.to_ascii_lowercase().contains(".ingress.");
-        host.parse::<IpAddr>().is_ok() || (is_dns_name(host) && !is_reserved)
-    };
-    if let Some(host) = hosts.iter().find(|host| !is_own(host)) {
-        return Err(Refusal::bad(format!(
-            "auto_encrypt cannot certify {host:?}: use no wildcard, and no name of servers or gateways"
-        )));
-    }
+    let read = |registry: &Registry| stored::all(registry, Kind::IngressGateway);
+    let gateways = consul.store().read(read).await?;
+    let (zones, server_name) = (consul.settings().zones(), security.server_name.clone());
+    let (own, wanted) = (node.clone(), hosts.clone());
+    let checking = consul.workers.run(Steps::Long, move |_| {
+        let names = AgentNames::new(&own, &rights, &server_name, &zones, &gateways);
+        wanted.iter().try_for_each(|host| names.check(host))
+    });
+    checking.await?;
     // An upgrade of the agents must not end the way back for the servers.
     if !consul.store().has_mesh_level().await? {
         return Err(Refusal::failed(

@@ -42,6 +42,7 @@
 #![warn(missing_docs)]
 
 mod access;
+mod agent_names;
 mod authority;
 mod cache;
 mod commands;

@@ -50,13 +50,13 @@ pub enum TokenPlace {
 }
 
 impl TokenPlace {
-    /// The best place for a version such as `1.40.2`. An unknown version counts as recent.
-    pub fn in_envoy(version: &str) -> Self {
-        /// From this version on, a filter of a cluster can add a secret to a request.
-        const FIRST_WITH_SECRETS: [u32; 2] = [1, 35];
-        let numbers: Result<Vec<u32>, _> = version.split('.').take(2).map(str::parse).collect();
-        let is_old = numbers.is_ok_and(|numbers| numbers[..] < FIRST_WITH_SECRETS[..]);
-        if is_old { Self::Header } else { Self::Secret }
+    /// The best place for a version such as `1.40.2` or `v1.40.2`. `None` for any other text.
+    pub fn in_envoy(version: &str) -> Option<Self> {
+        /// Its release notes say that a cluster can have the filter `credential_injector`.
+        const FIRST_WITH_SECRETS: (u32, u32) = (1, 34);
+        let mut numbers = version.trim_start_matches('v').split('.').map(str::parse::<u32>);
+        let release = (numbers.next()?.ok()?, numbers.next()?.ok()?);
+        Some(if release < FIRST_WITH_SECRETS { Self::Header } else { Self::Secret })
     }
 }
 

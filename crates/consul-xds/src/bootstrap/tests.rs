@@ -35,8 +35,9 @@ fn every_setting_reaches_the_bootstrap() {
 
 #[test]
 fn only_an_old_envoy_gets_the_token_as_a_header() {
-    let places = ["1.9.0", "1.34.9", "1.35.0", "2.0", ""].map(TokenPlace::in_envoy);
-    assert_eq!(places.map(|place| place == TokenPlace::Header), [true, true, false, false, false]);
+    let places = ["1.9.0", "v1.33.9", "1.34.0", "2.0", ""].map(TokenPlace::in_envoy);
+    let (header, secret) = (Some(TokenPlace::Header), Some(TokenPlace::Secret));
+    assert_eq!(places, [header, header, secret, secret, None]);
 }
 
 #[test]

@@ -5,11 +5,13 @@ mod grpc;
 mod launch;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
+use std::time::Duration;
 
 use quorate_consul_catalog::definitions::envoy_json::Tracing;
 use quorate_consul_catalog::definitions::proxy::{GatewayKind, ProxyService};
 use quorate_consul_client::Request;
 use quorate_consul_xds::{Bootstrap, Settings, Telemetry, TokenPlace};
+use serde_json::Value;
 
 use crate::frame::{Agent, Command, Context as _, Failure, Flag, HTTP, Line, Outcome, output};
 
@@ -83,7 +85,7 @@ fn run(line: &Line) -> Outcome {
         agent: grpc::place(&url),
         tls: grpc::tls(line, &url)?,
         token: &token,
-        token_place: token_place(line, &token),
+        token_place: token_place(line, &agent, &service, &token),
         admin: admin_address(line.text("admin-bind"))?,
         admin_log: line.value("admin-access-log-path"),
         telemetry: telemetry(line, &service)?,
@@ -99,20 +101,33 @@ fn run(line: &Line) -> Outcome {
     )))
 }
 
-fn token_place(line: &Line, token: &str) -> TokenPlace {
+fn token_place(line: &Line, agent: &Agent, service: &ProxyService, token: &str) -> TokenPlace {
     if token.is_empty() {
         return TokenPlace::Secret;
     }
     let version = line.value("envoy-version").map(str::to_owned);
     let version =
         version.or_else(|| launch::version(line.text("envoy-binary"))).unwrap_or_default();
-    let place = TokenPlace::in_envoy(&version);
-    if place == TokenPlace::Header {
-        output::warn(format_args!(
+    match TokenPlace::in_envoy(&version) {
+        Some(TokenPlace::Secret) => return TokenPlace::Secret,
+        Some(TokenPlace::Header) => output::warn(format_args!(
             "Envoy {version} shows the token on its administration pages: upgrade it"
-        ));
+        )),
+        None if carries_http(agent, service) => return TokenPlace::Secret,
+        // A mesh from 0.4.0 can have old Envoys in containers, which would not start with a secret.
+        None => output::warn(format_args!(
+            "Envoy will show the token on its administration pages: pass -envoy-version"
+        )),
     }
-    place
+    TokenPlace::Header
+}
+
+/// False without an answer, since a proxy must also start while the servers are down.
+fn carries_http(agent: &Agent, service: &ProxyService) -> bool {
+    const PATIENCE: Duration = Duration::from_secs(3);
+    let request = Request::get("connect/defaults").segment(service.represented());
+    let defaults = agent.json::<Value>(request.switch("stale").timeout(PATIENCE));
+    defaults.is_ok_and(|defaults| defaults["CarriesHttp"] == true)
 }
 
 fn refuse(line: &Line, flags: &[Flag], feature: &str) -> Outcome {

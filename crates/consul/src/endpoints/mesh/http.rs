@@ -8,7 +8,7 @@ use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_catalog::work::Steps;
 use quorate_consul_mesh::Entry;
 use quorate_consul_mesh::http_mode::{HttpMode, http_services};
-use quorate_registry::{Operation, Registry, Verb};
+use quorate_registry::{Registry, Verb};
 use quorate_store_service::{BackendError, Consistency};
 use serde::Deserialize;
 use serde_json::json;
@@ -76,22 +76,14 @@ pub(crate) async fn write(call: &Call) -> Answer {
     Err(BackendError::Overload.into())
 }
 
-/// Refuses an entry that needs HTTP while the mesh carries TCP. Returns the operation that enables
-/// HTTP, if this is the first time that an upgraded mesh names it: no service changes unasked then.
-pub(super) async fn admit(
-    call: &Call,
-    entry: &Entry,
-    mode: HttpMode,
-) -> Result<Option<Operation>, Refusal> {
+/// Refuses an entry that needs HTTP while the mesh carries TCP. No entry enables HTTP: that changes
+/// the whole mesh and its format level, and the right for one service is enough to write an entry.
+pub(super) fn admit(entry: &Entry, mode: HttpMode) -> Result<(), Refusal> {
     if entry.needs_http() && !mode.carries_http() {
         return Err(Refusal::failed(format!(
             "This {} needs HTTP, which the mesh carries as TCP: run `consul connect http -enable`",
             entry.kind().name()
         )));
     }
-    let is_first = mode == HttpMode::Inherited
-        && !entry.http_services().is_empty()
-        && services(&call.consul, Consistency::Linearizable).await?.is_empty();
-    let enables = is_first && call.store().reach_http_mesh_level().await?;
-    Ok(enables.then(|| HttpMode::Enabled.operation(Verb::Ensure)))
+    Ok(())
 }

@@ -64,21 +64,20 @@ impl Surroundings {
     }
 
     /// Refuses a change that does not fit. Otherwise raises the format level if it needs that, and
-    /// returns the operations that go with it.
-    async fn admit(self, call: &Call, change: &Arc<Change>) -> Result<Vec<Operation>, Refusal> {
+    /// returns the operation that goes with it.
+    async fn admit(self, call: &Call, change: &Arc<Change>) -> Result<Operation, Refusal> {
         let (workers, checked) = (&call.consul.workers, Arc::clone(change));
         let routing = self.routing.decode(workers).await?;
         workers.run(Steps::Long, move |_| checked.check_routing(&routing)).await?;
-        let mut operations = vec![self.next_revision];
         if let Some(entry) = change.written() {
-            operations.extend(http::admit(call, entry, self.mode).await?);
+            http::admit(entry, self.mode)?;
             if entry.needs_http_level() {
                 call.store()
                     .require_http_mesh_level(&format!("this {}", entry.kind().name()))
                     .await?;
             }
         }
-        Ok(operations)
+        Ok(self.next_revision)
     }
 }
 
@@ -127,7 +126,7 @@ async fn apply(call: &Call, change: Change, expected_index: Option<u64>) -> Resu
         }
         Refusal::check_names(&operations)?;
         if let Some(surroundings) = surroundings {
-            operations.extend(surroundings.admit(call, &change).await?);
+            operations.push(surroundings.admit(call, &change).await?);
         }
         call.consul.start_mesh("intentions and configuration entries").await?;
         if call.store().write(operations).await?.is_ok() {

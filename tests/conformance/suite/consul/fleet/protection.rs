@@ -224,3 +224,40 @@ async fn the_mesh_signs_the_ports_of_an_agent_with_auto_encrypt() {
         .until_logged("cannot certify")
         .await;
 }
+
+#[tokio::test]
+async fn an_agent_gets_no_certificate_for_the_names_of_others() {
+    let authority = Authority::new();
+    let settings = authority.settings("server");
+    let server =
+        Host::alone(&format!("{settings}{DENY}\nauto_encrypt {{ allow_tls = true }}")).await;
+    let web = json!({"Name": "web", "Hosts": ["*.shop.example"]});
+    let listeners = json!([{"Port": 1, "Protocol": "http", "Services": [web]}]);
+    for entry in [
+        json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}),
+        json!({"Kind": "ingress-gateway", "Name": "edge", "TLS": {"Enabled": true}, "Listeners": listeners}),
+    ] {
+        server.client.put("config", entry).await;
+    }
+    let mut agents = Vec::new();
+    for (node, granted, names, outcome) in [
+        ("a", "a.example", r#""A.example", "a.node.consul", "10.0.0.1""#, "has signed"),
+        ("b", "b.example", r#""a.node.consul""#, "needs node:write for this name"),
+        ("c", "www.shop.example", r#""WWW.shop.example""#, "or to a gateway"),
+    ] {
+        let rules = [node, granted].map(|name| format!("node {name:?} {{ policy = \"write\" }}\n"));
+        server.client.put("acl/policy", json!({"Name": node, "Rules": rules.concat()})).await;
+        let own = token(&server, json!({"Policies": [{"Name": node}]})).await;
+        let settings = format!(
+            "{}{}{}auto_encrypt {{ tls = true, dns_san = [{names}] }}\nports {{ https = {} }}",
+            server.join(),
+            authority.settings(""),
+            with_token(&own),
+            free_port()
+        );
+        agents.push((Host::start(node, &settings), outcome));
+    }
+    for (agent, outcome) in &agents {
+        agent.until_logged(outcome).await;
+    }
+}

@@ -13,6 +13,9 @@ use super::harness::{LOOPBACK, agent, agent_settings, set_intention};
 use super::web::{Connection, application, caller, declare, instance, outcome, until_outcome};
 use crate::consul::fleet::Host;
 
+/// Many frameworks take all three for the same header.
+const FORGED: &str = "\nx-forwarded-client-cert: URI=forged\nX_Forwarded_Client_Cert: URI=forged\n\
+                      x-forwarded_client-cert: URI=forged";
 const UPGRADE: &str = "/health\nconnection: upgrade\nupgrade: websocket";
 
 #[tokio::test]
@@ -47,7 +50,7 @@ async fn an_exposed_listener_serves_no_other_path() {
     }
     assert_eq!(outcome(exposed, UPGRADE).await, "403");
     let mut open = Connection::open(exposed).await.unwrap();
-    let page = open.get("/health\nx-forwarded-client-cert: URI=forged").await;
+    let page = open.get(&format!("/health{FORGED}")).await;
     assert!(page.status == 200 && !page.body.contains("forged"), "{page:?}");
     agent.client.put("config", defaults(json!([]))).await;
     until("the end of the path", async || {
@@ -119,7 +122,8 @@ async fn each_request_is_balanced_and_authorized() {
     agent.client.put("agent/service/maintenance/web-v1?enable=true", "").await;
     until("only the second instance", async || open.tally(10).await.into_keys().eq(["two"])).await;
 
-    let body = open.get("/\nx-forwarded-client-cert: URI=forged").await.body;
+    let body = open.get(&format!("/{FORGED}\nx_other: kept")).await.body;
+    assert!(!body.contains("URI=forged") && body.contains("x_other"), "{body}");
     let names =
         Vec::from_iter(body.lines().filter(|line| line.starts_with("x-forwarded-client-cert")));
     assert!(
@@ -332,4 +336,15 @@ async fn routes_choose_a_subset_and_a_failover_replaces_it() {
         agent.client.put(&format!("agent/service/maintenance/web-v1?enable={is_down}"), "").await;
         open.until("/", expected).await;
     }
+}
+
+/// Every snapshot of Consul is such a snapshot.
+#[tokio::test]
+async fn a_snapshot_without_an_authority_keeps_http() {
+    let agent = Host::alone("").await;
+    let snapshot = agent.client.exchange("GET snapshot", b"").await.1;
+    agent.client.get("agent/connect/ca/leaf/web").await;
+    assert_eq!(agent.client.exchange("PUT snapshot", &snapshot).await.0, 200);
+    agent.client.get("agent/connect/ca/leaf/api").await;
+    assert_eq!(agent.client.get("connect/http").await["Enabled"], true);
 }

@@ -73,7 +73,7 @@ async fn routing_waits_for_all_servers_and_http_for_a_command() {
 
 #[tokio::test]
 #[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
-async fn the_first_http_service_of_an_upgraded_mesh_gets_http() {
+async fn no_entry_enables_http_in_an_upgraded_mesh() {
     if released_level() != MESH_LEVEL {
         return;
     }
@@ -81,14 +81,14 @@ async fn the_first_http_service_of_an_upgraded_mesh_gets_http() {
     let root = agents.clients[0].with("root");
     root.get("agent/connect/ca/leaf/web").await;
     restart(&mut agents, 0, None).await;
-    for (protocol, level) in [("tcp", 5), ("http", 6)] {
+    for protocol in ["tcp", "http"] {
         root.put(
             "config",
             json!({"Kind": "service-defaults", "Name": "web", "Protocol": protocol}),
         )
         .await;
-        assert_eq!(format_level(&agents.cluster, 0).await, Some(level));
-        assert_eq!(root.get("connect/http").await["Enabled"], protocol == "http");
+        assert_eq!(format_level(&agents.cluster, 0).await, Some(5));
+        assert_eq!(root.get("connect/http").await["Enabled"], false);
     }
 }
 

@@ -347,6 +347,22 @@ async fn the_bootstrap_leads_to_the_agent() {
 }
 
 #[tokio::test]
+async fn an_unknown_envoy_must_be_recent_only_if_the_mesh_carries_http() {
+    let agent = agent().await;
+    let web = Service::prepare(&agent, "web", None).await;
+    let line = format!(
+        "connect envoy -sidecar-for {} -bootstrap -envoy-binary ./absent",
+        web.proxy.name()
+    );
+    for enabled in [true, false] {
+        agent.client.put("connect/http", json!({"Enabled": enabled})).await;
+        let ended = agent.command(&line).await;
+        assert_eq!(ended.stdout.contains("credential_injector"), enabled, "{}", ended.stderr);
+        assert_eq!(ended.stderr.contains("pass -envoy-version"), !enabled, "{}", ended.stderr);
+    }
+}
+
+#[tokio::test]
 async fn the_command_runs_envoy_or_names_its_problem() {
     let agent = agent().await;
     let web = Service::prepare(&agent, "web", None).await;
