@@ -129,8 +129,12 @@ struct PassiveHealthCheck {
     base_ejection_time: GoDuration,
 }
 
-fn check_mesh_gateway(MeshGateway { mode }: &MeshGateway) -> Result<(), Refusal> {
-    let is_known = ["", "none", "local", "remote"].contains(&&**mode);
+fn normalize_mesh_gateway(MeshGateway { mode }: &mut MeshGateway) -> Result<(), Refusal> {
+    // Earlier releases accept this mode too, and store nothing for it.
+    if mode == "none" {
+        mode.clear();
+    }
+    let is_known = ["", "local", "remote"].contains(&&**mode);
     refuse_if(!is_known, "MeshGateway.Mode must be none, local or remote")
 }
 
@@ -148,7 +152,7 @@ impl Upstream {
         refuse_if(is_too_high, "PassiveHealthCheck has a percentage above 100")?;
         check_timeout("PassiveHealthCheck.Interval", check.interval)?;
         check_timeout("PassiveHealthCheck.BaseEjectionTime", check.base_ejection_time)?;
-        check_mesh_gateway(&self.mesh_gateway)
+        normalize_mesh_gateway(&mut self.mesh_gateway)
     }
 
     fn add_to(&self, config: &mut Map<String, Value>) {
@@ -197,7 +201,7 @@ impl ProxyDefaults {
         }
         Tracing::of(&self.config).map_err(Refusal::failed)?;
         self.expose.check().map_err(Refusal::failed)?;
-        check_mesh_gateway(&self.mesh_gateway)?;
+        normalize_mesh_gateway(&mut self.mesh_gateway)?;
         let values = json::count_values(json::encode(&self.config).as_bytes());
         check_count("values in Config", values, CONFIG_VALUES_MAX)?;
         check_count("bytes in defaults", json::encoded_bytes(self), DEFAULTS_BYTES_MAX)?;
@@ -233,7 +237,7 @@ impl ServiceDefaults {
         check_service_name("Name", &self.name)?;
         Protocol::normalize(&mut self.protocol)?;
         self.expose.check().map_err(Refusal::failed)?;
-        check_mesh_gateway(&self.mesh_gateway)?;
+        normalize_mesh_gateway(&mut self.mesh_gateway)?;
         let Upstreams { defaults, overrides } = &mut self.upstream_config;
         if !defaults.name.is_empty() {
             return Err(Refusal::failed("UpstreamConfig.Defaults.Name must be empty"));
