@@ -188,11 +188,11 @@ CREATE INDEX ON tills USING gin (labels);
 CREATE INDEX ON tills USING gist (place);
 CREATE VIEW near_tills AS SELECT labels['floor'], labels -> 'new' AS new, cash * 2 AS twice FROM tills WHERE place <-> '(0,0)' < place[0] + 1;
 INSERT INTO tills VALUES ('02:00:5e:10:00:0a', '02:00:5e:10:00:0a', -1200.5, '(1.5,0.1)', '<sum unit="€">1 &lt; 2</sum>', 'floor=>"1 \"a\"", new=>NULL');
-CREATE TYPE stock.hours AS RANGE (subtype = time);
-CREATE TABLE stock.shifts (dock int, day date, hours stock.hours DEFAULT stock.hours('9:00', '17:00'), doors int4range[],
+CREATE TYPE span AS RANGE (subtype = time);
+CREATE TABLE shifts (dock int, day date, hours span DEFAULT span('9:00', '17:00'), doors int4range[],
     EXCLUDE USING gist (dock WITH =, day WITH =, hours WITH &&) WHERE (dock > 0) DEFERRABLE);
-CREATE INDEX ON stock.shifts USING spgist (daterange(day, NULL));
-INSERT INTO stock.shifts VALUES (1, '2020-03-01', DEFAULT, '{"[1,4]",empty}'), (1, '2020-03-01', '[17:00,)', NULL);
+CREATE INDEX ON shifts USING spgist (daterange(day, NULL));
+INSERT INTO shifts VALUES (1, '2020-03-01', DEFAULT, '{"[1,4]",empty}'), (1, '2020-03-01', '[17:00,)', NULL);
 CREATE VIEW garden_aisles AS SELECT nlevel(path), name <-> 'garden' AS distance FROM aisles WHERE name % 'garden' OR path <@ 'shop.garden';
 INSERT INTO aisles VALUES ('shop.garden.tools', 'Garden tools', '2020-03-01');
 

@@ -14,7 +14,8 @@ const SHOP: &str = include_str!("../dumps/shop.sql");
 /// Without a fixed key, each dump has a random line.
 const PLAIN: &str = "pg_dump --restrict-key=k";
 const ONLY_ROLES: &str = "pg_dumpall --restrict-key=k --roles-only";
-/// The pattern for types omits the keys of PostgreSQL's GiST, such as `gtrgm` and `ltree_gist`, and `sparsevec`.
+/// The pattern for types omits the keys of PostgreSQL's GiST, such as `gtrgm` and `ltree_gist`. It also omits
+/// `sparsevec`, and the range type `span` with its multirange type.
 const LISTS: &str = r"\l \dn+ \dt \dt stock.* \di \dv \ds \du+ \drg \drds \dp \ddp \dl+ \dT+ public.[^gls]*|s[^p]*|ltree|l*query \dF+ stock.* \dRp \dRp+ \d stock.*";
 /// Unaligned, so that the width of a comment affects no other line.
 const TEXT_SEARCH: &str = r"\a \dF \dFd+";

@@ -31,7 +31,7 @@ async fn one_run_lists_all_obstacles_and_leaves_nothing() {
         "EXTENSION cube: ",
         "has large objects",
         "column area: circle",
-        "column booked: tsrange",
+        "column booked: tsmultirange",
         "rooms_pkey: needs TABLE public.rooms",
         "writers wait.\n    TABLE public.cache",
         "TABLE public.cache, column object",

@@ -5,7 +5,7 @@ ALTER ROLE reports SET transform_null_equals = on;
 CREATE EXTENSION cube;
 SELECT lo_create(0);
 
-CREATE TABLE rooms (id int PRIMARY KEY, area circle, booked tsrange);
+CREATE TABLE rooms (id int PRIMARY KEY, area circle, booked tsmultirange);
 CREATE UNLOGGED TABLE cache (id int PRIMARY KEY, object oid);
 CREATE TABLE log (line text);
 CREATE RULE keep AS ON DELETE TO log DO INSTEAD NOTHING;
