@@ -22,6 +22,8 @@ pub(super) async fn follow_the_intentions(pairing: Pairing) {
     set_intention(&agent, "app", "web", "deny").await;
     until_refused(app.upstream).await;
     println!("{pairing:?}: the denial took {:.0?}", began.elapsed());
+    // The denial can close a call that was just admitted. The application counts it during the next call.
+    assert!(app.call().await.is_err());
     let accepted = web.application.accepted();
     for _ in 0..3 {
         assert!(app.call().await.is_err());
