@@ -1,4 +1,4 @@
-//! Transaction IDs, and a lower bound of those that a snapshot cannot rely on.
+//! Transaction IDs, and a bound below which a snapshot sees every committed transaction.
 //!
 //! An outbox stamps each row with `pg_current_xact_id()`, and its reader follows those IDs. But
 //! transactions do not commit in the order of their IDs. So the reader takes only the rows below
@@ -7,7 +7,7 @@
 //! **A transaction with an ID below the bound has ended. If it has committed, the statement's snapshot
 //! sees its rows. No transaction gets such an ID later.**
 //!
-//! An ID is a timestamp. Each node lists its open IDs in memory, and the last ones that have committed.
+//! An ID is a timestamp. Each node lists its open IDs and its recently committed IDs in memory.
 //! For a snapshot S, the reader asks each node that was a [member](crate::schema) at S for its lowest ID
 //! that is open, or has committed after S. The bound is the lowest of S and all answers.
 //!
