@@ -17,7 +17,7 @@ tests:
           - exp_labels: { instance: m1, job: quorate, severity: critical }
             exp_annotations:
               summary: "Quorate member m1 has met a second cluster"
-              description: "The two have different data. Keep all data directories, and see docs/operating/two-clusters.md."
+              description: "The two have different data. Keep all data directories, and see docs/runbooks/two-clusters.md."
       - alertname: QuorateSecondCluster
         eval_time: 20m
         exp_alerts: []
@@ -41,7 +41,7 @@ tests:
           - exp_labels: { cluster: main, severity: critical }
             exp_annotations:
               summary: "Quorate has no quorum (members up: 1)"
-              description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/operating/recovery.md."
+              description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/runbooks/store-recovery.md."
       - alertname: QuorateMemberDown
         eval_time: 9m
         exp_alerts:
@@ -62,7 +62,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: "Quorate has no quorum (members up: 0)"
-              description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/operating/recovery.md."
+              description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/runbooks/store-recovery.md."
 
   - name: one member does not catch up
     interval: 1m

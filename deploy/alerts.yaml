@@ -9,14 +9,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Quorate has no quorum (members up: {{ $value }})"
-          description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/operating/recovery.md."
+          description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/runbooks/store-recovery.md."
 
       - alert: QuorateSecondCluster
         expr: quorate_second_cluster_peers{job="quorate"} > 0 or increase(quorate_second_cluster_meetings_total{job="quorate"}[10m]) > 0
         labels: { severity: critical }
         annotations:
           summary: "Quorate member {{ $labels.instance }} has met a second cluster"
-          description: "The two have different data. Keep all data directories, and see docs/operating/two-clusters.md."
+          description: "The two have different data. Keep all data directories, and see docs/runbooks/two-clusters.md."
 
       - alert: QuorateMemberDown
         expr: up{job="quorate"} == 0

@@ -1,4 +1,4 @@
-# The manual is docs/operating/kubernetes.md.
+# The manual is docs/install/kubernetes.md.
 
 # sql for the database, or store for etcd's API. It cannot change later.
 mode: sql

@@ -44,7 +44,7 @@ tests:
           - exp_labels: { cluster: main, severity: critical }
             exp_annotations:
               summary: "Quorate has ranges without a quorum"
-              description: "Start the missing nodes. If their disks are lost, see docs/sql/recovery.md."
+              description: "Start the missing nodes. If their disks are lost, see docs/runbooks/sql-recovery.md."
 
   - interval: 1m
     input_series:
@@ -114,7 +114,7 @@ tests:
           - exp_labels: { cluster: main, severity: critical }
             exp_annotations:
               summary: "Quorate has replicas that differ"
-              description: "No majority agrees. Keep all data directories, and see docs/sql/failures.md."
+              description: "No majority agrees. Keep all data directories, and see docs/runbooks/sql-failures.md."
 
   - interval: 1m
     input_series:

@@ -33,7 +33,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Quorate has ranges without a quorum"
-          description: "Start the missing nodes. If their disks are lost, see docs/sql/recovery.md."
+          description: "Start the missing nodes. If their disks are lost, see docs/runbooks/sql-recovery.md."
 
       - alert: QuorateSqlRangesUnavailable
         expr: max by (cluster) (quorate_sql_cluster_ranges_unavailable) > 0
@@ -72,7 +72,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Quorate has replicas that differ"
-          description: "No majority agrees. Keep all data directories, and see docs/sql/failures.md."
+          description: "No majority agrees. Keep all data directories, and see docs/runbooks/sql-failures.md."
 
       - alert: QuorateSqlReplicaMismatch
         expr: increase(quorate_sql_replica_mismatches_total[1h]) > 0

@@ -13,11 +13,15 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       frame-ancestors 'none'; require-trusted-types-for 'script'";
 
 /// The pages of the manual that findings name. An outage may leave no other copy at hand.
-const MANUAL: [(&str, &str); 7] = [
+const MANUAL: [(&str, &str); 11] = [
     ("backup", include_str!("../manual/backup.txt")),
+    ("limits", include_str!("../manual/limits.txt")),
     ("members", include_str!("../manual/members.txt")),
+    ("mesh-http", include_str!("../manual/mesh-http.txt")),
     ("migrate-from-etcd", include_str!("../manual/migrate-from-etcd.txt")),
-    ("recovery", include_str!("../manual/recovery.txt")),
+    ("store-copies", include_str!("../manual/store-copies.txt")),
+    ("store-recovery", include_str!("../manual/store-recovery.txt")),
+    ("store-repair", include_str!("../manual/store-repair.txt")),
     ("troubleshooting", include_str!("../manual/troubleshooting.txt")),
     ("two-clusters", include_str!("../manual/two-clusters.txt")),
     ("upgrade", include_str!("../manual/upgrade.txt")),
@@ -34,7 +38,11 @@ pub(crate) fn console_files() -> Router {
 
 /// The query names a page.
 async fn manual(uri: Uri) -> Result<&'static str, StatusCode> {
-    let name = uri.query().unwrap_or("troubleshooting");
+    let name = match uri.query().unwrap_or("troubleshooting") {
+        // Earlier releases link to the page by this name.
+        "recovery" => "store-recovery",
+        name => name,
+    };
     MANUAL.iter().find(|page| page.0 == name).map(|page| page.1).ok_or(StatusCode::NOT_FOUND)
 }
 

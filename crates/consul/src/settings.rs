@@ -281,7 +281,7 @@ impl Settings {
             tracing::warn!(
                 "{directory}/raft/peers.json is not supported: delete it. Servers at new addresses \
                  find each other through -retry-join. If most servers are lost for good, stop all \
-                 and run `quorate recover --data-dir {directory}` (docs/operating/recovery.md)"
+                 and run `quorate recover --data-dir {directory}` (docs/runbooks/store-recovery.md)"
             );
         }
     }

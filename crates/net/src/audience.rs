@@ -53,8 +53,8 @@ const PHRASES: &[Phrase] = &[
     Phrase { server: "--peer-cert-file", library: "the TLS certificate" },
     Phrase { server: "--peer-key-file", library: "the TLS key" },
     Phrase { server: "--peer-trusted-ca-file", library: "the TLS authority" },
-    Phrase { server: "docs/operating/copies.md", library: "docs/embedding/operating.md" },
-    Phrase { server: "docs/operating/two-clusters.md", library: "docs/embedding/operating.md" },
+    Phrase { server: "docs/runbooks/store-copies.md", library: "docs/embedding/operating.md" },
+    Phrase { server: "docs/runbooks/two-clusters.md", library: "docs/embedding/operating.md" },
 ];
 
 impl Audience {
@@ -102,7 +102,7 @@ mod tests {
             assert_eq!(Audience::Server.reword(&line), line);
             let line = Audience::Library.reword(&line);
             assert!(
-                !["--", "quorate ", "docs/operating"].iter().any(|term| line.contains(term)),
+                !["--", "quorate ", "docs/runbooks"].iter().any(|term| line.contains(term)),
                 "{line}"
             );
         }

@@ -35,7 +35,7 @@
 //! - A crash keeps all writes up to one seal, and no later write.
 //! - A read of damaged data fails. It never shows an older value instead.
 //!
-//! `docs/internals/engine.md` lists the module that explains each mechanism.
+//! `crates/range-engine/design/engine.md` lists the module that explains each mechanism.
 
 #![forbid(unsafe_code)]
 

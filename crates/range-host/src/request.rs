@@ -228,7 +228,7 @@ impl fmt::Display for News {
             Self::Unfenced(range) => write!(
                 f,
                 "range {range}: the recovery continues from the damaged replica, whose lost rows are now \
-                 gone. Run `quorate sql check` (docs/sql/recovery.md)"
+                 gone. Run `quorate sql check` (docs/runbooks/sql-recovery.md)"
             ),
             Self::LogDamaged(error) => write!(f, "repairing the log from other nodes: {error}"),
             Self::CopyRestored(repair) => repair.fmt(f),

@@ -59,7 +59,7 @@ pub(crate) enum NodeError {
     #[error(
         "this node already runs at {0}, on a copy of this directory. To make a cluster of its own from \
          a copy, run `quorate sql separate`. To let this directory replace the other, stop that for \
-         good and run `quorate copy vouch` (docs/sql/copies.md)"
+         good and run `quorate copy vouch` (docs/runbooks/sql-copies.md)"
     )]
     Copy(String),
     #[error(transparent)]
@@ -73,7 +73,7 @@ pub(crate) enum NodeError {
     BadSeparation,
     #[error(
         "{0}. The node has stopped to protect its data. Keep its directory, check the disk, and \
-         see docs/sql/failures.md"
+         see docs/runbooks/sql-failures.md"
     )]
     Host(#[from] HostError),
     #[error(

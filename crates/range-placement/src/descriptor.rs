@@ -175,7 +175,7 @@ impl fmt::Display for Unavailable {
         if self.is_damaged {
             return write!(
                 f,
-                "has no intact copy: run `quorate sql recover --damaged` (docs/sql/recovery.md)"
+                "has no intact copy: run `quorate sql recover --damaged` (docs/runbooks/sql-recovery.md)"
             );
         }
         if self.has_quorum() {

@@ -14,7 +14,7 @@ use quorate_range_simulator::{Counters, Detail, MS, Report, measure_work, run_se
 
 const HELP: &str = "\
 Runs real nodes of the database on a simulated network, clock and disk, seed by seed, and checks
-every read. The same seed always gives the same run. See docs/internals/range-simulator.md.
+every read. The same seed always gives the same run. See crates/range-simulator/design/simulator.md.
 
 Usage: quorate-simulate-ranges [OPTIONS]
 

@@ -9,7 +9,7 @@ use thiserror::Error;
 
 pub(crate) const HELP: &str = "\
 Runs a cluster of real replicas on a simulated network, clock and disk, seed by seed, and checks
-every step. The same seed always gives the same run. See docs/internals/simulator.md.
+every step. The same seed always gives the same run. See crates/simulator/design/simulator.md.
 
 Usage: quorate-simulate [OPTIONS]
        quorate-simulate explore [OPTIONS]    check every state of a small group; see explore --help

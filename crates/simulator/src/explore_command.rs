@@ -11,7 +11,7 @@ use crate::say;
 pub(crate) const HELP: &str = "\
 Tries everything that can happen to a small group of real members, in every order, within bounds,
 breadth first, and checks every state. The network loses, repeats, delays and reorders messages
-without limit. See docs/internals/exploration.md.
+without limit. See crates/simulator/design/exploration.md.
 
 Usage: quorate-simulate explore [OPTIONS]
 

@@ -71,7 +71,7 @@ pub enum JoinError {
         "{url} belongs to etcd {version}, and a member of Quorate cannot join etcd. If you added \
          this member there, remove it (etcdctl member remove), because etcd counts it towards its \
          quorum. Then start a new cluster of Quorate, and fill it with `quorate import --follow` \
-         (docs/operating/migrate-from-etcd.md)"
+         (docs/store/migrate-from-etcd.md)"
     )]
     Etcd {
         /// The URL in `--initial-cluster`.

@@ -29,7 +29,7 @@ pub(super) async fn until_disarmed(
     tracing::error!(
         kept_in = %lost.kept_in,
         "the cluster has lost acknowledged writes, because data directories were rolled back; this \
-         member has kept its old data. Raising the alarm CORRUPT: see docs/operating/recovery.md, \
+         member has kept its old data. Raising the alarm CORRUPT: see docs/runbooks/store-recovery.md, \
          then run quorate alarm disarm"
     );
     let alarm = Alarm { kind: AlarmKind::Corrupt, member: info.member_id.0 };

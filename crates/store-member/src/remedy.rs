@@ -19,25 +19,25 @@ use crate::config::Url;
 pub(super) const WORDING: Wording = Wording {
     state: "store",
     vouch: "run: quorate copy vouch --data-dir",
-    after_lost_majority: "recover the cluster (docs/operating/recovery.md)",
+    after_lost_majority: "recover the cluster (docs/runbooks/store-recovery.md)",
     after_lost_entry: "restore a backup or run quorate recover",
     state_waits: "no running peer has sent the damaged records, so reads of them fail; start the \
          members that are down, and keep all data directories as they are. If all run, see \
-         docs/operating/repair.md",
+         docs/runbooks/store-repair.md",
 };
 
 const WITHOUT_ITS_DATA: &str = "; keep this directory: it may hold the last copy of a write. If \
      quorate doctor shows that the other members serve, move it away and start the member with an \
-     empty one and --initial-cluster-state existing (docs/operating/recovery.md)";
+     empty one and --initial-cluster-state existing (docs/runbooks/store-recovery.md)";
 const WITHOUT_ITS_STORE: &str = "; run quorate recover --data-dir DIR: it says whether moving DIR/store \
      away is enough. If not, keep the directory: it may hold the last copy of a write. If quorate \
      doctor shows that the other members serve, move it away and start the member with an empty one \
-     and --initial-cluster-state existing (docs/operating/recovery.md)";
+     and --initial-cluster-state existing (docs/runbooks/store-recovery.md)";
 const AFTER_COPY: &str = "; its data is unchanged. To make a cluster of its own from it, run quorate copy \
-     separate (docs/operating/copies.md)";
+     separate (docs/runbooks/store-copies.md)";
 pub(super) const AFTER_DUPLICATE: &str = "; to make a cluster of its own from it, run quorate copy \
      separate. To let it replace the original, stop that for good and run quorate copy vouch \
-     (docs/operating/copies.md)";
+     (docs/runbooks/store-copies.md)";
 const NOT_A_DIRECTORY: &str = "; set --data-dir, and --wal-dir if used, to a directory";
 const NOT_PERMITTED: &str = "; run quorate as the user that owns the data directory, or give that \
      directory to the user that runs quorate (chown -R)";

@@ -48,7 +48,7 @@ pub enum StartError {
          {earlier}. Its data is intact, and may have writes that the first lacks. To set the data \
          aside and join the first cluster, run `quorate split join {flags}`. To serve this data \
          again, run `quorate split continue {flags}`. Then start the member \
-         (docs/operating/two-clusters.md)"
+         (docs/runbooks/two-clusters.md)"
     )]
     #[non_exhaustive]
     Superseded {
@@ -72,7 +72,7 @@ pub enum StartError {
     /// The directory is a copy from before the other members were added.
     #[error(
         "this data directory is a copy from before its cluster grew, and lacks later writes: move it \
-         away, and start this member empty (docs/operating/recovery.md)"
+         away, and start this member empty (docs/runbooks/store-recovery.md)"
     )]
     Outgrown,
     /// The exporter of traces refuses its options.

@@ -115,8 +115,10 @@ mod tests {
 
     /// The steps that a line at the end of this file outdates, with the real graph of packages.
     fn outdated_by(path: &str, line: &str) -> Vec<&'static str> {
-        let test =
-            File::new("tests/sql/suite/a.rs", br#"include_str!("../../../docs/sql/restore.md")"#);
+        let test = File::new(
+            "tests/sql/suite/a.rs",
+            br#"include_str!("../../../docs/sql-operations/restore.md")"#,
+        );
         let files = vec![File::new(path, b"a\n"), test];
         let packages = workspace::packages().unwrap();
         let mut sources = Sources { compiler: String::new(), packages, files };
@@ -147,7 +149,7 @@ mod tests {
     fn prose_outdates_only_the_steps_that_read_it() {
         assert_eq!(outdated_by("crates/raft/src/lib.rs", "/// b"), ["rustdoc"]);
         assert_eq!(outdated_by("README.md", "b"), ["rustdoc"]);
-        assert_eq!(outdated_by("docs/sql/restore.md", "b"), ["sql-dumps", "rustdoc"]);
+        assert_eq!(outdated_by("docs/sql-operations/restore.md", "b"), ["sql-dumps", "rustdoc"]);
     }
 
     #[test]

@@ -25,7 +25,7 @@ const SQL_INTRODUCTION: &str = "\
 ## Nodes of the database
 
 `quorate sql start` serves these metrics, and those of the [process](#process), on its `--http-address`. See
-[health and metrics](../sql/monitoring.md).";
+[health and metrics](../sql-operations/monitoring.md).";
 
 /// A part of the page, and the beginnings of its metrics' names.
 struct Group {

@@ -161,7 +161,7 @@ test("remedies name the commands of dev, and link the manual", async () => {
       }
       await photograph(page, "outage");
       await checkPage(page);
-      await findings.getByRole("link", { name: "docs/operating/recovery.md" }).first().click();
+      await findings.getByRole("link", { name: "docs/runbooks/store-recovery.md" }).first().click();
       await shows(page.locator("pre"), "quorate recover");
       await dev("heal");
     },

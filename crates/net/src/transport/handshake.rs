@@ -115,9 +115,8 @@ pub(super) struct Hello {
     pub(super) greets: bool,
 }
 
-const FORK: &str = "the peer belongs to a fork of this cluster (docs/operating/copies.md)";
-const OTHER_COPY: &str =
-    "the peer and this member know different copies of a data directory (docs/operating/copies.md)";
+const FORK: &str = "the peer belongs to a fork of this cluster (docs/runbooks/store-copies.md)";
+const OTHER_COPY: &str = "the peer and this member know different copies of a data directory (docs/runbooks/store-copies.md)";
 
 /// Why a connection was refused. The texts address the refused member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -180,14 +179,12 @@ pub(super) enum Refusal {
     )]
     OtherHistory,
     /// Only for a sender that greets.
-    #[error(
-        "the peer belongs to another founding of this cluster (docs/operating/two-clusters.md)"
-    )]
+    #[error("the peer belongs to another founding of this cluster (docs/runbooks/two-clusters.md)")]
     OtherFounding,
     /// Like the next three, only for a sender with a claim: see `quorate_raft_founding::mark::Objection`.
     #[error("{FORK}")]
     Fork { known: Epoch },
-    #[error("another process already runs as this member (docs/operating/copies.md)")]
+    #[error("another process already runs as this member (docs/runbooks/store-copies.md)")]
     Duplicate,
     #[error("the peer has met a later copy of this member's data directory")]
     Outdated { known: Epoch },
@@ -229,10 +226,12 @@ impl Refusal {
                  directory away, and start it again"
             }
             Self::OtherFounding => {
-                "the peer belongs to another founding of this cluster (docs/operating/two-clusters.md)"
+                "the peer belongs to another founding of this cluster (docs/runbooks/two-clusters.md)"
             }
             Self::Fork { .. } => FORK,
-            Self::Duplicate => "the peer is a copy of a running member (docs/operating/copies.md)",
+            Self::Duplicate => {
+                "the peer is a copy of a running member (docs/runbooks/store-copies.md)"
+            }
             Self::Outdated { .. } => "a later copy of the peer's data directory has run",
             Self::OtherCopy => OTHER_COPY,
             Self::TooManyReborn => {

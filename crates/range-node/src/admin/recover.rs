@@ -271,7 +271,7 @@ pub(crate) async fn run(flags: &RecoverFlags) -> Result<(), NodeError> {
         say_news(&estimate, &done);
         say(format_args!(
             "Recovered: the cluster has given up {lost}. Check the tables above, and add new nodes \
-             (docs/sql/recovery.md)."
+             (docs/runbooks/sql-recovery.md)."
         ));
     } else if plan.is_interrupted {
         say(format_args!(

@@ -31,7 +31,7 @@ pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
         findings.push(Finding::failure(
             format!("has another history than {others}{place}, because a disk was rolled back or cloned"),
             "each side may have writes that the other lacks. Keep all directories, and see \"Choose \
-             between two histories\" in docs/sql/copies.md",
+             between two histories\" in docs/runbooks/sql-copies.md",
         ));
     }
     if let Some(doubt) = node.doubt() {
@@ -56,7 +56,7 @@ pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
             format!(
                 "if this cluster has replaced its original, run `quorate copy confirm --data-dir \
                  {directory}` on that machine. A confirmed clone deletes its original's backups, so \
-                 use `quorate sql separate` for a clone (docs/sql/copies.md)"
+                 use `quorate sql separate` for a clone (docs/runbooks/sql-copies.md)"
             ),
         ));
     }
@@ -79,7 +79,7 @@ fn of_doubt(doubt: &Doubt, directory: &str) -> Finding {
         format!(
             "start {silent}. If you cannot, run `quorate copy vouch --data-dir {directory}` on the \
              waiting machine. That can lose the writes since the copy was made. If other nodes have \
-             moved too, name a present address in --join instead (docs/sql/copies.md)"
+             moved too, name a present address in --join instead (docs/runbooks/sql-copies.md)"
         ),
     )
 }

@@ -29,7 +29,7 @@ pub(crate) struct Postscript {
 /// Why two processes of one cluster exchange nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Rejection {
-    #[error("the two nodes have different histories (docs/sql/copies.md)")]
+    #[error("the two nodes have different histories (docs/runbooks/sql-copies.md)")]
     Fork,
     #[error("the process runs on a copy of a directory whose original still runs")]
     Duplicate,

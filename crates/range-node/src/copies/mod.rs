@@ -1,4 +1,4 @@
-//! Protects a cluster from copied and rolled-back directories. `docs/internals/range-copies.md` has
+//! Protects a cluster from copied and rolled-back directories. `crates/range-host/design/copies.md` has
 //! the rules. This file keeps the node's mark (`quorate_net::mark`).
 
 pub(crate) mod admission;

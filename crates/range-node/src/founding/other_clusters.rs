@@ -18,7 +18,7 @@ const LIVE_FOR: Duration = Duration::from_secs(5);
 /// The later cluster may stop at once, with writes that the operator must hear of.
 const REMEMBERED_FOR: Duration = Duration::from_mins(15);
 pub(crate) const REMEDY: &str = "clients may have written to both clusters. Keep all directories, and \
-    see \"Two clusters\" in docs/sql/failures.md";
+    see \"Two clusters\" in docs/runbooks/sql-failures.md";
 
 /// Which of two nodes the other's roster lists by its address, with another disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

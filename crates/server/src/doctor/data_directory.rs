@@ -16,14 +16,14 @@ use crate::printing::counted;
 
 const REPAIRS_ITSELF: &str = "start this member: it repairs itself if its own files or its peers \
      have copies. Keep this directory, because it may hold the last copy of a write \
-     (docs/operating/repair.md)";
+     (docs/runbooks/store-repair.md)";
 const MUST_REJOIN: &str = "this member can only rejoin, which it does at a start if the others are a \
      quorum. If they are not, keep this directory and recover the cluster \
-     (docs/operating/recovery.md)";
+     (docs/runbooks/store-recovery.md)";
 const CHOOSE_A_CLUSTER: &str = "choose with `quorate split join` or `quorate split continue` \
-     (docs/operating/two-clusters.md)";
+     (docs/runbooks/two-clusters.md)";
 const SEE_THE_MANUAL: &str =
-    "see docs/operating/troubleshooting.md, and docs/operating/recovery.md for a lost disk";
+    "see docs/runbooks/troubleshooting.md, and docs/runbooks/store-recovery.md for a lost disk";
 
 /// Checks the data, flags, disks and certificates of a member. Returns a summary and the findings,
 /// failures first.

@@ -48,7 +48,7 @@ pub(super) fn forced(config: &ServerConfig, data: Option<&Inspection>) -> Option
         is_failure: data.is_some_and(|data| data.members.len() > 1),
         problem: "--force-new-cluster is on: its first start removes all other members".into(),
         remedy:
-            "remove the flag, unless the majority is lost for good (docs/operating/recovery.md)"
+            "remove the flag, unless the majority is lost for good (docs/runbooks/store-recovery.md)"
                 .into(),
     })
 }

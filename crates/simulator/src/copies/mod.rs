@@ -1,5 +1,5 @@
 //! Copies disks at any moment, and starts the copies in place of their originals or beside them.
-//! `docs/internals/copies.md` has the rules.
+//! `crates/raft-founding/design/copies.md` has the rules.
 //!
 //! Hosts, repairs and marks run as shipped. `process` mirrors how the runtime connects them, and
 //! `calls` mirrors the handshakes. A write to a log is instant, and so is a handshake.

@@ -194,7 +194,7 @@ impl Graph {
         }
     }
 
-    /// A copy does not ask such a member, whose candidacy must end first (`docs/internals/copies.md`).
+    /// A copy does not ask such a member, whose candidacy must end first (`crates/raft-founding/design/copies.md`).
     fn has_removed_candidate(&self, world: &World) -> bool {
         let is_unlisted = |id| {
             let numbers = world.situation.members[..self.group].iter();

@@ -7,7 +7,7 @@
 //! orders.
 //!
 //! `graph` has the possible steps, `member` a single member, `network` the messages, and `history`
-//! the invariants. `docs/internals/exploration.md` describes the results.
+//! the invariants. `crates/simulator/design/exploration.md` describes the results.
 //!
 //! # Caveats
 //!

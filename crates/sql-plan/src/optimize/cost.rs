@@ -1,7 +1,7 @@
 //! What operators cost, in microseconds.
 //!
 //! The constants for rows, spans and hash tables follow measured processor times, and the others are
-//! judged: see docs/internals/sql-optimizer.md. Only a request also counts a wait.
+//! judged: see crates/sql-plan/design/optimizer.md. Only a request also counts a wait.
 
 use quorate_sql_functions::Role;
 use quorate_sql_types::Type;

@@ -1,4 +1,4 @@
-//! Values that are stored in pieces. `docs/internals/large-values.md` explains the rules.
+//! Values that are stored in pieces. `crates/sql-store/design/large-values.md` explains the rules.
 //!
 //! A value's pieces are written and deleted together with the one row that refers to them, and never
 //! change in between. So any moment that shows them shows the right bytes.

@@ -26,7 +26,7 @@ pub(super) fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
         findings.push(Finding::warning(
             "all members run on copied disks or at new addresses, so earlier backups do not expire",
             "if the original cluster is gone for good, run `quorate copy confirm --data-dir DIR` on one \
-             member. On a clone, that would delete the original's backups (docs/operating/copies.md)",
+             member. On a clone, that would delete the original's backups (docs/runbooks/store-copies.md)",
         ));
     }
     for member in &cluster.members {

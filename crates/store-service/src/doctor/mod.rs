@@ -71,29 +71,29 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
                 "if that member has the file lost-writes in its data directory, keep the directories \
                  that the file names: they have writes that the cluster has lost. Otherwise compare \
                  the members (quorate endpoint hashkv --cluster), replace the odd member, and \
-                 keep its data directory (docs/operating/recovery.md)"
+                 keep its data directory (docs/runbooks/store-recovery.md)"
             }
             error if error.contains("waits for a copy") => {
                 "start that member, and keep all data directories. If its disk is lost, see \
-                 docs/operating/recovery.md"
+                 docs/runbooks/store-recovery.md"
             }
             error if error.starts_with(DOUBTFUL) => {
                 "start the missing members. To continue without them, run `quorate copy vouch \
                  --data-dir DIR` beside the waiting member: writes that only they have are then lost \
-                 (docs/operating/copies.md)"
+                 (docs/runbooks/store-copies.md)"
             }
             error if error.contains("is repairing") => {
                 "keep all members running until it has finished, then check its disk"
             }
             QUARANTINED if cluster.has_leader() => {
                 "keep all members running until it has caught up and votes again. With \
-                 --auto-rejoin=false, replace it (docs/operating/members.md)"
+                 --auto-rejoin=false, replace it (docs/store/members.md)"
             }
             QUARANTINED => {
                 "restore the quorum first, and delete no data directory. If the old disk still \
                  works, stop the member and put that disk back"
             }
-            _ => "see docs/operating/troubleshooting.md",
+            _ => "see docs/runbooks/troubleshooting.md",
         };
         let problem = match members.as_slice() {
             [member] => format!("{member} reports: {error}"),
@@ -113,7 +113,7 @@ fn following(cluster: &ClusterFacts) -> Option<Finding> {
         Finding::warning(
             "the cluster follows etcd, and serves no clients yet",
             "keep `quorate import --follow` running until you switch with `quorate import --switch` \
-             (docs/operating/migrate-from-etcd.md)",
+             (docs/store/migrate-from-etcd.md)",
         )
     })
 }
@@ -135,7 +135,7 @@ fn http_as_tcp(cluster: &ClusterFacts) -> Option<Finding> {
             names.join(", ")
         ),
         "run `quorate consul connect http` to list them. Once all agents are upgraded, add -enable \
-         (docs/operating/mesh-http.md)",
+         (docs/consul/mesh-http.md)",
     ))
 }
 
@@ -175,7 +175,7 @@ fn builds(cluster: &ClusterFacts) -> Option<Finding> {
     });
     Some(Finding::warning(
         format!("{problem}: {}", builds.collect::<Vec<_>>().join("; ")),
-        "upgrade one member at a time (docs/operating/upgrade.md)",
+        "upgrade one member at a time (docs/store/upgrade.md)",
     ))
 }
 
@@ -188,7 +188,7 @@ fn versions(cluster: &ClusterFacts) -> Option<Finding> {
     (versions.len() > 1).then(|| {
         Finding::warning(
             format!("the members report different versions of etcd: {}", versions.join(", ")),
-            "finish the upgrade (docs/operating/upgrade.md), or give all the same \
+            "finish the upgrade (docs/store/upgrade.md), or give all the same \
              --emulated-version",
         )
     })

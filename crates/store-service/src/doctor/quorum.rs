@@ -6,7 +6,7 @@ use super::page::Page;
 use super::supervisor::Supervisor;
 use super::words::quoted;
 
-const MANUAL: &str = "docs/operating/recovery.md";
+const MANUAL: &str = "docs/runbooks/store-recovery.md";
 
 /// A missing quorum or leader, members that do not answer, and an even number of voters.
 pub(super) fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
@@ -130,7 +130,7 @@ impl<'a> Voters<'a> {
         };
         match self.intact.is_empty() {
             true => format!(
-                "restore a backup with `quorate snapshot restore` (docs/operating/backup.md). \
+                "restore a backup with `quorate snapshot restore` (docs/store/backup.md). \
                  Without one, {recovery}"
             ),
             false => recovery,

@@ -39,8 +39,8 @@ fn second_cluster(Reading { member, page, .. }: Reading<'_>) -> Vec<Finding> {
                 "{member} has met a second cluster, which has other data, in the last 10 minutes"
             ),
             "keep all data directories. The line `met a second cluster` in its log names the other \
-             members; choose one cluster (docs/operating/two-clusters.md). If it says `met a fork`, see \
-             docs/operating/copies.md",
+             members; choose one cluster (docs/runbooks/two-clusters.md). If it says `met a fork`, see \
+             docs/runbooks/store-copies.md",
         )
     }))
 }

@@ -1,4 +1,4 @@
-//! Every route needs the rights that `docs/reference/consul-acl.md` lists, also after a wait.
+//! Every route needs the rights that `docs/consul/acl.md` lists, also after a wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ struct Row {
 }
 
 fn documented() -> BTreeMap<String, Row> {
-    let page = include_str!("../../../../docs/reference/consul-acl.md");
+    let page = include_str!("../../../../docs/consul/acl.md");
     let (_, table) = page.split_once("| routes | need | otherwise |\n|---|---|---|\n").unwrap();
     let quoted = |cell: &'static str| cell.split('`').skip(1).step_by(2);
     let mut rows = BTreeMap::new();

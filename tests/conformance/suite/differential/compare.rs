@@ -1,6 +1,6 @@
 //! Compares the answers of etcd and quorate. IDs and terms necessarily differ; everything else
 //! counts, also in errors. [`Meant`] lists the few intended differences, which
-//! `docs/reference/etcd-compatibility.md` describes.
+//! `docs/store/compatibility.md` describes.
 
 mod auth;
 
@@ -178,7 +178,7 @@ fn masked(answer: &Answer) -> Answer {
         }
         Answer::HashKv(hash) => {
             mask(&mut hash.header);
-            // The hash covers other data than etcd's; see `docs/reference/etcd-compatibility.md`.
+            // The hash covers other data than etcd's; see `docs/store/compatibility.md`.
             hash.hash = 0;
         }
         Answer::Alarm(list) => {

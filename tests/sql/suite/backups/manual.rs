@@ -8,7 +8,7 @@ use sql_tests::programs::output;
 use super::{open, position, set, until_true};
 use crate::start;
 
-const MANUAL: &str = include_str!("../../../../docs/sql/restore.md");
+const MANUAL: &str = include_str!("../../../../docs/sql-operations/restore.md");
 const CREATE: &str =
     "CREATE TABLE orders (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, item text)";
 

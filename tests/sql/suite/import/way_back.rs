@@ -7,7 +7,7 @@ use sql_tests::programs::output;
 
 use super::{Move, SMALL, shop_url};
 
-const PAGE: &str = include_str!("../../../../docs/sql/way-back.md");
+const PAGE: &str = include_str!("../../../../docs/sql-operations/way-back.md");
 const ORDERS: &str = r#"
     CREATE TABLE "Order's" (id serial PRIMARY KEY, twice int GENERATED ALWAYS AS (2 * id) STORED);
     CREATE SEQUENCE restarted;

@@ -30,13 +30,13 @@ export function Findings({ frame }: { frame: Frame }) {
 
 /** Links the pages of the manual, which the member serves. */
 function Remedy({ text }: { text: string }) {
-  const parts = text.split(/(?<=[ (])docs\/operating\/([a-z-]+)\.md/);
+  const parts = text.split(/(?<=[ (])(docs\/[a-z-]+\/[a-z-]+\.md)/);
   return (
     <>
       {parts.map((part, at) =>
         at % 2 ? (
-          <a key={at} href={`/console/manual?${part}`}>
-            docs/operating/{part}.md
+          <a key={at} href={`/console/manual?${pageName(part)}`}>
+            {part}
           </a>
         ) : (
           <WithCode key={at} text={part} />
@@ -44,6 +44,10 @@ function Remedy({ text }: { text: string }) {
       )}
     </>
   );
+}
+
+function pageName(path: string) {
+  return path.slice(path.lastIndexOf("/") + 1, -".md".length);
 }
 
 /** The other pages need their room, so they show one line. */

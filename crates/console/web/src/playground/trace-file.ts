@@ -1,5 +1,5 @@
 // Reads the file of `quorate-simulate --seed N --trace FILE`.
-// docs/internals/simulator.md describes its lines.
+// crates/simulator/design/simulator.md describes its lines.
 
 import type { Flight, Member, Period, Scene } from "./scene";
 

@@ -51,7 +51,7 @@ impl Alarm {
                 Order::Later => "founded later",
                 Order::Unknown => "not known to be earlier or later",
             };
-            let page = self.audience.reword("docs/operating/two-clusters.md");
+            let page = self.audience.reword("docs/runbooks/two-clusters.md");
             tracing::error!(
                 peer = %hex(peer),
                 other_members = Url::list(&theirs.member_urls),
@@ -64,7 +64,7 @@ impl Alarm {
     pub(super) fn raise_fork(&self, theirs: &Greeting) {
         let peer = theirs.introduction.member;
         if self.note(peer) {
-            let page = self.audience.reword("docs/operating/copies.md");
+            let page = self.audience.reword("docs/runbooks/store-copies.md");
             tracing::error!(
                 peer = %hex(peer),
                 other_members = Url::list(&theirs.member_urls),

@@ -150,7 +150,9 @@ fn own_sickness(node: &Node) -> Option<Finding> {
     Some(Finding {
         is_failure: !matches!(sickness, Sickness::Recovering(_)),
         problem: sickness.to_string(),
-        remedy: "check its disk and its load, and stop no other node (docs/sql/failures.md)".into(),
+        remedy:
+            "check its disk and its load, and stop no other node (docs/runbooks/sql-failures.md)"
+                .into(),
     })
 }
 
@@ -171,7 +173,7 @@ fn own_time(node: &Node) -> Vec<Finding> {
     if let (true, ahead_s @ 1..) = (leads, node.timestamps_ahead_ms() / 1000) {
         findings.push(Finding::warning(
             format!("hands out timestamps that are {ahead_s} s ahead of the clocks"),
-            "name moments by their positions until the clocks have caught up (docs/sql/clocks.md)",
+            "name moments by their positions until the clocks have caught up (docs/runbooks/sql-clocks.md)",
         ));
     }
     findings

@@ -55,7 +55,7 @@ fn silence(facts: &Facts<'_>, record: &NodeRecord, name: &str) -> Finding {
         Some(Ok(visit)) if !visit.report.closed.is_empty() => {
             let problem =
                 format!("{name} does not serve: {}{effect}", visit.report.closed.join("; "));
-            return Finding::failure(problem, "see its log, and docs/sql/failures.md");
+            return Finding::failure(problem, "see its log, and docs/runbooks/sql-failures.md");
         }
         Some(Err(reason)) => reason.to_string(),
         _ => "its process runs, but is overloaded or cannot connect".to_owned(),
@@ -169,7 +169,7 @@ fn versions(facts: &Facts<'_>) -> Option<Finding> {
         versions.iter().map(|(version, nodes)| format!("{version} on {}", listed("node", nodes)));
     let problem = format!("the nodes run different releases: {}", Vec::from_iter(list).join("; "));
     (versions.len() > 1)
-        .then(|| Finding::warning(problem, "finish the upgrade (docs/sql/upgrade.md)"))
+        .then(|| Finding::warning(problem, "finish the upgrade (docs/sql-operations/upgrade.md)"))
 }
 
 /// Releases can share a version, so this also reveals an unfinished upgrade.

@@ -10,7 +10,7 @@ use crate::admin::has_lost_keys;
 use crate::admin::words::{self, listed};
 
 const RESTORE_QUORUM: &str = "start the missing nodes, and delete no data directory. If their disks \
-    are lost, `quorate sql recover` shows what a recovery would cost (docs/sql/recovery.md)";
+    are lost, `quorate sql recover` shows what a recovery would cost (docs/runbooks/sql-recovery.md)";
 
 pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
     let mut findings = Vec::from_iter(without_intact_copy(facts));
@@ -28,7 +28,7 @@ pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
         Finding::failure(
             format!("the replicas of {ranges} differ, and no majority agrees"),
             "dump these tables, keep all data directories, and check disks and memory \
-             (docs/sql/failures.md)",
+             (docs/runbooks/sql-failures.md)",
         )
     }));
     findings
@@ -62,7 +62,7 @@ fn without_intact_copy(facts: &Facts<'_>) -> Option<Finding> {
         format!("no intact copy of {ranges} is left: all replicas have lost rows to damage"),
         "waiting does not help. Keep all data directories, and run `quorate sql recover --damaged`. It \
          combines the copies, and lists the rows that none has. Give those up, or restore a backup \
-         into a new cluster (docs/sql/recovery.md)",
+         into a new cluster (docs/runbooks/sql-recovery.md)",
     ))
 }
 

@@ -142,7 +142,7 @@ const FLAGS: &[Flag] = &[
     milliseconds("heartbeat-interval", "100", "milliseconds between heartbeats"),
     milliseconds("election-timeout", "1000", "milliseconds without a leader before an election"),
     switch("pre-vote", "true", "run a pre-vote before each election"),
-    text("lease-reads", "off", "off, promise or serve; see docs/operating/hardware.md"),
+    text("lease-reads", "off", "off, promise or serve; see docs/store/hardware.md"),
     bytes("log-retained-bytes", "33554432", "log bytes kept for slow members"),
     bytes("catch-up-bytes-per-second", "16777216", "maximum rate of data sent to a slow member"),
     bytes("max-request-bytes", "1572864", "maximum size of a request in bytes"),

@@ -1,5 +1,5 @@
 //! Writes answers so that those of two servers can be compared.
-//! `docs/reference/consul-compatibility.md` lists what that hides.
+//! `docs/consul/compatibility.md` lists what that hides.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Generates users, roles and permissions, and chooses who makes each call.
 //!
 //! Two requests are never generated, because the users of both sides would differ on purpose after
-//! them (`docs/reference/etcd-compatibility.md`): a new user with a hash but no password, and a
+//! them (`docs/store/compatibility.md`): a new user with a hash but no password, and a
 //! repeated grant that etcd would add beside the first one ([`Users::may_be_duplicated`]).
 
 use std::collections::{BTreeMap, BTreeSet};
