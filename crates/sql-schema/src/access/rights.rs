@@ -69,6 +69,12 @@ impl Catalog {
     }
 }
 
+/// All databases share the grants on `pg_largeobject`, so one would open the objects of all. GRANT refuses
+/// that, but earlier releases, in which the table was empty, have stored such grants.
+fn ignores_grants(object: Oid) -> bool {
+    object == oids::PG_LARGEOBJECT
+}
+
 impl Rights<'_> {
     /// Whether it has the privileges of this role, and so counts as the owner of that role's objects.
     pub fn acts_as(&self, role: Oid) -> bool {
@@ -102,6 +108,7 @@ impl Rights<'_> {
         };
         let granted = match self.catalog.properties(object).acl.as_ref() {
             _ if self.is_superuser() => kind.all(),
+            Some(_) if ignores_grants(object) => Privileges::NONE,
             Some(acl) => self.sum(acl, |item| item.privileges),
             None if self.acts_as(owner) => kind.all(),
             None => kind.public(),
@@ -121,6 +128,7 @@ impl Rights<'_> {
     /// What grants on this column alone permit.
     pub fn on_column(&self, table: Oid, column: ColumnId) -> Privileges {
         let acl = self.catalog.properties(table).column_acls.get(&column);
+        let acl = acl.filter(|_| !ignores_grants(table));
         acl.map_or(Privileges::NONE, |acl| self.sum(acl, |item| item.privileges))
     }
 

@@ -172,6 +172,20 @@ async fn a_released_view_keeps_calling_a_function_that_a_system_column_now_hides
 }
 
 #[tokio::test]
+#[ignore = "needs the released program: cargo xtask sql-upgrade"]
+async fn a_released_grant_on_pg_largeobject_opens_no_object() {
+    let mut cluster = released_cluster(1).await;
+    let grants = "CREATE ROLE alice; CREATE ROLE bob; GRANT SELECT ON pg_largeobject TO alice;
+        GRANT SELECT (data) ON pg_largeobject TO bob";
+    query(&cluster, grants).await;
+    restart(&mut cluster, 0, program()).await;
+    for role in ["alice", "bob"] {
+        let read = format!("SET ROLE {role}; SELECT data FROM pg_largeobject");
+        assert_eq!(crate::code(cluster.connect(0).await.query(&read).await), "42501", "{role}");
+    }
+}
+
+#[tokio::test]
 async fn level_2_runs_the_check_but_stores_no_call_of_it() {
     let cluster = crate::start(1, &["--hold-format-level=2"]).await;
     let session = &mut cluster.connect(0).await;
