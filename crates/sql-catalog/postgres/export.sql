@@ -37,3 +37,8 @@ SELECT 'pg_range', * FROM pg_range ORDER BY rngtypid;
 SELECT 'pg_tablespace', * FROM pg_tablespace ORDER BY oid;
 SELECT 'pg_type', * FROM pg_type WHERE oid < 10000 AND typtype IN ('b', 'p', 'r')
   AND typelem NOT IN (SELECT reltype FROM pg_class WHERE reltype <> 0) ORDER BY oid;
+
+\o family_members.txt
+SELECT 'pg_amop', * FROM pg_amop ORDER BY oid;
+SELECT 'pg_amproc', oid, amprocfamily, amproclefttype, amprocrighttype, amprocnum, amproc::oid
+FROM pg_amproc ORDER BY oid;

@@ -65,7 +65,7 @@ pub(crate) struct Fixed {
 
 impl Fixed {
     pub(crate) fn of(table: &str) -> &'static Self {
-        &FIXED[table]
+        FIXED.get(table).unwrap_or_else(|| &FAMILY_MEMBERS[table])
     }
 
     /// NULL if there is no such row.
@@ -91,13 +91,20 @@ impl Fixed {
 }
 
 /// Types that Quorate lacks are listed too, because drivers look them up when they connect.
-static FIXED: LazyLock<BTreeMap<&str, Fixed>> = LazyLock::new(|| {
+static FIXED: LazyLock<BTreeMap<&str, Fixed>> =
+    LazyLock::new(|| load(include_str!("../postgres/rows.txt")));
+
+/// `pg_amop` and `pg_amproc` are as long as all other tables together, and few clients read them.
+static FAMILY_MEMBERS: LazyLock<BTreeMap<&str, Fixed>> =
+    LazyLock::new(|| load(include_str!("../postgres/family_members.txt")));
+
+fn load(export: &'static str) -> BTreeMap<&'static str, Fixed> {
     let mut tables = BTreeMap::new();
-    for line in include_str!("../postgres/rows.txt").lines() {
+    for line in export.lines() {
         work::uninterrupted(|| add_row(line, &mut tables)).expect("the export is valid");
     }
     tables
-});
+}
 
 fn add_row(line: &'static str, tables: &mut BTreeMap<&str, Fixed>) -> Option<()> {
     let (name, fields) = line.split_once(':')?;

@@ -249,7 +249,10 @@ impl SqlText<'_> {
                 Some(self.catalog.resolve_collation(self.path, None, name) == Ok(CollationId(oid)))
             }
             Searched::OperatorClass => is_fixed("pg_opclass").or_else(is_class_searched),
-            Searched::Operator => is_fixed("pg_operator"),
+            Searched::Operator => is_fixed("pg_operator").or_else(|| {
+                let schema = crate::pg::operators::schema_of(self.objects(), oid)?;
+                Some(self.path.searched().any(|searched| searched == schema))
+            }),
             Searched::OperatorFamily => is_fixed("pg_opfamily").or_else(is_class_searched),
             Searched::Type => is_fixed("pg_type").or_else(|| {
                 let ty = self.catalog.type_with_oid(self.path.database, oid)?;

@@ -43,7 +43,7 @@ pub(crate) enum Key {
 }
 
 /// Quorate lacks the objects that these list, or does not describe its built-in ones.
-const EMPTY: &str = "pg_amop pg_amproc pg_conversion pg_event_trigger \
+const EMPTY: &str = "pg_conversion pg_event_trigger \
     pg_foreign_data_wrapper pg_foreign_server pg_foreign_table pg_parameter_acl \
     pg_prepared_xacts \
     pg_replication_origin pg_replication_origin_status pg_rules pg_seclabel \
@@ -77,7 +77,7 @@ fn source(table: &str) -> Option<RowSource> {
         "pg_publication_tables" => Tables(publications::tables),
         "pg_type" => Whole(types::types),
         "pg_aggregate" => Database(aggregates::aggregates),
-        "pg_cast" => Database(aggregates::casts),
+        "pg_cast" => Database(crate::pg::casts::casts),
         "pg_statistic_ext" => Database(crate::pg::tuning::statistics_objects),
         "pg_enum" => Database(types::labels),
         "pg_range" => Database(types::ranges),
@@ -104,7 +104,10 @@ fn source(table: &str) -> Option<RowSource> {
         "pg_auth_members" => Database(roles::memberships),
         "pg_default_acl" => Database(roles::default_privileges),
         "pg_init_privs" => Database(roles::initial_privileges),
-        "pg_language" | "pg_operator" | "pg_tablespace" => Database(|_, out| fixed::emit_rows(out)),
+        "pg_amop" | "pg_amproc" | "pg_language" | "pg_tablespace" => {
+            Database(|_, out| fixed::emit_rows(out))
+        }
+        "pg_operator" => Database(crate::pg::operators::operators),
         "pg_am" => Database(crate::pg::operator_classes::methods),
         "pg_opclass" => Database(crate::pg::operator_classes::classes),
         "pg_opfamily" => Database(crate::pg::operator_classes::families),

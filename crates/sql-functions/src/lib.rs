@@ -33,7 +33,7 @@ pub use cast::{Cast, find_cast, is_listed_cast};
 pub use collation::CollationUse;
 pub use comparison::Comparison;
 pub use context::{ChannelFunction, Fact, FunctionContext, SettingScope};
-pub use extensions::{EXTENSIONS, Extension};
+pub use extensions::{EXTENSIONS, Extension, ExtensionCast};
 pub use function::{Function, FunctionKind};
 pub use hosted::catalog::{CatalogFunction, Searched, Subject, TypeSize};
 pub use hosted::effect::{

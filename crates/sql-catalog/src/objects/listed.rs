@@ -1,11 +1,13 @@
 //! Objects that have a row in the catalog, but no address: built-in ones, the parts of extensions,
 //! default privileges, and the schemas of publications.
 
+use quorate_sql_functions::entry_with_oid;
 use quorate_sql_schema::{Relation, VirtualScan, oids};
 use quorate_sql_types::{Oid, Value, quote_identifier};
 
 use super::{Identity, RowId};
 use crate::fixed::Fixed;
+use crate::pg::operators::operands;
 use crate::{Objects, SqlText, Viewer};
 
 /// The OID of each table, with the word for its objects.
@@ -13,6 +15,7 @@ pub(super) const CLASSES: &[(Oid, &str)] = &[
     (826, "default acl"),
     (1213, "tablespace"),
     (2601, "access method"),
+    (2605, "cast"),
     (2612, "language"),
     (2616, "operator class"),
     (2617, "operator"),
@@ -35,7 +38,15 @@ impl Viewer<'_> {
         let scan = VirtualScan { table, equal: &[(0, Value::Oid(oid))], columns: &[1, 2, 3] };
         let row = self.rows(scan).ok()?.pop()?;
         match (kind, &row[1..]) {
-            ("operator", [Value::Text(name), ..]) => self.sql_text().listed_operator(oid, name),
+            ("operator", [Value::Text(name), Value::Oid(schema), ..]) => {
+                self.sql_text().listed_operator(oid, *schema, name)
+            }
+            ("cast", &[Value::Oid(source), Value::Oid(target), ..]) if oid < oids::FIRST_FREE => {
+                let text = self.sql_text();
+                let (from, to) = (text.type_name(source, None)?, text.type_name(target, None)?);
+                let identity = text.cast_identity(source, target)?;
+                Some(Listed { identity, description: format!("cast from {from} to {to}") })
+            }
             ("default acl", &[Value::Oid(role), Value::Oid(schema), Value::Char(letter), ..]) => {
                 Some(listed_default(self.objects(), role, schema, letter))
             }
@@ -95,24 +106,29 @@ impl SqlText<'_> {
         }
     }
 
-    fn listed_operator(self, oid: Oid, name: &str) -> Option<Listed> {
-        let [left, right] =
-            ["oprleft", "oprright"].map(|side| Fixed::of("pg_operator").get(oid, side).as_oid());
-        let types = [left?, right?];
+    fn listed_operator(self, oid: Oid, schema: Oid, name: &str) -> Option<Listed> {
+        let types =
+            match ["oprleft", "oprright"].map(|side| Fixed::of("pg_operator").get(oid, side)) {
+                [Value::Oid(left), Value::Oid(right)] => [left, right],
+                _ => operands(entry_with_oid(oid)?),
+            };
+        let qualifier = format!("{}.", quote_identifier(self.objects().schema_name(schema)));
+        let is_searched = self.path.searched().any(|searched| searched == schema);
         let signature = |names: [Option<String>; 2]| {
             format!("{name}({})", names.map(|name| name.unwrap_or("NONE".into())).join(","))
         };
         let qualified = types.map(|ty| self.qualified_type(ty));
         Some(Listed {
             description: format!(
-                "operator {}",
+                "operator {}{}",
+                if is_searched { "" } else { &qualifier },
                 signature(types.map(|ty| self.type_name(ty, None)))
             ),
             identity: Identity {
                 name: None,
                 arguments: qualified.iter().flatten().cloned().collect(),
-                text: format!("pg_catalog.{}", signature(qualified)),
-                ..self.listed_in(oids::PG_CATALOG, "operator", name).identity
+                text: format!("{qualifier}{}", signature(qualified)),
+                ..self.listed_in(schema, "operator", name).identity
             },
         })
     }

@@ -5,7 +5,7 @@ mod find;
 mod listed;
 
 use quorate_sql_bind::RoutineSignature;
-use quorate_sql_schema::{Address, Class, Part, Relation, SearchPath, UserCast, oids};
+use quorate_sql_schema::{Address, Class, Part, Relation, SearchPath, oids};
 use quorate_sql_types::{Oid, Result, SqlError, Type, Value, quote_identifier};
 
 use crate::fixed::Fixed;
@@ -206,7 +206,7 @@ impl SqlText<'_> {
             return Some(Identity::plain("role", &role.name));
         }
         if let Some(cast) = self.catalog.cast(object) {
-            return self.cast_identity(cast);
+            return self.cast_identity(cast.source.oid(), cast.target.oid());
         }
         let header = self.catalog.header(object)?;
         let is_composite = matches!(self.objects().relation(object), Some(Relation::Composite(_)));
@@ -268,9 +268,8 @@ impl SqlText<'_> {
         })
     }
 
-    fn cast_identity(self, cast: &UserCast) -> Option<Identity> {
-        let (source, target) =
-            (self.qualified_type(cast.source.oid())?, self.qualified_type(cast.target.oid())?);
+    fn cast_identity(self, source: Oid, target: Oid) -> Option<Identity> {
+        let (source, target) = (self.qualified_type(source)?, self.qualified_type(target)?);
         Some(Identity {
             kind: "cast".into(),
             text: format!("({source} AS {target})"),

@@ -1,9 +1,8 @@
-//! `pg_aggregate`, which lists only users' aggregates, and `pg_cast`.
+//! `pg_aggregate`, which lists only users' aggregates.
 
 use quorate_sql_schema::{RoutineBody, StateAccess};
-use quorate_sql_types::CastContext;
 
-use crate::{Objects, Sink, emit, fixed};
+use crate::{Objects, Sink, emit};
 
 pub(crate) fn aggregates(objects: Objects<'_>, out: &mut Sink<'_>) {
     for routine in objects.catalog.routines(objects.database) {
@@ -39,24 +38,5 @@ fn access_letter(access: StateAccess) -> u8 {
         StateAccess::ReadOnly => b'r',
         StateAccess::Shareable => b's',
         StateAccess::ReadWrite => b'w',
-    }
-}
-
-pub(crate) fn casts(objects: Objects<'_>, out: &mut Sink<'_>) {
-    fixed::emit_rows(out);
-    for cast in objects.catalog.user_casts(objects.database) {
-        emit!(
-            out,
-            oid = cast.oid,
-            castsource = cast.source.oid(),
-            casttarget = cast.target.oid(),
-            castfunc = cast.function.unwrap_or(0),
-            castcontext = match cast.context {
-                CastContext::Implicit => b'i',
-                CastContext::Assignment => b'a',
-                CastContext::Explicit => b'e',
-            },
-            castmethod = if cast.function.is_some() { b'f' } else { b'i' },
-        );
     }
 }

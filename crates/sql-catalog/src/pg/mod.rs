@@ -1,6 +1,7 @@
 //! The tables and views of `pg_catalog`.
 
 pub(crate) mod aggregates;
+pub(crate) mod casts;
 pub(crate) mod cluster;
 pub(crate) mod collations;
 pub(crate) mod columns;
@@ -8,6 +9,7 @@ pub(crate) mod comments;
 pub(crate) mod constraints;
 pub(crate) mod dependencies;
 pub(crate) mod operator_classes;
+pub(crate) mod operators;
 pub(crate) mod partitions;
 pub(crate) mod policies;
 pub(crate) mod publications;

@@ -7,6 +7,7 @@ use quorate_sql_functions::{Class, Entry, Volatility, entry_with_oid, function_o
 use quorate_sql_schema::{Parallel, ParameterMode, Routine, RoutineBody, RoutineKind, oids};
 use quorate_sql_types::{Array, Oid, Result, SqlError, Type, Value, quote_identifier};
 
+use super::{casts, operators};
 use crate::definitions::Tree;
 use crate::definitions::routine::{Defaults, language, source};
 use crate::fixed::Fixed;
@@ -126,7 +127,7 @@ fn parameter_columns(routine: &Routine, out: &mut Sink<'_>) {
     );
 }
 
-/// The rows of `pg_depend` that make types and functions members of their extensions. pg_dump skips those.
+/// The rows of `pg_depend` that make objects members of their extensions. pg_dump skips those.
 pub(crate) fn memberships(objects: Objects<'_>, out: &mut Sink<'_>) {
     for installed in objects.extensions() {
         let is_member =
@@ -134,9 +135,15 @@ pub(crate) fn memberships(objects: Objects<'_>, out: &mut Sink<'_>) {
         let functions = quorate_sql_functions::functions().filter(is_member);
         let types = Type::of_extension(&installed.name)
             .map(|ty| (quorate_sql_schema::Class::Type as Oid, ty.oid()));
+        let operators = operators::of_extension(&installed.name)
+            .map(|operator| (operators::PG_OPERATOR, operator.oid));
+        let casts = casts::of_extension(&installed.name)
+            .map(|(oid, _)| (quorate_sql_schema::Class::Cast as Oid, oid));
         for (class, member) in functions
             .map(|entry| (FUNCTION_CLASS, entry.oid))
             .chain(types)
+            .chain(operators)
+            .chain(casts)
             .chain(super::search::members_of(&installed.name))
         {
             emit!(

@@ -2,8 +2,10 @@
 //!
 //! Their functions are always in the registry. CREATE EXTENSION only gives them a schema.
 
+use quorate_sql_types::{CastContext, Oid};
+
 pub(crate) use self::vector::{Total as VectorTotal, cast as cast_vector};
-use crate::registry::Definition;
+use crate::registry::{Definition, cast_of_line};
 
 /// Declares each module, and lists its `EXTENSION`.
 macro_rules! extensions {
@@ -50,6 +52,13 @@ pub struct Extension {
     pub(crate) definitions: &'static [Definition],
 }
 
+/// A cast that an extension brings.
+pub struct ExtensionCast {
+    pub source: Oid,
+    pub target: Oid,
+    pub context: CastContext,
+}
+
 impl Extension {
     /// The defaults for the parts that an extension lacks.
     const EMPTY: Self = Self {
@@ -65,6 +74,11 @@ impl Extension {
     /// The extension with this name, if Quorate has it.
     pub fn named(name: &str) -> Option<&'static Self> {
         EXTENSIONS.iter().find(|extension| extension.name == name)
+    }
+
+    /// Its rows of `pg_cast`.
+    pub fn casts(&self) -> impl Iterator<Item = ExtensionCast> {
+        self.casts.iter().map(|line| cast_of_line(line))
     }
 }
 

@@ -16,7 +16,7 @@ use std::sync::LazyLock;
 
 use quorate_sql_types::{CastContext, Oid, Type, work};
 
-use crate::extensions::{EXTENSIONS, Extension};
+use crate::extensions::{EXTENSIONS, Extension, ExtensionCast};
 use crate::{Volatility, aggregate, comparison, hosted, json, scalar, search, sets, template};
 pub use definition::Role;
 pub(crate) use definition::{Body, Definition, aggregate, define, rows, scalar};
@@ -181,6 +181,12 @@ pub(crate) fn overloads(name: &str) -> &'static [Entry] {
 /// `None` also for the casts that follow from rules: those of arrays, and through the text form.
 pub(crate) fn listed_cast(source: Oid, target: Oid) -> Option<&'static CastEntry> {
     REGISTRY.casts.get(&(source, target))
+}
+
+/// Reads a line of an extension's casts.
+pub(crate) fn cast_of_line(line: &str) -> ExtensionCast {
+    let [source, target] = fields(line, '|').map(|name| REGISTRY.type_oids[name]);
+    ExtensionCast { source, target, context: REGISTRY.casts[&(source, target)].context }
 }
 
 /// The facts about one of PostgreSQL's types, or about an enum or its array.
