@@ -31,6 +31,7 @@
 
 mod search;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -60,14 +61,19 @@ const CONFIRMED_ROWS_MAX: usize = 4096;
 /// Further unconfirmed entries move to a temporary file.
 const UNCONFIRMED_BYTES_MAX: usize = 256 << 10;
 
-/// The entries that have passed step 2. A rollback to a savepoint leaves them here.
-pub(crate) struct Unconfirmed(SpillFile);
+/// What step 3 needs. A rollback to a savepoint leaves it here.
+pub(crate) struct Unconfirmed {
+    /// The entries that have passed step 2.
+    entries: SpillFile,
+    /// The constraints whose conflicts ON CONFLICT DO NOTHING was to skip.
+    arbiters: BTreeSet<Oid>,
+}
 
 on_demand!(Unconfirmed);
 
 impl Default for Unconfirmed {
     fn default() -> Self {
-        Self(SpillFile::with_memory(UNCONFIRMED_BYTES_MAX))
+        Self { entries: SpillFile::with_memory(UNCONFIRMED_BYTES_MAX), arbiters: BTreeSet::new() }
     }
 }
 
@@ -79,9 +85,12 @@ struct Confirmation {
 }
 
 /// Who has met a violation.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Occasion {
     Write,
+    /// The commit of a row that ON CONFLICT DO NOTHING would have skipped. The client expects no 23P01,
+    /// and a retry gives the result that it wanted.
+    TooLateToSkip,
     Build,
 }
 
@@ -96,7 +105,7 @@ impl SqlTransaction {
         let mut candidates = Vec::with_capacity(rows.len());
         for row in rows {
             let bytes = record::encode(&(index.oid, &row));
-            self.unconfirmed.make().0.push(&self.access.share, |out| out.extend(&bytes))?;
+            self.unconfirmed.make().entries.push(&self.access.share, |out| out.extend(&bytes))?;
             candidates.extend(Candidate::of_event(index, row)?);
         }
         self.access.retain_present(&mut candidates).await?;
@@ -112,7 +121,7 @@ impl SqlTransaction {
     pub(crate) async fn confirm_exclusions(&mut self) -> Attempt {
         // A wait for a unique key must not happen while others wait for a guard.
         self.check_keys().await?;
-        let Unconfirmed(mut file) = std::mem::take(self.unconfirmed.make());
+        let Unconfirmed { entries: mut file, arbiters } = std::mem::take(self.unconfirmed.make());
         let mut reader = SpillReader::default();
         while reader.offset < file.end() {
             let mut memory = Reservation::default();
@@ -125,7 +134,12 @@ impl SqlTransaction {
             self.access.inner.lock_all(&guards, LockMode::NoKeyUpdate, Purpose::Newest).await?;
             for Confirmation { table, place, candidates } in &batch {
                 let index = &table.indexes[*place];
-                self.refuse_conflicts(table, index, candidates, Occasion::Write).await?;
+                let occasion = if arbiters.contains(&index.oid) {
+                    Occasion::TooLateToSkip
+                } else {
+                    Occasion::Write
+                };
+                self.refuse_conflicts(table, index, candidates, occasion).await?;
             }
             yield_now().await;
         }
@@ -205,6 +219,7 @@ impl SqlTransaction {
         for index in indexes.filter(|index| index.is_exclusion()) {
             let indexer = access.shared.programs.indexer(catalog, table, index)?;
             let Some(candidate) = Candidate::of_proposed(&indexer, row)? else { continue };
+            self.unconfirmed.make().arbiters.insert(index.oid);
             claims.extend(access.claim(&candidate.key).await?);
             let mut search = ConflictSearch::newest(access, &indexer)?;
             if let Some(violation) = search.first(&[candidate]).await? {
@@ -232,7 +247,10 @@ impl SqlTransaction {
         let indexer = self.access.shared.programs.indexer(self.catalog(), table, index)?;
         match ConflictSearch::newest(&mut self.access, &indexer)?.first(candidates).await? {
             None => Ok(()),
-            Some(violation) if self.access.contradicts_reads(table, &violation) => {
+            Some(violation)
+                if occasion == Occasion::TooLateToSkip
+                    || self.access.contradicts_reads(table, &violation) =>
+            {
                 Err(txn::Conflict::Write(violation.entry.key).into())
             }
             Some(violation) => {
@@ -260,7 +278,7 @@ impl SqlTransaction {
             )
         });
         let (message, detail) = match occasion {
-            Occasion::Write => (
+            Occasion::Write | Occasion::TooLateToSkip => (
                 format!("conflicting key value violates exclusion constraint \"{name}\""),
                 format!("Key {own} conflicts with existing key {other}."),
             ),
