@@ -15,12 +15,16 @@
 //! A search must not miss a near vector. So it takes the greatest cosine whose estimate could have come out
 //! this low, within a *margin* of so many standard deviations.
 
+use std::ops::RangeInclusive;
+
 use crate::code::{ROUNDING, put_floats, take_floats};
 use crate::rotation::rotated_direction;
 use crate::{Metric, norm};
 
 /// The greatest sum in a table, with room for the rounding of its eight terms.
 const TABLE_SUM_MAX: f32 = 32_000.0;
+/// Outside this span, the single precision of exact distances overflows or loses its digits.
+const NORMS: RangeInclusive<f64> = 1e-15..=1e18;
 
 pub(crate) fn encode(vector: &[f32], out: &mut Vec<u8>) {
     let norm = norm(vector);
@@ -67,10 +71,13 @@ impl SignQuery {
         }
     }
 
-    /// `None` if the code has another size, or if the arithmetic overflows.
+    /// `None` if the code has another size, or if a norm is so extreme that the exact distance may be far off.
     pub(crate) fn floor(&self, code: &[u8]) -> Option<f64> {
         let ([norm, scale], signs) = take_floats(code)?;
         let (norm, cosine) = (f64::from(norm), self.greatest_cosine(signs, scale.into())?);
+        if [norm, self.norm].iter().any(|own| *own != 0.0 && !NORMS.contains(own)) {
+            return None;
+        }
         let product = norm * self.norm;
         let floor = match self.metric {
             Metric::Cosine if product == 0.0 => return Some(f64::NAN),

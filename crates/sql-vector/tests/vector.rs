@@ -111,17 +111,18 @@ fn a_taxicab_floor_is_certain_and_close() {
 
 #[test]
 fn extreme_vectors_have_no_floor_above_their_distance() {
-    let vectors = [[0.0; 2], [1.0; 2], [f32::MAX; 2], [f32::MAX, f32::MIN], [1e-45, 0.0]];
+    let vectors =
+        [[0.0; 2], [1.0; 2], [f32::MAX; 2], [f32::MAX, f32::MIN], [3e38, 0.0], [1e-45, 0.0]];
     for metric in ANGULAR.into_iter().chain([Metric::Taxicab]) {
-        let estimator = Estimator::new(metric, &[3.0, -4.0], 5.0);
-        for stored in vectors {
-            let distance = metric.distance(&stored, &[3.0, -4.0]);
-            let floor = estimator.floor(&code(metric, &stored));
-            // Single precision has lost such a distance.
-            let is_lost = metric == Metric::Cosine && stored != [1.0; 2] || distance.is_infinite();
-            assert!(floor <= distance || distance.is_nan() || is_lost, "{metric:?} {stored:?}");
+        for query in [[3.0, -4.0], [3e38, 0.0], [-1e-30, 0.0]] {
+            let estimator = Estimator::new(metric, &query, 5.0);
+            for stored in vectors {
+                let distance = metric.distance(&stored, &query);
+                let floor = estimator.floor(&code(metric, &stored));
+                assert!(floor <= distance || distance.is_nan(), "{metric:?} {stored:?} {query:?}");
+            }
+            assert_eq!(estimator.floor(&[1, 2, 3]), f64::NEG_INFINITY);
         }
-        assert_eq!(estimator.floor(&[1, 2, 3]), f64::NEG_INFINITY);
     }
     let zero = code(Metric::Cosine, &[0.0; 2]);
     assert!(Estimator::new(Metric::Cosine, &[1.0; 2], 2.0).floor(&zero).is_nan());
