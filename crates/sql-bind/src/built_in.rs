@@ -34,7 +34,6 @@ impl Typer<'_, '_> {
         if function.casts_to_text() && !self.printer.is_active() {
             function = self.follow_casts_to_text(function, &mut args)?;
         }
-        note_search(function.name(), &mut args);
         self.plan.changes_settings |= matches!(function.name(), "set_config" | "set_limit");
         if self.lookup.is_recording() {
             self.lookup.note_level(function.since_level());
@@ -177,32 +176,4 @@ pub(crate) fn define_result(
     let nulls = Value::named_record(field_names, types, vec![Value::Null; fields.len()]);
     call.args.push(Expr::constant(nulls, Type::RECORD));
     Ok(records.with_fields(lookup, call, fields))
-}
-
-/// If the function searches in its first argument, tells the casts there. The text of a node tree is good
-/// for a comparison or a checksum, but most trees lack the nodes that a search would look for.
-pub(crate) fn note_search(function: &str, args: &mut [Expr]) {
-    fn mark_casts(expr: &mut Expr) {
-        match &mut expr.op {
-            Op::Cast(cast) => *cast = cast.for_search(),
-            // The search sees only the checksum.
-            Op::Call(function)
-                if function.name() == "md5" || function.name().starts_with("sha") =>
-            {
-                return;
-            }
-            _ => {}
-        }
-        expr.args.iter_mut().for_each(mark_casts);
-    }
-    let searches = match function {
-        "~~" | "~~*" | "!~~" | "!~~*" | "~" | "~*" | "!~" | "!~*" | "^@" => true,
-        "position" | "strpos" | "substring" | "split_part" | "starts_with" => true,
-        // Scripts remove the locations from a tree before they compare it.
-        "regexp_replace" => false,
-        other => other.starts_with("regexp_"),
-    };
-    if searches && let Some(text) = args.first_mut() {
-        mark_casts(text);
-    }
 }

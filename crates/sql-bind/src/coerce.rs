@@ -138,6 +138,7 @@ impl Typer<'_, '_> {
             _ => {
                 let cast =
                     find_cast(from, ty, context).ok_or_else(|| at(position)(refusal(from)))?;
+                self.plan.casts_node_tree |= from == Type::PG_NODE_TREE;
                 if !cast.is_noop() {
                     note_text_form(self.plan, from);
                     note_text_form(self.plan, ty);

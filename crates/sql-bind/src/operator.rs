@@ -8,7 +8,6 @@ use quorate_sql_plan::too_complex;
 use quorate_sql_schema::Extension;
 use quorate_sql_types::{Result, Type};
 
-use crate::built_in::note_search;
 use crate::coerce::{array_of, check_database};
 use crate::domain::without_domain;
 use crate::extract::copy_expr;
@@ -44,6 +43,13 @@ impl Typer<'_, '_> {
         right: Vec<Expr>,
     ) -> Result<Expr> {
         let mut tests = Vec::with_capacity(left.len());
+        // The `<>` of points belongs to no order, so PostgreSQL cannot extend it to rows.
+        if left.len() > 1
+            && left.iter().chain(&right).any(|own| own.ty.base() == Type::POINT)
+            && operator == "<>"
+        {
+            return Err(unsupported("comparing rows that contain a point", 0));
+        }
         for (left, right) in pairs(left, right)? {
             let test = self.operator(left, operator, right)?;
             tests.push(self.require(test, Type::BOOL, "a row comparison")?);
@@ -101,7 +107,6 @@ impl Typer<'_, '_> {
         }
         let mut function = resolved.function;
         let mut args = vec![left, array];
-        note_search(function.name(), &mut args);
         self.comparer().collate_call(&mut function, &mut args)?;
         let op = match quantifier {
             Quantifier::Any => Op::Any(function),

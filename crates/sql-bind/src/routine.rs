@@ -348,6 +348,7 @@ fn routine_expression(lookup: &Lookup<'_>, call: RoutineCall, args: Vec<Expr>) -
 pub(crate) fn adopt_routines(plan: &mut Plan, inner: &Plan) {
     inner.routines.iter().for_each(|oid| need_execute(plan, *oid));
     plan.changes_settings |= inner.changes_settings;
+    plan.casts_node_tree |= inner.casts_node_tree;
     plan.calls_routines |= inner.calls_routines;
     plan.bounds_open_transactions |= inner.bounds_open_transactions;
     plan.calls_volatile_routines |= inner.calls_volatile_routines;

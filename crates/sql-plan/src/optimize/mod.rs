@@ -42,6 +42,7 @@ mod lists;
 mod lookup;
 mod min_max;
 mod nearest;
+mod node_trees;
 mod normalize;
 mod order;
 mod partial_aggregate;
@@ -101,6 +102,9 @@ pub fn too_complex(limit: usize, what: &str) -> SqlError {
 pub fn optimize(plan: &mut Plan, context: &dyn PlanContext) -> Result<()> {
     if let Some(values) = context.parameters() {
         plan.bind_parameters(values);
+    }
+    if plan.casts_node_tree {
+        node_trees::mark_searched_casts(plan);
     }
     plan.rules = context.rules();
     let main = take(&mut plan.main);
