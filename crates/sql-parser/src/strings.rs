@@ -23,7 +23,7 @@ use crate::lexer;
 /// Those of an invalid token.
 #[inline]
 pub fn with_standard_strings(text: &str, syntax: StringSyntax) -> Result<Cow<'_, str>> {
-    if syntax == StringSyntax::Standard || !text.contains('\\') {
+    if syntax == StringSyntax::Standard {
         return Ok(text.into());
     }
     translate(text).map(Cow::Owned)

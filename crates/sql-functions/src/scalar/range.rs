@@ -1,7 +1,9 @@
 //! Functions and operators of range types.
 
 use quorate_sql_types::inverted::Operator::{ContainedBy, Contains, Overlaps};
-use quorate_sql_types::{Cut, Range, Result, SqlError, SqlState, Type, Value, binary};
+use quorate_sql_types::{
+    Cut, Range, Result, SqlError, SqlState, Type, Typmod, Value, binary, text,
+};
 
 use crate::call::{Call, Scalar};
 use crate::registry::Role::Search;
@@ -123,7 +125,11 @@ fn cuts(call: &Call<'_>, test: fn(&[Cut; 2], &[Cut; 2]) -> bool) -> Result<Value
 fn distance(call: &mut Call<'_>) -> Result<Value> {
     Ok(Value::Float8(match call.arguments {
         [Value::Int(a), Value::Int(b)] => *a as f64 - *b as f64,
-        [Value::Numeric(a), Value::Numeric(b)] => a.subtract(b)?.to_f64(),
+        [Value::Numeric(a), Value::Numeric(b)] => {
+            // The text form has the errors for numbers beyond the range of floats.
+            let difference = a.subtract(b)?.to_string();
+            return text::input(&difference, Type::FLOAT8, Typmod::NONE, call.context);
+        }
         [Value::Date(a), Value::Date(b)] => f64::from(a.0) - f64::from(b.0),
         _ => (call.timestamp(0)?.0 as f64 - call.timestamp(1)?.0 as f64) / MICROSECONDS_PER_SECOND,
     }))

@@ -10,6 +10,8 @@ use crate::lexer::Kind;
 const INTERVAL_FIELDS: [(&str, u8); 6] =
     [("year", 2), ("month", 1), ("day", 3), ("hour", 10), ("minute", 11), ("second", 12)];
 const ALL_INTERVAL_FIELDS: i32 = 0x7fff;
+/// Stands for a modifier that is a word. None of our types accepts it.
+const WORD_MODIFIER: i32 = i32::MIN;
 
 impl Tokens<'_> {
     /// A type, with its modifiers and array brackets.
@@ -22,7 +24,8 @@ impl Tokens<'_> {
             }
             ty
         } else {
-            TypeName { name: self.function_name()?, modifiers: self.modifiers()?, is_array: false }
+            let name = self.function_name()?;
+            TypeName { name, modifiers: self.modifiers_or_words()?, is_array: false }
         };
         ty.is_array = self.array_brackets()?;
         Ok(ty)
@@ -151,6 +154,20 @@ impl Tokens<'_> {
 
     fn modifiers(&mut self) -> Result<Vec<i32>> {
         if self.peek("(") { self.parenthesized_list(Self::modifier) } else { Ok(Vec::new()) }
+    }
+
+    /// As in PostGIS's `geometry(Point, 4326)`, whose error should name the missing type.
+    fn modifiers_or_words(&mut self) -> Result<Vec<i32>> {
+        if !self.peek("(") {
+            return Ok(Vec::new());
+        }
+        self.parenthesized_list(|tokens| match tokens.kind(0) {
+            Kind::Word | Kind::QuotedIdentifier => {
+                tokens.advance();
+                Ok(WORD_MODIFIER)
+            }
+            _ => tokens.modifier(),
+        })
     }
 
     fn modifier(&mut self) -> Result<i32> {
