@@ -6,12 +6,9 @@ use quorate_sql_bind::Purpose;
 use quorate_sql_constraints::Formula;
 use quorate_sql_parser::ddl::{IdentityChange, NewType, SequenceOptions};
 use quorate_sql_plan::expr::{Expr, Op};
-use quorate_sql_schema::{
-    Column, ColumnId, ColumnRef, Dependency, IndexMethod, Part, Relation, Table,
-};
+use quorate_sql_schema::{Column, ColumnId, ColumnRef, Dependency, Part, Relation, Table};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, quote_identifier};
 
-use super::classes::check_dimensions;
 use super::defaults::{check_identity_type, check_virtual_casts};
 use super::index::definition_of;
 use super::statistics::rebind_statistics;
@@ -63,10 +60,6 @@ impl Editor<'_, '_> {
         // The fields of the whole row take their types from the catalog.
         self.save();
         let computed = self.redefine_users(&old, &retyped).await.map_err(without_position)?;
-        // A column can lose its dimensions, and keep its values and its type.
-        for index in self.table.indexes.iter().filter(|own| own.method == IndexMethod::Vector) {
-            check_dimensions(&index.columns[0], &self.table)?;
-        }
         let moves_rows = computed.iter().any(|place| self.table.indexes[*place].is_primary());
         if formulas.is_empty() && !moves_rows {
             for place in computed {
