@@ -18,6 +18,7 @@ tests:
             exp_annotations:
               summary: "Quorate member m1 has met a second cluster"
               description: "The two have different data. Keep all data directories, and see docs/runbooks/two-clusters.md."
+              runbook: docs/runbooks/two-clusters.md#resolve-a-split-brain
       - alertname: QuorateSecondCluster
         eval_time: 20m
         exp_alerts: []
@@ -42,6 +43,7 @@ tests:
             exp_annotations:
               summary: "Quorate has no quorum (members up: 1)"
               description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/runbooks/store-recovery.md."
+              runbook: docs/runbooks/store-recovery.md#quorum-loss-or-no-leader
       - alertname: QuorateMemberDown
         eval_time: 9m
         exp_alerts:
@@ -49,6 +51,7 @@ tests:
             exp_annotations:
               summary: "Quorate member m3 is down"
               description: "The cluster tolerates fewer further failures. The last lines of the member's log name the cause."
+              runbook: docs/runbooks/store-failures.md#a-member-is-down-or-unreachable
 
   - name: all members are down
     interval: 1m
@@ -63,6 +66,7 @@ tests:
             exp_annotations:
               summary: "Quorate has no quorum (members up: 0)"
               description: "Writes and linearizable reads fail. Start the missing members. If their disks are lost, see docs/runbooks/store-recovery.md."
+              runbook: docs/runbooks/store-recovery.md#quorum-loss-or-no-leader
 
   - name: one member does not catch up
     interval: 1m
@@ -81,6 +85,7 @@ tests:
             exp_annotations:
               summary: "Quorate member m3 is 20k entries behind"
               description: "It does not catch up. Check its disk and its network."
+              runbook: docs/runbooks/store-failures.md#a-slow-disk-or-network
 
   - name: leader changes and slow log writes
     interval: 1m
@@ -101,6 +106,7 @@ tests:
             exp_annotations:
               summary: "Quorate member m1 has seen 5 leader changes in 15 minutes"
               description: "Each change interrupts writes briefly. Usual causes are a slow disk, too little processor time, or a slow network."
+              runbook: docs/runbooks/store-failures.md#a-slow-disk-or-network
       - alertname: QuorateDiskSlow
         eval_time: 20m
         exp_alerts:
@@ -108,6 +114,7 @@ tests:
             exp_annotations:
               summary: "Quorate member m1: 1 % of log writes take longer than 1.014s"
               description: "Every write waits for the log. Another program may use the disk, or the disk is failing."
+              runbook: docs/runbooks/store-failures.md#a-slow-disk-or-network
 
   - name: disks, quota and alarms
     interval: 1m
@@ -138,6 +145,7 @@ tests:
             exp_annotations:
               summary: "Quorate member m1 has 1GB left on its log disk"
               description: "Below 64 MiB, the cluster refuses puts. With a full disk, the member stops serving until there is room, and exits after an hour. Free space, or move the directory to a larger disk."
+              runbook: docs/runbooks/store-recovery.md#a-full-disk
       - alertname: QuorateQuotaNearlyFull
         eval_time: 6m
         exp_alerts:
@@ -145,6 +153,7 @@ tests:
             exp_annotations:
               summary: "Quorate member m1 uses at least 80 % of its quota"
               description: "At 100 %, the cluster refuses puts. Delete keys and compact, or raise --quota-backend-bytes."
+              runbook: docs/runbooks/store-recovery.md#a-full-disk
       - alertname: QuorateNoSpace
         eval_time: 6m
         exp_alerts:
@@ -152,6 +161,7 @@ tests:
             exp_annotations:
               summary: "Quorate has the alarm NOSPACE"
               description: "Puts and new leases are refused. Delete keys and compact, or raise --quota-backend-bytes."
+              runbook: docs/runbooks/store-recovery.md#a-full-disk
       - alertname: QuorateDamaged
         eval_time: 6m
         exp_alerts:
@@ -159,6 +169,7 @@ tests:
             exp_annotations:
               summary: "Quorate member m1 has not finished a repair"
               description: "Run quorate doctor. Start the members that are down, and keep all data directories."
+              runbook: docs/runbooks/store-repair.md#a-repair-does-not-finish
       - alertname: QuorateCorrupt
         eval_time: 6m
         exp_alerts:
@@ -166,6 +177,7 @@ tests:
             exp_annotations:
               summary: "Quorate has the alarm CORRUPT"
               description: "A member differs from the others, or the cluster has lost writes. Run quorate doctor."
+              runbook: docs/runbooks/store-recovery.md#the-alarm-corrupt
 
   - name: the target of backups fills up after half an hour
     interval: 1m
@@ -196,6 +208,7 @@ tests:
             exp_annotations:
               summary: "Quorate member m1 cannot use the target of its backups"
               description: "The target is full or unreachable, or refuses the credentials. The member's log has the cause."
+              runbook: docs/runbooks/store-failures.md#backups-fail
       - alertname: QuorateBackupOverdue
         eval_time: 60m
         exp_alerts:
@@ -203,3 +216,4 @@ tests:
             exp_annotations:
               summary: "Quorate has made no backup for 30m 0s"
               description: "Run quorate doctor, and look for `the scheduled backup failed` in the log of the leader."
+              runbook: docs/runbooks/store-failures.md#backups-fail

@@ -18,6 +18,7 @@ tests:
             exp_annotations:
               summary: "Quorate node n1 is down"
               description: "The last lines of its log name the cause. If it is gone for good, decommission it."
+              runbook: docs/runbooks/sql-failures.md#a-node-is-down
 
   - interval: 1m
     input_series:
@@ -31,6 +32,7 @@ tests:
             exp_annotations:
               summary: "Quorate node n1 is not ready"
               description: "Its page /readyz has the reasons."
+              runbook: docs/runbooks/sql-failures.md#a-node-is-not-ready
 
   - interval: 1m
     input_series:
@@ -45,6 +47,7 @@ tests:
             exp_annotations:
               summary: "Quorate has ranges without a quorum"
               description: "Start the missing nodes. If their disks are lost, see docs/runbooks/sql-recovery.md."
+              runbook: docs/runbooks/sql-failures.md#a-range-has-no-quorum
 
   - interval: 1m
     input_series:
@@ -59,6 +62,7 @@ tests:
             exp_annotations:
               summary: "Quorate has ranges that do not serve"
               description: "Run `quorate sql doctor`, which names their tables."
+              runbook: docs/runbooks/sql-failures.md#a-range-has-no-quorum
 
   - interval: 1m
     input_series:
@@ -73,6 +77,7 @@ tests:
             exp_annotations:
               summary: "No Quorate node reports on the whole cluster"
               description: "The system range has no leader, or Prometheus does not scrape that node."
+              runbook: docs/runbooks/sql-failures.md#a-range-has-no-quorum
 
   - interval: 1m
     input_series:
@@ -87,6 +92,7 @@ tests:
             exp_annotations:
               summary: "Quorate has ranges with too few copies"
               description: "Start the missing nodes, or add a node."
+              runbook: docs/runbooks/sql-failures.md#ranges-lack-copies
 
   - interval: 1m
     input_series:
@@ -101,6 +107,7 @@ tests:
             exp_annotations:
               summary: "Quorate cannot place some replicas"
               description: "Run `quorate sql doctor`, which names the cause."
+              runbook: docs/runbooks/sql-failures.md#ranges-lack-copies
 
   - interval: 1m
     input_series:
@@ -115,6 +122,7 @@ tests:
             exp_annotations:
               summary: "Quorate has replicas that differ"
               description: "No majority agrees. Keep all data directories, and see docs/runbooks/sql-failures.md."
+              runbook: docs/runbooks/sql-failures.md#replicas-differ
 
   - interval: 1m
     input_series:
@@ -128,6 +136,7 @@ tests:
             exp_annotations:
               summary: "Quorate node n1 has found a replica that differs"
               description: "Its log names the range. Check the disks and the memory of its nodes."
+              runbook: docs/runbooks/sql-failures.md#replicas-differ
 
   - interval: 1m
     input_series:
@@ -141,6 +150,7 @@ tests:
             exp_annotations:
               summary: "Quorate node n1 has damaged data that the cluster cannot replace"
               description: "Start all other nodes, and keep the data directory."
+              runbook: docs/runbooks/sql-failures.md#data-is-damaged
 
   - interval: 1m
     input_series:
@@ -154,6 +164,7 @@ tests:
             exp_annotations:
               summary: "Quorate node n1 has replaced damaged data"
               description: "Check its disk."
+              runbook: docs/runbooks/sql-failures.md#data-is-damaged
 
   - interval: 1m
     input_series:
@@ -167,6 +178,7 @@ tests:
             exp_annotations:
               summary: "Quorate node n1 reaches a peer only through another node"
               description: "Check the network and the certificates."
+              runbook: docs/runbooks/sql-failures.md#a-link-between-two-nodes-is-broken
 
   - interval: 1m
     input_series:
@@ -182,6 +194,7 @@ tests:
             exp_annotations:
               summary: "The disk of Quorate node n1 is nearly full"
               description: "Enlarge the disk, or add a node."
+              runbook: docs/runbooks/sql-failures.md#a-disk-is-full
 
   - interval: 1m
     input_series:
@@ -196,6 +209,7 @@ tests:
             exp_annotations:
               summary: "The disk of Quorate node n1 is full"
               description: "Ranges that need it refuse new data. Enlarge the disk, or add a node."
+              runbook: docs/runbooks/sql-failures.md#a-disk-is-full
 
   - interval: 1m
     input_series:
@@ -214,6 +228,7 @@ tests:
             exp_annotations:
               summary: "The Quorate database has made no backup for two intervals"
               description: "Run `quorate sql doctor`, and look at the view quorate.backup_progress."
+              runbook: docs/runbooks/sql-service.md#backups-fail
       - { alertname: QuorateSqlBackupFails, eval_time: 24m, exp_alerts: [] }
       - alertname: QuorateSqlBackupFails
         eval_time: 25m
@@ -222,6 +237,7 @@ tests:
             exp_annotations:
               summary: "The scheduled backup of the Quorate database fails"
               description: "`quorate sql doctor` names the cause."
+              runbook: docs/runbooks/sql-service.md#backups-fail
 
   - interval: 1m
     input_series:
@@ -236,6 +252,7 @@ tests:
             exp_annotations:
               summary: "Quorate node n1 has few sessions left"
               description: "Shrink the pools of its clients, or raise --max-connections."
+              runbook: docs/runbooks/sql-service.md#sessions-run-out
 
   - interval: 1m
     input_series:
@@ -250,6 +267,7 @@ tests:
             exp_annotations:
               summary: "A certificate of Quorate node n1 expires within 30 days"
               description: "Run `quorate cert renew`, and replace the files. A restart is not needed."
+              runbook: docs/runbooks/sql-service.md#a-certificate-expires
 
   - interval: 1m
     input_series:
@@ -264,6 +282,7 @@ tests:
             exp_annotations:
               summary: "A replication slot of Quorate is far behind"
               description: "It keeps old versions of all tables. Find it in pg_replication_slots, and start its consumer or drop it."
+              runbook: docs/runbooks/sql-service.md#a-replication-slot-is-behind-or-lost
 
   - interval: 1m
     input_series:
@@ -277,6 +296,7 @@ tests:
             exp_annotations:
               summary: "A replication slot of Quorate is invalid"
               description: "Drop it, and start its consumer again with a new copy of the tables."
+              runbook: docs/runbooks/sql-service.md#a-replication-slot-is-behind-or-lost
 
   - interval: 1m
     input_series:
@@ -290,6 +310,7 @@ tests:
             exp_annotations:
               summary: "Quorate node n1 has met a second cluster"
               description: "Clients may have written to both. Run `quorate sql doctor`, and keep all data directories."
+              runbook: docs/runbooks/sql-failures.md#two-clusters
 
   - interval: 1m
     input_series:
@@ -304,6 +325,7 @@ tests:
             exp_annotations:
               summary: "Quorate node n1 cannot confirm its clock"
               description: "Synchronise the clocks. `quorate sql doctor` shows how far they differ."
+              runbook: docs/runbooks/sql-clocks.md#a-clock-is-wrong
 
   - interval: 1m
     input_series:
@@ -317,6 +339,7 @@ tests:
             exp_annotations:
               summary: "The disk or the threads of Quorate node n1 stall"
               description: "Its page /readyz names the cause. Stop no other node."
+              runbook: docs/runbooks/sql-failures.md#a-node-is-sick
 
   - interval: 1m
     input_series:
@@ -332,6 +355,7 @@ tests:
             exp_annotations:
               summary: "Commits are slow on Quorate node n1"
               description: "Compare the times of syncs on all nodes, and check the network between them."
+              runbook: docs/runbooks/sql-service.md#commits-are-slow
 
   - interval: 1m
     input_series:
@@ -347,6 +371,7 @@ tests:
             exp_annotations:
               summary: "The disk of Quorate node n1 syncs slowly"
               description: "Check the disk, and what else uses it."
+              runbook: docs/runbooks/sql-service.md#commits-are-slow
 
   - interval: 1m
     input_series:
@@ -360,6 +385,7 @@ tests:
             exp_annotations:
               summary: "A transaction on Quorate node n1 has been open for an hour"
               description: "It can hold locks and old versions. `quorate sql doctor` names its session."
+              runbook: docs/runbooks/sql-service.md#a-transaction-stays-open
 
   - interval: 1m
     input_series:
@@ -373,6 +399,7 @@ tests:
             exp_annotations:
               summary: "Logins keep failing on Quorate node n1"
               description: "Search its log for `login failed`, which names the address and the cause."
+              runbook: docs/runbooks/sql-service.md#logins-fail
 
   - interval: 1m
     input_series:
@@ -386,3 +413,4 @@ tests:
             exp_annotations:
               summary: "Quorate node n1 has lost log lines"
               description: "Check the reader of its standard error, or log fewer statements."
+              runbook: docs/runbooks/sql-service.md#log-lines-are-lost
