@@ -84,7 +84,14 @@ impl Printer<'_> {
 
     /// It has the present name of its type.
     pub(crate) fn range_constructor(&mut self, bound: &mut Expr) {
-        let name = self.scope.catalog.format_type(self.scope.path, bound.ty, Typmod::NONE);
+        let (catalog, path) = (self.scope.catalog, self.scope.path);
+        // A routine with this name could take the call over.
+        let has_rival =
+            |name: &str| self.scope.signatures_named(None, name).is_ok_and(|own| !own.is_empty());
+        let name = match catalog.type_name(path.database, bound.ty) {
+            Some((schema, name)) if has_rival(&name) => self.qualified(Some(schema), &name),
+            _ => pieces![catalog.format_type(path, bound.ty, Typmod::NONE)],
+        };
         let arguments = list(self.terms(&bound.args), ", ");
         self.attach(bound, Kind::Call.of(pieces![name, "(", arguments, ")"]));
     }

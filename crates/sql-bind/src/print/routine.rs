@@ -53,7 +53,11 @@ pub(crate) fn printed_head(
         &routine.name,
         CallShape { types: &types, names, passes_array },
     );
-    let is_visible = matches!(found, Ok(Some(own)) if own.routine.oid == routine.oid);
+    // The constructor of a range type with this name could take the call over.
+    let has_rival = lookup.path().searched_for_routines().any(|schema| {
+        lookup.catalog().type_named(schema, &routine.name).is_some_and(|ty| ty.is_range())
+    });
+    let is_visible = matches!(found, Ok(Some(own)) if own.routine.oid == routine.oid) && !has_rival;
     pieces![
         out.qualified((!is_visible).then_some(routine.schema), &routine.name),
         "(",
