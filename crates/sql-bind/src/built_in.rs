@@ -34,6 +34,7 @@ impl Typer<'_, '_> {
         if function.casts_to_text() && !self.printer.is_active() {
             function = self.follow_casts_to_text(function, &mut args)?;
         }
+        self.plan.casts_node_tree |= args.iter().any(|arg| arg.ty == Type::PG_NODE_TREE);
         self.plan.changes_settings |= matches!(function.name(), "set_config" | "set_limit");
         if self.lookup.is_recording() {
             self.lookup.note_level(function.since_level());

@@ -41,7 +41,7 @@ pub struct Plan {
     /// Whether such a routine is volatile, and so can also write.
     pub calls_volatile_routines: bool,
     pub changes_settings: bool,
-    /// Whether it takes the text of a `pg_node_tree`, in which it must not search.
+    /// Whether it may take the text of a `pg_node_tree`, in which it must not search.
     pub casts_node_tree: bool,
     /// The calls that have the same result for all rows, so that the executor runs them once.
     pub fixed_calls: Vec<Arc<RoutineCall>>,

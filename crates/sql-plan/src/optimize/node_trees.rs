@@ -7,6 +7,9 @@
 
 use std::collections::BTreeSet;
 
+use quorate_sql_functions::find_cast;
+use quorate_sql_types::{CastContext, Category, Type, work};
+
 use crate::expr::{Expr, Op, Var};
 use crate::tree::{Definition, Kind, Node};
 use crate::{Plan, Tree};
@@ -61,7 +64,7 @@ impl Tracer {
     }
 
     fn find_searches(&mut self, expr: &mut Expr) {
-        quorate_sql_types::work::spend(1);
+        work::spend(1);
         match &expr.op {
             Op::Call(function) | Op::Any(function) | Op::All(function)
                 if searches(function.name()) =>
@@ -124,6 +127,10 @@ impl Tracer {
 
     /// Notes that a search reads this value.
     fn trace(&mut self, value: &mut Expr) {
+        // A test or a count keeps nothing of the text.
+        if matches!(value.ty.category(), Category::Boolean | Category::Numeric) {
+            return;
+        }
         match &mut value.op {
             Op::Cast(cast) => *cast = cast.for_search(),
             Op::Var(var) => drop(self.sources.insert(Source::Var(*var))),
@@ -133,6 +140,14 @@ impl Tracer {
                 return;
             }
             Op::Call(function) if is_checksum(function.name()) => return,
+            // These take the text without a cast.
+            Op::Call(function) if matches!(function.name(), "concat" | "concat_ws" | "format") => {
+                for tree in value.args.iter_mut().filter(|own| own.ty == Type::PG_NODE_TREE) {
+                    let cast = find_cast(tree.ty, Type::TEXT, CastContext::Explicit);
+                    let cast = Op::Cast(cast.expect("every type has a cast to text"));
+                    *tree = Expr::new(cast, vec![std::mem::take(tree)], Type::TEXT);
+                }
+            }
             _ => {}
         }
         value.args.iter_mut().for_each(|argument| self.trace(argument));
