@@ -57,11 +57,14 @@ const SECOND_DIGITS_MAX: i32 = 6;
 impl Typmod {
     pub const NONE: Self = Self(-1);
 
+    /// Stands for a written modifier that is a word. None of our types takes one.
+    pub const WORD: i32 = i32::MIN;
+
     /// Encodes the numbers in parentheses after a type. An interval takes a mask of fields,
     /// and then perhaps a precision.
     ///
     /// # Errors
-    /// 22023 for invalid numbers, and 42601 if the type takes none.
+    /// 22023 for invalid numbers, 22P02 for a word, and 42601 if the type takes none.
     pub fn new(ty: Type, modifiers: &[i32]) -> Result<Self> {
         let invalid = |message: String| Err(SqlError::invalid_parameter(message));
         let ty = ty.element().unwrap_or(ty);
@@ -69,6 +72,10 @@ impl Typmod {
         let name = if ty == Type::BPCHAR { "char" } else { ty.name() };
         match (ty, modifiers) {
             (_, []) | (Type::INTERVAL, [ALL_FIELDS]) => Ok(Self::NONE),
+            _ if modifiers.contains(&Self::WORD) && Self::new(ty, &[1]).is_ok() => {
+                let message = format!("a modifier of type {name} must be a number");
+                Err(SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message))
+            }
             (Type::BPCHAR | Type::VARCHAR, &[length]) => match length {
                 ..1 => invalid(format!("length for type {name} must be at least 1")),
                 1..=LENGTH_MAX => Ok(Self(length + HEADER)),

@@ -1,6 +1,6 @@
 //! The names of types.
 
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_types::{Result, SqlError, Typmod};
 
 use crate::Tokens;
 use crate::ast::{ExprKind, QualifiedName, TypeName};
@@ -10,8 +10,6 @@ use crate::lexer::Kind;
 const INTERVAL_FIELDS: [(&str, u8); 6] =
     [("year", 2), ("month", 1), ("day", 3), ("hour", 10), ("minute", 11), ("second", 12)];
 const ALL_INTERVAL_FIELDS: i32 = 0x7fff;
-/// Stands for a modifier that is a word. None of our types accepts it.
-const WORD_MODIFIER: i32 = i32::MIN;
 
 impl Tokens<'_> {
     /// A type, with its modifiers and array brackets.
@@ -164,7 +162,7 @@ impl Tokens<'_> {
         self.parenthesized_list(|tokens| match tokens.kind(0) {
             Kind::Word | Kind::QuotedIdentifier => {
                 tokens.advance();
-                Ok(WORD_MODIFIER)
+                Ok(Typmod::WORD)
             }
             _ => tokens.modifier(),
         })
