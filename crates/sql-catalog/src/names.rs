@@ -12,7 +12,7 @@ use crate::fixed::Fixed;
 use crate::pg::cluster::TEMPLATES;
 use crate::{Objects, SqlText, UserAccess};
 
-fn missing(code: SqlState, noun: &str, name: &str) -> SqlError {
+pub(crate) fn missing(code: SqlState, noun: &str, name: &str) -> SqlError {
     SqlError::new(code, format!("{noun} \"{name}\" does not exist"))
 }
 
@@ -27,6 +27,18 @@ fn outermost(separator: char) -> impl FnMut(char) -> bool {
         }
         is_outermost && next == separator
     }
+}
+
+/// The name and the types of `name(type, …)`.
+pub(crate) fn split_signature(text: &str) -> Result<(&str, Vec<&str>)> {
+    let parts = text.trim_end().strip_suffix(')').and_then(|text| text.split_once(outermost('(')));
+    let Some((name, types)) = parts else {
+        return Err(SqlError::new(
+            SqlState::INVALID_TEXT_REPRESENTATION,
+            "expected a name, and types in parentheses",
+        ));
+    };
+    Ok((name, types.trim().split_terminator(outermost(',')).collect()))
 }
 
 impl UserAccess<'_> {
@@ -48,6 +60,7 @@ impl SqlText<'_> {
                 .map(|relation| self.short_name(relation.schema(), relation.name())),
             Type::REGPROC => self.routine_name(oid),
             Type::REGPROCEDURE => self.routine_signature(oid),
+            Type::REGOPERATOR => self.operator_signature(oid),
             Type::REGNAMESPACE => {
                 let schema = self.catalog.schema(oid)?;
                 schema
@@ -74,6 +87,7 @@ impl SqlText<'_> {
         match (ty, &parts[..]) {
             (Type::REGTYPE, _) => self.type_oid(text),
             (Type::REGPROCEDURE, _) => self.overload_oid(text),
+            (Type::REGOPERATOR, _) => self.operator_oid(text),
             (Type::REGCLASS, [_, ..]) => Ok(self.catalog.resolve(self.path, &parts)?.oid()),
             (Type::REGPROC, [_, ..]) => match &self.signatures(&parts)?[..] {
                 [only] => Ok(only.oid),
@@ -121,19 +135,8 @@ impl SqlText<'_> {
 
     /// Reads `name(type, …)`.
     pub(crate) fn overload_oid(self, text: &str) -> Result<Oid> {
-        let Some((name, types)) =
-            text.trim_end().strip_suffix(')').and_then(|text| text.split_once(outermost('(')))
-        else {
-            return Err(SqlError::new(
-                SqlState::INVALID_TEXT_REPRESENTATION,
-                "expected a name, and types in parentheses",
-            ));
-        };
-        let types = types
-            .trim()
-            .split_terminator(outermost(','))
-            .map(|name| self.type_oid(name))
-            .collect::<Result<Vec<_>>>()?;
+        let (name, types) = split_signature(text)?;
+        let types = types.into_iter().map(|ty| self.type_oid(ty)).collect::<Result<Vec<_>>>()?;
         let parts = split_identifiers(name, '.').unwrap_or_default();
         self.signatures(&parts)?
             .iter()

@@ -170,7 +170,8 @@ impl SqlText<'_> {
 
 impl Objects<'_> {
     pub(crate) fn stored_acl(self, object: Oid) -> Option<Value> {
-        self.catalog.properties(object).acl.as_ref().map(|acl| self.acl_value(acl))
+        let acl = self.catalog.properties(object).acl.as_ref();
+        acl.filter(|_| !quorate_sql_schema::ignores_grants(object)).map(|acl| self.acl_value(acl))
     }
 
     /// An array of `grantee=letters/grantor`.

@@ -44,7 +44,7 @@ mod trigger;
 mod tuning;
 mod user_type;
 
-pub use access::{Acl, AclItem, Membership, Privileges, Rights, Role, Securable};
+pub use access::{Acl, AclItem, Membership, Privileges, Rights, Role, Securable, ignores_grants};
 pub use address::{Address, CatalogRow, Class, Part, part_oid};
 pub use catalog::{Catalog, CatalogVersion, SearchPath};
 pub use collation::{Locale, NamedCollation, Provider};

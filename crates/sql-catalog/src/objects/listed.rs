@@ -20,6 +20,7 @@ pub(super) const CLASSES: &[(Oid, &str)] = &[
     (2616, "operator class"),
     (2617, "operator"),
     (2753, "operator family"),
+    (3600, "text search dictionary"),
     (3601, "text search parser"),
     (3764, "text search template"),
     (6237, "publication namespace"),
@@ -46,6 +47,11 @@ impl Viewer<'_> {
                 let (from, to) = (text.type_name(source, None)?, text.type_name(target, None)?);
                 let identity = text.cast_identity(source, target)?;
                 Some(Listed { identity, description: format!("cast from {from} to {to}") })
+            }
+            ("text search dictionary", [Value::Text(name), Value::Oid(schema), ..])
+                if oid < oids::FIRST_FREE =>
+            {
+                Some(self.sql_text().listed_in(*schema, kind, name))
             }
             ("default acl", &[Value::Oid(role), Value::Oid(schema), Value::Char(letter), ..]) => {
                 Some(listed_default(self.objects(), role, schema, letter))

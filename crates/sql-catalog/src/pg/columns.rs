@@ -125,6 +125,7 @@ pub(crate) fn attributes(
                 .properties(relation.oid())
                 .column_acls
                 .get(&id)
+                .filter(|_| !quorate_sql_schema::ignores_grants(relation.oid()))
                 .map(|acl| viewer.objects().acl_value(acl)),
         );
     }

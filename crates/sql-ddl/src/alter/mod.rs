@@ -47,7 +47,7 @@
 //! 7. **Tests.** Add statements to `tests/sql/logic/schema/alter.slt` and
 //!    `tests/sql/logic/partitions/alter.slt`, and record PostgreSQL's answers with
 //!    `cargo xtask sql-record FILE`. `cargo test -p quorate-sql-simulator --test logic -- alter` runs them
-//!    on one node, and on three, where statements are rehearsed. List the action in `docs/sql/schema.md`.
+//!    on one node, and on three, where statements are rehearsed. Note any difference in `docs/sql/schema.md`.
 //!    If PostgreSQL cannot run a statement, put `onlyif quorate` before it and before each record that
 //!    depends on it. Add an action that changes rows or constraints to
 //!    `tests/sql-programs/compare/migrations.grammar` too, and each action to `CHANGELOG.md`.

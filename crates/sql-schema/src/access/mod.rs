@@ -5,5 +5,5 @@ mod rights;
 mod role;
 
 pub use acl::{Acl, AclItem, Privileges, Securable};
-pub use rights::Rights;
+pub use rights::{Rights, ignores_grants};
 pub use role::{Membership, Role};

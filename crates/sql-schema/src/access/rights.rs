@@ -71,7 +71,7 @@ impl Catalog {
 
 /// All databases share the grants on `pg_largeobject`, so one would open the objects of all. GRANT refuses
 /// that, but earlier releases, in which the table was empty, have stored such grants.
-fn ignores_grants(object: Oid) -> bool {
+pub fn ignores_grants(object: Oid) -> bool {
     object == oids::PG_LARGEOBJECT
 }
 

@@ -183,6 +183,10 @@ async fn a_released_grant_on_pg_largeobject_opens_no_object() {
         let read = format!("SET ROLE {role}; SELECT data FROM pg_largeobject");
         assert_eq!(crate::code(cluster.connect(0).await.query(&read).await), "42501", "{role}");
     }
+    // pg_dump would write a GRANT that fails.
+    let listed = "SELECT count(relacl) + count(attacl) FROM pg_class c
+        JOIN pg_attribute ON attrelid = c.oid WHERE relname = 'pg_largeobject'";
+    assert_eq!(query(&cluster, listed).await, ["0"]);
 }
 
 #[tokio::test]
