@@ -1,6 +1,7 @@
 //! `cargo xtask`: the repository's own checks, test suites and measurements. They run the same by
 //! hand and in CI.
 
+mod book;
 mod check;
 mod costs;
 mod crate_map;
@@ -8,6 +9,7 @@ mod deny;
 mod deploy;
 mod dist;
 mod family;
+mod files;
 mod gate;
 mod linted_build;
 mod long;
@@ -50,7 +52,8 @@ Usage: cargo xtask COMMAND
   web build|test|screenshots build the pages of console and playground; check them and test them in
                              Chromium; take the pictures in docs/images from an optimised build
   deny                       check the dependencies: licences, duplicates, sources, advisories
-  dist [--program PATH]      build the release archive, or package this program
+  book [--check]             write the manual as HTML to target/book; with --check, also test its search
+  dist [--program PATH]      build the archive, image and chart of a release, or package this program
   reference [--check] [--program PATH]
                              write the manual's pages of flags and metrics; with --check, compare them
   tutorials [--program PATH] run the commands of the manual's tutorials
@@ -175,6 +178,8 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("web", ["screenshots"]) => web::screenshots(),
         ("costs", _) => costs::run(options),
         ("deny", []) => deny::run(),
+        ("book", []) => book::run(),
+        ("book", ["--check"]) => book::check(),
         ("dist", _) => dist::run(Program::from_options(options)?),
         ("reference", _) => reference::run(reference::Options::parse(options)?),
         ("tutorials", _) => tutorials::run(Program::from_options(options)?),

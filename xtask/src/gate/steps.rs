@@ -12,8 +12,8 @@ use crate::family::Family::{self, Raft, Sql, Store};
 use crate::program::Program;
 use crate::suites::Profile::{Debug, Release};
 use crate::{
-    check, costs, deny, deploy, linted_build, reference, released, run, seeds, sql, suites, tools,
-    tutorials, web, workspace,
+    book, check, costs, deny, deploy, linted_build, reference, released, run, seeds, sql, suites,
+    tools, tutorials, web, workspace,
 };
 
 pub(super) const STEPS: &[Step] = &[
@@ -79,6 +79,7 @@ pub(super) const STEPS: &[Step] = &[
         .with_prose(),
     full(Family::ALL, "clippy", check::all_features).with_prose(),
     full(Family::ALL, "rustdoc", rustdoc).with_prose(),
+    full(Family::ALL, "book", book::check).with_prose(),
     full(Family::ALL, "packages", packages).with_prose(),
     full(Family::ALL, "deny", deny::rules),
     Step { reads: Reads::Internet, ..full(Family::ALL, "advisories", deny::advisories) },

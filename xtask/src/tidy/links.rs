@@ -60,7 +60,7 @@ fn link_targets(line: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the pages of the manual that a line names by their path from the root.
-fn named_pages(line: &str) -> impl Iterator<Item = &str> {
+pub(super) fn named_pages(line: &str) -> impl Iterator<Item = &str> {
     let words = line.split(|c: char| !c.is_ascii_alphanumeric() && !"/._-#".contains(c));
     words.map(|word| word.trim_start_matches("../").trim_end_matches('.')).filter(|word| {
         word.starts_with("docs/") && (word.ends_with(".md") || word.contains(".md#"))
@@ -68,7 +68,7 @@ fn named_pages(line: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the path from the root of a link's target. An empty target is the document itself.
-fn resolve(document: &str, target: &str) -> PathBuf {
+pub(crate) fn resolve(document: &str, target: &str) -> PathBuf {
     let mut path = PathBuf::from(document);
     if !target.is_empty() {
         path.pop();

@@ -1,15 +1,17 @@
 //! Checks rules of the whole repository that compilers and linters do not know: dependencies
 //! between crates, lengths of files, banned words and paths, links, and what packages need.
 
+pub(crate) mod alerts;
 mod arrows;
 mod features;
 mod files;
-mod links;
+pub(crate) mod links;
 mod markdown;
 mod packages;
 mod phrases;
 mod production;
 mod sleeps;
+mod summary;
 mod text;
 mod types;
 mod unit_tests;
@@ -17,8 +19,6 @@ mod unit_tests;
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
-
-use crate::run::{output, root};
 
 /// A place that breaks a rule.
 pub(crate) struct Finding {
@@ -48,6 +48,8 @@ pub(crate) fn run() -> Result<()> {
     sleeps::check(&sources, &mut findings);
     markdown::check(&sources, &mut findings);
     links::check(&sources, &mut findings);
+    summary::check(&sources, &mut findings);
+    alerts::check(&sources, &mut findings);
     phrases::check(&sources, &mut findings);
     for Finding { place, what } in &findings {
         println!("{place}: {what}");
@@ -78,12 +80,10 @@ pub(crate) fn lines() -> Result<()> {
 
 /// Reads every text file that git tracks or would track.
 fn tracked_files() -> Result<Vec<Source>> {
-    let listed = output("git", &["ls-files", "--cached", "--others", "--exclude-standard"])?;
     let mut sources = Vec::new();
-    for path in listed.lines() {
-        // A file that was deleted but not yet committed is still listed.
-        if let Ok(text) = std::fs::read_to_string(root().join(path)) {
-            sources.push(Source { path: path.to_owned(), text });
+    for path in crate::files::tracked(".")? {
+        if let Ok(text) = crate::files::read(&path) {
+            sources.push(Source { path, text });
         }
     }
     Ok(sources)

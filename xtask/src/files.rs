@@ -1,0 +1,44 @@
+//! Reads and writes files, with their paths in the errors.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use crate::run::{output, root};
+
+/// Reads a text file of the repository.
+pub(crate) fn read(path: impl AsRef<Path>) -> Result<String> {
+    let path = path.as_ref();
+    fs::read_to_string(root().join(path)).with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// Writes a file, and creates its directory.
+pub(crate) fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
+    let created = path.parent().map_or(Ok(()), fs::create_dir_all);
+    let written = created.and_then(|()| fs::write(path, content));
+    written.with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// The files in a folder of the repository that git tracks or would track, by their paths from the root.
+pub(crate) fn tracked(folder: &str) -> Result<Vec<String>> {
+    let listed =
+        output("git", &["ls-files", "--cached", "--others", "--exclude-standard", folder])?;
+    // Git still lists a file whose deletion is not committed.
+    Ok(listed.lines().filter(|path| root().join(path).is_file()).map(str::to_owned).collect())
+}
+
+/// All files below a directory, by their paths from it.
+pub(crate) fn below(directory: &Path) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    let mut unvisited = vec![PathBuf::new()];
+    while let Some(folder) = unvisited.pop() {
+        for entry in fs::read_dir(directory.join(&folder))? {
+            let entry = entry?;
+            let list = if entry.file_type()?.is_dir() { &mut unvisited } else { &mut files };
+            list.push(folder.join(entry.file_name()));
+        }
+    }
+    files.sort();
+    Ok(files)
+}
