@@ -8,13 +8,11 @@ permissions:
   contents: read
 
 jobs:
-  archive:
-    strategy:
-      matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
-    runs-on: ${{ matrix.runner }}
+  # Only Linux on x86-64, because the tests have run on no other platform.
+  dist:
+    runs-on: ubuntu-24.04
     # The program needs the C library that it was built with, or a later one. Debian 12 has an older
-    # one than the runner.
+    # one than the runner, and is the base of the image.
     container: rust:1.95-bookworm
     timeout-minutes: 90
     steps:
@@ -25,16 +23,16 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: cargo xtask dist
       - name: Check that the tag names the program's version
-        run: ls target/archives/quorate-"${GITHUB_REF_NAME#v}"-linux-*.tar.gz
+        run: ls target/archives/quorate-"${GITHUB_REF_NAME#v}"-linux-x86_64.tar.gz
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
-          name: archive-${{ runner.arch }}
+          name: release
           path: target/archives/
           if-no-files-found: error
 
   # A job of its own, so that no build script runs with the right to write.
   draft:
-    needs: archive
+    needs: dist
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -42,8 +40,7 @@ jobs:
     steps:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
-          pattern: archive-*
-          merge-multiple: true
+          name: release
       - run: sha256sum --check ./*.sha256
       - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." ./quorate-*
         env:

@@ -2,7 +2,8 @@
 
 # sql for the database, or store for etcd's API. It cannot change later.
 mode: sql
-# Required: your build of deploy/Containerfile, such as registry.example.com/quorate:1.
+# The image in your registry, such as registry.example.com/quorate:1. No public registry has it. The chart
+# of a release defaults to the name of the release's image, which you can load on each host instead.
 image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []

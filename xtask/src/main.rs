@@ -15,7 +15,6 @@ mod linted_build;
 mod long;
 mod measure;
 mod mutants;
-mod notices;
 mod processes;
 mod program;
 mod reference;

@@ -82,6 +82,11 @@ pub(crate) fn output(program: &str, arguments: &[&str]) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+/// Quotes a word for a shell.
+pub(crate) fn quote(word: &str) -> String {
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
 /// Whether a program is installed.
 pub(crate) fn exists(program: &str, version_argument: &str) -> bool {
     command(program, &[version_argument]).output().is_ok_and(|output| output.status.success())
