@@ -18,6 +18,7 @@ mod mutants;
 mod processes;
 mod program;
 mod reference;
+mod release;
 mod released;
 mod run;
 mod seeds;
@@ -53,6 +54,10 @@ Usage: cargo xtask COMMAND
   deny                       check the dependencies: licences, duplicates, sources, advisories
   book [--check]             write the manual as HTML to target/book; with --check, also test its search
   dist [--program PATH]      build the archive, image and chart of a release, or package this program
+  release-test [--program PATH]
+                             package the program, and run the archive, image and chart. Needs root
+  install-test git|crates    run the demo after `cargo install --git`; or run the library's counter,
+                             built from the packaged crates
   reference [--check] [--program PATH]
                              write the manual's pages of flags and metrics; with --check, compare them
   tutorials [--program PATH] run the commands of the manual's tutorials
@@ -180,6 +185,9 @@ fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
         ("book", []) => book::run(),
         ("book", ["--check"]) => book::check(),
         ("dist", _) => dist::run(Program::from_options(options)?),
+        ("release-test", _) => release::run(Program::from_options(options)?),
+        ("install-test", ["git"]) => release::install::from_git(),
+        ("install-test", ["crates"]) => release::install::from_packages(),
         ("reference", _) => reference::run(reference::Options::parse(options)?),
         ("tutorials", _) => tutorials::run(Program::from_options(options)?),
         ("console-load" | "consul-load" | "many-groups", _) => measure::run(name, options),

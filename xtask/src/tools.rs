@@ -41,12 +41,10 @@ pub(crate) fn search_path() -> OsString {
 /// The directory for tools and released programs. All clones share it, and it is safe to delete.
 pub(crate) fn cache() -> Result<PathBuf> {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
-    // SAFETY: geteuid has no preconditions.
-    let is_root = unsafe { libc::geteuid() } == 0;
     let directory = match variable("QUORATE_CACHE") {
         Some(directory) => std::path::absolute(directory)?,
         // PostgreSQL refuses to run as root, and another user cannot read root's home.
-        None if is_root => PathBuf::from("/var/cache/quorate-tests"),
+        None if is_root() => PathBuf::from("/var/cache/quorate-tests"),
         None => variable("XDG_CACHE_HOME")
             .map(PathBuf::from)
             .or_else(|| Some(std::env::home_dir()?.join(".cache")))
@@ -56,6 +54,11 @@ pub(crate) fn cache() -> Result<PathBuf> {
     fs::create_dir_all(&directory)
         .with_context(|| format!("cannot create {}: set QUORATE_CACHE", directory.display()))?;
     Ok(directory)
+}
+
+pub(crate) fn is_root() -> bool {
+    // SAFETY: geteuid has no preconditions.
+    unsafe { libc::geteuid() == 0 }
 }
 
 /// Keeps other processes out of a part of the cache until the result is dropped.

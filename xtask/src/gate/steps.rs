@@ -12,8 +12,8 @@ use crate::family::Family::{self, Raft, Sql, Store};
 use crate::program::Program;
 use crate::suites::Profile::{Debug, Release};
 use crate::{
-    book, check, costs, deny, deploy, linted_build, reference, released, run, seeds, sql, suites,
-    tools, tutorials, web, workspace,
+    book, check, costs, deny, deploy, linted_build, reference, release, released, run, seeds, sql,
+    suites, tools, tutorials, web,
 };
 
 pub(super) const STEPS: &[Step] = &[
@@ -80,7 +80,8 @@ pub(super) const STEPS: &[Step] = &[
     full(Family::ALL, "clippy", check::all_features).with_prose(),
     full(Family::ALL, "rustdoc", rustdoc).with_prose(),
     full(Family::ALL, "book", book::check).with_prose(),
-    full(Family::ALL, "packages", packages).with_prose(),
+    full(Family::ALL, "packages", || release::install::package().map(drop)).with_prose(),
+    full(Family::ALL, "release", || release::run(Program::Built)).with_prose(),
     full(Family::ALL, "deny", deny::rules),
     Step { reads: Reads::Internet, ..full(Family::ALL, "advisories", deny::advisories) },
 ];
@@ -180,15 +181,6 @@ fn tests() -> Result<()> {
     // Two tests skip a part without these.
     let installed = tools::require(&["curl", "openssl"]);
     run::all([installed, run::cargo("test --workspace --no-fail-fast")])
-}
-
-/// Creates the packages as for publication, without building them again.
-fn packages() -> Result<()> {
-    let mut cargo =
-        run::cargo_command("package --no-verify --exclude-lockfile --allow-dirty --quiet");
-    let packages = workspace::packages()?;
-    let published = packages.iter().filter(|package| package.folder.starts_with("crates/"));
-    run::run_command(cargo.args(published.flat_map(|package| ["-p", &package.name])))
 }
 
 fn rustdoc() -> Result<()> {
