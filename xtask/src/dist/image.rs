@@ -9,9 +9,10 @@ use anyhow::{Context, Result};
 
 use super::containerfile::{self, Stage, Step};
 use super::{NOTICES, Release, oci};
-use crate::run::{self, command, quote, root, run_command};
+use crate::run::{command, quote, root, run_command};
 use crate::{files, tools};
 
+const MIRROR: &str = "http://deb.debian.org";
 const DOCUMENTS: &str = "/usr/share/doc/quorate";
 /// Leaves out what Debian's slim image lacks, but keeps the licences.
 const SLIM: [&str; 5] = [
@@ -52,7 +53,7 @@ pub(super) fn pack(release: &Release) -> Result<Vec<u8>> {
     let mut mmdebstrap = command("mmdebstrap", &["--variant=apt", "--skip=output/dev"]);
     mmdebstrap.args(SLIM.map(|option| format!("--dpkgopt={option}")));
     mmdebstrap.args(hooks.iter().map(|hook| format!("--customize-hook={hook}")));
-    mmdebstrap.arg(&stage.suite).arg(&layer).args(mirrors(&stage.suite));
+    mmdebstrap.arg(&stage.suite).arg(&layer).args(sources(&stage.suite));
     mmdebstrap.env("SOURCE_DATE_EPOCH", release.committed.to_string());
     run_command(mmdebstrap.stdin(std::process::Stdio::null()))
         .context("cannot build the image: see docs/internals/release.md#the-image")?;
@@ -74,12 +75,11 @@ fn copy(from: &Path, to: &str, mode: &str) -> Vec<String> {
     ]
 }
 
-/// The host's own sources of this suite and its updates. Without any, mmdebstrap uses Debian's.
-fn mirrors(suite: &str) -> Vec<String> {
-    let format = "deb $(REPO_URI) $(CODENAME) main";
-    let query = ["indextargets", "--format", format, "Origin: Debian", "Identifier: Packages"];
-    let lines = run::output("apt-get", &query).unwrap_or_default();
-    let suites = ["", "-updates", "-security"].map(|part| format!(" {suite}{part} main"));
-    let first_of = |suite: &String| lines.lines().find(|line| line.ends_with(suite));
-    suites.iter().filter_map(first_of).map(str::to_owned).collect()
+/// The sources of Debian's own image. They stay in ours, so a mirror of the host would publish its address.
+fn sources(suite: &str) -> [String; 3] {
+    [
+        format!("deb {MIRROR}/debian {suite} main"),
+        format!("deb {MIRROR}/debian {suite}-updates main"),
+        format!("deb {MIRROR}/debian-security {suite}-security main"),
+    ]
 }
