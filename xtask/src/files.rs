@@ -22,8 +22,16 @@ pub(crate) fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
 
 /// The files in a folder of the repository that git tracks or would track, by their paths from the root.
 pub(crate) fn tracked(folder: &str) -> Result<Vec<String>> {
-    let listed =
-        output("git", &["ls-files", "--cached", "--others", "--exclude-standard", folder])?;
+    listed_by_git(&["ls-files", "--cached", "--others", "--exclude-standard", folder])
+}
+
+/// Like [`tracked`], but only the files that were added to git. A stray file may hold a secret.
+pub(crate) fn added(folder: &str) -> Result<Vec<String>> {
+    listed_by_git(&["ls-files", "--cached", folder])
+}
+
+fn listed_by_git(arguments: &[&str]) -> Result<Vec<String>> {
+    let listed = output("git", arguments)?;
     // Git still lists a file whose deletion is not committed.
     Ok(listed.lines().filter(|path| root().join(path).is_file()).map(str::to_owned).collect())
 }

@@ -41,7 +41,7 @@ pub(super) fn pack(release: &Release) -> Result<Vec<u8>> {
         entries.push(Entry::new(path, program::output(&release.program, &["completion", shell])?));
     }
     for copied in COPIED {
-        for path in files::tracked(copied)? {
+        for path in files::added(copied)? {
             // The Containerfile needs the sources, and the chart is added with its version.
             if path != containerfile::PATH && !path.starts_with(chart::FOLDER) {
                 entries.push(Entry::copied(&path)?);

@@ -30,7 +30,7 @@ pub(super) fn entries(release: &Release) -> Result<Vec<Entry>> {
         };
         Ok(Entry::new(name, text))
     };
-    files::tracked(FOLDER)?.into_iter().map(entry).collect()
+    files::added(FOLDER)?.into_iter().map(entry).collect()
 }
 
 /// Replaces the line of a top-level key, and keeps all comments.
