@@ -81,7 +81,7 @@ pub(super) const STEPS: &[Step] = &[
     full(Family::ALL, "rustdoc", rustdoc).with_prose(),
     full(Family::ALL, "book", book::check).with_prose(),
     full(Family::ALL, "packages", || release::install::package().map(drop)).with_prose(),
-    full(Family::ALL, "release", || release::run(Program::Built)).with_prose(),
+    full(Family::ALL, "release", release::run_if_root).with_prose(),
     full(Family::ALL, "deny", deny::rules),
     Step { reads: Reads::Internet, ..full(Family::ALL, "advisories", deny::advisories) },
 ];

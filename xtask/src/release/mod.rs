@@ -24,13 +24,20 @@ use container::Container;
 const SCRIPT_SECONDS_MAX: &str = "300";
 /// The lines of each log to print after a failure.
 const SHOWN_LINES: usize = 12;
+const NEEDS_ROOT: &str = "only root can run the image as the chart's user";
+
+/// The step of the gate, which other users than root must also be able to pass.
+pub(crate) fn run_if_root() -> Result<()> {
+    if !tools::is_root() {
+        println!("skipped: {NEEDS_ROOT}");
+        return Ok(());
+    }
+    run(Program::Built)
+}
 
 /// Packages the program, and tests the results.
 pub(crate) fn run(program: Program<'_>) -> Result<()> {
-    if !tools::is_root() {
-        println!("skipped: only root can run the image as the chart's user");
-        return Ok(());
-    }
+    ensure!(tools::is_root(), "{NEEDS_ROOT}");
     tools::require(&["bubblewrap", "helm", "ip", "pyyaml", "skopeo", "umoci"])?;
     let directory = tempfile::tempdir()?;
     let work = directory.path();
