@@ -50,6 +50,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     catalog("to_regclass", CatalogFunction::FindOid(Type::REGCLASS)),
     catalog("to_regcollation", CatalogFunction::FindOid(Type::REGCOLLATION)).since_level(2),
     catalog("to_regnamespace", CatalogFunction::FindOid(Type::REGNAMESPACE)),
+    catalog("to_regoperator", CatalogFunction::FindOid(Type::REGOPERATOR)).since_level(3),
     catalog("to_regproc", CatalogFunction::FindOid(Type::REGPROC)),
     catalog("to_regprocedure", CatalogFunction::FindOid(Type::REGPROCEDURE)),
     catalog("to_regrole", CatalogFunction::FindOid(Type::REGROLE)),

@@ -70,7 +70,7 @@ impl Tokens<'_> {
             "json" => ("json", Vec::new()),
             "double" if self.eat("precision") => ("float8", Vec::new()),
             "float" => (self.float_type()?, Vec::new()),
-            "dec" | "decimal" | "numeric" => ("numeric", self.modifiers()?),
+            "dec" | "decimal" | "numeric" => ("numeric", self.modifiers_or_words()?),
             "bit" => (if self.eat("varying") { "varbit" } else { "bit" }, self.modifiers()?),
             "varchar" => ("varchar", Vec::from_iter(self.precision()?)),
             "char" | "character" | "nchar" => self.character_type()?,

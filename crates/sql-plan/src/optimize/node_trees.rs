@@ -140,8 +140,7 @@ impl Tracer {
                 return;
             }
             Op::Call(function) if is_checksum(function.name()) => return,
-            // These take the text without a cast.
-            Op::Call(function) if matches!(function.name(), "concat" | "concat_ws" | "format") => {
+            Op::Call(function) if takes_text_without_cast(function.name()) => {
                 for tree in value.args.iter_mut().filter(|own| own.ty == Type::PG_NODE_TREE) {
                     let cast = find_cast(tree.ty, Type::TEXT, CastContext::Explicit);
                     let cast = Op::Cast(cast.expect("every type has a cast to text"));
@@ -163,6 +162,10 @@ fn searches(function: &str) -> bool {
         "regexp_replace" => false,
         other => other.starts_with("regexp_"),
     }
+}
+
+fn takes_text_without_cast(function: &str) -> bool {
+    matches!(function, "concat" | "concat_ws" | "format" | "to_json" | "to_jsonb")
 }
 
 fn is_checksum(function: &str) -> bool {
