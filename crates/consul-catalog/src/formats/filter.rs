@@ -5,6 +5,7 @@ use serde_json::Value;
 use thiserror::Error;
 
 use super::hcl::quoted;
+use super::parse_bool;
 use super::pattern::{PatternError, Patterns};
 use crate::work::Work;
 
@@ -21,6 +22,8 @@ const OPTIONAL: [&str; 8] = [
     "ServiceProxy",
     "Connect",
 ];
+/// Maps that answers have as `null`, or omit, while they are empty.
+const MAPS: [&str; 4] = ["Meta", "NodeMeta", "TaggedAddresses", "ServiceTaggedAddresses"];
 
 #[derive(Debug, Error)]
 pub enum FilterError {
@@ -30,6 +33,9 @@ pub enum FilterError {
     /// The items have no such field.
     #[error("Selector {0:?} is not valid")]
     Selector(String),
+    /// No value of the field could pass the test.
+    #[error("Selector {selector:?} is {remedy}")]
+    Mismatch { selector: String, remedy: &'static str },
     #[error("invalid regular expression: {0}")]
     Pattern(#[from] PatternError),
 }
@@ -119,6 +125,68 @@ impl Test {
             _ => false,
         }
     }
+
+    /// What to write instead, if no value of this type could pass. Some tests that Consul refuses
+    /// have a meaning here, and released scripts may use them.
+    fn mismatch(&self, field: Type) -> Option<&'static str> {
+        let equals = |is_fitting: fn(&Value) -> bool| {
+            matches!(self, Self::Equals(wanted) if is_equal(&Value::Null, wanted)
+                || wanted.parse().is_ok_and(|wanted| is_fitting(&wanted)))
+        };
+        let is_for_collections = matches!(self, Self::Contains(_) | Self::IsEmpty);
+        let (fits, remedy) = match field {
+            Type::Any => return None,
+            Type::List => (
+                is_for_collections || equals(Value::is_array),
+                "a list: use `VALUE in SELECTOR`, or `is empty`",
+            ),
+            Type::Map => (
+                is_for_collections || equals(Value::is_object),
+                "a map: use `SELECTOR.KEY`, `KEY in SELECTOR`, or `is empty`",
+            ),
+            Type::Number => (equals(Value::is_number), "a number: compare it with a number"),
+            Type::Switch => (
+                matches!(self, Self::Equals(wanted) if parse_bool(wanted).is_some()),
+                "a boolean: compare it with true or false",
+            ),
+        };
+        (!fits).then_some(remedy)
+    }
+}
+
+/// Of a field in a sample.
+#[derive(Clone, Copy)]
+enum Type {
+    /// A text, which takes every test, or a field of which the sample says nothing.
+    Any,
+    List,
+    Map,
+    Number,
+    Switch,
+}
+
+impl Type {
+    /// `None` if the sample has no such field.
+    fn at(path: &[String], sample: &Value) -> Option<Self> {
+        match (path, sample) {
+            (_, Value::Null) | ([], Value::String(_)) => Some(Self::Any),
+            ([], Value::Array(_)) => Some(Self::List),
+            ([], Value::Object(_)) => Some(Self::Map),
+            ([], Value::Number(_)) => Some(Self::Number),
+            ([], Value::Bool(_)) => Some(Self::Switch),
+            (_, Value::Array(items)) => Self::at(path, items.first()?),
+            (_, Value::Object(fields)) if fields.is_empty() => Some(Self::Any),
+            ([name, rest @ ..], Value::Object(fields)) => {
+                let field = match OPTIONAL.contains(&name.as_str()) {
+                    true => &Value::Null,
+                    false => fields.get(name)?,
+                };
+                let is_map = rest.is_empty() && MAPS.contains(&name.as_str());
+                if is_map { Some(Self::Map) } else { Self::at(rest, field) }
+            }
+            _ => None,
+        }
+    }
 }
 
 fn is_equal(value: &Value, wanted: &str) -> bool {
@@ -126,20 +194,8 @@ fn is_equal(value: &Value, wanted: &str) -> bool {
         Value::String(text) => text == wanted,
         // An omitted field has Go's zero value.
         Value::Null => ["", "0", "false"].contains(&wanted),
+        Value::Bool(is_on) => parse_bool(wanted) == Some(*is_on),
         _ => wanted.parse::<Value>().is_ok_and(|wanted| wanted == *value),
-    }
-}
-
-fn is_known(path: &[String], sample: &Value) -> bool {
-    match (path, sample) {
-        ([], _) | (_, Value::Null) => true,
-        (_, Value::Array(items)) => items.first().is_some_and(|item| is_known(path, item)),
-        ([name, rest @ ..], Value::Object(fields)) => {
-            fields.is_empty()
-                || OPTIONAL.contains(&name.as_str())
-                || fields.get(name).is_some_and(|field| is_known(rest, field))
-        }
-        _ => false,
     }
 }
 
@@ -211,8 +267,10 @@ impl Parser<'_> {
         } else {
             return Err(FilterError::Expected("==, !=, in, contains, matches or is"));
         };
-        if !is_known(&path, self.sample) {
-            return Err(FilterError::Selector(path.join(".")));
+        let field =
+            Type::at(&path, self.sample).ok_or_else(|| FilterError::Selector(path.join(".")))?;
+        if let Some(remedy) = test.mismatch(field) {
+            return Err(FilterError::Mismatch { selector: path.join("."), remedy });
         }
         let filter = Filter::Field(path, test);
         Ok(if is_negated { Filter::Not(Box::new(filter)) } else { filter })
@@ -285,6 +343,29 @@ mod tests {
                 !Filter::parse(rejected, &sample()).unwrap().accepts(&work, &value),
                 "{rejected}"
             );
+        }
+    }
+
+    #[test]
+    fn a_test_that_no_value_could_pass_is_refused() {
+        let mut sample = sample();
+        sample["On"] = false.into();
+        for (text, field) in [
+            ("Tags == v1", "a list"),
+            ("Tags != v1", "a list"),
+            ("Tags matches v", "a list"),
+            ("Checks == passing", "a list"),
+            ("Meta == a", "a map"),
+            ("Port == http", "a number"),
+            ("8 in Port", "a number"),
+            ("On == yes", "a boolean"),
+        ] {
+            let error = Filter::parse(text, &sample).unwrap_err().to_string();
+            assert!(error.contains(&format!("\" is {field}: ")), "{text}: {error}");
+        }
+        let work = Work::lasting(std::time::Duration::from_secs(600));
+        for text in ["Name is empty", "Meta == ``", "Tags == `[]`", "On == 0", "Meta.Meta != a"] {
+            assert!(Filter::parse(text, &sample).unwrap().accepts(&work, &sample), "{text}");
         }
     }
 

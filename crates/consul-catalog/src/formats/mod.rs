@@ -9,4 +9,6 @@ pub mod pattern;
 pub mod templates;
 mod values;
 
-pub use values::{Base64, GoDuration, hex, is_uuid, now, random_uuid, sha256, timestamp, uuid};
+pub use values::{
+    Base64, GoDuration, hex, is_uuid, now, parse_bool, random_uuid, sha256, timestamp, uuid,
+};

@@ -85,6 +85,15 @@ impl<'de> Deserialize<'de> for Base64 {
     }
 }
 
+/// The spellings of Go's `strconv.ParseBool`.
+pub fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
+        _ => None,
+    }
+}
+
 pub fn now() -> OffsetDateTime {
     OffsetDateTime::now_utc()
 }

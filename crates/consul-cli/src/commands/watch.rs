@@ -2,6 +2,7 @@
 
 use std::process::Stdio;
 
+use quorate_consul_catalog::formats::parse_bool;
 use quorate_consul_client::{Request, Response, Watch};
 use serde::Serialize;
 use tokio::io::AsyncWriteExt as _;
@@ -11,7 +12,7 @@ use super::event::Event;
 use super::kv::{Entry, relative};
 use crate::frame::signals::Shutdown;
 use crate::frame::{
-    Command, Context as _, Failure, Flag, HTTP, Line, Outcome, SERVER, child, output, parse_switch,
+    Command, Context as _, Failure, Flag, HTTP, Line, Outcome, SERVER, child, output,
 };
 
 pub(super) const COMMANDS: &[Command] = &[Command {
@@ -63,7 +64,7 @@ fn request(line: &Line) -> Result<Request, Failure> {
         "keyprefix" => (keys("prefix")?.switch("recurse"), &["prefix"]),
         kind @ ("services" | "nodes") => (Request::get("catalog").segment(kind), &["filter"]),
         "service" => {
-            let only_passing = parse_switch(line.value("passingonly").unwrap_or("false"))
+            let only_passing = parse_bool(line.value("passingonly").unwrap_or("false"))
                 .ok_or_else(|| Failure::new("-passingonly needs the value true or false"))?;
             let request = Request::get("health/service")
                 .segment(required("service")?)

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
+use quorate_consul_catalog::formats::parse_bool;
 use quorate_consul_client::{Client, ClientTlsOptions, Error, Options, Request, Response};
 use serde::de::DeserializeOwned;
 use tokio::runtime::Runtime;
 
-use super::flag::parse_switch;
 use super::line::variable;
 use super::{Context as _, Failure, Flag, Line, input};
 
@@ -52,7 +52,7 @@ impl Line {
                 self.choice(flag, &["default"])?;
             }
         }
-        let switch = |name| variable(name).and_then(|value| parse_switch(&value));
+        let switch = |name| variable(name).and_then(|value| parse_bool(&value));
         let path = |flag| self.value(flag).map(PathBuf::from);
         let mut address = self.value("http-addr").unwrap_or(ADDRESS_DEFAULT).to_owned();
         if !address.contains("://") && switch("CONSUL_HTTP_SSL") == Some(true) {

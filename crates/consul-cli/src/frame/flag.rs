@@ -1,5 +1,7 @@
 //! Declares flags, and reads them as Go's package `flag` does.
 
+use quorate_consul_catalog::formats::parse_bool;
+
 /// A flag of a command. An empty text is not set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flag {
@@ -32,14 +34,6 @@ impl Flag {
     #[must_use]
     pub const fn variable(self, variable: &'static str) -> Self {
         Self { variable, ..self }
-    }
-}
-
-pub(crate) fn parse_switch(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
     }
 }
 
@@ -127,7 +121,7 @@ impl Arguments {
                 Some(value)
                     if is_switch
                         && placement == Placement::BeforeOperands
-                        && parse_switch(value).is_none() =>
+                        && parse_bool(value).is_none() =>
                 {
                     return Err(FlagError::Switch { flag: flag.name, value: value.to_owned() });
                 }

@@ -5,8 +5,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use quorate_consul_catalog::formats::GoDuration;
+use quorate_consul_catalog::formats::parse_bool;
 
-use super::flag::{Arguments, parse_switch};
+use super::flag::Arguments;
 use super::{Failure, Flag, LogFormat, Outcome, Program};
 
 /// A parsed command line. A flag that the command does not declare has no value.
@@ -57,7 +58,7 @@ impl Line {
     }
 
     pub fn is_on(&self, flag: &str) -> bool {
-        parse_switch(self.text(flag)) == Some(true)
+        parse_bool(self.text(flag)) == Some(true)
     }
 
     /// The value as a number or the like.

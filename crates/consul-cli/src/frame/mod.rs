@@ -18,7 +18,6 @@ pub(crate) use common_flags::{FORMAT, Format};
 pub(crate) use dispatch::{Group, Menu, Unsupported};
 pub use failure::{Context, Failure, Outcome};
 pub use flag::Flag;
-pub(crate) use flag::parse_switch;
 pub use line::Line;
 
 pub struct Command {
