@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -63,6 +64,8 @@ impl Rejection {
 pub struct Guest {
     /// The protection of its link.
     pub mode: Mode,
+    /// From where it has connected.
+    pub address: IpAddr,
     /// Its verified certificate.
     pub certificate: Option<PeerCertificate>,
     is_admitted: AtomicBool,
@@ -136,6 +139,7 @@ impl Entrance {
     }
 
     async fn accept(&self, socket: std::net::TcpStream) -> io::Result<(Stream, Guest)> {
+        let address = socket.peer_addr()?.ip().to_canonical();
         let mut socket = Socket::from(TcpStream::from_std(socket)?);
         socket.send_at_once()?;
         socket.probe_when_idle(IDLE_PROBE_S)?;
@@ -153,7 +157,7 @@ impl Entrance {
             None => Stream::Plain(socket),
         };
         let certificate = stream.peer_certificate();
-        Ok((stream, Guest { mode, certificate, is_admitted: AtomicBool::new(false) }))
+        Ok((stream, Guest { mode, address, certificate, is_admitted: AtomicBool::new(false) }))
     }
 
     fn judge(&self, preamble: &[u8]) -> Result<(Mode, Option<&TlsServer>), Rejection> {

@@ -20,9 +20,11 @@ pub(crate) struct AgentNames<'a> {
 }
 
 impl<'a> AgentNames<'a> {
-    /// `gateways` are the entries of all ingress gateways.
+    /// `source` is the address of the agent's link. Its address in the catalog proves nothing, since
+    /// the agent chooses that. `gateways` are the entries of all ingress gateways.
     pub(crate) fn new(
         node: &str,
+        source: IpAddr,
         rights: &'a Rights,
         server_name: &str,
         zones: &[String],
@@ -35,7 +37,7 @@ impl<'a> AgentNames<'a> {
                 reserved.extend(gateway.certified_names(zones));
             }
         }
-        Self { rights, own: own.collect(), reserved }
+        Self { rights, own: own.chain([source.to_string()]).collect(), reserved }
     }
 
     pub(crate) fn check(&self, host: &str) -> Result<(), Refusal> {
@@ -54,12 +56,17 @@ impl<'a> AgentNames<'a> {
         if self.is_reserved(&name) {
             return refuse("it belongs to the servers, or to a gateway");
         }
-        // The token chooses the address of its node anyway.
-        let is_own = address.is_some() || self.own.contains(&name);
-        if !is_own && self.rights.require(Resource::Node, &name, Level::Write).is_err() {
-            return refuse("the agent's token needs node:write for this name");
+        if self.own.contains(&name)
+            || self.rights.require(Resource::Node, &name, Level::Write).is_ok()
+        {
+            return Ok(());
         }
-        Ok(())
+        match address {
+            Some(_) => refuse(&format!(
+                "the agent connects from another address, so its token needs node:write for {name:?}"
+            )),
+            None => refuse("the agent's token needs node:write for this name"),
+        }
     }
 
     fn is_reserved(&self, name: &str) -> bool {
@@ -67,5 +74,26 @@ impl<'a> AgentNames<'a> {
         name.contains(".ingress.")
             || self.reserved.contains(name)
             || wildcard.is_some_and(|wildcard| self.reserved.contains(&wildcard))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_consul_catalog::acl::policies::Granted;
+
+    use super::*;
+
+    #[test]
+    fn an_agent_gets_only_the_address_of_its_link_and_granted_addresses() {
+        let mut granted = Granted::default();
+        granted.texts.extend([r#"node "10.0.0.2" { policy = "write" }"#.to_owned()]);
+        let rights = Rights::new(granted, false);
+        let names = AgentNames::new("a", [10, 0, 0, 1].into(), &rights, "server", &[], &[]);
+        for own in ["10.0.0.1", "::ffff:10.0.0.1", "10.0.0.2", "127.0.0.1", "::1"] {
+            assert!(names.check(own).is_ok(), "{own}");
+        }
+        for foreign in ["10.0.0.3", "::ffff:10.0.0.3", "fd00::1"] {
+            assert!(names.check(foreign).is_err(), "{foreign}");
+        }
     }
 }

@@ -4,6 +4,7 @@
 //! no key, and keeps its format level. Any server can sign, or change the document at its index.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use quorate_consul_authority::{
@@ -198,6 +199,7 @@ async fn hosts_of_ingress(consul: &Consul, gateway: &str) -> Result<Vec<String>,
 pub(crate) async fn sign_agent(
     consul: &Consul,
     request: AgentSigningRequest,
+    source: IpAddr,
 ) -> Result<Signed, Refusal> {
     let AgentSigningRequest { node, public_key, hosts, token } = request;
     let security = &consul.links().security;
@@ -213,7 +215,7 @@ pub(crate) async fn sign_agent(
     let (zones, server_name) = (consul.settings().zones(), security.server_name.clone());
     let (own, wanted) = (node.clone(), hosts.clone());
     let checking = consul.workers.run(Steps::Long, move |_| {
-        let names = AgentNames::new(&own, &rights, &server_name, &zones, &gateways);
+        let names = AgentNames::new(&own, source, &rights, &server_name, &zones, &gateways);
         wanted.iter().try_for_each(|host| names.check(host))
     });
     checking.await?;

@@ -205,7 +205,9 @@ impl Visit {
                 reply(&access::entitlement(consul, &secret, consistency).await?)
             }
             Message::Sign(request) => reply(&authority::sign(consul, request).await?),
-            Message::SignAgent(request) => reply(&authority::sign_agent(consul, request).await?),
+            Message::SignAgent(request) => {
+                reply(&authority::sign_agent(consul, request, self.guest.address).await?)
+            }
             Message::LookUp(inquiry) => reply(&dns::find(consul, &inquiry).await?),
         }
     }

@@ -241,8 +241,10 @@ async fn an_agent_gets_no_certificate_for_the_names_of_others() {
     }
     let mut agents = Vec::new();
     for (node, granted, names, outcome) in [
-        ("a", "a.example", r#""A.example", "a.node.consul", "10.0.0.1""#, "has signed"),
+        ("a", "a.example", r#""A.example", "a.node.consul""#, "has signed"),
         ("b", "b.example", r#""a.node.consul""#, "needs node:write for this name"),
+        ("d", "10.0.0.1", r#""10.0.0.1""#, "has signed"),
+        ("e", "e.example", r#""10.0.0.1""#, "connects from another address"),
         ("c", "www.shop.example", r#""WWW.shop.example""#, "or to a gateway"),
     ] {
         let rules = [node, granted].map(|name| format!("node {name:?} {{ policy = \"write\" }}\n"));
