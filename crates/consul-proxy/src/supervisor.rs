@@ -75,7 +75,7 @@ async fn follow_plan(client: &Client, source: PlanSource) -> Result<Followed<Pla
     };
     let (name, request) =
         ("the registration".to_owned(), Request::get("agent/service").segment(&id));
-    let (for_warnings, warned_of) = (client.clone(), Mutex::new(Value::Null));
+    let warned_of = Mutex::new(Value::Null);
     let decode = move |answer: &Response| {
         if answer.is_missing() {
             return Err(Error::Unregistered(id.clone()));
@@ -85,7 +85,7 @@ async fn follow_plan(client: &Client, source: PlanSource) -> Result<Followed<Pla
         let mut warned_of = warned_of.lock().unwrap_or_else(PoisonError::into_inner);
         if *warned_of != answer {
             warned_of.clone_from(&answer);
-            tokio::spawn(ignored::warn(for_warnings.clone(), answer));
+            ignored::warn_of_settings(answer);
         }
         Ok(plan)
     };
@@ -125,7 +125,18 @@ struct Ports {
 impl Ports {
     /// Notifies `ready` once all ports are open. Until then, a port that cannot open is fatal.
     async fn serve(&mut self, source: PlanSource, ready: &Notify) -> Result<Infallible, Error> {
-        let mut plans = follow_plan(&self.client, source).await?;
+        let plans = follow_plan(&self.client, source).await?;
+        tokio::select! {
+            never = ignored::warn_of_routing(self.client.clone(), plans.clone()) => match never {},
+            ended = self.follow(plans, ready) => ended,
+        }
+    }
+
+    async fn follow(
+        &mut self,
+        mut plans: Followed<Plan>,
+        ready: &Notify,
+    ) -> Result<Infallible, Error> {
         let mut identity = Identity::follow(&self.client, &plans.known().await.service);
         let (mut is_ready, warning) = (false, Warning::default());
         loop {

@@ -211,4 +211,7 @@ async fn the_proxy_names_what_it_ignores() {
     let Pair { app, .. } = Pairing::OURS.start(&agent, &agent).await;
     app.proxy.until_logged("ignores the protocol http, Expose").await;
     app.proxy.until_logged("ignores its resolver").await;
+    let (mut by_flags, upstream) = (Server::new("proxy"), format!("-upstream=web:{}", free_port()));
+    by_flags.spawn(Ours.command(&agent, "root").args(["-service=app", &upstream]));
+    by_flags.until_logged("ignores its resolver").await;
 }
