@@ -4,12 +4,14 @@
 //! request, which repeats the response's nonce, and has an error if Envoy rejects the resources.
 //! A kind has at most one unanswered response. So a slow Envoy skips states, and nothing queues up.
 //!
-//! No request may fail because of the order of updates. So a cluster arrives before the listeners
-//! and routes that name it, and leaves after them.
+//! No request should fail because of the order of updates. So a cluster arrives before the listeners
+//! and routes that name it, and leaves after them. A new stream does not know the clusters of the
+//! earlier stream. If one of them has left in between, its requests fail until the routes follow.
 
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
@@ -53,6 +55,9 @@ struct Subscription {
 #[derive(Default)]
 pub(crate) struct Session {
     subscriptions: BTreeMap<Kind, Subscription>,
+    /// The latest endpoints and secret of each cluster that Envoy has got. Envoy waits for them even
+    /// if the cluster has left the resources since, and takes no other clusters meanwhile.
+    cluster_parts: BTreeMap<Kind, Named>,
     responses: u64,
 }
 
@@ -112,12 +117,43 @@ impl Session {
         for part in kind.parts() {
             self.repeat(*part);
         }
+        self.note_cluster_parts(resources);
         Some(DiscoveryResponse {
             version_info: nonce.clone(),
             resources: due.into_values().collect(),
             type_url: kind.type_url().to_owned(),
             nonce,
         })
+    }
+
+    /// A part has the name of its cluster.
+    fn note_cluster_parts(&mut self, resources: &Resources) {
+        let Some(Subscription { sent: Some(clusters), .. }) =
+            self.subscriptions.get(&Kind::Cluster)
+        else {
+            return;
+        };
+        for &kind in Kind::Cluster.parts() {
+            let known = self.cluster_parts.entry(kind).or_default();
+            known.retain(|name, _| clusters.contains_key(name));
+            let current = resources.of(kind).into_iter().flatten();
+            let own = current.filter(|(name, _)| clusters.contains_key(*name));
+            known.extend(own.map(|(name, part)| (name.clone(), part.clone())));
+        }
+    }
+
+    /// The requested resources that differ. Envoy keeps what such a response lacks.
+    fn changed(&self, kind: Kind, resources: &Resources) -> impl Iterator<Item = (String, Any)> {
+        let subscription = self.subscriptions.get(&kind);
+        let sent = subscription.and_then(|subscription| subscription.sent.as_ref());
+        subscription.into_iter().flat_map(|subscription| &subscription.names).filter_map(
+            move |name| {
+                let earlier = || self.cluster_parts.get(&kind)?.get(name).map(Cow::Borrowed);
+                let resource = resources.named(kind, name).or_else(earlier)?;
+                let is_sent = sent.and_then(|sent| sent.get(name)) == Some(&*resource);
+                (!is_sent).then(|| (name.clone(), resource.into_owned()))
+            },
+        )
     }
 
     /// The content of the next response of a kind.
@@ -139,13 +175,12 @@ impl Session {
             }
             // Secrets wait for no other kind, because they carry intentions.
             Kind::Endpoints | Kind::Secret => {
-                Some(Named::from_iter(subscription.changed(kind, resources)))
-                    .filter(|due| !due.is_empty())
+                Some(Named::from_iter(self.changed(kind, resources))).filter(|due| !due.is_empty())
             }
             // So do some routes. Each travels alone, because Envoy skips the rest of a response
             // after an invalid route.
             Kind::Route => {
-                let changed = || subscription.changed(kind, resources);
+                let changed = || self.changed(kind, resources);
                 let guard = changed().find(|(name, _)| is_guard(kind, name));
                 guard
                     .or_else(|| changed().next().filter(|_| has_clusters))
@@ -168,14 +203,5 @@ impl Subscription {
     /// All resources, if any differs. Envoy deletes what such a response lacks.
     fn unless_sent(&self, current: &Named) -> Option<Named> {
         (self.sent.as_ref() != Some(current)).then(|| current.clone())
-    }
-
-    /// The requested resources that differ. Envoy keeps what such a response lacks.
-    fn changed(&self, kind: Kind, resources: &Resources) -> impl Iterator<Item = (String, Any)> {
-        self.names.iter().filter_map(move |name| {
-            let resource = resources.named(kind, name)?;
-            let sent = self.sent.as_ref().and_then(|sent| sent.get(name));
-            (sent != Some(&*resource)).then(|| (name.clone(), resource.into_owned()))
-        })
     }
 }

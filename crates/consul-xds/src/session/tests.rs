@@ -96,6 +96,22 @@ fn a_cluster_comes_before_its_route_and_leaves_after_it() {
 }
 
 #[test]
+fn a_cluster_that_has_left_still_gets_its_parts() {
+    let mut story = Story::settled();
+    for (kind, text) in [(Cluster, "d1"), (Endpoints, "d2"), (Secret, "d3")] {
+        story.set(kind, text);
+    }
+    assert_eq!(story.sent(), "c1d1 e1 s1");
+    story.resources = Story::settled().resources;
+    story.answer(Endpoints, "de");
+    story.answer(Secret, "ds");
+    assert_eq!(story.sent(), "d2 d3");
+    story.answer(Cluster, "");
+    assert_eq!(story.sent(), "c1");
+    assert!(story.session.cluster_parts.values().all(Named::is_empty));
+}
+
+#[test]
 fn the_route_with_the_intentions_travels_first_and_alone() {
     let mut story = Story::settled();
     story.set(Cluster, "d1");
