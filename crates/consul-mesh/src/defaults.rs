@@ -14,7 +14,9 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
 use crate::entry::Kind;
-use crate::fields::{Meta, check_meta, check_service_name, check_timeout, is_default, refuse_if};
+use crate::fields::{
+    Meta, check_meta, check_service_name, is_default, located, refuse_if, timeout,
+};
 use crate::http_mode::HttpMode;
 use crate::protocol::Protocol;
 use crate::stored;
@@ -22,13 +24,9 @@ use crate::stored;
 /// The name of the only `proxy-defaults`.
 pub(crate) const GLOBAL: &str = "global";
 /// Keys of `Config` that proxies read as numbers. A mistake in them would reach every proxy at once.
-const NUMBERS: [&str; 5] = [
-    "handshake_timeout_ms",
-    "local_connect_timeout_ms",
-    "local_idle_timeout_ms",
-    "local_request_timeout_ms",
-    "max_inbound_connections",
-];
+/// Release 0.4.0 accepted any value for the timeouts of requests, so agents only warn of those.
+const NUMBERS: [&str; 3] =
+    ["handshake_timeout_ms", "local_connect_timeout_ms", "max_inbound_connections"];
 /// Every proxy gets a copy of `Config`.
 const CONFIG_VALUES_MAX: usize = 1024;
 const OVERRIDES_MAX: usize = 1024;
@@ -117,7 +115,11 @@ struct Limits {
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct PassiveHealthCheck {
-    #[serde(skip_serializing_if = "is_default", serialize_with = "as_nanoseconds")]
+    #[serde(
+        skip_serializing_if = "is_default",
+        serialize_with = "as_nanoseconds",
+        deserialize_with = "timeout"
+    )]
     interval: GoDuration,
     #[serde(skip_serializing_if = "is_default")]
     max_failures: u32,
@@ -125,7 +127,11 @@ struct PassiveHealthCheck {
     enforcing_consecutive_5xx: Option<u32>,
     #[serde(skip_serializing_if = "is_default")]
     max_ejection_percent: Option<u32>,
-    #[serde(skip_serializing_if = "is_default", serialize_with = "as_nanoseconds")]
+    #[serde(
+        skip_serializing_if = "is_default",
+        serialize_with = "as_nanoseconds",
+        deserialize_with = "timeout"
+    )]
     base_ejection_time: GoDuration,
 }
 
@@ -150,8 +156,6 @@ impl Upstream {
         let percentages = [check.enforcing_consecutive_5xx, check.max_ejection_percent];
         let is_too_high = percentages.into_iter().flatten().any(|percent| percent > 100);
         refuse_if(is_too_high, "PassiveHealthCheck has a percentage above 100")?;
-        check_timeout("PassiveHealthCheck.Interval", check.interval)?;
-        check_timeout("PassiveHealthCheck.BaseEjectionTime", check.base_ejection_time)?;
         normalize_mesh_gateway(&mut self.mesh_gateway)
     }
 
@@ -242,13 +246,13 @@ impl ServiceDefaults {
         if !defaults.name.is_empty() {
             return Err(Refusal::failed("UpstreamConfig.Defaults.Name must be empty"));
         }
-        defaults.normalize()?;
+        defaults.normalize().map_err(|refusal| located(refusal, "UpstreamConfig.Defaults"))?;
         check_count("overrides", overrides.len(), OVERRIDES_MAX)?;
         let mut seen = BTreeSet::new();
         for (place, upstream) in overrides.iter_mut().enumerate() {
-            upstream.normalize()?;
-            let name = &upstream.name;
             let field = format!("UpstreamConfig.Overrides[{place}]");
+            upstream.normalize().map_err(|refusal| located(refusal, &field))?;
+            let name = &upstream.name;
             check_service_name(&format!("{field}.Name"), name)?;
             if !seen.insert(name.to_ascii_lowercase()) {
                 return Err(Refusal::failed(format!("{field} defines {name:?} more than once")));

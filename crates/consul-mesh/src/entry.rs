@@ -167,7 +167,7 @@ pub enum Entry {
 
 impl Entry {
     /// Decodes and checks a client's entry, whose keys can be in `CamelCase` or `snake_case`.
-    pub fn decode(mut value: Value) -> Result<Self, Refusal> {
+    pub fn decode(mut value: Value, datacenter: &str) -> Result<Self, Refusal> {
         let Some(Value::String(kind)) = fields::take(&mut value, "Kind") else {
             return Err(malformed("Payload does not contain a kind/Kind key at the top level"));
         };
@@ -177,7 +177,11 @@ impl Entry {
             }
             Kind::ProxyDefaults => Self::ProxyDefaults(fields::decode(value)?),
             Kind::ServiceDefaults => Self::ServiceDefaults(fields::decode(value)?),
-            Kind::ServiceResolver => Self::Resolver(fields::decode_in(Family::Routing, value)?),
+            Kind::ServiceResolver => {
+                let resolver: Resolver = fields::decode_in(Family::Routing, value)?;
+                resolver.check_datacenters(datacenter)?;
+                Self::Resolver(resolver)
+            }
             Kind::ServiceSplitter => Self::Splitter(fields::decode_in(Family::Routing, value)?),
             Kind::ServiceRouter => Self::Router(fields::decode_in(Family::Routing, value)?),
             Kind::IngressGateway => Self::Ingress(fields::decode_in(Family::Routing, value)?),

@@ -2,14 +2,18 @@
 //! share.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorate_consul_catalog::acl::WILDCARD;
 use quorate_consul_catalog::definitions::envoy_json;
 use quorate_consul_catalog::formats::GoDuration;
-use quorate_consul_catalog::formats::json::{self, is_same_name};
+use quorate_consul_catalog::formats::json::is_same_name;
 use quorate_consul_catalog::refusal::Refusal;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize as _, Deserializer};
 use serde_json::{Map, Value};
+
+use crate::weak;
 
 /// Answers repeat the name of a destination for each of its sources.
 const NAME_BYTES_MAX: usize = 256;
@@ -20,11 +24,13 @@ pub(crate) const TEXT_BYTES_MAX: usize = 512;
 
 pub(crate) type Meta = BTreeMap<String, String>;
 
+/// Envoy counts in milliseconds, and would take a shorter timeout for none.
+const TIMEOUT_MIN: GoDuration = GoDuration(Duration::from_millis(1));
 /// Envoy refuses a much longer timeout, and with it all clusters or routes of a service.
 const TIMEOUT_MAX: GoDuration = GoDuration::seconds(365 * 24 * 3600);
 
 /// Fields whose content no table here describes.
-const OPAQUE: [&str; 4] = ["Config", "Meta", "LegacyMeta", "MeshGateway"];
+pub(crate) const OPAQUE: [&str; 4] = ["Config", "Meta", "LegacyMeta", "MeshGateway"];
 /// Fields with a block for each of the user's names.
 const KEYED: [&str; 2] = ["Subsets", "Failover"];
 /// Fields that hold one block. The JSON form of HCL puts a block into a list.
@@ -97,7 +103,6 @@ const MISSING_IN_POLICIES: &[Feature] = &[
     Feature { neutral: "consul", ..feature("other types of sources", &["Type", "SourceType"]) },
 ];
 const MISSING_IN_ROUTING: &[Feature] = &[
-    feature("federation", &["Datacenter", "Datacenters"]),
     feature("several targets of a failover", &["Targets", "Policy"]),
     feature("other policies of balancing", &["LoadBalancer"]),
     feature("changes of headers", &["RequestHeaders", "ResponseHeaders"]),
@@ -138,15 +143,26 @@ pub(crate) struct Unenforced {
     pub(crate) field: String,
     pub(crate) feature: &'static str,
     pub(crate) value: Value,
+    /// Leads to the field, such as `.Routes[0].Destination`. Complete only for the first in an entry.
+    path: String,
 }
 
 impl Unenforced {
     pub(crate) fn refusal(&self) -> Refusal {
-        Refusal::unsupported(&format!("{}: remove {}", self.feature, self.field))
+        let place = format!("{}.{}", self.path, self.field);
+        Refusal::unsupported(&format!("{}: remove {}", self.feature, place.trim_start_matches('.')))
     }
 }
 
-fn find(names: &[&'static str], given: &str) -> Option<&'static str> {
+/// Adds a step to the path. Doing so for all fields would copy a long key many times.
+fn below(step: std::fmt::Arguments<'_>, mut found: Vec<Unenforced>) -> Vec<Unenforced> {
+    if let Some(first) = found.first_mut() {
+        first.path = format!("{step}{}", first.path);
+    }
+    found
+}
+
+pub(crate) fn find(names: &[&'static str], given: &str) -> Option<&'static str> {
     names.iter().copied().find(|name| is_same_name(name, given))
 }
 
@@ -168,7 +184,8 @@ pub(crate) fn sift(value: &mut Value, family: Family) -> Vec<Unenforced> {
     let fields = match value {
         Value::Object(fields) => fields,
         Value::Array(items) => {
-            return items.iter_mut().flat_map(|item| sift(item, family)).collect();
+            let sift_item = |(index, item)| below(format_args!("[{index}]"), sift(item, family));
+            return items.iter_mut().enumerate().flat_map(sift_item).collect();
         }
         _ => return Vec::new(),
     };
@@ -179,18 +196,21 @@ pub(crate) fn sift(value: &mut Value, family: Family) -> Vec<Unenforced> {
             if asks_for_nothing(value, missing.neutral) {
                 return KEPT.contains(&field);
             }
-            let field = field.to_owned();
-            found.push(Unenforced { field, feature: missing.name, value: value.take() });
+            let (field, path) = (field.to_owned(), String::new());
+            found.push(Unenforced { field, feature: missing.name, value: value.take(), path });
             return false;
         }
         if find(&BLOCKS, name).is_some() {
             unlist(value);
         }
+        let step = format_args!(".{}", name.escape_debug());
         match find(&OPAQUE, name) {
             Some("Config") => found.extend(sift_config(value)),
             Some(_) => {}
-            None if find(&KEYED, name).is_some() => found.extend(sift_keyed(value, family)),
-            None => found.extend(sift(value, family)),
+            None if find(&KEYED, name).is_some() => {
+                found.extend(below(step, sift_keyed(value, family)));
+            }
+            None => found.extend(below(step, sift(value, family))),
         }
         find(&DERIVED, name).is_none()
     });
@@ -213,10 +233,10 @@ fn sift_keyed(value: &mut Value, family: Family) -> Vec<Unenforced> {
             *value = merged.into();
         }
     }
-    let blocks = value.as_object_mut().into_iter().flat_map(Map::values_mut);
-    let sift_block = |block: &mut Value| {
+    let blocks = value.as_object_mut().into_iter().flatten();
+    let sift_block = |(key, block): (&String, &mut Value)| {
         unlist(block);
-        sift(block, family)
+        below(format_args!("[{key:?}]"), sift(block, family))
     };
     blocks.flat_map(sift_block).collect()
 }
@@ -230,7 +250,8 @@ fn sift_config(config: &mut Value) -> Vec<Unenforced> {
                 return true;
             }
             let field = format!("Config.{}", key.to_ascii_lowercase());
-            found.push(Unenforced { field, feature: "extensions of Envoy", value: value.take() });
+            let (feature, path) = ("extensions of Envoy", String::new());
+            found.push(Unenforced { field, feature, value: value.take(), path });
             false
         });
     }
@@ -268,7 +289,7 @@ pub(crate) fn decode<T: DeserializeOwned>(value: Value) -> Result<T, Refusal> {
     decode_in(Family::Policy, value)
 }
 
-/// Refuses unenforced fields, and unknown ones: a misspelt restriction must not pass.
+/// Refuses unenforced fields, and unknown ones.
 pub(crate) fn decode_in<T: DeserializeOwned>(
     family: Family,
     mut value: Value,
@@ -276,11 +297,7 @@ pub(crate) fn decode_in<T: DeserializeOwned>(
     if let Some(unenforced) = sift(&mut value, family).first() {
         return Err(unenforced.refusal());
     }
-    let (decoded, unknown) = json::decode(value).map_err(malformed)?;
-    match unknown.first() {
-        Some(name) => Err(malformed(format!("invalid config key {name:?}"))),
-        None => Ok(decoded),
-    }
+    weak::decode(value).map_err(malformed)
 }
 
 /// Accepts the name of a service, or `*`.
@@ -302,8 +319,25 @@ pub(crate) fn check_service_name(field: &str, name: &str) -> Result<(), Refusal>
     check_name(field, name)
 }
 
-pub(crate) fn check_timeout(field: &str, timeout: GoDuration) -> Result<(), Refusal> {
-    refuse_if(timeout.0 > TIMEOUT_MAX.0, format_args!("{field} can be at most {TIMEOUT_MAX}"))
+/// For `deserialize_with`. Go's clients send nanoseconds, so a number is valid. But the author of a
+/// small number has meant another unit, and a negative timeout would count as none.
+pub(crate) fn timeout<'de, D: Deserializer<'de>>(deserializer: D) -> Result<GoDuration, D::Error> {
+    let value = Value::deserialize(deserializer)?;
+    let is_negative = value.to_string().trim_start_matches('"').starts_with('-');
+    let is_valid = |timeout: &GoDuration| {
+        !is_negative && (timeout.is_zero() || (TIMEOUT_MIN.0..=TIMEOUT_MAX.0).contains(&timeout.0))
+    };
+    GoDuration::deserialize(&value).ok().filter(is_valid).ok_or_else(|| {
+        D::Error::custom(format!(
+            "expected a duration with a unit, such as \"5s\", from {TIMEOUT_MIN} to {TIMEOUT_MAX}, \
+             not {value}"
+        ))
+    })
+}
+
+/// Adds the place of a mistake to its refusal.
+pub(crate) fn located(Refusal { status, text }: Refusal, place: impl std::fmt::Display) -> Refusal {
+    Refusal::new(status, format_args!("{text} (in {place})"))
 }
 
 pub(crate) fn refuse_if(is_wrong: bool, problem: impl std::fmt::Display) -> Result<(), Refusal> {

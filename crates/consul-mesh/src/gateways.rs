@@ -7,7 +7,7 @@ use quorate_consul_catalog::limits::check_count;
 use quorate_consul_catalog::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 
-use crate::fields::{Meta, check_meta, check_service_name, is_default, refuse_if};
+use crate::fields::{Meta, check_meta, check_service_name, is_default, located, refuse_if};
 use crate::protocol::Protocol;
 
 /// Of all listeners together. Each costs the agent a feed.
@@ -108,11 +108,11 @@ pub fn host_name(host: &str) -> &str {
     host.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(host, |(name, _)| name)
 }
 
-fn check_linked_name(name: &str) -> Result<(), Refusal> {
+fn check_linked_name(place: usize, name: &str) -> Result<(), Refusal> {
     if name == WILDCARD {
         return Err(Refusal::unsupported("the service * in a gateway: list the services"));
     }
-    check_service_name("the Name of a service", name)
+    check_service_name(&format!("Services[{place}].Name"), name)
 }
 
 impl IngressGateway {
@@ -125,13 +125,13 @@ impl IngressGateway {
             "Host '*' is not allowed when TLS is enabled: a certificate needs names",
         )?;
         let mut ports = BTreeSet::new();
-        for listener in &mut self.listeners {
+        for (place, listener) in self.listeners.iter_mut().enumerate() {
             let port = listener.port;
-            refuse_if(port == 0, "each listener needs a Port")?;
+            refuse_if(port == 0, format_args!("Listeners[{place}] needs a Port"))?;
             refuse_if(!ports.insert(port), format_args!("port {port} declared on two listeners"))?;
-            listener.normalize().map_err(|Refusal { status, text }| {
-                Refusal::new(status, format_args!("{text} (listener on port {port})"))
-            })?;
+            listener
+                .normalize()
+                .map_err(|refusal| located(refusal, format_args!("the listener on port {port}")))?;
         }
         check_meta(&self.meta)
     }
@@ -180,9 +180,9 @@ impl IngressListener {
             "A listener for tcp can have only one service",
         )?;
         let (mut names, mut hosts) = (BTreeSet::new(), BTreeSet::new());
-        for service in &self.services {
+        for (place, service) in self.services.iter().enumerate() {
             let name = &service.name;
-            check_linked_name(name)?;
+            check_linked_name(place, name)?;
             let is_new = names.insert(name.to_ascii_lowercase());
             refuse_if(!is_new, format_args!("Service {name:?} is declared more than once"))?;
             if !protocol.is_http() {
@@ -214,9 +214,9 @@ impl TerminatingGateway {
         check_service_name("Name", &self.name)?;
         check_count("services", self.services.len(), TERMINATED_SERVICES_MAX)?;
         let mut names = BTreeSet::new();
-        for service in &self.services {
+        for (place, service) in self.services.iter().enumerate() {
             let name = &service.name;
-            check_linked_name(name)?;
+            check_linked_name(place, name)?;
             let problem = match names.insert(name.to_ascii_lowercase()) {
                 true => service.problem(),
                 false => Some("is declared more than once"),

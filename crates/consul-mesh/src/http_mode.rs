@@ -67,8 +67,8 @@ pub fn http_services<'a>(
 ) -> BTreeSet<String> {
     let mut names = routing.http_services();
     // Spares most services the decoding.
-    for service in registered.into_iter().filter(|service| service.details.contains("\"protocol\""))
-    {
+    let has_key = |details: &str| details.split('"').any(Protocol::is_key);
+    for service in registered.into_iter().filter(|service| has_key(&service.details)) {
         let details: ServiceDetails = json::stored(&service.details);
         let (Some(own), Ok(proxy)) = (details.destinations().next(), Proxy::decode(&details.proxy))
         else {

@@ -47,6 +47,13 @@ pub struct MeshImport {
     rows: Vec<Row>,
 }
 
+impl MeshImport {
+    /// For a cluster in this datacenter.
+    pub fn new(datacenter: &str) -> Self {
+        Self { salvage: Salvage::new(datacenter), rows: Vec::new() }
+    }
+}
+
 impl Extension for MeshImport {
     fn take(&mut self, kind: u8, record: &Packed, _: &mut Imported) -> Result<bool, Refusal> {
         match kind {

@@ -25,6 +25,7 @@ mod routing;
 mod salvage;
 pub mod splitter;
 pub mod stored;
+mod weak;
 
 pub use callers::{Action, Callers, Decision, DefaultPolicy};
 pub use change::Change;

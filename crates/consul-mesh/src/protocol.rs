@@ -6,6 +6,8 @@ use quorate_consul_catalog::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+const KEY: &str = "protocol";
+
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
@@ -35,7 +37,18 @@ impl Protocol {
 
     /// The protocol in the `Config` of a proxy or an upstream.
     pub fn of_config(config: &Map<String, Value>) -> Option<Self> {
-        Self::named(config.get("protocol")?.as_str()?)
+        Self::named(Self::in_config(config)?.as_str()?)
+    }
+
+    /// The value of its key, which can have any letter case. An empty value sets nothing.
+    pub fn in_config(config: &Map<String, Value>) -> Option<&Value> {
+        let spellings = config.iter().filter(|(key, _)| Self::is_key(key)).map(|(_, value)| value);
+        config.get(KEY).into_iter().chain(spellings).find(|value| !value.is_null() && *value != "")
+    }
+
+    /// Whether this key of a `Config` sets the protocol.
+    pub fn is_key(key: &str) -> bool {
+        key.eq_ignore_ascii_case(KEY)
     }
 
     /// Whether proxies see its requests.

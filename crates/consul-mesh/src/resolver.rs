@@ -11,7 +11,7 @@ use quorate_consul_catalog::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::fields::{Meta, check_meta, check_service_name, check_timeout, is_default, refuse_if};
+use crate::fields::{Meta, check_meta, check_service_name, is_default, refuse_if, timeout};
 
 const SUBSETS_MAX: usize = 64;
 const SUBSET_NAME_BYTES_MAX: usize = 63;
@@ -24,7 +24,7 @@ pub struct Resolver {
     pub(crate) name: String,
     /// For calls that name no subset; empty for all instances.
     #[serde(skip_serializing_if = "is_default")]
-    pub(crate) default_subset: String,
+    pub default_subset: String,
     #[serde(skip_serializing_if = "is_default")]
     pub subsets: BTreeMap<String, Subset>,
     #[serde(skip_serializing_if = "is_default")]
@@ -32,9 +32,9 @@ pub struct Resolver {
     /// By the subset that has no healthy instance, or `*` for any.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) failover: BTreeMap<String, Reference>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "timeout")]
     pub(crate) connect_timeout: GoDuration,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "timeout")]
     pub(crate) request_timeout: GoDuration,
     #[serde(skip_serializing_if = "is_default")]
     meta: Meta,
@@ -60,6 +60,13 @@ pub(crate) struct Reference {
     pub(crate) service: String,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) service_subset: String,
+    /// Of a redirect. This field and the next can name only the local datacenter, and are kept
+    /// because clients compare what they read with what they wrote.
+    #[serde(skip_serializing_if = "is_default")]
+    datacenter: String,
+    /// Of a failover.
+    #[serde(skip_serializing_if = "is_default")]
+    datacenters: Vec<String>,
 }
 
 impl Subset {
@@ -114,7 +121,8 @@ impl Resolver {
         self.check_subset("DefaultSubset", &self.default_subset)?;
         if let Some(redirect) = &self.redirect {
             refuse_if(!self.failover.is_empty(), "Redirect and Failover cannot both be set")?;
-            refuse_if(redirect.service.is_empty(), "Redirect.Service must be set")?;
+            let stays_local = !redirect.datacenter.is_empty() && redirect.service_subset.is_empty();
+            refuse_if(redirect.service.is_empty() && !stays_local, "Redirect.Service must be set")?;
             self.check_reference("Redirect", redirect)?;
         }
         for (subset, reference) in &self.failover {
@@ -127,9 +135,25 @@ impl Resolver {
             )?;
             self.check_reference(&field, reference)?;
         }
-        check_timeout("ConnectTimeout", self.connect_timeout)?;
-        check_timeout("RequestTimeout", self.request_timeout)?;
         check_meta(&self.meta)
+    }
+
+    /// Refuses every datacenter except the local one.
+    pub(crate) fn check_datacenters(&self, local: &str) -> Result<(), Refusal> {
+        let redirect = self.redirect.iter().map(|reference| ("Redirect".to_owned(), reference));
+        let failovers = self
+            .failover
+            .iter()
+            .map(|(subset, reference)| (format!("Failover[{subset:?}]"), reference));
+        for (field, Reference { datacenter, datacenters, .. }) in redirect.chain(failovers) {
+            let mut names = datacenters.iter().chain([datacenter]);
+            if let Some(other) = names.find(|name| !name.is_empty() && *name != local) {
+                return Err(Refusal::unsupported(&format!(
+                    "federation: remove the datacenter {other:?} from {field}"
+                )));
+            }
+        }
+        Ok(())
     }
 
     fn check_subset(&self, field: &str, subset: &str) -> Result<(), Refusal> {

@@ -7,7 +7,7 @@ use quorate_consul_catalog::limits::check_count;
 use quorate_consul_catalog::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 
-use crate::fields::{Meta, check_meta, check_service_name, check_timeout, is_default, refuse_if};
+use crate::fields::{Meta, check_meta, check_service_name, is_default, refuse_if, timeout};
 use crate::pattern;
 
 const ROUTES_MAX: usize = 256;
@@ -90,9 +90,9 @@ pub struct Destination {
     /// Replaces the matched part of the path.
     #[serde(skip_serializing_if = "is_default")]
     pub prefix_rewrite: String,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "timeout")]
     pub request_timeout: GoDuration,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "timeout")]
     pub idle_timeout: GoDuration,
     #[serde(skip_serializing_if = "is_default")]
     pub num_retries: u32,
@@ -149,9 +149,7 @@ impl Route {
             "can have PrefixRewrite only with PathExact or PathPrefix",
         )?;
         check_path("PrefixRewrite", &destination.prefix_rewrite)?;
-        check_count("status codes", destination.retry_on_status_codes.len(), CONDITIONS_MAX)?;
-        check_timeout("RequestTimeout", destination.request_timeout)?;
-        check_timeout("IdleTimeout", destination.idle_timeout)
+        check_count("status codes", destination.retry_on_status_codes.len(), CONDITIONS_MAX)
     }
 }
 

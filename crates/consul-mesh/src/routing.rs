@@ -6,10 +6,10 @@ use std::sync::Arc;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_registry::{Document, Registry, Stored};
 
-use crate::chain::Chain;
+use crate::chain::{Break, Chain};
 use crate::defaults::{GLOBAL, ServiceDefaults};
 use crate::entry::{Entry, Kind};
-use crate::fields::refuse_if;
+use crate::fields::{located, refuse_if};
 use crate::gateways::IngressGateway;
 use crate::protocol::Protocol;
 use crate::resolver::Resolver;
@@ -109,10 +109,10 @@ impl Routing {
         after.remove(kind, name);
         if let Some(new) = new {
             after.insert(new.clone());
-            after.check(new)?;
+            after.check(new).map_err(|broken| broken.refusal)?;
         }
         for entry in DEPENDENT_KINDS.into_iter().flat_map(|kind| after.all(kind)) {
-            if let Err(refusal) = after.check(entry)
+            if let Err(Break { refusal, .. }) = after.check(entry)
                 && self.check(entry).is_ok()
             {
                 return Err(refusal);
@@ -127,47 +127,54 @@ impl Routing {
         let (mut all, mut losses) = (self.clone(), Vec::new());
         new.iter().for_each(|entry| all.insert(entry.clone()));
         // A broken entry also breaks all that lead to it, so the innermost kind goes first.
-        while let Some((place, refusal)) = DEPENDENT_KINDS.into_iter().rev().find_map(|kind| {
-            let mut of_kind = new.iter().enumerate().filter(|(_, entry)| entry.kind() == kind);
-            of_kind.find_map(|(place, entry)| Some((place, all.check_alone(entry).err()?)))
-        }) {
-            let entry = new.remove(place);
+        while let Some((checked, Break { refusal, culprit })) =
+            DEPENDENT_KINDS.into_iter().rev().find_map(|kind| {
+                let mut of_kind = new.iter().enumerate().filter(|(_, entry)| entry.kind() == kind);
+                of_kind.find_map(|(place, entry)| Some((place, all.check(entry).err()?)))
+            })
+        {
+            let guilty = culprit.and_then(|(kind, name)| {
+                new.iter().position(|it| it.kind() == kind && it.name().eq_ignore_ascii_case(&name))
+            });
+            let entry = new.remove(guilty.unwrap_or(checked));
             all.remove(entry.kind(), entry.name());
             losses.push(format!("{} {:?} [{refusal}]", entry.kind().name(), entry.name()));
         }
         losses
     }
 
-    /// As [`Routing::check`], but a resolver is not blamed for its router or splitter.
-    fn check_alone(&self, entry: &Entry) -> Result<(), Refusal> {
-        match entry {
-            Entry::Resolver(_) => Chain::compile(self, entry.name(), Some(Protocol::Tcp)).map(drop),
-            _ => self.check(entry),
-        }
-    }
-
-    fn check(&self, entry: &Entry) -> Result<(), Refusal> {
+    fn check(&self, entry: &Entry) -> Result<(), Break> {
         match entry {
             Entry::Ingress(gateway) => self.check_listeners(gateway),
-            Entry::Router(_) | Entry::Splitter(_) | Entry::Resolver(_) => {
-                Chain::compile(self, entry.name(), None).map(drop)
+            // A splitter can hide the resolver from all callers except those with TCP.
+            Entry::Resolver(_) => {
+                [Some(Protocol::Tcp), None].into_iter().try_for_each(|protocol| {
+                    Chain::compile_or_blame(self, entry.name(), protocol).map(drop)
+                })
+            }
+            Entry::Router(_) | Entry::Splitter(_) => {
+                Chain::compile_or_blame(self, entry.name(), None).map(drop)
             }
             _ => Ok(()),
         }
     }
 
-    fn check_listeners(&self, gateway: &IngressGateway) -> Result<(), Refusal> {
+    fn check_listeners(&self, gateway: &IngressGateway) -> Result<(), Break> {
         for listener in &gateway.listeners {
             for service in &listener.services {
                 let (name, wanted) = (&service.name, listener.protocol());
-                let protocol = Chain::compile(self, name, None)?.protocol;
+                let protocol = Chain::compile_or_blame(self, name, None)?.protocol;
                 refuse_if(
                     protocol != wanted,
                     format_args!(
                         "service {name:?} has protocol \"{protocol}\", which does not match defined \
                          listener protocol \"{wanted}\""
                     ),
-                )?;
+                )
+                .map_err(|refusal| {
+                    let (port, gateway) = (listener.port, &gateway.name);
+                    located(refusal, format_args!("the listener on port {port} of ingress-gateway {gateway:?}"))
+                })?;
             }
         }
         Ok(())

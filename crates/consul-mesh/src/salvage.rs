@@ -18,10 +18,14 @@ use crate::intentions::{ServiceIntentions, Source};
 /// The extensions of Envoy that cannot refuse a call.
 const HARMLESS_EXTENSIONS: [&str; 3] =
     ["builtin/aws/lambda", "builtin/otel-access-logging", "builtin/property-override"];
+/// Release 0.4.0 left out these blocks of defaults. So a mistake in them must not cost the rest.
+const DISPENSABLE: [&str; 3] = ["Expose", "MeshGateway", "PassiveHealthCheck"];
 
 /// Collects entries in Consul's form.
 #[derive(Default)]
 pub struct Salvage {
+    /// Of the cluster that will store them.
+    datacenter: String,
     /// By their destination in lower case.
     intentions: BTreeMap<String, ServiceIntentions>,
     others: Vec<Entry>,
@@ -54,6 +58,19 @@ fn may_restrict(unenforced: Unenforced) -> bool {
     }
 }
 
+fn remove_dispensable(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(remove_dispensable),
+        Value::Object(fields) => fields.retain(|name, field| {
+            if fields::find(&fields::OPAQUE, name).is_none() {
+                remove_dispensable(field);
+            }
+            fields::find(&DISPENSABLE, name).is_none()
+        }),
+        _ => {}
+    }
+}
+
 /// Keeps the sources, so that the operator sees whom to allow again.
 fn deny_all(intentions: &mut ServiceIntentions) {
     intentions.sources.iter_mut().for_each(|source| source.action = Action::Deny);
@@ -63,9 +80,13 @@ fn deny_all(intentions: &mut ServiceIntentions) {
 }
 
 impl Salvage {
+    pub(crate) fn new(datacenter: &str) -> Self {
+        Self { datacenter: datacenter.to_owned(), ..Self::default() }
+    }
+
     /// Takes the entries in the setting `config_entries`.
-    pub fn of_settings(blocks: &Value) -> Salvaged {
-        let mut salvage = Self::default();
+    pub fn of_settings(blocks: &Value, datacenter: &str) -> Salvaged {
+        let mut salvage = Self::new(datacenter);
         for block in fields::items(blocks.clone()) {
             let listed = fields::items(fields::get(&block, "bootstrap").clone());
             listed.into_iter().flat_map(fields::items).for_each(|entry| salvage.add(entry));
@@ -150,18 +171,26 @@ impl Salvage {
                 self.close(name, &part);
             }
         }
+        if let Err(refusal) = Entry::decode(entry.clone(), &self.datacenter) {
+            let mut reduced = entry.clone();
+            remove_dispensable(&mut reduced);
+            if Entry::decode(reduced.clone(), &self.datacenter).is_ok() {
+                self.lose(format!("{} of {title} [{refusal}]", DISPENSABLE.join(", ")));
+                entry = reduced;
+            }
+        }
         self.add_whole(&title, entry);
     }
 
     fn add_whole(&mut self, title: &str, entry: Value) {
-        match Entry::decode(entry) {
+        match Entry::decode(entry, &self.datacenter) {
             Ok(entry) => self.others.push(entry),
             Err(refusal) => self.lose(format!("{title} [{refusal}]")),
         }
     }
 
     pub(crate) fn finish(self) -> Salvaged {
-        let Self { intentions, others: mut entries, closed, is_all_closed, mut losses } = self;
+        let Self { intentions, others: mut entries, closed, is_all_closed, mut losses, .. } = self;
         for (key, mut intentions) in intentions {
             if is_all_closed || closed.contains(&key) {
                 deny_all(&mut intentions);

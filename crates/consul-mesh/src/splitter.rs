@@ -62,7 +62,7 @@ impl<'de> Deserialize<'de> for Weight {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match f64::deserialize(deserializer)? {
             percent @ 0.0..=100.0 => Ok(Self((percent * 100.0).round() as u32)),
-            other => Err(D::Error::custom(format!("Weight is {other}, but must be from 0 to 100"))),
+            other => Err(D::Error::custom(format!("expected a number from 0 to 100, not {other}"))),
         }
     }
 }
@@ -79,7 +79,8 @@ impl Splitter {
             refuse_if(
                 !seen.insert((service.to_ascii_lowercase(), subset)),
                 format_args!(
-                    "split destination occurs more than once: service={service:?}, subset={subset:?}"
+                    "split destination occurs more than once: service={service:?}, subset={subset:?} \
+                     (in Splits[{place}])"
                 ),
             )?;
         }

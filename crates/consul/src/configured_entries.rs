@@ -8,7 +8,7 @@ use std::sync::Arc;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_catalog::store::Store;
 use quorate_consul_mesh::http_mode::HttpMode;
-use quorate_consul_mesh::{Entry, Routing, Salvage, stored};
+use quorate_consul_mesh::{Entry, Routing, stored};
 use quorate_registry::{Command, Operation, Registry, Row, Snapshot};
 
 use crate::consul::{Consul, lock};
@@ -30,7 +30,7 @@ impl Consul {
     pub(crate) async fn create_missing_entries(&self) -> Result<(), Refusal> {
         let (store, settings) = (self.store(), self.settings());
         let mut missing = Vec::new();
-        for entry in Salvage::of_settings(&settings.config_entries).entries {
+        for entry in settings.configured_entries().entries {
             let (kind, name) = (entry.kind(), entry.name().to_owned());
             if !store.read(move |registry| stored::find(registry, kind, &name).is_some()).await? {
                 missing.push(entry);
@@ -93,7 +93,7 @@ impl MissingEntries {
         store: &Store,
         row_bytes_max: usize,
     ) -> Result<Self, Refusal> {
-        let mut entries = Salvage::of_settings(&settings.config_entries).entries;
+        let mut entries = settings.configured_entries().entries;
         if entries.iter().any(Entry::needs_http_level) && !store.has_http_mesh_level().await? {
             entries = below_http_level(&entries);
         }

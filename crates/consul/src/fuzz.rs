@@ -31,6 +31,6 @@ fn fuzz_dns_queries() {
 #[test]
 fn fuzz_consul_snapshots() {
     fuzz(20, &[pack(json!({}), &Registry::default().snapshot()).unwrap()], |bytes| {
-        unpack(bytes, 1000, |_| Ok(())).is_ok()
+        unpack(bytes, "dc1", 1000, |_| Ok(())).is_ok()
     });
 }

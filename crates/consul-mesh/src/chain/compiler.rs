@@ -7,7 +7,8 @@ use quorate_consul_catalog::limits::check_count;
 use quorate_consul_catalog::refusal::Refusal;
 
 use super::{Branch, Chain, Share, Split, Step, Target};
-use crate::fields::refuse_if;
+use crate::entry::Kind;
+use crate::fields::{located, refuse_if};
 use crate::protocol::Protocol;
 use crate::resolver::{Reference, Resolver};
 use crate::router::Route;
@@ -30,7 +31,7 @@ struct Wanted<'a> {
 
 impl<'a> Wanted<'a> {
     /// A subset belongs to its service, so another service drops it.
-    fn following(self, Reference { service, service_subset }: &'a Reference) -> Self {
+    fn following(self, Reference { service, service_subset, .. }: &'a Reference) -> Self {
         let is_own = service.is_empty() || service.eq_ignore_ascii_case(self.service);
         match (is_own, &**service_subset) {
             (true, "") => self,
@@ -44,12 +45,65 @@ impl<'a> Wanted<'a> {
     }
 }
 
+/// The part of an entry that leads to a service.
+#[derive(Clone, Copy)]
+enum Link {
+    Route(usize),
+    /// All of an entry of this kind.
+    Whole(Kind),
+    Split(usize),
+    Redirect,
+    Failover,
+}
+
+impl Link {
+    fn kind(self) -> Kind {
+        match self {
+            Self::Route(_) => Kind::ServiceRouter,
+            Self::Whole(kind) => kind,
+            Self::Split(_) => Kind::ServiceSplitter,
+            Self::Redirect | Self::Failover => Kind::ServiceResolver,
+        }
+    }
+
+    /// `service` names its entry.
+    fn blame(self, service: &str, refusal: Refusal) -> Break {
+        let (kind, field) = (
+            self.kind(),
+            match self {
+                Self::Route(place) => format!("Routes[{place}] of "),
+                Self::Whole(_) => String::new(),
+                Self::Split(place) => format!("Splits[{place}] of "),
+                Self::Redirect => "Redirect of ".to_owned(),
+                Self::Failover => "Failover of ".to_owned(),
+            },
+        );
+        let refusal = located(refusal, format_args!("{field}{} {service:?}", kind.name()));
+        Break { refusal, culprit: Some((kind, service.to_owned())) }
+    }
+}
+
+/// Why a chain does not compile.
+pub(crate) struct Break {
+    pub(crate) refusal: Refusal,
+    /// The kind and name of the entry that leads to the mistake.
+    pub(crate) culprit: Option<(Kind, String)>,
+}
+
+impl From<Refusal> for Break {
+    fn from(refusal: Refusal) -> Self {
+        Self { refusal, culprit: None }
+    }
+}
+
 struct Compiler<'a> {
+    /// The link that was followed last, and the name of its entry.
+    latest: Option<(Link, &'a str)>,
     routing: &'a Routing,
     service: &'a str,
     /// Of the first service that was met. All others must have the same.
     protocol: Option<Protocol>,
-    uses_splitters: bool,
+    sees_requests: bool,
     visits: usize,
     splits: Vec<Split>,
     targets: Vec<Target>,
@@ -62,38 +116,67 @@ impl Chain {
         service: &str,
         protocol: Option<Protocol>,
     ) -> Result<Self, Refusal> {
-        let sees_requests = protocol.is_none_or(Protocol::is_http);
+        Self::compile_or_blame(routing, service, protocol).map_err(|broken| broken.refusal)
+    }
+
+    pub(crate) fn compile_or_blame(
+        routing: &Routing,
+        service: &str,
+        protocol: Option<Protocol>,
+    ) -> Result<Self, Break> {
         let mut compiler = Compiler {
+            latest: None,
             routing,
             service,
             protocol: None,
-            uses_splitters: sees_requests,
+            sees_requests: protocol.is_none_or(Protocol::is_http),
             visits: 0,
             splits: Vec::new(),
             targets: Vec::new(),
         };
-        let mut routes = None;
-        if let Some(router) = routing.router(service).filter(|_| sees_requests) {
-            compiler.note_protocol(service)?;
-            let branches = router.routes.iter().map(|route| compiler.branch(route));
+        compiler.chain(protocol).map_err(|refusal| match compiler.latest {
+            Some((link, service)) => link.blame(service, refusal),
+            None => refusal.into(),
+        })
+    }
+}
+
+impl<'a> Compiler<'a> {
+    fn chain(&mut self, protocol: Option<Protocol>) -> Result<Chain, Refusal> {
+        let (service, mut routes) = (self.service, None);
+        let (router, splitter) = (self.routing.router(service), self.routing.splitter(service));
+        if let Some(router) = router.filter(|_| self.sees_requests) {
+            self.note_protocol(service)?;
+            let branches = router.routes.iter().enumerate().map(|(place, route)| {
+                self.latest = Some((Link::Route(place), service));
+                self.branch(route)
+            });
             routes = Some(branches.collect::<Result<_, _>>()?);
+            self.latest = Some((Link::Whole(Kind::ServiceRouter), service));
         }
-        let otherwise = compiler.step(Wanted { service, subset: "" })?;
-        let Compiler { protocol: declared, splits, targets, .. } = compiler;
-        let declared = declared.unwrap_or_default();
+        let otherwise = self.step(Wanted { service, subset: "" })?;
+        let declared = self.protocol.unwrap_or_default();
+        let needing_http =
+            if splitter.is_some() { Kind::ServiceSplitter } else { Kind::ServiceRouter };
+        self.latest = Some((Link::Whole(needing_http), service));
         refuse_if(
-            !declared.is_http() && (routes.is_some() || !splits.is_empty()),
+            !declared.is_http() && (routes.is_some() || !self.splits.is_empty()),
             format_args!(
                 "discovery chain {service:?} uses a protocol \"{declared}\" that does not permit \
                  advanced routing or splitting behavior"
             ),
         )?;
-        let protocol = protocol.unwrap_or(declared);
-        Ok(Self { service: service.to_owned(), protocol, routes, otherwise, splits, targets })
+        Ok(Chain {
+            service: service.to_owned(),
+            protocol: protocol.unwrap_or(declared),
+            skips_routing: !self.sees_requests && (router.is_some() || splitter.is_some()),
+            routes,
+            otherwise,
+            splits: std::mem::take(&mut self.splits),
+            targets: std::mem::take(&mut self.targets),
+        })
     }
-}
 
-impl<'a> Compiler<'a> {
     fn note_protocol(&mut self, service: &str) -> Result<(), Refusal> {
         let protocol = self.routing.protocol(service);
         let first = *self.protocol.get_or_insert(protocol);
@@ -120,7 +203,7 @@ impl<'a> Compiler<'a> {
 
     /// Naming a subset bypasses the splitter of its service.
     fn splitter_for(&self, wanted: Wanted<'_>) -> Option<&'a Splitter> {
-        let applies = self.uses_splitters && wanted.subset.is_empty();
+        let applies = self.sees_requests && wanted.subset.is_empty();
         self.routing.splitter(wanted.service).filter(|_| applies)
     }
 
@@ -149,7 +232,8 @@ impl<'a> Compiler<'a> {
         self.visits += 1;
         check_count("uses of splitters in a discovery chain", self.visits, VISITS_MAX)?;
         let mut shares = Vec::new();
-        for split in &splitter.splits {
+        for (place, split) in splitter.splits.iter().enumerate() {
+            self.latest = Some((Link::Split(place), &splitter.name));
             let wanted =
                 Wanted { service: splitter.service_of(split), subset: &split.service_subset };
             match self.splitter_for(wanted).filter(|inner| inner.name != splitter.name) {
@@ -176,6 +260,7 @@ impl<'a> Compiler<'a> {
         let rule = rules.and_then(|rules| rules.get(wanted.subset).or_else(|| rules.get(WILDCARD)));
         let other = rule.map(|reference| wanted.following(reference));
         if let Some(other) = other.filter(|other| other.key() != wanted.key()) {
+            self.latest = Some((Link::Failover, wanted.service));
             let other = self.resolve(other)?;
             self.targets[place].failover = Some(self.target(other)?);
         }
@@ -196,7 +281,10 @@ impl<'a> Compiler<'a> {
             let Some(resolver) = self.routing.resolver(service) else { return Ok(wanted) };
             let redirected = resolver.redirect.as_ref().map(|other| wanted.following(other));
             wanted = match redirected.filter(|other| other.key() != wanted.key()) {
-                Some(other) => other,
+                Some(other) => {
+                    self.latest = Some((Link::Redirect, service));
+                    other
+                }
                 None if wanted.subset.is_empty() && !resolver.default_subset.is_empty() => {
                     Wanted { service, subset: &resolver.default_subset }
                 }

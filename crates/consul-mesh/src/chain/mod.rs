@@ -13,6 +13,7 @@ mod rendering;
 use quorate_consul_catalog::formats::GoDuration;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::compiler::Break;
 pub use self::rendering::{Names, Overrides, render};
 use crate::protocol::Protocol;
 use crate::resolver::Subset;
@@ -25,6 +26,8 @@ use crate::splitter::Weight;
 pub struct Chain {
     pub service: String,
     pub protocol: Protocol,
+    /// Whether the service has a router or splitter, which this caller skips because it uses TCP.
+    pub skips_routing: bool,
     /// `None` without a router.
     pub routes: Option<Vec<Branch>>,
     /// For every connection, and for each request that no route takes.
@@ -87,6 +90,7 @@ impl Chain {
         Self {
             service: service.to_owned(),
             protocol,
+            skips_routing: false,
             routes: None,
             otherwise: Step::Target(0),
             splits: Vec::new(),

@@ -22,8 +22,8 @@ fn fuzz_configuration_entries() {
     ];
     fuzz(4, &samples, |bytes| {
         let Ok(fields) = hcl::parse(&String::from_utf8_lossy(bytes)) else { return false };
-        let salvaged = Salvage::of_settings(&json!({ "bootstrap": fields }));
-        let Ok(entry) = Entry::decode(Value::Object(fields)) else { return false };
+        let salvaged = Salvage::of_settings(&json!({ "bootstrap": fields }), "dc1");
+        let Ok(entry) = Entry::decode(Value::Object(fields), "dc1") else { return false };
         assert_eq!(json!(salvaged.entries), json!([entry]), "a valid entry loses nothing");
         let _ = Routing::default().check_change(entry.kind(), entry.name(), Some(&entry));
         true

@@ -112,9 +112,9 @@ impl Mesh {
             ["levels", ref names @ ..] => {
                 lines.push(Vec::from_iter(names.iter().map(|name| self.level(name))).join(" "));
             }
-            ["write", ..] => self.change(&Change::Write(Entry::decode(parsed())?))?,
+            ["write", ..] => self.change(&Change::Write(Entry::decode(parsed(), "dc1")?))?,
             ["salvage", ..] => {
-                let mut salvaged = Salvage::of_settings(&parsed());
+                let mut salvaged = Salvage::of_settings(&parsed(), "dc1");
                 salvaged.losses.extend(Routing::default().retain_fitting(&mut salvaged.entries));
                 self.registry = Registry::default();
                 self.apply(salvaged.entries.iter().map(stored::bootstrap).collect());

@@ -3,10 +3,11 @@
 
 use std::ops::RangeInclusive;
 
-use quorate_consul_mesh::{Action, DefaultPolicy, Salvage};
+use quorate_consul_mesh::{Action, DefaultPolicy, Salvage, Salvaged};
 use serde_json::Value;
 
 use super::Settings;
+use crate::endpoints::mesh::entries::check_filters;
 
 const EXPOSED_CHECK_PORTS: RangeInclusive<u16> = 21500..=21755;
 
@@ -43,8 +44,20 @@ impl Settings {
         (!setting.is_null() && setting != "").then_some(DefaultPolicy::Configured(action))
     }
 
+    /// The valid entries of `config_entries`.
+    pub(crate) fn configured_entries(&self) -> Salvaged {
+        let Salvaged { mut entries, mut losses } =
+            Salvage::of_settings(&self.config_entries, &self.datacenter);
+        entries.retain(|entry| {
+            let Err(refusal) = check_filters(entry) else { return true };
+            losses.push(format!("{} {:?} [{refusal}]", entry.kind().name(), entry.name()));
+            false
+        });
+        Salvaged { entries, losses }
+    }
+
     pub(super) fn warnings_of_mesh(&self) -> Vec<String> {
-        let losses = Salvage::of_settings(&self.config_entries).losses;
+        let losses = self.configured_entries().losses;
         let mut warnings =
             Vec::from_iter(losses.iter().map(|loss| format!("config_entries: left out {loss}")));
         let policy = &self.default_intention_policy;
@@ -63,6 +76,15 @@ mod tests {
     use crate::Source;
 
     #[test]
+    fn a_resolver_with_an_impossible_filter_is_left_out() {
+        let text = r#"config_entries { bootstrap { kind = "service-resolver", name = "web",
+            subsets { v1 { filter = "Service.Tags == v1" } } } }"#;
+        let salvaged =
+            Settings::load(&[Source::Text(text.to_owned())]).unwrap().configured_entries();
+        assert!(salvaged.entries.is_empty() && salvaged.losses[0].contains("is a list"));
+    }
+
+    #[test]
     fn the_entries_of_all_sources_stay_apart_and_mistakes_only_warn() {
         let sources = [
             r#"config_entries { bootstrap { kind = "proxy-defaults", name = "global" }
@@ -73,7 +95,7 @@ mod tests {
         ];
         let settings = Settings::load(&sources.map(|text| Source::Text(text.to_owned()))).unwrap();
         assert_eq!(
-            serde_json::to_string(&Salvage::of_settings(&settings.config_entries).entries).unwrap(),
+            serde_json::to_string(&settings.configured_entries().entries).unwrap(),
             r#"[{"Name":"global"},{"Name":"db","Sources":[{"Name":"a","Action":"deny"},{"Name":"b","Action":"allow"}]}]"#
         );
         assert_eq!(settings.intention_policy(), Some(DefaultPolicy::Configured(Action::Deny)));

@@ -10,7 +10,7 @@ use quorate_consul_catalog::formats::json;
 use quorate_consul_catalog::limits::check_count;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_catalog::work::{Steps, Work};
-use quorate_consul_mesh::{COLLECTION, Defaults};
+use quorate_consul_mesh::{COLLECTION, Defaults, Protocol};
 use quorate_registry::{Indexed, Registry, Scope, Service, Stored};
 use quorate_store_service::Consistency;
 use serde_json::{Map, Value};
@@ -22,7 +22,13 @@ const MERGED_BYTES_MAX: usize = 32 << 20;
 /// Destinations in one answer. Each costs a read of its defaults.
 const DESTINATIONS_MAX: usize = 1024;
 
-fn add_missing(own: &mut Map<String, Value>, defaults: Map<String, Value>) {
+fn add_missing(own: &mut Map<String, Value>, mut defaults: Map<String, Value>) {
+    // A proxy that takes HTTP as TCP passes forged headers, so an empty key must not hide the default.
+    if Protocol::in_config(own).is_some() {
+        defaults.retain(|key, _| !Protocol::is_key(key));
+    } else if Protocol::in_config(&defaults).is_some() {
+        own.retain(|key, _| !Protocol::is_key(key));
+    }
     for (key, value) in defaults {
         own.entry(key).or_insert(value);
     }
@@ -101,4 +107,19 @@ async fn places_by_destination(
         Ok(places)
     };
     call.consul.workers.run(Steps::Short, job).await
+}
+
+#[test]
+fn a_protocol_counts_in_any_letter_case_unless_it_is_empty() {
+    use serde_json::{from_value, json};
+    for (own, defaults, expected) in [
+        (json!({}), json!({"Protocol": "http"}), Protocol::Http),
+        (json!({"protocol": ""}), json!({"protocol": "http"}), Protocol::Http),
+        (json!({"protocol": null}), json!({"Protocol": "http"}), Protocol::Http),
+        (json!({"Protocol": "grpc"}), json!({"protocol": "http"}), Protocol::Grpc),
+    ] {
+        let mut own = from_value(own).unwrap();
+        add_missing(&mut own, from_value(defaults).unwrap());
+        assert_eq!(Protocol::of_config(&own), Some(expected));
+    }
 }

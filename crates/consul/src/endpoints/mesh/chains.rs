@@ -1,6 +1,6 @@
 //! Compiled chains: in Consul's form for clients, and in our own for agents.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use quorate_consul_authority::Roots;
 use quorate_consul_catalog::acl::{Level, Resource};
@@ -8,6 +8,7 @@ use quorate_consul_catalog::limits::{BODY_BYTES_MAX, check_count};
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_mesh::chain::{self, Chain, Names, Overrides};
 use quorate_consul_mesh::{Protocol, Routing};
+use quorate_net::rate_limit::RateLimit;
 
 use super::scopes;
 use crate::exchange::{Answer, Call, Origin};
@@ -58,10 +59,22 @@ pub(crate) async fn for_agent(call: &Call) -> Answer {
             let protocol = Protocol::named(protocol);
             // One chain that is hidden or broken must not keep the others from a proxy.
             let is_readable = call.rights.reads(Resource::Service, name);
-            let compiled = is_readable.then(|| Chain::compile(&routing, name, protocol).ok());
+            let compiled = is_readable.then(|| {
+                Chain::compile(&routing, name, protocol)
+                    .inspect_err(|error| warn_of_break(name, error))
+                    .ok()
+            });
             compiled.flatten().unwrap_or_else(|| Chain::direct(name, protocol.unwrap_or_default()))
         };
         call.long_json(work, &Vec::from_iter(work.over(call.values("service")).map(compile)))
     });
     Ok(reply.await?.read_at(origin))
+}
+
+/// Writes keep every chain whole, but a restore can meet the entries of the settings.
+fn warn_of_break(service: &str, error: &Refusal) {
+    static WARNINGS: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
+    if WARNINGS.report().is_some() {
+        tracing::warn!(service, %error, "a discovery chain is broken, so proxies call all instances");
+    }
 }

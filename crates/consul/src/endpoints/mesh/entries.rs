@@ -16,19 +16,21 @@ fn expected_index(call: &Call) -> Result<Option<u64>, Refusal> {
     if call.value("cas").is_empty() { Ok(None) } else { call.number("cas") }
 }
 
-/// Also refuses a filter that names an unknown field. It would fail only when a proxy uses it.
-fn decode(body: Value) -> Result<Entry, Refusal> {
-    let entry = Entry::decode(body)?;
-    if let Entry::Resolver(resolver) = &entry {
-        let sample = render::instance_sample();
-        resolver.subsets.iter().try_for_each(|(name, subset)| subset.check(name, &sample))?;
-    }
-    Ok(entry)
+/// Refuses a filter that does not fit the fields of an instance. It would fail only when a proxy
+/// uses it.
+pub(crate) fn check_filters(entry: &Entry) -> Result<(), Refusal> {
+    let Entry::Resolver(resolver) = entry else { return Ok(()) };
+    let sample = render::instance_sample();
+    resolver.subsets.iter().try_for_each(|(name, subset)| subset.check(name, &sample))
 }
 
 pub(crate) async fn write(call: &Call) -> Answer {
-    let body: Value = call.decode().await?;
-    let entry = call.consul.workers.run(Steps::Long, move |_| decode(body.clone())).await?;
+    let (body, datacenter) = (call.decode::<Value>().await?, call.settings.datacenter.clone());
+    let decoding = call.consul.workers.run(Steps::Long, move |_| {
+        let entry = Entry::decode(body.clone(), &datacenter)?;
+        check_filters(&entry).map(|()| entry)
+    });
+    let entry = decoding.await?;
     Ok(call.json(&apply(call, Change::Write(entry), expected_index(call)?).await?))
 }
 

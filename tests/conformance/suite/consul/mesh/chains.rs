@@ -12,6 +12,7 @@ use crate::consul::fleet::Host;
 use crate::number;
 
 const CHANGES: usize = 40;
+const TCP: &str = r#"{"OverrideProtocol": "tcp"}"#;
 const KINDS: [&str; 7] = [
     "ingress-gateway",
     "terminating-gateway",
@@ -44,14 +45,16 @@ impl Generator {
 
     fn resolver(&mut self) -> Value {
         let both = json!({"v1": {"Filter": "Service.Meta.v == 1"}, "v2": {"OnlyPassing": true}});
-        let (redirect, failover) =
-            (self.reference(), json!({self.random.pick(&["*", "*", "v1"]): self.reference()}));
+        let (mut redirect, mut other) = (self.reference(), self.reference());
+        redirect["Datacenter"] = self.random.pick(&["", "", "dc1"]).into();
+        other["Datacenters"] = self.one_of(&[json!([]), json!([]), json!(["dc1"])]);
+        let failover = json!({self.random.pick(&["*", "*", "v1"]): other});
         let subsets =
             [both.clone(), both.clone(), both, json!({"v1": {}}), json!({}), json!({"V 1": {}})];
         json!({
             "Subsets": self.one_of(&subsets),
             "DefaultSubset": self.random.pick(&["", "", "v1", "v2"]),
-            "ConnectTimeout": self.random.pick(&["0s", "90s"]),
+            "ConnectTimeout": self.one_of(&[json!("0s"), json!("90s"), json!(2_000_000_000)]),
             "Redirect": self.one_of(&[Value::Null, Value::Null, Value::Null, redirect]),
             "Failover": self.one_of(&[Value::Null, Value::Null, failover]),
         })
@@ -69,7 +72,7 @@ impl Generator {
         ];
         let splits = self.random.pick(&choices).iter().map(|&weight| {
             let mut split = self.reference();
-            split["Weight"] = weight.into();
+            split["Weight"] = self.one_of(&[weight.into(), weight.to_string().into()]);
             split
         });
         json!({"Splits": Vec::from_iter(splits)})
@@ -88,7 +91,7 @@ impl Generator {
         let mut destination = self.reference();
         destination["PrefixRewrite"] = self.random.pick(&["", "", "/new"]).into();
         destination["RequestTimeout"] = self.random.pick(&["0s", "1500ms"]).into();
-        destination["NumRetries"] = self.random.pick(&[0, 3]).into();
+        destination["NumRetries"] = self.one_of(&[json!(0), json!(3), json!("3")]);
         json!({"Match": {"HTTP": conditions}, "Destination": destination})
     }
 
@@ -153,6 +156,8 @@ fn comparable(value: &Value) -> Value {
                 Map::from_iter(fields.iter().map(|(key, field)| (name(key), comparable(field))));
             let mut dropped = vec!["CreateIndex", "ModifyIndex", "Partition", "Namespace"];
             dropped.extend(kept.contains_key("StartNode").then_some("Default"));
+            // Each program has its own digest.
+            kept.entry("CustomizationHash").and_modify(|digest| *digest = true.into());
             dropped.extend(kept.contains_key("SNI").then_some("ConnectTimeout"));
             let is_empty =
                 |field: &Value| [json!(null), json!({}), json!([]), json!(0.0)].contains(field);
@@ -223,8 +228,11 @@ impl Both {
         // Consul checks only the chains that name the changed service, and so can break another.
         let mut is_broken = false;
         for service in services {
-            is_broken |=
-                self.consul.status("GET", &format!("discovery-chain/{service}"), "").await == 500;
+            // Nor does it check the chain of a caller with TCP.
+            for overrides in ["{}", TCP] {
+                let path = format!("discovery-chain/{service}");
+                is_broken |= self.consul.status("POST", &path, overrides).await == 500;
+            }
         }
         // Nor does it check gateways for `proxy-defaults`. It then refuses their own entries.
         for gateway in self.consul.get("config/ingress-gateway").await.as_array().unwrap() {
@@ -289,6 +297,7 @@ async fn play(both: &mut Both, seed: u64) -> [usize; 2] {
         both.compare("GET", &format!("catalog/gateway-services/{name}"), "").await;
         for service in &services {
             both.compare("GET", &format!("discovery-chain/{service}"), "").await;
+            both.compare("POST", &format!("discovery-chain/{service}"), TCP).await;
         }
     }
     counts
@@ -308,5 +317,6 @@ async fn a_real_consul_has_the_same_entries_and_chains() {
                 .await;
         totals = [totals[0] + counts[0], totals[1] + counts[1]];
     }
+    assert!(totals.iter().all(|&total| total as u64 >= count), "a one-sided generator: {totals:?}");
     println!("{count} sequences: both accepted {} changes, and refused {}", totals[0], totals[1]);
 }
