@@ -12,6 +12,7 @@ use quorate_consul_catalog::definitions::proxy_config::{
     self, Number, ProxyConfig, UpstreamConfig,
 };
 use quorate_consul_catalog::formats::{GoDuration, json};
+use quorate_consul_mesh::Protocol;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -52,6 +53,8 @@ pub(crate) struct CallSettings {
 #[serde(default)]
 pub(crate) struct EnvoyConfig {
     pub(crate) balance_inbound_connections: Balance,
+    /// The load balancers in front of an ingress gateway, whose `X-Forwarded-*` headers count.
+    pub(crate) envoy_gateway_trusted_hops: Number,
 }
 
 /// For requests to the application. Zero is no limit.
@@ -139,7 +142,6 @@ impl Settings {
             let problem = "an exposed path has the port of the public listener";
             return Err(ProxyError::Invalid(problem.to_owned()));
         }
-        decode::<LocalTimeouts>(&service.proxy.config)?;
         let (gateway_addresses, gateway_calls) = match service.gateway_kind() {
             Some(_) => {
                 (gateway_addresses(service, host)?, CallSettings::of(&service.proxy.config)?)
@@ -162,6 +164,23 @@ impl Settings {
                 .map(UpstreamSettings::of)
                 .collect::<Result<_, _>>()?,
         })
+    }
+
+    /// The invalid settings that have no effect. Release 0.4.0 did not read them, so they must not
+    /// stop a proxy.
+    pub fn ignored(proxy: &Proxy) -> Vec<String> {
+        let timeouts = proxy_config::decode::<LocalTimeouts>(&proxy.config).err();
+        let upstreams = proxy.upstreams.iter().map(|upstream| &upstream.config);
+        let protocols = upstreams.chain([&proxy.config]).filter_map(|config| {
+            let name =
+                Protocol::in_config(config).filter(|_| Protocol::of_config(config).is_none());
+            Some(format!("the protocol {}: use tcp, http, http2 or grpc", name?))
+        });
+        timeouts
+            .map(|error| format!("its local timeouts: {error}"))
+            .into_iter()
+            .chain(protocols)
+            .collect()
     }
 
     /// The address of the exposed paths.
@@ -276,7 +295,6 @@ mod tests {
                 json!(r#"{"name": "local_app"}"#),
                 "other than",
             ),
-            ("Config", "local_request_timeout_ms", json!("1s"), "local_request_timeout_ms"),
             ("Config", "bind_address", json!("web.example"), "bind_address is \"web.example\""),
             ("Config", "bind_port", json!(65536), "bind_port: \"65536\" is not"),
             ("Config", "max_inbound_connections", json!(-1), "max_inbound_connections: \"-1\""),
@@ -296,6 +314,19 @@ mod tests {
                 ProxyService::runnable(registration).and_then(|service| Settings::of(&service));
             let refusal = settings.err().unwrap().to_string();
             assert!(refusal.contains(error), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn a_mistake_that_an_earlier_release_ignored_only_warns() {
+        for (key, value) in [("local_request_timeout_ms", "30s"), ("protocol", "htttp")] {
+            let mut registration = fixtures::registration();
+            registration["Proxy"]["Config"][key] = value.into();
+            let service = ProxyService::runnable(registration).unwrap();
+            assert!(Settings::of(&service).is_ok());
+            assert!(
+                matches!(&Settings::ignored(&service.proxy)[..], [only] if only.contains(value))
+            );
         }
     }
 

@@ -65,6 +65,8 @@ pub struct Terminated {
     pub leaf: Option<Arc<Leaf>>,
     pub callers: Arc<Callers>,
     pub defaults: Arc<Defaults>,
+    /// Of its resolver; empty for the whole service.
+    pub default_subset: String,
     /// The whole service, and then each subset of its resolver.
     pub subsets: Vec<TerminatedSubset>,
 }

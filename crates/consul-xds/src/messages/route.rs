@@ -13,7 +13,6 @@ messages! {
         1 name: String = [string],
         2 domains: Vec<String> = [string, repeated],
         3 routes: Vec<Route> = [message, repeated],
-        13 request_headers_to_remove: Vec<String> = [string, repeated],
         15 typed_per_filter_config: Vec<NamedAny> = [message, repeated],
     }
     Route {

@@ -38,7 +38,7 @@ pub(super) fn local(
         connect_timeout: Some(
             config.local_connect_timeout_ms.milliseconds_or(CONNECT_TIMEOUT).into(),
         ),
-        // The listener enforces this limit. Envoy's defaults for clusters must not undercut it.
+        // Envoy's defaults for clusters must not undercut this limit.
         circuit_breakers: config.max_inbound_connections.given().map(|limit| {
             let requests =
                 Some(limit).filter(|&limit| protocol.is_http() && limit > ENVOY_REQUESTS_MAX);
@@ -91,6 +91,13 @@ pub(super) fn discovered(
         outlier_detection: envoy.passive_health_check.as_ref().map(outlier_detection),
         typed_extension_protocol_options: protocol_options(protocol),
         ..Cluster::default()
+    }
+}
+
+/// Lowers the limit of connections. A cluster of HTTP has thresholds, and queues further requests.
+pub(super) fn limit_connections(cluster: &mut Cluster, limit: u32) {
+    for thresholds in cluster.circuit_breakers.iter_mut().flat_map(|all| &mut all.thresholds) {
+        thresholds.max_connections = Some(thresholds.max_connections.unwrap_or(limit).min(limit));
     }
 }
 

@@ -40,7 +40,7 @@ impl<'a> Ports<'a> {
         };
         for (&port, paths) in &self.0 {
             let name = guards::of_exposed_port(port);
-            resources.add_routes(&routes::to_application(&name, paths.iter().map(route).collect()));
+            resources.add_routes(&routes::for_any_host(&name, paths.iter().map(route).collect()));
         }
     }
 

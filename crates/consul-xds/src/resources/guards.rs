@@ -4,9 +4,10 @@
 //! listeners when its token is refused. So each guard that Envoy still asks for, and that the proxy
 //! no longer has, is replaced by a guard that admits no caller.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Kind, routes, tls};
+use crate::messages::route::RouteConfiguration;
 use crate::messages::{Any, Packed as _};
 
 /// The secret of a sidecar's TCP listener.
@@ -35,17 +36,24 @@ pub(super) struct Closing {
     roots: String,
     /// The services whose intentions are not known yet, as after a restart of the agent.
     pub(super) spared: BTreeSet<String>,
+    /// By service: the routes for a subset that was removed, whose callers are still switching.
+    pub(super) substitutes: BTreeMap<String, RouteConfiguration>,
 }
 
 impl Closing {
     pub(super) fn new(roots: &str) -> Self {
-        Self { roots: roots.to_owned(), spared: BTreeSet::new() }
+        Self { roots: roots.to_owned(), spared: BTreeSet::new(), substitutes: BTreeMap::new() }
     }
 
     pub(super) fn resource(&self, kind: Kind, name: &str) -> Option<Any> {
-        let is_spared = name.split('/').nth(1).is_some_and(|service| self.spared.contains(service));
-        (is_guard(kind, name) && !is_spared).then(|| match kind {
-            Kind::Secret => tls::no_callers(&self.roots, name).pack(),
+        let service = name.split('/').nth(1);
+        let is_spared = service.is_some_and(|service| self.spared.contains(service));
+        let substitute = service.and_then(|service| self.substitutes.get(service));
+        (is_guard(kind, name) && !is_spared).then(|| match (kind, substitute) {
+            (Kind::Secret, _) => tls::no_callers(&self.roots, name).pack(),
+            (_, Some(routes)) => {
+                RouteConfiguration { name: name.to_owned(), ..routes.clone() }.pack()
+            }
             // An inbound listener denies every request for which its routes have no rule.
             _ => routes::for_any_host(name, Vec::new()).pack(),
         })

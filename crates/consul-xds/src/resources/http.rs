@@ -7,6 +7,11 @@ use crate::messages::json::{extension, pack};
 use crate::messages::listener::Filter;
 
 pub(super) const RBAC_FILTER: &str = "envoy.filters.http.rbac";
+/// Every spelling of `X-Forwarded-Client-Cert`. Envoy guards only that with hyphens, but PHP reads
+/// `.` and `_` as a hyphen, and some servers of CGI any sign. Other headers with these must pass.
+const CALLER_HEADER: &str = "x[^a-z0-9]forwarded[^a-z0-9]client[^a-z0-9]cert";
+/// No other limit ends a connection whose request never completes its head.
+const HEAD_TIMEOUT: &str = "60s";
 
 /// Who sends the requests of a listener.
 #[derive(Clone, Copy)]
@@ -15,13 +20,12 @@ pub(super) enum Clients {
     Mesh,
     /// The application of a sidecar.
     Application,
-    /// The clients of an ingress gateway.
-    Outside,
+    /// The clients of an ingress gateway, behind this many load balancers.
+    Outside { trusted_hops: u32 },
     /// Checks and collectors of metrics.
     Monitors,
 }
 
-/// Except for [`Clients::Mesh`], Envoy's default removes a client's `X-Forwarded-Client-Cert`.
 pub(super) fn manager(
     clients: Clients,
     stat_prefix: &str,
@@ -37,10 +41,17 @@ pub(super) fn manager(
     let mut manager = json!({
         "stat_prefix": stat_prefix,
         "rds": { "route_config_name": routes, "config_source": source },
+        "early_header_mutation_extensions": [removal_of_caller_header()],
         "http_filters": [router],
         // By default, Envoy would end a request after five silent minutes.
         "stream_idle_timeout": "0s",
-        "http_protocol_options": { "accept_http_10": true, "default_host_for_http_10": "localhost" },
+        "request_headers_timeout": HEAD_TIMEOUT,
+        "http_protocol_options": {
+            "accept_http_10": true,
+            "default_host_for_http_10": "localhost",
+            // Apache's HttpClient offers it with every GET, and Envoy would answer 403.
+            "ignore_http_11_upgrade": [{ "prefix": "TLS/" }],
+        },
     });
     match clients {
         Clients::Mesh => {
@@ -56,9 +67,10 @@ pub(super) fn manager(
         }
         // A router must see the path that the application will serve.
         Clients::Application => manager["normalize_path"] = true.into(),
-        Clients::Outside => {
+        Clients::Outside { trusted_hops } => {
             manager["normalize_path"] = true.into();
             manager["use_remote_address"] = true.into();
+            manager["xff_num_trusted_hops"] = trusted_hops.into();
         }
         // The path must match byte for byte, and no upgrade may turn the connection into a tunnel.
         Clients::Monitors => return filter(manager),
@@ -69,6 +81,16 @@ pub(super) fn manager(
         manager["tracing"] = tracing;
     }
     filter(manager)
+}
+
+/// Runs before Envoy sets the real header. It needs Envoy 1.36; an earlier one rejects the listener.
+fn removal_of_caller_header() -> Value {
+    let names = json!({ "key_matcher": { "safe_regex": { "regex": CALLER_HEADER } } });
+    extension(
+        "envoy.http.early_header_mutation.header_mutation",
+        "extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation",
+        json!({ "mutations": [{ "remove_on_match": names }] }),
+    )
 }
 
 /// As with Consul, the bootstrap's tracer only continues the traces that applications begin.

@@ -14,11 +14,11 @@ use super::{Resources, guards, listeners, routes, tls};
 use crate::messages::NamedAny;
 use crate::messages::json::pack;
 use crate::messages::listener::{ConnectionLimit, FilterChain};
-use crate::messages::route::RouteAction;
+use crate::messages::route::{RouteAction, RouteConfiguration};
 use crate::settings::{LocalTimeouts, Settings};
 use crate::state::ProxyState;
 
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// These divide `X-Forwarded-Client-Cert`, and a URI has them without escapes. To an application
 /// that splits the header, the caller `web;x` would be `web`.
 const HEADER_SEPARATORS: &str = ",;=";
@@ -41,6 +41,10 @@ impl Entrance<'_> {
     /// Adds the guards of both protocols, since the connections of the earlier protocol may be draining.
     pub(super) fn add_guards(&self, resources: &mut Resources, state: &ProxyState<'_>) {
         resources.add_secret(&tls::callers(state, &self.callers_secret, self.callers));
+        resources.add_routes(&self.guarded_routes(state));
+    }
+
+    pub(super) fn guarded_routes(&self, state: &ProxyState<'_>) -> RouteConfiguration {
         let duration = |given: Number| given.milliseconds_or(Duration::ZERO);
         let action = RouteAction {
             cluster: self.cluster.clone(),
@@ -50,16 +54,19 @@ impl Entrance<'_> {
                 duration(self.timeouts.local_idle_timeout_ms),
             )
         };
-        let mut all = routes::to_application(&self.routes, vec![routes::for_any_path(action)]);
+        let mut all = routes::for_any_host(&self.routes, vec![routes::for_any_path(action)]);
         let rules = json!({ "rbac": { "rules": { "policies": policies(state, self.callers) } } });
         let rules = pack("extensions.filters.http.rbac.v3.RBACPerRoute", rules);
         all.virtual_hosts[0].typed_per_filter_config =
             vec![NamedAny { key: RBAC_FILTER.to_owned(), value: Some(rules) }];
-        resources.add_routes(&all);
+        all
     }
 
     pub(super) fn filter_chain(&self, Settings { config, tracing, .. }: &Settings) -> FilterChain {
-        let limit = config.max_inbound_connections.given().map(|limit| {
+        // With HTTP, denied callers can connect too, and must not use up the limit. So only the
+        // cluster enforces it.
+        let limit = config.max_inbound_connections.given().filter(|_| !self.protocol.is_http());
+        let limit = limit.map(|limit| {
             let limit = ConnectionLimit {
                 stat_prefix: "inbound_connection_limit".to_owned(),
                 max_connections: Some(limit.into()),

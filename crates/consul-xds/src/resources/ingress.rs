@@ -7,6 +7,7 @@ use quorate_consul_catalog::definitions::proxy::DestinationType;
 use quorate_consul_mesh::gateways::{IngressListener, IngressService, host_name};
 
 use super::http::{self, Clients};
+use super::inbound::HANDSHAKE_TIMEOUT;
 use super::outbound::Callee;
 use super::{Resources, listeners, tls};
 use crate::messages::route::{RouteConfiguration, VirtualHost};
@@ -37,13 +38,23 @@ pub(super) fn add(
         let filter = if protocol.is_http() {
             let routes = routes(listener, &callees);
             resources.add_routes(&routes);
-            http::manager(Clients::Outside, &stat_prefix, &routes.name, &settings.tracing)
+            let trusted_hops = settings.envoy.envoy_gateway_trusted_hops.0;
+            http::manager(
+                Clients::Outside { trusted_hops },
+                &stat_prefix,
+                &routes.name,
+                &settings.tracing,
+            )
         } else {
             let Some(service) = listener.services.first() else { continue };
             callees[&*service.name].tcp_proxy(&stat_prefix)
         };
         let mut chain = listeners::plain_chain(filter);
-        chain.transport_socket = role.entry.tls.enabled.then(|| tls::from_outside(protocol));
+        if role.entry.tls.enabled {
+            let timeout = settings.config.handshake_timeout_ms.milliseconds_or(HANDSHAKE_TIMEOUT);
+            chain.transport_socket = Some(tls::from_outside(protocol));
+            chain.transport_socket_connect_timeout = Some(timeout.into());
+        }
         for host in hosts(settings) {
             let (place, balance) =
                 (SocketAddr::new(host, port).into(), settings.envoy.balance_inbound_connections);

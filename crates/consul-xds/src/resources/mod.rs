@@ -138,6 +138,13 @@ impl Resources {
             .extend([(Kind::Cluster, clusters.collect()), (Kind::Listener, listeners.collect())]);
     }
 
+    /// Serves the requests for removed subsets of a service by these routes.
+    fn substitute(&mut self, service: &str, routes: RouteConfiguration) {
+        if let Some(closing) = &mut self.closing {
+            closing.substitutes.insert(service.to_owned(), routes);
+        }
+    }
+
     /// Leaves the guards of these services as Envoy has them.
     fn spare(&mut self, services: BTreeSet<String>) {
         if let Some(closing) = &mut self.closing {

@@ -20,18 +20,6 @@ pub(super) fn for_any_host(name: &str, routes: Vec<Route>) -> RouteConfiguration
     RouteConfiguration { name: name.to_owned(), virtual_hosts: vec![host] }
 }
 
-/// For the requests that reach an application. Envoy guards `X-Forwarded-Client-Cert` in only that
-/// spelling, but CGI, WSGI and their like read `_` as `-`. Other headers with `_` must pass.
-pub(super) fn to_application(name: &str, routes: Vec<Route>) -> RouteConfiguration {
-    let spelling = |underscores: u8| {
-        let [a, b, c] = [1, 2, 4].map(|place| if underscores & place == 0 { '-' } else { '_' });
-        format!("x{a}forwarded{b}client{c}cert")
-    };
-    let mut all = for_any_host(name, routes);
-    all.virtual_hosts[0].request_headers_to_remove = (1..8).map(spelling).collect();
-    all
-}
-
 pub(super) fn for_any_path(action: RouteAction) -> Route {
     Route { r#match: Some(matching(&HttpMatch::default())), route: Some(action) }
 }

@@ -20,6 +20,8 @@ use crate::state::{Pool, ProxyState, Terminated, TerminatedSubset, Terminating};
 /// One name that the gateway answers to.
 struct Door<'a> {
     service: &'a Terminated,
+    /// Empty for the whole service.
+    subset: &'a str,
     pool: Option<&'a Pool>,
     entrance: Entrance<'a>,
 }
@@ -33,8 +35,11 @@ pub(super) fn add(
     resources.spare(role.awaited.iter().cloned().collect());
     resources.add_secret(&tls::any_caller(state));
     let doors = doors(state, role);
-    for Door { service, pool, entrance } in doors.values() {
+    for Door { service, subset, pool, entrance } in doors.values() {
         entrance.add_guards(resources, state);
+        if *subset == service.default_subset {
+            resources.substitute(&service.link.name, entrance.guarded_routes(state));
+        }
         if let Some(leaf) = &service.leaf {
             resources.add_secret(&tls::own_certificate(&entrance.leaf_secret, leaf));
         }
@@ -64,6 +69,9 @@ fn doors<'a>(state: &ProxyState<'_>, role: &'a Terminating) -> BTreeMap<String, 
     for service in &role.services {
         let (name, config) = (&service.link.name, service.defaults.proxy_config());
         let protocol = Protocol::of_config(&config).filter(|_| service.defaults.carries_http);
+        // If Envoy cannot read a file, it keeps the earlier cluster of that name. That cluster must
+        // not be one without TLS.
+        let protection = if service.link.ca_file.is_empty() { "" } else { "tls~" };
         for TerminatedSubset { name: subset, pool } in &service.subsets {
             let label = if subset.is_empty() { name.clone() } else { format!("{subset}.{name}") };
             let server_name = state.server_name(&label).to_ascii_lowercase();
@@ -77,14 +85,14 @@ fn doors<'a>(state: &ProxyState<'_>, role: &'a Terminating) -> BTreeMap<String, 
                 ),
                 protocol: protocol.unwrap_or_default(),
                 callers: &service.callers,
-                cluster: server_name.clone(),
+                cluster: format!("{protection}{server_name}"),
                 timeouts: proxy_config::decode(&config).unwrap_or_default(),
                 rewrites_host: !service.link.disable_auto_host_rewrite,
                 leaf_secret: format!("{}/{name}", tls::OWN_CERTIFICATE),
                 callers_secret: guards::of_service(guards::CALLERS, name, subset),
                 routes: guards::of_service(guards::INBOUND, name, subset),
             };
-            doors.insert(server_name, Door { service, pool: pool.as_deref(), entrance });
+            doors.insert(server_name, Door { service, subset, pool: pool.as_deref(), entrance });
         }
     }
     doors
@@ -97,10 +105,15 @@ fn has_host_names(pool: &Pool) -> bool {
 impl Door<'_> {
     fn cluster(&self, pool: &Pool, settings: &Settings) -> Cluster {
         let Entrance { cluster: name, protocol, .. } = &self.entrance;
-        let cluster = Cluster {
+        let mut cluster = Cluster {
             transport_socket: tls::to_outside(&self.service.link, *protocol),
             ..clusters::discovered(name, *protocol, &settings.gateway_calls, Duration::ZERO)
         };
+        if let Some(limit) = settings.config.max_inbound_connections.given()
+            && protocol.is_http()
+        {
+            clusters::limit_connections(&mut cluster, limit);
+        }
         if has_host_names(pool) { clusters::resolving(cluster, pool) } else { cluster }
     }
 }

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use quorate_consul_catalog::definitions::proxy::ProxyService;
 use quorate_consul_catalog::formats::{hex, sha256};
 use quorate_consul_mesh::chain::{Chain, Target};
-use quorate_consul_mesh::{Action, Callers, Protocol};
+use quorate_consul_mesh::gateways::LinkedService;
+use quorate_consul_mesh::{Action, Callers, DefaultPolicy, Protocol};
 use serde_json::{Value, json};
 
 use super::*;
 use crate::fixtures::{self, assert_golden};
-use crate::{Instance, Pool, Reach, Sidecar, Terminating};
+use crate::{Instance, Pool, Reach, Sidecar, Terminated, TerminatedSubset, Terminating};
 
 fn pool(weights: &[u32]) -> Pool {
     let instance = |(&weight, port)| Instance {
@@ -151,4 +152,26 @@ fn an_upstream_also_accepts_its_name_in_lower_case() {
     let names = context.match_typed_subject_alt_names.into_iter();
     let uris = Vec::from_iter(names.map(|name| name.matcher.unwrap().exact));
     assert_eq!(uris, [state.uri_of("Db"), state.uri_of("db")]);
+}
+
+#[test]
+fn a_removed_subset_has_the_routes_of_the_default_subset() {
+    let subset = |name: &str| TerminatedSubset { name: name.to_owned(), pool: None };
+    let web = Terminated {
+        link: LinkedService { name: "web".to_owned(), ..LinkedService::default() },
+        leaf: None,
+        callers: Arc::new(Callers::new(&[], DefaultPolicy::OfAcls(Action::Allow))),
+        defaults: Arc::default(),
+        default_subset: "v2".to_owned(),
+        subsets: vec![subset(""), subset("v2")],
+    };
+    let service = ProxyService::runnable(fixtures::registration()).unwrap();
+    let role = Role::Terminating(Terminating { services: vec![web], awaited: Vec::new() });
+    let resources = translate_role(&service, role);
+    let hosts = |name| {
+        let routes = resources.named(Kind::Route, name).unwrap();
+        <RouteConfiguration as prost::Message>::decode(&*routes.value).unwrap().virtual_hosts
+    };
+    assert_eq!(json!(hosts("inbound/web/v1")), json!(hosts("inbound/web/v2")));
+    assert!(hosts("inbound/db/v1")[0].routes.is_empty());
 }

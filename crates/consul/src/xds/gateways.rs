@@ -57,8 +57,29 @@ where
     )
 }
 
+/// Reports a gateway without an entry, which otherwise looks healthy.
+#[derive(Default)]
+struct EntryWarning {
+    is_logged: bool,
+}
+
+impl EntryWarning {
+    fn update<T>(&mut self, kind: Kind, gateway: &str, stored: &Versioned<T>) {
+        let is_missing = stored.index == 0;
+        if is_missing && !self.is_logged {
+            tracing::warn!(
+                gateway,
+                "a gateway takes no calls: write an entry of the kind {} with exactly its name",
+                kind.name()
+            );
+        }
+        self.is_logged = is_missing;
+    }
+}
+
 #[derive(Default)]
 pub(super) struct IngressFeeds {
+    warning: EntryWarning,
     upstreams: Upstreams,
 }
 
@@ -74,6 +95,7 @@ impl IngressFeeds {
         else {
             return Ok(None);
         };
+        self.warning.update(Kind::IngressGateway, name, &stored);
         let (entry, mut seen, mut wanted) =
             (Arc::clone(&stored.entry), BTreeSet::new(), Vec::new());
         for listener in &entry.listeners {
@@ -99,6 +121,7 @@ impl IngressFeeds {
 
 #[derive(Default)]
 pub(super) struct TerminatingFeeds {
+    warning: EntryWarning,
     entry: Arc<TerminatingGateway>,
     /// The services of the entry that the token could write at the last translation.
     permitted: BTreeSet<String>,
@@ -128,6 +151,7 @@ impl TerminatingFeeds {
         let Some(stored) = entry(sources, Kind::TerminatingGateway, gateway).transpose()? else {
             return Ok(None);
         };
+        self.warning.update(Kind::TerminatingGateway, gateway, &stored);
         let is_new = self.entry != stored.entry;
         self.entry = Arc::clone(&stored.entry);
         let (permitted, mut role) = (self.permitted_by(rights), Terminating::default());
@@ -178,5 +202,6 @@ fn terminated(link: &LinkedService, sources: &mut Sources) -> Result<Option<Term
         pool: sources.applications(name, subset),
     });
     let subsets = [whole].into_iter().chain(subsets).collect();
-    Ok(Some(Terminated { link: link.clone(), leaf, callers, defaults, subsets }))
+    let default_subset = resolver.entry.default_subset.clone();
+    Ok(Some(Terminated { link: link.clone(), leaf, callers, defaults, default_subset, subsets }))
 }

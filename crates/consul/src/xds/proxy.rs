@@ -114,6 +114,9 @@ impl<'a> Proxy<'a> {
             tracing::warn!(proxy = service.id, %error, "cannot update the listeners of Envoy");
         });
         let settings = settings.ok();
+        for ignored in Settings::ignored(&service.proxy) {
+            tracing::warn!(proxy = service.id, "a proxy ignores {ignored}");
+        }
         // The first leaf creates the authority, so it comes before the roots.
         let feeds = match service.gateway_kind() {
             None => RoleFeeds::Sidecar(

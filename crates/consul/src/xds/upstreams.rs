@@ -48,11 +48,20 @@ impl Upstreams {
             }
             let new = if admitted.has_chains { compiled.remove(name) } else { Some(direct()) };
             let (new, old) = (new.map(|chain| with_pools(chain, sources)), earlier.remove(name));
+            let skipped = old.as_ref().is_some_and(|chain| chain.skips_routing);
             // Calls keep their way until the instances of every new target are known.
             let reach = match new {
                 Some(new) if old.is_none() || new.pools.iter().all(Option::is_some) => new,
                 _ => with_pools(old?, sources),
             };
+            if reach.chain.skips_routing && !skipped {
+                tracing::warn!(
+                    proxy = admitted.service.id,
+                    upstream = name,
+                    "an upstream ignores the router and splitter of its service: remove its \
+                     protocol tcp, from the registration or from UpstreamConfig"
+                );
+            }
             self.in_use.insert(name.to_owned(), Arc::clone(&reach.chain));
             Some(reach)
         };

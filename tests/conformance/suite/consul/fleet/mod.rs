@@ -116,7 +116,7 @@ impl Host {
         format!("retry_join = [{:?}]\n", self.address())
     }
 
-    fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         self.server.log()
     }
 

@@ -12,9 +12,12 @@ use super::harness::{
     until_refused,
 };
 use super::web::{
-    Connection, application, caller, declare, envoy, instance, outcome, until_outcome,
+    Connection, application, assert_one_request_at_a_time, caller, declare, envoy, instance,
+    outcome, until_outcome,
 };
 use crate::consul::fleet::Host;
+
+const BEHIND_TLS: &str = "/\nx-forwarded-proto: https";
 
 /// Gives the token with this secret the identities of these services.
 pub(super) async fn set_identities(agent: &Host, token: &str, services: &[&str]) {
@@ -50,6 +53,26 @@ async fn until_verified(url: &str, roots: &Path, name: &str) {
         curl.args(["-s", "--noproxy", "*", "--connect-to", &format!("::{LOOPBACK}:"), url]);
         curl.arg("--cacert").arg(roots);
         run(curl).await.stdout.starts_with(name)
+    })
+    .await;
+}
+
+/// Its headers count from then on, and not before.
+async fn trust_a_load_balancer(agent: &Host, port: u16) {
+    assert!(
+        Connection::open(port)
+            .await
+            .unwrap()
+            .get(BEHIND_TLS)
+            .await
+            .body
+            .contains("x-forwarded-proto: http\r")
+    );
+    let trust = json!({"Kind": "proxy-defaults", "Config": {"envoy_gateway_trusted_hops": 1}});
+    agent.client.put("config", trust).await;
+    until("the load balancer's header", async || {
+        let page = async { Connection::open(port).await?.try_get(BEHIND_TLS).await };
+        page.await.is_ok_and(|page| page.body.contains("x-forwarded-proto: https"))
     })
     .await;
 }
@@ -124,6 +147,7 @@ async fn an_ingress_gateway_chooses_by_host_under_the_intentions() {
     };
     until("a gateway without an entry", async || page(ready, "/ready").await.contains("LIVE"))
         .await;
+    agent.until_logged("write an entry of the kind ingress-gateway").await;
     let dump = page(admin, "/config_dump").await;
     assert!(dump.contains("local_agent") && !dump.contains(&token));
 
@@ -151,6 +175,7 @@ async fn an_ingress_gateway_chooses_by_host_under_the_intentions() {
     ] {
         until_outcome(http, &format!("/\nhost: {host}"), name).await;
     }
+    trust_a_load_balancer(&agent, http).await;
     let mut open = Connection::open(http).await.unwrap();
     let body = open.get("/\nx-forwarded-client-cert: URI=forged").await.body;
     assert!(body.contains("/svc/edge") && !body.contains("forged"), "{body}");
@@ -166,6 +191,8 @@ async fn an_ingress_gateway_chooses_by_host_under_the_intentions() {
         agent.client.put("config", entry(true, last_host)).await;
         until_verified(&format!("https://{host}:{http}/"), &roots, name).await;
     }
+    let dump = page(admin, "/config_dump?resource=dynamic_listeners").await;
+    assert!(dump.contains("request_headers_timeout") && dump.contains("socket_connect_timeout"));
 }
 
 #[tokio::test]
@@ -185,6 +212,7 @@ async fn a_terminating_gateway_stands_for_each_of_its_services() {
         &format!("-gateway terminating -register -service exit -address {LOOPBACK}:{port}"),
     );
     exit.until_logged("starting workers").await;
+    agent.until_logged("write an entry of the kind terminating-gateway").await;
     agent.client.put("config", terminating(&json!([{"Name": "db"}, {"Name": "web"}]))).await;
     let (own, (_app, web)) = (
         Service::start(&agent, Kind::Ours, "app", Some("db")).await,
@@ -248,4 +276,34 @@ async fn a_terminating_gateway_verifies_its_instances() {
         agent.client.put("config", terminating(&json!([link]))).await;
         until_outcome(port, "/v1/catalog/datacenters", expected).await;
     }
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn a_terminating_gateway_limits_connections_and_never_falls_back_to_plain_text() {
+    let agent = agent().await;
+    let limit = json!({"Kind": "proxy-defaults", "Config": {"max_inbound_connections": 1}});
+    agent.client.put("config", limit).await;
+    let db = Application::start().await;
+    register_external(&agent, "db", LOOPBACK, db.port, "v1").await;
+    register_external(&agent, "web", LOOPBACK, application("web").await, "v1").await;
+    declare(&agent, "web", "http").await;
+    set_intention(&agent, "app", "*", "allow").await;
+    agent.client.put("config", terminating(&json!([{"Name": "db"}, {"Name": "web"}]))).await;
+    let address = format!("{LOOPBACK}:{}", free_port());
+    let flags = format!("-gateway terminating -register -service exit -address {address}");
+    let _exit = envoy(&agent, "root", &flags);
+    let (_denied, denied) = caller(&agent, "other", "web").await;
+    until_outcome(denied, "/", "403").await;
+    let own = Service::start(&agent, Kind::Ours, "app", Some("db")).await;
+    let (_app, web) = caller(&agent, "app", "web").await;
+    until_answered(own.upstream, db.port).await;
+    until_outcome(web, "/", "web").await;
+    assert_one_request_at_a_time(web, "web").await;
+
+    let links =
+        ["db", "web"].map(|name| json!({"Name": name, "CAFile": agent.path("missing.pem")}));
+    agent.client.put("config", terminating(&json!(links))).await;
+    until_outcome(web, "/", "503").await;
+    until_refused(own.upstream).await;
 }

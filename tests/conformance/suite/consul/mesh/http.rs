@@ -10,12 +10,16 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
 use super::harness::{LOOPBACK, agent, agent_settings, set_intention};
-use super::web::{Connection, application, caller, declare, instance, outcome, until_outcome};
+use super::web::{
+    Connection, application, assert_one_request_at_a_time, caller, declare, instance, outcome,
+    until_outcome,
+};
 use crate::consul::fleet::Host;
 
-/// Many frameworks take all three for the same header.
+/// Many frameworks take all these for the same header.
 const FORGED: &str = "\nx-forwarded-client-cert: URI=forged\nX_Forwarded_Client_Cert: URI=forged\n\
-                      x-forwarded_client-cert: URI=forged";
+                      x-forwarded_client-cert: URI=forged\nX.Forwarded.Client.Cert: URI=forged\n\
+                      x~forwarded.client_cert: URI=forged";
 const UPGRADE: &str = "/health\nconnection: upgrade\nupgrade: websocket";
 
 #[tokio::test]
@@ -130,21 +134,69 @@ async fn each_request_is_balanced_and_authorized() {
         matches!(names[..], [only] if only.ends_with("/svc/app") && !only.contains("forged")),
         "{body}"
     );
+    assert_eq!(outcome(port, "/\nconnection: upgrade\nupgrade: TLS/1.2").await, "two");
     let mut socket = Connection::open(port).await.unwrap();
     assert_eq!(socket.get(UPGRADE).await.status, 101);
     socket.0.write_u32(7).await.unwrap();
     assert_eq!(socket.0.read_u32().await.unwrap(), 7);
 
     // Both forms of the rule: a list of allowed callers, and a list of denied callers.
-    for (source, action, expected) in
-        [("app", "deny", "403"), ("*", "allow", "403"), ("app", "allow", "two")]
-    {
-        set_intention(&agent, source, "web", action).await;
+    for (others, action, expected) in [
+        ("deny", "deny", "403"),
+        ("allow", "allow", "two"),
+        ("allow", "deny", "403"),
+        ("allow", "allow", "two"),
+    ] {
+        set_intention(&agent, "*", "web", others).await;
+        set_intention(&agent, "app", "web", action).await;
         open.until("/", expected).await;
         assert!(open.tally(5).await.into_keys().eq([expected]));
         assert_eq!(outcome(port, UPGRADE).await, if expected == "403" { "403" } else { "101" });
     }
     until_outcome(odd_port, "/", "403").await;
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn a_denied_caller_takes_no_part_of_the_limit_of_connections() {
+    let agent = agent().await;
+    declare(&agent, "web", "http").await;
+    set_intention(&agent, "app", "web", "allow").await;
+    let limit = json!({"Config": {"max_inbound_connections": 1}});
+    let _web = instance(&agent, "web", application("web").await, limit).await;
+    // Its Envoy keeps the connection.
+    let (_denied, denied) = caller(&agent, "other", "web").await;
+    until_outcome(denied, "/", "403").await;
+    let (_app, port) = caller(&agent, "app", "web").await;
+    until_outcome(port, "/", "web").await;
+    assert_one_request_at_a_time(port, "web").await;
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn the_agent_names_an_upstream_that_skips_routing() {
+    let agent = agent().await;
+    declare(&agent, "web", "http").await;
+    let upstream = json!({"DestinationName": "web", "LocalBindPort": free_port(), "Config": {"protocol": "tcp"}});
+    let app = instance(&agent, "app", 0, json!({"Upstreams": [upstream]})).await;
+    app.until_logged("starting workers").await;
+    assert!(!agent.log().contains("ignores the router"));
+    agent.client.put("config", json!({"Kind": "service-router", "Name": "web"})).await;
+    agent.until_logged("ignores the router").await;
+}
+
+#[tokio::test]
+async fn a_filter_that_compares_a_list_is_refused() {
+    let agent = Host::alone("").await;
+    let subsets = json!({"v1": {"Filter": "Service.Tags == v1"}});
+    let resolver = json!({"Kind": "service-resolver", "Name": "web", "Subsets": subsets});
+    for answer in [
+        agent.client.ask("PUT", "config", &resolver.to_string()).await,
+        agent.client.ask("GET", "health/service/web?filter=Service.Tags==v1", "").await,
+        agent.client.ask("GET", "catalog/service/web?filter=ServiceTags!=v1", "").await,
+    ] {
+        assert!(answer.status == 500 && answer.body.contains("is a list"), "{}", answer.body);
+    }
 }
 
 #[tokio::test]
@@ -254,7 +306,8 @@ async fn weights_shift_without_a_failed_request() {
             assert_eq!(page.status, 200, "{page:?}");
         }
     });
-    for (second, expected) in [(10, 5..=40), (50, 70..=130), (100, 200..=200)] {
+    // Each range is five standard deviations to either side.
+    for (second, expected) in [(10, 53..=147), (50, 421..=579), (100, 1000..=1000)] {
         let splits = json!([
             {"Weight": 100 - second, "ServiceSubset": "v1"},
             {"Weight": second, "ServiceSubset": "v2"},
@@ -263,10 +316,10 @@ async fn weights_shift_without_a_failed_request() {
             .client
             .put("config", json!({"Kind": "service-splitter", "Name": "web", "Splits": splits}))
             .await;
-        until("the new shares", async || {
-            expected.contains(open.tally(200).await.get("two").unwrap_or(&0))
-        })
-        .await;
+        let mut share = async || open.tally(1000).await.remove("two").unwrap_or(0);
+        until("the new shares", async || share().await >= *expected.start()).await;
+        let count = share().await;
+        assert!(expected.contains(&count), "{count} of 1000 for the weight {second}");
     }
     // Each round deletes the cluster in use.
     for (subset, name) in [("v1", "one"), ("v2", "two")].repeat(5) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use testkit::process::{PATIENCE, free_port, until};
@@ -122,6 +122,14 @@ pub(super) async fn outcome(port: u16, request: &str) -> String {
 pub(super) async fn until_outcome(port: u16, request: &str, expected: &str) {
     until(&format!("{expected} for {request}"), async || outcome(port, request).await == expected)
         .await;
+}
+
+/// The application of this name has a single connection, for which a second request waits.
+pub(super) async fn assert_one_request_at_a_time(port: u16, name: &str) {
+    let start = Instant::now();
+    let (one, other) = tokio::join!(outcome(port, "/slow/500"), outcome(port, "/slow/500"));
+    assert_eq!([one, other], [name; 2]);
+    assert!(start.elapsed() >= Duration::from_secs(1));
 }
 
 pub(super) async fn declare(agent: &Host, service: &str, protocol: &str) {
