@@ -1,6 +1,7 @@
 //! The ports for gRPC and `consul connect envoy`, without a real Envoy.
 
 use std::os::unix::fs::PermissionsExt as _;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use testkit::process::{PATIENCE, free_port};
@@ -22,6 +23,7 @@ use crate::consul::fleet::Host;
 const STREAM: &str = "StreamAggregatedResources";
 const SECRET: &str = "extensions.transport_sockets.tls.v3.Secret";
 const ENDPOINTS: &str = "config.endpoint.v3.ClusterLoadAssignment";
+const LISTENER: &str = "config.listener.v3.Listener";
 
 #[derive(Clone, prost::Message)]
 struct Request {
@@ -51,6 +53,8 @@ impl Request {
 struct Response {
     #[prost(bytes, repeated, tag = 2)]
     resources: Vec<Vec<u8>>,
+    #[prost(string, tag = 4)]
+    type_url: String,
     #[prost(string, tag = 5)]
     nonce: String,
 }
@@ -93,9 +97,19 @@ impl Subscription {
         Ok(String::from_utf8_lossy(&response.resources.concat()).into_owned())
     }
 
-    /// Returns whether the stream is open.
-    fn acknowledge(&self, response_nonce: String) -> bool {
-        self.requests.send(Request { response_nonce, ..self.request.clone() }).is_ok()
+    /// The stream may have ended.
+    fn acknowledge(&self, response_nonce: String) {
+        _ = self.requests.send(Request { response_nonce, ..self.request.clone() });
+    }
+
+    /// Sends the requests that follow its first, and reports the kind of each response.
+    async fn acknowledge_all(mut self, requests: [Request; 5], report: impl Fn(String)) {
+        requests[1..].iter().for_each(|request| self.requests.send(request.clone()).unwrap());
+        while let Ok(Some(Response { type_url, nonce, .. })) = self.responses.message().await {
+            self.request = requests.iter().find(|it| it.type_url == type_url).unwrap().clone();
+            self.acknowledge(nonce);
+            report(type_url);
+        }
     }
 
     /// The stream must forbid all callers, reveal nothing, and end.
@@ -239,38 +253,41 @@ async fn a_changed_instance_reaches_only_its_callers_among_1000_proxies() {
             roots["TrustDomain"].as_str().unwrap()
         );
         for number in (service..1000).step_by(SERVICES) {
-            let request = Request::of(&format!("p{number}"), ENDPOINTS, &[&cluster]);
-            let (mut stream, updates) = (
-                Subscription::send(&agent, STREAM, request, &token).await.unwrap(),
-                updates.clone(),
-            );
-            stream.next().await.unwrap();
-            tokio::spawn(async move {
-                while stream
-                    .responses
-                    .message()
-                    .await
-                    .is_ok_and(|it| it.is_some_and(|it| stream.acknowledge(it.nonce)))
-                {
-                    let _ = updates.send(service);
-                }
-            });
+            let requests = requests_of_sidecar(&format!("p{number}"), &cluster);
+            let first = requests[0].clone();
+            let stream = Subscription::send(&agent, STREAM, first, &token).await.unwrap();
+            let updates = updates.clone();
+            let report = move |kind| _ = updates.send((service, kind));
+            tokio::spawn(stream.acknowledge_all(requests, report));
         }
     }
+    let (quiet, mut listeners) = (Duration::from_secs(3), 0);
+    while listeners < 1000 {
+        let (_, kind) = timeout(PATIENCE, updated.recv()).await.unwrap().unwrap();
+        listeners += usize::from(kind.ends_with(LISTENER));
+    }
+    while timeout(quiet, updated.recv()).await.is_ok() {}
     // Each round also shows that the round before has sent nothing more.
-    for changed in [7, 30, 7, 1] {
-        let is_down = agent.client.get("agent/checks").await
-            [format!("_service_maintenance:p{changed}")]
-        .is_null();
-        agent
-            .client
-            .put(&format!("agent/service/maintenance/p{changed}?enable={is_down}"), "")
-            .await;
-        set_intention(&agent, "s0", &format!("s{changed}"), "allow").await;
+    for (changed, is_down) in [(7, true), (30, true), (7, false), (1, true)] {
+        let path = format!("agent/service/maintenance/p{changed}?enable={is_down}");
+        agent.client.put(&path, "").await;
         for _ in 0..1000 / SERVICES {
-            assert_eq!(timeout(PATIENCE, updated.recv()).await.unwrap(), Some(changed - 1));
+            let (service, kind) = timeout(PATIENCE, updated.recv()).await.unwrap().unwrap();
+            assert!(service == changed - 1 && kind.ends_with(ENDPOINTS), "s{service}: {kind}");
         }
     }
+    assert!(timeout(quiet, updated.recv()).await.is_err());
+}
+
+/// For all kinds of resources. Its only upstream has this cluster, and the port 1.
+fn requests_of_sidecar(id: &str, cluster: &str) -> [Request; 5] {
+    [
+        Request::of(id, "config.cluster.v3.Cluster", &[]),
+        Request::of(id, ENDPOINTS, &[cluster]),
+        Request::of(id, SECRET, &["leaf", "callers/*", cluster]),
+        Request::of(id, LISTENER, &[]),
+        Request::of(id, "config.route.v3.RouteConfiguration", &["inbound", "upstream:127.0.0.1:1"]),
+    ]
 }
 
 #[tokio::test]
