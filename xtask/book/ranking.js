@@ -6,7 +6,7 @@
     // These pages mention nearly every word, but explain little.
     const FLAGS = "reference/flags.html";
     const LISTS = [FLAGS, "repository/CHANGELOG.html"];
-    const WEIGHTS = { phraseInTitle: 12, phraseInBody: 4, list: 0.02, flagsForFlag: 100 };
+    const WEIGHTS = { phraseInTitle: 12, phraseInBody: 4, list: 0.02, internals: 0.2, flagsForFlag: 100 };
     // The score of a section in which only the literal text matches.
     const SCORE_MIN = 0.5;
 
@@ -22,6 +22,7 @@
         const isName = /^\S*-\S*$/.test(query.trim());
         const weightOf = (page) => {
             if (page === FLAGS && query.trim().startsWith("--")) return WEIGHTS.flagsForFlag;
+            if (page.startsWith("internals/")) return WEIGHTS.internals;
             return LISTS.includes(page) ? WEIGHTS.list : 1;
         };
 

@@ -129,7 +129,7 @@ impl Reporter {
                  continue; keep all data directories, and {after_lost_entry}"
             ),
             Report::Trusted => {
-                tracing::info!("this data directory is up to date, and no longer doubtful");
+                tracing::info!("this data directory is no longer doubtful");
             }
             Report::StateWaits => tracing::error!("{state_waits}"),
             _ => {}

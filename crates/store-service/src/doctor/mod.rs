@@ -85,6 +85,9 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
             error if error.contains("is repairing") => {
                 "keep all members running until it has finished, then check its disk"
             }
+            error if error.contains("repairs since the start") => {
+                "its log says what it has repaired, and why (docs/runbooks/store-repair.md)"
+            }
             QUARANTINED if cluster.has_leader() => {
                 "keep all members running until it has caught up and votes again. With \
                  --auto-rejoin=false, replace it (docs/store/members.md)"
@@ -95,10 +98,12 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
             }
             _ => "see docs/runbooks/troubleshooting.md",
         };
-        let problem = match members.as_slice() {
+        let mut problem = match members.as_slice() {
             [member] => format!("{member} reports: {error}"),
             members => format!("{} members report: {error}", members.len()),
         };
+        let has_alarm = |own: &&MemberFacts| error.starts_with(&format!("memberID:{} ", own.id));
+        problem.extend(cluster.members.iter().find(has_alarm).map(|own| format!(", on {own}")));
         match error.contains("repairs since the start") || error.contains("is repairing") {
             true => Finding::warning(problem, remedy),
             false => Finding::failure(problem, remedy),

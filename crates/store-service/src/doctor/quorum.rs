@@ -185,8 +185,10 @@ fn silence(member: &MemberFacts, supervisor: &Supervisor) -> Option<Finding> {
         // Only a founder has a name before its first start.
         Finding::warning(
             format!("{member} has never started with the data of this cluster"),
-            "start it. If it runs with data from before a restore, it serves that to serializable \
-             reads: stop it, move its data directory away, and start it again",
+            "start it. If it runs, it has other data. Unless you have just restored this cluster, \
+             that may be the only copy of your data: keep it, and see \
+             docs/runbooks/two-clusters.md. Data from before a restore is served to serializable \
+             reads, so then stop it, move its data directory away, and start it again",
         )
     } else {
         Finding::warning(

@@ -260,3 +260,18 @@ fn a_founder_without_urls_may_run_with_data_from_before_a_restore() {
     });
     assert_eq!(found, ["m3 has never started with the data of this cluster"]);
 }
+
+#[test]
+fn a_founder_with_other_data_may_have_the_only_copy() {
+    let mut cluster = cluster(3);
+    (cluster.members[2].urls, cluster.members[2].status) = (Vec::new(), Err(String::new()));
+    let remedy = &examine(&cluster)[0].remedy;
+    let warning = remedy.find("two-clusters.md").expect("the remedy names the runbook");
+    assert!(remedy.find("move its data directory").is_some_and(|step| warning < step), "{remedy}");
+}
+
+#[test]
+fn an_alarm_names_its_member() {
+    let found = problems(|cluster| status(cluster).errors.push("memberID:3 alarm:CORRUPT".into()));
+    assert_eq!(found, ["m2 reports: memberID:3 alarm:CORRUPT, on m3"]);
+}
