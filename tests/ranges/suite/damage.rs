@@ -142,7 +142,13 @@ async fn the_doctor_names_a_range_without_an_intact_copy_and_its_recovery() {
             .all(|range| range["replicas"].as_array().unwrap().len() == 3)
     })
     .await;
-    assert_ended(&nodes[1].run("recover").await, 0, "nothing to recover");
+    // The recovery makes each node open its data again. A dry run must not fail if one returns meanwhile.
+    until("nothing to recover", async || {
+        let dry_run = nodes[1].run("recover").await;
+        assert_ended(&dry_run, 0, "");
+        dry_run.stdout.contains("nothing to recover")
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -162,8 +162,19 @@ async fn apply(node: &Node, lost: &[NodeNumber]) -> Result<Vec<Loss>, AdminError
     node.recover(lost).await
 }
 
-/// Waits until the survivors have read their copies of all ranges without a quorum.
-async fn verify(client: &mut Client, lost: &[NodeNumber]) -> Result<(), NodeError> {
+/// Whether the error says that one of these nodes answers again.
+fn has_returned(silent: &[NodeNumber], error: &NodeError) -> bool {
+    let text = error.to_string();
+    silent.iter().any(|node| text.contains(&AdminError::NotLost(*node).to_string()))
+}
+
+/// Waits until the survivors have read their copies of all ranges without a quorum. `silent` has the lost
+/// nodes that the operator has not named.
+async fn verify(
+    client: &mut Client,
+    lost: &[NodeNumber],
+    silent: &[NodeNumber],
+) -> Result<(), NodeError> {
     let (mut printed_at, mut silent_since, mut interruptions) = (Instant::now(), None, 0);
     loop {
         match client.ask::<usize>(&Order::VerifySurvivors(lost.to_vec())).await {
@@ -176,6 +187,7 @@ async fn verify(client: &mut Client, lost: &[NodeNumber]) -> Result<(), NodeErro
                     let _ = writeln!(io::stderr(), "verifying the survivors: {unread} to go");
                 }
             }
+            Err(error) if has_returned(silent, &error) => return Err(error),
             // A node that has met damage closes its data for a moment.
             Err(error) => {
                 interruptions += u32::from(silent_since.is_none());
@@ -195,6 +207,20 @@ async fn verify(client: &mut Client, lost: &[NodeNumber]) -> Result<(), NodeErro
 
 /// The plan comes first in any case: if the recovery is interrupted, its repetition finds less.
 async fn plan(client: &mut Client, flags: &RecoverFlags) -> Result<Estimate, NodeError> {
+    for _ in 0..INTERRUPTIONS_MAX {
+        if let Some(estimate) = try_to_plan(client, flags).await? {
+            return Ok(estimate);
+        }
+    }
+    let message = "nodes keep leaving and returning: read their logs, or name the lost ones";
+    Err(Refusal::Failed(message.into()).into())
+}
+
+/// `None` if a node that counted as lost has returned meanwhile, as after opening its data again.
+async fn try_to_plan(
+    client: &mut Client,
+    flags: &RecoverFlags,
+) -> Result<Option<Estimate>, NodeError> {
     let order = Order::Recover(Action::Plan, flags.nodes.clone());
     let first: Estimate = match client.ask(&order).await {
         // The damaged copies may repair each other, and then need no older one.
@@ -203,7 +229,7 @@ async fn plan(client: &mut Client, flags: &RecoverFlags) -> Result<Estimate, Nod
         {
             // This fails at once for a silent node that the command has not named.
             client.ask::<usize>(&Order::VerifySurvivors(flags.nodes.clone())).await?;
-            verify(client, &flags.nodes).await?;
+            verify(client, &flags.nodes, &[]).await?;
             let estimate = client.ask(&order).await?;
             say("The damaged copies have repaired each other.");
             estimate
@@ -218,17 +244,24 @@ async fn plan(client: &mut Client, flags: &RecoverFlags) -> Result<Estimate, Nod
         return Err(Refusal::Failed(message).into());
     }
     if flags.no_verify || losses.is_empty() || first.repairs.is_none() {
-        return Ok(first);
+        return Ok(Some(first));
     }
-    verify(client, lost).await?;
-    let second: Estimate = client.ask(&Order::Recover(Action::Plan, lost.clone())).await?;
+    let silent = if flags.nodes.is_empty() { &lost[..] } else { &[] };
+    let verified = async {
+        verify(client, lost, silent).await?;
+        client.ask::<Estimate>(&Order::Recover(Action::Plan, lost.clone())).await
+    };
+    let second = match verified.await {
+        Err(error) if has_returned(silent, &error) => return Ok(None),
+        second => second?,
+    };
     let mut repaired = first.cost.damaged;
     repaired.retain(|range| !second.cost.damaged.contains(range));
     if !repaired.is_empty() {
         let ranges = listed("range", &repaired);
         say(format_args!("The damaged copies of {ranges} have repaired each other."));
     }
-    Ok(second)
+    Ok(Some(second))
 }
 
 /// Prints what the plan has not shown.
