@@ -62,7 +62,7 @@ test("the overview shows members, watchers, findings and slow requests", () =>
     await shows(card(page, "Disk, memory and quota"), /Quota.* of 100 MiB/);
 
     for (const { name, url } of servers) {
-      const row = new RegExp(`^${name}.*${new URL(url).host}\\d+\\.\\d+\\.\\d+ s`);
+      const row = new RegExp(`^${name}.*${new URL(url).host}\\d+\\.\\d+\\.\\d+(-dev)?\\d+ s`);
       await shows(card(page, "Members").getByRole("row"), row);
     }
     const watching = new AbortController();
