@@ -65,4 +65,22 @@ pub(super) async fn defaults(meter: &mut Meter) {
     meter.send("GET discovery-chain/d", "").await;
     meter.expect("POST discovery-chain/d", padded(json!({})), 400).await;
     meter.send("DELETE config/proxy-defaults/global", "").await;
+    gateways_and_chains(meter).await;
+}
+
+async fn gateways_and_chains(meter: &mut Meter) {
+    meter.send("PUT connect/http", json!({"Enabled": true})).await;
+    meter.expect("PUT connect/http", padded(json!({"Enabled": true})), 400).await;
+    meter.send("GET connect/http", "").await;
+
+    let services = numbered(128, |number| json!({"Name": format!("{number:063}")}));
+    let gateway = json!({"Kind": "terminating-gateway", "Name": "exit", "Services": services});
+    meter.send("PUT config", gateway).await;
+    meter.send("GET catalog/gateway-services/exit", "").await;
+    meter.send("GET health/ingress/d", "").await;
+    meter.send("DELETE config/terminating-gateway/exit", "").await;
+
+    let chains = |count| format!("GET connect/chains?{}", vec!["service=:d"; count].join("&"));
+    meter.send(&chains(128), "").await;
+    meter.refused(&chains(129), "", 413, "Too many services").await;
 }
