@@ -20,6 +20,7 @@ const DOCUMENTED: &[&str] = &[
     "the offset of a time must be below 16 hours",
     "could not identify a comparison function for type json",
     "the byte is not a character",
+    "hashing passwords with DES is not supported",
     "the calculation needs more than 5000 digits",
 ];
 

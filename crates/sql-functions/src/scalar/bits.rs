@@ -66,8 +66,9 @@ pub(crate) fn cast(bits: &Bits, target: Type) -> Result<Value> {
 }
 
 fn of_integer(call: &mut Call<'_>) -> Result<Value> {
-    Typmod((call.int(1)? as i32).max(1))
-        .apply(Bits::of_integer(call.int(0)?), CastContext::Explicit)
+    // PostgreSQL takes a length that no value can have for 1.
+    let length = Some(call.int(1)? as i32).filter(|length| (1..=i32::MAX - 7).contains(length));
+    Typmod(length.unwrap_or(1)).apply(Bits::of_integer(call.int(0)?), CastContext::Explicit)
 }
 
 fn count(number: usize) -> Value {
