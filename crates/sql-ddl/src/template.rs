@@ -3,7 +3,7 @@
 //! 1. Lock the template's relations as a reader does, and take a snapshot that fits its descriptors.
 //! 2. Draw new OIDs and storages.
 //! 3. Copy each storage's keys from the snapshot. No expression, trigger or policy runs.
-//! 4. Store the renumbered descriptors, and rewrite the tables whose rows name text search objects.
+//! 4. Store the renumbered descriptors, and rewrite the tables whose rows name objects.
 //!
 //! All of that is one transaction, so a failure leaves nothing.
 
@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use quorate_sql_schema::{
     Catalog, Database, Object, ObjectId, Part, Properties, StorageId, StoredObject, oids,
-    renumbered_value, stale_oids_warning,
+    renumbered_value,
 };
 use quorate_sql_store::Originals;
 use quorate_sql_store::transfer::CopySource;
-use quorate_sql_types::{Notice, Oid, Result, SqlState, Value, work};
+use quorate_sql_types::{Oid, Result, Value, work};
 
 use crate::parts::{Locks, Lookup, Statement, Writer};
 use crate::types::new_type_oid;
@@ -63,8 +63,6 @@ pub(crate) async fn copy_database(
     numbers.insert(template, new.oid);
     let new_oid = |old| numbers.get(&old).copied().unwrap_or(old);
     let storages = copy_storages(statement, &mut original, &new_oid).await?;
-    let warning = stale_oids_warning(&original.objects, &new_oid);
-    statement.notices.extend(warning.map(|text| Notice::warning(SqlState::WARNING, text)));
     let mut copies = Vec::new();
     for mut object in original.objects.iter().cloned() {
         object.renumber(&new_oid);
@@ -73,7 +71,9 @@ pub(crate) async fn copy_database(
         work::yield_now().await;
     }
     let originals = Originals { objects: &original.objects, catalog: &original.catalog };
-    statement.transaction().put_copies(copies, originals, &new_oid).await
+    let warning = statement.transaction().put_copies(copies, originals, &new_oid).await?;
+    statement.notices.extend(warning);
+    Ok(())
 }
 
 async fn capture_template(

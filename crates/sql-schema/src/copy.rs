@@ -6,10 +6,7 @@ use std::sync::Arc;
 
 use quorate_sql_types::Oid;
 
-use crate::{
-    Catalog, Header, Index, Object, ObjectId, Schema, SearchNumbers, Statistics, StorageId,
-    ValidFrom, names_objects, names_search_objects,
-};
+use crate::{Catalog, Header, Index, Object, ObjectId, Schema, Statistics, StorageId, ValidFrom};
 
 impl Catalog {
     /// Reduces objects of this catalog to a copy of one database, or else of the cluster. They still
@@ -51,22 +48,6 @@ impl Object {
             _ => {}
         }
     }
-}
-
-/// Values of types such as `regclass` can be in keys and in the expressions of indexes, so a copy
-/// changes only those of [`SearchNumbers`].
-pub fn stale_oids_warning(objects: &[Object], new_oid: &dyn Fn(Oid) -> Oid) -> Option<String> {
-    let keeps_all = SearchNumbers::would_move_rows(objects);
-    let is_kept = |ty| names_objects(ty) && (keeps_all || !names_search_objects(ty));
-    let mut relations = objects.iter().filter_map(|object| match object {
-        Object::Table(table) => Some((table.oid, &table.name, &table.columns)),
-        Object::Composite(row) => Some((row.oid, &row.name, &row.columns)),
-        _ => None,
-    });
-    relations.find_map(|(oid, name, columns)| {
-        let column = columns.iter().find(|column| new_oid(oid) != oid && is_kept(column.ty))?;
-        Some(format!("the objects have new OIDs, but columns such as {name}.{} still contain the former ones", column.name))
-    })
 }
 
 /// A lasting object can need a temporary one, as a trigger can call a function in `pg_temp`. That

@@ -19,6 +19,7 @@ mod index;
 mod index_inputs;
 mod large_objects;
 mod lock;
+mod named_oids;
 mod object;
 mod operator_class;
 mod page;
@@ -34,7 +35,6 @@ mod row_type;
 mod rules;
 mod sample;
 mod search;
-mod search_numbers;
 mod sizes;
 mod storage;
 mod stored;
@@ -49,7 +49,6 @@ pub use address::{Address, CatalogRow, Class, Part, part_oid};
 pub use catalog::{Catalog, CatalogVersion, SearchPath};
 pub use collation::{Locale, NamedCollation, Provider};
 pub use constraint::{Check, Constraint, Deferral, ForeignKey, KeyAction};
-pub use copy::stale_oids_warning;
 pub use definition_versions::UsableDefinitions;
 pub use dependency::{Dependency, DependencyKind};
 pub use directory::TableFeature;
@@ -64,6 +63,7 @@ pub use lock::{
     AdvisoryCall, AdvisoryKey, AdvisoryLock, ColumnUse, RelationUse, RowLock, TableLock, Tenure,
     Wait,
 };
+pub use named_oids::NamedOids;
 pub use object::{
     Database, Extension, Object, ObjectId, Sampling, Schema, Settings, Statistics, oids,
 };
@@ -79,7 +79,7 @@ pub use properties::{DefaultAcl, Properties, SessionDefault};
 pub use publication::{
     Message, Operation, Publication, PublicationEntry, PublishedSchema, ReplicaIdentity,
 };
-pub use references::{names_objects, renumbered_value};
+pub use references::{names_search_objects, renumbered_value};
 pub use relation::{ColumnRef, Relation, Sequence, View, VirtualScan, VirtualTable};
 pub use routine::{
     AggregateSteps, Parallel, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineParameter,
@@ -90,7 +90,6 @@ pub use row_type::{Composite, FormerColumns, RowLayouts};
 pub use rules::{NamedRule, Rule};
 pub use sample::{CommonValue, Distribution, IndexSample, Sample, TableStatistics};
 pub use search::{SearchConfiguration, SearchDictionary, SearchKind, SearchObject, UNACCENT};
-pub use search_numbers::{SearchNumbers, names_search_objects};
 pub use storage::{
     Conflict, Cursor, Direction, Evaluator, IndexLookup, IndexedRow, KeySpan, Locked, Locking,
     Pending, Program, Pushed, Reads, Row, RowChange, Scan, Storage, TermSpan,

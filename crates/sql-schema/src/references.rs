@@ -102,7 +102,7 @@ impl Reference {
 }
 
 /// Whether values of this type can be the OIDs of a user's objects.
-pub fn names_objects(ty: Type) -> bool {
+pub(crate) fn names_objects(ty: Type) -> bool {
     matches!(
         ty.leaf(),
         Type::REGCLASS
@@ -115,6 +115,20 @@ pub fn names_objects(ty: Type) -> bool {
             | Type::REGPROC
             | Type::REGPROCEDURE
     )
+}
+
+/// Whether values of this type are, or list, text search configurations or dictionaries.
+pub fn names_search_objects(ty: Type) -> bool {
+    matches!(ty.leaf(), Type::REGCONFIG | Type::REGDICTIONARY)
+}
+
+/// The new number for a value of the type `alias`. A plain `oid` stays as it is.
+pub(crate) fn renumbered_alias(oid: Oid, alias: Type, new_oid: &dyn Fn(Oid) -> Oid) -> Oid {
+    match alias {
+        Type::REGTYPE => Type::try_from(oid).map_or(oid, |named| named.renumbered(new_oid).oid()),
+        _ if names_objects(alias) => new_oid(oid),
+        _ => oid,
+    }
 }
 
 /// The values of enums and row types name their types. Their forms in a key do not.
@@ -541,12 +555,8 @@ impl<'a> Walk<'a> {
             _ => {}
         }
         let new_oid = self.new_oid;
-        *value = renumbered_parts(value, *ty, new_oid, &|oid, alias| match alias {
-            Type::REGTYPE => {
-                Type::try_from(oid).map_or(oid, |named| named.renumbered(new_oid).oid())
-            }
-            _ if names_objects(alias) => new_oid(oid),
-            _ => oid,
+        *value = renumbered_parts(value, *ty, new_oid, &|oid, alias| {
+            renumbered_alias(oid, alias, new_oid)
         });
         *ty = ty.renumbered(new_oid);
     }

@@ -187,7 +187,6 @@ async fn load_and_publish(order: &Order<'_>, staging: &Staging, bytes: u64) -> R
     job.begin_phase(Phase::Finishing, None);
     retry!(store, store.raise_row_numbers(row_number))?;
     retry_commit!(store, publish(job, contents, numbering, &mut warnings))?;
-    warnings.extend(numbering.warning(contents));
     Ok(warnings)
 }
 
@@ -268,7 +267,8 @@ async fn publish(
     *warnings = plan.warnings;
     plan.removed.into_iter().for_each(|oid| transaction.remove(oid));
     let originals = Originals { objects: &contents.objects, catalog: &contents.source };
-    transaction.put_copies(plan.objects, originals, &|oid| numbering.oid(oid)).await?;
+    let new_oid = |old| plan.namesakes.new_oid(old, numbering);
+    warnings.extend(transaction.put_copies(plan.objects, originals, &new_oid).await?);
     rebuild_outdated_indexes(&mut transaction, warnings).await?;
     // That can take long, and meanwhile jobs must report to the ledger.
     let mut ledger = Ledger::lock(transaction.for_ledger()).await?;

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use quorate_sql_schema::{StorageId, oids, stale_oids_warning};
-use quorate_sql_types::{DRAWN_OIDS_END, Notice, Oid};
+use quorate_sql_schema::{StorageId, oids};
+use quorate_sql_types::{DRAWN_OIDS_END, Oid};
 
 use super::contents::Contents;
-use crate::words::warning;
 
 /// Keeping higher OIDs would leave the cluster too few.
 const KEPT_OID_MAX: Oid = DRAWN_OIDS_END / 2;
@@ -69,9 +68,5 @@ impl Numbering {
 
     pub(super) fn changes_values_of(&self, definition: Oid) -> bool {
         self.has_other_namesakes || self.oid(definition) != definition
-    }
-
-    pub(super) fn warning(&self, contents: &Contents) -> Option<Notice> {
-        stale_oids_warning(&contents.objects, &|oid| self.oid(oid)).map(warning)
     }
 }

@@ -23,6 +23,17 @@ pub(super) struct Plan {
     pub(super) removed: Vec<Oid>,
     pub(super) objects: Vec<Object>,
     pub(super) warnings: Vec<Notice>,
+    pub(super) namesakes: Namesakes,
+}
+
+/// The present OID of each role, database and schema of the source that has a namesake.
+#[derive(Default)]
+pub(super) struct Namesakes(BTreeMap<Oid, Oid>);
+
+impl Namesakes {
+    pub(super) fn new_oid(&self, old: Oid, numbering: &Numbering) -> Oid {
+        self.0.get(&old).copied().unwrap_or_else(|| numbering.oid(old))
+    }
 }
 
 fn lasting_schemas(catalog: &Catalog, database: Oid) -> impl Iterator<Item = &Arc<Schema>> {
@@ -86,7 +97,7 @@ impl Plan {
         let mut plan = Self::default();
         plan.warnings.extend(contents.graft.iter().flat_map(|graft| graft.notices.clone()));
         let namesakes = plan.match_names(contents, catalog)?;
-        let new_oid = |old| namesakes.get(&old).copied().unwrap_or_else(|| numbering.oid(old));
+        let new_oid = |old| namesakes.new_oid(old, numbering);
         for mut object in contents.objects.iter().cloned() {
             object.renumber(&new_oid);
             object.relocate(&numbering.storages);
@@ -111,40 +122,29 @@ impl Plan {
         check_rule_count(&result)
             .map_err(|error| error.with_hint("Restore with --no-placement."))?;
         plan.warnings.extend(placement::warnings(&plan.objects, &result, roster));
-        Ok(plan)
+        Ok(Self { namesakes, ..plan })
     }
 
-    /// Returns the present OID for each object of the source that has a namesake.
-    fn match_names(
-        &mut self,
-        contents: &Contents,
-        catalog: &Catalog,
-    ) -> Result<BTreeMap<Oid, Oid>> {
+    fn match_names(&mut self, contents: &Contents, catalog: &Catalog) -> Result<Namesakes> {
         let mut namesakes = BTreeMap::new();
+        // All roles of the source, because a row can name any of them.
+        for role in contents.source.roles().filter(|role| role.oid != oids::FIRST_ROLE) {
+            namesakes.extend(catalog.role_named(&role.name).map(|it| (role.oid, it.oid)));
+        }
         for object in &contents.objects {
-            match object {
-                Object::Role(role) if role.oid != oids::FIRST_ROLE => {
-                    namesakes.extend(catalog.role_named(&role.name).map(|it| (role.oid, it.oid)));
-                }
-                Object::Database(database) => {
-                    let Some(present) = catalog.database_named(&database.name) else { continue };
-                    if !is_empty(catalog, present.oid) {
-                        return Err(refusal(
-                            SqlState::DUPLICATE_DATABASE,
-                            format!(
-                                "database \"{}\" already exists, and is not empty",
-                                present.name
-                            ),
-                            "Restore it under another name with --as.",
-                        ));
-                    }
-                    namesakes.insert(database.oid, present.oid);
-                    self.removed.extend(
-                        lasting_schemas(catalog, present.oid).map(|it| it.oid).chain([present.oid]),
-                    );
-                }
-                _ => {}
+            let Object::Database(database) = object else { continue };
+            let Some(present) = catalog.database_named(&database.name) else { continue };
+            if !is_empty(catalog, present.oid) {
+                return Err(refusal(
+                    SqlState::DUPLICATE_DATABASE,
+                    format!("database \"{}\" already exists, and is not empty", present.name),
+                    "Restore it under another name with --as.",
+                ));
             }
+            namesakes.insert(database.oid, present.oid);
+            self.removed.extend(
+                lasting_schemas(catalog, present.oid).map(|it| it.oid).chain([present.oid]),
+            );
         }
         for object in &contents.objects {
             if let Object::Schema(schema) = object
@@ -154,7 +154,7 @@ impl Plan {
                 namesakes.insert(schema.oid, present.oid);
             }
         }
-        Ok(namesakes)
+        Ok(Namesakes(namesakes))
     }
 
     fn add_role(&mut self, mut role: Role, contents: &Contents, catalog: &Catalog) {

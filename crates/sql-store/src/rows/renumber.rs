@@ -1,12 +1,12 @@
-//! Updates the `regconfig` and `regdictionary` values in a copy of a database.
+//! Updates the values of types such as `regclass` in a copy of a database.
 //!
 //! They can be in keys and in the expressions of indexes, so a table that has one is written again.
 
 use std::sync::Arc;
 
-use quorate_sql_schema::{Catalog, Object, Scan, SearchNumbers, Storage, Table};
+use quorate_sql_schema::{Catalog, NamedOids, Object, Scan, Storage, Table};
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Oid, Result};
+use quorate_sql_types::{Notice, Oid, Result};
 
 use crate::SqlTransaction;
 
@@ -20,13 +20,13 @@ pub struct Originals<'a> {
 
 impl SqlTransaction {
     /// Stores renumbered descriptors, whose storages have been filled with the former rows.
-    /// The caller then rebuilds the outdated indexes.
+    /// The caller then rebuilds the outdated indexes. Returns a warning if values keep former OIDs.
     pub async fn put_copies(
         &mut self,
         objects: Vec<Object>,
         source: Originals<'_>,
         new_oid: &(dyn Fn(Oid) -> Oid + Sync),
-    ) -> Result<()> {
+    ) -> Result<Option<Notice>> {
         let mut tables = Vec::new();
         for object in objects {
             if let Object::Table(table) = &object {
@@ -43,16 +43,16 @@ impl SqlTransaction {
         {
             self.draft.note_copied_indexes(&self.access.shared, source.catalog, original, new_oid);
         }
-        let numbers = &SearchNumbers::new(source.objects, new_oid);
+        let numbers = NamedOids::new(source.objects, source.catalog, self.catalog(), new_oid);
         if !numbers.is_empty() {
             for table in tables {
-                Box::pin(self.renumber_table(table, numbers)).await?;
+                Box::pin(self.renumber_table(table, &numbers)).await?;
             }
         }
-        Ok(())
+        Ok(numbers.warning)
     }
 
-    async fn renumber_table(&mut self, oid: Oid, numbers: &SearchNumbers) -> Result<()> {
+    async fn renumber_table(&mut self, oid: Oid, numbers: &NamedOids) -> Result<()> {
         let Some(old) = self.catalog().table(oid).cloned() else { return Ok(()) };
         let mut new = Table::clone(&old);
         numbers.renumber_bound(&mut new, self.catalog());
@@ -67,9 +67,13 @@ impl SqlTransaction {
             index.storage =
                 if index.is_primary() { new.storage } else { self.new_storage().await? };
         }
-        let new = Arc::new(new);
-        self.put(Object::Table(new.clone()));
-        self.draft.note_index_builds(&self.access.shared, &new);
+        // A routine can fail for some rows. That must not stop the copy, so such indexes wait for a rebuild.
+        let mut partial = new.clone();
+        let later = Vec::from_iter(
+            partial.indexes.extract_if(.., |index| self.catalog().index_calls_routine(index)),
+        );
+        let partial = Arc::new(partial);
+        self.put(Object::Table(partial.clone()));
 
         let mut cursor = self.scan(Scan::all(&old, &Vec::from_iter(0..old.columns.len())))?;
         while let Some(mut rows) = self.next(&mut cursor).await? {
@@ -77,19 +81,19 @@ impl SqlTransaction {
             {
                 numbers.renumber(value, column.ty);
             }
-            self.insert(&new, &rows).await?;
+            self.insert(&partial, &rows).await?;
             yield_now().await;
         }
-        self.check_keys().await
+        self.check_keys().await?;
+        self.put(Object::Table(new.into()));
+        later.iter().for_each(|index| self.draft.note_outdated_index(index));
+        Ok(())
     }
 
-    async fn has_former_number(
-        &mut self,
-        table: &Arc<Table>,
-        numbers: &SearchNumbers,
-    ) -> Result<bool> {
-        let may_have = |position: &usize| SearchNumbers::may_change(table.columns[*position].ty);
-        let positions = Vec::from_iter((0..table.columns.len()).filter(may_have));
+    async fn has_former_number(&mut self, table: &Arc<Table>, numbers: &NamedOids) -> Result<bool> {
+        let may_change =
+            |position: &usize| numbers.may_change(table.columns[*position].ty, self.catalog());
+        let positions = Vec::from_iter((0..table.columns.len()).filter(may_change));
         if positions.is_empty() || table.is_partitioned() {
             return Ok(false);
         }

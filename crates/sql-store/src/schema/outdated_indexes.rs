@@ -142,6 +142,12 @@ impl Draft {
         }
     }
 
+    /// For an index that calls a routine, and has no entries yet.
+    pub(crate) fn note_outdated_index(&mut self, index: &Index) {
+        self.push_basis(index, None);
+        self.own.make().inputs.has_unsearched = true;
+    }
+
     pub(crate) fn take_outdated_indexes(&mut self, shared: &Shared) -> Vec<Oid> {
         let own = self.own.if_made();
         if !own.is_some_and(|own| std::mem::take(&mut own.inputs.has_unsearched)) {

@@ -23,12 +23,21 @@ const MORE: &str = "ALTER ROLE shop_app IN DATABASE shop SET work_mem = '5MB';
     INSERT INTO notes VALUES ('stock.labels', 'brûlées');
     CREATE TABLE scrolls AS SELECT g AS id, repeat(g::text, 70000) AS body,
         array_fill('kg'::stock.unit, '{6000}') AS units FROM generate_series(1, 2) g;
+    CREATE TYPE mention AS (target regclass, types regtype[]);
+    CREATE TABLE watched (target regclass PRIMARY KEY, home regnamespace, owner regrole,
+        handler regprocedure, mention mention) PARTITION BY LIST (target);
+    CREATE TABLE watched_tags PARTITION OF watched FOR VALUES IN ('tags');
+    CREATE TABLE watched_rest PARTITION OF watched DEFAULT;
+    CREATE TABLE watchers (target regclass REFERENCES watched);
+    INSERT INTO watched VALUES ('tags', 'stock', 'shop_owner', 'stamp()', NULL),
+        ('countries_name_key', 'public', 'shop_app', NULL, ROW('pg_class', '{order_state[], tags}'));
+    INSERT INTO watchers VALUES ('tags');
     CREATE TEMP TABLE scratch AS SELECT 1";
 const CHANGES: &str = "UPDATE jobs SET id = DEFAULT; DELETE FROM order_lines WHERE line = 2;
     UPDATE scrolls SET body = body || 'x' WHERE id = 1;
     TRUNCATE coupons; UPDATE \"order\" SET state = 'paid' WHERE id < 9; DROP TABLE settings";
 /// Queries whose results name objects, and have no OID.
-const DEFINITIONS: [&str; 18] = [
+const DEFINITIONS: [&str; 19] = [
     "SELECT oid::regprocedure, proowner::regrole, proacl, obj_description(oid, 'pg_proc'),
         CASE WHEN prokind <> 'a' THEN pg_get_functiondef(oid) END FROM pg_proc WHERE oid >= 16384",
     "SELECT pg_get_triggerdef(oid), tgenabled, obj_description(oid, 'pg_trigger') FROM pg_trigger WHERE NOT tgisinternal",
@@ -54,6 +63,7 @@ const DEFINITIONS: [&str; 18] = [
         JOIN pg_database d ON d.oid = setdatabase WHERE datname = current_database()",
     "SELECT pg_get_statisticsobjdef(oid), stxstattarget FROM pg_statistic_ext",
     "TABLE pg_publication_tables",
+    "SELECT tableoid::regclass, home FROM watched WHERE target = 'tags'::regclass",
     "SELECT state FROM \"order\" WHERE history[1] = 'new'",
 ];
 const OF_CLUSTER: &str = "SELECT a::text FROM pg_authid a UNION ALL SELECT m::text FROM pg_auth_members m
@@ -166,6 +176,24 @@ async fn a_template_gives_every_kind_of_object_to_its_copy() {
     drop(shop);
     rows(admin, "DROP DATABASE shop WITH (FORCE)").await;
     assert_restored(&mut open(&cluster, 0, "twin").await, &expected).await;
+}
+
+/// A restored object takes the number of a dropped table, which a key still contains.
+#[tokio::test]
+async fn oids_of_dropped_objects_stay_distinct_in_another_cluster() {
+    let (source, target) = tokio::join!(start(1, &[]), start(1, &[]));
+    let directory = tempfile::tempdir().unwrap();
+    let (to, session) = (directory.path().display(), &mut source.connect(0).await);
+    let fill = "CREATE TABLE seen (target regclass PRIMARY KEY, name text);
+        INSERT INTO seen VALUES ('seen', 'seen');
+        INSERT INTO seen SELECT number::oid FROM generate_series(16384, 19000) number ON CONFLICT DO NOTHING";
+    rows(session, fill).await;
+    succeeds(&source, &format!("backup {to}"), "the full backup").await;
+    rows(&mut target.connect(0).await, "CREATE TABLE earlier ()").await;
+    succeeds(&target, &format!("restore {to} --database postgres --as copy"), "").await;
+    let copy = &mut open(&target, 0, "copy").await;
+    let found = "SELECT name, target < 19000, (SELECT count(*) FROM seen) FROM seen WHERE target = 'seen'::regclass";
+    assert_eq!(rows(copy, found).await, ["seen|t|2617"]);
 }
 
 #[tokio::test]

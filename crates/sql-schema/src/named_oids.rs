@@ -1,0 +1,188 @@
+//! The new OIDs in a copy, for the values of types such as `regclass`. PostgreSQL calls these types
+//! aliases of `oid`.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::repeat;
+
+use quorate_sql_types::{Notice, Oid, SqlState, Type, Value};
+
+use crate::references::{names_objects, names_search_objects, renumbered_alias, renumbered_parts};
+use crate::{
+    Catalog, ColumnId, KeySource, ListBound, Object, PartitionBound, PartitionStrategy, Role, Table,
+};
+
+/// How the values that name objects change in a copy.
+#[derive(Default)]
+pub struct NamedOids {
+    /// One to one, so that the values of a unique key stay distinct.
+    changes: BTreeMap<Oid, Oid>,
+    /// Values of these aliases keep their numbers.
+    kept: BTreeSet<Type>,
+    /// Names a column with such values.
+    pub warning: Option<Notice>,
+}
+
+impl NamedOids {
+    /// The objects still have their former numbers, as in `source`. `target` already has their copies.
+    pub fn new(
+        objects: &[Object],
+        source: &Catalog,
+        target: &Catalog,
+        new_oid: &dyn Fn(Oid) -> Oid,
+    ) -> Self {
+        let tables = || {
+            objects.iter().filter_map(|object| match object {
+                Object::Table(table) => Some(&**table),
+                _ => None,
+            })
+        };
+        let columns = || tables().flat_map(|table| repeat(table).zip(&table.columns));
+        let stored =
+            BTreeSet::from_iter(columns().flat_map(|(_, column)| aliases_in(column.ty, source)));
+        if stored.is_empty() {
+            return Self::default();
+        }
+        // A row can name any role, also if no descriptor does.
+        let former =
+            objects.iter().flat_map(Object::oids).chain(source.roles().map(|role| role.oid));
+        let changes = one_to_one(
+            former.map(|old| (old, new_oid(old))).filter(|(old, new)| old != new).collect(),
+        );
+        let mut kept =
+            BTreeSet::from_iter(tables().flat_map(|table| needed_by_number(table, source)));
+        if !objects.iter().any(|object| matches!(object, Object::Database(_))) {
+            // A single table usually returns beside the objects that its rows name. It brings only
+            // its text search objects, because its indexes need them.
+            kept.extend(stored.into_iter().filter(|alias| !names_search_objects(*alias)));
+        }
+        let mut stale = if changes.is_empty() { BTreeSet::new() } else { kept.clone() };
+        let is_missing =
+            |role: &Role| target.role(new_oid(role.oid)).is_none_or(|own| own.name != role.name);
+        stale.extend(source.roles().any(|role| is_missing(role)).then_some(Type::REGROLE));
+        let example =
+            columns().find(|(_, column)| !aliases_in(column.ty, source).is_disjoint(&stale));
+        let warning = example.map(|(table, column)| {
+            let message = format!(
+                "the objects have new OIDs, but columns such as {}.{} still contain the former ones",
+                table.name, column.name
+            );
+            Notice::warning(SqlState::WARNING, message)
+        });
+        Self { changes, kept, warning }
+    }
+
+    /// Whether no value changes.
+    pub fn is_empty(&self) -> bool {
+        self.changes.is_empty()
+    }
+
+    /// Whether a value of this type, which belongs to this catalog, can change.
+    pub fn may_change(&self, ty: Type, catalog: &Catalog) -> bool {
+        !aliases_in(ty, catalog).is_subset(&self.kept)
+    }
+
+    /// Returns whether the value has changed.
+    pub fn renumber(&self, value: &mut Value, ty: Type) -> bool {
+        let has_changed = Cell::new(false);
+        let new_oid = &|old| self.changes.get(&old).copied().unwrap_or(old);
+        if names_objects(ty) || ty.leaf().is_composite() {
+            *value = renumbered_parts(value, ty, &|oid| oid, &|old, alias| {
+                let is_kept = self.kept.contains(&alias);
+                let new = if is_kept { old } else { renumbered_alias(old, alias, new_oid) };
+                has_changed.set(has_changed.get() || new != old);
+                new
+            });
+        }
+        has_changed.get()
+    }
+
+    /// Only the parent knows the types of a partition's bound.
+    pub fn renumber_bound(&self, table: &mut Table, catalog: &Catalog) {
+        let Some(partition) = &mut table.partition else { return };
+        let Some(parent) = catalog.table(partition.parent) else { return };
+        let Some(key) = &parent.partition_key else { return };
+        if let PartitionBound::List(ListBound { values }) = &mut partition.bound {
+            for value in values {
+                self.renumber(value, key.columns[0].ty(parent));
+            }
+        }
+    }
+}
+
+/// A row can still have the OID of a dropped object, and in another cluster a restored object can get
+/// that number. Such a value takes a number that the copy has freed.
+fn one_to_one(mut changes: BTreeMap<Oid, Oid>) -> BTreeMap<Oid, Oid> {
+    let mut former = BTreeMap::from_iter(changes.iter().map(|(old, new)| (*new, *old)));
+    let taken = Vec::from_iter(former.keys().copied().filter(|new| !changes.contains_key(new)));
+    for oid in taken {
+        let mut free = oid;
+        while let Some(earlier) = former.remove(&free) {
+            free = earlier;
+        }
+        changes.insert(oid, free);
+    }
+    changes
+}
+
+/// The aliases whose numbers decide about a row's partition, or must equal plain numbers.
+fn needed_by_number(table: &Table, source: &Catalog) -> BTreeSet<Type> {
+    let mut types = Vec::new();
+    if let Some(key) = &table.partition_key {
+        let follows_bounds = key.strategy == PartitionStrategy::List
+            && key.columns.iter().all(|part| matches!(part.source, KeySource::Column(_)));
+        let used = (0..table.columns.len())
+            .filter(|position| !follows_bounds && key.uses(table, *position));
+        types.extend(used.map(|position| table.columns[position].ty));
+        // An expression can also make such a value from a plain number.
+        types.extend(key.columns.iter().filter(|_| !follows_bounds).map(|part| part.ty(table)));
+    }
+    for key in &table.foreign_keys {
+        let Some(parent) = source.table(key.parent) else { continue };
+        for (own, referenced) in key.columns.iter().zip(&key.parent_columns) {
+            let own = table.columns[table.position_of(*own)].ty;
+            let referenced = parent.columns[parent.position_of(*referenced)].ty;
+            if own.leaf() != referenced.leaf() {
+                types.extend([own, referenced]);
+            }
+        }
+    }
+    let type_of = |column: &ColumnId| table.columns[table.position_of(*column)].ty;
+    let checked =
+        table.checks.iter().map(|check| Vec::from_iter(check.columns.iter().map(type_of)));
+    let generated = table.columns.iter().filter_map(|column| {
+        Some(column.generation.as_ref()?.columns.iter().map(type_of).chain([column.ty]).collect())
+    });
+    let is_number = |ty: &Type| matches!(ty.leaf(), Type::OID | Type::INT4 | Type::INT8);
+    types.extend(checked.chain(generated).filter(|tied| tied.iter().any(is_number)).flatten());
+    types.into_iter().flat_map(|ty| aliases_in(ty, source)).collect()
+}
+
+/// The aliases in a type, its elements and its fields.
+fn aliases_in(ty: Type, catalog: &Catalog) -> BTreeSet<Type> {
+    let (mut aliases, mut seen, mut open) = (BTreeSet::new(), BTreeSet::new(), vec![ty]);
+    while let Some(leaf) = open.pop().map(Type::leaf) {
+        if names_objects(leaf) {
+            aliases.insert(leaf);
+        } else if leaf.is_composite()
+            && seen.insert(leaf)
+            && let Some(row) = leaf.definition().and_then(|oid| catalog.relation(oid))
+        {
+            open.extend(row.columns().iter().map(|column| column.ty));
+        }
+    }
+    aliases
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oid_of_a_dropped_object_makes_way_for_a_restored_one() {
+        let changes =
+            one_to_one(BTreeMap::from([(10, 12), (12, 14), (20, 30), (40, 42), (42, 40)]));
+        let expected = [(10, 12), (12, 14), (14, 10), (20, 30), (30, 20), (40, 42), (42, 40)];
+        assert_eq!(changes, BTreeMap::from(expected));
+    }
+}
