@@ -164,7 +164,9 @@ struct Parser<'a>(Peekable<Chars<'a>>);
 
 impl Parser<'_> {
     fn peek_after_space(&mut self) -> Option<char> {
-        while self.0.next_if(|next| is_space(*next)).is_some() {}
+        while self.0.next_if(|next| is_space(*next)).is_some() {
+            work::spend(1);
+        }
         self.0.peek().copied()
     }
 

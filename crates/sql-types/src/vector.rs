@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use quorate_sql_vector::half;
 pub use quorate_sql_vector::{Estimator, Metric, encode, inner_product, norm, squared_distance};
 
-use crate::{Result, SqlError, SqlState, Type, Value};
+use crate::{Result, SqlError, SqlState, Type, Value, work};
 
 pub const DIMENSIONS_MAX: usize = 16_000;
 
@@ -91,7 +91,9 @@ pub fn components(value: &Value) -> Option<Cow<'_, [f32]>> {
     match value {
         Value::Vector(components) | Value::HalfVec(components) => Some(Cow::Borrowed(components)),
         Value::Bits(bits) => {
-            Some(bits.digits().bytes().map(|digit| f32::from(digit & 1)).collect())
+            work::allocate(size_of::<f32>() * bits.digits().len());
+            let digits = work::pieces(bits.digits().as_bytes()).flatten();
+            Some(digits.map(|digit| f32::from(digit & 1)).collect())
         }
         _ => None,
     }

@@ -105,6 +105,7 @@ fn large_values() -> BTreeMap<Type, Vec<Value>> {
         (Type::TEXT, Vec::from_iter(texts.chain(documents.clone()))),
         (Type::BPCHAR, vec![repeated(" "), repeated("é")]),
         (Type::BYTEA, vec![repeated("a"), repeated("é")]),
+        (Type::BIT, vec![repeated("1")]),
         (Type::NUMERIC, numbers.into()),
         (Type::INT4, integers()),
         (Type::INT8, integers()),
@@ -130,7 +131,8 @@ fn small_value(ty: Type, word: &str) -> Value {
     if ty == Type::REGCONFIG {
         return quorate_sql_search::built_in::configuration_named("english").map(Value::Oid).into();
     }
-    let texts = [word, "2", "t", "{2}", "$", "2024-01-02 03:04:05", "::1", &"f".repeat(32)];
+    let texts =
+        [word, "2", "t", "{2}", "$", "2024-01-02 03:04:05", "::1", "[1,2]", &"f".repeat(32)];
     texts.iter().find_map(|text| parse(text, ty)).unwrap_or_default()
 }
 
@@ -212,7 +214,9 @@ fn every_function_and_cast_reaches_checkpoints_with_large_arguments() {
         }
     };
     for entry in entries().filter(|entry| entry.oid != 0) {
-        let Some(types) = crate::parameter_types(entry, Type::TEXT) else { continue };
+        // No built-in range has texts as its bounds.
+        let types = [Type::TEXT, Type::INT4].map(|element| crate::parameter_types(entry, element));
+        let Some(types) = types.into_iter().flatten().next() else { continue };
         let resolved = resolve_function(entry.name, &types).or_else(|error| match types[..] {
             [left, right] => resolve_operator(entry.name, Some(left), right),
             [only] => resolve_operator(entry.name, None, only),

@@ -8,7 +8,7 @@ use crate::binary::int8;
 use crate::codec::{MONEY, put_numbers, signed};
 use crate::key::{KeyReader, put_integer};
 use crate::text::is_space;
-use crate::{Result, SqlError, Type, Value};
+use crate::{Result, SqlError, Type, Value, work};
 
 pub(crate) struct MoneyOps;
 
@@ -73,7 +73,8 @@ fn parse_cents(text: &str) -> Result<i64> {
     let rest = after_currency(rest.strip_prefix(['-', '(', '+']).unwrap_or(rest));
 
     // Commas may stand anywhere among the digits that count. Saturation keeps an overflow visible.
-    let (mut chars, mut cents, mut decimals) = (rest.chars().peekable(), 0_i128, None);
+    let (mut chars, mut cents, mut decimals) =
+        (work::stepping(rest.chars()).peekable(), 0_i128, None);
     while let Some(next) = chars.peek() {
         match (next.to_digit(10), next, decimals) {
             (Some(digit), _, None | Some(..2)) => {

@@ -13,7 +13,7 @@ use crate::codec::{self, NAMED_RECORD, RECORD, TEXT, put_body, put_bytes, put_si
 use crate::codec::{signed, take_value};
 use crate::key::{END, KeyReader, NOT_NULL, NULL_LAST, put_values};
 use crate::text::{self, is_space};
-use crate::{Attribute, CastContext, FormatContext, Result, SqlError, SqlState, Type, Value};
+use crate::{Attribute, CastContext, FormatContext, Result, SqlError, SqlState, Type, Value, work};
 use crate::{attributes_of, changed_type, check_size};
 
 /// A row as a value. It holds the types of its fields, because `record` does not name them.
@@ -69,6 +69,7 @@ fn composite(ty: Type, attributes: &[Attribute<'_>], values: Vec<Value>) -> Resu
 pub(super) fn take_field(rest: &mut &str, ends: &[char]) -> Option<String> {
     let (mut field, mut is_quoted, mut chars) = (String::new(), false, rest.chars());
     loop {
+        work::spend(1);
         *rest = chars.as_str();
         match chars.next()? {
             end if !is_quoted && ends.contains(&end) => return Some(field),
