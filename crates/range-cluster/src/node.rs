@@ -88,7 +88,7 @@ pub enum AdminError {
         ranges: Vec<Unavailable>,
     },
     /// A recovery names a node that runs.
-    #[error("node {0} still answers, so it is not lost")]
+    #[error("node {0} {reason}", reason = Self::NOT_LOST)]
     NotLost(NodeNumber),
     /// A recovery needs this node's answer.
     #[error("node {0} does not answer: start it, or name it as lost too")]
@@ -105,6 +105,11 @@ pub enum AdminError {
     /// A recovery has stopped with this many ranges left.
     #[error("{0} ranges have not recovered: check the logs of the nodes, and repeat the recovery")]
     Unrecovered(usize),
+}
+
+impl AdminError {
+    /// Ends the message of [`Self::NotLost`], which reaches a command only as text.
+    pub const NOT_LOST: &str = "still answers, so it is not lost";
 }
 
 impl Node {

@@ -162,18 +162,16 @@ async fn apply(node: &Node, lost: &[NodeNumber]) -> Result<Vec<Loss>, AdminError
     node.recover(lost).await
 }
 
-/// Whether the error says that one of these nodes answers again.
-fn has_returned(silent: &[NodeNumber], error: &NodeError) -> bool {
-    let text = error.to_string();
-    silent.iter().any(|node| text.contains(&AdminError::NotLost(*node).to_string()))
+/// Whether the error says that a node answers again, which only its silence had made count as lost.
+fn has_returned(flags: &RecoverFlags, error: &NodeError) -> bool {
+    flags.nodes.is_empty() && error.to_string().contains(AdminError::NOT_LOST)
 }
 
-/// Waits until the survivors have read their copies of all ranges without a quorum. `silent` has the lost
-/// nodes that the operator has not named.
+/// Waits until the survivors have read their copies of all ranges without a quorum.
 async fn verify(
     client: &mut Client,
     lost: &[NodeNumber],
-    silent: &[NodeNumber],
+    flags: &RecoverFlags,
 ) -> Result<(), NodeError> {
     let (mut printed_at, mut silent_since, mut interruptions) = (Instant::now(), None, 0);
     loop {
@@ -187,7 +185,7 @@ async fn verify(
                     let _ = writeln!(io::stderr(), "verifying the survivors: {unread} to go");
                 }
             }
-            Err(error) if has_returned(silent, &error) => return Err(error),
+            Err(error) if has_returned(flags, &error) => return Err(error),
             // A node that has met damage closes its data for a moment.
             Err(error) => {
                 interruptions += u32::from(silent_since.is_none());
@@ -207,20 +205,17 @@ async fn verify(
 
 /// The plan comes first in any case: if the recovery is interrupted, its repetition finds less.
 async fn plan(client: &mut Client, flags: &RecoverFlags) -> Result<Estimate, NodeError> {
+    // A node that counted as lost can return meanwhile, as after opening its data again.
     for _ in 0..INTERRUPTIONS_MAX {
-        if let Some(estimate) = try_to_plan(client, flags).await? {
-            return Ok(estimate);
+        match try_to_plan(client, flags).await {
+            Err(error) if has_returned(flags, &error) => sleep(VERIFICATION_POLL).await,
+            result => return result,
         }
     }
-    let message = "nodes keep leaving and returning: read their logs, or name the lost ones";
-    Err(Refusal::Failed(message.into()).into())
+    try_to_plan(client, flags).await
 }
 
-/// `None` if a node that counted as lost has returned meanwhile, as after opening its data again.
-async fn try_to_plan(
-    client: &mut Client,
-    flags: &RecoverFlags,
-) -> Result<Option<Estimate>, NodeError> {
+async fn try_to_plan(client: &mut Client, flags: &RecoverFlags) -> Result<Estimate, NodeError> {
     let order = Order::Recover(Action::Plan, flags.nodes.clone());
     let first: Estimate = match client.ask(&order).await {
         // The damaged copies may repair each other, and then need no older one.
@@ -229,7 +224,7 @@ async fn try_to_plan(
         {
             // This fails at once for a silent node that the command has not named.
             client.ask::<usize>(&Order::VerifySurvivors(flags.nodes.clone())).await?;
-            verify(client, &flags.nodes, &[]).await?;
+            verify(client, &flags.nodes, flags).await?;
             let estimate = client.ask(&order).await?;
             say("The damaged copies have repaired each other.");
             estimate
@@ -244,24 +239,17 @@ async fn try_to_plan(
         return Err(Refusal::Failed(message).into());
     }
     if flags.no_verify || losses.is_empty() || first.repairs.is_none() {
-        return Ok(Some(first));
+        return Ok(first);
     }
-    let silent = if flags.nodes.is_empty() { &lost[..] } else { &[] };
-    let verified = async {
-        verify(client, lost, silent).await?;
-        client.ask::<Estimate>(&Order::Recover(Action::Plan, lost.clone())).await
-    };
-    let second = match verified.await {
-        Err(error) if has_returned(silent, &error) => return Ok(None),
-        second => second?,
-    };
+    verify(client, lost, flags).await?;
+    let second: Estimate = client.ask(&Order::Recover(Action::Plan, lost.clone())).await?;
     let mut repaired = first.cost.damaged;
     repaired.retain(|range| !second.cost.damaged.contains(range));
     if !repaired.is_empty() {
         let ranges = listed("range", &repaired);
         say(format_args!("The damaged copies of {ranges} have repaired each other."));
     }
-    Ok(Some(second))
+    Ok(second)
 }
 
 /// Prints what the plan has not shown.
