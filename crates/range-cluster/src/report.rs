@@ -76,7 +76,7 @@ impl fmt::Display for Report {
             Self::Direct(node) => write!(f, "node {node} answers directly again"),
             Self::LevelRose(level) => write!(f, "the cluster has risen to format level {level}"),
             Self::Health(Some(sickness)) => write!(f, "this node {sickness}"),
-            Self::Trusted => write!(f, "this data directory is up to date, and trusted again"),
+            Self::Trusted => write!(f, "this data directory is trusted again"),
             Self::Health(None) => write!(f, "this node is well again"),
             Self::Clocks(Agreement::Whole) => write!(f, "this node {} again", Agreement::Whole),
             Self::Clocks(other) => write!(f, "this node {other}: synchronise the clocks (NTP)"),
