@@ -30,6 +30,7 @@ pub(crate) fn test() -> Result<()> {
 /// Takes the pictures in `docs/images`.
 pub(crate) fn screenshots() -> Result<()> {
     install()?;
+    tools::require(&["chromium"])?;
     if std::env::var_os(PROGRAMS).is_none() {
         program::build(Profile::Release, "quorate")?;
     }
