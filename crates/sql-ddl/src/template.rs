@@ -71,8 +71,8 @@ pub(crate) async fn copy_database(
         work::yield_now().await;
     }
     let originals = Originals { objects: &original.objects, catalog: &original.catalog };
-    let warning = statement.transaction().put_copies(copies, originals, &new_oid).await?;
-    statement.notices.extend(warning);
+    let warnings = statement.transaction().put_copies(copies, originals, &new_oid).await?;
+    statement.notices.extend(warnings);
     Ok(())
 }
 

@@ -9,7 +9,8 @@ use quorate_sql_types::{Notice, Oid, SqlState, Type, Value};
 
 use crate::references::{names_objects, names_search_objects, renumbered_alias, renumbered_parts};
 use crate::{
-    Catalog, ColumnId, KeySource, ListBound, Object, PartitionBound, PartitionStrategy, Role, Table,
+    Catalog, ColumnId, KeySource, ListBound, Object, PartitionBound, PartitionStrategy, RangeBound,
+    RangeLimit, Role, Table,
 };
 
 /// How the values that name objects change in a copy.
@@ -19,8 +20,8 @@ pub struct NamedOids {
     changes: BTreeMap<Oid, Oid>,
     /// Values of these aliases keep their numbers.
     kept: BTreeSet<Type>,
-    /// Names a column with such values.
-    pub warning: Option<Notice>,
+    /// They name columns whose values may be wrong in the copy.
+    pub warnings: Vec<Notice>,
 }
 
 impl NamedOids {
@@ -56,20 +57,29 @@ impl NamedOids {
             // its text search objects, because its indexes need them.
             kept.extend(stored.into_iter().filter(|alias| !names_search_objects(*alias)));
         }
-        let mut stale = if changes.is_empty() { BTreeSet::new() } else { kept.clone() };
+        let column_with = |aliases: &BTreeSet<Type>| {
+            let (table, column) = columns()
+                .find(|(_, column)| !aliases_in(column.ty, source).is_disjoint(aliases))?;
+            Some(format!("{}.{}", table.name, column.name))
+        };
+        let mut messages = Vec::new();
+        if let Some(column) = column_with(&kept).filter(|_| !changes.is_empty()) {
+            messages.push(format!(
+                "the objects have new OIDs, but columns such as {column} still contain the former ones"
+            ));
+        }
         let is_missing =
             |role: &Role| target.role(new_oid(role.oid)).is_none_or(|own| own.name != role.name);
-        stale.extend(source.roles().any(|role| is_missing(role)).then_some(Type::REGROLE));
-        let example =
-            columns().find(|(_, column)| !aliases_in(column.ty, source).is_disjoint(&stale));
-        let warning = example.map(|(table, column)| {
-            let message = format!(
-                "the objects have new OIDs, but columns such as {}.{} still contain the former ones",
-                table.name, column.name
-            );
-            Notice::warning(SqlState::WARNING, message)
-        });
-        Self { changes, kept, warning }
+        if let Some(column) = column_with(&[Type::REGROLE].into())
+            && let Some(role) = source.roles().find(|role| is_missing(role))
+        {
+            messages.push(format!(
+                "roles such as \"{}\" are missing, so values in columns such as {column} may name no role, or another",
+                role.name
+            ));
+        }
+        let warnings = messages.into_iter().map(|text| Notice::warning(SqlState::WARNING, text));
+        Self { changes, kept, warnings: warnings.collect() }
     }
 
     /// Whether no value changes.
@@ -102,9 +112,20 @@ impl NamedOids {
         let Some(partition) = &mut table.partition else { return };
         let Some(parent) = catalog.table(partition.parent) else { return };
         let Some(key) = &parent.partition_key else { return };
-        if let PartitionBound::List(ListBound { values }) = &mut partition.bound {
-            for value in values {
-                self.renumber(value, key.columns[0].ty(parent));
+        let types = key.columns.iter().map(|part| part.ty(parent)).cycle();
+        match &mut partition.bound {
+            PartitionBound::Default | PartitionBound::Hash(_) => {}
+            PartitionBound::List(ListBound { values }) => {
+                for (value, ty) in values.iter_mut().zip(types) {
+                    self.renumber(value, ty);
+                }
+            }
+            PartitionBound::Range(RangeBound { from, to }) => {
+                for (limit, ty) in from.iter_mut().chain(to).zip(types) {
+                    if let RangeLimit::Value(value) = limit {
+                        self.renumber(value, ty);
+                    }
+                }
             }
         }
     }
@@ -125,37 +146,47 @@ fn one_to_one(mut changes: BTreeMap<Oid, Oid>) -> BTreeMap<Oid, Oid> {
     changes
 }
 
-/// The aliases whose numbers decide about a row's partition, or must equal plain numbers.
+/// The aliases whose numbers may decide about a row's partition, or about a constraint.
 fn needed_by_number(table: &Table, source: &Catalog) -> BTreeSet<Type> {
-    let mut types = Vec::new();
+    let type_of = |column: &ColumnId| table.columns[table.position_of(*column)].ty;
+    let (mut needed, mut suspected) = (Vec::new(), Vec::new());
     if let Some(key) = &table.partition_key {
-        let follows_bounds = key.strategy == PartitionStrategy::List
-            && key.columns.iter().all(|part| matches!(part.source, KeySource::Column(_)));
-        let used = (0..table.columns.len())
-            .filter(|position| !follows_bounds && key.uses(table, *position));
-        types.extend(used.map(|position| table.columns[position].ty));
+        let used = (0..table.columns.len()).filter(|position| key.uses(table, *position));
         // An expression can also make such a value from a plain number.
-        types.extend(key.columns.iter().filter(|_| !follows_bounds).map(|part| part.ty(table)));
+        let results = key.columns.iter().map(|part| part.ty(table));
+        let types = used.map(|position| table.columns[position].ty).chain(results);
+        let is_plain = key.columns.iter().all(|part| matches!(part.source, KeySource::Column(_)));
+        match key.strategy {
+            PartitionStrategy::List if is_plain => {}
+            // The OIDs of text search objects keep their order, but not those of all others.
+            PartitionStrategy::Range if is_plain => suspected.extend(types),
+            _ => needed.extend(types),
+        }
     }
     for key in &table.foreign_keys {
         let Some(parent) = source.table(key.parent) else { continue };
-        for (own, referenced) in key.columns.iter().zip(&key.parent_columns) {
-            let own = table.columns[table.position_of(*own)].ty;
+        for (own, referenced) in key.columns.iter().map(type_of).zip(&key.parent_columns) {
             let referenced = parent.columns[parent.position_of(*referenced)].ty;
             if own.leaf() != referenced.leaf() {
-                types.extend([own, referenced]);
+                needed.extend([own, referenced]);
             }
         }
     }
-    let type_of = |column: &ColumnId| table.columns[table.position_of(*column)].ty;
-    let checked =
-        table.checks.iter().map(|check| Vec::from_iter(check.columns.iter().map(type_of)));
-    let generated = table.columns.iter().filter_map(|column| {
-        Some(column.generation.as_ref()?.columns.iter().map(type_of).chain([column.ty]).collect())
-    });
-    let is_number = |ty: &Type| matches!(ty.leaf(), Type::OID | Type::INT4 | Type::INT8);
-    types.extend(checked.chain(generated).filter(|tied| tied.iter().any(is_number)).flatten());
-    types.into_iter().flat_map(|ty| aliases_in(ty, source)).collect()
+    let is_number =
+        |ty: Type| matches!(ty.leaf(), Type::OID | Type::INT4 | Type::INT8 | Type::NUMERIC);
+    for check in
+        table.checks.iter().filter(|check| check.columns.iter().map(type_of).any(is_number))
+    {
+        suspected.extend(check.columns.iter().map(type_of));
+    }
+    let generations = table.columns.iter().filter_map(|column| column.generation.as_ref());
+    suspected.extend(generations.flat_map(|generation| &generation.columns).map(type_of));
+
+    // A suspicion does not suffice for text search objects: without them, no indexed row could change.
+    let aliases = |types: Vec<Type>| types.into_iter().flat_map(|ty| aliases_in(ty, source));
+    aliases(needed)
+        .chain(aliases(suspected).filter(|alias| !names_search_objects(*alias)))
+        .collect()
 }
 
 /// The aliases in a type, its elements and its fields.

@@ -20,13 +20,13 @@ pub struct Originals<'a> {
 
 impl SqlTransaction {
     /// Stores renumbered descriptors, whose storages have been filled with the former rows.
-    /// The caller then rebuilds the outdated indexes. Returns a warning if values keep former OIDs.
+    /// The caller then rebuilds the outdated indexes. Returns warnings about values that keep former OIDs.
     pub async fn put_copies(
         &mut self,
         objects: Vec<Object>,
         source: Originals<'_>,
         new_oid: &(dyn Fn(Oid) -> Oid + Sync),
-    ) -> Result<Option<Notice>> {
+    ) -> Result<Vec<Notice>> {
         let mut tables = Vec::new();
         for object in objects {
             if let Object::Table(table) = &object {
@@ -49,7 +49,7 @@ impl SqlTransaction {
                 Box::pin(self.renumber_table(table, &numbers)).await?;
             }
         }
-        Ok(numbers.warning)
+        Ok(numbers.warnings)
     }
 
     async fn renumber_table(&mut self, oid: Oid, numbers: &NamedOids) -> Result<()> {
