@@ -39,8 +39,9 @@ impl NamedOids {
             })
         };
         let columns = || tables().flat_map(|table| repeat(table).zip(&table.columns));
-        let stored =
-            BTreeSet::from_iter(columns().flat_map(|(_, column)| aliases_in(column.ty, source)));
+        let types =
+            columns().map(|(_, column)| column.ty).chain(tables().flat_map(types_of_bounds));
+        let stored = BTreeSet::from_iter(types.flat_map(|ty| aliases_in(ty, source)));
         if stored.is_empty() {
             return Self::default();
         }
@@ -146,21 +147,28 @@ fn one_to_one(mut changes: BTreeMap<Oid, Oid>) -> BTreeMap<Oid, Oid> {
     changes
 }
 
+/// The types of the values in the bounds of its partitions.
+fn types_of_bounds(table: &Table) -> impl Iterator<Item = Type> {
+    table.partition_key.iter().flat_map(|key| &key.columns).map(|part| part.ty(table))
+}
+
 /// The aliases whose numbers may decide about a row's partition, or about a constraint.
 fn needed_by_number(table: &Table, source: &Catalog) -> BTreeSet<Type> {
     let type_of = |column: &ColumnId| table.columns[table.position_of(*column)].ty;
     let (mut needed, mut suspected) = (Vec::new(), Vec::new());
     if let Some(key) = &table.partition_key {
         let used = (0..table.columns.len()).filter(|position| key.uses(table, *position));
-        // An expression can also make such a value from a plain number.
-        let results = key.columns.iter().map(|part| part.ty(table));
-        let types = used.map(|position| table.columns[position].ty).chain(results);
+        let types = used.map(|position| table.columns[position].ty);
         let is_plain = key.columns.iter().all(|part| matches!(part.source, KeySource::Column(_)));
         match key.strategy {
             PartitionStrategy::List if is_plain => {}
             // The OIDs of text search objects keep their order, but not those of all others.
             PartitionStrategy::Range if is_plain => suspected.extend(types),
-            _ => needed.extend(types),
+            _ => {
+                needed.extend(types);
+                // An expression can also make such a value from a plain number.
+                suspected.extend(types_of_bounds(table));
+            }
         }
     }
     for key in &table.foreign_keys {
@@ -179,8 +187,11 @@ fn needed_by_number(table: &Table, source: &Catalog) -> BTreeSet<Type> {
     {
         suspected.extend(check.columns.iter().map(type_of));
     }
-    let generations = table.columns.iter().filter_map(|column| column.generation.as_ref());
-    suspected.extend(generations.flat_map(|generation| &generation.columns).map(type_of));
+    for column in &table.columns {
+        if let Some(generation) = &column.generation {
+            suspected.extend(generation.columns.iter().map(type_of).chain([column.ty]));
+        }
+    }
 
     // A suspicion does not suffice for text search objects: without them, no indexed row could change.
     let aliases = |types: Vec<Type>| types.into_iter().flat_map(|ty| aliases_in(ty, source));
