@@ -10,7 +10,7 @@ use quorate_sql_types::{Notice, Oid, SqlState, Type, Value};
 use crate::references::{names_objects, names_search_objects, renumbered_alias, renumbered_parts};
 use crate::{
     Catalog, ColumnId, KeySource, ListBound, Object, PartitionBound, PartitionStrategy, RangeBound,
-    RangeLimit, Role, Table,
+    RangeLimit, Role, StoredSql, Table,
 };
 
 /// How the values that name objects change in a copy.
@@ -108,6 +108,20 @@ impl NamedOids {
         has_changed.get()
     }
 
+    /// Whether new OIDs could put a row outside its partition of this table. Only the rows can tell.
+    pub fn may_misplace_rows(table: &Table, catalog: &Catalog) -> bool {
+        let Some(key) = &table.partition_key else { return false };
+        let is_plain = key.stored_sql().next().is_none();
+        if is_plain && key.strategy != PartitionStrategy::Range {
+            return false;
+        }
+        let used = (0..table.columns.len()).filter(|position| key.uses(table, *position));
+        let mut types =
+            used.map(|position| table.columns[position].ty).chain(types_of_bounds(table));
+        types.any(|ty| !aliases_in(ty, catalog).is_empty())
+            || key.stored_sql().any(has_alias_constant)
+    }
+
     /// Only the parent knows the types of a partition's bound.
     pub fn renumber_bound(&self, table: &mut Table, catalog: &Catalog) {
         let Some(partition) = &mut table.partition else { return };
@@ -152,6 +166,12 @@ fn types_of_bounds(table: &Table) -> impl Iterator<Item = Type> {
     table.partition_key.iter().flat_map(|key| &key.columns).map(|part| part.ty(table))
 }
 
+/// A constant of `regclass` is a binding without columns.
+fn has_alias_constant(sql: &StoredSql) -> bool {
+    sql.literals.iter().any(|literal| names_objects(literal.ty))
+        || sql.bindings.iter().any(|binding| binding.columns.is_empty())
+}
+
 /// The aliases whose numbers may decide about a row's partition, or about a constraint.
 fn needed_by_number(table: &Table, source: &Catalog) -> BTreeSet<Type> {
     let type_of = |column: &ColumnId| table.columns[table.position_of(*column)].ty;
@@ -166,8 +186,11 @@ fn needed_by_number(table: &Table, source: &Catalog) -> BTreeSet<Type> {
             PartitionStrategy::Range if is_plain => suspected.extend(types),
             _ => {
                 needed.extend(types);
-                // An expression can also make such a value from a plain number.
-                suspected.extend(types_of_bounds(table));
+                // Constants and routines follow the new OIDs. Without them, the key casts a plain number.
+                if !key.stored_sql().any(|sql| has_alias_constant(sql) || source.names_routine(sql))
+                {
+                    needed.extend(types_of_bounds(table));
+                }
             }
         }
     }

@@ -12,6 +12,7 @@ use quorate_sql_constraints::compile_index;
 use quorate_sql_exec::load_program;
 use quorate_sql_feed::{Feeds, Notifier};
 use quorate_sql_parser::{Parsed, parse_within};
+use quorate_sql_plan::partition_for;
 use quorate_sql_resources::{Account, Budget, TemporaryStorage};
 use quorate_sql_schema::{Catalog, Role};
 use quorate_sql_store::{Permit, Services, Signal, Store};
@@ -126,7 +127,8 @@ impl Service {
         let account = Account::new(limits.budget, platform.temporary_storage());
         let (evaluator, compiler, share) = (load_program, compile_index, account.open_share());
         let (index_inputs, sample_bytes) = (quorate_sql_bind::index_inputs, limits.cache_bytes);
-        let services = Services { evaluator, compiler, index_inputs, share, sample_bytes };
+        let services =
+            Services { evaluator, compiler, index_inputs, partition_for, share, sample_bytes };
         let store = Store::start(node, tables, services);
         let service = Arc::new(Self {
             feeds: Feeds::new(store.clone(), account.open_share()),

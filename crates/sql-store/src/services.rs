@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_sql_resources::Share;
 use quorate_sql_schema::{
-    Catalog, Evaluator, Index, IndexInputs, Row, SearchKind, SearchPath, Table,
+    Catalog, Evaluator, Index, IndexInputs, Partitions, Row, SearchKind, SearchPath, Table,
 };
 use quorate_sql_types::{
     FormatContext, FormatSettings, Oid, Result, Type, UserTypes, Value, quote_identifier,
@@ -18,6 +18,8 @@ pub struct Services {
     pub compiler: Compiler,
     /// Finds the definitions that the routines of an index can reach.
     pub index_inputs: fn(&Catalog, &Table, &Index) -> IndexInputs,
+    /// Finds the direct partition of a table that takes a key.
+    pub partition_for: fn(&Table, &Partitions, &[Value]) -> Result<Option<Oid>>,
     /// The memory and files of transactions that belong to no session.
     pub share: Share,
     /// Further memory, for the samples of tables.

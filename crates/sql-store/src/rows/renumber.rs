@@ -4,11 +4,11 @@
 
 use std::sync::Arc;
 
-use quorate_sql_schema::{Catalog, NamedOids, Object, Scan, Storage, Table};
+use quorate_sql_schema::{Catalog, ColumnMap, Index, NamedOids, Object, Scan, Storage, Table};
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Notice, Oid, Result};
+use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState};
 
-use crate::SqlTransaction;
+use crate::{SqlTransaction, is_about_row};
 
 /// What a restore or a template copies.
 pub struct Originals<'a> {
@@ -45,21 +45,99 @@ impl SqlTransaction {
         }
         let numbers = NamedOids::new(source.objects, source.catalog, self.catalog(), new_oid);
         if !numbers.is_empty() {
+            tables.iter().for_each(|table| self.renumber_bound(*table, &numbers));
+        }
+        let mut former = source.objects.iter().filter_map(Object::header);
+        if !numbers.is_empty() || former.any(|object| new_oid(object.oid) != object.oid) {
             for table in tables {
+                let Some(table) = self.catalog().table(table).cloned() else { continue };
+                Box::pin(self.check_partition(&table, &numbers)).await?;
                 Box::pin(self.renumber_table(table, &numbers)).await?;
             }
         }
         Ok(numbers.warnings)
     }
 
-    async fn renumber_table(&mut self, oid: Oid, numbers: &NamedOids) -> Result<()> {
-        let Some(old) = self.catalog().table(oid).cloned() else { return Ok(()) };
-        let mut new = Table::clone(&old);
-        numbers.renumber_bound(&mut new, self.catalog());
-        if !self.has_former_number(&old, numbers).await? {
-            self.put(Object::Table(new.into()));
+    fn renumber_bound(&mut self, oid: Oid, numbers: &NamedOids) {
+        let Some(mut table) = self.catalog().table(oid).map(|old| Table::clone(old)) else {
+            return;
+        };
+        numbers.renumber_bound(&mut table, self.catalog());
+        self.put(Object::Table(table.into()));
+    }
+
+    /// Fails if a row of this table, once it is renumbered, belongs to another partition or to none.
+    async fn check_partition(&mut self, leaf: &Arc<Table>, numbers: &NamedOids) -> Result<()> {
+        let catalog = Arc::clone(self.catalog());
+        let children = std::iter::once(leaf).chain(catalog.ancestors(leaf));
+        for (child, parent) in Vec::from_iter(children.zip(catalog.ancestors(leaf))) {
+            if leaf.is_partitioned() || child.is_detaching() {
+                break;
+            }
+            if NamedOids::may_misplace_rows(parent, &catalog)
+                && !self.has_only_rows_of(leaf, child, numbers).await?
+            {
+                let message = format!(
+                    "partition constraint of relation \"{}\" would be violated by some row",
+                    leaf.name
+                );
+                let detail = format!(
+                    "The partition key of \"{}\" depends on OIDs, and the copy has other OIDs.",
+                    parent.name
+                );
+                let hint = "Change the key or the bounds, or restore a backup into a new cluster.";
+                let error = SqlError::new(SqlState::CHECK_VIOLATION, message);
+                return Err(error.with_detail(detail).with_hint(hint));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the parent of `child` sends all renumbered rows of `leaf` to that child.
+    async fn has_only_rows_of(
+        &mut self,
+        leaf: &Arc<Table>,
+        child: &Table,
+        numbers: &NamedOids,
+    ) -> Result<bool> {
+        let catalog = Arc::clone(self.catalog());
+        let parent = catalog.ancestors(child).next().expect("the child is a partition");
+        let key = parent.partition_key.as_ref().expect("a parent is partitioned");
+        let services = &self.access.shared.services;
+        let (partition_for, partitions) = (services.partition_for, catalog.partitions(parent.oid));
+        let as_index =
+            Index { columns: key.columns.clone(), reads: key.reads.clone(), ..Index::default() };
+        let program = (services.compiler)(&catalog, parent, &as_index)?;
+
+        let columns = ColumnMap::new(leaf, parent);
+        let is_used = |position: &usize| key.uses(parent, columns.in_root(*position));
+        let positions = Vec::from_iter((0..leaf.columns.len()).filter(is_used));
+        let mut cursor = self.scan(Scan::all(leaf, &positions))?;
+        while let Some(rows) = self.next(&mut cursor).await? {
+            for mut row in rows {
+                for (value, column) in row.iter_mut().zip(&leaf.columns) {
+                    numbers.renumber(value, column.ty);
+                }
+                let values = match program.key(&columns.root_row(row)) {
+                    Ok(values) => values.expect("the key has no predicate"),
+                    // Like an index, a key that fails for a row must not stop the copy.
+                    Err(error) if is_about_row(&error) => continue,
+                    Err(error) => return Err(error),
+                };
+                if partition_for(parent, partitions, &values)? != Some(child.oid) {
+                    return Ok(false);
+                }
+            }
+            yield_now().await;
+        }
+        Ok(true)
+    }
+
+    async fn renumber_table(&mut self, old: Arc<Table>, numbers: &NamedOids) -> Result<()> {
+        if numbers.is_empty() || !self.has_former_number(&old, numbers).await? {
             return Ok(());
         }
+        let mut new = Table::clone(&old);
         // The commit then erases them.
         self.draft.note_created(Object::Table(old.clone()).storages());
         new.storage = self.new_storage().await?;
