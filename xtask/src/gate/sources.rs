@@ -43,6 +43,8 @@ impl File {
             let code = String::from_iter(code_lines(&String::from_utf8_lossy(content)));
             file.code = Sha256::digest(&code).to_vec();
             let pages = code.split("../docs/").skip(1).filter_map(|rest| rest.split('"').next());
+            // The line above matches itself with an empty name, which would stand for every page.
+            let pages = pages.filter(|page| !page.is_empty());
             file.pages_read = pages.map(|page| format!("docs/{page}")).collect();
         }
         file
@@ -150,6 +152,13 @@ mod tests {
         assert_eq!(outdated_by("crates/raft/src/lib.rs", "/// b"), ["rustdoc"]);
         assert_eq!(outdated_by("README.md", "b"), ["rustdoc"]);
         assert_eq!(outdated_by("docs/sql-operations/restore.md", "b"), ["sql-dumps", "rustdoc"]);
+    }
+
+    #[test]
+    fn this_file_does_not_read_the_whole_manual() {
+        let file = File::new("xtask/src/gate/sources.rs", include_bytes!("sources.rs"));
+        let is_read = |page: &str| file.pages_read.iter().any(|read| page.starts_with(read));
+        assert!(!is_read("docs/reference/performance.md"), "{:?}", file.pages_read);
     }
 
     #[test]
