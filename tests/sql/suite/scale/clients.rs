@@ -103,14 +103,16 @@ async fn work(kind: &str, number: usize, session: &mut Connection) -> String {
             format!("BEGIN; {}", repeated(5, "DECLARE c# CURSOR FOR TABLE t; MOVE 2000 c#;"))
         }
         "prepared statements" => {
-            // At 13 kB each, those of all sessions nearly fill the memory that they may keep.
+            // At 13 kB each, those of all sessions take 98 of the 109 MB that they may keep.
             for place in 0..57 {
                 let query =
                     format!("SELECT {number}, {place}, s FROM t WHERE id IN ({parameters})");
                 rows(session, &format!("PREPARE p{place} AS {query}")).await;
             }
-            format!("EXECUTE p0 ({})", parameters.replace('$', ""))
+            return "ok".into();
         }
+        // A round of its own: running statements count against the limit for prepared ones.
+        "executions" => format!("EXECUTE p0 ({})", parameters.replace('$', "")),
         "COPY" => format!("COPY {own} FROM STDIN"),
         "rewrites" => format!("ALTER TABLE {own} ADD g text GENERATED ALWAYS AS (s || '.') STORED"),
         "large values" => "SELECT length(upper(repeat(s, 30000))) FROM t WHERE id < 3".into(),
@@ -144,7 +146,15 @@ async fn all_sessions_together_stay_within_the_memory() {
         rows(&mut sessions[0], &format!("CREATE TABLE own{number} {table}")).await;
     }
     // Cursors and prepared statements stay open during the later rounds.
-    for kind in ["sorts", "large values", "prepared statements", "COPY", "rewrites", "cursors"] {
+    for kind in [
+        "sorts",
+        "large values",
+        "prepared statements",
+        "executions",
+        "COPY",
+        "rewrites",
+        "cursors",
+    ] {
         let (began, peak_mib) = (Instant::now(), Cell::new(0));
         let watch = async {
             loop {
@@ -161,7 +171,7 @@ async fn all_sessions_together_stay_within_the_memory() {
         let may_refuse = matches!(kind, "large values" | "cursors");
         assert!(
             codes.iter().all(|code| code == "ok" || may_refuse && code == "53200"),
-            "{codes:?}"
+            "{kind}: {codes:?}"
         );
         assert!(2 * peak_mib < 3 * MEMORY_MIB, "{kind}");
     }
