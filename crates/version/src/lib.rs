@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 #[macro_export]
 macro_rules! version {
     () => {
-        "0.5.0"
+        "0.6.0-dev"
     };
 }
 
