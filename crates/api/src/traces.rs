@@ -1,5 +1,8 @@
 //! Traces of gRPC requests, as spans of OpenTelemetry. Each request has a span with the names and
 //! attributes that etcd's have, and a child for each of its stages (`quorate_store_service::stages`).
+//!
+//! A write has the stages `replicating`, `waiting for earlier commands` and `applying`. A read has
+//! `confirming the leader` and `reading`.
 
 use std::sync::Arc;
 

@@ -1,5 +1,7 @@
 //! Reads what Consul's API has stored, from this member's copy. `web/src/console/consul/api.ts` has
 //! the same types.
+//!
+//! A list has up to 500 rows, and cuts texts to 200 characters.
 
 use quorate_registry::{Entry, Health, Node, Placement, Registry, Session, Stored};
 use quorate_store_service::{Backend, BackendError, Consistency};

@@ -1,4 +1,12 @@
 //! Collects the figures of a frame. One task serves all pages, and it waits while none is open.
+//!
+//! While a page is open, the member opens one short connection to each peer every second, and reads
+//! their metrics every five seconds. It serves up to 64 pages, and a hidden tab closes its stream.
+//! A connected member counts as failed when it has sent no status for three seconds.
+//!
+//! The overview has the last 32 leaders, and the ten slowest requests of five minutes. Latencies
+//! are exact to 10 %. A page reads its list of keys again after a change, and then rests for 50
+//! times as long as the read took.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

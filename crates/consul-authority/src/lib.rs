@@ -1,4 +1,21 @@
 #![doc = include_str!("../README.md")]
+//!
+//! # Rotation
+//!
+//! Proxies learn of roots and leaves in any order. After two rotations, from A over B to C:
+//!
+//! ```text
+//! roots to trust   A, B, C
+//! a new chain      leaf signed by C,  C signed by B,  B signed by A
+//! ```
+//!
+//! A proxy that knows only A accepts the new chain, and a proxy with the new roots accepts a leaf
+//! of A. A root and its link leave once its last leaf has expired, with twice the permitted clock
+//! skew to spare. rustls follows six links. Operators may use five, which leaves one for the
+//! renewal of an expiring root.
+//!
+//! `tests/rotation.rs` runs seeded histories of rotations, changed lifetimes and skewed clocks. The
+//! verifiers of rustls and Go must accept valid leaves under any roots that a proxy can still have.
 
 mod answers;
 mod authority;

@@ -1,4 +1,29 @@
 #![doc = include_str!("../README.md")]
+//!
+//! # Design
+//!
+//! - A connection stays on one thread. A step is one large read and one write, through the thread's
+//!   buffers. System calls cost more than encryption, and an idle connection holds no buffer.
+//! - After a handshake of TLS 1.3, `tunnel/in_place.rs` encrypts records with ring, using the keys
+//!   that rustls derives. The copies within rustls took a quarter of the processor time of a bulk
+//!   transfer.
+//! - Name, expiry and intentions are checked after every handshake, because a resumed TLS session
+//!   skips the verifiers. A new leaf or new roots discard all sessions, so that no session outlasts
+//!   the root that vouched for it.
+//! - A caller retries only until its handshake ends. From then on, the application may have
+//!   received data.
+//! - The public listener offers no ALPN. A caller such as Traefik would otherwise speak HTTP/2 to
+//!   an application that cannot.
+//!
+//! # Connections
+//!
+//! - A half-close and a reset both pass through. TCP probes end the idle connections of a vanished
+//!   host, on Linux after 150 s.
+//! - A quarter of a proxy's connections, at most 4,096, may be in their inbound handshake; then the
+//!   oldest gives way. Connections beyond the proxy's limit are reset.
+//! - After SIGTERM, the upstreams stay open while the proxy still has inbound connections. A second
+//!   signal ends the proxy at once.
+//! - An upstream accepts certificates with its exact name, or with that name in lower case.
 
 mod admission;
 mod announcement;

@@ -1,5 +1,7 @@
 //! Lets long-running commands outlast an outage: which errors pass, how long to pause, and what to
 //! report meanwhile.
+//!
+//! Commands retry with pauses of up to four seconds, and report the outage once a minute.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,25 @@
 #![doc = include_str!("../README.md")]
+//!
+//! # Design
+//!
+//! The importer sends etcd's data through the log of the new cluster, which records how far it has
+//! come (`store-machine/src/follow`). That needs format level 4.
+//!
+//! - Keys come from a snapshot, and then from a watch. Each start of the command compares all keys,
+//!   and later changes are compared each second.
+//! - Leases and the compacted revision are read each second. The switch compares the leases.
+//! - Users, roles and passwords come from a snapshot, again after each change of them. Each start
+//!   compares all but the passwords, and the switch compares their revision.
+//!
+//! The command takes a new snapshot if etcd has compacted changes that the new cluster lacks, or is
+//! over 20,000 revisions ahead. It then sends only what is missing.
+//!
+//! The switch and each new connection check that etcd was not restored: they compare the last 16
+//! compared revisions again. If etcd has compacted them all, they compare all keys.
+//!
+//! The fence is the alarm `NOSPACE` of member 31935793889113189, which is `quorate` in ASCII. So
+//! real alarms stay when the fence is removed. Until the switch, the new cluster does not compact
+//! by itself, fails `/health` and `/readyz`, and sets the metric `quorate_following`.
 
 mod compare;
 mod copy;

@@ -2,6 +2,13 @@
 //! corrects the size that a split has estimated.
 //!
 //! The leader appends a check. Each replica keeps a view of that moment, and sums it up on request.
+//!
+//! The sum is a CRC-32C of the replica's record and rows, read at the rate of moves. The leader
+//! removes a minority that differs, and the planner replaces it. Without a majority, the range is
+//! only reported.
+//!
+//! A split misses the writes after its measurement, and counts a batch of intents on one side. So
+//! if the replicas agree, the leader corrects the size with `CorrectSize`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

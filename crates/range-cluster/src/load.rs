@@ -1,4 +1,18 @@
 //! Measures the load of the ranges that this node leads, and splits the hot ones if that helps.
+//!
+//! A leader samples one request in eight, in windows of 5 s. It splits a hot range at the median
+//! key of the last window, if that key leaves at least a quarter of the present window on each
+//! side. So neither a single hot row nor the growing end of a table causes a split. Scans from a
+//! range's first key do not count, because most only pass through.
+//!
+//! A split gains nothing while the leader keeps up, or while no other node could take a half. So it
+//! also needs a leader with less than 15 % of idle processor time, and another node with 40 %
+//! (`range-node/src/processors.rs`). The number of requests alone decides on systems without
+//! `/proc`, below format level 3, and if `quorate.hot_range_requests` is below its default.
+//!
+//! A commit in two ranges takes more entries and rounds, and holds its locks for longer. So if more
+//! than a sixteenth of the requests commit keys on both sides of the median, the range splits only
+//! at four times the usual load. Splits by size ignore this rule.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

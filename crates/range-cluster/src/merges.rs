@@ -6,6 +6,11 @@
 //!    no deposed leader can still serve them.
 //! 4. The left range *commits*, which removes the right one. Or it *cancels*; the first in its log wins.
 //! 5. After a cancellation, the left range's leaders *thaw* the right one until that has succeeded.
+//!
+//! Before step 1, the left range's leader takes over the right range, so that its locks outlast the
+//! merge. The left range cancels if freezing or flushing takes over 750 ms, or if its leader
+//! changes. The right range cannot decide that itself: to it, a merge followed by a split at the
+//! same key looks like a cancellation.
 
 use std::sync::Arc;
 

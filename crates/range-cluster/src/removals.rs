@@ -1,4 +1,8 @@
 //! Finds the replicas that were removed, or merged away, while this node did not listen.
+//!
+//! After a second without a leader, a replica asks other nodes for a proof of its removal. Only a
+//! living replica gives one. The directory of ranges is no proof: if all later replicas are lost, a
+//! recovery needs the old one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Splits ranges, by size and on request. A split is one entry, and copies no data.
+//!
+//! The leader measures the point of the split before it proposes, an eighth of a full range at a
+//! time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,10 @@
 //! Measures the engine on the real disk, in a temporary directory. One thread does all the work.
 //!
 //! `cargo run --release -p quorate-range-engine -F benchmarks --example engine_speed [MEBIBYTES [SECONDS]]`
+//!
+//! It loads 4 GiB in key order, in rows of 256 bytes, and then adds new versions of random rows for
+//! a minute. It flushes each 16 MiB, and finishes all compaction after each flush. The cache has
+//! 256 MiB. A minute adds little to the data, so expect more compaction in a longer run.
 
 use std::error::Error;
 use std::sync::Arc;

@@ -35,7 +35,46 @@
 //! - A crash keeps all writes up to one seal, and no later write.
 //! - A read of damaged data fails. It never shows an older value instead.
 //!
-//! `crates/range-engine/design/engine.md` lists the module that explains each mechanism.
+//! # Modules
+//!
+//! | subject | module |
+//! |---|---|
+//! | writes in memory, and their publication | `buffer`, `writer` |
+//! | gets and scans | `view`, `cursor` |
+//! | the file `manifest`, and files such as `0000000042.table` | `manifest`, `table` |
+//! | the order of syncs in a commit | `directory` |
+//! | flushes and compactions | `flusher`, `compaction`, `rewrite`, `gaps` |
+//! | deleted spans; finished tables; recent keys; damage | `spans`, `ingest`, `recent`, `salvage` |
+//!
+//! An engine writes format 1 until its host calls `Writer::upgrade_format`. Format 2 adds
+//! compression, and the modules in the last row.
+//!
+//! # Failures
+//!
+//! - After a failed write or sync, the flusher stops, and reads continue. Opening the engine again
+//!   needs no free space.
+//! - A missing or truncated file, or a damaged manifest, fails the start with the file's name.
+//! - A damaged block fails each read or compaction that needs it. The engine does not scrub: only
+//!   the comparison of replicas reads the blocks that no query needs.
+//!
+//! # Why not a library
+//!
+//! A copy-on-write B-tree such as redb rewrites pages for each random put, which made it too slow
+//! in a trial. fjall is an LSM tree, but cannot run on `Disk`, so the simulator could not cut its
+//! power or damage its files.
+//!
+//! # Caveats
+//!
+//! - A compaction needs free space for its output before it removes its input: typically nine
+//!   tables, or about 300 MiB. A backlog of fresh runs needs its own size in addition.
+//! - A view keeps its buffers in memory and its tables on the disk. `Reader::disk_bytes` counts
+//!   those tables.
+//! - Only the most recently read tables stay open: on a node, a sixteenth of the limit of open
+//!   files.
+//! - The first and last key of each table stay in memory, and each commit rewrites the list of all
+//!   tables. The roots of tables take up to an eighth of the cache's size, beside the cache.
+//! - Filters help only gets. A scan seeks in every run that overlaps its span, and steps over
+//!   tombstones until a compaction drops them.
 
 #![forbid(unsafe_code)]
 

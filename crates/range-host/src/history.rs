@@ -1,5 +1,9 @@
 //! The latest terms of a replica's committed entries, including entries that its log has discarded.
 //! Another replica compares them with its own entries, to find a fork.
+//!
+//! The history needs no format level. On disk it follows the replica's record. It travels as the
+//! answer to a repair, with a round that no repair reaches. The comparison of replicas leaves it
+//! out.
 
 use std::sync::Arc;
 

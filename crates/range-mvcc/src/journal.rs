@@ -7,6 +7,9 @@
 //!
 //! A note names keys, not a range, so splits and merges do not affect it. It is only a hint where to
 //! look: the rows decide. So an answer may cover too many keys, but never too few.
+//!
+//! The journal gets 1/64 of `--memory`, which is about 300,000 notes by default. It knows nothing
+//! from before a start or a snapshot.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};

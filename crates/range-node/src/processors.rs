@@ -1,4 +1,7 @@
 //! Measures how much processor time the node uses, and how much more it could get. See proc(5).
+//!
+//! The tightest limit counts: the allowed processors, the quota of the cgroup, the threads for
+//! clients, or the main thread.
 
 use std::fs::read_to_string;
 use std::time::{Duration, Instant};

@@ -21,6 +21,10 @@
 //! | a node that closes a timestamp | if its own replica has applied as much as the leader |
 //! | a scan | if it is empty, and has no commit after the snapshot |
 //! | collection, before it deletes records | always |
+//!
+//! One exchange covers 512 replicas. It wakes no group and reads no disk, but its answer still has
+//! about 100 bytes for each range. So a feed's poll pauses for one more millisecond for each 32
+//! ranges.
 
 use std::collections::BTreeMap;
 use std::pin::pin;

@@ -1,5 +1,8 @@
 //! Deletes backups. It may stop at any point: a backup loses its manifest first, and so counts as
 //! unfinished, which makes the next round delete the rest.
+//!
+//! Deletions take up to half of the interval between backups, and continue after the next backup.
+//! If the location refuses a deletion, the node warns, and tries again later.
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;

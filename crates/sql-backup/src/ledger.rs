@@ -1,4 +1,8 @@
 //! The row in which the cluster records its running jobs, and its last backup at each location.
+//!
+//! Its key is 0x09. A job reports its progress there each second. The leader of the system range
+//! removes a job whose node has restarted, or has been silent for 15 s. A wrong suspicion only
+//! interrupts a restore, or moves a backup to another node.
 
 use std::ops::Range;
 

@@ -1,4 +1,7 @@
 //! Shows the running work to sessions on any node.
+//!
+//! The view is `quorate.backup_progress`. Once its job has left the ledger, a backup has the phase
+//! `waiting to resume` there, and a restore has `interrupted`.
 
 use quorate_range_placement::FormatLevel;
 use quorate_sql_schema::oids;

@@ -1,4 +1,35 @@
 #![doc = include_str!("../README.md")]
+//!
+//! # Pages
+//!
+//! Pages refresh every one to five seconds; Schema, Settings and the lists of Backups every 15
+//! seconds, and after an action. A node serves up to 64 pages, which share their requests. A hidden
+//! or closed page causes no work, unless it follows a feed.
+//!
+//! Overview, Nodes, Ranges, Events, Statements and Activity ask the nodes directly, so they work
+//! without a quorum. The other pages, plans and actions need a session. A login uses the node's own
+//! copy of the roles once the catalog has been silent for two seconds.
+//!
+//! A plan comes from `EXPLAIN (GENERIC_PLAN)` in a read-only session. The nodes keep only 1,024
+//! bytes of a statement, without constants. If the plan needs more, as with `GROUP BY 1`, the page
+//! asks the user to complete the text.
+//!
+//! The actions run `pg_terminate_backend`, `ALTER TABLE … SET (replicas = …)` and `quorate.backup`.
+//! The first two wait at most five seconds for a lock. A backup has no time limit.
+//!
+//! # Figures
+//!
+//! - Each node counts its statements in memory, in steps of five seconds, and the charts add up the
+//!   nodes that answer. The console's own reads count too.
+//! - Latency is the time of successful statements within the node, accurate to about 10 %. Lock
+//!   waits are sampled ten times a second, and include failed runs.
+//! - Every five seconds, each node records its resources and looks for events. So it can miss a
+//!   shorter failure, and changes right after its start. It keeps an hour of resources and 720
+//!   events.
+//! - While Schema or Ranges is open, the nodes measure the tables that share a range, for at most a
+//!   twentieth of the time. After ten seconds, the remaining tables get the estimates of
+//!   `pg_total_relation_size`. Data that DROP, TRUNCATE or a rewrite has left counts for no table.
+
 #![forbid(unsafe_code)]
 
 mod activity;

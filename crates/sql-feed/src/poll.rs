@@ -1,4 +1,14 @@
 //! One task reads the new changes for all feeds of a node, while there are any.
+//!
+//! A round reads the catalog and all followed storages. The task then pauses for 100 ms, and 1 ms
+//! for each request.
+//!
+//! - If a round finds over 2 MiB in one storage, or 8 MiB in all, it starts again without the
+//!   largest storages. Their logs in `recent` begin anew.
+//! - If a round fails, all storages leave the poll. Each returns once a feed has read it, so an
+//!   unavailable range stalls other feeds only once.
+//! - If a feed's storages have not changed, the poll moves its position, and does not wake it. DDL
+//!   wakes all feeds, but row counts do not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;

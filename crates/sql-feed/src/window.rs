@@ -3,6 +3,17 @@
 //! The rank of a row's change is its commit, its row ID and its storage. So the two halves of a
 //! changed primary key become neighbours, and a node's inserts keep their order. The row's logged
 //! changes follow, by their ordinals. Changes of the catalog, truncations and messages precede all rows.
+//!
+//! 1. Read the catalog's changes in the period, and replay them to learn every storage of the
+//!    feed's tables.
+//! 2. Read these storages, and sort all changes by rank. Loaded and restored rows count as inserts
+//!    of the commit that gives their storage to a table.
+//! 3. For each commit, apply the catalog's changes, and drop the rows of storages that no table has
+//!    afterwards. So a rewrite appears as deletes or a truncation, and inserts.
+//!
+//! Each sort keeps 1 MiB in memory, outside the pool of statements, and the rest in temporary
+//! files. Above 1 GiB, or without disk space, the feed halves the period. It never divides a
+//! transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

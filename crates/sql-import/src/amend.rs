@@ -2,6 +2,18 @@
 //!
 //! The difference between the stored dump and a new one becomes steps. They commit together with the
 //! new dump, so the next command completes an interrupted amendment.
+//!
+//! An amendment drops old indexes and tables, creates tables, and replaces rights. It then
+//! publishes and copies the new tables, catches up, builds indexes, and attaches partitions.
+//!
+//! `--follow` amends once the first copy is complete, and the schema has been calm for 5 s.
+//! `--switch` and `--compare` amend at once. Until then, the copy keeps dropped partitions and
+//! unique indexes, which can refuse a row.
+//!
+//! Rows can be newer than the stored dump: for example, a row references a partition that the copy
+//! lacks. So if rows violate a key or a bound, and the source's schema has changed, the remaining
+//! steps leave the stored dump, and the next amendment plans them again. The first copy can
+//! postpone its steps too, but it ends if it cannot write a row.
 
 use std::collections::{BTreeMap, BTreeSet};
 

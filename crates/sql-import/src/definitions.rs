@@ -1,4 +1,12 @@
 //! Notices DDL in the source. A slot does not report it, and an event trigger needs a superuser.
+//!
+//! So the import compares hashes of the catalog: every 2 s, or less often for a large schema, and
+//! within the pause of the switch. Indexes, rights and the bounds of partitions have hashes of
+//! their own. If only those change, or objects come or go, `amend` follows. Any other change ends
+//! the import, which then removes its objects from the source.
+//!
+//! If DDL drops a table's key, PostgreSQL refuses that table's updates until the next check removes
+//! it from the publication.
 
 use std::collections::{BTreeMap, BTreeSet};
 

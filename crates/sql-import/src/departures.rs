@@ -2,6 +2,10 @@
 //!
 //! DETACH changes a table's keys, triggers and identities in ways that differ between versions. So
 //! the copy drops such a table too, and the amendment then imports it as a new one.
+//!
+//! Until the amendment, the import ignores such a table's changes in the slot. Foreign keys that
+//! reference a detached partition's parent are dropped with it, and created again once the copy has
+//! caught up.
 
 use std::collections::BTreeSet;
 

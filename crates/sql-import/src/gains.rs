@@ -1,5 +1,9 @@
 //! Finds the roles that exist on both sides, and have more rights in Quorate. On a managed service,
 //! `postgres` is such a role.
+//!
+//! If such a role passes no rights on, the import only warns, and leaves out its own user's
+//! membership in that role. It also warns of a role that can log in only in Quorate, and of a role
+//! in Quorate that is a member of one of the source's roles.
 
 use std::collections::BTreeMap;
 use std::fmt;

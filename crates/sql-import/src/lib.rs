@@ -1,4 +1,45 @@
 #![doc = include_str!("../README.md")]
+//!
+//! # Phases
+//!
+//! | phase | work | an interruption repeats |
+//! |---|---|---|
+//! | start | stores each dumped object as a *step* | all of it |
+//! | `Schema` | roles, tables, primary keys, row security; the slot | one step |
+//! | `Rows` | copies tables, builds indexes, catches up | unfinished tables or indexes |
+//! | `Links` | statistics, foreign keys, triggers, policies | one step |
+//! | `Comparison` | compares all rows | all of it |
+//! | `Following` | applies changes | one batch |
+//! | `Switched` | looks for late writes, and cleans up | all of it |
+//!
+//! `Links` also fills the materialized views, and repeats those and the statistics after an
+//! interruption.
+//!
+//! The import keeps no file. The schema `quorate_import` in the copy holds the phase, the remaining
+//! steps, each table's snapshot, and the applied position. Each step, table and batch changes its
+//! row there in the same transaction, and fails if another command has done so. This state has the
+//! format 2; an import of format 1 can only be abandoned. The source gets a slot and a publication,
+//! both named `quorate_import_` with the database's OID.
+//!
+//! # Snapshots
+//!
+//! A temporary slot exports a snapshot with its exact position. Each table is one COPY, which
+//! Quorate loads in bulk, so `--jobs` does not divide a table.
+//!
+//! Suppose that `orders` was copied at position 100, and after a kill `lines` at 180. A transaction
+//! that committed at 150 then applies only to `orders`. From 180 on, the copy is consistent, and
+//! can get its foreign keys.
+//!
+//! A comparison takes a new snapshot, applies exactly the commits before it, and holds the copy
+//! there. TRUNCATE empties a table even for older snapshots. The import notices the table's new
+//! file, and repeats that table with a new snapshot.
+//!
+//! # Tests
+//!
+//! `cargo xtask sql-import` runs `tests/sql/suite/import` against a real PostgreSQL, by default
+//! without a superuser. Those tests also end the import at each step, by a kill, a hang-up and a
+//! lost network, and then either continue or abandon it.
+
 #![forbid(unsafe_code)]
 
 mod abandon;

@@ -2,6 +2,9 @@
 //!
 //! Whatever reads roles from the source translates their names at once. So the stored dump, the
 //! output and `--skip` all have the copy's names.
+//!
+//! A mapped role keeps its objects, grants, policies, memberships and settings. It keeps its
+//! attributes too, unless Quorate already has a role of the new name.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,23 @@
 //! Makes the copy the database that accepts writes. One commit in the copy decides it.
+//!
+//! 1. Amend the schema, and compare all rows. Update roles, sequences, materialized views and
+//!    changed large objects. Catch up until a round takes at most a second.
+//! 2. Raise the *fence*: make the source read-only by default, and end its sessions. A writing
+//!    transaction gets a second to finish. A superuser also sets the connection limit to 0; any
+//!    other user revokes CONNECT from the others.
+//! 3. Apply the last changes. Copy the unpublished tables, and the large objects, sequences and
+//!    roles that have changed.
+//! 4. Check that no transaction has written since, because a client can override the default. Check
+//!    that the command still has its locks. After new DDL or a rewrite, lift the fence and return
+//!    to step 1, which then compares only the affected tables.
+//! 5. Commit the phase `Switched`. That transaction restores the triggers, and makes the copy
+//!    writable. Then end the copy's sessions, once.
+//! 6. Look for open writers, late commits and late DDL, and store the result. Drop the slot,
+//!    restore the replica identities, and drop the publication and the state. The fence stays.
+//!
+//! Writers pause from step 2 to step 5. A failure before step 5 lifts the fence. After a kill, the
+//! next command reads the phase, and either lifts the fence or continues with step 6. A waiting
+//! `--follow` does so at once.
 
 use std::cell::Cell;
 use std::time::Duration;

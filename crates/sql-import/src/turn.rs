@@ -1,4 +1,9 @@
 //! Lets one command at a time work on an import, with two advisory locks in the source.
+//!
+//! `--follow` yields to the other commands, and a second `--follow` waits as a standby. A command
+//! polls the session with its locks all the time. After 15 s of silence, PostgreSQL ends that
+//! session. The next command then ends the sessions, snapshots and temporary slots that the silent
+//! command has left on both servers.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! Notices late writes to the tables that the slot does not cover.
+//!
+//! Those are unlogged tables, and tables with a virtual column whose identity is the whole row.
+//! They are copied within the pause of the switch. Their number of rows and the sum of their `xmin`
+//! reveal a later write.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,9 @@
 //! Watches the waits for locks beside the import's work. In the source, the application comes first.
 //! In the copy, the import does.
+//!
+//! If DDL waits for a table that the import reads, the import gives way within seconds, and later
+//! reads that table again. Setting REPLICA IDENTITY FULL holds up a table's clients for at most
+//! 0.3 s a try.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;

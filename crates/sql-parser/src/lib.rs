@@ -1,4 +1,20 @@
 #![doc = include_str!("../README.md")]
+//!
+//! # Why not a library
+//!
+//! `pg_query` needs libclang to build. `sqlparser` 0.64 has gaps that a dialect cannot close:
+//!
+//! - It lacks `FOR NO KEY UPDATE` and `FOR KEY SHARE`, and takes only one table after `OF`
+//!   (`LockType` and `LockClause`).
+//! - It lacks `SET a[1] = …`, and expressions in `ON CONFLICT (…)` (`AssignmentTarget` and
+//!   `ConflictTarget`).
+//! - `Dialect` has no hook for a clause of a query.
+//! - Its errors are strings, and many rules backtrack (`ParserError` and `maybe_parse`).
+//! - An operator takes the following sign, as in `a<>-1` (`start_binop_opt`).
+//!
+//! A test compares the grouping of each pair of 40 operator forms with a table recorded from
+//! PostgreSQL.
+
 #![forbid(unsafe_code)]
 
 pub mod access;

@@ -5,6 +5,14 @@
 //!
 //! The log gets its name last. Without it, a start refuses the directory, so a restore that was
 //! interrupted is never taken for a complete one.
+//!
+//! A member also converts what `etcdutl snapshot restore` has put into `member/`, and keeps the
+//! original in `set-aside-SECONDS/`. It refuses a directory on which etcd has run, because the
+//! members of that etcd may differ.
+//!
+//! The new cluster refuses the members of the old one, also with the same
+//! `--initial-cluster-token`. A member that is removed before it has learned of any other member
+//! may not stop by itself, because the refusal could come from an earlier restore.
 
 mod write_behind;
 

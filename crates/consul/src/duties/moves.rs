@@ -1,5 +1,9 @@
 //! Follows servers to new addresses. They first find each other, which lets them elect a leader.
 //! Then each server records its own URL in the configuration, from which agents learn it.
+//!
+//! A server accepts a new address only from a server of its own cluster that has the key or
+//! certificate, if one is in use. A cluster's ID comes from its datacenter and its founders'
+//! addresses. The servers of two clusters with the same ID still stay apart.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -3,6 +3,19 @@
 //! Each copy is a *feed*: a task that publishes the latest value to any number of readers. A failure
 //! to reach a leader leaves that value in place. Only the refusal of a server withdraws it.
 //! Feeds belong to a token, so the servers decide what each reader may see.
+//!
+//! - A feed's reads are linearizable, because a lagging server could bring back a deleted
+//!   intention.
+//! - A feed lasts for 72 hours without a reader, so that a rarely called service works in an
+//!   outage.
+//! - The mesh, its leaves and `?cached` each have a table of 1,024 feeds and 32 MiB. So clients of
+//!   `?cached` cannot displace roots, leaves or intentions, and half of a link's streams stay free.
+//! - A quarter of each table is reserved for tokens with small shares, so that one token cannot
+//!   keep others out. A feed with a reader never leaves, so that a running proxy misses no denial.
+//!
+//! A request still asks for the current rights of its token. Without a leader, or after 200 ms, it
+//! takes the last known rights instead. Only routes that show feeds take this shortcut, and a feed
+//! checks its token about once a minute or more often.
 
 mod agent_certificate;
 mod answers;

@@ -3,6 +3,10 @@
 //! Each thread has a runtime of its own, and a connection stays on one thread with all its requests.
 //! So the threads share no queue of tasks, timers or sockets, and the tasks of one connection never
 //! contend for its state.
+//!
+//! There is one such thread for each core. The members on one machine divide the cores, rounded up.
+//! A member counts them at its start, by the peer URLs with `localhost`, a loopback address, an IP
+//! address of the machine, or a Unix socket.
 
 mod pace;
 mod reply;

@@ -17,6 +17,18 @@
 //!
 //! Nothing is stored: after a start, the same messages show the fork again. But the stored commit index
 //! can lag. So entries from before the start are saved to a file before a leader replaces them.
+//!
+//! # Caveats
+//!
+//! - A campaign skips up to 4,095 terms. So two leaders still share a term with a chance of 1 in
+//!   4,096, or if both come from a transfer or from the first election of a range. Their logs can
+//!   then mix.
+//! - A history has the ends of 32 terms. A snapshot or a removal still replaces an intact replica
+//!   if the majority has had more leaders than that since the fork, or has merged the range away.
+//!   So does a snapshot whose history was lost on the way.
+//! - A node keeps the latest 256 files of replaced entries.
+//! - A replica that does not know that its last entries are committed raises no alarm. If it is
+//!   removed, those entries are not saved either.
 
 use std::collections::BTreeMap;
 

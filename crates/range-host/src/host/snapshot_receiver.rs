@@ -22,6 +22,9 @@
 //! So **a replica first applies and flushes every split that its log has**. It may not know that such an
 //! entry is committed. The record therefore lists the last split of each term, from which the receiver
 //! [learns that](last_entry_before).
+//!
+//! The receiver refuses a span that overlaps another local range, because that range will create
+//! the replica by a split.
 
 use std::collections::BTreeMap;
 use std::mem;

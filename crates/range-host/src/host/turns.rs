@@ -27,6 +27,9 @@
 //! complete. It begins at 32. While half of it is in use, or 16 turns, a turn that ends without a leader or
 //! with unapplied entries lowers it by one, down to 4. Four successful turns raise it by one. After the
 //! first failure, that takes as many as the limit.
+//!
+//! `.ci/run --only many-ranges` restarts three simulated nodes with 30,000 ranges, each with a
+//! sixth of a core.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,6 +2,10 @@
 //!
 //! Operators send the bundle to others, so it has only parts that cannot hold a secret or a row. The
 //! log is left out: it has statements, and errors that quote values.
+//!
+//! The bundle is JSON that only its owner can read. `doctor` has the findings, and `nodes` each
+//! node's part; a node that is down has only an `error`. A setting's value is hidden if the setting
+//! is an application's own, or if the value could be a URL or a path.
 
 use std::collections::VecDeque;
 use std::fs::File;

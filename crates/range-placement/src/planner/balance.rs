@@ -2,6 +2,43 @@
 //!
 //! A step compares two nodes, and never a node with the average: zones and rules can make the average
 //! unreachable. Each step lowers the sum of the squared shares, so the steps come to an end.
+//!
+//! For example, three nodes in the zones a, b and c have 480 MiB each. Two nodes join in zone a,
+//! and one in zone b. Each range keeps one replica in each zone, so replicas move only within a
+//! zone. In the end, each node of zone a has 160 MiB, each of zone b 240 MiB, and the node of zone
+//! c still 480.
+//!
+//! # Margins
+//!
+//! The fullest node gives a range to the emptiest suitable node, if they differ by more than 10 %.
+//! Even without that range, the giver must have more than the taker has now, by a margin:
+//!
+//! - Bytes move replicas above 1/16 of the largest size. The margin is a quarter of the range, and
+//!   at least 5 % of the taker's bytes.
+//! - Requests a second move leaders above 1 % of a hot range's load. The margin is half of the
+//!   taker's load, plus 5 % of a hot range's.
+//! - Smaller replicas and idle leaders are counted, with a margin of 1.
+//!
+//! # Leaders
+//!
+//! A range is *busy* above 5 % of a hot range's load. If another voter sends three quarters of a
+//! busy range's requests for 20 s, that voter becomes the leader. This precedes the other rules.
+//! The voter needs a quarter of its processor time idle after taking all work of the present
+//! leader, unless the nodes share their processors and none has time to spare. It keeps the range
+//! while it sends over half of the requests.
+//!
+//! A busy range with over three quarters of all load moves to the system range's leader, and stays
+//! while it has over half. Balance never touches the system range itself. A node that lags, drains,
+//! leaves or is full gets no leader.
+//!
+//! Timestamps cost the system range's voters work for every transaction. So once some nodes are not
+//! among those voters, its leader counts as leading a further eighth of all other ranges and their
+//! load, and each other voter a twenty-fourth.
+//!
+//! # Caveats
+//!
+//! All nodes get equal shares, whatever their disks and processors. Load moves leaders, but no
+//! replicas.
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 

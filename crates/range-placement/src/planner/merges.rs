@@ -3,6 +3,13 @@
 //! A *run* is a series of neighbours that will become one range. All of them move to the nodes of the
 //! first. A merge within a run changes neither its size nor its first range, so the next plan finds the
 //! same run. Pairs would instead change partners after each merge, and turn around halfway.
+//!
+//! The ranges of a run are calm, have one rule, and together have at most half of the largest size.
+//! A busy range counts as calm once over a sixteenth of its requests have been parts of commits in
+//! several ranges, for `merge_after_ms`. The leader of the first range must then have the processor
+//! time for the whole run, or the run would split again.
+//!
+//! Nothing merges while any range lacks a leader, or has a silent voter.
 
 use std::collections::BTreeSet;
 use std::ops;

@@ -9,6 +9,21 @@
 //! 3. `merges` gathers small neighbours on the same nodes, and joins them. Balance leaves them alone.
 //!
 //! Each step changes a draft of the cluster, from which the later steps follow.
+//!
+//! A plan has at most one step for each range. It also lists *obstacles*, which only an operator
+//! can resolve. The system range's leader runs the planner, and `range-cluster` carries out the
+//! steps.
+//!
+//! Balance and merges start no move while a repair copies data, or while a node is silent but not
+//! yet dead. A node that is sick, recovers or is about to stop holds up only the optional moves and
+//! merges of its own ranges.
+//!
+//! The time for a plan grows with replicas times zones. The worst case is a rule that no node
+//! meets, since each range then searches all nodes. The example `large_plan` measures that time.
+//!
+//! The scripts in `tests/placement/planner/scripts` show each rule. Random clusters check that
+//! plans end, that every range ends healthy or with an obstacle, and that noise keeps no range
+//! moving. `SEEDS=1000 cargo test -p quorate-range-placement` runs more of them.
 
 mod balance;
 mod draft;

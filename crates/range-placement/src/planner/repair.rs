@@ -1,4 +1,27 @@
 //! The steps that are not optional: for missing replicas, leaving nodes, rules and full disks.
+//!
+//! # Priorities
+//!
+//! 1. Replace a voter whose node is lost, has been silent for `dead_after_ms`, or is silent and
+//!    leaving. The system range comes first, and then the ranges closest to losing their quorum.
+//! 2. Replace a voter whose node is leaving.
+//! 3. Add, remove or replace a voter if the count or the zones differ from the rule.
+//! 4. Split a range that has keys of two rules. For that range, this precedes any move.
+//! 5. Replace a voter if several share a zone needlessly, or if none is in the leader's zone.
+//! 6. Move two full ranges' worth of bytes off a full disk, and look again.
+//! 7. Promote or remove a learner that a split or a failure has left.
+//! 8. Transfer the leadership if the leader is outside its zone, or its node is about to stop.
+//!
+//! # Rules
+//!
+//! - Missing nodes never lower the number of replicas. A voter without a replacement stays, and is
+//!   an obstacle.
+//! - A range gets an even number of voters only on its way to an odd number, unless its rule asks
+//!   for it. So a cluster of one gets no second voter until a third node joins.
+//! - A rule that cannot be met does not stop healing. A dead voter is then replaced in a zone that
+//!   has the range already.
+//! - A receiver needs room for twice the range. From priority 5 on, it also needs room for four
+//!   full ranges.
 
 use super::balance::is_gain;
 use super::draft::{Draft, Range, Urgency};

@@ -1,4 +1,12 @@
 //! What a policy means for one range.
+//!
+//! The system range has five replicas, or the highest count of any rule, in any zone. It takes the
+//! next lower odd count if nodes are too few, or if one of three or more zones would get a
+//! majority. It never has fewer than the default rule asks for. A dead node counts until it is
+//! replaced.
+//!
+//! The first range holds the SQL catalog. It gets the highest count of any rule in the same way,
+//! within its own zones.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -20,6 +20,22 @@
 //! Receipts, feeds, closed timestamps and reads without a timestamp treat these marks like any others.
 //! The shortcut is off after a spill, with reads to validate, with blind writes that could wait for a
 //! lock, and while the home has no quorum.
+//!
+//! # Round trips under the lock
+//!
+//! With three nodes, and a client on another node than the row's leader:
+//!
+//! | step | lone change | one range | several ranges |
+//! |---|---|---|---|
+//! | the grant travels to the client's node | 0 | 0.5 | 0.5 |
+//! | later statements | 0 | their requests | their requests |
+//! | `Prepare`s, with their entries and timestamps | 0 | 0 | 2 |
+//! | the commit travels to the home | 0 | 0.5 | 0.5 |
+//! | its timestamp | 0 | 1 | 0 |
+//! | its entry | 0 | 1 | 1 |
+//!
+//! A transaction's lock cannot pass on earlier, because the next client would get an answer from an
+//! uncommitted row. `sql-simulator/src/scenarios/hot_rows.rs` asserts the resulting rates.
 
 use bytes::Bytes;
 use quorate_range_mvcc::{Claim, TransactionMeta};

@@ -1,6 +1,12 @@
 //! Slows a load down when its entries wait in queues, because statements wait in the same queues.
 //!
 //! The quickest answer shows what the network and the disks take. Any time beyond it was spent waiting.
+//!
+//! A node applies the entries of all ranges in one lane, so a large entry delays other commits. A
+//! node is *busy* if it has seen 8 transactions, requests or writes within 200 ms; full pages of
+//! 256 rows or more do not count. While the loader's node or a range's leader is busy, an entry has
+//! 256 keys or 64 KiB, and one is sent every 2 to 10 ms. On idle nodes, entries have 2,048 keys,
+//! and follow without a pause. The benchmark `scale::yielding` measures the effect.
 
 /// Milliseconds from one entry to the next. They overlap, so a slow network adds little.
 const INTERVAL_MS_MIN: u64 = 2;

@@ -18,6 +18,9 @@
 //!   <data-dir>/playground.json    port and token of the playground, while the cluster runs
 //!   <data-dir>/playground-story/  the cluster of a story, while the story runs
 //! ```
+//!
+//! The fault `stop` sends SIGKILL, and `pause` SIGSTOP. `quorate dev url` lists the nodes without
+//! faults first.
 
 mod child;
 mod cluster;

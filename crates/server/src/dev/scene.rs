@@ -1,5 +1,9 @@
 //! What the playground draws of a cluster. `crates/console/web/src/playground/scene.ts` has the same
 //! types.
+//!
+//! The page draws each message for at least 0.45 s. It shows up to 24 entries of each log, and the
+//! terms of the last minute. A trace of the simulator has no timers, and its cut links and partial
+//! partitions appear only as text.
 
 use std::collections::VecDeque;
 

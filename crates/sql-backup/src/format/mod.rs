@@ -10,6 +10,19 @@
 //!
 //! Numbers are little-endian. Every format keeps the first 12 and the last 32 bytes of the manifest.
 //! Through all files of a backup, entries ascend by key, and then by timestamp.
+//!
+//! A block has about 1 MiB of entries, a data file at most 8 MiB, and an index lists up to 1,024
+//! data files. Small files keep memory bounded, are verified before any of their bytes is used, and
+//! need no multipart upload. A reader holds one index at a time, and skips the indexes without a
+//! needed storage. `format_1.txt` has a sample.
+//!
+//! The timeline lists the doubtful times up to the backup. A restore checks a time against the
+//! newest readable manifest of the series, and against the cluster's own timeline if the series is
+//! its own.
+//!
+//! Each descriptor names its format level, so a chain continues across an upgrade. A restore writes
+//! descriptors at the level of its own cluster. It stops before the first write if the program
+//! cannot read a descriptor (0A000), or if that level cannot store it (55000).
 
 mod name;
 #[cfg(test)]

@@ -5,6 +5,11 @@
 //! quorate-sql-CLUSTER-SERIES-20270102T040000Z-POSITION-on-CHAIN.000001.data      at level 1
 //! quorate-sql-CLUSTER-SERIES-20270102T040000Z-POSITION-on-CHAIN.files/PART-ATTEMPT-NUMBER.data
 //! ```
+//!
+//! `CLUSTER` is the cluster's random ID. Each forced recovery raises `SERIES`, which is higher by
+//! 1,000 in an unconfirmed cluster. `CHAIN` is the position of the full backup. The folder also has
+//! the files `NUMBER-ATTEMPT.index` and `POSITION.marker`. So a list of the location returns two
+//! names for each backup, however large that is.
 
 use std::fmt;
 

@@ -3,6 +3,10 @@
 //! The coordinator cuts the stage into *parts*, and keeps them in a fixed number of rows, the
 //! *slots*. Workers claim them there. Only that window of parts exists at a time, so no step grows
 //! with the size of the database. Backups and restores have separate slots, and can run together.
+//!
+//! The parts of a backup follow the borders of ranges, and a node prefers those of the ranges that
+//! it leads. After each file, it commits a row for that file, with the last key and timestamp in
+//! it. The next claim continues there. Nodes exchange no messages apart from these rows.
 
 mod worker;
 

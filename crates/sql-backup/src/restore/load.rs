@@ -2,6 +2,9 @@
 //!
 //! Each key of a backup is written from one file only, and always with the same value. So the files
 //! of a backup can load in any order, at the same time, and more than once.
+//!
+//! The versions of a key can span several files. So a worker also reads the start of the next file,
+//! and leaves its own last key out if that file has a needed version of it.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,4 +1,12 @@
 //! Assigns the OIDs and storages that restored objects get.
+//!
+//! Storages always change. If the cluster has used the source's OIDs, the objects get new OIDs in
+//! the same order, also within stored SQL and in values of enums and row types.
+//!
+//! Row IDs stay. The catalog's head gets the highest restored number, and each node counts on from
+//! there, so no node needs a new epoch. Tables become valid from the restore's commit, and rows get
+//! new timestamps. A counter loses its owner, which was a node of the source, and continues at its
+//! limit.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,5 +1,34 @@
 //! Gets the storages for a restore, and fills them: first from the full backup, then from each
 //! incremental one in turn.
+//!
+//! A stage begins once the stage before it is complete. Each block is one transaction. In a cluster
+//! with other data, each node writes for at most half of the time. Until the commit, the rows
+//! follow the cluster's placement rule.
+//!
+//! # Late and lost writes
+//!
+//! - A block of a discarded run could commit after the erasure. But its snapshot saw its claim, so
+//!   it began before the marks for erasure, and the fence before the erasure settles it.
+//! - A block of a deposed worker could commit after a block of the next stage. But its snapshot
+//!   precedes that stage's writes, so under REPEATABLE READ it fails at the newer version.
+//! - A full backup during the load includes the run's storages, because the next incremental backup
+//!   would lack their rows.
+//! - A forced recovery can lose loaded rows. So the run has the count of recoveries, and is
+//!   discarded once another recovery has begun.
+//!
+//! # Continuing a run
+//!
+//! Only a command continues a run, because the operator must read its warnings, and a failed
+//! command must not create a database later. Without a command, the leader of the system range
+//! discards the run after `quorate.backup_hold`.
+//!
+//! The command plans anew. It takes the run over if it finds the same mapping, and if its chain has
+//! the run's stage; otherwise it discards the run. A dry run or a refused command discards nothing.
+//! If the command names a later moment within that stage, the stage begins again, and overwrites
+//! every key that it has written.
+//!
+//! The command verifies only the newer backups. If an older file has become unreadable, the restore
+//! fails when it needs that file, and the loaded rows stay.
 
 use std::pin::pin;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,4 +1,8 @@
 //! One node's share of a restore: it loads the files of the parts that it claims.
+//!
+//! A part has its file's checksum. A node with another directory, or without the key, fails to read
+//! the file, and gives the part back. So it does after a minute without an answer. If the
+//! coordinator dies, the workers finish their files, and stop.
 
 use std::convert::Infallible;
 

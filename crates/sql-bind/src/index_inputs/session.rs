@@ -2,6 +2,9 @@
 //!
 //! Applications often declare a function IMMUTABLE although it reads the session's zone. The index runs it
 //! with the default settings. So a session with other settings must not take the keys for its own results.
+//!
+//! The plan records these settings, so it can be cached for the sessions that agree.
+//! `styled_text.rs` does the same for an index's own casts of floats and `bytea` to text.
 
 use std::collections::BTreeSet;
 

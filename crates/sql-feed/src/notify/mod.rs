@@ -3,6 +3,13 @@
 //! A transaction writes its notifications as rows. Each node with listeners reads the new versions of
 //! those rows, at once after a nudge from the committing node, and otherwise at an interval. So a lost
 //! nudge only delays them.
+//!
+//! The key of such a row is 0x07, the node's epoch and a local number. The interval is 250 ms. A
+//! node without listeners reads nothing, and gets at most ten nudges a second from each other node.
+//! LISTEN starts at a timestamp that it fetches just before its commit.
+//!
+//! Whenever it has raised the horizon, the system range's leader deletes all these rows, and the
+//! change logs. Their versions stay readable for the length of the history.
 
 mod inboxes;
 mod nudges;

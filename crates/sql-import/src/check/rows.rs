@@ -1,4 +1,6 @@
 //! Rehearses the copy of some rows. Only rows meet the limits, and run index expressions.
+//!
+//! It tries the first 20 rows of each table, its longest row, and the longest key of each B-tree.
 
 use bytes::Bytes;
 

@@ -2,6 +2,20 @@
 //!
 //! A transaction in the copy holds whole transactions of the source, and their last position. The
 //! slot learns that position only after the commit.
+//!
+//! A batch gathers whole transactions for 200 ms. A transaction beyond 16 MiB is written in parts,
+//! and commits once. A change that finds no row stops the import.
+//!
+//! - COPY skips the checks of tables and domains, under the setting `quorate.copy_skips_checks`.
+//! - The session has the replication role `replica`, so triggers and cascades do not run. Triggers
+//!   with ENABLE ALWAYS or REPLICA are ordinary triggers until the switch.
+//! - Quorate computes generated columns. Each partition is published and written as a table of its
+//!   own.
+//! - An update can omit a large value. If UPDATE cannot express that change, or the key changes,
+//!   the import reads the value from the copy.
+//! - A table without a key, or with a deferrable or generated key, has REPLICA IDENTITY FULL during
+//!   the import. Its rows are found by a hash, with up to one scan for 500 rows. Quorate itself
+//!   hashes the values whose text depends on the session, such as `regclass`.
 
 mod batch;
 mod layout;

@@ -1,4 +1,8 @@
 //! Decides which cluster a command means.
+//!
+//! `docs/sql-operations/name-a-cluster.md` has the order of the sources. Without a terminal, a
+//! command keeps the default address, and warns if PostgreSQL's variables or `quorate dev` name
+//! another one. At a terminal, a client says so if those lead it away from the default.
 
 pub(crate) mod peers;
 

@@ -1,4 +1,8 @@
 //! `quorate sql rescue`: the shell, with a login that proves access to a node's data directory.
+//!
+//! The command writes the hash of a random secret to the file `rescue` in that directory, and
+//! removes the file at its end. The node accepts the secret only from its own machine. So a copy of
+//! the directory does not open a running cluster.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};

@@ -1,7 +1,12 @@
-//! What operators cost, in microseconds.
+//! What operators cost, in microseconds of processor time in the profile `release`.
 //!
-//! The constants for rows, spans and hash tables follow measured processor times, and the others are
-//! judged: see crates/sql-plan/design/optimizer.md. Only a request also counts a wait.
+//! To measure a constant, run two queries on an idle node that differ only in that work, such as a
+//! count with and without one more condition. Divide the difference of the node's processor time by
+//! the rows. The constants for rows, spans and hash tables come from such runs. The others, such as
+//! those for subqueries and spilling, are estimates.
+//!
+//! Only a request also counts a wait. It takes under 20 µs within a node, but is priced at 100,
+//! because it usually waits for another node.
 
 use quorate_sql_functions::Role;
 use quorate_sql_types::Type;

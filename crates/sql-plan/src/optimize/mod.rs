@@ -23,6 +23,22 @@
 //!   `can_fail`.
 //! - Each variable that an operator reads is set below it, or by an outer query. `invariants` checks that.
 //! - The work is bounded for any statement, by [`EFFORT_MAX`] and the [`GrowthBudget`].
+//!
+//! # The modules of `choose`
+//!
+//! | modules | work |
+//! |---|---|
+//! | `access` | indexes, their unions, skip scans, filters at the ranges |
+//! | `join` | the order and the methods of joins |
+//! | `order`, `groups`, `min_max`, `window` | sorts, limits, merges, groups and windows |
+//! | `partial_aggregate`, `discard` | ranges that aggregate, or drop duplicates and surplus rows |
+//! | `lookup`, `repeated` | reads for a batch of keys; caches for correlated subqueries |
+//! | `nearest` | searches for the nearest vectors |
+//! | `barrier` | keeps conditions away from hidden rows |
+//!
+//! The planner sees statistics, settings and the values of parameters only through the trait
+//! `PlanContext`. Beyond `EFFORT_MAX` alternatives in a statement, a subtree gets only its first
+//! plan.
 
 mod access;
 mod barrier;

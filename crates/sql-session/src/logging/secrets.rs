@@ -3,6 +3,19 @@
 //! A syntax tree cannot locate them: the statement may not parse, or may build another statement from
 //! strings. So a plain search decides whether a text may have a secret *anywhere*. Such a text then
 //! loses *all* its values. Only then does the tree matter: it says which words are certainly names.
+//!
+//! | sent | logged |
+//! |---|---|
+//! | `ALTER ROLE ada PASSWORD 'x' LOGIN` | `ALTER ROLE ada PASSWORD $1 LOGIN` |
+//! | `ALTER ROLE ada PASSWORD x` | `ALTER ROLE ada (hidden)` |
+//! | `DO $$BEGIN ALTER ROLE ada PASSWORD 'x'; END$$` | `DO $1`, then `ALTER ROLE ada PASSWORD $1` |
+//! | `GRANT SELECT ON api_tokens TO ada` | the same |
+//!
+//! If such a text does not parse, or is longer than 32 KiB, at most its first three words stay. Its
+//! errors lose their details, and the part of the message that could quote a value.
+//!
+//! Every nested statement counts as secret, because a routine can take its values from any table.
+//! Nothing marks the secret in `SELECT f('x')` before `f` has used it.
 
 use std::borrow::Cow;
 

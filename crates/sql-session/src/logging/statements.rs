@@ -1,4 +1,7 @@
 //! The lines before and after a statement: its text, its duration and its temporary files.
+//!
+//! The simple protocol has the stage `query`. The extended protocol times `parse`, `bind` and
+//! `execute` apart, and `commit` if Sync ends the transaction.
 
 use std::time::Duration;
 

@@ -2,6 +2,10 @@
 //!
 //! A watcher runs beside the step, and samples whether that waits. So the paths that take locks need
 //! no clock and no hook.
+//!
+//! `holder_pids` lists the blocking sessions on any node. The user, application, state and latest
+//! statement of the first one follow, unless its node takes over 3 s to answer, or 100 ms in a
+//! deadlock. These lines never show constants.
 
 use std::convert::Infallible;
 use std::sync::Arc;

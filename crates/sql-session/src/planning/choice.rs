@@ -2,6 +2,11 @@
 //!
 //! A needless custom plan costs microseconds, and a wrong generic plan can cost seconds. So the generic
 //! plan must earn its place, and loses it at the first values that need another.
+//!
+//! A *generic* plan serves any values of the parameters, and the sessions of a node share it. It
+//! ends with any DDL other than on another session's temporary relations, or when one of its tables
+//! gets a new sample, grows by half, or shrinks by a third. A *custom* plan sees the values, and
+//! serves one run. `current_setting()` and `current_user` count as parameters here.
 
 use std::mem::discriminant;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};

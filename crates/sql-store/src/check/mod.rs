@@ -8,6 +8,10 @@
 //! 4. Count the pieces of large values.
 //!
 //! Each step reads a page at a time, so the memory does not depend on the size of the table.
+//!
+//! `sql-constraints/src/table_check.rs` adds foreign keys and the bounds of partitions, at the same
+//! moment. The SQL simulator runs the check after each scenario and seed, and its
+//! `scenarios/damage.rs` writes each kind of damage.
 
 mod findings;
 mod indexes;

@@ -7,6 +7,19 @@
 //! Two transactions can miss each other: one builds an index, while the other replaces its function.
 //! No lock could order them, since even a new name can change what a body means. So the commit compares
 //! once more while it holds the catalog's head, and the later transaction fails.
+//!
+//! The *inputs* of an index are all definitions that its routines can reach
+//! (`sql-bind/src/index_inputs`). They are derived from the catalog, and never stored. Attributes
+//! that cannot change a result, such as COST, do not count. Nor does a new label, right or name
+//! that hides no other, unless the function has failed for some row.
+//!
+//! `sql-ddl/src/outdated_indexes.rs` locks the table of each outdated index, and rebuilds the
+//! index. A restore or a template compares the inputs in its source with those of the copy, in the
+//! same way.
+//!
+//! A rebuild fails only for a duplicate key, because a migration may break a function on its way.
+//! If the function fails for a row, the row gets no entry, and the index is stored as ready but not
+//! readable. Writers maintain it and enforce its uniqueness, but no plan scans it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,13 @@
 //! Reads a table, and summarizes its columns and indexes.
+//!
+//! For each column, and each expression in an index, a sample has the share of NULLs, the number of
+//! distinct values, the common values, a histogram in its collation, and its correlation with the
+//! order of the rows. The *target* is the number of common values, and of parts in a histogram; 0
+//! leaves a column out. For each index, a sample has the number of distinct values of each prefix
+//! of its columns, and the share of rows in a partial index.
+//!
+//! If a table has 32 or more ranges of the default size, a renewal reads only blocks from up to 256
+//! places: about 2 million rows or 512 MiB in all, at the default target.
 
 use std::sync::Arc;
 

@@ -13,6 +13,9 @@
 //! accounts    etcd's users and roles
 //! version     what each release checks
 //! ```
+//!
+//! A backup omits the alarms that Quorate's members raised themselves, because new members raise
+//! their own.
 
 mod accounts;
 mod admission;

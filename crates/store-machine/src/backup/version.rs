@@ -1,4 +1,7 @@
 //! The releases of etcd, and how their checks of logged requests differ.
+//!
+//! The files name only the series, such as 3.5. Without `--source-version`, an import assumes
+//! 3.5.21, 3.6.4 or 3.7.4, and warns if another release would give another result.
 
 use std::fmt;
 use std::str::FromStr;

@@ -26,6 +26,18 @@
 //! Members with the same keys accept each other's tokens without remembering them, until they
 //! expire. A token contains the revision of the users with which the password was checked, so it ends
 //! with these credentials too.
+//!
+//! # Lost permissions
+//!
+//! Members check a permission again when they apply a write, and after a request has waited. So
+//! watches, observers, renewals, streamed ranges, backups and the console's stream end when their
+//! user loses the permission. A watch without a user ends when authentication is enabled. Setting
+//! the same password again ends the user's tokens, but not its watchers.
+//!
+//! A member that has had no leader for an election timeout checks the password that it knows. If
+//! the password has changed meanwhile, the token ends as soon as the member learns of that. A
+//! member that has received a snapshot may refuse earlier simple tokens. A request on a watch or
+//! keep-alive stream counts as a use of its simple token.
 
 mod jwt;
 mod passwords;

@@ -11,6 +11,9 @@
 //!
 //! A start that finds the mark begins again from the file. The mark keeps the *old* span: if the replica
 //! had the keys from `a` to `z`, and the snapshot ends at `m`, the rows from `m` on must still be deleted.
+//!
+//! A range of 8 MiB or more arrives as tables, from format level 3 on. Copied rows fill at most
+//! half of the write buffer, and a move pauses between the slices.
 
 use bytes::Bytes;
 use quorate_range_engine::SortedTables;

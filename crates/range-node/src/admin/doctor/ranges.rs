@@ -1,4 +1,8 @@
 //! Findings about ranges.
+//!
+//! Failures are a range without a quorum or an intact copy, replicas that differ, and an unfinished
+//! recovery. Warnings are a range without a leader or with too few copies, replicas that must or
+//! cannot move, and a zone whose loss would stop a range.
 
 use std::collections::{BTreeMap, BTreeSet};
 

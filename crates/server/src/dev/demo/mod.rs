@@ -1,4 +1,8 @@
 //! `quorate demo`: `quorate dev --sql` with a sample shop, and customers who use it.
+//!
+//! The load lists the latest orders up to four times a second. After eight lists, it places an
+//! order, ships another and deletes the oldest. `orders` has no index on `placed_at`, so that the
+//! tutorial has a costly statement to find.
 
 use std::fs;
 use std::path::{Path, PathBuf};

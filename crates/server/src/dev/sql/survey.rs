@@ -1,4 +1,8 @@
 //! Asks the database for its nodes and ranges, and derives events from the changes.
+//!
+//! It reads `quorate.ranges` and `quorate.nodes` about once a second, but only while a page is
+//! open, so an event from a gap says so. Without a quorum, the page shows the error and the last
+//! known ranges.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

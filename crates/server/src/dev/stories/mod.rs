@@ -1,5 +1,12 @@
 //! Guided stories. Each runs on a new cluster of real members, so that it begins with empty logs and
 //! leaves the development cluster alone. A step ends when the members report what its text describes.
+//!
+//! The members run Raft as in figure 2 of the paper, without pre-vote or a leader's check of its
+//! quorum. The story decides whose election timer runs out. In slow motion, each message takes
+//! 0.6 s.
+//!
+//! One story runs at a time. Its cluster is deleted when the user goes to another page of the
+//! playground, or ten minutes after the tab is closed or hidden.
 
 mod database;
 mod library;

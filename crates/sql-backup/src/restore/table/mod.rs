@@ -5,6 +5,9 @@
 //! 3. Choose names that are free.
 //!
 //! Rows are copied as they are. So a namesake must read and order their values in the same way.
+//!
+//! Loaded rows contain the OIDs of the namesakes. So the final commit locks the namesakes, and
+//! fails if a second plan finds others.
 
 mod detach;
 mod names;

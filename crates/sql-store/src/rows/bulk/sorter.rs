@@ -3,6 +3,10 @@
 //! A full buffer becomes a sorted *run* in a temporary file. Runs are merged only once, while they are
 //! read. A sorter that can take no further run is *full*, and its caller must empty it. So bulk work of
 //! any size succeeds, also without room for a file.
+//!
+//! Work is worth a load from 2,048 keys or 1 MiB on. Concurrent index builds and the full backup of
+//! a restore always load. A statement with triggers, routines, RETURNING, ON CONFLICT or a second
+//! change gathers nothing, because it may look for its rows before it ends.
 
 use bytes::{Bytes, BytesMut};
 use quorate_range_txn::{Error, LoadRow};

@@ -1,5 +1,8 @@
 //! Makes the moves of the database's stories. The page shows what the nodes have answered, and a
 //! story fails if that differs from its text.
+//!
+//! A story runs four or six ordinary nodes. To kill a coordinator between two messages, it delays
+//! them by 0.4 s.
 
 mod library;
 
