@@ -9,7 +9,7 @@ use crate::family::Family;
 use crate::linted_build::{self, TestProgram};
 use crate::mutants::{self, Finder};
 use crate::workspace::{self, Package};
-use crate::{crate_map, gate, run, tidy, tools};
+use crate::{gate, run, tidy, tools};
 
 /// The integration tests below `crates` that start servers.
 const WITH_SERVERS: [&str; 2] = ["library", "own_host"];
@@ -59,7 +59,7 @@ pub(crate) fn style() -> Result<()> {
     thread::scope(|scope| {
         let formatting = scope.spawn(|| run::cargo("fmt --all --check"));
         let patches = run::all(Finder::ALL.map(mutants::check));
-        let rules = run::all([patches, tidy::run(), crate_map::check(), gate::check_reasons()]);
+        let rules = run::all([patches, tidy::run(), gate::check_reasons()]);
         run::all([rules, formatting.join().expect("running cargo does not panic")])
     })
 }

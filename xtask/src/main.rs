@@ -4,7 +4,6 @@
 mod book;
 mod check;
 mod costs;
-mod crate_map;
 mod deny;
 mod deploy;
 mod dist;
@@ -45,7 +44,6 @@ Usage: cargo xtask COMMAND
 
   check [raft|store|sql | --no-tests]
                              check formatting, tidy and clippy, and run the tests without processes
-  crate-map                  write crates/README.md from the manifests
   tidy                       check the sources: dependencies, lengths, phrases, links
   lines                      print the lines of each crate that are not for tests
   ci [...]                   the gate; .ci/run starts it, and lists its options
@@ -170,7 +168,6 @@ fn main() -> ExitCode {
 fn execute(name: &str, options: &[&str]) -> Option<Result<()>> {
     Some(match (name, options) {
         ("tidy", []) => tidy::run(),
-        ("crate-map", []) => crate_map::write(),
         ("lines", []) => tidy::lines(),
         ("check", []) => check::run(None),
         ("check", ["--no-tests"]) => check::lints("--workspace").map(drop),

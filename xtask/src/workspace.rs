@@ -13,7 +13,6 @@ pub(crate) struct Package {
     pub(crate) name: String,
     /// Its path in the repository, with a final slash.
     pub(crate) folder: String,
-    pub(crate) description: String,
     /// Empty for the repository's tools.
     pub(crate) families: Vec<Family>,
     /// The names of its dependencies, also those of its tests, but not the optional ones.
@@ -28,7 +27,6 @@ impl Package {
         let required = dependencies.filter(|dependency| dependency["optional"] == false);
         let families = package["metadata"]["quorate"]["families"].as_array().into_iter().flatten();
         Some(Self {
-            description: package["description"].as_str().unwrap_or_default().to_owned(),
             families: families.map(|name| Family::parse(name.as_str()?)).collect::<Option<_>>()?,
             name: name_of(package)?,
             folder: format!("{}/", manifest.parent()?.strip_prefix(root()).ok()?.display()),
@@ -82,4 +80,12 @@ fn the_manifest_decides_the_families() {
     assert_eq!(families_of(&packages, "crates/archive/src/lib.rs"), [Family::Store, Family::Sql]);
     assert_eq!(families_of(&packages, "tests/ranges/suite/main.rs"), [Family::Sql]);
     assert_eq!(families_of(&packages, "xtask/src/sql.rs"), []);
+}
+
+#[test]
+fn every_crate_has_a_family() {
+    let mut crates = packages().unwrap();
+    crates.retain(|package| package.folder.starts_with("crates/") && package.families.is_empty());
+    let names = Vec::from_iter(crates.into_iter().map(|package| package.name));
+    assert!(names.is_empty(), "set `families` in [package.metadata.quorate] of {names:?}");
 }
