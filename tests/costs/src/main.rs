@@ -29,9 +29,6 @@ use record::Record;
 
 /// The runs from which an update takes a count and its spread.
 const UPDATE_RUNS: u16 = 3;
-/// A case that has risen runs again on new servers, up to this many runs in all. Chance rarely
-/// repeats, but a real rise does.
-const CONFIRMING_RUNS_MAX: u16 = 3;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
@@ -57,15 +54,6 @@ async fn run(options: &Options) -> Result<()> {
     let mut results = Results::new(programs.build, &cases);
     for _ in 0..runs {
         measure::run(&programs, &cases, &mut results).await?;
-    }
-    for _ in runs..CONFIRMING_RUNS_MAX {
-        let risen = results.counts().filter(|count| count.verdict(&record) == Verdict::Rose);
-        let risen = Vec::from_iter(risen.map(|count| count.key.case));
-        if risen.is_empty() {
-            break;
-        }
-        println!("Some counts have risen, so their cases run again.");
-        measure::run(&programs, &risen, &mut results).await?;
     }
 
     let counts = Vec::from_iter(results.counts());
@@ -107,7 +95,7 @@ fn conclude(counts: &[Measured], record: &Record, options: &Options) -> Result<(
     let update = format!("cargo xtask costs {}--update", if options.dev { "--dev " } else { "" });
     if verdicts.contains(&Verdict::Fell) {
         // The gate's summary repeats lines with this mark.
-        println!("==> NOT CHECKED: a fallen count can rise again unnoticed; run `{update}`");
+        println!("==> NOTE: a fallen count can rise again unnoticed; run `{update}`");
     }
     if verdicts.contains(&Verdict::Unrecorded) {
         println!("To record the new counts, run `{update}`.");
