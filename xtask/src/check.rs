@@ -9,7 +9,7 @@ use crate::family::Family;
 use crate::linted_build::{self, TestProgram};
 use crate::mutants::{self, Finder};
 use crate::workspace::{self, Package};
-use crate::{gate, run, tidy, tools};
+use crate::{reasons, run, tidy, tools};
 
 /// The integration tests below `crates` that start servers.
 const WITH_SERVERS: [&str; 2] = ["library", "own_host"];
@@ -59,15 +59,9 @@ pub(crate) fn style() -> Result<()> {
     thread::scope(|scope| {
         let formatting = scope.spawn(|| run::cargo("fmt --all --check"));
         let patches = run::all(Finder::ALL.map(mutants::check));
-        let rules = run::all([patches, tidy::run(), gate::check_reasons()]);
+        let rules = run::all([patches, tidy::run(), reasons::check()]);
         run::all([rules, formatting.join().expect("running cargo does not panic")])
     })
-}
-
-/// Lints the code behind features that no ordinary build has.
-pub(crate) fn all_features() -> Result<()> {
-    tools::require(&["clippy"])?;
-    run::cargo("clippy --workspace --all-targets --all-features --keep-going -- -D warnings")
 }
 
 fn run_tests(programs: Vec<TestProgram>) -> Result<()> {

@@ -2,14 +2,13 @@
 
 use anyhow::Result;
 
-use crate::suites::Profile;
-use crate::{linted_build, program, run, tools};
+use crate::program::{self, Profile};
+use crate::{linted_build, run, tools};
 
 /// The gate's part: all counts but instructions, on the build of the tests.
 pub(crate) fn unoptimised() -> Result<()> {
     if !cfg!(target_os = "linux") {
-        println!("==> NOT CHECKED: counting costs needs Linux");
-        return Ok(());
+        return run::skip("counting costs needs Linux");
     }
     build_and_run(&["--dev"])
 }

@@ -32,10 +32,7 @@ pub(crate) fn advisories() -> Result<()> {
     // parse, and that must not pass for a missing network.
     match probe(ADVISORIES) {
         Ok(()) => run::run("cargo-deny", &["--locked", "check", "advisories"]),
-        Err(error) => {
-            println!("==> NOT CHECKED: advisories: cannot reach {ADVISORIES}: {error:#}");
-            Ok(())
-        }
+        Err(error) => run::skip(&format!("advisories: cannot reach {ADVISORIES}: {error:#}")),
     }
 }
 

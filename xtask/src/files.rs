@@ -50,3 +50,14 @@ pub(crate) fn below(directory: &Path) -> Result<Vec<PathBuf>> {
     files.sort();
     Ok(files)
 }
+
+/// Omits the lines of Rust that are comments, so that rewording one does not discard hours of runs.
+pub(crate) fn code_lines(source: &str) -> impl Iterator<Item = &str> {
+    source.split_inclusive('\n').filter(|line| !line.trim_start().starts_with("//"))
+}
+
+#[test]
+fn only_comments_are_no_code() {
+    let source = "//! a\nfn b() {\n    // c\n    d(\"//\"); // e\n}\n";
+    assert_eq!(String::from_iter(code_lines(source)), "fn b() {\n    d(\"//\"); // e\n}\n");
+}

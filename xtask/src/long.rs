@@ -1,87 +1,162 @@
 //! Long runs in numbered batches. A record says how many batches have passed on which code, so a run
 //! continues where the last one stopped. When the code changes, the count begins again.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io::Read as _;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
+use sha2::{Digest, Sha256};
 
-use crate::run::{command, root};
+use crate::files::{self, code_lines};
+use crate::program::Profile::Checked;
+use crate::run::{self, cargo_command, root};
+use crate::{seeds, workspace};
 
 const SEEDS_PER_BATCH: u64 = 250;
-/// The batches of the first 100,000 seeds. A run goes round them once, from any of them.
+/// A seed of SQL takes several times as long.
+const SQL_SEEDS_PER_BATCH: u64 = 50;
+/// A run goes round these first batches once, from any of them.
 const ROUND: u64 = 400;
-/// The options of the simulator, batch by batch in turn.
+/// The options of the store's simulator, batch by batch in turn.
 const MIXTURES: [&str; 4] = ["--watch --leases", "", "--watch --leases --focus repairs", "--watch"];
 
 struct Run {
     name: &'static str,
     /// What its output counts.
     unit: &'static str,
+    /// The count that a release needs.
     goal: u64,
     /// The crates that it runs. Their dependencies are tested too.
     crates: &'static [&'static str],
+    /// Prepares the batch with this number.
+    batch: fn(&Self, u64) -> Command,
+    cores: Cores,
 }
 
-const RUNS: [Run; 3] = [
-    Run { name: "seeds", unit: "seeds,", goal: 100_000, crates: &["simulator"] },
-    Run { name: "crash-images", unit: "images:", goal: 1_000_000, crates: &["wal", "store"] },
+/// How many cores one batch keeps busy.
+enum Cores {
+    One,
+    All,
+}
+
+const RUNS: [Run; 5] = [
+    Run {
+        name: "store-seeds",
+        unit: "seeds,",
+        goal: 100_000,
+        crates: &["simulator"],
+        batch: |_, number| {
+            let mixture = MIXTURES[number as usize % MIXTURES.len()];
+            simulate("quorate-simulate", number, mixture)
+        },
+        cores: Cores::One,
+    },
+    Run {
+        name: "range-seeds",
+        unit: "seeds,",
+        goal: 30_000,
+        crates: &["range-simulator"],
+        batch: |_, number| simulate("quorate-simulate-ranges", number, ""),
+        cores: Cores::One,
+    },
+    Run {
+        name: "sql-seeds",
+        unit: "seeds,",
+        goal: 3_000,
+        crates: &["sql-simulator"],
+        batch: |_, number| {
+            let mut cargo = seeds::sql_command(Checked, seeds_of(number, SQL_SEEDS_PER_BATCH));
+            cargo.arg("--show-output");
+            cargo
+        },
+        cores: Cores::All,
+    },
+    Run {
+        name: "crash-images",
+        unit: "images:",
+        goal: 1_000_000,
+        crates: &["wal", "store"],
+        batch: |run, number| run.test("--test *", "--ignored crash_images_of", number),
+        cores: Cores::All,
+    },
     Run {
         name: "fuzz",
         unit: "inputs:",
         goal: 100_000_000,
-        crates: &[
-            "wal",
-            "store",
-            "range-engine",
-            "range-host",
-            "range-cluster",
-            "range-mvcc",
-            "range-node",
-            "sql-types",
-            "sql-parser",
-            "sql-functions",
-            "sql-search",
-            "sql-bind",
-            "sql-exec",
-            "sql-store",
-            "sql-session",
-            "sql-scram",
-            "sql-wire",
-            "sql-client",
-            "sql-import",
-            "sql-node",
-            "sql-backup",
-            "sql-replication",
-            "sql-crates",
-            "store-crates",
-            "archive",
-            "process",
-            "registry",
-            "store-machine",
-            "net",
-            "store-group",
-            "store-service",
-            "api",
-            "consul-catalog",
-            "consul-login",
-            "consul",
-            "consul-mesh",
-            "consul-xds",
-            "consul-proxy",
-            "consul-client",
-            "consul-cli",
-            "consul-agent",
-            "etcd-client",
-            "certificates",
-            "consul-authority",
-            "store-member",
-            "server",
-        ],
+        crates: FUZZED,
+        batch: |run, number| {
+            let targets = "--lib --test types --test functions --test plan --test exec \
+                           --test scram --test fuzz --test mesh --test sql_crates --test store_crates";
+            run.test(targets, "--include-ignored fuzz_", number)
+        },
+        cores: Cores::All,
     },
 ];
+
+const FUZZED: &[&str] = &[
+    "wal",
+    "store",
+    "range-engine",
+    "range-host",
+    "range-cluster",
+    "range-mvcc",
+    "range-node",
+    "sql-types",
+    "sql-parser",
+    "sql-functions",
+    "sql-search",
+    "sql-bind",
+    "sql-exec",
+    "sql-store",
+    "sql-session",
+    "sql-scram",
+    "sql-wire",
+    "sql-client",
+    "sql-import",
+    "sql-node",
+    "sql-backup",
+    "sql-replication",
+    "sql-crates",
+    "store-crates",
+    "archive",
+    "process",
+    "registry",
+    "store-machine",
+    "net",
+    "store-group",
+    "store-service",
+    "api",
+    "consul-catalog",
+    "consul-login",
+    "consul",
+    "consul-mesh",
+    "consul-xds",
+    "consul-proxy",
+    "consul-client",
+    "consul-cli",
+    "consul-agent",
+    "etcd-client",
+    "certificates",
+    "consul-authority",
+    "store-member",
+    "server",
+];
+
+fn seeds_of(batch: u64, seeds_per_batch: u64) -> Range<u64> {
+    let first = batch * seeds_per_batch + 1;
+    first..first + seeds_per_batch
+}
+
+fn simulate(simulator: &str, batch: u64, options: &str) -> Command {
+    let first = seeds_of(batch, SEEDS_PER_BATCH).start;
+    cargo_command(&format!(
+        "run --quiet --profile checked --bin {simulator} -- \
+         --from {first} --count {SEEDS_PER_BATCH} --threads 1 {options}"
+    ))
+}
 
 /// What has passed on one state of the code.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -114,74 +189,64 @@ impl Progress {
 }
 
 impl Run {
-    fn cargo(&self, words: &str) -> Command {
-        let mut cargo = command("cargo", &["--quiet"]);
-        cargo.args(words.split_whitespace());
-        cargo.args(self.crates.iter().map(|name| format!("--package=quorate-{name}")));
+    /// Cargo's options for its crates.
+    fn packages(&self) -> String {
+        String::from_iter(self.crates.iter().map(|name| format!(" --package=quorate-{name}")))
+    }
+
+    fn test(&self, targets: &str, filter: &str, batch: u64) -> Command {
+        let packages = self.packages();
+        let mut cargo = cargo_command(&format!(
+            "test --quiet --profile checked {packages} {targets} -- --nocapture {filter}"
+        ));
+        cargo.env("QUORATE_SEED", batch.to_string()).env("QUORATE_INPUTS", "1000000");
         cargo
     }
 
-    fn batch(&self, number: u64) -> Command {
-        let (first, mixture) =
-            (number * SEEDS_PER_BATCH + 1, MIXTURES[number as usize % MIXTURES.len()]);
-        let (cargo, arguments) = match self.name {
-            "seeds" => (
-                "run --release",
-                &*format!("--from {first} --count {SEEDS_PER_BATCH} --threads 1 {mixture}"),
-            ),
-            "fuzz" => (
-                "test --profile checked --lib --test types --test functions --test plan \
-                 --test exec --test scram --test fuzz --test mesh --test sql_crates \
-                 --test store_crates",
-                "--nocapture --include-ignored fuzz_",
-            ),
-            _ => ("test --profile checked --test *", "--nocapture --ignored crash_images_of"),
-        };
-        let mut cargo = self.cargo(cargo);
-        cargo.arg("--").args(arguments.split_whitespace());
-        cargo.env("QUORATE_SEED", number.to_string()).env("QUORATE_INPUTS", "1000000");
-        cargo
-    }
-
-    /// One seed can take longer than the rest of its batch, so other batches keep the cores busy.
     fn batches_at_once(&self, missing: u64) -> usize {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        match self.name {
-            "seeds" => (2 * cores).min(missing.div_ceil(SEEDS_PER_BATCH) as usize),
-            _ => 1,
+        match self.cores {
+            // One seed can take longer than the rest of its batch, so other batches fill the cores.
+            Cores::One => (2 * cores).min(missing.div_ceil(SEEDS_PER_BATCH) as usize),
+            Cores::All => 1,
         }
     }
 
-    /// A hash of the sources of our crates, and of the versions of all others.
+    /// A hash of the sources that it runs, of the profiles, and of the versions of other crates.
     fn code(&self) -> Result<String> {
-        let tree = self.cargo("tree --edges normal --prefix none").output()?;
-        ensure!(tree.status.success(), "`cargo tree` failed");
-        let (mut text, mut list) =
-            (String::new(), command("git", &["ls-files", "--cached", "--others"]));
-        for line in String::from_utf8_lossy(&tree.stdout).lines() {
-            let words: Vec<&str> = line.split(' ').take(2).collect();
-            if let Some(name) = words[0].strip_prefix("quorate-") {
-                list.arg(format!("crates/{name}/src"));
-                if self.name == "fuzz" {
-                    list.args([format!("crates/{name}/tests"), "tests/*-crates/*".to_owned()]);
-                }
+        let tree = format!("tree --edges normal,dev --prefix none{}", self.packages());
+        let tree = run::output("cargo", &Vec::from_iter(tree.split(' ')))?;
+        // The rest of a line has the path of the repository.
+        let versions =
+            BTreeSet::from_iter(tree.lines().map(|line| Vec::from_iter(line.split(' ').take(2))));
+        let manifest = files::read("Cargo.toml")?;
+        let (_, profiles) = manifest.split_once("[profile.").context("there is no profile")?;
+        let mut hash = Sha256::new_with_prefix(format!("{versions:?}"));
+        profiles.lines().filter(|line| !line.starts_with('#')).for_each(|line| hash.update(line));
+
+        let mut paths = BTreeSet::new();
+        for package in workspace::packages()? {
+            if self.crates.iter().any(|name| package.name == format!("quorate-{name}")) {
+                paths.extend(files::tracked(&package.folder)?);
+            } else if versions.iter().any(|words| words[0] == package.name) {
+                paths.extend(files::tracked(&format!("{}src", package.folder))?);
             }
-            text.extend(words);
         }
-        let files = String::from_utf8(list.output()?.stdout)?;
-        let mut files: Vec<&str> = files.lines().collect();
-        files.sort_unstable();
-        for file in files {
-            let source = std::fs::read(root().join(file)).context(file.to_owned())?;
-            text.extend(code_lines(&String::from_utf8_lossy(&source)));
+        for path in paths.iter().filter(|path| !path.ends_with(".md") && !path.ends_with(".patch"))
+        {
+            let source = std::fs::read(root().join(path)).with_context(|| path.clone())?;
+            code_lines(&String::from_utf8_lossy(&source)).for_each(|line| hash.update(line));
         }
-        // FNV-1a, because the hasher of std may change.
-        let mix = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01B3);
-        Ok(format!("{:016x}", text.bytes().fold(0xCBF2_9CE4_8422_2325, mix)))
+        Ok(String::from_iter(hash.finalize()[..8].iter().map(|byte| format!("{byte:02x}"))))
     }
 
     fn record(&self) -> PathBuf {
         root().join(format!("xtask/passed/{}.txt", self.name))
+    }
+
+    fn progress(&self, code: &str) -> Progress {
+        let record = std::fs::read_to_string(self.record()).unwrap_or_default();
+        Progress::parse(&record, code).unwrap_or_default()
     }
 }
 
@@ -220,9 +285,13 @@ impl Drop for Batch {
     }
 }
 
-/// Omits lines that are comments, so that rewording one does not discard hours of runs.
-pub(crate) fn code_lines(source: &str) -> impl Iterator<Item = &str> {
-    source.split_inclusive('\n').filter(|line| !line.trim_start().starts_with("//"))
+/// Lists the runs that have not reached their goal on the present code, and fails if there is one.
+pub(crate) fn report_outdated() -> Result<()> {
+    run::all(RUNS.iter().map(|run @ Run { name, goal, .. }| {
+        let Progress { count, .. } = run.progress(&run.code()?);
+        ensure!(count >= *goal, "{count} of {goal} have passed: run `cargo xtask long {name}`");
+        Ok(())
+    }))
 }
 
 /// Runs batches until `goal` items have passed on the present code.
@@ -233,9 +302,8 @@ pub(crate) fn run(name: &str, goal: Option<&str>) -> Result<()> {
     let goal = goal.map_or(Ok(run.goal), str::parse).context("--until needs a number")?;
     let mut running = VecDeque::<Batch>::new();
     loop {
-        let (code, record) =
-            (run.code()?, std::fs::read_to_string(run.record()).unwrap_or_default());
-        let mut progress = Progress::parse(&record, &code).unwrap_or_default();
+        let code = run.code()?;
+        let mut progress = run.progress(&code);
         println!("==> {name}: {} have passed on this code", progress.count);
         if progress.count >= goal {
             return Ok(());
@@ -243,7 +311,7 @@ pub(crate) fn run(name: &str, goal: Option<&str>) -> Result<()> {
         running.retain(|batch| batch.code == code);
         while running.len() < run.batches_at_once(goal - progress.count) {
             let ahead = Progress { batches: progress.batches + running.len() as u64, ..progress };
-            running.push_back(Batch::start(run.batch(ahead.next_batch()), &code)?);
+            running.push_back(Batch::start((run.batch)(run, ahead.next_batch()), &code)?);
         }
         // In order, so that the record has no gaps.
         let passed = running.pop_front().expect("one was started").finish(run.unit)?;
@@ -267,10 +335,4 @@ fn no_batch_counts_twice() {
     let mut batches: Vec<u64> = (0..ROUND + 9).map(next).collect();
     batches.sort_unstable();
     assert!(batches.into_iter().eq(0..ROUND + 9));
-}
-
-#[test]
-fn only_comments_are_no_code() {
-    let source = "//! a\nfn b() {\n    // c\n    d(\"//\"); // e\n}\n";
-    assert_eq!(String::from_iter(code_lines(source)), "fn b() {\n    d(\"//\"); // e\n}\n");
 }

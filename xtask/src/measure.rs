@@ -5,6 +5,7 @@ use anyhow::Result;
 
 use crate::program::target_directory;
 use crate::run::{self, output};
+use crate::{sql, tools};
 
 /// Builds and runs a command of the benchmarks, and prints the measured commit.
 pub(crate) fn run(name: &str, options: &[&str]) -> Result<()> {
@@ -25,13 +26,24 @@ pub(crate) fn run(name: &str, options: &[&str]) -> Result<()> {
     run::run(&measure.to_string_lossy(), &arguments)
 }
 
+/// Measures three nodes beside PostgreSQL.
+pub(crate) fn versus_postgres(options: &[&str]) -> Result<()> {
+    const NAME: &str = "quorate-sql-versus";
+    tools::require(&["postgresql"])?;
+    if names_a_program(options) {
+        return run_alone(NAME, options);
+    }
+    run::cargo(&format!("build --quiet --profile dist --bin {} --bin {NAME}", sql::NODE))?;
+    run::run(&target_directory().join("dist").join(NAME).to_string_lossy(), options)
+}
+
 /// Whether the options name a program that is already built.
-pub(crate) fn names_a_program(options: &[&str]) -> bool {
+fn names_a_program(options: &[&str]) -> bool {
     options.iter().any(|option| option.split('=').next() == Some("--program"))
 }
 
 /// Builds and runs only a measuring program. It does not need the long build of the profile `dist`.
-pub(crate) fn run_alone(program: &str, arguments: &[&str]) -> Result<()> {
+fn run_alone(program: &str, arguments: &[&str]) -> Result<()> {
     let cargo = ["run", "--quiet", "--release", "--bin", program, "--"];
     run::run("cargo", &[&cargo, arguments].concat())
 }

@@ -7,7 +7,29 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 
 use crate::run::{self, root};
-use crate::suites::Profile;
+use crate::workspace;
+
+/// A profile of Cargo. `docs/internals/builds.md` explains them.
+#[derive(Clone, Copy)]
+pub(crate) enum Profile {
+    /// As `cargo test` builds it.
+    Debug,
+    /// Optimised.
+    Release,
+    /// Optimised, with every assertion and checks of overflow.
+    Checked,
+}
+
+impl Profile {
+    /// Its name in `Cargo.toml`.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Debug => "dev",
+            Self::Release => "release",
+            Self::Checked => "checked",
+        }
+    }
+}
 
 /// Where the program comes from.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -57,9 +79,15 @@ pub(crate) fn build(profile: Profile, name: &str) -> Result<PathBuf> {
     run::cargo(&format!("build --quiet --profile {} --bin {name}", profile.name()))?;
     let folder = match profile {
         Profile::Debug => "debug",
-        Profile::Release => "release",
+        Profile::Release | Profile::Checked => profile.name(),
     };
     Ok(target_directory().join(folder).join(name))
+}
+
+/// Prepares `cargo test` for one package, on the same build of its dependencies as all other commands.
+pub(crate) fn test_command(profile: Profile, package: &str) -> Command {
+    let packages = workspace::select([package]);
+    run::cargo_command(&format!("test --quiet --profile {} {packages}", profile.name()))
 }
 
 /// The directory in which cargo builds.

@@ -8,6 +8,15 @@ use anyhow::{Context, Result, ensure};
 
 use crate::tools;
 
+/// Marks a line of output that says why a check did not run. Tests print it too: see `testkit::process`.
+pub(crate) const SKIPPED: &str = "SKIPPED";
+
+/// Reports that this machine cannot run a check. The gate counts its step as skipped, not as passed.
+pub(crate) fn skip(reason: &str) -> Result<()> {
+    println!("{SKIPPED}: {reason}");
+    Ok(())
+}
+
 /// The root of the repository.
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().map(Path::to_path_buf).unwrap_or_default()

@@ -1,10 +1,12 @@
 //! Runs the three simulators, and the explorer.
 
+use std::ops::Range;
+use std::process::Command;
+
 use anyhow::Result;
 
-use crate::program;
+use crate::program::{self, Profile, test_command};
 use crate::run::{self, run_command};
-use crate::suites::{Profile, test_command};
 
 /// The workloads of the store's simulator, each with its number of seeds in one round.
 const WORKLOADS: [(&str, u32); 8] = [
@@ -40,18 +42,30 @@ pub(crate) fn store(profile: Profile, rounds: u32) -> Result<()> {
 
 pub(crate) fn explore() -> Result<()> {
     let runs = EXPLORED.map(|bounds| format!("explore {bounds}"));
-    simulate(Profile::Release, "quorate-simulate", &runs)
+    simulate(Profile::Checked, "quorate-simulate", &runs)
 }
 
 pub(crate) fn ranges(profile: Profile, count: u32) -> Result<()> {
     simulate(profile, "quorate-simulate-ranges", &[format!("--count {count}")])
 }
 
-pub(crate) fn sql(profile: Profile, count: &str) -> Result<()> {
+/// Lets thousands of simulated ranges split, elect and move at once.
+pub(crate) fn many_ranges() -> Result<()> {
+    let mut cargo = test_command(Profile::Checked, "quorate-range-simulator");
+    run_command(cargo.args(["--tests", "--", "--ignored", "storms::"]))
+}
+
+pub(crate) fn sql(profile: Profile, count: u64) -> Result<()> {
+    run_command(&mut sql_command(profile, 0..count))
+}
+
+/// Further arguments go to the test program.
+pub(crate) fn sql_command(profile: Profile, seeds: Range<u64>) -> Command {
     let mut cargo = test_command(profile, "quorate-sql-simulator");
     // `--lib` would also build the package `features`, and so the whole program.
     cargo.args(["--tests", "--", "--ignored", "::seeds::seeds_pass"]);
-    run_command(cargo.env("SEEDS", format!("0..{count}")))
+    cargo.env("SEEDS", format!("{seeds:?}"));
+    cargo
 }
 
 fn simulate(profile: Profile, simulator: &str, runs: &[String]) -> Result<()> {

@@ -2,13 +2,12 @@
 
 use anyhow::Result;
 
-use crate::program::{self, target_directory};
+use crate::program::{self, Profile};
 use crate::run::{self, cargo_command, run_command};
-use crate::suites::Profile;
-use crate::{measure, released, tools};
+use crate::{released, tools};
 
 /// `quorate sql` alone.
-const NODE: &str = "quorate-sql-tested";
+pub(crate) const NODE: &str = "quorate-sql-tested";
 
 /// Runs psql and pgbench. A debug build gets the smallest scale, and one kill.
 pub(crate) fn tools(profile: Profile) -> Result<()> {
@@ -37,6 +36,7 @@ pub(crate) fn dumps() -> Result<()> {
 
 /// Makes an encrypted backup while SeaweedFS is down for two minutes.
 pub(crate) fn outage_of_s3() -> Result<()> {
+    tools::require(&["age", "curl", "seaweedfs"])?;
     ignored_tests(Profile::Debug, "outage_of_seaweedfs", &[])
 }
 
@@ -81,17 +81,6 @@ pub(crate) fn compare(profile: Profile, options: &[&str]) -> Result<()> {
     tools::require(&["postgresql"])?;
     program::build(profile, NODE)?;
     run::run(&program::build(profile, "quorate-sql-compare")?.to_string_lossy(), options)
-}
-
-/// Measures three nodes beside PostgreSQL.
-pub(crate) fn versus(options: &[&str]) -> Result<()> {
-    const NAME: &str = "quorate-sql-versus";
-    tools::require(&["postgresql"])?;
-    if measure::names_a_program(options) {
-        return measure::run_alone(NAME, options);
-    }
-    run::cargo(&format!("build --quiet --profile dist --bin {NODE} --bin {NAME}"))?;
-    run::run(&target_directory().join("dist").join(NAME).to_string_lossy(), options)
 }
 
 /// Only the nodes have this profile. The tests reuse the build of `cargo test`.

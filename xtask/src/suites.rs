@@ -1,38 +1,12 @@
 //! Runs suites with real processes that take too long for `cargo test`, or depend on the machine's
 //! load.
 
-use std::process::Command;
-
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::program::{self, Profile, test_command};
 use crate::released::{self, Release};
 use crate::run::{self, cargo_command, command, exists, run_command};
-use crate::{program, tools, workspace};
-
-/// The build profile of the tested program.
-#[derive(Clone, Copy)]
-pub(crate) enum Profile {
-    /// As `cargo test` builds it.
-    Debug,
-    /// Optimised.
-    Release,
-}
-
-impl Profile {
-    /// Its name in `Cargo.toml`.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Debug => "dev",
-            Self::Release => "release",
-        }
-    }
-}
-
-/// Prepares `cargo test` for one package, on the same build of its dependencies as all other commands.
-pub(crate) fn test_command(profile: Profile, package: &str) -> Command {
-    let packages = workspace::select([package]);
-    cargo_command(&format!("test --quiet --profile {} {packages}", profile.name()))
-}
+use crate::tools;
 
 /// Runs tests of the conformance suite, including tests that `cargo test` ignores.
 fn conformance(profile: Profile, arguments: &[&str], variables: &[(&str, &str)]) -> Result<()> {
@@ -294,7 +268,6 @@ pub(crate) fn kubernetes_migration(megabytes: &str) -> Result<()> {
 /// Makes scheduled backups in a real server with S3's API.
 pub(crate) fn s3_backups() -> Result<()> {
     tools::require(&["age", "curl", "seaweedfs"])?;
-    crate::sql::outage_of_s3()?;
     conformance(Profile::Debug, &["scheduled_backups::backups_in_a_real_bucket"], &[])
 }
 

@@ -2,9 +2,9 @@
 
 use anyhow::Result;
 
+use crate::program::{self, Profile};
 use crate::run::{command, root, run_command};
-use crate::suites::Profile;
-use crate::{program, tools};
+use crate::tools;
 
 /// Writes the files that `crates/console` embeds.
 pub(crate) fn build() -> Result<()> {

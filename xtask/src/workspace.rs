@@ -17,19 +17,36 @@ pub(crate) struct Package {
     pub(crate) families: Vec<Family>,
     /// The names of its dependencies, also those of its tests, but not the optional ones.
     pub(crate) dependencies: Vec<String>,
+    pub(crate) tests: Vec<IntegrationTest>,
+}
+
+pub(crate) struct IntegrationTest {
+    pub(crate) name: String,
+    /// The folder of its root module, with a final slash.
+    pub(crate) folder: String,
+}
+
+/// The folder of this file in the repository, with a final slash.
+fn folder_of(file: &Value) -> Option<String> {
+    let folder = Path::new(file.as_str()?).parent()?.strip_prefix(root()).ok()?;
+    Some(format!("{}/", folder.display()))
 }
 
 impl Package {
     fn parse(package: &Value) -> Option<Self> {
         let name_of = |value: &Value| value["name"].as_str().map(str::to_owned);
-        let manifest = Path::new(package["manifest_path"].as_str()?);
+        let tests = package["targets"].as_array()?.iter().filter(|it| it["kind"][0] == "test");
+        let parse_test = |test: &Value| {
+            Some(IntegrationTest { name: name_of(test)?, folder: folder_of(&test["src_path"])? })
+        };
         let dependencies = package["dependencies"].as_array()?.iter();
         let required = dependencies.filter(|dependency| dependency["optional"] == false);
         let families = package["metadata"]["quorate"]["families"].as_array().into_iter().flatten();
         Some(Self {
             families: families.map(|name| Family::parse(name.as_str()?)).collect::<Option<_>>()?,
             name: name_of(package)?,
-            folder: format!("{}/", manifest.parent()?.strip_prefix(root()).ok()?.display()),
+            folder: folder_of(&package["manifest_path"])?,
+            tests: tests.map(parse_test).collect::<Option<_>>()?,
             dependencies: required.map(name_of).collect::<Option<_>>()?,
         })
     }

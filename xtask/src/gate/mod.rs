@@ -3,7 +3,7 @@
 //! Each step runs in a process of its own, with a time limit. A failure does not stop later steps:
 //! the summary lists all failures, each with the command that repeats it.
 
-mod ignored;
+mod parts;
 mod progress;
 mod record;
 mod sources;
@@ -22,7 +22,6 @@ use crate::family::Family;
 use crate::processes;
 use crate::program::target_directory;
 use crate::run::command;
-pub(crate) use ignored::check_reasons;
 use progress::Progress;
 use steps::{Lane, STAGES, STEPS, Step};
 use transcript::Transcript;
@@ -42,10 +41,28 @@ struct Outcome {
     transcript: Transcript,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Passed,
+    /// Nothing has failed, but this machine could not run the step, or a part of it.
+    Skipped,
+    Failed,
+}
+
+impl Outcome {
+    fn verdict(&self) -> Verdict {
+        match self.result {
+            Err(_) => Verdict::Failed,
+            Ok(()) if self.transcript.skipped.is_empty() => Verdict::Passed,
+            Ok(()) => Verdict::Skipped,
+        }
+    }
+}
+
 pub(crate) fn run(options: &[&str]) -> Result<()> {
     match options {
         ["--list"] => {
-            STEPS.iter().for_each(|step| println!("{:<18} {}", step.name, step.scope));
+            STEPS.iter().for_each(|step| println!("{step}"));
             Ok(())
         }
         // This is how the gate starts the process of a step.
@@ -55,7 +72,7 @@ pub(crate) fn run(options: &[&str]) -> Result<()> {
             let began = Instant::now();
             let mut steps = select(options)?;
             // The gate's steps alone change no file.
-            let has_slow_step = steps.iter().any(|step| !step.scope.is_in_gate());
+            let has_slow_step = steps.iter().any(|step| !step.is_in_gate());
             let progress = if has_slow_step { Progress::begin()? } else { None };
             if let ["--full", ..] = options {
                 steps = progress::skip_passed(steps)?;
@@ -67,11 +84,14 @@ pub(crate) fn run(options: &[&str]) -> Result<()> {
 
 fn select(options: &[&str]) -> Result<Vec<&'static Step>> {
     Ok(match options {
-        [] => STEPS.iter().filter(|step| step.scope.is_in_gate()).collect(),
+        [] => STEPS.iter().filter(|step| step.is_in_gate()).collect(),
         ["--full" | "--all"] => STEPS.iter().collect(),
         ["--full", family] => {
             let family = Family::parse(family).context(USAGE)?;
-            STEPS.iter().filter(|step| step.scope.covers(family)).collect()
+            STEPS
+                .iter()
+                .filter(|step| step.is_in_gate() || step.families.contains(&family))
+                .collect()
         }
         ["--only", names @ ..] if !names.is_empty() => {
             names.iter().copied().map(find).collect::<Result<_>>()?
@@ -95,7 +115,7 @@ fn run_steps(steps: &[&'static Step], progress: Option<&Progress>) -> Result<Vec
     let run_and_record = |&step| {
         let mut outcome = run_step(&program.to_string_lossy(), step);
         if let Some(Err(error)) = progress.map(|progress| progress.record(&outcome)) {
-            outcome.transcript.warnings.push(format!("not recorded: {error:#}"));
+            outcome.transcript.notes.push(format!("not recorded: {error:#}"));
         }
         outcome
     };
@@ -190,20 +210,24 @@ fn follow(
 
 fn summarize(outcomes: &[Outcome], duration: Duration) -> Result<()> {
     println!("\n### Summary");
-    for Outcome { step, duration, result, transcript } in outcomes {
-        let verdict = if result.is_ok() { "ok" } else { "FAILED" };
+    for outcome @ Outcome { step, duration, transcript, .. } in outcomes {
+        let verdict = match outcome.verdict() {
+            Verdict::Passed => "ok",
+            Verdict::Skipped => "skipped, wholly or in part",
+            Verdict::Failed => "FAILED",
+        };
         println!("{:<18} {:>5} s  {verdict}", step.name, duration.as_secs());
-        transcript.warnings.iter().for_each(|warning| println!("    {warning}"));
+        transcript.skipped.iter().chain(&transcript.notes).for_each(|line| println!("    {line}"));
     }
-    let mut failed = 0;
     for Outcome { step, result, transcript, .. } in outcomes {
         let Err(error) = result else { continue };
-        failed += 1;
         println!("\n{0} failed ({error:#}). To repeat it: .ci/run --only {0}", step.name);
         transcript.failures().for_each(|failure| println!("    {failure}"));
     }
     println!("\n{} s in all", duration.as_secs());
-    println!("steps: {} passed, {failed} failed", outcomes.len() - failed);
+    let [passed, failed, skipped] = [Verdict::Passed, Verdict::Failed, Verdict::Skipped]
+        .map(|verdict| outcomes.iter().filter(|outcome| outcome.verdict() == verdict).count());
+    println!("steps: {passed} passed, {failed} failed, {skipped} skipped");
     ensure!(failed == 0, "the gate has failed");
     Ok(())
 }
@@ -222,6 +246,25 @@ mod tests {
         assert!(names(&[]).iter().all(|name| sql.contains(name)));
         assert!(["clippy", "tests", "sql-drivers"].iter().all(|name| sql.contains(name)));
         assert!(!sql.contains(&"etcdctl") && !names(&[]).contains(&"sql-drivers"));
+    }
+
+    #[test]
+    fn the_ratchet_runs_alone() {
+        let lane = find("costs").unwrap().lane;
+        assert!(STAGES.contains(&[lane].as_slice()));
+    }
+
+    #[test]
+    fn a_step_with_a_skipped_part_has_not_passed() {
+        let verdict = |line: &str| {
+            let mut transcript = Transcript::default();
+            transcript.read(line);
+            let step = find("release").unwrap();
+            Outcome { step, duration: Duration::ZERO, result: Ok(()), transcript }.verdict()
+        };
+        assert_eq!(verdict("SKIPPED: only root can"), Verdict::Skipped);
+        assert_eq!(verdict("..SKIPPED disk::full: only root can"), Verdict::Skipped);
+        assert_eq!(verdict("==> NOTE: a count has fallen"), Verdict::Passed);
     }
 
     #[test]

@@ -3,10 +3,10 @@
 
 use anyhow::{Result, ensure};
 
-use super::Outcome;
 use super::record::{Pass, Record};
 use super::sources::Sources;
 use super::steps::{Reads, STEPS, Step};
+use super::{Outcome, Verdict};
 
 /// Variables with these prefixes can choose other programs, lints or cases, or make tests accept any answer.
 const OVERRIDES: [&str; 11] = [
@@ -49,16 +49,16 @@ impl Progress {
 
     /// Call it after each step, so that an interrupted run keeps its results.
     pub(super) fn record(&self, outcome: &Outcome) -> Result<()> {
-        let Outcome { step, duration, result, transcript } = outcome;
+        let Outcome { step, duration, .. } = outcome;
         if step.reads == Reads::Internet {
             return Ok(());
         }
-        if result.is_err() {
+        if outcome.verdict() == Verdict::Failed {
             // A rare failure outweighs an earlier pass on the same sources.
             return Record::of_repository().set(step.name, None);
         }
         let hash = self.at_start.hash(step);
-        ensure!(transcript.warnings.is_empty(), "a part of the step did not run");
+        ensure!(outcome.verdict() == Verdict::Passed, "a part of the step did not run");
         ensure!(Sources::read()?.hash(step) == hash, "its sources have changed during this run");
         Record::of_repository().set(step.name, Some(Pass { hash, seconds: duration.as_secs() }))
     }

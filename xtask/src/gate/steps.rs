@@ -7,39 +7,52 @@ use std::fmt;
 
 use anyhow::Result;
 
-use super::ignored::run_slow;
 use crate::family::Family::{self, Raft, Sql, Store};
+use crate::program::Profile::{Checked, Debug};
 use crate::program::Program;
-use crate::suites::Profile::{Debug, Release};
 use crate::{
-    book, check, costs, deny, deploy, linted_build, reference, release, released, run, seeds, sql,
-    suites, tools, tutorials, web,
+    book, check, costs, deny, deploy, ignored, linted_build, manual, reference, release, released,
+    run, seeds, sql, suites, tutorials, web, whole,
 };
 
-pub(super) const STEPS: &[Step] = &[
-    gate("build", || linted_build::with_lints("--workspace").map(drop)).in_lane(Lane::Build),
-    gate("style", check::style).in_lane(Lane::BesideBuild),
-    gate("web-lints", web::lints).in_lane(Lane::BesideBuild),
-    gate("tests", tests).in_lane(Lane::Tests),
-    gate("sql-compare", || {
+/// Lists steps, and gives each the text of its definition.
+macro_rules! steps {
+    ($($step:expr,)*) => { &[$(Step { definition: stringify!($step), ..$step }),*] };
+}
+
+/// A step must call its code as `module::function`, and use no function or constant of this file:
+/// `sources.rs` finds the step's parts of xtask by the modules that its definition names.
+pub(super) const STEPS: &[Step] = steps![
+    gate(Family::ALL, "build", || linted_build::with_lints("--workspace").map(drop))
+        .in_lane(Lane::Build)
+        .reading(Reads::Workspace),
+    gate(Family::ALL, "style", check::style).in_lane(Lane::BesideBuild).reading(Reads::Everything),
+    gate(Family::ALL, "web-lints", web::lints).in_lane(Lane::BesideBuild),
+    gate(Family::ALL, "tests", whole::tests).in_lane(Lane::Tests).reading(Reads::Workspace),
+    gate(&[Sql], "sql-compare", || {
         sql::compare(Debug, &["--count=250", "--plans=20", "--effects=30", "--matrix=12"])
     }),
-    gate("sql-tools", || sql::tools(Debug)),
-    gate("sql-import", || sql::import("a_database_moves")),
-    gate("kill-leader", || suites::kill_leader(Debug, "3")),
-    gate("reference", || reference::run(reference::Options::parse(&["--check"]).expect("valid"))),
-    gate("costs", costs::unoptimised),
-    gate("sql-seeds", || seeds::sql(Debug, "5")).in_lane(Lane::Background),
-    gate("range-seeds", || seeds::ranges(Debug, 8)).in_lane(Lane::Background),
-    gate("store-seeds", || seeds::store(Debug, 1)).in_lane(Lane::Background),
-    full(&[Raft], "raft-slow", || run_slow(Raft)),
+    gate(&[Sql], "sql-tools", || sql::tools(Debug)),
+    gate(&[Sql], "sql-import", || sql::import("a_database_moves")),
+    gate(&[Raft, Store], "kill-leader", || suites::kill_leader(Debug, "3")),
+    gate(Family::ALL, "reference", || {
+        reference::run(reference::Options::parse(&["--check"]).expect("valid"))
+    })
+    .reading(Reads::CodeAndManual),
+    gate(&[Sql], "sql-seeds", || seeds::sql(Debug, 5)).in_lane(Lane::Background),
+    gate(&[Sql], "range-seeds", || seeds::ranges(Debug, 8)).in_lane(Lane::Background),
+    gate(&[Raft, Store], "store-seeds", || seeds::store(Debug, 1)).in_lane(Lane::Background),
+    gate(Family::ALL, "costs", costs::unoptimised).in_lane(Lane::Alone),
+    full(&[Raft], "raft-slow", || ignored::run_slow(Raft)),
     full(&[Raft], "large-state", suites::large_state),
     full(&[Raft], "explorer", seeds::explore),
-    full(&[Raft, Store], "raft-node", raft_node),
-    full(&[Raft, Store], "more-store-seeds", || seeds::store(Release, 50)),
-    full(&[Raft, Store], "chaos", || suites::chaos(Debug, &["--faults", FAULTS])),
+    full(&[Raft, Store], "raft-node", || suites::raft_node(Debug, "1")),
+    full(&[Raft, Store], "more-store-seeds", || seeds::store(Checked, 50)),
+    full(&[Raft, Store], "chaos", || {
+        suites::chaos(Debug, &["--faults", "kill,partition,link-lose,data-wipe,data-old"])
+    }),
     full(&[Raft, Store], "upgrade", || suites::upgrade_once(Debug, &released::ALL)),
-    full(&[Raft, Store], "store-slow", || run_slow(Store)),
+    full(&[Raft, Store], "store-slow", || ignored::run_slow(Store)),
     full(&[Store], "etcdctl", || suites::etcdctl(Debug)),
     full(&[Store], "etcd-file", || suites::etcd_file(Debug)),
     full(&[Store], "imports", || suites::imports(Debug, &["--histories", "12", "--etcd", "3.7"])),
@@ -48,11 +61,12 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Store], "clients", || suites::clients(Debug)),
     full(&[Store], "mesh", || suites::mesh(Debug)),
     full(&[Store], "restored", || suites::restored(Debug)),
-    full(Family::ALL, "tutorials", || tutorials::run(Program::Built)).with_prose(),
+    full(Family::ALL, "tutorials", || tutorials::run(Program::Built)).reading(Reads::CodeAndManual),
+    full(Family::ALL, "manual", manual::run_tests).reading(Reads::CodeAndManual),
     full(Family::ALL, "web", web::test),
-    full(&[Store, Sql], "s3-backups", suites::s3_backups),
+    full(&[Store, Sql], "s3-backups", || run::all([sql::outage_of_s3(), suites::s3_backups()])),
     full(&[Store, Sql], "deploy", deploy::run),
-    full(&[Sql], "sql-slow", || run_slow(Sql)),
+    full(&[Sql], "sql-slow", || ignored::run_slow(Sql)),
     full(&[Sql], "sql-drivers", sql::drivers),
     full(&[Sql], "sql-upgrade", sql::upgrade),
     full(&[Sql], "sql-dumps", sql::dumps),
@@ -66,34 +80,33 @@ pub(super) const STEPS: &[Step] = &[
         let matrix = sql::compare(Debug, &["--count=0", "--matrix=600", "--no-shortcuts"]);
         run::all([run::cargo("test --workspace --test logic -- --ignored"), matrix])
     }),
-    full(&[Sql], "more-sql-seeds", || seeds::sql(Release, "200")),
-    full(&[Sql], "more-range-seeds", || seeds::ranges(Release, 1000)),
-    full(&[Sql], "many-ranges", || {
-        run::cargo("test --release -p quorate-range-simulator --lib -- --ignored storms::")
-    }),
+    full(&[Sql], "more-sql-seeds", || seeds::sql(Checked, 200)),
+    full(&[Sql], "more-range-seeds", || seeds::ranges(Checked, 1000)),
+    full(&[Sql], "many-ranges", seeds::many_ranges),
     full(&[Sql], "sql-checkpoints", suites::checkpoints),
     full(&[Sql], "ranges", || suites::ranges("20")),
     full(&[Sql], "sql-scale", sql::scale),
     full(Family::ALL, "more-costs", || costs::run(&[])),
-    full(Family::ALL, "examples", || run::cargo("test --workspace --doc --no-fail-fast"))
-        .with_prose(),
-    full(Family::ALL, "clippy", check::all_features).with_prose(),
-    full(Family::ALL, "rustdoc", rustdoc).with_prose(),
-    full(Family::ALL, "book", book::check).with_prose(),
-    full(Family::ALL, "packages", || release::install::package().map(drop)).with_prose(),
-    full(Family::ALL, "release", release::run_if_root).with_prose(),
-    full(Family::ALL, "deny", deny::rules),
-    Step { reads: Reads::Internet, ..full(Family::ALL, "advisories", deny::advisories) },
+    full(Family::ALL, "examples", whole::examples).reading(Reads::Workspace),
+    full(Family::ALL, "clippy", whole::clippy).reading(Reads::Workspace),
+    full(Family::ALL, "rustdoc", whole::rustdoc).reading(Reads::Workspace),
+    full(Family::ALL, "book", book::check).reading(Reads::Everything),
+    full(Family::ALL, "packages", || release::install::package().map(drop))
+        .reading(Reads::Workspace),
+    full(Family::ALL, "release", release::run_if_root).reading(Reads::CodeAndManual),
+    full(Family::ALL, "deny", deny::rules).reading(Reads::Workspace),
+    full(Family::ALL, "advisories", deny::advisories).reading(Reads::Internet),
 ];
-
-const FAULTS: &str = "kill,partition,link-lose,data-wipe,data-old";
 
 pub(super) struct Step {
     pub(super) name: &'static str,
-    pub(super) scope: Scope,
+    /// Each family whose programs the step runs. Changes to the others do not outdate it.
+    pub(super) families: &'static [Family],
     pub(super) lane: Lane,
     pub(super) reads: Reads,
     pub(super) run: fn() -> Result<()>,
+    /// Its text in [`STEPS`].
+    pub(super) definition: &'static str,
 }
 
 impl Step {
@@ -101,56 +114,47 @@ impl Step {
         Self { lane, ..self }
     }
 
-    const fn with_prose(self) -> Self {
-        Self { reads: Reads::CodeAndProse, ..self }
+    const fn reading(self, reads: Reads) -> Self {
+        Self { reads, ..self }
+    }
+
+    pub(super) fn is_in_gate(&self) -> bool {
+        self.lane != Lane::Slow
     }
 }
 
-const fn gate(name: &'static str, run: fn() -> Result<()>) -> Step {
-    Step { name, scope: Scope::Gate, lane: Lane::Suites, reads: Reads::CodeAndProse, run }
+/// A step of every run.
+const fn gate(families: &'static [Family], name: &'static str, run: fn() -> Result<()>) -> Step {
+    Step { name, families, lane: Lane::Suites, reads: Reads::Code, run, definition: "" }
 }
 
+/// A step of `--full` alone, or with one of these families.
 const fn full(families: &'static [Family], name: &'static str, run: fn() -> Result<()>) -> Step {
-    Step { name, scope: Scope::Full(families), lane: Lane::Slow, reads: Reads::Code, run }
+    gate(families, name, run).in_lane(Lane::Slow)
 }
 
-/// What a step depends on, within its families.
+/// The files whose change outdates a step.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reads {
+    /// The code of its families, and its own parts of xtask, without comments.
     Code,
-    /// Also comments and the manual.
-    CodeAndProse,
+    /// Also the manual, and the documents at the root.
+    CodeAndManual,
+    /// All that Cargo reads: the code of every package, with its comments and its README.
+    Workspace,
+    Everything,
     /// Data that changes by itself. Such a step always runs, and has no record.
     Internet,
 }
 
-/// Which runs include a step.
-#[derive(Clone, Copy)]
-pub(super) enum Scope {
-    Gate,
-    /// `--full` alone, or with one of these families. List each family whose programs the step runs:
-    /// changes to the others do not outdate it.
-    Full(&'static [Family]),
-}
-
-impl Scope {
-    pub(super) fn is_in_gate(self) -> bool {
-        matches!(self, Self::Gate)
-    }
-
-    pub(super) fn covers(self, family: Family) -> bool {
-        match self {
-            Self::Gate => true,
-            Self::Full(families) => families.contains(&family),
-        }
-    }
-}
-
-impl fmt::Display for Scope {
+/// Its line in `.ci/run --list`.
+impl fmt::Display for Step {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self::Full(families) = self else { return formatter.write_str("always") };
-        let names = Vec::from_iter(families.iter().map(|family| format!("{family:?}")));
-        write!(formatter, "--full {}", names.join("|").to_lowercase())
+        if self.is_in_gate() {
+            return write!(formatter, "{:<18} always", self.name);
+        }
+        let names = Vec::from_iter(self.families.iter().map(|family| format!("{family:?}")));
+        write!(formatter, "{:<18} --full {}", self.name, names.join("|").to_lowercase())
     }
 }
 
@@ -166,32 +170,16 @@ pub(super) enum Lane {
     Suites,
     /// Steps that only compute. They get the processor time that the others leave.
     Background,
+    /// The ratchet on costs. Other load on the machine would change its counts.
+    Alone,
     /// The steps of `--full`. Some of them measure, so they have the machine to themselves.
     Slow,
 }
 
 /// The lanes of a stage run at the same time. The first one shows its output as it comes.
-pub(super) const STAGES: [&[Lane]; 3] = [
+pub(super) const STAGES: [&[Lane]; 4] = [
     &[Lane::Build, Lane::BesideBuild],
     &[Lane::Tests, Lane::Suites, Lane::Background],
+    &[Lane::Alone],
     &[Lane::Slow],
 ];
-
-fn tests() -> Result<()> {
-    // Two tests skip a part without these.
-    let installed = tools::require(&["curl", "openssl"]);
-    run::all([installed, run::cargo("test --workspace --no-fail-fast")])
-}
-
-fn rustdoc() -> Result<()> {
-    let mut cargo = run::cargo_command(
-        "doc --workspace --no-deps --quiet --lib --example simulate_your_machine --bin measure \
-         --bin quorate-simulate --bin xtask",
-    );
-    run::run_command(cargo.env("RUSTDOCFLAGS", "-D warnings"))
-}
-
-/// This suite depends on tenths of a second, so a busy machine gets a second attempt.
-fn raft_node() -> Result<()> {
-    suites::raft_node(Debug, "1").or_else(|_| suites::raft_node(Debug, "1"))
-}

@@ -1,9 +1,11 @@
-//! Finds the failed and the unfinished tests in the output of `cargo test`.
+//! Finds the failed, unfinished and skipped tests in the output of `cargo test`.
 
 use std::collections::BTreeSet;
 
-/// Mark a check that did not run, although its step succeeds.
-const WARNINGS: [&str; 2] = ["SKIPPED", "==> NOT CHECKED"];
+use crate::run::SKIPPED;
+
+/// Marks a line that the summary repeats, although the step has passed.
+const NOTE: &str = "==> NOTE";
 
 /// What the output of a step has said about single tests.
 #[derive(Default)]
@@ -18,7 +20,9 @@ pub(super) struct Transcript {
     running: BTreeSet<String>,
     /// `None` until a test program has ended.
     pub(super) passed: Option<usize>,
-    pub(super) warnings: Vec<String>,
+    /// The lines about checks that did not run.
+    pub(super) skipped: Vec<String>,
+    pub(super) notes: Vec<String>,
 }
 
 impl Transcript {
@@ -40,7 +44,8 @@ impl Transcript {
                 self.running.clear();
                 *self.passed.get_or_insert(0) += passed.parse().unwrap_or(0);
             }
-            _ if WARNINGS.iter().any(|mark| line.contains(mark)) => self.warnings.push(line.into()),
+            _ if line.contains(SKIPPED) => self.skipped.push(line.into()),
+            _ if line.starts_with(NOTE) => self.notes.push(line.into()),
             ["test", test, "has", "been", "running", ..] => _ = self.running.insert(test.into()),
             ["test", test, "hangs:", ..] => self.failed.push(self.command(test)),
             ["test", test, "...", ..] => _ = self.running.remove(test),
@@ -70,9 +75,9 @@ impl Transcript {
 fn checks_that_did_not_run_are_noticed() {
     let mut transcript = Transcript::default();
     transcript.read("test result: ok. 0 passed; 0 failed");
-    transcript.read("==> NOT CHECKED: advisories");
+    transcript.read("SKIPPED: advisories");
     assert_eq!(transcript.passed, Some(0));
-    assert_eq!(transcript.warnings, ["==> NOT CHECKED: advisories"]);
+    assert_eq!(transcript.skipped, ["SKIPPED: advisories"]);
 }
 
 #[test]

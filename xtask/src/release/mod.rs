@@ -26,11 +26,10 @@ const SCRIPT_SECONDS_MAX: &str = "300";
 const SHOWN_LINES: usize = 12;
 const NEEDS_ROOT: &str = "only root can run the image as the chart's user";
 
-/// The step of the gate, which other users than root must also be able to pass.
+/// The step of the gate, which is skipped for other users than root.
 pub(crate) fn run_if_root() -> Result<()> {
     if !tools::is_root() {
-        println!("skipped: {NEEDS_ROOT}");
-        return Ok(());
+        return run::skip(NEEDS_ROOT);
     }
     run(Program::Built)
 }

@@ -48,12 +48,12 @@ fn seeds_pass() {
     let seeds = chosen_seeds();
     let detail = if env::var("TRACE").is_ok() { Detail::Events } else { Detail::Off };
     let (mut counters, mut violations) = (Counters::default(), BTreeMap::new());
-    run_on_all_cores(seeds, detail, |seed, report| {
+    run_on_all_cores(seeds.clone(), detail, |seed, report| {
         report.trace.iter().for_each(|line| println!("{line}"));
         counters.merge(&report.counters);
         violations.extend(report.violation.map(|violation| (seed, violation)));
     });
-    println!("{counters}");
+    println!("{counters}{} seeds, {} violations", seeds.count(), violations.len());
     let failures = Vec::from_iter(violations.iter().map(|(seed, violation)| {
         format!("seed {seed}: {violation}\n  repeat: SEEDS={seed}..{} TRACE=1 {COMMAND}", seed + 1)
     }));
