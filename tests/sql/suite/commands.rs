@@ -12,7 +12,8 @@ async fn the_shell_runs_a_script_up_to_its_first_error() {
     let script = "\u{feff}CREATE TABLE t (id int PRIMARY KEY,\r\n note text);\n\
         COPY t FROM STDIN;\n1\ta;\\033\n2\t\\N\n\\.\n\\dt\nTABLE t; INSERT INTO t VALUES (1); DROP TABLE t;";
     let ended = run_with_input(cluster.command(&["shell", &url]), script.as_bytes()).await;
-    let expected = "CREATE TABLE\nCOPY 2\n schema | name\n--------+------\n public | t\n(1 row)\n \
+    let expected = "CREATE TABLE\nCOPY 2\n Schema | Name | Type  | Owner\n\
+        --------+------+-------+----------\n public | t    | table | postgres\n(1 row)\n \
         id | note\n----+----------\n 1  | a;\\u{1b}\n 2  | NULL\n(2 rows)\n";
     assert_eq!((ended.status, ended.stdout.as_str()), (Some(1), expected));
     assert!(ended.stderr.contains("\"t_pkey\" (23505)\nDETAIL: Key (id)=(1)"), "{}", ended.stderr);

@@ -186,7 +186,7 @@ impl Surroundings {
         Ok(choice)
     }
 
-    /// Scripts for earlier releases rely on the default address, whatever else is around.
+    /// A script uses the default address, whatever else is around.
     fn for_script(&self, port: Port) -> Result<Choice> {
         let has_default = |choice: &Choice| match (port, &choice.origin) {
             (Port::Peer, Origin::Dev { peers }) => {

@@ -78,7 +78,7 @@ async fn follow(flags: &mut ClusterFlags, choice: Choice) -> Result {
 }
 
 /// Chooses between the `local` cluster at the default address, and the cluster that the surroundings have
-/// `named`. Earlier releases knew only the former, and their scripts must never change another.
+/// `named`. A script that means the former must never change another.
 fn route(
     purpose: Purpose,
     caller: Caller,

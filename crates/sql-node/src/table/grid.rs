@@ -23,7 +23,7 @@ impl Grid {
         for (index, column) in columns.iter().enumerate() {
             let fields = rows.iter().filter_map(|row| row.get(index)).map(Option::as_deref);
             let lines = fields.chain([Some(&*column.name)]).flat_map(|field| grid.lines(field));
-            let width = lines.map(|line| grid.width(&line)).max().unwrap_or(0);
+            let width = lines.map(|line| line.width()).max().unwrap_or(0);
             grid.widths.push(width.min(WIDTH_MAX));
             total += width + " | ".len();
         }
@@ -54,13 +54,13 @@ impl Grid {
             return self.side_by_side(columns, row, out);
         }
         let names = Vec::from_iter(columns.iter().map(|column| printable(&column.name)));
-        let left = names.iter().map(|name| self.width(name)).max().unwrap_or(0);
+        let left = names.iter().map(|name| name.width()).max().unwrap_or(0);
         let rule = left + " | ".len() + self.widths.iter().max().unwrap_or(&0);
         let rule = rule.min(self.style.screen_width.unwrap_or(WIDTH_MAX));
         writeln!(out, "{:-<rule$}", format!("-[ RECORD {number} ]"))?;
         for (mut name, field) in names.into_iter().zip(row) {
             for line in self.lines(field.as_deref()) {
-                writeln!(out, "{name}{} | {line}", self.padding(&name, left))?;
+                writeln!(out, "{name}{} | {line}", padding(&name, left))?;
                 name.clear();
             }
         }
@@ -74,7 +74,7 @@ impl Grid {
             let parts =
                 cells.iter().zip(&self.widths).enumerate().map(|(index, (cell, &width))| {
                     let text = cell.get(line).map_or("", String::as_str);
-                    let padding = self.padding(text, width);
+                    let padding = padding(text, width);
                     match columns.get(index).map(|column| column.kind) {
                         Some(Kind::Number) if self.style.is_terminal => {
                             format!(" {padding}{text} ")
@@ -92,12 +92,8 @@ impl Grid {
         let text = field.unwrap_or(self.style.null());
         text.split(|c| c == '\n' && self.style.is_terminal).map(printable).collect()
     }
+}
 
-    fn width(&self, text: &str) -> usize {
-        if self.style.is_terminal { text.width() } else { text.chars().count() }
-    }
-
-    fn padding(&self, text: &str, width: usize) -> String {
-        " ".repeat(width.saturating_sub(self.width(text)))
-    }
+fn padding(text: &str, width: usize) -> String {
+    " ".repeat(width.saturating_sub(text.width()))
 }

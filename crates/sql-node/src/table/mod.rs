@@ -40,7 +40,7 @@ pub(crate) struct Style {
     pub(crate) has_header: bool,
     pub(crate) has_footer: bool,
     pub(crate) screen_width: Option<usize>,
-    /// Elsewhere, aligned tables have the layout that scripts know from earlier releases.
+    /// In a pipe, an aligned table has one line for each row, aligns left, and spells out NULL.
     pub(crate) is_terminal: bool,
 }
 

@@ -22,9 +22,9 @@ async fn scripts_have_files_formats_and_descriptions() {
     let row = "SELECT 1.50 a, 'NaN'::float8 a, true b, NULL c, '[1,\n2]'::json d, '\"日本' e";
     let object = r#"{"a": 1.50, "a_2": "NaN", "b": true, "c": null, "d": [1, 2], "e": "\"日本"}"#;
     assert_eq!(user.output(&["--json"], &format!("BEGIN; {row}; END")).await.trim(), object);
-    let released = " a    | a   | b | c    | d       | e\n------+-----+---+------+---------+-----\n \
+    let table = " a    | a   | b | c    | d       | e\n------+-----+---+------+---------+-------\n \
         1.50 | NaN | t | NULL | [1,\\n2] | \"日本\n(1 row)\n";
-    assert_eq!(user.output(&[], row).await, released);
+    assert_eq!(user.output(&[], row).await, table);
 
     user.write("in/outer", "\u{feff}\\ir inner\r\n");
     user.write("in/inner", "-- old Mac\rSELECT 2;\r");

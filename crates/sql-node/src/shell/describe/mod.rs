@@ -10,30 +10,14 @@ use quorate_sql_client::Answer;
 use quorate_sql_types::quote_literal;
 
 use self::pattern::Filter;
-use super::built_in::qualified;
-use super::copy::Channel;
 use super::{Result, Shell, ShellError};
 use crate::table::{Column, Style, Table, printable_lines};
-
-/// What scripts get for a bare `\dt` and `\l`, as in earlier releases.
-const TABLES: &str = "SELECT nspname AS schema, relname AS name FROM pg_class \
-    JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'r' \
-    AND nspname NOT IN ('pg_catalog', 'information_schema') ORDER BY 1, 2";
-const DATABASES: &str = "SELECT datname AS name FROM pg_database ORDER BY 1";
 
 impl Shell {
     pub(super) async fn describe(&mut self, command: &str, arguments: &[&str]) -> Result {
         let unknown = || ShellError::Unknown(command.into());
-        let is_for_script = !self.settings.style.is_terminal;
-        match (command, arguments) {
-            ("dt", []) if is_for_script => {
-                return self.execute(&qualified(TABLES), Channel::Script).await;
-            }
-            ("l", []) if is_for_script => {
-                return self.execute(&qualified(DATABASES), Channel::Script).await;
-            }
-            (_, [_, _, ..]) => return Err(unknown()),
-            _ => {}
+        if arguments.len() > 1 {
+            return Err(unknown());
         }
         let name = command.trim_end_matches(['S', '+']);
         let filter = Filter::new(arguments.first().copied(), &command[name.len()..]);
