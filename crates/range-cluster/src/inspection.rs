@@ -10,22 +10,19 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_range_host::Request;
 use quorate_range_placement::recovery::{Damage, Inventory};
-use quorate_range_placement::{FormatLevel, NodeNumber, RangeId, Unavailable};
+use quorate_range_placement::{NodeNumber, RangeId, Unavailable};
 use serde::{Deserialize, Serialize};
 
-use crate::knowledge::SharedKnowledge;
 use crate::node::AdminError;
 use crate::orders::Order;
 use crate::questions::{AskNode, Question, Reply};
 use crate::shared::{Shared, lock};
-use crate::survey::{PAGE_MS_MAX, release_of, report_of};
+use crate::survey::PAGE_MS_MAX;
 
 /// Bytes that a node reads without a pause.
 const SLICE_BYTES: usize = 1 << 20;
 /// Milliseconds without a verification after which a node no longer trusts what it has read.
 const VALID_MS: u64 = 3_600_000;
-/// Questions to one node of 0.4.0 at a time.
-const QUESTIONS_MAX: usize = 64;
 /// Silent ranges whose voters a node asks about at a time.
 const SUSPECTS_MAX: usize = 64;
 /// Milliseconds for which it relies on their answers. A waiting request looks at least once meanwhile.
@@ -68,9 +65,7 @@ impl Shared {
         known.suspects.insert(range, false);
         drop(known);
         self.spawn(async move |shared| {
-            let questions = voters
-                .into_iter()
-                .map(|node| is_fenced_on(&shared.knowledge, &shared, node, range));
+            let questions = voters.into_iter().map(|node| is_fenced_on(&shared, node, range));
             let is_damaged = !join_all(Vec::from_iter(questions)).await.contains(&false);
             shared.knowledge.write().suspects.insert(range, is_damaged);
             shared.runtime.sleep(SUSPECTED_MS).await;
@@ -119,61 +114,19 @@ impl Shared {
     }
 }
 
-/// Lets a node read these replicas, unless it has. Returns `None` for a node of 0.4.0, which can
-/// neither do that nor describe its damage.
+/// Lets a node read these replicas, unless it has.
 pub(crate) async fn inspection_of(
-    knowledge: &SharedKnowledge,
     client: &impl AskNode,
     node: NodeNumber,
     ranges: Vec<RangeId>,
-) -> Result<Option<Inspection>, AdminError> {
-    if !reports_damage(knowledge, client, node).await? {
-        return Ok(None);
-    }
+) -> Result<Inspection, AdminError> {
     match client.ask(node, Question::Inspect(ranges), PAGE_MS_MAX).await {
-        Some(Reply::Inspection(inspection)) => Ok(Some(inspection)),
+        Some(Reply::Inspection(inspection)) => Ok(inspection),
         _ => Err(AdminError::Silent(node)),
     }
 }
 
-pub(crate) async fn reports_damage(
-    knowledge: &SharedKnowledge,
-    client: &impl AskNode,
-    node: NodeNumber,
-) -> Result<bool, AdminError> {
-    Ok(knowledge.roster().level >= FormatLevel::THREE
-        || release_of(client, node).await.ok_or(AdminError::Silent(node))?.known
-            >= FormatLevel::THREE)
-}
-
-/// The replicas that a node of 0.4.0 hides from readers. They are fenced, or half replaced.
-pub(crate) async fn hidden_replicas(
-    client: &impl AskNode,
-    node: NodeNumber,
-    inventory: &Inventory,
-) -> Result<Vec<RangeId>, AdminError> {
-    if !report_of(client, node).await.ok_or(AdminError::Silent(node))?.is_catching_up {
-        return Ok(Vec::new());
-    }
-    let mut hidden = Vec::new();
-    for replicas in inventory.replicas.chunks(QUESTIONS_MAX) {
-        let questions = replicas.iter().map(async |replica| {
-            let range = replica.descriptor.id;
-            let reply = client.ask(node, Question::Describe(range), PAGE_MS_MAX).await;
-            reply.is_none().then_some(range)
-        });
-        hidden.extend(join_all(Vec::from_iter(questions)).await.into_iter().flatten());
-    }
-    Ok(hidden)
-}
-
-/// False also if the node cannot tell.
-async fn is_fenced_on(
-    knowledge: &SharedKnowledge,
-    client: &impl AskNode,
-    node: NodeNumber,
-    range: RangeId,
-) -> bool {
-    reports_damage(knowledge, client, node).await == Ok(true)
-        && client.ask(node, Question::IsFenced(range), PAGE_MS_MAX).await.is_some()
+/// False also if the node is silent.
+async fn is_fenced_on(client: &impl AskNode, node: NodeNumber, range: RangeId) -> bool {
+    client.ask(node, Question::IsFenced(range), PAGE_MS_MAX).await.is_some()
 }

@@ -11,7 +11,9 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use quorate_range_host::{Command, States};
-use quorate_range_placement::{FormatLevel, LevelTooLow, RangeId, Release, Roster, system};
+use quorate_range_placement::{
+    FormatLevel, LevelTooLow, NodeNumber, RangeId, Release, Roster, system,
+};
 
 use crate::config::Runtime;
 use crate::knowledge::SharedKnowledge;
@@ -41,10 +43,15 @@ impl Node {
         if roster.level >= needed {
             return Ok(());
         }
-        let nodes = Vec::from_iter(roster.members().map(|node| node.number));
+        let releases = self.releases().await;
+        Err(LevelTooLow::new(&roster, needed, |node| releases.get(&node)))
+    }
+
+    /// The programs of the members that answer. Takes up to 2 s.
+    pub async fn releases(&self) -> BTreeMap<NodeNumber, Release> {
+        let nodes = Vec::from_iter(self.roster().members().map(|node| node.number));
         let releases = join_all(nodes.iter().map(|&node| release_of(&self.shared, node))).await;
-        let releases = BTreeMap::from_iter(nodes.into_iter().zip(releases));
-        Err(LevelTooLow::new(&roster, needed, |node| releases.get(&node)?.as_ref()))
+        nodes.into_iter().zip(releases).filter_map(|(node, it)| Some((node, it?))).collect()
     }
 
     /// Programs below this level refuse the node's data.

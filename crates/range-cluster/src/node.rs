@@ -96,12 +96,6 @@ pub enum AdminError {
     /// A recovery cannot choose a copy.
     #[error(transparent)]
     Conflict(#[from] quorate_range_placement::recovery::Conflict),
-    /// A recovery needs to know what an older node has lost.
-    #[error(
-        "the copy of range {range} on node {node} is damaged or incomplete, and that node's release \
-         cannot tell which rows it has. Upgrade node {node}, and repeat the command"
-    )]
-    OldDamage { range: RangeId, node: NodeNumber },
     /// A recovery has stopped with this many ranges left.
     #[error("{0} ranges have not recovered: check the logs of the nodes, and repeat the recovery")]
     Unrecovered(usize),

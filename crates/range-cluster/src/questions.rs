@@ -38,13 +38,13 @@ pub(crate) enum Question {
     /// Lists what it has for a recovery, from this range on.
     Holdings(RangeId),
     Treat(Box<Treatment>),
-    /// Reports its damage, and searches these replicas for more. Since format level 3.
+    /// Reports its damage, and searches these replicas for more.
     Inspect(Vec<RangeId>),
-    /// Only for a node that has reported damage in this range, and so knows format level 3.
+    /// Only for a node that has reported damage in this range.
     Loan(RangeId, LoanStep),
-    /// Gets an answer only if that is so. Since format level 3.
+    /// Gets an answer only if that is so.
     IsFenced(RangeId),
-    /// Lists the write intents with records in `homes`, from this range on. Since format level 3.
+    /// Lists the write intents with records in `homes`, from this range on.
     Unresolved {
         from: RangeId,
         homes: Vec<Span>,

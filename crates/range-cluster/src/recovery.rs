@@ -10,16 +10,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use quorate_range_host::{Command, Request};
-use quorate_range_placement::recovery::{
-    Assessment, Condition, Damage, Inventory, Loss, Remedy, assess,
-};
+use quorate_range_placement::recovery::{Assessment, Condition, Inventory, Loss, Remedy, assess};
 use quorate_range_placement::system::{self, NodeRefusal, Recovery};
 use quorate_range_placement::{
     Descriptor, FormatLevel, NodeNumber, RangeId, ReplicaId, Roster, Span, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::inspection::{hidden_replicas, inspection_of};
+use crate::inspection::inspection_of;
 use crate::knowledge::SharedKnowledge;
 use crate::loans::{add_undone_keys, close_loans, combine_copies};
 use crate::node::AdminError;
@@ -59,7 +57,6 @@ pub(crate) enum Treatment {
     Force { range: RangeId, version: u64, recovery: Recovery },
     Resume { range: Arc<Descriptor>, end: Bytes, generation: u64 },
     Create { descriptor: Descriptor, recovery: Recovery },
-    // The rest is only for a node that has reported damage, and so knows format level 3.
     Forget { range: RangeId, recovery: Recovery },
     ForceAndRepair { range: RangeId, version: u64, recovery: Recovery, learners: Vec<NodeNumber> },
 }
@@ -67,8 +64,6 @@ pub(crate) enum Treatment {
 /// What all survivors have.
 struct Findings {
     inventories: BTreeMap<NodeNumber, Inventory>,
-    /// The damaged replicas on nodes of 0.4.0. The inventories have all their keys as lost.
-    hidden: Vec<(RangeId, NodeNumber)>,
     recovery: Recovery,
     /// Whether all of them have excluded the lost nodes.
     has_excluded_lost: bool,
@@ -79,24 +74,14 @@ struct Findings {
 impl Findings {
     fn assess(&self) -> Result<Assessment, AdminError> {
         let assessment = assess(&self.inventories);
-        let needs_rows = |range| {
-            assessment.conflict.is_some_and(|conflict| conflict.range == range)
-                || assessment
-                    .losses
-                    .iter()
-                    .any(|loss| loss.range == Some(range) && loss.condition != Condition::Intact)
-        };
-        if let Some(&(range, node)) = self.hidden.iter().find(|(range, _)| needs_rows(*range)) {
-            return Err(AdminError::OldDamage { range, node });
-        }
         assessment.conflict.map_or(Ok(assessment), |conflict| Err(conflict.into()))
     }
 
-    /// The nodes that can describe their damage in this range, with the latest log first.
+    /// The nodes with a damaged copy of this range, with the latest log first.
     fn damaged_copies(&self, range: RangeId) -> Vec<NodeNumber> {
         let all = self.inventories.values().filter(|it| it.damaged.contains_key(&range));
         let mut copies = Vec::from_iter(all.flat_map(|it| &it.replicas));
-        copies.retain(|it| it.descriptor.id == range && !self.hidden.contains(&(range, it.node)));
+        copies.retain(|it| it.descriptor.id == range);
         copies.sort_by_key(|it| Reverse((it.last_term, it.last_index)));
         copies.iter().map(|it| it.node).collect()
     }
@@ -154,7 +139,7 @@ impl Shared {
                 if now.losses.is_empty() && findings.has_excluded_lost {
                     break;
                 }
-                add_losses(&self.knowledge, self, &mut losses, now.losses, &findings).await?;
+                add_losses(self, &mut losses, now.losses, &findings).await?;
                 if !findings.has_excluded_lost {
                     announce_losses(self, &findings).await;
                 }
@@ -289,14 +274,9 @@ pub(crate) async fn verify_survivors(
     let endangered = BTreeSet::from_iter(losses.iter().filter_map(|loss| loss.range));
     let inspections = findings.inventories.iter().map(|(&node, inventory)| {
         let ranges = inventory.replicas.iter().map(|replica| replica.descriptor.id);
-        inspection_of(
-            knowledge,
-            client,
-            node,
-            ranges.filter(|range| endangered.contains(range)).collect(),
-        )
+        inspection_of(client, node, ranges.filter(|range| endangered.contains(range)).collect())
     });
-    let unread = try_join_all(inspections).await?.iter().flatten().map(|found| found.unread).sum();
+    let unread = try_join_all(inspections).await?.iter().map(|found| found.unread).sum();
     if unread > 0 {
         return Ok(unread);
     }
@@ -316,13 +296,12 @@ pub(crate) async fn plan_recovery(
     lost: &[NodeNumber],
 ) -> Result<Vec<Loss>, AdminError> {
     let (findings, mut losses) = (examine(knowledge, client, lost).await?, Vec::new());
-    add_losses(knowledge, client, &mut losses, findings.assess()?.losses, &findings).await?;
+    add_losses(client, &mut losses, findings.assess()?.losses, &findings).await?;
     Ok(losses)
 }
 
 /// A forced range may split, and so reveal further losses.
 async fn add_losses(
-    knowledge: &SharedKnowledge,
     client: &impl AskNode,
     known: &mut Vec<Loss>,
     found: Vec<Loss>,
@@ -339,7 +318,7 @@ async fn add_losses(
             Err(_) => new.push(loss),
         }
     }
-    add_unresolved_keys(knowledge, client, &mut new, findings.inventories.keys().copied()).await?;
+    add_unresolved_keys(client, &mut new, findings.inventories.keys().copied()).await?;
     known.append(&mut new);
     known.sort_by_key(|loss| (loss.span.start.clone(), loss.range));
     Ok(())
@@ -374,9 +353,7 @@ async fn examine(
     }
     let nodes =
         Vec::from_iter(roster.members().map(|it| it.number).filter(|it| !lost.contains(it)));
-    let all = try_join_all(nodes.iter().map(|&node| holdings_with_damage(knowledge, client, node)))
-        .await?;
-    let (all, hidden): (Vec<_>, Vec<_>) = all.into_iter().unzip();
+    let all = try_join_all(nodes.iter().map(|&node| holdings_with_damage(client, node))).await?;
     all.iter().for_each(|it| knowledge.learn_roster(&it.roster));
     if let Some(&node) = all.iter().flat_map(|it| &it.peers).find(|it| lost.contains(it)) {
         return Err(AdminError::NotLost(node));
@@ -409,7 +386,6 @@ async fn examine(
         },
         has_excluded_lost: all.iter().all(|it| excludes_all(&it.roster, lost)),
         version: version + COUNT_MARGIN,
-        hidden: hidden.concat(),
         inventories: nodes.into_iter().zip(all.into_iter().map(|it| it.inventory)).collect(),
     })
 }
@@ -427,24 +403,15 @@ async fn level_of_survivors(
     Ok(level)
 }
 
-/// Also returns its part of [`Findings::hidden`].
 async fn holdings_with_damage(
-    knowledge: &SharedKnowledge,
     client: &impl AskNode,
     node: NodeNumber,
-) -> Result<(Holdings, Vec<(RangeId, NodeNumber)>), AdminError> {
+) -> Result<Holdings, AdminError> {
     let mut holdings = all_holdings(client, node).await?;
-    let inventory = &mut holdings.inventory;
-    if let Some(found) = inspection_of(knowledge, client, node, Vec::new()).await? {
-        (inventory.damaged, inventory.is_repairing) = (found.damaged, found.is_repairing);
-        return Ok((holdings, Vec::new()));
-    }
-    let hidden = hidden_replicas(client, node, inventory).await?;
-    for replica in inventory.replicas.iter().filter(|it| hidden.contains(&it.descriptor.id)) {
-        let damage = Damage { keys: vec![replica.descriptor.span.clone()], ..Damage::default() };
-        inventory.damaged.insert(replica.descriptor.id, damage);
-    }
-    Ok((holdings, hidden.into_iter().map(|range| (range, node)).collect()))
+    let found = inspection_of(client, node, Vec::new()).await?;
+    holdings.inventory.damaged = found.damaged;
+    holdings.inventory.is_repairing = found.is_repairing;
+    Ok(holdings)
 }
 
 pub(crate) async fn all_holdings(

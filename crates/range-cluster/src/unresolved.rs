@@ -12,8 +12,6 @@ use quorate_range_placement::{Descriptor, NodeNumber, RangeId, Span};
 use serde::{Deserialize, Serialize};
 
 use crate::config::Runtime;
-use crate::inspection::reports_damage;
-use crate::knowledge::SharedKnowledge;
 use crate::node::AdminError;
 use crate::questions::{AskNode, Question, Reply};
 
@@ -32,7 +30,6 @@ pub(crate) struct UnresolvedPage {
 
 /// Fills in [`Loss::unresolved`]. Call it before the ranges serve again, and resolve those intents.
 pub(crate) async fn add_unresolved_keys(
-    knowledge: &SharedKnowledge,
     client: &impl AskNode,
     losses: &mut [Loss],
     survivors: impl Iterator<Item = NodeNumber>,
@@ -42,7 +39,7 @@ pub(crate) async fn add_unresolved_keys(
         return Ok(());
     }
     for node in survivors {
-        let mut next = reports_damage(knowledge, client, node).await?.then_some(RangeId::FIRST);
+        let mut next = Some(RangeId::FIRST);
         while let Some(from) = next {
             let question = Question::Unresolved { from, homes: homes.clone() };
             let Some(Reply::Unresolved(page)) = client.ask(node, question, PAGE_MS_MAX).await

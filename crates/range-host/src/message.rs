@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::Record;
 
-/// Marks the description of a replica's [history](crate::history). No repair reaches this round, so
-/// 0.4.0 takes the message for a late answer.
+/// Marks the description of a replica's [history](crate::history). No repair reaches this round.
 pub(crate) const HISTORY_ROUND: u64 = u64::MAX;
 
 /// A message for another node's host. It may be lost, late or repeated, but it must not reach a

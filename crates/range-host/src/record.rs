@@ -44,7 +44,7 @@ pub(crate) struct Record {
     pub(crate) is_suspended: bool,
     /// Set while a snapshot's rows replace the rows in this span. This field and the next are local.
     pub(crate) replacing: Option<Span>,
-    /// No comparison of replicas covers it, because 0.4.0 has none. See [`Record::encode`].
+    /// No comparison of replicas covers it, because older records have none. See [`Record::encode`].
     #[serde(skip)]
     pub(crate) history: History,
 }
@@ -185,7 +185,7 @@ impl Record {
         writer.put(self.key(), self.encode().into());
     }
 
-    /// For the node's own files. The history follows the other fields, where 0.4.0 ignores it.
+    /// For the node's own files. The history follows the other fields, unless it is empty.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = encode_versioned(self);
         if !self.history.is_empty() {

@@ -63,11 +63,6 @@ fn the_history_of_a_record_follows_its_released_bytes() {
     assert_eq!(encode_versioned(&later), released, "comparisons and frames leave it out");
     assert_eq!(later.encode(), [&released[..], &[1, 3, 4]].concat());
     assert_eq!(Record::decode(&later.encode(), "a record").unwrap(), later);
-    assert_eq!(
-        postcard::from_bytes::<Record>(&later.encode()[1..]),
-        Ok(record()),
-        "as 0.4.0 reads"
-    );
 }
 
 #[test]

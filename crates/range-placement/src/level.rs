@@ -24,6 +24,11 @@ impl FormatLevel {
     /// The highest that this program knows.
     pub const LATEST: Self = Self::THREE;
 
+    /// The level with this number, which may belong to a later program.
+    pub const fn numbered(number: u8) -> Self {
+        Self(number)
+    }
+
     /// The level with this number, if this program knows it.
     pub fn known(number: u8) -> Option<Self> {
         (Self::ONE.0..=Self::LATEST.0).contains(&number).then_some(Self(number))
@@ -143,6 +148,11 @@ impl LevelTooLow {
             Some(format!("{action} node {} ({})", node.number, node.address))
         });
         Self { current: roster.level, needed, steps: steps.collect() }
+    }
+
+    /// Whether the level stays until the operator acts on some node.
+    pub fn needs_operator(&self) -> bool {
+        !self.steps.is_empty()
     }
 
     /// What lets the level rise.

@@ -28,7 +28,7 @@ pub struct Inventory {
     pub replicas: Vec<Survivor>,
     /// The last replica of each range that it has removed.
     pub removed: BTreeMap<RangeId, ReplicaId>,
-    /// Its replicas that have lost rows. It travels apart, because 0.4.0 does not know it.
+    /// Its replicas that have lost rows. It travels in a message of its own.
     #[serde(skip)]
     pub damaged: BTreeMap<RangeId, Damage>,
     /// Whether a copy from another node is replacing a damaged replica. It travels apart too.

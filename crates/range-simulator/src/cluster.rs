@@ -9,7 +9,7 @@ use quorate_range_placement::{NodeNumber, RangeId};
 
 use crate::checks::Violation;
 use crate::journal::Detail;
-use crate::nemesis::{Membership, Nemesis, advance_upgrade};
+use crate::nemesis::{Membership, Nemesis};
 use crate::rng::Rng;
 use crate::seed::{self, Report};
 use crate::world::{Crash, MS, Micros, Pace, Paces, Pending, Settings, World};
@@ -17,7 +17,7 @@ use crate::world::{Crash, MS, Micros, Pace, Paces, Pending, Settings, World};
 /// The nodes, and their speed.
 #[derive(Clone, Copy, Debug)]
 pub enum Conditions {
-    /// This seed draws them, their first program, and the faults of [`Cluster::strike`].
+    /// This seed draws them, and the faults of [`Cluster::strike`].
     Seeded(u64),
     /// Three nodes. Every frame takes this time, and nothing else takes any.
     Steady(Micros),
@@ -45,8 +45,7 @@ impl Cluster<'_> {
         let (mut settings, mut rng) = match conditions {
             Conditions::Seeded(seed) => {
                 let mut rng = Rng::new(seed);
-                let settings = seed::settings(seed::few_nodes(&mut rng), &mut rng);
-                (seed::with_first_program(settings, seed), rng)
+                (seed::settings(seed::few_nodes(&mut rng), &mut rng), rng)
             }
             Conditions::Steady(one_way) => (steady(3, one_way), Rng::new(0)),
             Conditions::SteadyFive(one_way) => (steady(5, one_way), Rng::new(0)),
@@ -111,12 +110,8 @@ impl Cluster<'_> {
         self.world.run_for(time)
     }
 
-    /// Causes one fault, upgrades a node, or splits, moves or merges a range. Returns the time until
-    /// the next.
+    /// Causes one fault, or splits, moves or merges a range. Returns the time until the next.
     pub fn strike(&mut self) -> Micros {
-        if !self.world.nodes_to_upgrade().is_empty() && self.rng.chance(500) {
-            return advance_upgrade(self.world, &mut self.rng) / 4;
-        }
         if self.rng.chance(600) {
             let key = stored_key(self.world, &mut self.rng).unwrap_or_default();
             return self.nemesis.rearrange(self.world, key) / 2;

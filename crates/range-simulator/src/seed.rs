@@ -46,7 +46,7 @@ pub fn run_seed(seed: u64, detail: Detail) -> Report {
     report(world, |world| run(world, seed, rng))
 }
 
-pub(crate) fn with_first_program(mut settings: Settings, seed: u64) -> Settings {
+fn with_first_program(mut settings: Settings, seed: u64) -> Settings {
     if seed.is_multiple_of(UPGRADE_ONE_IN) {
         settings.cluster.release = Program::Old.release();
     }

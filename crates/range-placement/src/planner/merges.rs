@@ -11,12 +11,10 @@ use std::sync::Arc;
 use super::draft::{Draft, Range, Urgency};
 use super::nodes::{Measure, Slot};
 use super::rules::border_in;
-use crate::{Action, FormatLevel, Survey};
+use crate::{Action, Survey};
 
 /// A run has at most this fraction of the size at which a range splits.
 const RUN_DIVISOR: u64 = 2;
-/// The size at which release 0.4.0 splits by default. It would undo larger merges.
-const OLDER_RANGE_BYTES_MAX: u64 = 64 << 20;
 
 /// Finds the runs, as positions of ranges, and withdraws them from balance.
 pub(super) fn reserve_runs(draft: &mut Draft<'_>) -> Vec<ops::Range<usize>> {
@@ -75,9 +73,7 @@ pub(super) fn merge(draft: &mut Draft<'_>, runs: &[ops::Range<usize>]) {
 }
 
 fn run_bytes_max(survey: &Survey) -> u64 {
-    let may_have_older_nodes = survey.roster.level < FormatLevel::THREE;
-    let cap = if may_have_older_nodes { OLDER_RANGE_BYTES_MAX } else { u64::MAX };
-    survey.range_bytes_max.min(cap) / RUN_DIVISOR
+    survey.range_bytes_max / RUN_DIVISOR
 }
 
 /// The length of the run that begins with the first of these ranges; at least 1.

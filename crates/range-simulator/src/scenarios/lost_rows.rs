@@ -3,14 +3,13 @@
 use std::iter::once;
 
 use quorate_raft_founding::mark::Files;
-use quorate_range_cluster::{AdminError, Lane};
+use quorate_range_cluster::Lane;
+use quorate_range_placement::Span;
 use quorate_range_placement::recovery::Condition;
-use quorate_range_placement::{FormatLevel, Release, Span};
 use quorate_range_txn::{LockMode, Wait};
 
 use super::damage::{keys, lost_keys, middle};
 use super::*;
-use crate::world::Program;
 
 const ADVICE: &str = "has no intact copy: run `quorate sql recover --damaged`";
 /// The rows of [`Scene::wide_middle`]. The second range has those from `m` to `s`.
@@ -434,32 +433,6 @@ fn a_recovery_waits_for_a_slow_repair() -> Checked {
     }
     assert_eq!(scene.fenced(N1), [range]);
     scene.join(&recovery)?.unwrap().unwrap();
-    scene.force_recovery()?;
-    scene.expect_gap_among(PREFIXES, &[])
-}
-
-#[test]
-fn a_damaged_copy_on_an_older_node_does_not_count_as_intact() -> Checked {
-    const LOST: &[NodeNumber] = &[N3, N4, N5];
-    let mut settings = with_planner(large_log(5));
-    let level = FormatLevel::TWO;
-    settings.cluster.release = Release { known: level, offered: level, ..Release::current() };
-    let (mut scene, range) = Scene::wide_middle(settings)?;
-    scene.set_policy(|policy| policy.default.replicas = 5)?;
-    scene.settle()?;
-    assert!(scene.replace_program(N2, Program::New, LONG));
-    scene.insist(N1, &Script::put([Bytes::from("m00")]))?;
-    scene.await_flush()?;
-    scene.drop_block(N1, "m")?;
-    scene.lose(LOST)?;
-    scene.start(N1)?;
-    scene.stall(N1, Lane::Files, LONG);
-    scene.start(N2)?;
-    scene.run_for(1000 * MS)?;
-    let refusal = scene.call(N2, async |client| client.node.recover(LOST).await)?;
-    assert_eq!(refusal, Err(AdminError::OldDamage { range, node: N1 }));
-    assert!(scene.replace_program(N1, Program::New, 0));
-    scene.restart_all()?;
     scene.force_recovery()?;
     scene.expect_gap_among(PREFIXES, &[])
 }

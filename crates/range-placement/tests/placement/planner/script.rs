@@ -17,8 +17,8 @@ use std::sync::Arc;
 use goldenscript::{Argument, Command, Context};
 use quorate_range_placement::planner::health;
 use quorate_range_placement::{
-    Action, FormatLevel, NodeNumber, NodeReport, NodeState, Presence, Processors, RangeReport,
-    Rule, RuledSpan, Span, Step,
+    Action, NodeNumber, NodeReport, NodeState, Presence, Processors, RangeReport, Rule, RuledSpan,
+    Span, Step,
 };
 
 use super::model::{MIB, Model};
@@ -70,10 +70,6 @@ impl goldenscript::Runner for Model {
             "range" => arguments.words.iter().for_each(|key| self.describe_range(key, &arguments)),
             "rule" => self.add_rule(&arguments),
             "size" => self.survey.range_bytes_max = arguments.number("mib").unwrap() * MIB,
-            "level" => {
-                let level = FormatLevel::known(arguments.words[0].parse()?).unwrap();
-                Arc::make_mut(&mut self.survey.roster).level = level;
-            }
             "gap" => self.survey.gaps.push(Span::of_key(b"z")),
             "plan" => lines = self.show_plan(),
             "start" => {
