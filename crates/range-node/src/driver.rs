@@ -251,13 +251,10 @@ impl Driver {
         if old.is_some_and(|old| old.run != link.run && old.silent_ticks <= LIVE_TICKS_MAX) {
             return warn_of_second_process(node);
         }
-        let epoch = match &link.wire.claims {
-            Some(claims) if claims.is_replaced() => return,
-            Some(claims) => claims.epoch,
-            // The node may have gone back to 0.4.0, whose boots show no epoch.
-            None => Epoch::default(),
-        };
-        self.link_events.push(LinkEvent::Admitted(node, epoch));
+        if link.wire.claims.is_replaced() {
+            return;
+        }
+        self.link_events.push(LinkEvent::Admitted(node, link.wire.claims.epoch));
         self.have_links_changed = true;
         if self.links.insert(node, link).is_some() {
             self.link_events.push(LinkEvent::Disconnected(node));

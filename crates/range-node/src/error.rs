@@ -8,6 +8,7 @@ use quorate_disk::DiskError;
 use quorate_net::mark::MarkError;
 use quorate_net::tls::TlsError;
 use quorate_range_cluster::HostError;
+use quorate_range_placement::FormatLevel;
 
 use crate::address::Address;
 use crate::admin::Refusal;
@@ -54,8 +55,18 @@ pub(crate) enum NodeError {
          again, or use a new --data-dir for a cluster of one"
     )]
     JoinMissing,
-    #[error("{0} needs a higher format level than --hold-format-level permits: remove one of them")]
-    HeldBack(&'static str),
+    #[error(
+        "--hold-format-level={held} is too low, because this release serves from format level \
+         {needed} on. Remove the hold under 0.5.0 and let the level rise, or start without the \
+         flag. No file was changed"
+    )]
+    HeldTooLow { held: FormatLevel, needed: FormatLevel },
+    #[error(
+        "a node of release 0.4.0 or earlier runs at {0}, the stored address of this node, so this \
+         directory may be a copy. To upgrade, stop all nodes and start all with this release. To \
+         make a cluster of its own from a copy, run `quorate sql separate`"
+    )]
+    UnsupportedOriginal(Address),
     #[error(
         "this node already runs at {0}, on a copy of this directory. To make a cluster of its own from \
          a copy, run `quorate sql separate`. To let this directory replace the other, stop that for \

@@ -67,7 +67,7 @@ pub struct StartFlags {
     /// Time after --drain-delay in which open transactions may end.
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = pause)]
     pub(crate) drain_timeout: Duration,
-    /// Format level above which the cluster must not rise, so that nodes can return to an older release.
+    /// Format level above which the cluster must not rise, so that nodes can return to an older release. At least 3.
     #[arg(long, value_name = "LEVEL", value_parser = format_level)]
     pub(crate) hold_format_level: Option<FormatLevel>,
     /// Ask all other nodes before voting, at each start. Protects against disks that are rolled back in place.
@@ -229,7 +229,7 @@ fn format_level(text: &str) -> Result<FormatLevel, &'static str> {
     text.parse()
         .ok()
         .and_then(FormatLevel::known)
-        .ok_or("expected a format level that this program knows, such as 1")
+        .ok_or("expected a format level that this program knows, such as 3")
 }
 
 fn zone(text: &str) -> Result<String, &'static str> {
@@ -327,7 +327,7 @@ mod tests {
     fn mistakes_name_their_remedy() {
         for (line, expected) in [
             ("--memory 127MiB", "at least 128MiB"),
-            ("--hold-format-level 0", "such as 1"),
+            ("--hold-format-level 0", "such as 3"),
             ("--hold-format-level 9", "that this program knows"),
             ("--zone a,b", "without commas"),
             ("--drain-delay 5", "such as 30s"),

@@ -8,6 +8,7 @@ use quorate_range_placement::{NodeState, RangeId, Unavailable};
 
 use crate::admin::words::counted;
 use crate::founding::{self, Standing};
+use crate::low_level;
 use crate::replacement::Replacement;
 use crate::serving_layer::ServingLayer;
 use crate::shared::{Data, State};
@@ -70,6 +71,7 @@ pub(crate) fn reasons(
             );
         }
     }
+    reasons.extend(state.level_too_low.as_ref().map(low_level::describe));
     if reasons.is_empty() {
         reasons.extend(serving_layer.obstacle().map(Into::into));
     }

@@ -1,6 +1,11 @@
 //! The handshake on the peer port. After TLS, the caller sends a [`Request`] and receives a
 //! [`Welcome`]. Each is one frame, after the bytes `QSQL`, the format level that its reader must
 //! know, and the version of the core's frames. So an older program never links to a newer cluster.
+//!
+//! A cluster at a low level would still admit a node of a release before 0.5.0, which this program
+//! does not work with. Such a node's answer shows a known level below 3, and its call has no
+//! [`Postscript`]. Release 0.5.0 shows level 3 and sends a postscript whatever level it holds, also
+//! before its cluster is founded.
 
 use std::io;
 use std::time::Duration;
@@ -25,6 +30,8 @@ use crate::frame;
 const MAGIC: &[u8] = b"QSQL";
 /// The highest that this program reads.
 const VERSIONS: [u8; 2] = [FormatLevel::LATEST.number(), PROTOCOL_VERSION];
+/// The level that the oldest supported peer, release 0.5.0, knows.
+const KNOWN_LEVEL_MIN: FormatLevel = FormatLevel::THREE;
 /// Holds the largest roster.
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
 /// The first byte of a TLS server's answer to plaintext.
@@ -56,6 +63,17 @@ impl Request {
         }
     }
 
+    /// Whether a node acts on it, whatever the caller makes of its answer.
+    fn changes_cluster(&self) -> bool {
+        match self {
+            Self::Init => true,
+            Self::Order { order, .. } => {
+                matches!(order, Order::Admit(_) | Order::Decommission(..) | Order::Recover(..))
+            }
+            Self::Survey | Self::Link { .. } | Self::Knock(_) => false,
+        }
+    }
+
     fn encode(&self) -> Vec<u8> {
         match self.caller() {
             Some(from) => encode_at(self.level(), &(self, &from.postscript)),
@@ -72,11 +90,18 @@ impl Request {
     }
 }
 
+/// What arrives at the peer port.
+pub(crate) enum Call {
+    Request(Request),
+    /// A node of a release before 0.5.0 dials or knocks.
+    Unsupported(Profile),
+}
+
 /// The answer to every request.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Welcome {
     profile: Profile,
-    #[serde(deserialize_with = "appended")]
+    #[serde(deserialize_with = "release_or_first")]
     release: Release,
 }
 
@@ -101,6 +126,11 @@ pub(crate) enum HelloError {
     Version([u8; 2]),
     #[error("the other side runs a release that does not know this cluster's formats: upgrade it")]
     Older,
+    #[error(
+        "the other side runs release 0.4.0 or earlier: upgrade the cluster through 0.5.0 first, or \
+         stop all nodes and start all with this release"
+    )]
+    Unsupported,
 }
 
 impl HelloError {
@@ -113,7 +143,8 @@ impl HelloError {
             | Self::OneSidedTls
             | Self::Unprotected
             | Self::Version(_)
-            | Self::Older => false,
+            | Self::Older
+            | Self::Unsupported => false,
         }
     }
 }
@@ -144,19 +175,28 @@ impl Connection {
         self.stream.flush().await
     }
 
-    pub(crate) async fn receive_request(&mut self) -> Result<Request, HelloError> {
+    pub(crate) async fn receive_call(&mut self) -> Result<Call, HelloError> {
         let (mut request, postscript) = self.receive().await?;
         if let Request::Link { from, .. } | Request::Knock(from) = &mut request {
+            let Some(postscript) = postscript else { return Ok(Call::Unsupported(from.clone())) };
             from.postscript = postscript;
         }
-        Ok(request)
+        Ok(Call::Request(request))
     }
 
-    async fn receive<T: DeserializeOwned>(&mut self) -> Result<(T, Postscript), HelloError> {
+    async fn receive_welcome(&mut self) -> Result<Profile, HelloError> {
+        let (Welcome { profile, release }, postscript) = self.receive().await?;
+        let postscript = postscript.filter(|_| release.known >= KNOWN_LEVEL_MIN);
+        Ok(Profile { release, postscript: postscript.ok_or(HelloError::Unsupported)?, ..profile })
+    }
+
+    async fn receive<T: DeserializeOwned>(
+        &mut self,
+    ) -> Result<(T, Option<Postscript>), HelloError> {
         let body = self.receive_body(MESSAGE_BYTES_MAX).await?;
         match decode(&body)? {
-            (message, []) => Ok((message, Postscript::default())),
-            (message, rest) => Ok((message, decode(rest)?.0)),
+            (message, []) => Ok((message, None)),
+            (message, rest) => Ok((message, Some(decode(rest)?.0))),
         }
     }
 
@@ -213,12 +253,9 @@ pub(crate) fn encode_at(level: FormatLevel, message: &impl Serialize) -> Vec<u8>
     [MAGIC, &[level.number(), PROTOCOL_VERSION], &frame::header(&body), &body].concat()
 }
 
-/// Reads a field that was added at the very end of a message. Older programs send the message
-/// without it, and ignore it.
-pub(crate) fn appended<'a, D: Deserializer<'a>, T: Deserialize<'a> + Default>(
-    input: D,
-) -> Result<T, D::Error> {
-    Ok(T::deserialize(input).unwrap_or_default())
+/// The answer of release 0.3.0 ends before this field, and must not pass for another protocol.
+fn release_or_first<'a, D: Deserializer<'a>>(input: D) -> Result<Release, D::Error> {
+    Ok(Release::deserialize(input).unwrap_or_default())
 }
 
 /// How a process connects to peer ports. Rosters bring addresses that no flag has named.
@@ -243,6 +280,18 @@ impl Dialer {
         address: &Address,
         request: &Request,
     ) -> Result<(Profile, Connection), HelloError> {
+        if request.changes_cluster() {
+            // An unsupported node would act before this process has seen its release.
+            self.exchange(address, &Request::Survey).await?;
+        }
+        self.exchange(address, request).await
+    }
+
+    async fn exchange(
+        &self,
+        address: &Address,
+        request: &Request,
+    ) -> Result<(Profile, Connection), HelloError> {
         if self.barred.contains(address) {
             return Err(HelloError::Barred);
         }
@@ -256,8 +305,7 @@ impl Dialer {
                 Protection::Loopback | Protection::Insecure => Stream::Plain(socket),
             });
             connection.send_encoded(&request.encode()).await?;
-            let (Welcome { profile, release }, postscript) = connection.receive().await?;
-            Ok((Profile { release, postscript, ..profile }, connection))
+            Ok((connection.receive_welcome().await?, connection))
         };
         timeout(TIMEOUT, exchange).await?
     }
@@ -299,13 +347,56 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_welcome_and_the_bare_profile_of_level_1_stand_for_each_other() {
-        let welcome = Welcome { profile: founded(), release: Release::current() };
-        assert_eq!(postcard::from_bytes(&postcard::to_allocvec(&welcome).unwrap()), Ok(founded()));
-        let read: Welcome =
-            postcard::from_bytes(&postcard::to_allocvec(&founded()).unwrap()).unwrap();
-        assert_eq!((read.profile, read.release.known), (founded(), FormatLevel::ONE));
+    async fn receiving(bytes: &[u8]) -> Connection {
+        let (near, mut far) = UnixStream::pair().unwrap();
+        far.write_all(bytes).await.unwrap();
+        Connection::new(Stream::Plain(near.into()))
+    }
+
+    #[tokio::test]
+    async fn answers_of_releases_before_0_5_are_refused() {
+        for profile in [founded(), waiting(1, &[1, 2])] {
+            let of_0_3 = encode(&profile);
+            let of_0_4 = encode(&(&profile, "0.1.0 (knows format level 2, offers 2, requires 1)"));
+            for bytes in [of_0_3, of_0_4] {
+                let error = receiving(&bytes).await.receive_welcome().await.unwrap_err();
+                let names_step = error.to_string().contains("through 0.5.0 first");
+                assert!(names_step && !error.is_absence(), "{error}");
+            }
+            let held = "0.5.0 (knows format level 3, offers 1, requires 1)";
+            let of_0_5 = encode(&(&profile, held, Postscript::default()));
+            receiving(&of_0_5).await.receive_welcome().await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn calls_of_releases_before_0_5_are_recognised() {
+        for request in [Request::Knock(founded()), Request::Link { from: founded(), to: 5 }] {
+            let of_0_4 = receiving(&encode(&request)).await.receive_call().await;
+            assert!(matches!(of_0_4, Ok(Call::Unsupported(from)) if from == founded()));
+            let of_0_5 = receiving(&request.encode()).await.receive_call().await;
+            assert!(matches!(of_0_5, Ok(Call::Request(_))));
+        }
+    }
+
+    #[tokio::test]
+    async fn an_unsupported_node_gets_no_order() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string().parse().unwrap();
+        let dialer = Dialer { protection: Protection::Loopback, barred: Vec::new() };
+        let admit = Request::Order { cluster: None, order: Order::Admit(founded().into()) };
+        for request in [Request::Init, admit] {
+            let old_node = async {
+                let socket = Socket::Tcp(listener.accept().await.unwrap().0);
+                let mut connection = Connection::new(Stream::Plain(socket));
+                let call = connection.receive_call().await;
+                connection.send(&founded()).await.unwrap();
+                call
+            };
+            let (answer, call) = tokio::join!(dialer.call(&address, &request), old_node);
+            assert!(matches!(answer, Err(HelloError::Unsupported)));
+            assert!(matches!(call, Ok(Call::Request(Request::Survey))));
+        }
     }
 
     #[test]

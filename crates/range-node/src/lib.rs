@@ -35,6 +35,7 @@ mod joining;
 mod lanes;
 mod link;
 mod log;
+mod low_level;
 mod membership;
 mod metrics;
 mod node_file;

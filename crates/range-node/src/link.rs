@@ -52,7 +52,7 @@ pub(crate) struct Wire {
     unsent_bytes: AtomicUsize,
     /// Asks the driver to poll the link.
     bell: Bell,
-    pub(crate) claims: Option<Claims>,
+    pub(crate) claims: Claims,
 }
 
 struct Socket {
@@ -61,7 +61,7 @@ struct Socket {
 }
 
 impl Link {
-    pub(crate) fn new(connection: Connection, run: u64, claims: Option<Claims>) -> (Self, Closed) {
+    pub(crate) fn new(connection: Connection, run: u64, claims: Claims) -> (Self, Closed) {
         let (Connection { stream, received }, (sender, closed)) = (connection, oneshot::channel());
         let wire = Arc::new(Wire {
             queued: Mutex::default(),
@@ -96,7 +96,7 @@ impl Link {
                 // A rare large frame must not leave a large buffer behind.
                 self.received = BytesMut::from(&self.received[..]);
             }
-            match self.wire.claims.as_ref().and_then(|claims| claims.judge(&body)) {
+            match self.wire.claims.judge(&body) {
                 None => deliver(&body),
                 Some(true) => {}
                 // The next handshake tells both sides why.
@@ -131,7 +131,7 @@ impl Wire {
     /// Drops the frame if `unsent_bytes_max` already wait. The cores notice every loss.
     pub(crate) fn queue(&self, body: Vec<u8>, unsent_bytes_max: usize) {
         if self.unsent_bytes.load(Relaxed) < unsent_bytes_max {
-            for body in self.claims.as_ref().and_then(Claims::take_due).into_iter().chain([body]) {
+            for body in self.claims.take_due().into_iter().chain([body]) {
                 self.unsent_bytes.fetch_add(frame::HEADER_BYTES + body.len(), Relaxed);
                 lock(&self.queued).push(body);
             }
@@ -183,8 +183,11 @@ mod tests {
     use super::*;
 
     fn linked() -> [Link; 2] {
-        <[_; 2]>::from(UnixStream::pair().unwrap())
-            .map(|socket| Link::new(Connection::new(Stream::Plain(socket.into())), 0, None).0)
+        let (near, far) = UnixStream::pair().unwrap();
+        let [of_near, of_far] = Claims::pair(tempfile::tempdir().unwrap().path());
+        [(near, of_near), (far, of_far)].map(|(socket, claims)| {
+            Link::new(Connection::new(Stream::Plain(socket.into())), 0, claims).0
+        })
     }
 
     #[tokio::test]

@@ -22,7 +22,7 @@ use crate::copies::admission;
 use crate::copies::claims::{Claims, MOVED_MAX, Rejection};
 use crate::driver::Event;
 use crate::founding::{Profile, other_clusters};
-use crate::hello::{self, Connection, HelloError, Request};
+use crate::hello::{self, Call, Connection, HelloError, Request};
 use crate::joining::Recall;
 use crate::link::{Closed, Link};
 use crate::node_file::member_with;
@@ -94,17 +94,18 @@ pub(crate) async fn welcome(shared: Arc<Shared>, visitor: Visitor) {
 
 async fn answer(shared: &Shared, visitor: Visitor) -> Result<(Request, Connection), LinkError> {
     let mut connection = Connection::new(visitor.into_stream().await.map_err(HelloError::Io)?);
-    let request = connection.receive_request().await;
-    match request {
-        Ok(Request::Init) => shared.state().last_init = Some(Instant::now()),
-        Ok(_) => {}
+    let request = match connection.receive_call().await {
+        Ok(Call::Request(request)) => request,
+        Ok(Call::Unsupported(from)) => return Err(turn_away(shared, &from, connection).await),
         Err(error) => {
             // Shows the caller our protocol and versions.
             let _ = connection.send(&()).await;
             return Err(error.into());
         }
+    };
+    if matches!(request, Request::Init) {
+        shared.state().last_init = Some(Instant::now());
     }
-    let request = request?;
     let caller = request.caller();
     let verdict = match caller {
         Some(from) => admission::admit(shared, from).await,
@@ -118,6 +119,19 @@ async fn answer(shared: &Shared, visitor: Visitor) -> Result<(Request, Connectio
     connection.welcome(own).await.map_err(HelloError::Io)?;
     verdict?;
     Ok((request, connection))
+}
+
+/// Learns no roster from an unsupported node, and links to none. Two things still prevent a second
+/// history: an empty node notices a cluster that expects it, and a caller that was given up learns that.
+async fn turn_away(shared: &Shared, other: &Profile, mut connection: Connection) -> LinkError {
+    let own = shared.profile();
+    let is_foreign = |theirs: &Roster| own.roster().is_none_or(|it| it.cluster != theirs.cluster);
+    if let Some(theirs) = other.roster().filter(|theirs| is_foreign(theirs)) {
+        meet_stranger(shared, &own, other, theirs);
+    }
+    let shown = if is_older_outsider(&own, other) { own.for_outsiders() } else { own };
+    let _ = connection.welcome(shown).await;
+    HelloError::Unsupported.into()
 }
 
 /// Whether the other node is no member, and may not know the cluster's level. It must still read the
@@ -193,7 +207,13 @@ async fn keep_in_touch(shared: Arc<Shared>, node: Node, number: NodeNumber) {
         roster.node(number).filter(|_| !roster.excludes(number)).cloned()
     };
     while let Some(peer) = member() {
-        match contact(&shared, &node, &peer).await {
+        let result = contact(&shared, &node, &peer).await;
+        if matches!(result, Err(LinkError::Hello(HelloError::Unsupported))) {
+            shared.state().unsupported.insert(number);
+        } else {
+            shared.state().unsupported.remove(&number);
+        }
+        match result {
             Ok(Some(closed)) => {
                 let opened = Instant::now();
                 let _ = closed.await;
@@ -324,7 +344,7 @@ fn link(
     let (Data::Open { events, .. }, Ok(())) = (&state.data, state.file.check()) else {
         return Err(LinkError::NotOpen);
     };
-    let claims = Claims::with(Arc::clone(&state.copies.mark), other);
+    let claims = Claims::with(Arc::clone(&state.copies.mark), other).ok_or(Rejection::Later)?;
     let (link, closed) = Link::new(connection, other.run, claims);
     events.send(Event::Linked(node, Box::new(link)));
     Ok(closed)

@@ -26,7 +26,7 @@ use crate::shared::{Data, Shared};
 use crate::stepper::Stepper;
 use crate::tasks::{self, Tasks, in_pool, unix_ms};
 use crate::watched_disk::{DiskWatch, Watched};
-use crate::{copies, healing, health, membership, peers, space};
+use crate::{copies, healing, health, low_level, membership, peers, space};
 
 /// Repairs in a row after which the data counts as damaged.
 const REPAIRS_MAX: u32 = 3;
@@ -133,6 +133,7 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
     if let Some(duty) = duty {
         tasks.handle.spawn(duty.watch(Arc::clone(shared), node.clone()).boxed());
     }
+    tasks.handle.spawn(low_level::explain(Arc::clone(shared), node.clone()).boxed());
     tasks.handle.spawn(health::log_quorums(node.clone()).boxed());
     tasks.handle.spawn(Arc::clone(&shared.serving_layer).run(node.clone()).boxed());
     let mut is_replaceable = false;
@@ -161,6 +162,7 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
         })
         .await;
     }
+    low_level::forget(shared);
     if is_replaceable {
         healing::apply_for_successor(shared, "see the log").await;
     }

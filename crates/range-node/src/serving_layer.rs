@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use quorate_net::tls::ProtocolServer;
 use quorate_range_cluster::Node;
-use quorate_range_placement::{FormatLevel, Span};
+use quorate_range_placement::{FormatLevel, LevelTooLow, Span};
 use quorate_range_txn::Task;
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +50,15 @@ pub trait ServingLayer: Send + Sync {
     /// Runs on the threads for tasks, each time the node has opened its data. When the node closes
     /// the data, it drops this task and all that it has spawned.
     fn run(self: Arc<Self>, node: Node) -> Task<()>;
+
+    /// The format level from which on it serves. [`run`](Self::run) must wait for it. Meanwhile the
+    /// node works for its ranges, and tells the operator what keeps the level down.
+    fn lowest_level(&self) -> FormatLevel {
+        FormatLevel::ONE
+    }
+
+    /// Learns what to tell its clients during that wait. `None` ends it.
+    fn explain_wait(&self, _cause: Option<&LevelTooLow>) {}
 
     /// Where it listens for clients.
     fn address(&self) -> Option<Address> {
@@ -163,18 +172,6 @@ impl NodeSettings {
     /// Whether `--insecure` is set.
     pub fn is_insecure(&self) -> bool {
         self.0.security.insecure
-    }
-
-    /// Fails if `--hold-format-level` keeps the cluster below the level that this flag needs.
-    pub fn require_level(
-        &self,
-        level: FormatLevel,
-        flag: &'static str,
-    ) -> Result<(), ServingLayerError> {
-        match self.0.hold_format_level {
-            Some(held) if held < level => Err(ServingLayerError(NodeError::HeldBack(flag))),
-            _ => Ok(()),
-        }
     }
 
     /// The TLS of a port for clients of this protocol. Fails if the address needs a certificate, and

@@ -1,12 +1,12 @@
 //! The state of the process, which its ports show.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use quorate_net::mark::OwnMark;
 use quorate_range_cluster::{Input, Node, Sickness};
-use quorate_range_placement::{NodeNumber, NodeRecord, Roster};
+use quorate_range_placement::{LevelTooLow, NodeNumber, NodeRecord, Roster};
 use tokio::sync::Notify;
 
 use crate::address::Address;
@@ -57,6 +57,10 @@ pub(crate) struct State {
     /// Members that have shown another address than the roster's. The change of the roster needs a
     /// quorum, which may need them.
     pub(crate) moved: BTreeMap<NodeNumber, Address>,
+    /// Members at whose address a release before 0.5.0 has answered the latest call.
+    pub(crate) unsupported: BTreeSet<NodeNumber>,
+    /// Set while the cluster is below the level that the serving layer needs.
+    pub(crate) level_too_low: Option<LevelTooLow>,
     pub(crate) copies: Copies,
     pub(crate) data: Data,
     pub(crate) replacement: Replacement,
@@ -94,6 +98,8 @@ impl State {
             recall,
             other_clusters,
             moved,
+            unsupported: BTreeSet::new(),
+            level_too_low: None,
             copies,
             data,
             replacement: Replacement::Done,

@@ -20,7 +20,7 @@ use crate::directory::Directory;
 use crate::error::NodeError;
 use crate::flags::StartFlags;
 use crate::founding::{Profile, Standing};
-use crate::hello::Request;
+use crate::hello::{HelloError, Request};
 use crate::metrics::Metrics;
 use crate::node_file::{Exclusion, NodeFile, Stage};
 use crate::port::Port;
@@ -36,6 +36,10 @@ pub(crate) async fn run(
 ) -> Result<(), NodeError> {
     let signal = stop_requested();
     let flags = Arc::new(flags);
+    let needed = serving_layer.lowest_level();
+    if let Some(held) = flags.hold_format_level.filter(|&held| held < needed) {
+        return Err(NodeError::HeldTooLow { held, needed });
+    }
     let founders = flags.founders()?;
     let peer_tls = flags.peer_tls()?;
     let http_tls = flags.client_tls(&flags.http_address)?;
@@ -177,6 +181,7 @@ async fn refuse_copy(shared: &Shared) -> Result<(), NodeError> {
         Ok(Ok((other, _))) if other.incarnation == own.incarnation && other.run != own.run => {
             Err(NodeError::Copy(address.to_string()))
         }
+        Ok(Err(HelloError::Unsupported)) => Err(NodeError::UnsupportedOriginal(address)),
         _ => Ok(()),
     }
 }

@@ -87,11 +87,12 @@ impl Told {
 }
 
 /// A timeout stops the node. That would interrupt a decommission, a recovery, the deletions that
-/// relieve a full disk, or the service of the ranges that it has got.
+/// relieve a full disk, the rise of the format level, or the service of the ranges that it has got.
 fn is_needed_unready(state: &State) -> bool {
     let Some(node) = state.serving_node() else { return false };
     let (roster, own) = (node.roster(), node.process().node);
     matches!(state.replacement, Replacement::Blocked { .. })
+        || state.level_too_low.is_some()
         || roster.recovered < roster.version.recoveries
         || roster.node(own).is_some_and(|record| record.state == NodeState::Decommissioning)
         || node.status().nodes.get(&own).is_some_and(|peer| peer.is_disk_full)

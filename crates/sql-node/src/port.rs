@@ -16,13 +16,13 @@ use quorate_range_node::{
     Address, HttpRequest, HttpResponse, MetricsPage, NodeSettings, ServingLayer, ServingLayerError,
     SpanName, Warning,
 };
-use quorate_range_placement::{FormatLevel, Span};
+use quorate_range_placement::{FormatLevel, LevelTooLow, Span};
 use quorate_range_txn::Task;
 use quorate_sql_backup::{Agent, Health};
 use quorate_sql_console::{Console, Exposure};
 use quorate_sql_resources::Budget;
 use quorate_sql_session::{AsciiCase, Limits, Password, Service, databases_with_ascii_case};
-use quorate_sql_store::KeyNames;
+use quorate_sql_store::{KeyNames, stored_catalog};
 use quorate_sql_wire::{FirstUser, PROTOCOL_NAME, Server, Settings};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -42,12 +42,17 @@ const START_PATIENCE: Duration = Duration::from_secs(2);
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(2);
 const PASSWORD_CHECK_PAUSE: Duration = Duration::from_secs(1);
 const OMITTED_LINES_INTERVAL: Duration = Duration::from_secs(1);
+/// The SQL crates write and send the formats of this level without asking.
+const LOWEST_LEVEL: FormatLevel = FormatLevel::THREE;
+const LEVEL_CHECK_PAUSE: Duration = Duration::from_millis(50);
 
 pub(crate) struct SqlPort {
     flags: PortFlags,
     open: OnceLock<Open>,
     serving: Mutex<Option<Serving>>,
     backups: Mutex<Weak<Agent>>,
+    /// The node, while it waits for [`LOWEST_LEVEL`]. Only a task may keep its data open.
+    waiting: Mutex<Weak<Node>>,
 }
 
 struct Open {
@@ -61,7 +66,13 @@ struct Open {
 
 impl SqlPort {
     pub(crate) fn new(flags: PortFlags) -> Self {
-        Self { flags, open: OnceLock::new(), serving: Mutex::default(), backups: Mutex::default() }
+        Self {
+            flags,
+            open: OnceLock::new(),
+            serving: Mutex::default(),
+            backups: Mutex::default(),
+            waiting: Mutex::default(),
+        }
     }
 
     fn opened(&self) -> &Open {
@@ -84,14 +95,23 @@ impl SqlPort {
         self.backups.lock().expect("nothing panics under this lock")
     }
 
+    fn waiting(&self) -> MutexGuard<'_, Weak<Node>> {
+        self.waiting.lock().expect("nothing panics under this lock")
+    }
+
+    async fn wait_for_level(&self, node: &Node) {
+        let node = Arc::new(node.clone());
+        *self.waiting() = Arc::downgrade(&node);
+        while node.format_level() < LOWEST_LEVEL {
+            tokio::time::sleep(LEVEL_CHECK_PAUSE).await;
+        }
+    }
+
     fn backup_health(&self) -> Health {
         self.backups().upgrade().map(|agent| agent.health()).unwrap_or_default()
     }
 
     fn configure(&self, node_settings: NodeSettings) -> Result<Open, ServingLayerError> {
-        if self.flags.locale.as_deref().is_some_and(quorate_sql_session::is_stored_locale) {
-            node_settings.require_level(FormatLevel::TWO, "--locale")?;
-        }
         let (address, memory) = (&self.flags.sql_address, node_settings.memory_bytes());
         let is_guarded = !address.is_loopback() && !node_settings.is_insecure();
         if !address.is_loopback() && !is_guarded {
@@ -219,8 +239,12 @@ async fn next_socket(listener: &Listener) -> io::Result<TcpStream> {
 
 fn read_password(path: &Path) -> Result<String, ServingLayerError> {
     let unusable = |error| ServingLayerError::file("--password-file", path, error);
-    let text = fs::read_to_string(path).map_err(unusable)?;
-    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    let bytes = fs::read(path).map_err(unusable)?;
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+    if is_malformed {
+        return Err(unusable(io::Error::other("it must be text in UTF-8")));
+    }
+    let password = text.trim_end_matches(['\r', '\n']);
     if password.is_empty() || password.contains(['\n', '\0']) {
         return Err(unusable(io::Error::other("it must have one line, with the password")));
     }
@@ -292,6 +316,7 @@ impl ServingLayer for SqlPort {
                 Some(node.roster().cluster),
             );
             publish_address(open.node_settings.directory(), &self.flags.sql_address);
+            self.wait_for_level(&node).await;
             let system = System::new(open.node_settings.clone());
             let system = CloseOnDrop(Arc::new(system));
             let service = Service::start(node, Arc::<System>::clone(&system.0), open.limits);
@@ -311,6 +336,15 @@ impl ServingLayer for SqlPort {
         })
     }
 
+    fn lowest_level(&self) -> FormatLevel {
+        LOWEST_LEVEL
+    }
+
+    fn explain_wait(&self, cause: Option<&LevelTooLow>) {
+        let message = cause.map(|cause| format!("this node serves no SQL, because {cause}"));
+        self.opened().server.set_obstacle(message);
+    }
+
     fn http(self: Arc<Self>, asked: HttpRequest) -> Task<Option<HttpResponse>> {
         Box::pin(async move {
             let is_wanted = !self.flags.no_console && Console::has_path(asked.request.uri().path());
@@ -325,6 +359,9 @@ impl ServingLayer for SqlPort {
     }
 
     fn obstacle(&self) -> Option<&'static str> {
+        if self.waiting().strong_count() > 0 {
+            return Some("the node waits for the format level to rise");
+        }
         let Some(service) = self.service().filter(|it| it.store().catalog().is_loaded()) else {
             return Some("the node is loading the schema");
         };
@@ -346,10 +383,13 @@ impl ServingLayer for SqlPort {
     }
 
     fn name_spans(&self, spans: &[Span]) -> Vec<SpanName> {
-        let Some(service) = self.service() else {
-            return spans.iter().map(SpanName::raw).collect();
+        let waiting = self.waiting().upgrade();
+        let catalog = match (self.service(), waiting) {
+            (Some(service), _) => service.store().local_catalog(),
+            // A recovery must name the tables that it endangers, at any level.
+            (None, Some(node)) => stored_catalog(&node),
+            (None, None) => return spans.iter().map(SpanName::raw).collect(),
         };
-        let catalog = service.store().local_catalog();
         let names = KeyNames::of(&catalog);
         let name = |span| {
             let mut name = names.span(span);

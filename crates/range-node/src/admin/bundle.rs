@@ -22,7 +22,6 @@ use super::{Order, ask};
 use crate::address::Address;
 use crate::error::NodeError;
 use crate::health::{self, Question};
-use crate::hello::HelloError;
 use crate::http;
 use crate::shared::Shared;
 use crate::tasks::unix_ms;
@@ -125,7 +124,6 @@ async fn collect(client: &Client, address: &Address) -> Value {
             Ok(Err(error)) => error.to_string(),
             Err(refusal) => refusal.to_string(),
         },
-        Err(HelloError::Older) => "its release has no support bundles".into(),
         Err(error) => error.to_string(),
     };
     json!({ "address": address.to_string(), "error": error })

@@ -49,8 +49,7 @@ pub(crate) enum Order {
     Describe,
     /// Lets the nodes other than these read their endangered copies. Returns how many are unread.
     VerifySurvivors(Vec<NodeNumber>),
-    /// Returns the node's part of a support bundle, also while the data is closed. Only commands
-    /// send it, and they expect older nodes to refuse it.
+    /// Returns the node's part of a support bundle, also while the data is closed.
     Inspect,
 }
 
@@ -198,6 +197,12 @@ async fn admit(shared: &Shared, node: &Node, other: Profile) -> Result<Arc<Roste
             return Ok(node.admit(other.applicant()).await?);
         }
         Ok(_) => "another node answers there".to_owned(),
+        // The applicant prints this, so "the other side" would mislead.
+        Err(HelloError::Unsupported) => {
+            let step =
+                "it admits no release before 0.5.0: start this node with the cluster's release";
+            return Err(Refusal::Failed(step.into()));
+        }
         Err(error) => error.to_string(),
     };
     Err(Refusal::NoWayBack { address: other.address, reason })

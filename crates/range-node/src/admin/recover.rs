@@ -238,7 +238,7 @@ async fn try_to_plan(client: &mut Client, flags: &RecoverFlags) -> Result<Estima
         let message = format!("no answer from {silent}: start all nodes, or name the lost ones");
         return Err(Refusal::Failed(message).into());
     }
-    if flags.no_verify || losses.is_empty() || first.repairs.is_none() {
+    if flags.no_verify || losses.is_empty() {
         return Ok(first);
     }
     verify(client, lost, flags).await?;

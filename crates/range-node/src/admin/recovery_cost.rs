@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::words::{abridged, listed};
 use crate::error::join;
+use crate::printable;
 use crate::serving_layer::SpanName;
-use crate::{hello, printable};
 
 /// How a [`SpanName`] lists the keys that hold definitions and rights.
 const CATALOG: &str = "the catalog";
@@ -18,17 +18,14 @@ const CATALOG: &str = "the catalog";
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Estimate {
     pub(super) cost: Cost,
-    /// `None` from 0.4.0, which cannot verify copies.
-    #[serde(deserialize_with = "hello::appended")]
+    /// Always `Some`. The tag of the option is part of the format.
     pub(super) repairs: Option<Repairs>,
 }
 
-/// All that 0.4.0 answers.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Cost {
     pub(super) report: Report,
     /// The ranges that continue from a replica which has lost rows to damage.
-    #[serde(deserialize_with = "hello::appended")]
     pub(super) damaged: Vec<RangeId>,
 }
 
@@ -107,11 +104,8 @@ impl fmt::Display for Summary<'_> {
         let emptied = losses
             .iter()
             .filter(|loss| loss.survivor.is_none() && loss.range != Some(RangeId::SYSTEM));
-        // A node of 0.4.0 knows only the damaged ranges, and not their keys.
-        let damaged = losses.iter().filter(|loss| repairs.is_none() && self.0.is_damaged(loss));
         let destroyed = repairs.iter().flat_map(|repairs| &repairs.lost_keys);
-        let incomplete =
-            tables_of(emptied.clone().chain(damaged).map(|loss| &loss.keys).chain(destroyed));
+        let incomplete = tables_of(emptied.clone().map(|loss| &loss.keys).chain(destroyed));
         for (heading, tables) in [
             ("May lose writes", &tables_of(ranges.clone().chain(outdated.clone()))),
             ("Will lose rows of any age", &incomplete),
@@ -232,19 +226,23 @@ mod tests {
     #[test]
     fn the_summary_names_what_has_no_copy_left() {
         let range = Some(RangeId::FIRST);
-        let summary = |survivor, damaged| {
-            let keys = SpanName { tables: vec!["t".into()], ..SpanName::raw(&Span::all()) };
-            let losses = vec![NamedLoss { range, keys, has_first_key: true, survivor }];
+        let summary = |survivor, damaged: Vec<_>| {
+            let keys = || SpanName { tables: vec!["t".into()], ..SpanName::raw(&Span::all()) };
+            let losses = vec![NamedLoss { range, keys: keys(), has_first_key: true, survivor }];
+            let lost_keys = damaged.iter().map(|_| keys()).collect();
+            let repairs = Some(Repairs { lost_keys, ..Repairs::default() });
             let report = Report { lost: vec![NodeNumber(2)], losses, is_interrupted: false };
-            Estimate { cost: Cost { report, damaged }, repairs: None }.to_string()
+            Estimate { cost: Cost { report, damaged }, repairs }.to_string()
         };
         assert!(
             summary(None, vec![]).contains("Will lose rows of any age: t\nWithout the catalog")
         );
         let survivor = Some(NodeNumber(1));
         assert!(summary(survivor, vec![]).contains("May lose writes: t\nTHE LAST SCHEMA"));
-        assert!(summary(survivor, vec![RangeId::FIRST]).contains(
-            "SOME ROWS ARE LOST\nMay lose writes: t\nWill lose rows of any age: t\nTHE LAST SCHEMA"
-        ));
+        let damaged = summary(survivor, vec![RangeId::FIRST]);
+        assert!(damaged.contains("SOME ROWS ARE LOST\nDamage has destroyed these keys"));
+        assert!(
+            damaged.contains("May lose writes: t\nWill lose rows of any age: t\nTHE LAST SCHEMA")
+        );
     }
 }

@@ -17,9 +17,9 @@ pub struct Attendance {
     pub record: NodeRecord,
     /// Its release. `None` if it does not answer.
     pub version: Option<String>,
-    /// Where it serves clients. Older releases do not say.
+    /// Where it serves clients, if it answers.
     pub client_address: Option<String>,
-    /// Where it serves HTTP. Older releases do not say.
+    /// Where it serves HTTP, if it answers.
     pub http_address: Option<String>,
 }
 

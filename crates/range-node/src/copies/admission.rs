@@ -47,7 +47,8 @@ pub(crate) async fn admit(shared: &Shared, other: &Profile) -> Result<(), Reject
     if ours.version.recoveries != theirs.version.recoveries {
         return Err(Rejection::Later);
     }
-    let Some(claim) = other.postscript.claim() else { return Ok(()) };
+    // The successor of a damaged node makes no claim until it has its own mark.
+    let claim = other.postscript.claim().ok_or(Rejection::Later)?;
     let own_claim = mark.claim(peer);
     if own_claim.is_fork_of(&claim) {
         return Err(Rejection::Fork);
@@ -89,7 +90,6 @@ async fn finds_rival(shared: &Shared, node: &NodeRecord, caller: &Claim) -> bool
     let Ok(address) = node.address.parse() else { return false };
     let probe = timeout(PROBE_TIMEOUT, shared.dialer.call(&address, &Request::Survey));
     let Ok(Ok((resident, _))) = probe.await else { return false };
-    // A process of an earlier release makes no claim.
     let claim = resident.postscript.claim().unwrap_or_default();
     resident.incarnation == node.incarnation
         && is_of_own_cluster(shared, &resident)

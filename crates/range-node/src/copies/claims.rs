@@ -16,7 +16,7 @@ const CLAIM_FRAME: u8 = 0xff;
 /// Addresses that one handshake passes on.
 pub(crate) const MOVED_MAX: usize = 64;
 
-/// Follows both messages of a handshake. Releases up to 0.4.0 send none, and ignore it.
+/// Follows both messages of a handshake.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Postscript {
     claim: Vec<u8>,
@@ -61,7 +61,7 @@ impl Shared {
     }
 }
 
-/// The claims on a link whose peer has made one in its handshake.
+/// The claims on a link.
 pub(crate) struct Claims {
     mark: Arc<OwnMark>,
     /// The peer's incarnation, and the epoch of its directory.
@@ -72,6 +72,7 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
+    /// `None` if the peer has made no claim in its handshake.
     pub(crate) fn with(mark: Arc<OwnMark>, other: &Profile) -> Option<Self> {
         let epoch = other.postscript.claim()?.epoch;
         // The mark may have changed during the handshake, so the first frame is a claim.
@@ -96,5 +97,30 @@ impl Claims {
         Some(claim.is_some_and(|claim| {
             claim.epoch == self.epoch && self.mark.admit(self.peer, &claim).is_ok()
         }))
+    }
+}
+
+#[cfg(test)]
+impl Claims {
+    /// Those of the two ends of a link between new nodes.
+    pub(crate) fn pair(directory: &std::path::Path) -> [Self; 2] {
+        let marks = [1, 2].map(|owner| {
+            let directory = &directory.join(owner.to_string());
+            std::fs::create_dir(directory).unwrap();
+            let opening = quorate_net::mark::Opening {
+                directory,
+                owner,
+                address: "",
+                doubting: quorate_raft_founding::mark::Doubting::OnEvidence,
+                term: quorate_raft::Term(0),
+            };
+            OwnMark::open(opening).unwrap()
+        });
+        [(0, 1), (1, 0)].map(|(own, other): (usize, usize)| Self {
+            mark: Arc::clone(&marks[own]),
+            peer: other as u64 + 1,
+            epoch: marks[other].claim(own as u64 + 1).epoch,
+            shown: AtomicU64::new(u64::MAX),
+        })
     }
 }

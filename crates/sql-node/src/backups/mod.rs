@@ -34,11 +34,11 @@ enum CommandError {
     Client(#[from] ClientError),
     #[error(
         "{0}. The work has either ended completely, or has no effect: check, and repeat the command. \
-         From format level 3 on, a restore whose node has stopped then continues"
+         A restore whose node has stopped then continues"
     )]
     Lost(ClientError),
     #[error(
-        "{0}. From format level 2 on, the cluster continues the backup of a stopped node: follow it \
+        "{0}. The cluster continues the backup of a stopped node: follow it \
          with `quorate sql backup --wait` on any node. Otherwise repeat the command"
     )]
     LostBackup(ClientError),

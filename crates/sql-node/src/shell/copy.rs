@@ -17,7 +17,6 @@ use crate::exit::complain;
 
 /// The size of a message of COPY.
 const COPY_BYTES: usize = 64 << 10;
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 const USAGE: &str =
     "\\copy TABLE [(COLUMNS)] | (QUERY)  FROM | TO  'FILE' | stdin | stdout  [OPTIONS]";
 
@@ -173,8 +172,11 @@ impl Shell {
             let count = unless_interrupted(&mut self.interrupts, file.read_buf(&mut data)).await?;
             exchange.has_read_rows = count.map_err(ShellError::of_file(path))? == 0;
             // Spreadsheets write one.
-            if std::mem::take(is_at_start) && data.starts_with(BYTE_ORDER_MARK) {
-                data.drain(..BYTE_ORDER_MARK.len());
+            if std::mem::take(is_at_start)
+                && let Some((encoding, length)) = encoding_rs::Encoding::for_bom(&data)
+                && encoding == encoding_rs::UTF_8
+            {
+                data.drain(..length);
             }
             return Ok(data);
         }

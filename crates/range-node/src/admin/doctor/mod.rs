@@ -28,7 +28,7 @@ use crate::node_file::HEALING_DAYS;
 use crate::serving_layer::ServingLayer;
 use crate::shared::Shared;
 use crate::tasks::unix_ms;
-use crate::{Address, health, hello};
+use crate::{Address, health};
 
 /// Also marks a node's own finding about clocks.
 const CLOCKS_REMEDY: &str = "synchronise the clocks (NTP): now() and certificates depend on them";
@@ -55,14 +55,10 @@ pub(crate) struct SelfReport {
 pub(crate) struct Description {
     report: SelfReport,
     /// What it has judged itself. Each problem continues a sentence that begins with the node's name.
-    #[serde(deserialize_with = "hello::appended")]
     findings: Vec<Finding>,
     /// The ranges whose replicas have lost rows, and wait for a copy.
-    #[serde(deserialize_with = "hello::appended")]
     fenced: Vec<RangeId>,
-    #[serde(deserialize_with = "hello::appended")]
     pub(super) client_address: Option<String>,
-    #[serde(deserialize_with = "hello::appended")]
     pub(super) http_address: Option<String>,
 }
 
@@ -128,6 +124,7 @@ impl Description {
         let node = shared.state().serving_node().cloned();
         findings.extend(node.iter().filter_map(own_sickness));
         findings.extend(node.iter().flat_map(own_time));
+        findings.extend(low_level(shared));
         findings.extend(salvages(shared));
         findings.extend(advice::findings(shared));
         let warnings = shared.serving_layer.own_warnings().into_iter();
@@ -154,6 +151,15 @@ fn own_sickness(node: &Node) -> Option<Finding> {
             "check its disk and its load, and stop no other node (docs/runbooks/sql-failures.md)"
                 .into(),
     })
+}
+
+fn low_level(shared: &Shared) -> Option<Finding> {
+    let low = shared.state().level_too_low.clone()?;
+    let problem = format!(
+        "serves no clients, because the cluster has format level {}, not {}",
+        low.current, low.needed
+    );
+    Some(Finding::failure(problem, low.remedy()))
 }
 
 fn salvages(shared: &Shared) -> Option<Finding> {

@@ -172,9 +172,12 @@ fn versions(facts: &Facts<'_>) -> Option<Finding> {
         .then(|| Finding::warning(problem, "finish the upgrade (docs/sql-operations/upgrade.md)"))
 }
 
-/// Releases can share a version, so this also reveals an unfinished upgrade.
 fn format_level(facts: &Facts<'_>) -> Option<Finding> {
     let roster = &facts.survey.roster;
+    if roster.level < facts.serving_layer.lowest_level() {
+        // Each node that waits reports this itself, as a failure.
+        return None;
+    }
     let release_of = |node| Some(&facts.survey.report(node)?.release);
     let newest = roster.members().filter_map(|node| Some(release_of(node.number)?.known)).max()?;
     let mut problem =
@@ -189,7 +192,7 @@ fn format_level(facts: &Facts<'_>) -> Option<Finding> {
         .then(|| Finding::warning(problem, LevelTooLow::new(roster, newest, release_of).remedy()))
 }
 
-/// A node that has compared its clock with the majority's says more. An older program cannot do that.
+/// A node that has compared its clock with the majority's says more.
 fn clocks(facts: &Facts<'_>) -> Option<Finding> {
     let mut reported = facts.visits.values().flatten().flat_map(|visit| &visit.findings);
     if reported.any(|finding| finding.remedy == CLOCKS_REMEDY) {

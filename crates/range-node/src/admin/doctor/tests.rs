@@ -192,10 +192,3 @@ fn one_wrong_clock_is_one_problem() {
         *facts.visit() = Visit { ahead_ms: 60_000, findings: vec![own], ..Visit::default() };
     });
 }
-
-#[test]
-fn the_report_of_an_older_program_has_no_findings() {
-    let Description { report, findings, fenced, .. } =
-        postcard::from_bytes(&[0, 9, 0, 0, 0, 0, 0]).unwrap();
-    assert!(report.unix_ms == 9 && findings.is_empty() && fenced.is_empty());
-}
