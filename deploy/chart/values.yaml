@@ -59,7 +59,7 @@ backups:
   credentialsSecret: ""
 
 sql:
-  # The locale of a new cluster. Release 0.3.0 needs an empty one.
+  # The locale of a new cluster.
   locale: C.UTF-8
   # A Secret with the password of the user postgres under the name `password`. By default, Helm creates one.
   passwordSecret: ""
@@ -67,7 +67,7 @@ sql:
   accessRules: ""
   # Settings for ALTER SYSTEM, such as `statement_timeout: 30s`.
   settings: {}
-  # The format level to stay at during an upgrade. 0 lets it rise.
+  # The format level to stay at during an upgrade, at least 3. 0 lets it rise.
   holdFormatLevel: 0
   # How long a stopping node still accepts sessions, and then waits for open transactions.
   drainDelaySeconds: 5

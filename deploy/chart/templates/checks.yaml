@@ -19,6 +19,18 @@
 {{- fail "store.restoreFrom needs mode=store. Restore a database with `quorate sql restore`" }}
 {{- end }}
 
+{{- $step := "set sql.holdFormatLevel=0 with the image of 0.5.0, wait for that rollout, and then change the image" }}
+{{- if has (int .Values.sql.holdFormatLevel) (list 1 2) }}
+{{- fail (print "sql.holdFormatLevel must be 0, or at least 3: " $step) }}
+{{- end }}
+{{- /* The first new pod would not become ready while the others hold the level, so the rollout would stop. */}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- $running := first .spec.template.spec.containers }}
+{{- if and (ne $running.image $.Values.image) (regexMatch "--hold-format-level[= ][12]( |$)" (join " " $running.args)) }}
+{{- fail (print "the running pods hold a format level below 3: " $step) }}
+{{- end }}
+{{- end }}
+
 {{- with include "quorate.previous" . | fromJson }}
 {{- if or (ne .mode $.Values.mode) (ne .clusterDomain $.Values.clusterDomain) }}
 {{- fail (printf "this cluster has mode=%s and clusterDomain=%s, which cannot change" .mode .clusterDomain) }}

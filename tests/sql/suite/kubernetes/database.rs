@@ -74,8 +74,9 @@ async fn a_released_database_with_own_secrets_upgrades() {
         create_own_secrets().await;
         let db = &Release::install("old").await;
         sql(db, FILL).await;
+        db.assert_refuses("image=new,sql.holdFormatLevel=2", "must be 0, or at least 3").await;
         db.roll("image=new").await;
-        until_answer(db, LEVELS, "1,3").await;
+        until_answer(db, LEVELS, "3,3").await;
         db.roll("image=released").await;
         db.roll("image=new,sql.holdFormatLevel=0").await;
         until_answer(db, LEVELS, "3,3").await;
