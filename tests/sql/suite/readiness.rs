@@ -8,14 +8,14 @@ use tokio::net::UnixDatagram;
 use crate::{start, waiting};
 
 /// Stands for systemd.
-struct Manager {
+pub(crate) struct Manager {
     socket: UnixDatagram,
     _directory: tempfile::TempDir,
 }
 
 impl Manager {
     /// Kills the node, and starts it under a new manager.
-    fn restart(cluster: &mut Cluster, index: usize) -> Self {
+    pub(crate) fn restart(cluster: &mut Cluster, index: usize) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notify");
         let socket = UnixDatagram::bind(&path).unwrap();
@@ -26,7 +26,7 @@ impl Manager {
     }
 
     /// Returns all notices up to the message with this text.
-    async fn until(&self, text: &str) -> String {
+    pub(crate) async fn until(&self, text: &str) -> String {
         let (mut notices, mut message) = (String::new(), [0; 4096]);
         let receiving = async {
             while !notices.contains(text) {

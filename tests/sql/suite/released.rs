@@ -1,6 +1,8 @@
 //! The database nodes and the backups of earlier builds (`released/*/database`). This build
 //! must give the same answers from them, and accept writes.
 
+pub(crate) mod low_level;
+
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
@@ -13,6 +15,9 @@ use crate::{code, start};
 
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../released");
 const NODES: usize = 3;
+const OF_0_3: Release = Release { commit: "46c79a4", full_backup: "471490935113646080" };
+const OF_0_4: Release = Release { commit: "8c0af90", full_backup: "471563171366174720" };
+const OF_0_5: Release = Release { commit: "6215571", full_backup: "471643427060056064" };
 
 #[derive(Clone, Copy)]
 struct Release {
@@ -61,19 +66,24 @@ fn unaligned(answer: &Answer) -> String {
     format!("{}\n({count} {})\n", lines.join("\n"), if count == 1 { "row" } else { "rows" })
 }
 
-async fn check_answers(release: Release, node: &Node) {
-    let read = |name| fs::read_to_string(release.folder().join(name)).unwrap();
+/// Compares the answers to the file `{name}.sql` with `{name}.out`.
+async fn ask(release: Release, name: &str, node: &Node) {
+    let read = |end| fs::read_to_string(release.folder().join(name).with_extension(end)).unwrap();
     let mut session = open_shop(node).await;
     rows(&mut session, "set time zone 'UTC'").await;
     let mut output = String::new();
-    for statement in read("ask.sql").lines().filter(|line| !line.starts_with("--")) {
+    for statement in read("sql").lines().filter(|line| !line.starts_with("--")) {
         output += &match session.query(statement).await {
             Ok(answer) => unaligned(&answer),
             failed => format!("ERROR:  {}\n", code(failed)),
         };
     }
-    assert!(output == read("ask.out"), "the answers differ from ask.out:\n{output}");
-    assert_eq!(rows(&mut session, "show quorate.slot_max_lag").await, ["20d"]);
+    assert!(output == read("out"), "the answers differ from {name}.out:\n{output}");
+}
+
+async fn check_answers(release: Release, node: &Node) {
+    ask(release, "ask", node).await;
+    assert_eq!(rows(&mut open_shop(node).await, "show quorate.slot_max_lag").await, ["20d"]);
 }
 
 async fn check_user(node: &Node) {
@@ -119,13 +129,17 @@ async fn start_nodes(cluster: &mut Cluster) {
     cluster.until_ready().await;
 }
 
-/// The nodes move to free ports, and find each other through `--join`.
-async fn three_nodes_that_were_killed_go_on(release: Release) {
-    let program = crate::built_program();
-    let mut cluster = Cluster::prepare(program, NODES, &[]);
+/// Does not start the nodes. They move to free ports, and find each other through `--join`.
+fn unpack_nodes(release: Release, sample: &str) -> Cluster {
+    let cluster = Cluster::prepare(crate::built_program(), NODES, &[]);
     for node in &cluster.nodes {
-        release.unpack(&format!("{}-killed", node.name()), node.directory());
+        release.unpack(&format!("{}-{sample}", node.name()), node.directory());
     }
+    cluster
+}
+
+async fn three_nodes_that_were_killed_go_on(release: Release) {
+    let mut cluster = unpack_nodes(release, "killed");
     start_nodes(&mut cluster).await;
     check_open_transaction_is_gone(&cluster.nodes[1]).await;
     check_answers(release, &cluster.nodes[0]).await;
@@ -178,27 +192,26 @@ async fn the_full_backup_is_restored(release: Release) {
 }
 
 macro_rules! test_release {
-    ($module:ident, $release:expr) => {
+    ($module:ident, $release:ident) => {
         mod $module {
-            use super::Release;
-
             #[tokio::test]
             async fn three_nodes_that_were_killed_go_on() {
-                super::three_nodes_that_were_killed_go_on($release).await;
+                super::three_nodes_that_were_killed_go_on(super::$release).await;
             }
 
             #[tokio::test]
             async fn the_incremental_backup_is_restored() {
-                super::the_incremental_backup_is_restored($release).await;
+                super::the_incremental_backup_is_restored(super::$release).await;
             }
 
             #[tokio::test]
             async fn the_full_backup_is_restored() {
-                super::the_full_backup_is_restored($release).await;
+                super::the_full_backup_is_restored(super::$release).await;
             }
         }
     };
 }
 
-test_release!(of_46c79a4, Release { commit: "46c79a4", full_backup: "471490935113646080" });
-test_release!(of_8c0af90, Release { commit: "8c0af90", full_backup: "471563171366174720" });
+test_release!(of_46c79a4, OF_0_3);
+test_release!(of_8c0af90, OF_0_4);
+test_release!(of_6215571, OF_0_5);

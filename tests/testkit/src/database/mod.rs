@@ -31,7 +31,8 @@ impl Cluster {
         cluster
     }
 
-    fn prepare_node(&mut self, flags: &[&str]) {
+    /// Prepares one more node with these flags, without starting it.
+    pub fn prepare_node(&mut self, flags: &[&str]) {
         let server = self.directory.server(&format!("n{}", self.nodes.len() + 1));
         let mut node = Node::prepare(self.program.clone(), server);
         node.flags.extend(flags.iter().map(|&flag| flag.to_owned()));
