@@ -3,10 +3,7 @@
 use testkit::DiskImage;
 use testkit::proxy::Proxy;
 
-use super::{
-    FILL, Node, eventually, hold_released_level, program, query, released, released_cluster,
-    restart,
-};
+use super::{FILL, Node, eventually, program, query, released, released_cluster, restart};
 
 #[tokio::test]
 #[ignore = "needs the released program: cargo xtask sql-upgrade"]
@@ -68,16 +65,14 @@ async fn a_node_keeps_its_relay_after_an_upgrade_and_after_going_back() {
     let mut cluster = released_cluster(3).await;
     // Only node 3 dials node 2, so this address carries one link.
     let (address, target) = (testkit::process::free_address(), cluster.nodes[1].peer.clone());
-    cluster.nodes[1]
-        .flags
-        .extend([format!("--advertise-address={address}"), hold_released_level()]);
+    cluster.nodes[1].flags.push(format!("--advertise-address={address}"));
     for release in [program(), released()] {
         let link = Proxy::start(&address, &[&target]).await;
         restart(&mut cluster, 1, program()).await;
         // With the old address, node 3 would bypass the proxy.
         cluster.nodes[2].until_page("/status", 200, &address).await;
         restart(&mut cluster, 2, release).await;
-        // Node 3 can be ready without this link, but only a handshake shows its release to node 2.
+        // Node 3 can be ready without this link, but only a handshake shows its epoch to node 2.
         until_all_answer(&cluster.nodes[1], 0).await;
         link.close().await;
         until_all_answer(&cluster.nodes[1], 1).await;

@@ -57,6 +57,5 @@ async fn logs_are_repaired_and_nodes_replaced_between_releases() {
         cluster.nodes[0].kill();
         let count = "SELECT count(*), count(*) FILTER (WHERE note = 'later') FROM t";
         assert_eq!(rows(&mut cluster.connect(VICTIM).await, count).await, ["1000|1"]);
-        check_all_can_go_back(&cluster);
     }
 }

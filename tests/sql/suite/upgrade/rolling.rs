@@ -1,9 +1,7 @@
 //! An upgrade under pgbench and DDL, with a slot and scheduled backups.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
-use std::fs;
-use std::path::PathBuf;
+use std::time::Duration;
 
 use sql_tests::cluster::{connect, url};
 use sql_tests::programs::{command, output};
@@ -25,8 +23,7 @@ struct Bench {
 }
 
 impl Bench {
-    async fn prepare(backups: &str) -> Self {
-        let cluster = released_cluster(3).await;
+    async fn prepare(cluster: Cluster, backups: &str) -> Self {
         set(&cluster, "range_max_bytes", "4MB").await;
         output(command(&format!("pgbench -i -s 1 {}", url(cluster.nodes[0].port)))).await;
         query(&cluster, "CREATE PUBLICATION p FOR TABLE pgbench_history").await;
@@ -60,6 +57,23 @@ impl Bench {
 
     async fn restart(&mut self, index: usize, program: Program) {
         self.under_load(index, async |cluster| restart(cluster, index, program).await).await;
+    }
+
+    /// Checks all nodes, and stops them once the backups have all writes.
+    async fn finish(&mut self) {
+        let cluster = &mut self.cluster;
+        let nodes = query(cluster, "SELECT id FROM quorate.nodes ORDER BY id").await;
+        assert_eq!(nodes, ["1", "2", "3"]);
+        assert!(!cluster.nodes.iter().any(|node| node.log().contains("remove the replica")));
+        let end = query(cluster, "SELECT quorate.current_position()").await.remove(0);
+        let complete = "FROM quorate.backups WHERE state = 'complete'";
+        until_true(cluster, &format!("SELECT max(position) >= {end} {complete}")).await;
+        // So the chain begins with a backup of the released program.
+        let full = format!("SELECT count(*) {complete} AND kind = 'full'");
+        assert_eq!(query(cluster, &full).await, ["1"]);
+        crate::check::find_nothing(cluster, 0).await;
+        cluster.nodes.iter_mut().for_each(|node| node.kill());
+        println!("{} transactions, {} new tables", self.history_rows, self.tables);
     }
 
     async fn check_restore(&self, empty: Cluster, backups: &str) {
@@ -110,89 +124,55 @@ async fn consume(port: u16) -> u64 {
     count
 }
 
-fn files(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    match fs::read_dir(path) {
-        Ok(entries) => entries.flat_map(|entry| files(&entry.unwrap().path())).collect(),
-        Err(_) => [(path.to_owned(), fs::read(path).unwrap())].into(),
-    }
-}
-
-async fn check_old_program_refuses(node: &mut Node) {
-    let before = files(&node.data_directory());
-    node.program = released();
-    let ended = run(node.command()).await;
-    let refusal = format!("has format {LEVEL}");
-    assert!(ended.status == Some(1) && ended.stderr.contains(&refusal), "{}", ended.stderr);
-    assert!(files(&node.data_directory()) == before, "the old program has changed the directory");
-}
-
-/// Ends the hold, and kills its node as soon as that cannot go back.
-async fn rise_with_a_kill(cluster: &mut Cluster) {
-    cluster.nodes[0].flags.clear();
-    replace_program(cluster, 0, program()).await;
-    cluster.nodes[0].until_logged(&requirement(LEVEL)).await;
-    cluster.nodes[0].kill();
-    check_old_program_refuses(&mut cluster.nodes[0]).await;
-    restart(cluster, 0, program()).await;
-    for node in &cluster.nodes {
-        until_risen(node).await;
-    }
-}
-
-/// Ends the hold, which changes nothing at the same level: the old program takes over after a kill.
 async fn go_back_after_a_kill(cluster: &mut Cluster) {
-    cluster.nodes[0].flags.clear();
-    restart(cluster, 0, program()).await;
-    // Sleep (timer): no event shows a round that leaves the level as it is.
-    tokio::time::sleep(ROUNDS).await;
     cluster.nodes[0].kill();
     restart(cluster, 0, released()).await;
 }
 
 #[tokio::test]
 #[ignore = "needs the released program: cargo xtask sql-upgrade"]
-async fn three_busy_nodes_are_upgraded_one_by_one() {
+async fn three_busy_nodes_are_upgraded_one_by_one_and_go_back() {
     let directory = tempfile::tempdir().unwrap();
     let backups = directory.path().to_str().unwrap();
-    let mut bench = Bench::prepare(backups).await;
-    bench.restart(0, program()).await;
-    check_level_stays(&bench.cluster, "upgrade node 2").await;
-    bench.restart(0, released()).await;
-
-    bench.cluster.nodes[0].flags.push(hold_released_level());
+    let mut bench = Bench::prepare(released_cluster(3).await, backups).await;
     for index in 0..3 {
         bench.restart(index, program()).await;
     }
-    check_level_stays(&bench.cluster, "remove --hold-format-level from node 1").await;
-    // The old program reads what a cluster of only new programs has written.
-    bench.restart(1, released()).await;
-    bench.restart(1, program()).await;
-    if upgrade_raises_level() {
-        bench.under_load(0, rise_with_a_kill).await;
-    } else {
-        bench.under_load(0, go_back_after_a_kill).await;
-        bench.restart(0, program()).await;
+    crate::check::find_nothing(&bench.cluster, 0).await;
+    // The released program reads what a cluster of only new programs has written.
+    bench.under_load(0, go_back_after_a_kill).await;
+    for index in 1..3 {
+        bench.restart(index, released()).await;
     }
-    bench.restart(2, program()).await;
-
-    let cluster = &mut bench.cluster;
-    assert_eq!(query(cluster, "SELECT id FROM quorate.nodes ORDER BY id").await, ["1", "2", "3"]);
-    assert!(!cluster.nodes.iter().any(|node| node.log().contains("remove the replica")));
-    let end = query(cluster, "SELECT quorate.current_position()").await.remove(0);
-    let complete = "FROM quorate.backups WHERE state = 'complete'";
-    until_true(cluster, &format!("SELECT max(position) >= {end} {complete}")).await;
-    // So the chain begins with a backup of the old program.
-    assert_eq!(
-        query(cluster, &format!("SELECT count(*) {complete} AND kind = 'full'")).await,
-        ["1"]
-    );
-    crate::check::find_nothing(cluster, 0).await;
-    cluster.nodes.iter_mut().for_each(|node| node.kill());
-    if upgrade_raises_level() {
-        check_old_program_refuses(&mut cluster.nodes[1]).await;
-    } else {
-        bench.check_restore(released_cluster(1).await, backups).await;
-    }
+    bench.finish().await;
+    bench.check_restore(released_cluster(1).await, backups).await;
     bench.check_restore(crate::start(1, &[]).await, backups).await;
-    println!("{} transactions, {} new tables", bench.history_rows, bench.tables);
+}
+
+/// Upgrades the node with the hold, and kills it as soon as it has taken its first step of the rise.
+async fn rise_with_a_kill(cluster: &mut Cluster) {
+    assert_eq!(cluster.nodes[0].stop().await, Some(0));
+    check_low_hold_is_refused(&mut cluster.nodes[0]).await;
+    cluster.nodes[0].flags.clear();
+    cluster.start_node(0);
+    cluster.nodes[0].until_logged(&format!("now requires format level {LEVEL}")).await;
+    cluster.nodes[0].kill();
+    restart(cluster, 0, program()).await;
+    for node in &cluster.nodes {
+        until_risen(node).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs the released program: cargo xtask sql-upgrade"]
+async fn three_busy_nodes_rise_with_the_upgrade_of_the_node_that_holds_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let backups = directory.path().to_str().unwrap();
+    let mut bench = Bench::prepare(held_cluster().await, backups).await;
+    bench.under_load(0, rise_with_a_kill).await;
+    for index in 1..3 {
+        bench.restart(index, program()).await;
+    }
+    bench.finish().await;
+    bench.check_restore(crate::start(1, &[]).await, backups).await;
 }
