@@ -24,6 +24,24 @@ pub fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     out.push(number.to_le_bytes()[0]);
 }
 
+/// Takes what [`put_varint`] wrote off the input. If the input ends too early, it is left empty. If the
+/// number has more than 64 bits, the input is left at the byte that overflows.
+#[inline(always)]
+pub fn take_varint(input: &mut &[u8]) -> Option<u64> {
+    let mut number = 0;
+    // Nine bytes hold 63 bits, so only the tenth needs a check.
+    for place in 0..9 {
+        let byte = *input.split_off_first()?;
+        number |= u64::from(byte & 0x7f) << (7 * place);
+        if byte < 0x80 {
+            return Some(number);
+        }
+    }
+    let last = *input.first().filter(|last| **last <= 1)?;
+    *input = &input[1..];
+    Some(number | u64::from(last) << 63)
+}
+
 /// Appends 0, -1, 1, -2 ... as the varints 0, 1, 2, 3 ..., so that small negative numbers are short.
 #[inline]
 pub fn put_signed(out: &mut Vec<u8>, number: i64) {
@@ -86,19 +104,11 @@ impl<'a> Decoder<'a> {
     /// Reads what [`put_varint`] wrote.
     #[inline]
     pub fn varint(&mut self) -> Result<u64, Malformed> {
-        let mut number = 0;
-        for shift in (0..u64::BITS).step_by(7) {
-            let byte = self.u8()?;
-            let bits = u64::from(byte & 0x7f);
-            if bits << shift >> shift != bits {
-                break;
-            }
-            number |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Ok(number);
-            }
+        match take_varint(&mut self.rest) {
+            Some(number) => Ok(number),
+            None if self.is_empty() => Err(Malformed::Truncated { needed: 1 }),
+            None => Err(Malformed::NumberTooLong),
         }
-        Err(Malformed::NumberTooLong)
     }
 
     /// Reads what [`put_signed`] wrote.

@@ -23,11 +23,12 @@ use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_codec::take_varint;
 use quorate_range_engine::{Read, Writer};
 use quorate_range_placement::Span;
 use serde::{Deserialize, Serialize};
 
-use crate::layout::{Table, append_postcard, decode_start, encode_into, take_bytes, take_varint};
+use crate::layout::{Table, append_postcard, decode_start, encode_into, take_bytes};
 use crate::{
     Change, Claim, Direction, Expect, Intent, LockMode, Sequence, Step, StorageError, Store,
     TransactionMeta,

@@ -24,6 +24,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use quorate_codec::take_varint;
 use quorate_range_engine::EngineError;
 use quorate_range_placement::{Span, Timestamp};
 use serde::de::DeserializeOwned;
@@ -289,23 +290,6 @@ fn take_timestamp(input: &mut &[u8]) -> Option<Timestamp> {
 pub(crate) fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(take_varint(input)?).ok()?;
     input.split_off(..length)
-}
-
-#[inline]
-pub(crate) fn take_varint(input: &mut &[u8]) -> Option<u64> {
-    let mut number = 0;
-    let mut shift = 0;
-    while let [byte, rest @ ..] = *input
-        && (shift < u64::BITS - 1 || *byte <= 1)
-    {
-        number |= u64::from(byte & 0x7f) << shift;
-        shift += 7;
-        *input = rest;
-        if *byte < 0x80 {
-            return Some(number);
-        }
-    }
-    None
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Asks the first host that answers. `None` for PostgreSQL, a pooler, or an older node.
+    /// Asks the first host that answers. `None` for PostgreSQL or a pooler.
     pub async fn of(target: &Target) -> Result<Option<Self>, ClientError> {
         first_answer(target, Self::ask).await
     }

@@ -148,10 +148,7 @@ fn choose_binding(
 
 fn older_login(target: &Target, request: &Authentication) -> Result<Frontend, ClientError> {
     let password = target.password.as_deref().ok_or(ClientError::NoPassword)?;
-    let hash = |text: &str, salt: &[u8]| {
-        let digest = Md5::digest([text.as_bytes(), salt].concat());
-        format!("{:032x}", u128::from_be_bytes(digest.into()))
-    };
+    let hash = |text: &str, salt: &[u8]| hex::encode(Md5::digest([text.as_bytes(), salt].concat()));
     let answer = match request {
         Authentication::MD5Password(salt) => {
             format!("md5{}", hash(&hash(password, target.user().as_bytes()), salt))

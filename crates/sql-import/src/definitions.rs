@@ -77,8 +77,7 @@ impl Definitions {
 
     /// Whether they have this very table, and not an earlier one of its name.
     pub(crate) fn has_table(&self, Table { name, oid, .. }: &Table) -> bool {
-        let hash = u128::from_be_bytes(Md5::digest(oid.to_string()).into());
-        self.0.get(&format!("{TABLE}{name}")) == Some(&format!("{hash:032x}"))
+        self.0.get(&format!("{TABLE}{name}")) == Some(&hex::encode(Md5::digest(oid.to_string())))
     }
 
     /// Whether a table, a view or a sequence has this quoted name.

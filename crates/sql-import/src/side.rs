@@ -128,11 +128,9 @@ impl Session {
     }
 
     /// Lets COPY accept the rows that PostgreSQL has accepted. A check can depend on the time, on
-    /// settings or on other tables, so it may fail now. Older nodes lack the setting.
+    /// settings or on other tables, so it may fail now.
     pub(crate) async fn skip_checks(&mut self) -> Result<()> {
-        let sql = "SELECT set_config(name, 'on', false) FROM pg_settings \
-            WHERE name = 'quorate.copy_skips_checks'";
-        self.query(sql).await.map(drop)
+        self.query("SET quorate.copy_skips_checks = on").await.map(drop)
     }
 
     /// Runs DDL in the source. Its event triggers may rely on the database's search path.

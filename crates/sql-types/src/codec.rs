@@ -35,6 +35,9 @@
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub(crate) use quorate_codec::put_signed;
+pub use quorate_codec::put_varint;
+
 use crate::numeric::{Form, SCALE_MAX};
 use crate::{Date, Numeric, Result, SqlError, Timestamp, Value};
 
@@ -180,40 +183,18 @@ pub fn skip_up_to(count: usize, mut input: &[u8]) -> Result<&[u8]> {
     Ok(input)
 }
 
-/// Appends a number in LEB128.
-#[inline]
-pub fn put_varint(mut number: u64, out: &mut Vec<u8>) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
 /// Reads a number in LEB128.
 ///
 /// # Errors
-/// XX001 if it does not end.
+/// XX001 if it does not end, or has more than 64 bits.
 #[inline(always)]
 pub fn take_varint(input: &mut &[u8]) -> Result<u64> {
-    let mut number = 0;
-    for place in 0..10 {
-        let byte = *input.split_off_first().ok_or_else(damaged)?;
-        number |= u64::from(byte & 0x7F) << (7 * place);
-        if byte < 0x80 {
-            return Ok(number);
-        }
-    }
-    Err(damaged())
+    quorate_codec::take_varint(input).ok_or_else(damaged)
 }
 
 #[cold]
 fn damaged() -> SqlError {
     SqlError::corrupt("value")
-}
-
-pub(crate) fn put_signed(number: i64, out: &mut Vec<u8>) {
-    put_varint((number << 1 ^ number >> 63) as u64, out);
 }
 
 pub(crate) fn signed<T: TryFrom<i64>>(input: &mut &[u8]) -> Option<T> {
@@ -228,12 +209,12 @@ fn take_signed(input: &mut &[u8]) -> Result<i64> {
 
 pub(crate) fn put_numbers(tag: u8, numbers: &[i64], out: &mut Vec<u8>) {
     out.push(tag);
-    numbers.iter().for_each(|number| put_signed(*number, out));
+    numbers.iter().for_each(|number| put_signed(out, *number));
 }
 
 pub(crate) fn put_bytes(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
     out.push(tag);
-    put_varint(bytes.len() as u64, out);
+    put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
@@ -243,7 +224,7 @@ pub(crate) fn put_body(tag: u8, out: &mut Vec<u8>, write: &dyn Fn(&mut Vec<u8>))
     let start = out.len();
     write(out);
     let length = out.len() - start;
-    put_varint(length as u64, out);
+    put_varint(out, length as u64);
     out[start..].rotate_left(length);
 }
 

@@ -42,19 +42,21 @@ fn each_half_float_survives_and_ties_round_to_even() {
 /// Indexes store codes and distances. If this fails, existing indexes have become unusable.
 #[test]
 fn codes_and_distances_keep_their_bytes() {
-    let hex = |bytes: Vec<u8>| String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
     let short = [1.0, -2.5, 0.0];
     assert_eq!(
-        hex(code(Metric::Cosine, &short)),
+        hex::encode(code(Metric::Cosine, &short)),
         "45532c40dbdd9e3dfb8f4c8b3b1aad248175cf8002208c378de0bedd39627b726c943b42062debd8"
     );
-    assert_eq!(hex(code(Metric::Taxicab, &short)), "000020c0e1e0603c0080003bff00b6");
-    assert_eq!(hex(code(Metric::Hamming, &[1.0, 0.0, 1.0, 1.0, 0.0, 0.0, 0.0, 0.0, 1.0])), "0d01");
+    assert_eq!(hex::encode(code(Metric::Taxicab, &short)), "000020c0e1e0603c0080003bff00b6");
+    assert_eq!(
+        hex::encode(code(Metric::Hamming, &[1.0, 0.0, 1.0, 1.0, 0.0, 0.0, 0.0, 0.0, 1.0])),
+        "0d01"
+    );
 
     let mut numbers = Numbers(1);
     let [long, other] = [(); 2].map(|()| numbers.around(&[0.0; 300], 1.0));
     assert_eq!(
-        hex(code(Metric::Euclidean, &long)),
+        hex::encode(code(Metric::Euclidean, &long)),
         "5d1c1f41cd3b913de47ecb7bb79fe07d4389e0df74adb4e8\
          5cfa3db95c81b5bcf09436863826755327dee9b0b890c512"
     );

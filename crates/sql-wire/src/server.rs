@@ -63,6 +63,8 @@ pub struct Server {
     sessions: Registry,
     is_draining: AtomicBool,
     identity: Mutex<String>,
+    /// Why there is no service, if the node knows.
+    obstacle: Mutex<Option<String>>,
 }
 
 /// A connection before its login.
@@ -80,6 +82,7 @@ impl Server {
             sessions: Registry::default(),
             is_draining: AtomicBool::new(false),
             identity: Mutex::default(),
+            obstacle: Mutex::default(),
             settings,
         }
     }
@@ -90,6 +93,11 @@ impl Server {
         let cluster = cluster.map(|id| format!(" {id:016x}")).unwrap_or_default();
         *self.identity.lock().expect("nothing panics under this lock") =
             format!("{peer_address}{cluster}");
+    }
+
+    /// Sets the message of the error 57P03, which logins get while there is no service.
+    pub fn set_obstacle(&self, message: Option<String>) {
+        *self.obstacle.lock().expect("nothing panics under this lock") = message;
     }
 
     /// Lets another port admit the same users.
@@ -217,8 +225,7 @@ impl Server {
         visitor.attempt.user = Some(login.user.clone());
         visitor.attempt.database = Some(login.database.clone());
         let Some(service) = service.filter(|_| !self.is_draining.load(Relaxed)) else {
-            return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the node is starting or stopping")
-                .with_hint("A new cluster waits for `quorate sql init`. The node's /health names other causes."));
+            return Err(self.refusal());
         };
         (login.client, login.server) = (socket.peer_addr().ok(), socket.local_addr().ok());
         login.method = self.authenticate(visitor, &mut login, service).await?;
@@ -243,6 +250,16 @@ impl Server {
         visitor.connection.admission = Some(Admission::of(&session));
         session.send_ready(&mut visitor.connection);
         Ok(Some((session, registration)))
+    }
+
+    fn refusal(&self) -> SqlError {
+        let code = SqlState::CANNOT_CONNECT_NOW;
+        match self.obstacle.lock().expect("nothing panics under this lock").clone() {
+            Some(message) => SqlError::new(code, message),
+            None => SqlError::new(code, "the node is starting or stopping").with_hint(
+                "A new cluster waits for `quorate sql init`. The node's /health names other causes.",
+            ),
+        }
     }
 
     /// Returns the [method](Login::method).

@@ -54,7 +54,7 @@ impl goldenscript::Runner for Runner {
             name => {
                 let command = self.command(name, &arguments);
                 let outcome = self.apply(&command);
-                let encoded = hex(&postcard::to_allocvec(&command)?);
+                let encoded = hex::encode(postcard::to_allocvec(&command)?);
                 if context.tags.contains("bytes") {
                     format!("{outcome}: {encoded}")
                 } else {
@@ -243,9 +243,10 @@ impl Runner {
             state
         );
         let rows = self.engine_rows().into_iter();
-        let rows =
-            String::from_iter(rows.map(|(key, value)| format!("{} {}\n", hex(&key), hex(&value))));
-        format!("{rows}state {}", hex(&state))
+        let rows = String::from_iter(
+            rows.map(|(key, value)| format!("{} {}\n", hex::encode(key), hex::encode(value))),
+        );
+        format!("{rows}state {}", hex::encode(state))
     }
 }
 
@@ -305,10 +306,6 @@ impl Arguments<'_> {
 
 fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn list(items: impl Iterator<Item = String>) -> String {

@@ -56,7 +56,7 @@ impl Identity {
 }
 
 fn hash(text: &str) -> String {
-    format!("{:032x}", u128::from_be_bytes(Md5::digest(text).into()))
+    hex::encode(Md5::digest(text))
 }
 
 fn hint_place(table: &Table) -> Option<usize> {

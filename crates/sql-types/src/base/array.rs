@@ -92,10 +92,10 @@ impl Operations for ArrayOps {
 
     fn write_stored(array: &Arc<Array>, out: &mut Vec<u8>) {
         put_body(ARRAY, out, &|out| {
-            put_signed(array.dimensions().len() as i64, out);
+            put_signed(out, array.dimensions().len() as i64);
             for dimension in array.dimensions() {
-                put_signed(dimension.lower.into(), out);
-                put_signed(dimension.length.into(), out);
+                put_signed(out, dimension.lower.into());
+                put_signed(out, dimension.length.into());
             }
             array.elements().iter().for_each(|element| codec::encode(element, out));
         });

@@ -145,8 +145,9 @@ pub(super) fn octal(digits: [u8; 3]) -> u8 {
 
 /// Appends two hexadecimal digits in lower case for each byte.
 pub fn write_hex(bytes: &[u8], out: &mut Vec<u8>) {
-    let digit = |half: u8| b"0123456789abcdef"[usize::from(half)];
-    out.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
+    let start = out.len();
+    out.resize(start + 2 * bytes.len(), 0);
+    hex::encode_to_slice(bytes, &mut out[start..]).expect("there is room for two digits a byte");
 }
 
 pub(super) fn write_bytea(bytes: &[u8], form: ByteaOutput, out: &mut Vec<u8>) {

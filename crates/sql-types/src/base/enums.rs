@@ -118,7 +118,7 @@ impl Operations for EnumOps {
 
     fn write_stored(value: &EnumValue, out: &mut Vec<u8>) {
         put_body(ENUM, out, &|out| {
-            put_signed(value.ty.oid().into(), out);
+            put_signed(out, value.ty.oid().into());
             out.extend_from_slice(&value.key);
         });
     }

@@ -94,10 +94,10 @@ impl Operations for HstoreOps {
 
     fn write_stored(hstore: &Arc<Hstore>, out: &mut Vec<u8>) {
         put_body(HSTORE, out, &|out| {
-            put_varint(hstore.pair_count() as u64, out);
+            put_varint(out, hstore.pair_count() as u64);
             let mut start = 0;
             for end in hstore.ends() {
-                put_varint(packed(End { offset: end.offset - start, ..*end }), out);
+                put_varint(out, packed(End { offset: end.offset - start, ..*end }));
                 start = end.offset;
             }
             out.extend_from_slice(hstore.text().as_bytes());

@@ -87,7 +87,7 @@ impl Operations for NumericOps {
                 put_numbers(codec::NUMERIC, &[scale.into(), units as i64], out);
             }
             _ => put_body(codec::LARGE_NUMERIC, out, &|out| {
-                put_signed(number.scale().into(), out);
+                put_signed(out, number.scale().into());
                 out.extend(number.units().to_signed_bytes_le());
             }),
         }

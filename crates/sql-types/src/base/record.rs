@@ -226,10 +226,10 @@ impl Operations for RecordOps {
         put_body(if names.is_empty() { RECORD } else { NAMED_RECORD }, out, &|out| {
             if record.ty != Type::RECORD {
                 out.push(NO_TYPE);
-                put_signed(record.ty.to_bits().cast_signed(), out);
+                put_signed(out, record.ty.to_bits().cast_signed());
             }
             for (place, (ty, field)) in record.types.iter().zip(&record.values).enumerate() {
-                put_signed(ty.to_bits().cast_signed(), out);
+                put_signed(out, ty.to_bits().cast_signed());
                 codec::encode(field, out);
                 if let Some(name) = names.get(place) {
                     put_bytes(TEXT, name.as_bytes(), out);

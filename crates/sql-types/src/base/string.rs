@@ -151,7 +151,7 @@ impl Operations for BpcharOps {
     fn write_stored(string: &Arc<str>, out: &mut Vec<u8>) {
         put_body(BPCHAR, out, &|out| {
             let spaces = string.bytes().rev().take_while(|byte| *byte == b' ').count();
-            put_signed(spaces as i64, out);
+            put_signed(out, spaces as i64);
             out.extend_from_slice(&string.as_bytes()[..string.len() - spaces]);
         });
     }

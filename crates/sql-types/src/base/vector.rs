@@ -149,7 +149,7 @@ impl<const BYTES: usize> Operations for VectorOps<BYTES> {
 
     fn write_stored(components: &Arc<[f32]>, out: &mut Vec<u8>) {
         out.push(if Self::PRECISION == Precision::Half { HALFVEC } else { VECTOR });
-        put_varint((BYTES * components.len()) as u64, out);
+        put_varint(out, (BYTES * components.len()) as u64);
         out.extend(components.iter().flat_map(|component| Self::to_little_endian(*component)));
     }
 

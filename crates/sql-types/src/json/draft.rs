@@ -98,7 +98,7 @@ impl<'a> Draft<'a> {
 
 fn put_scalar(kind: Kind, text: &str, out: &mut Vec<u8>) {
     work::read(text.len());
-    put_varint((text.len() as u64) << 3 | kind as u64, out);
+    put_varint(out, (text.len() as u64) << 3 | kind as u64);
     out.extend_from_slice(text.as_bytes());
 }
 
@@ -106,7 +106,7 @@ fn put_scalar(kind: Kind, text: &str, out: &mut Vec<u8>) {
 fn open(kind: Kind, count: usize, out: &mut Vec<u8>) -> usize {
     out.extend([kind as u8, 0, 0, 0, 0]);
     let start = out.len();
-    put_varint(count as u64, out);
+    put_varint(out, count as u64);
     start
 }
 

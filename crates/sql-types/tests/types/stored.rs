@@ -87,9 +87,12 @@ fn a_label_fits_between_any_two() {
 /// These bytes are on users' disks. A change needs a new version.
 #[test]
 fn version_1_keeps_its_bytes() {
-    let hex = |bytes: Vec<u8>| String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
     let line = |name: String, value: Value| {
-        format!("{name} row {} key {}\n", hex(row_of(&value)), hex(key_of(&value, Order::ASC)))
+        format!(
+            "{name} row {} key {}\n",
+            hex::encode(row_of(&value)),
+            hex::encode(key_of(&value, Order::ASC))
+        )
     };
     let mut found =
         line("record".into(), Value::record([Type::INT4; 2], vec![1.into(), Value::Null]));
@@ -114,7 +117,7 @@ fn version_1_keeps_its_bytes() {
     found += &line("xml".into(), read("<a/>", Type::XML));
     found += &line("jsonpath".into(), read("$.a", Type::JSONPATH));
     for ty in [Type::LQUERY, Type::LTXTQUERY] {
-        found += &format!("{} row {}\n", ty.name(), hex(row_of(&read("a", ty))));
+        found += &format!("{} row {}\n", ty.name(), hex::encode(row_of(&read("a", ty))));
     }
     let (document, array) =
         (read(r#"{"a": [1.0, {"b": "c"}]}"#, Type::JSONB), read("{1,NULL}", Type::INT4_ARRAY));

@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 
 use dns_lookup::{AddrInfoHints, getaddrinfo, lookup_addr, lookup_host};
 use if_addrs::{IfAddr, get_if_addrs};
+use ipnet::IpNet;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
@@ -59,6 +60,7 @@ pub(super) enum Hosts {
     Name(String),
 }
 
+/// As in PostgreSQL, the mask can have gaps, which an [`IpNet`] cannot express.
 #[derive(Clone, Copy)]
 pub(super) struct Network {
     address: IpAddr,
@@ -142,15 +144,7 @@ fn numeric(text: &str) -> Option<IpAddr> {
 }
 
 fn prefix_mask(address: IpAddr, length: &str) -> Option<IpAddr> {
-    let length = length.parse().ok()?;
-    Some(match address {
-        IpAddr::V4(_) => {
-            Ipv4Addr::from_bits(u32::MAX.unbounded_shl(u32::BITS.checked_sub(length)?)).into()
-        }
-        IpAddr::V6(_) => {
-            Ipv6Addr::from_bits(u128::MAX.unbounded_shl(u128::BITS.checked_sub(length)?)).into()
-        }
-    })
+    Some(IpNet::new(address, length.parse().ok()?).ok()?.netmask())
 }
 
 fn own_networks() -> Result<impl Iterator<Item = Network>, Undecided> {

@@ -86,7 +86,7 @@ impl Reader {
             return Err(io::Error::other("it contains NUL bytes: save it as UTF-8"));
         }
         // Old files have comments in other encodings.
-        Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').into())
+        Ok(encoding_rs::UTF_8.decode_with_bom_removal(&bytes).0.into())
     }
 
     pub(super) fn split(&mut self, path: &Path, text: &str) -> Vec<Line> {
