@@ -1,14 +1,13 @@
 //! What a backup's nodes must agree on: its location and its keys. Also their name in the ledger.
 //!
 //! ```text
-//! level 1   s3://BUCKET/PREFIX
-//! level 2   s3://BUCKET/PREFIX?endpoint=URL, a zero byte, a hash of the recipients
+//! s3://BUCKET/PREFIX?endpoint=URL, a zero byte, a hash of the recipients
+//! s3://BUCKET/PREFIX      in entries that format level 1 has left
 //! ```
 //!
 //! So other recipients begin a new chain, and one key restores a whole chain.
 
 use bytes::Bytes;
-use quorate_range_placement::FormatLevel;
 use quorate_sql_store::BackupSettings;
 use serde::{Deserialize, Serialize};
 
@@ -32,11 +31,8 @@ impl TargetAddress {
         Some(Self { location: settings.location.clone()?, recipients: settings.recipients.clone() })
     }
 
-    pub(crate) fn ledger_name(&self, level: FormatLevel) -> String {
+    pub(crate) fn ledger_name(&self) -> String {
         let Ok(location) = parse_location(&self.location) else { return String::new() };
-        if level < FormatLevel::TWO && self.recipients.is_empty() {
-            return location.to_string();
-        }
         let endpoint =
             location.endpoint().map(|url| format!("?endpoint={url}")).unwrap_or_default();
         let keys = Bytes::copy_from_slice(&checksum(self.recipients.as_bytes())[..8]);
@@ -54,8 +50,9 @@ impl std::fmt::Display for TargetAddress {
 impl Ledger {
     /// An entry of level 1 may belong to another endpoint, which then lacks its files.
     pub(crate) fn base(&self, address: &TargetAddress) -> Option<&Base> {
-        let names = [FormatLevel::TWO, FormatLevel::ONE].map(|level| address.ledger_name(level));
-        names.iter().find_map(|name| self.bases.iter().find(|base| base.location == *name))
+        let named = |name: String| self.bases.iter().find(|base| base.location == name);
+        let is_plain = address.recipients.is_empty();
+        named(address.ledger_name()).or_else(|| named(address.to_string()).filter(|_| is_plain))
     }
 }
 
@@ -91,8 +88,7 @@ mod tests {
             ledger.set_base(Base { location, name, bytes: 0, unix_ms: 0 });
             addresses.each_ref().map(|address| Some(ledger.base(address)?.name.chain.0))
         };
-        let name = |index: usize| addresses[index].ledger_name(FormatLevel::TWO);
-        assert_eq!(addresses[0].ledger_name(FormatLevel::ONE), "s3://b/p");
+        let name = |index: usize| addresses[index].ledger_name();
         assert_eq!(record("s3://b/p".into(), 1), [Some(1), Some(1), None]);
         assert_eq!(record(name(0), 1), [Some(1), None, None]);
         assert_eq!(record(name(1), 2), [Some(1), Some(2), None]);

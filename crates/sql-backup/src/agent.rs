@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use quorate_archive::Location;
-use quorate_range_placement::FormatLevel;
 use quorate_sql_session::{
     BackupKind, BackupProgress, Backups, Completion, ListedBackup, Pending, RestoreRequest,
 };
@@ -90,7 +89,7 @@ impl Agent {
             );
         }
         let address = TargetAddress { location, recipients: settings.recipients };
-        let name = address.ledger_name(FormatLevel::TWO);
+        let name = address.ledger_name();
         let has_worked = self.seen().ledger.bases.iter().any(|base| base.location == name);
         self.site.open(&address, if has_worked { Usage::Continued } else { Usage::First })
     }

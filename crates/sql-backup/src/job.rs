@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_range_placement::{FormatLevel, Timestamp};
+use quorate_range_placement::Timestamp;
 use quorate_sql_store::Store;
 use tokio::sync::watch;
 
@@ -132,7 +132,7 @@ async fn report(
     {
         let Ok(now) = store.node().timestamp().await else { continue };
         let mut progress = reports.borrow().progress;
-        if repository.files.is_retrying() && store.node().format_level() >= FormatLevel::TWO {
+        if repository.files.is_retrying() {
             progress.phase = Phase::Retrying;
         }
         let note = |ledger: &mut Ledger| {

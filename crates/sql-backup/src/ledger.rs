@@ -44,7 +44,7 @@ pub(crate) struct JobRecord {
     pub(crate) location: String,
     pub(crate) reported: Timestamp,
     pub(crate) progress: Progress,
-    /// The storages that a restore fills, until it publishes them. From level 3 on, its run has them.
+    /// The storages of a restore that began below format level 3. They end with the job.
     pub(crate) staged: Option<Range<u32>>,
 }
 
@@ -70,7 +70,6 @@ pub(crate) enum Phase {
     Verifying,
     Loading,
     Finishing,
-    /// Since level 2.
     Retrying,
 }
 

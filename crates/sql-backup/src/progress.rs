@@ -1,9 +1,7 @@
 //! Shows the running work to sessions on any node.
 
-use quorate_range_placement::FormatLevel;
-use quorate_sql_schema::oids;
 use quorate_sql_session::{BackupProgress, Completion};
-use quorate_sql_store::{Isolation, Store};
+use quorate_sql_store::Store;
 use quorate_sql_types::SqlState;
 
 use crate::backup::{Frontier, Outcome, Run, follow};
@@ -75,9 +73,6 @@ fn add_restore(rows: &mut Vec<BackupProgress>, run: &RestoreRun, tally: Tally) {
 /// The result of the running backup, or else of the last one.
 pub(crate) async fn await_backup(site: &Site) -> Result<Completion> {
     let store = &site.store;
-    let mut transaction = store.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
-    transaction.require_level(FormatLevel::TWO, "waiting for a backup").await?;
-    drop(transaction);
     let mut first_job = None;
     loop {
         if let Some(run) = retry!(store, Run::read(store))? {

@@ -1,5 +1,4 @@
-//! The rows beside the ledger that describe the running backup and the unfinished restore. Those of
-//! backups need format level 2, and those of restores level 3.
+//! The rows beside the ledger that describe the running backup and the unfinished restore.
 
 use bytes::Bytes;
 use quorate_range_placement::Span;

@@ -102,7 +102,6 @@ impl Binder<'_> {
             return Err(shape.undefined("function", name));
         }
         if let Some(field) = self.call_as_field(call, &args)? {
-            self.lookup.note_new_syntax();
             return check_no_aggregate_clause(call).map(|()| field);
         }
         let given = self.printer.get().map(|out| out.given(&args)).unwrap_or_default();
@@ -154,7 +153,6 @@ pub(crate) fn field_as_call(lookup: &mut Lookup<'_>, name: &str, ty: Type) -> Op
     if matches!(chosen, Ok(None)) {
         lookup.resolver().function(&name.name, &[ty]).ok()?;
     }
-    lookup.note_new_syntax();
     // Only the number of the written arguments matters from here on.
     Some(ast::Call::plain(name, vec![ast::ExprKind::Null.at(0)]))
 }

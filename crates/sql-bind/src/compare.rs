@@ -98,7 +98,7 @@ impl Binder<'_> {
             match equal.op {
                 Op::Compare(_) => {}
                 // A trigger that compares OLD and NEW must outlive a new column of type `json`.
-                _ if are_alike_rows || has_unassigned_record => self.lookup.note_new_syntax(),
+                _ if are_alike_rows || has_unassigned_record => {}
                 _ => return Err(unsupported("IS DISTINCT FROM on these types", 0)),
             }
             Ok(Expr { op: Op::IsDistinct, ..equal })

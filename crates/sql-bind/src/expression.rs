@@ -276,7 +276,6 @@ fn bit_string(
     text: &str,
     position: u32,
 ) -> Result<Expr> {
-    lookup.note_new_syntax();
     let value = lookup.literal(plan, text, Type::BIT, Typmod::NONE).map_err(at(position))?;
     constant(budget, value, Type::BIT)
 }

@@ -1,6 +1,6 @@
 //! Finds what the names and literals of a text mean in the catalog.
 
-use quorate_sql_functions::{check_patterns, has_datetime_template};
+use quorate_sql_functions::check_patterns;
 use quorate_sql_parser::ast::{self, TypeName};
 use quorate_sql_plan::Plan;
 use quorate_sql_schema::{
@@ -173,9 +173,6 @@ impl<'a> Lookup<'a> {
         }
         let value = text::input(literal, ty, typmod, self.scope().format)?;
         check_patterns(&value).or_else(|error| self.refuse_unless_stored(error))?;
-        if self.is_recording() && has_datetime_template(&value) {
-            self.note_new_syntax();
-        }
         if !text::input_is_immutable(ty) {
             let catalog = self.catalog();
             let row_types = self.row_types_within(ty);
@@ -247,15 +244,10 @@ impl<'a> Lookup<'a> {
         (self.is_recording() || self.stored().is_some()) && variables.get().is_none()
     }
 
-    /// Notes syntax that 0.3.0 lacks, which the catalog may store only from format level 2 on.
-    pub(crate) fn note_new_syntax(&mut self) {
-        self.note_level(Some(2));
-    }
-
     /// Notes a function, a type or syntax that the catalog may store only from this format level on.
-    pub(crate) fn note_level(&mut self, level: Option<u32>) {
+    pub(crate) fn note_level(&mut self, level: u32) {
         if let Some(sql) = self.recorded() {
-            sql.function_level = sql.function_level.max(level);
+            sql.function_level = sql.function_level.max(Some(level));
         }
     }
 

@@ -156,7 +156,6 @@ impl Lookup<'_> {
                 };
                 check_database(&name, self.scope())?;
             }
-            self.note_level(Some(3));
             schema = rest;
         }
         let has_it = |own: &Extension| {

@@ -116,7 +116,7 @@ impl<'a> Binder<'a> {
         field.map_or_else(|| self.typer().select_field(record, place, &fields[place]), Ok).map(Some)
     }
 
-    /// `t.*::t`, as a dump writes a whole row. It names the relation, so format level 1 can store it.
+    /// `t.*::t`, as a dump writes a whole row. It names the relation, and not its row type.
     pub(crate) fn cast_to_own_row(
         &mut self,
         operand: &ast::Expr,

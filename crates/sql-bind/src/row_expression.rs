@@ -42,8 +42,8 @@ pub enum Purpose<'a> {
 pub enum WholeRow {
     /// A value of the table's row type, which gains and loses columns with the table.
     Typed,
-    /// A `record` of the columns that the table had at first. Format level 1 has only this, and its
-    /// stored keys depend on it.
+    /// A `record` of the columns that the table had at first. Texts of format level 1 have only this,
+    /// and their stored keys depend on it.
     Frozen,
 }
 
@@ -119,8 +119,7 @@ impl Purpose<'_> {
         require_immutable(expr, message)
     }
 
-    /// Whether an expression that should be immutable has a cast that is not. Earlier releases lack the
-    /// rules for such casts.
+    /// Whether an expression that should be immutable has a cast that is not.
     fn has_stable_cast(self, expr: &Expr) -> bool {
         use Purpose::{Generated, IndexKey, IndexPredicate, RowFilter};
         matches!(self, Generated(_) | IndexKey | IndexPredicate | RowFilter)
@@ -191,7 +190,6 @@ pub fn describe_expression(
         let row = row_vars(&mut binder.plan, table);
         let expr = binder.row_expression(&source.tree, table, row, purpose, whole_row)?;
         let collation = binder.lookup.declared_collation(&expr);
-        binder.lookup.note_level(purpose.has_stable_cast(&expr).then_some(3));
         Ok((expr, column_name(&binder.text.names, &source.tree), collation))
     })?;
     purpose.check_routines(&expr)?;

@@ -37,12 +37,6 @@ fn prefers_functions(lookup: &Lookup<'_>) -> bool {
     lookup.stored().is_some_and(|sql| sql.function_level < Some(COLUMN_FIRST_LEVEL))
 }
 
-fn note_column_first(lookup: &mut Lookup<'_>) {
-    if let Some(sql) = lookup.recorded() {
-        sql.function_level = sql.function_level.max(Some(COLUMN_FIRST_LEVEL));
-    }
-}
-
 /// Whether `table.name` calls a function, although a system column has that name. It does so only in a text
 /// that an earlier release has stored, whose meaning must not change.
 pub(crate) fn means_function(
@@ -57,7 +51,7 @@ pub(crate) fn means_function(
     if matches!(binder.lookup.find_routine(&function, call, RoutineKind::Function), Ok(None)) {
         return Ok(false);
     }
-    note_column_first(&mut binder.lookup);
+    binder.lookup.note_level(COLUMN_FIRST_LEVEL);
     Ok(prefers_functions(&binder.lookup))
 }
 
@@ -89,7 +83,7 @@ pub(crate) fn bind_system_field(
     {
         return Ok(None);
     }
-    note_column_first(&mut binder.lookup);
+    binder.lookup.note_level(COLUMN_FIRST_LEVEL);
     Ok(bind_system_column(binder, Some(&table), name, position)?.map(|column| column.expr))
 }
 
@@ -105,10 +99,8 @@ pub(crate) fn bind_system_column<'a>(
     let mut value = if name == "tableoid" {
         tableoid_value(&binder.lookup, &binder.text.names, entry, oid)?
     } else {
-        let value = version_value(&binder.lookup, &binder.printer, entry, name)
-            .ok_or_else(|| refusal(name, position))?;
-        binder.lookup.note_new_syntax();
-        value
+        version_value(&binder.lookup, &binder.printer, entry, name)
+            .ok_or_else(|| refusal(name, position))?
     };
     // A `tableoid` can show the partition key, a `ctid` shows the primary key, and an `xmin` the
     // changes of any column.

@@ -217,6 +217,5 @@ pub(crate) fn with_defined_fields(
         let message = "the function's rows do not have the columns that the query declares";
         return Err(error!(DATATYPE_MISMATCH, 0, "{message}"));
     }
-    lookup.note_new_syntax();
     Ok(records.with_fields(lookup, record, defined))
 }

@@ -39,7 +39,6 @@ pub(crate) fn bind_tracker(
     table: &ast::CommonTable,
 ) -> Result<Option<Tracker>> {
     let Some(clauses) = table.tracking.as_deref() else { return Ok(None) };
-    binder.lookup.note_new_syntax();
     if let ast::Body::SetOperation(union) = &table.query.body {
         check_terms(union)?;
     }

@@ -98,7 +98,6 @@ impl Typer<'_, '_> {
             return Ok(None);
         }
         check_no_aggregate_clause(call)?;
-        self.lookup.note_new_syntax();
         self.lookup.note_type(self.plan, &written, ty);
         let target = modified(ty, &written)?;
         let mut converted = self.cast_to_fit(value.clone(), target, call.name.position)?;

@@ -192,9 +192,6 @@ impl Binder<'_> {
         let distance = match (unit, order) {
             (FrameUnit::Range, [(key, order)]) => {
                 let [wide, step] = range_types(key.ty)?;
-                if wide == Type::TIMETZ {
-                    self.lookup.note_new_syntax();
-                }
                 let operator = if precedes == order.descending { "+" } else { "-" };
                 measure = Measure::Key {
                     shift: resolve_operator(operator, Some(wide), step)?.function,

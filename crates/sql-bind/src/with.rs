@@ -106,7 +106,7 @@ impl<'a> Binder<'a> {
     /// Introduces the names. Returns an operator for each table that depends on an outer row.
     pub(crate) fn with(
         &mut self,
-        ast::With { recursive, is_reordered, tables }: &ast::With,
+        ast::With { recursive, tables }: &ast::With,
     ) -> Result<Vec<With>> {
         let first = self.text.common_names.visible.len();
         let subquery_depth = self.text.names.subquery_depth();
@@ -123,9 +123,6 @@ impl<'a> Binder<'a> {
                 .map_or(0, |clauses| added_names(clauses).count()),
             tracker: None,
         };
-        if *is_reordered {
-            self.lookup.note_new_syntax();
-        }
         if *recursive {
             self.text
                 .common_names

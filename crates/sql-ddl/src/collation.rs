@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use quorate_range_placement::FormatLevel;
 use quorate_sql_bind::resolve_collation;
 use quorate_sql_exec::Host;
 use quorate_sql_parser::QualifiedName;
@@ -40,7 +39,6 @@ pub(crate) async fn create_collation(
         },
     };
     warn_of_unknown_language(notices, &locale);
-    writer.require_level(FormatLevel::TWO, "CREATE COLLATION").await?;
     match reserve_collation_name(&mut writer.locks, schema, &name.name).await {
         Err(error) if create.name.if_not_exists && error.code == SqlState::DUPLICATE_OBJECT => {
             notices.push(Notice::new(error.code, format!("{}, skipping", error.message)));
@@ -146,11 +144,10 @@ pub(crate) fn declared_collation(
 
 /// Keeps a collation until the transaction ends.
 pub(crate) async fn use_collation(writer: &mut Writer<'_>, id: Option<CollationId>) -> Result<()> {
-    let Some(id) = id.filter(|id| NamedCollation::name_at_level_1(*id).is_none()) else {
-        return Ok(());
-    };
-    writer.require_level(FormatLevel::TWO, "this collation").await?;
-    if id.0 >= oids::FIRST_FREE { writer.locks.keep(&[id.0]).await } else { Ok(()) }
+    match id {
+        Some(id) if id.0 >= oids::FIRST_FREE => writer.locks.keep(&[id.0]).await,
+        _ => Ok(()),
+    }
 }
 
 /// An index holds the fields of a row as bytes, so it cannot find fields that are equal otherwise.

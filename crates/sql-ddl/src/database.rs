@@ -10,7 +10,7 @@ use quorate_sql_parser::ddl::{
     CreateSchema, Ddl, DropObjects, ObjectKind, Parameter, Renaming, RoleName,
 };
 use quorate_sql_schema::{Database, Object, Privileges, Properties, Schema, TableLock, Wait, oids};
-use quorate_sql_store::{Claim, FormatLevel};
+use quorate_sql_store::Claim;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, text};
 
 use crate::access::role::new_owner;
@@ -54,17 +54,12 @@ pub(crate) async fn create_database(
         }
         _ => None,
     };
-    let locale = database_locale(
-        &mut statement.writer,
-        &mut statement.notices,
-        options,
-        template.as_deref(),
-    )
-    .await?;
+    let locale =
+        database_locale(&statement.writer, &mut statement.notices, options, template.as_deref())?;
     reserve_database(statement.locks(), name).await?;
     let oid = statement.writer.new_oid().await?;
     let mut database = Database { oid, name: name.into(), owner, locale, ..Database::default() };
-    set_access_options(&mut statement.writer, &mut database, options).await?;
+    set_access_options(&mut database, options)?;
     if let Some(template) = template {
         return Box::pin(copy_database(statement, template.oid, database)).await;
     }
@@ -87,7 +82,7 @@ pub(crate) async fn alter_database(
     }
     let before = claim_database(&mut writer.locks, name).await?;
     let mut database = Database::clone(&before);
-    set_access_options(writer, &mut database, options).await?;
+    set_access_options(&mut database, options)?;
     if database.oid == writer.database()
         && database.refuses_connections
         && !before.refuses_connections
@@ -101,11 +96,7 @@ pub(crate) async fn alter_database(
     Ok(())
 }
 
-async fn set_access_options(
-    writer: &mut Writer<'_>,
-    database: &mut Database,
-    options: &[Parameter],
-) -> Result<()> {
+fn set_access_options(database: &mut Database, options: &[Parameter]) -> Result<()> {
     for Parameter { name, value } in options {
         let requires = |kind| error!(SYNTAX_ERROR, "{name} requires {kind} value");
         let flag = || text::parse_bool(value).ok_or_else(|| requires("a Boolean"));
@@ -124,10 +115,6 @@ async fn set_access_options(
             }
             _ => {}
         }
-    }
-    if database.is_template || database.refuses_connections || database.connection_limit.is_some() {
-        let feature = "IS_TEMPLATE, ALLOW_CONNECTIONS or CONNECTION LIMIT";
-        writer.require_level(FormatLevel::TWO, feature).await?;
     }
     Ok(())
 }

@@ -49,7 +49,7 @@ pub(crate) async fn create_extension(
         oid,
         name: name.clone(),
         schema,
-        since_level: available.since_level,
+        since_level: Some(available.since_level),
     });
     writer.put(Object::Database(database.into()));
     Ok(())

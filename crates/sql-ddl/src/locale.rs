@@ -1,6 +1,5 @@
 //! The locale of a new database.
 
-use quorate_range_placement::FormatLevel;
 use quorate_sql_parser::ddl::Parameter;
 use quorate_sql_schema::{Database, Locale, Provider};
 use quorate_sql_types::{Collation, Notice, Result, SqlError, SqlState};
@@ -12,8 +11,8 @@ pub(crate) const OPTIONS: [&str; 6] =
     ["builtin_locale", "icu_locale", "lc_collate", "lc_ctype", "locale", "locale_provider"];
 
 /// What a new database stores. `None` is the locale C.
-pub(crate) async fn database_locale(
-    writer: &mut Writer<'_>,
+pub(crate) fn database_locale(
+    writer: &Writer<'_>,
     notices: &mut Notices<'_>,
     options: &[Parameter],
     template: Option<&Database>,
@@ -33,13 +32,7 @@ pub(crate) async fn database_locale(
 
     let locale = chosen(&writer.catalog().default_locale(), options)?;
     warn_of_unknown_language(notices, &locale);
-    // Level 1 accepts other names for C, although it cannot store them.
-    let is_level_1 = writer.format_level() < FormatLevel::TWO;
-    if locale == Locale::c() || (is_level_1 && locale.rules == Collation::C) {
-        return Ok(None);
-    }
-    writer.require_level(FormatLevel::TWO, "a locale other than C").await?;
-    Ok(Some(locale))
+    Ok((locale != Locale::c()).then_some(locale))
 }
 
 pub(crate) fn warn_of_unknown_language(notices: &mut Notices<'_>, locale: &Locale) {
@@ -65,7 +58,7 @@ fn chosen(default: &Locale, options: &[Parameter]) -> Result<Locale> {
     for (option, own, word) in
         [("icu_locale", Provider::Icu, "icu"), ("builtin_locale", Provider::Builtin, "builtin")]
     {
-        // Release 0.3.0 has accepted BUILTIN_LOCALE 'C' by itself.
+        // Unlike PostgreSQL, this accepts C under the option of another provider.
         if provider != own && get(option).is_some_and(|name| !is_c(name)) {
             let option = option.to_uppercase();
             return Err(error!(INVALID_OBJECT_DEFINITION, "{option} needs LOCALE_PROVIDER {word}"));

@@ -369,14 +369,14 @@ async fn try_lock_to_analyze(statement: &mut Statement<'_>, table: Oid) -> Resul
     statement.transaction().begin_ddl().await.map(|()| false)
 }
 
-pub(crate) async fn set_statistics_target(
+pub(crate) fn set_statistics_target(
     writer: &mut Writer<'_>,
     notices: &mut Notices<'_>,
     mut table: Arc<Table>,
     column: &str,
     target: i64,
 ) -> Result<()> {
-    let target = checked_target(writer, notices, target).await?;
+    let target = checked_target(notices, target)?;
     let position = position_of(&table, column)?;
     Arc::make_mut(&mut table).columns[position].statistics_target = target;
     writer.put_relation(Relation::Table(table));

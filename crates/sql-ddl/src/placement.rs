@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_range_placement::{FormatLevel, NodeState, Rule};
+use quorate_range_placement::{NodeState, Rule};
 use quorate_sql_schema::{Catalog, Object, Relation, Settings, Table};
 use quorate_sql_store::{Claim, ClusterSetting, cluster_rule, rule_options, table_rule};
 use quorate_sql_types::{Notice, Result, SqlState};
@@ -34,18 +34,6 @@ pub(crate) async fn alter_system(
         });
     }
     let setting = ClusterSetting::all().find(|setting| Some(setting.name()) == name);
-    if let Some(name) = name.filter(|_| value.is_some()) {
-        let level = setting.map_or(FormatLevel::TWO, ClusterSetting::level);
-        if level > writer.format_level() {
-            writer.require_level(level, &format!("ALTER SYSTEM SET {name}")).await?;
-        }
-    }
-    if let Some(new @ (ClusterSetting::BackupRecipients | ClusterSetting::BackupRetryTime)) =
-        setting
-        && value.is_some()
-    {
-        writer.require_level(FormatLevel::TWO, new.name()).await?;
-    }
     writer.locks.claim(&[Claim::Settings]).await?;
     let mut values = writer.catalog().settings().0.clone();
     match (name, value) {

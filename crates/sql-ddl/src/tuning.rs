@@ -7,7 +7,6 @@ use quorate_sql_schema::{
     Catalog, Column, ColumnStorage, ColumnTuning, Compression, KeySource, Privileges, Relation,
     Table, TableLock, Wait, oids,
 };
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Notice, Result, SqlState};
 
 use crate::errors::wrong_kind;
@@ -29,7 +28,7 @@ pub(crate) fn lock_mode(tuning: &Tuning) -> TableLock {
     }
 }
 
-pub(crate) async fn tune(
+pub(crate) fn tune(
     writer: &mut Writer<'_>,
     notices: &mut Notices<'_>,
     mut relation: Relation,
@@ -42,17 +41,16 @@ pub(crate) async fn tune(
         }
         (Relation::Table(table), Tuning::Column(name, clause)) => {
             let position = position_of(table, name)?;
-            tune_column(writer, &mut Arc::make_mut(table).columns[position], clause).await?;
+            tune_column(&mut Arc::make_mut(table).columns[position], clause)?;
         }
         (Relation::Table(table), Tuning::ClusterOn(name)) => {
-            writer.require_level(FormatLevel::TWO, "CLUSTER").await?;
             name.iter().try_for_each(|name| check_clusterable(writer.catalog(), table, name))?;
             for index in &mut Arc::make_mut(table).indexes {
                 index.is_clustered = Some(&index.name) == name.as_ref();
             }
         }
         (Relation::Index(table, place), Tuning::KeyStatistics(number, target)) => {
-            let target = checked_target(writer, notices, *target).await?;
+            let target = checked_target(notices, *target)?;
             *key_target(Arc::make_mut(table), *place, *number)? = target;
         }
         (Relation::Table(_), Tuning::KeyStatistics(..)) => {
@@ -67,12 +65,7 @@ pub(crate) async fn tune(
     Ok(())
 }
 
-pub(crate) async fn tune_column(
-    writer: &mut Writer<'_>,
-    column: &mut Column,
-    clause: &ColumnClause,
-) -> Result<()> {
-    writer.require_level(FormatLevel::TWO, "a column's tuning clause").await?;
+pub(crate) fn tune_column(column: &mut Column, clause: &ColumnClause) -> Result<()> {
     let mut tuning = column.tuning.take().unwrap_or_default();
     match clause {
         ColumnClause::Storage(word) => tuning.storage = storage(column, word)?,
@@ -89,11 +82,7 @@ pub(crate) async fn tune_column(
 }
 
 /// The value of SET STATISTICS as descriptors have it.
-pub(crate) async fn checked_target(
-    writer: &mut Writer<'_>,
-    notices: &mut Notices<'_>,
-    target: i64,
-) -> Result<Option<u32>> {
+pub(crate) fn checked_target(notices: &mut Notices<'_>, target: i64) -> Result<Option<u32>> {
     if target < -1 {
         return Err(error!(INVALID_PARAMETER_VALUE, "statistics target {target} is too low"));
     }
@@ -101,12 +90,11 @@ pub(crate) async fn checked_target(
         let warning = format!("lowering statistics target to {STATISTICS_TARGET_MAX}");
         notices.push(Notice::warning(SqlState::INVALID_PARAMETER_VALUE, warning));
     }
-    writer.require_level(FormatLevel::TWO, "SET STATISTICS").await?;
     Ok(target.min(STATISTICS_TARGET_MAX).try_into().ok())
 }
 
 /// SET STATISTICS for a named column of an index.
-pub(crate) async fn tune_key(
+pub(crate) fn tune_key(
     writer: &mut Writer<'_>,
     notices: &mut Notices<'_>,
     table: Arc<Table>,
@@ -122,7 +110,6 @@ pub(crate) async fn tune_key(
         ));
     };
     tune(writer, notices, Relation::Index(table, place), &Tuning::KeyStatistics(key + 1, target))
-        .await
 }
 
 /// Rows stay in the order of their primary key, so this only marks the index.
@@ -144,9 +131,7 @@ pub(crate) async fn cluster(
             check_clusterable(writer.catalog(), &table, name)?;
             cluster_leaves(writer, notices, inputs, &table, name).await
         }
-        Some(_) => {
-            tune(writer, notices, Relation::Table(table), &Tuning::ClusterOn(index.clone())).await
-        }
+        Some(_) => tune(writer, notices, Relation::Table(table), &Tuning::ClusterOn(index.clone())),
         None if table.indexes.iter().any(|index| index.is_clustered) => Ok(()),
         None => Err(error!(
             UNDEFINED_OBJECT,

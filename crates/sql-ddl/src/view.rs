@@ -10,7 +10,6 @@ use quorate_sql_parser::ddl::{CreateView, Persistence, ValueSource};
 use quorate_sql_schema::{
     Catalog, Column, NamedCollation, Object, Relation, StoredSql, TableLock, View, Wait,
 };
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::Result;
 
 use crate::errors::wrong_kind;
@@ -92,13 +91,10 @@ pub(crate) async fn set_view_default(
         Some(ValueSource::Default(default))
             if default.tree.kind != ExprKind::Null || column.ty.is_domain() =>
         {
-            writer.require_level(FormatLevel::TWO, "a default of a view").await?;
-            let sql =
+            let described =
                 bind_table_expression(writer, host, &table, default, Purpose::Default(column))
-                    .await?
-                    .sql;
-            // That also keeps a restore from bringing it to format level 1.
-            Some(StoredSql { function_level: sql.function_level.max(Some(2)), ..sql })
+                    .await?;
+            Some(described.sql)
         }
         Some(ValueSource::Default(_)) | None => None,
         Some(_) => return Err(wrong_kind(&Relation::View(view), "table")),

@@ -10,8 +10,8 @@ use quorate_sql_types::{LargeRef, Result, SqlState, Value};
 use crate::service::Shared;
 use crate::{Detail, Event, Side, SpilledValues};
 
-/// A slot sends a value up to this size with each update, even if it is unchanged. Such a value fits into
-/// a row of level 1, whose consumers need not know the mark for unchanged values.
+/// A slot sends a value up to this size with each update, even if it is unchanged. So only consumers
+/// of larger values must know the mark for unchanged ones.
 const REPEATED_BYTES_MAX: u32 = 2 << 20;
 /// The pauses before a lack of memory ends a feed: 30 seconds in all.
 const MEMORY_WAITS_MAX: usize = 150;

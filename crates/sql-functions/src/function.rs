@@ -87,9 +87,10 @@ impl Function {
         self.entry.class == Class::Operator
     }
 
-    /// The format level that a stored call needs. `None` if every release has the function.
-    pub fn since_level(&self) -> Option<u32> {
-        self.definition.since_level.or_else(|| self.entry.extension()?.since_level)
+    /// The format level that a stored call needs.
+    pub fn since_level(&self) -> u32 {
+        let own = self.definition.since_level;
+        self.entry.extension().map_or(own, |extension| extension.since_level.max(own))
     }
 
     /// Whether it is quick enough to run at a range.

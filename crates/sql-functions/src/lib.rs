@@ -44,7 +44,7 @@ pub use hosted::large_object::LargeObjectFunction;
 pub use hosted::monitoring::CounterScope;
 pub use hosted::window::WindowFunction;
 pub use index_test::IndexTest;
-pub use json::path::{check_patterns, has_datetime_template};
+pub use json::path::check_patterns;
 pub use json::standard::{Fallback, JsonQuery, JsonTable, JsonVariable, NestedPath};
 pub use json::standard::{Occasion, Outcome, SqlJson, blames_value};
 pub use named::{Argument, arrange_arguments};

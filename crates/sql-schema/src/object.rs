@@ -148,7 +148,7 @@ pub struct Extension {
     pub name: String,
     /// The schema in which its functions appear.
     pub schema: Oid,
-    /// The format level that introduced it, if not the first. Level 1 cannot store this field.
+    /// A cluster below this format level cannot store it. Without one, any cluster can.
     pub since_level: Option<u32>,
 }
 

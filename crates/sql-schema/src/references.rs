@@ -15,7 +15,7 @@ mod user_type;
 use std::mem::take;
 use std::sync::Arc;
 
-use quorate_sql_types::{CollationId, EnumValue, Oid, Record, Type, Value};
+use quorate_sql_types::{BASE_LEVEL, CollationId, EnumValue, Oid, Record, Type, Value};
 
 use crate::DependencyKind::{self, Automatic, Internal, Normal};
 use crate::{Acl, AclItem, Address, Binding, Check, CollationBinding, Column, ColumnId, Composite};
@@ -45,23 +45,11 @@ impl Object {
         Walk::new(new_oid).object(self);
     }
 
-    /// Whether a node of format level 1 would misread it, although the format can hold it. That node
-    /// takes a row type for an enum, and any collation for the order of bytes. It lacks `refcursor`.
-    pub fn would_mislead_level_1(&self) -> bool {
+    /// The format level that its newest function, type or extension needs.
+    pub fn needed_level(&self) -> u32 {
         let mut walk = Walk::new(&|oid| oid);
         walk.object(&mut self.clone());
-        walk.has_new_type
-            || walk.has_new_collation
-            || matches!(self, Self::Table(table) if table.has_option_since_level_2())
-            || self.oids().contains(&oids::CHECKPOINT)
-    }
-
-    /// The format level that its newest function, type or extension needs. `None` if every release
-    /// has them.
-    pub fn function_level(&self) -> Option<u32> {
-        let mut walk = Walk::new(&|oid| oid);
-        walk.object(&mut self.clone());
-        walk.function_level
+        walk.level
     }
 
     /// Objects that are certainly in its database. A constant can hold the OID of any other.
@@ -169,10 +157,8 @@ struct Walk<'a> {
     at: Address,
     references: Vec<Reference>,
     skips_constants: bool,
-    has_new_type: bool,
-    has_new_collation: bool,
     /// The format level that the newest function, type or extension so far needs.
-    function_level: Option<u32>,
+    level: u32,
 }
 
 impl<'a> Walk<'a> {
@@ -182,9 +168,7 @@ impl<'a> Walk<'a> {
             at: Address::of(0),
             references: Vec::new(),
             skips_constants: false,
-            has_new_type: false,
-            has_new_collation: false,
-            function_level: None,
+            level: BASE_LEVEL,
         }
     }
 
@@ -213,10 +197,13 @@ impl<'a> Walk<'a> {
         }
     }
 
+    fn needs_level(&mut self, level: u32) {
+        self.level = self.level.max(level);
+    }
+
     fn needs_type(&mut self, ty: &mut Type) {
         *ty = ty.renumbered(self.new_oid);
-        self.has_new_type |= ty.leaf().is_composite();
-        self.function_level = self.function_level.max(ty.since_level());
+        self.needs_level(ty.since_level());
         Address::of_type(*ty).into_iter().for_each(|needed| self.needs(needed, Normal));
         ty.extension().into_iter().for_each(|name| self.needs_extension(name));
     }
@@ -227,7 +214,6 @@ impl<'a> Walk<'a> {
     }
 
     fn needs_collation(&mut self, id: &mut CollationId) {
-        self.has_new_collation |= NamedCollation::name_at_level_1(*id).is_none();
         if id.0 >= oids::FIRST_FREE {
             self.needs_object(&mut id.0, Normal);
         }
@@ -278,10 +264,7 @@ impl<'a> Walk<'a> {
                 self.header(oid, schema, owner);
             }
             Object::Properties(properties) => self.properties(Arc::make_mut(properties)),
-            Object::Settings(settings) => {
-                settings.0.iter().for_each(|(name, value)| self.setting(name, value));
-            }
-            Object::Statistics(_) => {}
+            Object::Settings(_) | Object::Statistics(_) => {}
         }
     }
 
@@ -323,7 +306,6 @@ impl<'a> Walk<'a> {
             name: _, typmod: _,
         } = column;
         self.at.part = Part::Column(*id);
-        self.has_new_type |= ty.since_level().is_some();
         self.needs_type(ty);
         collation.iter_mut().for_each(|id| self.needs_collation(id));
         *missing = renumbered_value(missing, self.new_oid);
@@ -414,10 +396,9 @@ impl<'a> Walk<'a> {
             }
             #[rustfmt::skip]
             let IndexColumn {
-                source, collation, exclusion,
+                source, collation, exclusion: _,
                 order: _, class: _, class_oid: _, class_options: _, key_collation: _,
             } = column;
-            self.function_level = self.function_level.max(exclusion.map(|_| 3));
             collation.iter_mut().for_each(|id| self.needs_collation(id));
             if let KeySource::Expression(expression) = source {
                 let KeyExpression { sql, ty, collation, typmod: _, name: _, statistics_target: _ } =
@@ -497,7 +478,7 @@ impl<'a> Walk<'a> {
             routines, casts, function_level,
             text: _, row: _, default_collation: _, key_names: _, routine_name: _,
         } = sql;
-        self.function_level = self.function_level.max(*function_level);
+        self.needs_level(function_level.unwrap_or(BASE_LEVEL));
         if self.skips_constants {
             literals.clear();
             bindings.retain(|binding| !binding.columns.is_empty());
@@ -565,8 +546,7 @@ impl<'a> Walk<'a> {
         let Properties { object, acl, column_acls, comments, default_acls, settings } = properties;
         self.renumber([object]);
         acl.iter_mut().chain(column_acls.values_mut()).for_each(|acl| self.acl(acl));
-        for SessionDefault { database, name, value } in settings {
-            self.setting(name, value);
+        for SessionDefault { database, name: _, value: _ } in settings {
             self.renumber(database);
         }
         for DefaultAcl { oid, creator, acl, kind: _ } in default_acls {

@@ -14,9 +14,7 @@ use quorate_sql_types::{Result, SqlError, Type, Value, codec};
 use crate::StorageId;
 
 const PLAIN_FORMAT: u8 = 1;
-/// Since level 2.
 const UPDATED_FORMAT: u8 = 2;
-/// Since level 2.
 const LARGE_FORMAT: u8 = 3;
 /// Lower transaction IDs have special meanings in PostgreSQL.
 const FIRST_XID: u64 = 3;
@@ -42,7 +40,7 @@ pub struct RowHeader {
     pub id: RowId,
     /// Whether its primary key has ever changed, so that it has a forward. False in entries.
     pub has_moved: bool,
-    /// Grows with each update at format level 2 or later. 0 in entries.
+    /// Grows with each update. It is 0 in entries, and in rows that format level 1 has left.
     pub revision: u64,
 }
 
@@ -91,10 +89,10 @@ impl RowHeader {
     pub fn begin(self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(128);
         bytes.push(if self.revision > 0 { UPDATED_FORMAT } else { PLAIN_FORMAT });
-        codec::put_varint(self.id.epoch << 1 | u64::from(self.has_moved), &mut bytes);
-        codec::put_varint(self.id.number, &mut bytes);
+        codec::put_varint(&mut bytes, self.id.epoch << 1 | u64::from(self.has_moved));
+        codec::put_varint(&mut bytes, self.id.number);
         if self.revision > 0 {
-            codec::put_varint(self.revision, &mut bytes);
+            codec::put_varint(&mut bytes, self.revision);
         }
         bytes
     }

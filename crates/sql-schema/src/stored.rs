@@ -28,8 +28,8 @@ pub struct StoredSql {
     pub key_names: Vec<String>,
     /// In a routine's body, the name that can qualify an argument.
     pub routine_name: Option<String>,
-    /// The format level that its newest function or type needs. Level 1 cannot store this field, so
-    /// commits and restores refuse such a text until the level has risen.
+    /// The format level that its newest function or type needs. Commits and restores refuse the text
+    /// below that level. The binder also reads it: below 3, `t.xmin` can call a function.
     pub function_level: Option<u32>,
     /// The row types whose fields it reads or builds, unless it also names their relations.
     pub row_types: Vec<Binding>,

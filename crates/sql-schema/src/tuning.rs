@@ -6,16 +6,6 @@ use quorate_sql_types::{Oid, quote_identifier};
 
 use crate::{Catalog, ColumnId, Object, SearchPath, StoredSql, Table};
 
-/// The beginnings of the storage parameters that format level 1 refuses.
-const OPTIONS_SINCE_LEVEL_2: [&str; 6] = [
-    Table::TOAST_PREFIX,
-    "autovacuum_freeze",
-    "autovacuum_multixact",
-    "user_catalog_table",
-    "vacuum_index_cleanup",
-    "vacuum_max_eager",
-];
-
 /// The tuning clauses of a column.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ColumnTuning {
@@ -90,12 +80,6 @@ impl Table {
     /// The name in that row.
     pub fn toast_name(&self) -> String {
         format!("pg_toast_{}", self.oid)
-    }
-
-    pub(crate) fn has_option_since_level_2(&self) -> bool {
-        let is_new =
-            |option: &String| OPTIONS_SINCE_LEVEL_2.iter().any(|new| option.starts_with(new));
-        self.options.iter().any(is_new)
     }
 }
 

@@ -29,7 +29,7 @@ use quorate_sql_types::{
 };
 
 use crate::channels::Channels;
-use crate::identity::{admit_reads, admit_views};
+use crate::identity::admit_views;
 use crate::logging::SessionLog;
 use crate::notices::Outbox;
 use crate::planning::{PlanNotes, SessionFacts};
@@ -400,7 +400,7 @@ impl Host for Environment {
 
     fn check_plan(&self, plan: &Plan) -> Result<()> {
         admit_views(&plan.relations, &self.settings.current, &self.catalog)?;
-        admit_reads(plan, &self.service.store)
+        plan.refusal.clone().map_or(Ok(()), Err)
     }
 
     fn check_execute(&self, routines: &[Oid]) -> Result<()> {

@@ -6,9 +6,7 @@ use quorate_sql_catalog::{SqlText, UserAccess};
 use quorate_sql_functions::SettingScope;
 use quorate_sql_parser::access::Access;
 use quorate_sql_parser::ddl::{Ddl, SettingChange};
-use quorate_sql_plan::Plan;
 use quorate_sql_schema::{Catalog, Privileges, Relation, RelationUse, Role, SessionDefault, oids};
-use quorate_sql_store::{FormatLevel, Store};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::Login;
@@ -17,7 +15,6 @@ use crate::functions::denied;
 use crate::reads::position_of;
 use crate::settings::{
     Context, Definition, MAX_STALENESS, Origin, READ_AT, Values, checked_system_setting,
-    is_of_level_two,
 };
 
 /// The SQLSTATEs of constraints and of WITH CHECK OPTION.
@@ -28,18 +25,6 @@ pub(crate) const AUTHORIZATION: &str = "session_authorization";
 /// Whether changing this setting needs the current catalog.
 pub(crate) fn names_a_role(setting: &str) -> bool {
     [ROLE, AUTHORIZATION].iter().any(|known| known.eq_ignore_ascii_case(setting))
-}
-
-/// The setting that ALTER ROLE or ALTER DATABASE stores, if nodes of format level 1 lack it.
-pub(crate) fn new_stored_setting(ddl: &Ddl) -> Option<&str> {
-    let Ddl::Access(access) = ddl else { return None };
-    let Access::SetDefault(default) = &**access else { return None };
-    let name = match &default.change {
-        SettingChange::Assign(assignment) if !assignment.values.is_empty() => &assignment.name,
-        SettingChange::FromCurrent(name) => name,
-        _ => return None,
-    };
-    is_of_level_two(name).then_some(name)
 }
 
 /// The least specific come first.
@@ -240,20 +225,6 @@ pub(crate) fn qualified_value(
         let message = format!("invalid value for parameter \"{name}\": \"{value}\"");
         SqlError::invalid_parameter(message)
     })
-}
-
-/// The checks that a query needs, also within DDL.
-pub(crate) fn admit_reads(plan: &Plan, store: &Store) -> Result<()> {
-    if let Some(refusal) = &plan.refusal {
-        return Err(refusal.clone());
-    }
-    let node = store.node();
-    if plan.reads_system_columns && node.format_level() < FormatLevel::TWO {
-        let message = "ctid, xmin and xmax are not available yet: they need format level 2";
-        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-            .with_hint("The view quorate.nodes shows the release of each node."));
-    }
-    Ok(())
 }
 
 /// Follows `restrict_nonsystem_relation_kind`. With it, pg_dump runs no code of a user who replaces

@@ -1,6 +1,5 @@
 //! The locale that a new cluster begins with, and the databases that probably need another than C.
 
-use quorate_range_placement::FormatLevel;
 use quorate_sql_bind::{Purpose, Scope, compile_domain_check, compile_expression};
 use quorate_sql_plan::expr::{Derivation, Expr, Op};
 use quorate_sql_schema::{Catalog, Database, Locale, Object, Relation, SearchPath, Settings};
@@ -19,11 +18,6 @@ pub fn check_locale(name: &str) -> Result<()> {
     Locale::named(name).map(drop)
 }
 
-/// Whether a new cluster has to store this locale, which takes format level 2.
-pub fn is_stored_locale(name: &str) -> bool {
-    Locale::named(name).is_ok_and(|locale| locale != Locale::c())
-}
-
 /// The founding writes the first version.
 fn is_untouched(catalog: &Catalog) -> bool {
     catalog.version().committed == 1
@@ -39,7 +33,7 @@ impl Service {
     /// The locale that this catalog still waits for.
     pub(crate) fn pending_locale(&self, catalog: &Catalog) -> Option<&str> {
         let name = self.founding_locale.get().filter(|_| is_untouched(catalog))?;
-        is_stored_locale(name).then_some(name)
+        Locale::named(name).is_ok_and(|locale| locale != Locale::c()).then_some(name)
     }
 
     pub(crate) async fn apply_founding_locale(&self, name: &str) -> Result<()> {
@@ -52,7 +46,6 @@ impl Service {
         if !is_untouched(&catalog) {
             return Ok(());
         }
-        transaction.require_level(FormatLevel::TWO, "--locale").await?;
         let first = Database { locale: Some(locale), ..Database::clone(first) };
         let default = (ClusterSetting::DefaultLocale.name().into(), name.into());
         transaction.put(Object::Database(first.into()));

@@ -32,7 +32,6 @@ pub fn run_seed(seed: u64, length: Micros, detail: Detail) -> Report {
         |config| configure(config, history_ms, &mut for_config),
         |mut cluster| {
             let services = Services::start(&mut cluster)?;
-            // Every third seed begins at a format level without routines.
             let mix = match seed % 6 {
                 0 | 2 => Job::LEAGUE,
                 1 | 3 => Job::BANK,

@@ -49,13 +49,12 @@ pub use placement::{
     BackupSettings, ClusterSetting, DroppedData, KeyNames, MoveRow, NodeRow, Quantity, Retention,
     Sizes, SpanName, Unit, check_rule_count, cluster_rule, node_rows, rule_options, table_rule,
 };
-pub use quorate_range_placement::FormatLevel;
 pub use quorate_range_txn::Isolation;
 pub use routines::{DdlMark, StatementView};
 pub use rows::{
     LoneChange, LoneResult, LoneStatement, Originals, ParentKeys, SkippedRows, is_about_row,
 };
-pub use schema::{Claim, EarlyLocks, Needs};
+pub use schema::{Claim, EarlyLocks, Needs, stored_catalog};
 pub use sequences::Position;
 pub use services::{IndexProgram, PlainFormat, Services};
 pub use sessions::{

@@ -35,9 +35,9 @@ pub(crate) enum Question {
     Nudge,
     /// Does this owner still use its slot?
     SlotOwner(Owner),
-    /// Level 2: to the node that has last had the counter, before the caller has read its row.
+    /// To the node that has last had the counter, before the caller has read its row.
     Offer(Draw),
-    /// Level 2: like `Release`, with the change of the catalog that the transaction has committed.
+    /// Like `Release`, with the change of the catalog that the transaction has committed.
     ReleaseWith(Vec<RequestId>, Delta),
 }
 
@@ -49,7 +49,7 @@ pub(crate) enum MemberQuestion {
     Requests,
     /// Which of these advisory tickets conflict with the mode, after a wait?
     Tickets { numbers: Vec<u64>, mode: TableLock, wait_ms: u64 },
-    /// Level 3: which is the member's lowest transaction ID that this snapshot cannot rely on?
+    /// Which is the member's lowest transaction ID that this snapshot cannot rely on?
     IdBound(Timestamp),
 }
 

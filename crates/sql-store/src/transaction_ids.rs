@@ -41,13 +41,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use quorate_range_placement::{FormatLevel, NodeNumber, Timestamp};
+use quorate_range_placement::{NodeNumber, Timestamp};
 use quorate_range_txn::{self as txn, Epoch, Isolation, Pass};
 use quorate_sql_resources::on_demand;
 
 use crate::errors::{self, Attempt};
 use crate::format::keys;
-use crate::level::require_level;
 use crate::message::{Answer, MemberQuestion};
 use crate::rows::RowAccess;
 use crate::schema::{BanScope, Head};
@@ -214,7 +213,6 @@ impl OwnId {
 }
 
 async fn bound_at(shared: &Shared, snapshot: Timestamp) -> Attempt<Timestamp> {
-    require_bounds(shared).await?;
     let mut reader = shared.node.transactions().begin_at(snapshot).await?;
     let head = Head::of(reader.get(keys::head()).await?)?;
     let no_bound = |detail: &str| {
@@ -254,7 +252,6 @@ pub(crate) async fn member_bound(
 
 /// Expels the members that seem to be gone, and fences all former ones. Later snapshots then have a bound.
 pub(crate) async fn fence_lost_members(shared: &Shared) -> Attempt {
-    require_bounds(shared).await?;
     let mut head = shared.refresh().await?;
     let mut silent = head.members.clone();
     silent.retain(|member| {
@@ -287,11 +284,6 @@ async fn fence(shared: &Shared, departed: &[Pass]) -> Attempt {
         }
     }
     Ok(())
-}
-
-/// Nodes of earlier releases list no IDs.
-async fn require_bounds(shared: &Shared) -> Attempt {
-    Ok(require_level(&shared.node, FormatLevel::THREE, "pg_current_snapshot").await?)
 }
 
 async fn new_timestamp(shared: &Shared) -> Result<Timestamp, txn::Error> {

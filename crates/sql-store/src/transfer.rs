@@ -11,7 +11,7 @@ use quorate_sql_schema::{Catalog, Object, Relation, StorageId};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, work};
 
 use crate::errors::{Attempt, Fault};
-use crate::format::row::{Header, convert_values, without_revision};
+use crate::format::row::{Header, convert_values};
 use crate::format::{descriptor, keys, record};
 use crate::rows::{Bulk, Item, RowAccess};
 use crate::schema::Head;
@@ -64,8 +64,7 @@ pub fn is_counter(key: &[u8]) -> bool {
 /// Fails if the value is damaged.
 pub fn moved_value(
     key: &[u8],
-    mut value: Bytes,
-    level: crate::FormatLevel,
+    value: Bytes,
     conversion: Option<Conversion<'_>>,
     row_number: &mut u64,
 ) -> Result<Bytes> {
@@ -73,19 +72,11 @@ pub fn moved_value(
         return Ok(record::encode(&Counter { owner: None, ..record::decode(&value)? }));
     }
     if let Some(number) = keys::number_in_piece(key) {
-        if level < crate::FormatLevel::TWO {
-            let message = "the backup has large values, which need format level 2";
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-        }
         // Large values are named like rows. `put_copies` converts them.
         *row_number = number.max(*row_number);
         return Ok(value);
     }
-    let header = Header::of(&value)?;
-    *row_number = header.id.number.max(*row_number);
-    if header.revision > 0 && level < crate::FormatLevel::TWO {
-        value = without_revision(&value)?;
-    }
+    *row_number = Header::of(&value)?.id.number.max(*row_number);
     match conversion {
         Some(convert) => convert_values(&value, convert),
         None => Ok(value),

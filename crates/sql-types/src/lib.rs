@@ -65,3 +65,7 @@ pub use value::{
     SENT_BYTES_MAX, VALUE_BYTES_MAX, Value, announce_size, check_sent_size, check_size,
 };
 pub use volatility::Volatility;
+
+/// The lowest format level at which SQL runs. A type, function or extension that a later level adds
+/// declares that level as its `since_level`. All others have this one.
+pub const BASE_LEVEL: u32 = 3;

@@ -11,7 +11,7 @@ pub use self::kinds::{Category, TypeKind};
 use self::ranges::RANGE_MARK;
 use crate::base::{self, Readers};
 use crate::type_names::MARKER;
-use crate::{Collation, SqlError, SqlState};
+use crate::{BASE_LEVEL, Collation, SqlError, SqlState};
 
 /// The number of a type, a table or another object of the catalog.
 pub type Oid = u32;
@@ -55,7 +55,7 @@ struct Descriptor {
     /// Its strings compare in lower case.
     ignores_case: bool,
     /// No definition may use it below this format level. Its extension can have a level too.
-    since_level: Option<u32>,
+    since_level: u32,
 }
 
 const ARRAY: Descriptor = Descriptor {
@@ -66,7 +66,7 @@ const ARRAY: Descriptor = Descriptor {
     readers: Readers::of::<base::array::ArrayOps>(),
     extension: None,
     ignores_case: false,
-    since_level: None,
+    since_level: BASE_LEVEL,
 };
 
 macro_rules! types {
@@ -145,21 +145,21 @@ types! {
     REGPROC = 24, "regproc", "regproc", 4, Numeric, oid::OidOps, REGPROC_ARRAY = 1008;
     TEXT = 25, "text", "text", -1, String, string::TextOps, TEXT_ARRAY = 1009;
     OID = 26, "oid", "oid", 4, Numeric, oid::OidOps, OID_ARRAY = 1028;
-    TID = 27, "tid", "tid", 6, User, bytea::ByteaOps, TID_ARRAY = 1010 { since_level: Some(2) };
+    TID = 27, "tid", "tid", 6, User, bytea::ByteaOps, TID_ARRAY = 1010;
     XID = 28, "xid", "xid", 4, User, oid::OidOps, XID_ARRAY = 1011;
-    CID = 29, "cid", "cid", 4, User, oid::OidOps, CID_ARRAY = 1012 { since_level: Some(3) };
+    CID = 29, "cid", "cid", 4, User, oid::OidOps, CID_ARRAY = 1012;
     OIDVECTOR = 30, "oidvector", "oidvector", -1, Array, array::ArrayOps, OIDVECTOR_ARRAY = 1013;
     JSON = 114, "json", "json", -1, User, json::JsonOps, JSON_ARRAY = 199;
-    XML = 142, "xml", "xml", -1, User, xml::XmlOps, XML_ARRAY = 143 { since_level: Some(3) };
+    XML = 142, "xml", "xml", -1, User, xml::XmlOps, XML_ARRAY = 143;
     PG_NODE_TREE = 194, "pg_node_tree", "pg_node_tree", -1, Internal, string::TextOps;
-    POINT = 600, "point", "point", 16, Geometric, point::PointOps, POINT_ARRAY = 1017 { since_level: Some(3) };
+    POINT = 600, "point", "point", 16, Geometric, point::PointOps, POINT_ARRAY = 1017;
     CIDR = 650, "cidr", "cidr", -1, Network, network::InetOps, CIDR_ARRAY = 651;
     FLOAT4 = 700, "float4", "real", 4, Numeric, float::Float4Ops, FLOAT4_ARRAY = 1021;
     FLOAT8 = 701, "float8", "double precision", 8, Numeric, float::Float8Ops, FLOAT8_ARRAY = 1022;
     UNKNOWN = 705, "unknown", "unknown", -2, Unknown, string::TextOps;
-    MACADDR8 = 774, "macaddr8", "macaddr8", 8, User, mac_address::MacAddressOps, MACADDR8_ARRAY = 775 { since_level: Some(3) };
-    MONEY = 790, "money", "money", 8, Numeric, money::MoneyOps, MONEY_ARRAY = 791 { since_level: Some(3) };
-    MACADDR = 829, "macaddr", "macaddr", 6, User, mac_address::MacAddressOps, MACADDR_ARRAY = 1040 { since_level: Some(3) };
+    MACADDR8 = 774, "macaddr8", "macaddr8", 8, User, mac_address::MacAddressOps, MACADDR8_ARRAY = 775;
+    MONEY = 790, "money", "money", 8, Numeric, money::MoneyOps, MONEY_ARRAY = 791;
+    MACADDR = 829, "macaddr", "macaddr", 6, User, mac_address::MacAddressOps, MACADDR_ARRAY = 1040;
     INET = 869, "inet", "inet", -1, Network, network::InetOps, INET_ARRAY = 1041;
     ACLITEM = 1033, "aclitem", "aclitem", 16, User, string::TextOps, ACLITEM_ARRAY = 1034;
     BPCHAR = 1042, "bpchar", "character", -1, String, string::BpcharOps, BPCHAR_ARRAY = 1014;
@@ -170,10 +170,10 @@ types! {
     TIMESTAMPTZ = 1184, "timestamptz", "timestamp with time zone", 8, DateTime, temporal::TimestampTzOps, TIMESTAMPTZ_ARRAY = 1185;
     INTERVAL = 1186, "interval", "interval", 16, Timespan, temporal::IntervalOps, INTERVAL_ARRAY = 1187;
     TIMETZ = 1266, "timetz", "time with time zone", 12, DateTime, temporal::TimeTzOps, TIMETZ_ARRAY = 1270;
-    BIT = 1560, "bit", "bit", -1, BitString, bits::BitsOps, BIT_ARRAY = 1561 { since_level: Some(2) };
-    VARBIT = 1562, "varbit", "bit varying", -1, BitString, bits::BitsOps, VARBIT_ARRAY = 1563 { since_level: Some(2) };
+    BIT = 1560, "bit", "bit", -1, BitString, bits::BitsOps, BIT_ARRAY = 1561;
+    VARBIT = 1562, "varbit", "bit varying", -1, BitString, bits::BitsOps, VARBIT_ARRAY = 1563;
     NUMERIC = 1700, "numeric", "numeric", -1, Numeric, numeric::NumericOps, NUMERIC_ARRAY = 1231;
-    REFCURSOR = 1790, "refcursor", "refcursor", -1, User, string::TextOps, REFCURSOR_ARRAY = 2201 { since_level: Some(2) };
+    REFCURSOR = 1790, "refcursor", "refcursor", -1, User, string::TextOps, REFCURSOR_ARRAY = 2201;
     REGPROCEDURE = 2202, "regprocedure", "regprocedure", 4, Numeric, oid::OidOps, REGPROCEDURE_ARRAY = 2207;
     REGOPER = 2203, "regoper", "regoper", 4, Numeric, oid::OidOps, REGOPER_ARRAY = 2208;
     REGOPERATOR = 2204, "regoperator", "regoperator", 4, Numeric, oid::OidOps, REGOPERATOR_ARRAY = 2209;
@@ -182,41 +182,41 @@ types! {
     RECORD = 2249, "record", "record", -1, Pseudo, record::RecordOps, RECORD_ARRAY = 2287;
     ANYARRAY = 2277, "anyarray", "anyarray", -1, Pseudo, string::TextOps;
     VOID = 2278, "void", "void", 4, Pseudo, string::TextOps;
-    TRIGGER = 2279, "trigger", "trigger", 4, Pseudo, string::TextOps { since_level: Some(2) };
-    ANYELEMENT = 2283, "anyelement", "anyelement", 4, Pseudo, string::TextOps { since_level: Some(2) };
-    ANYNONARRAY = 2776, "anynonarray", "anynonarray", 4, Pseudo, string::TextOps { since_level: Some(2) };
+    TRIGGER = 2279, "trigger", "trigger", 4, Pseudo, string::TextOps;
+    ANYELEMENT = 2283, "anyelement", "anyelement", 4, Pseudo, string::TextOps;
+    ANYNONARRAY = 2776, "anynonarray", "anynonarray", 4, Pseudo, string::TextOps;
     UUID = 2950, "uuid", "uuid", 16, User, uuid::UuidOps, UUID_ARRAY = 2951;
-    TXID_SNAPSHOT = 2970, "txid_snapshot", "txid_snapshot", -1, User, bytea::ByteaOps, TXID_SNAPSHOT_ARRAY = 2949 { since_level: Some(3) };
+    TXID_SNAPSHOT = 2970, "txid_snapshot", "txid_snapshot", -1, User, bytea::ByteaOps, TXID_SNAPSHOT_ARRAY = 2949;
     PG_LSN = 3220, "pg_lsn", "pg_lsn", 8, User, lsn::LsnOps, PG_LSN_ARRAY = 3221;
-    ANYENUM = 3500, "anyenum", "anyenum", 4, Pseudo, string::TextOps { since_level: Some(2) };
-    TSVECTOR = 3614, "tsvector", "tsvector", -1, User, search::TsVectorOps, TSVECTOR_ARRAY = 3643 { since_level: Some(2) };
-    TSQUERY = 3615, "tsquery", "tsquery", -1, User, search::TsQueryOps, TSQUERY_ARRAY = 3645 { since_level: Some(2) };
+    ANYENUM = 3500, "anyenum", "anyenum", 4, Pseudo, string::TextOps;
+    TSVECTOR = 3614, "tsvector", "tsvector", -1, User, search::TsVectorOps, TSVECTOR_ARRAY = 3643;
+    TSQUERY = 3615, "tsquery", "tsquery", -1, User, search::TsQueryOps, TSQUERY_ARRAY = 3645;
     REGCONFIG = 3734, "regconfig", "regconfig", 4, Numeric, oid::OidOps, REGCONFIG_ARRAY = 3735;
     REGDICTIONARY = 3769, "regdictionary", "regdictionary", 4, Numeric, oid::OidOps, REGDICTIONARY_ARRAY = 3770;
     JSONB = 3802, "jsonb", "jsonb", -1, User, json::JsonbOps, JSONB_ARRAY = 3807;
     JSONPATH = 4072, "jsonpath", "jsonpath", -1, User, json::JsonPathOps, JSONPATH_ARRAY = 4073;
-    ANYRANGE = 3831, "anyrange", "anyrange", -1, Pseudo, range::RangeOps { since_level: Some(3) };
-    INT4RANGE = 3904, "int4range", "int4range", -1, Range, range::RangeOps, INT4RANGE_ARRAY = 3905 { since_level: Some(3) };
-    NUMRANGE = 3906, "numrange", "numrange", -1, Range, range::RangeOps, NUMRANGE_ARRAY = 3907 { since_level: Some(3) };
-    TSRANGE = 3908, "tsrange", "tsrange", -1, Range, range::RangeOps, TSRANGE_ARRAY = 3909 { since_level: Some(3) };
-    TSTZRANGE = 3910, "tstzrange", "tstzrange", -1, Range, range::RangeOps, TSTZRANGE_ARRAY = 3911 { since_level: Some(3) };
-    DATERANGE = 3912, "daterange", "daterange", -1, Range, range::RangeOps, DATERANGE_ARRAY = 3913 { since_level: Some(3) };
-    INT8RANGE = 3926, "int8range", "int8range", -1, Range, range::RangeOps, INT8RANGE_ARRAY = 3927 { since_level: Some(3) };
+    ANYRANGE = 3831, "anyrange", "anyrange", -1, Pseudo, range::RangeOps;
+    INT4RANGE = 3904, "int4range", "int4range", -1, Range, range::RangeOps, INT4RANGE_ARRAY = 3905;
+    NUMRANGE = 3906, "numrange", "numrange", -1, Range, range::RangeOps, NUMRANGE_ARRAY = 3907;
+    TSRANGE = 3908, "tsrange", "tsrange", -1, Range, range::RangeOps, TSRANGE_ARRAY = 3909;
+    TSTZRANGE = 3910, "tstzrange", "tstzrange", -1, Range, range::RangeOps, TSTZRANGE_ARRAY = 3911;
+    DATERANGE = 3912, "daterange", "daterange", -1, Range, range::RangeOps, DATERANGE_ARRAY = 3913;
+    INT8RANGE = 3926, "int8range", "int8range", -1, Range, range::RangeOps, INT8RANGE_ARRAY = 3927;
     REGNAMESPACE = 4089, "regnamespace", "regnamespace", 4, Numeric, oid::OidOps, REGNAMESPACE_ARRAY = 4090;
     REGROLE = 4096, "regrole", "regrole", 4, Numeric, oid::OidOps, REGROLE_ARRAY = 4097;
     REGCOLLATION = 4191, "regcollation", "regcollation", 4, Numeric, oid::OidOps, REGCOLLATION_ARRAY = 4192;
-    PG_SNAPSHOT = 5038, "pg_snapshot", "pg_snapshot", -1, User, bytea::ByteaOps, PG_SNAPSHOT_ARRAY = 5039 { since_level: Some(3) };
+    PG_SNAPSHOT = 5038, "pg_snapshot", "pg_snapshot", -1, User, bytea::ByteaOps, PG_SNAPSHOT_ARRAY = 5039;
     XID8 = 5069, "xid8", "xid8", 8, User, integer::IntegerOps, XID8_ARRAY = 271;
-    ANYCOMPATIBLE = 5077, "anycompatible", "anycompatible", 4, Pseudo, string::TextOps { since_level: Some(2) };
-    ANYCOMPATIBLEARRAY = 5078, "anycompatiblearray", "anycompatiblearray", -1, Pseudo, string::TextOps { since_level: Some(2) };
-    ANYCOMPATIBLENONARRAY = 5079, "anycompatiblenonarray", "anycompatiblenonarray", 4, Pseudo, string::TextOps { since_level: Some(2) };
-    ANYCOMPATIBLERANGE = 5080, "anycompatiblerange", "anycompatiblerange", -1, Pseudo, range::RangeOps { since_level: Some(3) };
-    HSTORE = 15310, "hstore", "hstore", -1, User, hstore::HstoreOps, HSTORE_ARRAY = 15311 { extension: Some("hstore"), since_level: Some(3) };
+    ANYCOMPATIBLE = 5077, "anycompatible", "anycompatible", 4, Pseudo, string::TextOps;
+    ANYCOMPATIBLEARRAY = 5078, "anycompatiblearray", "anycompatiblearray", -1, Pseudo, string::TextOps;
+    ANYCOMPATIBLENONARRAY = 5079, "anycompatiblenonarray", "anycompatiblenonarray", 4, Pseudo, string::TextOps;
+    ANYCOMPATIBLERANGE = 5080, "anycompatiblerange", "anycompatiblerange", -1, Pseudo, range::RangeOps;
+    HSTORE = 15310, "hstore", "hstore", -1, User, hstore::HstoreOps, HSTORE_ARRAY = 15311 { extension: Some("hstore") };
     LTREE = 15200, "ltree", "ltree", -1, User, ltree::PathOps, LTREE_ARRAY = 15201 { extension: Some("ltree") };
     LQUERY = 15202, "lquery", "lquery", -1, User, ltree::QueryOps, LQUERY_ARRAY = 15203 { extension: Some("ltree") };
     LTXTQUERY = 15204, "ltxtquery", "ltxtquery", -1, User, ltree::QueryOps, LTXTQUERY_ARRAY = 15205 { extension: Some("ltree") };
-    VECTOR = 15630, "vector", "vector", -1, User, vector::SingleOps, VECTOR_ARRAY = 15631 { extension: Some("vector"), since_level: Some(3) };
-    HALFVEC = 15632, "halfvec", "halfvec", -1, User, vector::HalfOps, HALFVEC_ARRAY = 15633 { extension: Some("vector"), since_level: Some(3) };
+    VECTOR = 15630, "vector", "vector", -1, User, vector::SingleOps, VECTOR_ARRAY = 15631 { extension: Some("vector") };
+    HALFVEC = 15632, "halfvec", "halfvec", -1, User, vector::HalfOps, HALFVEC_ARRAY = 15633 { extension: Some("vector") };
     CITEXT = 15900, "citext", "citext", -1, String, string::TextOps, CITEXT_ARRAY = 15901 { extension: Some("citext"), ignores_case: true };
 }
 
@@ -248,7 +248,7 @@ impl Type {
     }
 
     /// The format level from which every node knows it, or the type inside its domains and arrays.
-    pub fn since_level(self) -> Option<u32> {
+    pub fn since_level(self) -> u32 {
         self.leaf().descriptor().since_level
     }
 
@@ -525,7 +525,6 @@ impl Type {
             name: "range",
             category: Category::Range,
             readers: Readers::of::<base::range::RangeOps>(),
-            since_level: Some(3),
             ..ARRAY
         };
         built_in(self.oid()).unwrap_or_else(|| match self.kind() {

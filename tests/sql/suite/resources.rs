@@ -324,16 +324,32 @@ async fn the_largest_value_makes_the_round_trip() {
     assert_eq!(code(session.query("UPDATE t SET body = body || 'x'").await), "54000");
 }
 
-/// At level 1, a lock returns the whole row, however few columns the statement reads.
+/// Makes a row of about 1 MB from values that are too small to leave the row.
+struct Padding {
+    columns: String,
+    values: String,
+}
+
+impl Padding {
+    fn new() -> Self {
+        const COLUMNS: usize = 1200;
+        let columns = Vec::from_iter((0..COLUMNS).map(|number| format!("pad{number} text")));
+        Self { columns: columns.join(", "), values: ["repeat('x', 900)"; COLUMNS].join(", ") }
+    }
+}
+
 #[tokio::test]
 async fn wide_rows_are_locked_a_few_at_a_time() {
-    let cluster = start(1, &["--memory=128MiB", "--hold-format-level=1"]).await;
+    let cluster = start(1, &["--memory=128MiB"]).await;
     let session = &mut cluster.connect(0).await;
-    let tables = "CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1); \
-        CREATE TABLE wide (id int PRIMARY KEY, n int, body text, \
-            parent int REFERENCES parent ON UPDATE CASCADE ON DELETE CASCADE); \
-        INSERT INTO wide SELECT g, -g, repeat('x', 1000000), 1 FROM generate_series(1, 48) g";
-    rows(session, tables).await;
+    let Padding { columns, values } = Padding::new();
+    let tables = format!(
+        "CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1); \
+        CREATE TABLE wide (id int PRIMARY KEY, n int, \
+            parent int REFERENCES parent ON UPDATE CASCADE ON DELETE CASCADE, {columns}); \
+        INSERT INTO wide SELECT g, -g, 1, {values} FROM generate_series(1, 48) g"
+    );
+    rows(session, &tables).await;
     for order in ["id", "n", "id * 7 % 48"] {
         let select = format!("SELECT id FROM wide ORDER BY {order}");
         let expected = rows(session, &select).await;
@@ -346,7 +362,7 @@ async fn wide_rows_are_locked_a_few_at_a_time() {
         format!("UPDATE wide SET n = n + 1 FROM {twice} WHERE id = 1 + g % 48 RETURNING 1");
     assert_eq!(rows(session, &update).await.len(), 48);
     let merge = "MERGE INTO wide USING generate_series(1, 50) g ON id = g \
-        WHEN MATCHED THEN UPDATE SET n = n + id WHEN NOT MATCHED THEN INSERT VALUES (g, 1, '', 1)";
+        WHEN MATCHED THEN UPDATE SET n = n + id WHEN NOT MATCHED THEN INSERT VALUES (g, 1, 1)";
     rows(session, merge).await;
     rows(session, "UPDATE parent SET id = 2").await;
     assert_eq!(rows(session, "SELECT sum(n), sum(parent) FROM wide").await, ["50|100"]);
@@ -365,12 +381,15 @@ async fn wide_rows_are_locked_a_few_at_a_time() {
 
 #[tokio::test]
 async fn updates_of_wide_rows_through_one_index_do_not_deadlock() {
-    let cluster = start(1, &["--hold-format-level=1"]).await;
+    let cluster = start(1, &[]).await;
     let (first, second) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
-    let table = "CREATE TABLE t (id int PRIMARY KEY, k int, n int, body text); CREATE INDEX ON t (k); \
-        INSERT INTO t SELECT g, 4 - g, 0, repeat('x', 1100000) FROM generate_series(1, 3) g; \
-        INSERT INTO t SELECT g, g, 0, '' FROM generate_series(10, 2000) g; ANALYZE t";
-    rows(first, table).await;
+    let Padding { columns, values } = Padding::new();
+    let table = format!(
+        "CREATE TABLE t (id int PRIMARY KEY, k int, n int, {columns}); CREATE INDEX ON t (k); \
+        INSERT INTO t SELECT g, 4 - g, 0, {values} FROM generate_series(1, 3) g; \
+        INSERT INTO t SELECT g, g, 0 FROM generate_series(10, 2000) g; ANALYZE t (id, k, n)"
+    );
+    rows(first, &table).await;
     // The first update stops at its first row, and must have locked the others by then.
     rows(second, "SELECT pg_advisory_lock(1)").await;
     let update =

@@ -1,15 +1,11 @@
 //! Leads a run through its stages.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use quorate_process::units::format_size;
 use quorate_range_cluster::AdminError;
-use quorate_range_placement::{FormatLevel, Span};
 use quorate_range_txn::Error as RangeError;
 use quorate_sql_session::{BackupKind, Completion};
 use quorate_sql_types::SqlError;
 
-use super::copier::{Copier, Scope};
 use super::cuts::Cuts;
 use super::parts::Frontier;
 use super::run::{Origin, Remark, Run, Stage};
@@ -17,13 +13,12 @@ use super::seal;
 use super::takeover::{MARKER, follow};
 use super::worker::worker;
 use crate::error::{BackupError, Result, retry, retry_commit};
-use crate::format::{DataFile, Manifest, Name, Series};
+use crate::format::{Manifest, Name, Series};
 use crate::job::Job;
 use crate::ledger::{Base, Phase};
 use crate::listing::StoredBackups;
-use crate::parts::{self, Meter, Role, Signals};
+use crate::parts::{self, Role, Signals};
 use crate::repository::Wanted;
-use crate::site::LOOK_MS;
 use crate::words::time;
 
 /// Each backup and each restore reads all manifests of its chain.
@@ -75,7 +70,7 @@ impl<'a> Coordinator<'a> {
             address: repository.address().clone(),
             marker: String::new(),
             unix_ms: node.unix_ms(),
-            timeline: (node.format_level() >= FormatLevel::TWO).then_some(timeline),
+            timeline: Some(timeline),
             base: base.filter(|base| base.series == series),
             needs_rows: kind == BackupKind::Full,
             seals: 0,
@@ -104,7 +99,7 @@ impl<'a> Coordinator<'a> {
                 Err(error) => self.break_chain(error)?,
             },
         }
-        if let Some(stage) = self.run.stage().filter(|_| self.run.is_stored()) {
+        if let Some(stage) = self.run.stage() {
             self.run.marker = stage.name.marker(self.job.started);
             self.job.repository.files.put(self.run.marker.clone(), MARKER.into()).await?;
         }
@@ -147,10 +142,10 @@ impl<'a> Coordinator<'a> {
         let job = self.job;
         let failure = match self.write_stages().await {
             Ok(()) => None,
-            Err(BackupError::Abandoned) if self.run.is_stored() => {
+            Err(BackupError::Abandoned) => {
                 return follow(&job.site, self.run.full.at).await;
             }
-            Err(error) if self.run.is_stored() && error.may_pass() => {
+            Err(error) if error.may_pass() => {
                 job.suspend();
                 let hint = "The cluster continues the backup once it has recovered. \
                             Follow it with `quorate sql backup --wait`.";
@@ -188,18 +183,14 @@ impl<'a> Coordinator<'a> {
             Some(_) => job.begin_phase(Phase::CopyingChanges, None),
             None => job.begin_phase(Phase::CopyingRows, Some(cuts.bytes)),
         }
-        let (timeline, attempt) = (self.run.timeline.clone(), self.run.seals);
-        let mut manifest =
-            Manifest { name, after, files: Vec::new(), timeline, indexes: Vec::new() };
-        if self.run.is_stored() {
-            Box::pin(self.write_together(stage, cuts)).await?;
-            job.begin_phase(Phase::Finishing, None);
-            self.run.seals += 1;
-            self.run.save(store, None).await?;
-            manifest.indexes = seal::write_indexes(job, name, attempt).await?;
-        } else {
-            manifest.files = Box::pin(write_alone(job, stage)).await?;
-        }
+        let attempt = self.run.seals;
+        Box::pin(self.write_together(stage, cuts)).await?;
+        job.begin_phase(Phase::Finishing, None);
+        self.run.seals += 1;
+        self.run.save(store, None).await?;
+        let indexes = seal::write_indexes(job, name, attempt).await?;
+        let timeline = self.run.timeline.clone().unwrap_or_default();
+        let manifest = Manifest { name, after, files: Vec::new(), timeline, indexes };
         let bytes = seal::write_manifest(job, &manifest, attempt).await?;
         self.record(name, bytes).await
     }
@@ -208,9 +199,7 @@ impl<'a> Coordinator<'a> {
         let store = self.job.store();
         // Saved first, so that the run's end releases the hold.
         self.run.save(store, None).await?;
-        if self.run.is_stored() {
-            retry!(store, store.node().hold(self.run.hold()))?;
-        }
+        retry!(store, store.node().hold(self.run.hold()))?;
         Ok(())
     }
 
@@ -261,7 +250,7 @@ impl<'a> Coordinator<'a> {
             format_size(bytes),
             run.address
         )));
-        let location = run.address.ledger_name(store.node().format_level());
+        let location = run.address.ledger_name();
         let base = Base { location, name, bytes, unix_ms: run.unix_ms };
         run.save(store, Some(&base)).await?;
         let took_ms = store.node().unix_ms().saturating_sub(run.unix_ms);
@@ -279,32 +268,12 @@ impl<'a> Coordinator<'a> {
         let (job, Some(stage)) = (self.job, self.run.stage()) else { return };
         let discarding = async {
             // A deposed coordinator must not touch what its successor continues.
-            if (!self.run.is_stored() || job.confirm().await.is_ok())
+            if job.confirm().await.is_ok()
                 && let Ok(listing) = job.repository.list().await
             {
                 job.repository.delete(&listing, vec![stage.name]).await;
             }
         };
         job.site.within(DISCARDING_MS_MAX, Box::pin(discarding)).await;
-    }
-}
-
-/// At format level 1, the coordinator writes all files, and records none before the manifest.
-async fn write_alone(job: &Job, stage: Stage) -> Result<Vec<DataFile>> {
-    let (meter, scope) = (Meter::default(), Scope::read(job.store(), stage).await?);
-    let mut copier = Copier::open(&job.site, &meter, &scope, Span::all(), None).await?;
-    let mut writing = std::pin::pin!(async {
-        let mut files = Vec::new();
-        while let Some(packed) = copier.next_file().await? {
-            let number = files.len() as u32 + 1;
-            files.push(packed.write(&job.repository, stage.name.data_file(number), number).await?);
-        }
-        Ok(files)
-    });
-    loop {
-        match job.site.within(LOOK_MS, &mut writing).await {
-            Some(files) => return files,
-            None => job.advance_to(meter.bytes_read.load(Relaxed))?,
-        }
     }
 }

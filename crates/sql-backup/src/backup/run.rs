@@ -31,7 +31,7 @@ pub(crate) struct Run {
     /// A node that finds this file sees the same location as the first coordinator.
     pub(super) marker: String,
     pub(super) unix_ms: u64,
-    /// `None` at format level 1, where the run exists only in its coordinator's memory.
+    /// Always present. The option is part of the stored format.
     pub(super) timeline: Option<Timeline>,
     /// The backup on which it builds, until the changes are written.
     pub(super) base: Option<Name>,
@@ -85,10 +85,6 @@ impl Run {
         records::read(store, Record::Run.key()).await
     }
 
-    pub(super) fn is_stored(&self) -> bool {
-        self.timeline.is_some()
-    }
-
     /// `None` once all is written.
     pub(super) fn stage(&self) -> Option<Stage> {
         let changes = self.base.map(|base| Stage {
@@ -126,10 +122,8 @@ impl Run {
         }
         // Even unchanged, the ledger's new version makes a late commit of an earlier state fail.
         ledger.write(&mut transaction).await?;
-        if self.is_stored() {
-            transaction.write_covered(Record::Run.key(), Some(encode(self))).await?;
-            parts::set_stage(&mut transaction, self.stage()).await?;
-        }
+        transaction.write_covered(Record::Run.key(), Some(encode(self))).await?;
+        parts::set_stage(&mut transaction, self.stage()).await?;
         transaction.commit().await?;
         Ok(())
     }

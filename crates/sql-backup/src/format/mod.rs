@@ -31,7 +31,7 @@ pub(crate) use self::name::{Name, Role, Series};
 
 const MAGIC: &[u8; 8] = b"QRTSQLBK";
 const FORMAT: u32 = 2;
-/// A cluster at format level 1 writes this, which has no timeline and no indexes.
+/// Format level 1 wrote this, which has no timeline and no indexes.
 const FIRST_FORMAT: u32 = 1;
 const _: () = assert!(transfer::FORMAT == 1, "backups contain rows, so raise FORMAT too");
 
@@ -80,9 +80,9 @@ pub(crate) struct Manifest {
     pub(crate) after: Option<Timestamp>,
     /// Empty in format 2.
     pub(crate) files: Vec<DataFile>,
-    /// The doubtful times of the cluster up to this backup. `None` in format 1.
+    /// The doubtful times of the cluster up to this backup. Empty in format 1.
     #[serde(skip)]
-    pub(crate) timeline: Option<Timeline>,
+    pub(crate) timeline: Timeline,
     /// They list the data files. Empty in format 1.
     #[serde(skip)]
     pub(crate) indexes: Vec<IndexFile>,
@@ -143,11 +143,8 @@ pub(crate) fn checksum(bytes: &[u8]) -> Checksum {
 
 impl Manifest {
     pub(crate) fn encode(&self) -> Bytes {
-        let header = |format: u32| [&MAGIC[..], &format.to_le_bytes()].concat();
-        let encoded = match &self.timeline {
-            Some(timeline) => postcard::to_extend(&(self, timeline, &self.indexes), header(FORMAT)),
-            None => postcard::to_extend(self, header(FIRST_FORMAT)),
-        };
+        let header = [&MAGIC[..], &FORMAT.to_le_bytes()].concat();
+        let encoded = postcard::to_extend(&(self, &self.timeline, &self.indexes), header);
         let mut bytes = encoded.expect("postcard encodes our types");
         bytes.extend(checksum(&bytes));
         bytes.into()
@@ -163,7 +160,7 @@ impl Manifest {
             Ok(FIRST_FORMAT) => postcard::take_from_bytes(body),
             Ok(FORMAT) => {
                 postcard::take_from_bytes(body).map(|((manifest, timeline, indexes), rest)| {
-                    (Self { timeline: Some(timeline), indexes, ..manifest }, rest)
+                    (Self { timeline, indexes, ..manifest }, rest)
                 })
             }
             Ok(format) if format > FORMAT => return Err(Flaw::Newer(format)),

@@ -21,7 +21,7 @@ fn manifest() -> Manifest {
         name: name(),
         after: Some(name().chain),
         files: vec![file],
-        timeline: None,
+        timeline: Timeline::default(),
         indexes: Vec::new(),
     }
 }
@@ -29,41 +29,39 @@ fn manifest() -> Manifest {
 fn with_timeline() -> Manifest {
     let file = manifest().files.remove(0);
     let indexes = vec![IndexFile { attempt: 2, file, data_files: 3, data_bytes: 4 }];
-    Manifest { indexes, timeline: Some(Timeline::default().with_present(1000, 9000)), ..manifest() }
+    Manifest { indexes, timeline: Timeline::default().with_present(1000, 9000), ..manifest() }
 }
 
-fn unsealed(manifest: &Manifest) -> Vec<u8> {
-    manifest.encode().split_last_chunk::<32>().unwrap().0.into()
+/// The recorded manifest, with its checksum.
+fn first_format() -> Vec<u8> {
+    hex::decode(SAMPLE.lines().nth(1).unwrap()).unwrap()
+}
+
+fn unsealed(sealed: &[u8]) -> Vec<u8> {
+    sealed.split_last_chunk::<32>().unwrap().0.into()
 }
 
 fn decode_sealed(content: &[u8]) -> Result<Manifest, Flaw> {
     Manifest::decode(name(), &[content, &checksum(content)].concat())
 }
 
-/// Another release of the compressor may write other bytes, so the block is only read.
 #[test]
 fn format_1_stays_readable() {
-    let (head, block) = SAMPLE.trim_end().rsplit_once('\n').unwrap_or_default();
-    let found =
-        format!("{}\n{:x}\n{}", name().manifest(), manifest().encode(), name().data_file(1));
-    assert!(
-        found == head,
-        "the bytes are now:\n{found}\n{:x}",
-        Bytes::from(encode_block(&entries()))
-    );
-    let byte = |at| u8::from_str_radix(&block[at..at + 2], 16).unwrap();
-    let mut block = Bytes::from_iter((0..block.len()).step_by(2).map(byte));
-    assert_eq!(decode_block(&mut block).unwrap(), entries());
-    assert_eq!(decode_sealed(&unsealed(&manifest())), Ok(manifest()));
+    let [manifest_name, _, data_name, block] = Vec::from_iter(SAMPLE.lines())[..] else {
+        panic!("the sample has four lines");
+    };
+    assert_eq!([manifest_name, data_name], [name().manifest(), name().data_file(1)]);
+    assert_eq!(Manifest::decode(name(), &first_format()), Ok(manifest()));
+    assert_eq!(decode_block(&mut hex::decode(block).unwrap().into()).unwrap(), entries());
 }
 
 #[test]
 fn format_2_adds_the_timeline_and_indexes() {
-    let mut bytes = unsealed(&manifest());
+    let mut bytes = unsealed(&first_format());
     bytes[MAGIC.len()] = 2;
     bytes.extend(b"\x00\x01\x00\xa9\x46\x00\x00");
     bytes.extend([&[1, 2, 1, 0xc8, 1][..], &[9; 32], &[0, 7, 3, 4]].concat());
-    assert_eq!(unsealed(&with_timeline()), bytes);
+    assert_eq!(unsealed(&with_timeline().encode()), bytes);
     assert_eq!(decode_sealed(&bytes), Ok(with_timeline()));
 }
 
@@ -104,7 +102,7 @@ fn the_largest_block_is_read_and_a_larger_one_is_not() {
 
 #[test]
 fn fuzz_manifests() {
-    let seeds = [manifest(), with_timeline()].map(|manifest| unsealed(&manifest));
+    let seeds = [unsealed(&first_format()), unsealed(&with_timeline().encode())];
     quorate_fuzz::fuzz(2, &seeds, |bytes| decode_sealed(bytes).is_ok());
 }
 

@@ -7,7 +7,6 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use quorate_range_placement::{FormatLevel, Timestamp};
 use quorate_range_txn::{Existing, Isolation, LoadRow, Task, Transactions};
 use quorate_sql_store::transfer;
 use serde::{Deserialize, Serialize};
@@ -16,7 +15,6 @@ use super::mapping::Mapping;
 use super::parts::LoadPart;
 use crate::error::{BackupError, Result, retry_commit};
 use crate::format::Entry;
-use crate::ledger::Ledger;
 use crate::parts::{self, Meter, Role};
 use crate::repository::{Blocks, NamedFile, Repository};
 use crate::site::Site;
@@ -44,15 +42,6 @@ pub(crate) enum Portion {
     Changes { file: NamedFile, next: Option<NamedFile> },
 }
 
-/// Each commit needs it. It ends before the next stage begins, and before the storages are published
-/// or marked for erasure.
-#[derive(Clone)]
-pub(super) enum Permit {
-    /// Below format level 3: the job that began at this timestamp.
-    Job(Timestamp),
-    Claim(Box<LoadPart>),
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Method {
     /// The rows of a full backup meet no others, so they need no intents.
@@ -66,10 +55,9 @@ pub(super) struct Loader<'a> {
     pub(super) role: Role,
     pub(super) mapping: &'a Mapping,
     pub(super) meter: &'a Meter,
-    pub(super) permit: Permit,
-    pub(super) pace: Pace,
-    /// Later versions are left out.
-    pub(super) until: Timestamp,
+    /// Each commit needs this claim. It ends before the next stage begins, and before the storages are
+    /// published or marked for erasure.
+    pub(super) part: &'a LoadPart,
 }
 
 type Commits = VecDeque<Task<Result>>;
@@ -88,20 +76,19 @@ impl Portion {
 impl Loader<'_> {
     /// Returns the highest number in a row ID.
     pub(super) async fn load(&self, portion: &Portion) -> Result<u64> {
-        let level = self.site.store.node().format_level();
         let (method, left_to_next) = match portion {
-            Portion::Rows(_) if level >= FormatLevel::TWO => (Method::Load, None),
+            Portion::Rows(_) => (Method::Load, None),
             Portion::Changes { next: Some(next), .. } => {
                 (Method::Intents, self.first_key(next).await?)
             }
-            _ => (Method::Intents, None),
+            Portion::Changes { next: None, .. } => (Method::Intents, None),
         };
         let mut blocks = self.open(portion.file()).await?;
         let (mut batch, mut commits) = (Vec::<Entry>::new(), Commits::new());
         let (mut left, mut row_number) = (blocks.rest.len(), 0);
         while let Some(entries) = blocks.next().await? {
-            for entry in entries.into_iter().filter(|entry| entry.at <= self.until) {
-                if let Some(entry) = self.mapping.entry(entry, level, &mut row_number)? {
+            for entry in entries.into_iter().filter(|entry| entry.at <= self.part.stage.until) {
+                if let Some(entry) = self.mapping.entry(entry, &mut row_number)? {
                     batch.pop_if(|last| last.key == entry.key);
                     batch.push(entry);
                 }
@@ -121,7 +108,7 @@ impl Loader<'_> {
     /// The new key of a file's first entry, if the restore needs that version.
     async fn first_key(&self, file: &NamedFile) -> Result<Option<Bytes>> {
         let entries = self.open(file).await?.next().await?.unwrap_or_default();
-        let needed = entries.first().filter(|entry| entry.at <= self.until);
+        let needed = entries.first().filter(|entry| entry.at <= self.part.stage.until);
         Ok(needed.and_then(|entry| self.mapping.key(entry)))
     }
 
@@ -143,11 +130,11 @@ impl Loader<'_> {
         until_running(commits, COMMITS_MAX - 1).await?;
         let site = self.site;
         let (began_ms, bytes) = (site.now_ms(), batch.iter().map(Entry::bytes).sum::<usize>());
-        let (store, permit) = (site.store.clone(), self.permit.clone());
+        let (store, part) = (site.store.clone(), self.part.clone());
         commits.push_back(site.detach(Box::pin(async move {
-            retry_commit!(store, commit(store.node().transactions(), &permit, &batch, method))
+            retry_commit!(store, commit(store.node().transactions(), &part, &batch, method))
         })));
-        if self.pace == Pace::Gentle {
+        if self.part.pace == Pace::Gentle {
             until_running(commits, 0).await?;
             site.sleep((site.now_ms() - began_ms).min(REST_MS_MAX)).await;
             self.meter.keep_rate(site, began_ms, bytes as u64).await;
@@ -165,22 +152,17 @@ async fn until_running(commits: &mut Commits, count: usize) -> Result {
     Ok(())
 }
 
-/// The snapshot makes a late commit harmless. It saw the permit, so it is older than all writes of a
+/// The snapshot makes a late commit harmless. It saw the claim, so it is older than all writes of a
 /// later stage, and cannot overwrite them. It is also older than any mark for erasure, so collection
 /// settles the commit before that erasure.
 async fn commit(
     transactions: &Transactions,
-    permit: &Permit,
+    part: &LoadPart,
     batch: &[Entry],
     method: Method,
 ) -> Result {
     let mut transaction = transactions.begin(Isolation::RepeatableRead);
-    match permit {
-        Permit::Job(job) => {
-            Ledger::of(transaction.get(transfer::ledger_key()).await?)?.job(*job)?;
-        }
-        Permit::Claim(part) => parts::confirm(&mut transaction, &**part).await?,
-    }
+    parts::confirm(&mut transaction, part).await?;
     let mut rows = Vec::new();
     for Entry { key, value, .. } in batch.iter().cloned() {
         match value {

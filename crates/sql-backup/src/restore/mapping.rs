@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_range_placement::FormatLevel;
 use quorate_sql_schema::{Object, StorageId, renumbered_value};
 use quorate_sql_store::transfer::{self, Conversion};
 use quorate_sql_types::Oid;
@@ -42,19 +41,13 @@ impl Mapping {
     }
 
     /// The entry with its new key and value. Raises `row_number` to that of its row ID.
-    pub(super) fn entry(
-        &self,
-        entry: Entry,
-        level: FormatLevel,
-        row_number: &mut u64,
-    ) -> Result<Option<Entry>> {
+    pub(super) fn entry(&self, entry: Entry, row_number: &mut u64) -> Result<Option<Entry>> {
         let Some(key) = self.key(&entry) else { return Ok(None) };
         let new_oid = |old| self.oids.get(&old).copied().unwrap_or(old);
         let convert: Conversion<'_> = &|value| renumbered_value(value, &new_oid);
         let conversion = self.converted.contains(&entry.storage()).then_some(convert);
-        let value = entry
-            .value
-            .map(|value| transfer::moved_value(&key, value, level, conversion, row_number));
+        let value =
+            entry.value.map(|value| transfer::moved_value(&key, value, conversion, row_number));
         Ok(Some(Entry { key, at: entry.at, value: value.transpose()? }))
     }
 }

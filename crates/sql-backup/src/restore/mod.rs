@@ -7,8 +7,6 @@
 //!
 //! If the command fails or is canceled, the storages get marks for erasure. If its node or the
 //! cluster fails, the run stays for a while, and the next command can continue it.
-//!
-//! Below format level 3 there is no run. One node loads, and the storages end with its job.
 
 mod contents;
 mod load;
@@ -26,7 +24,7 @@ mod worker;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_range_placement::{FormatLevel, Roster, Timestamp};
+use quorate_range_placement::{Roster, Timestamp};
 use quorate_sql_schema::{Object, TableLock, Wait, oids};
 use quorate_sql_session::{Completion, RestoreRequest};
 use quorate_sql_store::{Isolation, transfer};
@@ -72,9 +70,9 @@ pub(crate) async fn restore(job: &Job, request: &RestoreRequest) -> Result<Compl
     let at = wanted.map_or(last.at, |at| at.max(last.chain).min(last.at));
     let chain = repository.chain(&listing, last).await?;
     let mut objects = read_objects(repository, &chain, at).await?;
-    let Roster { recovered, level, .. } = *store.node().roster();
+    let recovered = store.node().roster().recovered;
     refuse_during_recovery(&store.node().roster(), recovered)?;
-    convert_recovery_counts(&mut objects, last.series.recoveries(), recovered, level);
+    convert_recovery_counts(&mut objects, last.series.recoveries(), recovered);
     let contents = Contents::select(objects, request, &catalog)?;
     let trial = Numbering::trial(&contents);
     let plan = Plan::new(&contents, &trial, &catalog, &store.node().roster())?;
@@ -130,19 +128,14 @@ async fn read_objects(
 }
 
 /// A table or enum that may have the values of an undone change stays suspect here, and no other becomes so.
-fn convert_recovery_counts(objects: &mut [Object], in_source: u32, here: u32, level: FormatLevel) {
+fn convert_recovery_counts(objects: &mut [Object], in_source: u32, here: u32) {
     for object in objects {
         let known = match object {
             Object::Table(table) => &mut Arc::make_mut(table).known_recoveries,
             Object::Enum(ty) => &mut Arc::make_mut(ty).known_recoveries,
             _ => continue,
         };
-        *known = match *known == in_source {
-            // That level cannot store a count.
-            _ if level == FormatLevel::ONE => 0,
-            true => here,
-            false => u32::MAX,
-        };
+        *known = if *known == in_source { here } else { u32::MAX };
     }
 }
 
@@ -160,7 +153,7 @@ fn refuse_during_recovery(roster: &Roster, known: u32) -> Result {
 async fn carry_out(order: &Order<'_>, listing: &StoredBackups) -> Result<Vec<Notice>> {
     let (job, store) = (order.job, order.job.store());
     let interrupted = retry!(store, order.find_interrupted())?;
-    let verified = interrupted.as_ref().and_then(|it| it.run.as_ref()).map(|run| run.verified.at);
+    let verified = interrupted.as_ref().map(|it| it.run.verified.at);
     let bytes = verify(order, listing, verified).await?;
     let staging = match interrupted {
         Some(staging) => {
@@ -170,7 +163,7 @@ async fn carry_out(order: &Order<'_>, listing: &StoredBackups) -> Result<Vec<Not
         None => retry_commit!(store, order.reserve(bytes))?,
     };
     match Box::pin(load_and_publish(order, &staging, bytes)).await {
-        Err(error) if staging.run.is_some() && error.is_interruption() => {
+        Err(error) if error.is_interruption() => {
             job.suspend();
             let hint = "The cluster keeps what is loaded. Repeat the command to continue.";
             Err(SqlError::from(error).with_hint(hint).into())
@@ -256,7 +249,8 @@ async fn publish(
     }
     // While the job is in the ledger, nothing else removes its run.
     let run = RestoreRun::read(job.store()).await?;
-    if job.confirm().await?.job(job.started)?.staged.is_none() && run.is_none() {
+    job.confirm().await?;
+    if run.is_none() {
         // An earlier attempt has committed, but received no answer. The claims have waited for it.
         return Ok(());
     }
@@ -272,13 +266,10 @@ async fn publish(
     rebuild_outdated_indexes(&mut transaction, warnings).await?;
     // That can take long, and meanwhile jobs must report to the ledger.
     let mut ledger = Ledger::lock(transaction.for_ledger()).await?;
-    let noted = ledger.job(job.started)?.staged.take();
+    ledger.job(job.started)?;
     refuse_during_recovery(&transaction.roster(), transaction.recoveries())?;
-    match RestoreRun::lock(transaction.for_ledger()).await? {
-        Some(run) => run.remove(transaction.for_ledger()).await?,
-        None if noted.is_none() => return Ok(()),
-        None => {}
-    }
+    let Some(run) = RestoreRun::lock(transaction.for_ledger()).await? else { return Ok(()) };
+    run.remove(transaction.for_ledger()).await?;
     ledger.unused_oids = 0..0;
     ledger.write(transaction.for_ledger()).await?;
     transaction.end_statement().await?;
@@ -296,7 +287,7 @@ mod tests {
         let table =
             |known_recoveries| Object::Table(Table { known_recoveries, ..Table::default() }.into());
         let mut objects = [table(1), table(2)];
-        convert_recovery_counts(&mut objects, 2, 1, FormatLevel::TWO);
+        convert_recovery_counts(&mut objects, 2, 1);
         let [Object::Table(suspect), Object::Table(sound)] = &objects else { unreachable!() };
         assert_eq!((suspect.known_recoveries, sound.known_recoveries), (u32::MAX, 1));
     }

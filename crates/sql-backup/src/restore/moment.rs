@@ -50,7 +50,7 @@ impl SeriesBackups<'_> {
     async fn newest_timeline(&self) -> Result<Timeline> {
         for backup in self.listing.finished(self.series).rev() {
             match self.repository.manifest(self.listing, backup).await {
-                Ok(manifest) => return Ok(manifest.timeline.unwrap_or_default()),
+                Ok(manifest) => return Ok(manifest.timeline),
                 // The restore reports this if it needs that backup.
                 Err(BackupError::File { .. }) => {}
                 Err(error) => return Err(error),

@@ -1,4 +1,4 @@
-//! The record of the unfinished restore. It needs format level 3.
+//! The record of the unfinished restore.
 //!
 //! It owns the staged storages, so they outlast the job. The commit that removes it either publishes
 //! them, or marks them for erasure. Every change locks and writes the ledger, whose new version makes

@@ -1,16 +1,13 @@
 //! Gets the storages for a restore, and fills them: first from the full backup, then from each
 //! incremental one in turn.
 
-use std::pin::pin;
-use std::sync::atomic::Ordering::Relaxed;
-
 use quorate_process::units::format_size;
-use quorate_range_placement::{FormatLevel, Timestamp};
+use quorate_range_placement::Timestamp;
 use quorate_sql_store::transfer;
 use quorate_sql_types::Notice;
 
 use super::contents::Contents;
-use super::load::{Loader, Pace, Permit};
+use super::load::Pace;
 use super::mapping::Mapping;
 use super::numbering::Numbering;
 use super::parts::{LoadFrontier, LoadStage, Portions, Upcoming};
@@ -20,10 +17,9 @@ use crate::error::{Result, retry, retry_commit};
 use crate::format::{Manifest, Name};
 use crate::job::Job;
 use crate::ledger::Ledger;
-use crate::parts::{self, Meter, Role, Signals, Window};
+use crate::parts::{self, Role, Signals, Window};
 use crate::records;
 use crate::repository::Wanted;
-use crate::site::LOOK_MS;
 use crate::words::{notice, warning};
 
 /// What a command restores.
@@ -41,8 +37,8 @@ pub(super) struct Order<'a> {
 pub(super) struct Staging {
     pub(super) numbering: Numbering,
     mapping: Mapping,
-    /// `None` below format level 3, where the ledger's job owns the storages.
-    pub(super) run: Option<RestoreRun>,
+    /// The record that owns the storages.
+    pub(super) run: RestoreRun,
     /// So many backups of the chain were loaded before.
     loaded_backups: usize,
     /// Says what became of an interrupted restore.
@@ -76,7 +72,7 @@ impl Order<'_> {
             "continued an interrupted restore, which had loaded {}",
             format_size(window.tally().done.bytes)
         )));
-        Ok(Some(Staging { numbering, mapping, run: Some(run), loaded_backups, remark }))
+        Ok(Some(Staging { numbering, mapping, run, loaded_backups, remark }))
     }
 
     /// Reserves OIDs and storages. That discards an interrupted restore, whose OIDs it may take.
@@ -101,26 +97,22 @@ impl Order<'_> {
         let unused = &ledger.unused_oids;
         let first_unused = if unused.end == next { unused.start } else { next };
         let numbering = Numbering::new(self.contents, first_unused..next);
-        let (mapping, mut run) = (Mapping::new(self.contents, &numbering), None);
+        let mapping = Mapping::new(self.contents, &numbering);
         ledger.unused_oids = first_unused..numbering.staged.end;
-        if node.format_level() >= FormatLevel::THREE {
-            let new = run.insert(RestoreRun {
-                id: node.timestamp().await?,
-                job: job.started,
-                node: node.process().node,
-                address: job.repository.address().clone(),
-                verified: self.last,
-                bytes,
-                recoveries: node.roster().recovered,
-                unused_oids: first_unused..next,
-                staged: numbering.staged.clone(),
-                mapping_rows: 0,
-                interrupted: None,
-            });
-            new.create(&mut transaction, &mapping).await?;
-        } else {
-            ledger.job(job.started)?.staged = Some(numbering.staged.clone());
-        }
+        let mut run = RestoreRun {
+            id: node.timestamp().await?,
+            job: job.started,
+            node: node.process().node,
+            address: job.repository.address().clone(),
+            verified: self.last,
+            bytes,
+            recoveries: node.roster().recovered,
+            unused_oids: first_unused..next,
+            staged: numbering.staged.clone(),
+            mapping_rows: 0,
+            interrupted: None,
+        };
+        run.create(&mut transaction, &mapping).await?;
         transfer::set_next_oid(&mut transaction, numbering.staged.end).await?;
         ledger.write(&mut transaction).await?;
         transaction.commit().await?;
@@ -130,7 +122,6 @@ impl Order<'_> {
     /// Returns the highest number in a row ID. `bytes` is the size of the needed files.
     pub(super) async fn load(&self, staging: &Staging, bytes: u64) -> Result<u64> {
         let (job, mapping) = (self.job, &staging.mapping);
-        let Some(run) = &staging.run else { return self.load_alone(mapping).await };
         let run = RestoreRun {
             job: job.started,
             node: job.store().node().process().node,
@@ -138,7 +129,7 @@ impl Order<'_> {
             verified: self.last,
             bytes,
             interrupted: None,
-            ..run.clone()
+            ..staging.run.clone()
         };
         let (site, repository, role) = (&*job.site, &job.repository, Role::Coordinator);
         let loading = Loading { site, repository, role, run: run.id, mapping };
@@ -180,37 +171,6 @@ impl Order<'_> {
             }
             cut_parts = window.frontier.parts;
             signals.until_next_refill(&job.site).await;
-        }
-    }
-
-    /// Below format level 3, the coordinator loads all files, and records no progress.
-    async fn load_alone(&self, mapping: &Mapping) -> Result<u64> {
-        let (job, meter) = (self.job, &Meter::default());
-        let loader = Loader {
-            site: &job.site,
-            repository: &job.repository,
-            role: Role::Coordinator,
-            mapping,
-            meter,
-            permit: Permit::Job(job.started),
-            pace: self.pace,
-            until: self.at,
-        };
-        let mut loading = pin!(async {
-            let mut row_number = 0;
-            for manifest in self.chain {
-                let mut portions = Portions::new(&job.repository, manifest, self.needed());
-                while let Some(portion) = portions.next().await? {
-                    row_number = loader.load(&portion).await?.max(row_number);
-                }
-            }
-            Ok(row_number)
-        });
-        loop {
-            match job.site.within(LOOK_MS, &mut loading).await {
-                Some(row_number) => return row_number,
-                None => job.advance_to(meter.bytes_read.load(Relaxed))?,
-            }
         }
     }
 }

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use quorate_range_placement::Timestamp;
 use tokio::sync::Mutex;
 
-use super::load::{Loader, Permit};
+use super::load::Loader;
 use super::mapping::Mapping;
 use super::parts::{LoadFrontier, LoadPart};
 use super::run::RestoreRun;
@@ -75,9 +75,7 @@ impl<'a> Loading<'a> {
 
     async fn load(self, part: &LoadPart, meter: &Meter) -> Result {
         let Self { site, repository, role, mapping, .. } = self;
-        let (permit, pace, until) =
-            (Permit::Claim(part.clone().into()), part.pace, part.stage.until);
-        let loader = Loader { site, repository, role, mapping, meter, permit, pace, until };
+        let loader = Loader { site, repository, role, mapping, meter, part };
         let row_number = loader.load(&part.portion).await?;
         let note = |part: &mut LoadPart| part.row_number = row_number;
         parts::update(&site.store, part, None, &note).await.map(drop)

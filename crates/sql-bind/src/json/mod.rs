@@ -58,7 +58,6 @@ pub(crate) fn bind_json(binder: &mut Binder<'_>, json: &Json, position: u32) -> 
             json_aggregate(binder, constructor, call, *format)
         }
         Json::ArrayOfQuery(query) => {
-            binder.lookup.note_new_syntax();
             let mut bound = binder.scalar_subquery(query, position)?;
             binder.printer.show(|out| out.json_array_of_query(&mut bound));
             Ok(bound)
@@ -66,7 +65,6 @@ pub(crate) fn bind_json(binder: &mut Binder<'_>, json: &Json, position: u32) -> 
         Json::Parse { input, needs_unique_keys: false } => json_parse(binder, input),
         Json::Parse { input, needs_unique_keys: true } => json_parse_unique(binder, input),
         Json::Scalar(value) => {
-            binder.lookup.note_new_syntax();
             let value = json_operand(binder, value)?;
             let mut bound = operation(SqlJson::Scalar(value.ty), vec![value], Type::JSON);
             binder.printer.show(|out| out.json_scalar(&mut bound));
@@ -145,7 +143,6 @@ pub(crate) fn read_json(
 
 /// Calls a function that converts between `text` and `bytea`.
 fn recode(typer: &mut Typer<'_, '_>, function: &str, value: Expr, encoding: &str) -> Result<Expr> {
-    typer.lookup.note_new_syntax();
     typer.function(function, vec![value, Expr::constant(Value::text(encoding), Type::NAME)])
 }
 
@@ -183,12 +180,7 @@ fn constructor_returning<'e>(
         });
         return Ok(Returning::plain(if has_jsonb { Type::JSONB } else { Type::JSON }));
     };
-    let returning = json_returning(lookup, plan, output)?;
-    let was_known = matches!(returning.ty, Type::JSON | Type::JSONB | Type::TEXT | Type::VARCHAR);
-    if !was_known || returning.typmod != Typmod::NONE {
-        lookup.note_new_syntax();
-    }
-    Ok(returning)
+    json_returning(lookup, plan, output)
 }
 
 /// Converts a constructed document to the type that its RETURNING names.
@@ -271,7 +263,6 @@ fn json_aggregate(
 }
 
 fn json_parse(binder: &mut Binder<'_>, input: &JsonInput) -> Result<Expr> {
-    binder.lookup.note_new_syntax();
     let value = json_operand(binder, &input.value)?;
     let bound = read_json(&mut binder.typer(), value, input.format, Type::JSON)?;
     let term = binder.printer.get().map(|out| out.json_call("JSON", &bound, ""));
@@ -282,7 +273,6 @@ fn json_parse_unique(
     binder: &mut Binder<'_>,
     JsonInput { value, format }: &JsonInput,
 ) -> Result<Expr> {
-    binder.lookup.note_new_syntax();
     let value = json_operand(binder, value)?;
     if !holds_text(value.ty) {
         return Err(error!(DATATYPE_MISMATCH, 0, "WITH UNIQUE KEYS applies only to strings"));
@@ -303,7 +293,6 @@ fn json_serialize(
     input: &JsonInput,
     output: Option<&JsonOutput>,
 ) -> Result<Expr> {
-    binder.lookup.note_new_syntax();
     let value = json_operand(binder, &input.value)?;
     if !is_document(value.ty) && !holds_text(value.ty) {
         return Err(error!(DATATYPE_MISMATCH, 0, "only a string can be read as JSON here"));

@@ -35,7 +35,6 @@ pub(super) fn json_query(
     query: &ast::JsonQuery,
 ) -> Result<Expr> {
     let kind = query.kind;
-    binder.lookup.note_new_syntax();
     let returning = match (&query.output, kind) {
         (Some(output), QueryKind::Value) if output.format != JsonFormat::Absent => {
             let message = "the result of JSON_VALUE() takes no FORMAT JSON";

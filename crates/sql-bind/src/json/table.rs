@@ -60,7 +60,6 @@ pub(crate) fn json_table<'a>(
     binder: &mut Binder<'a>,
     written: &ast::JsonTable,
 ) -> Result<(Node, Entry<'a>)> {
-    binder.lookup.note_new_syntax();
     check_names(&written.rows, &mut BTreeSet::new())?;
     binder.level().clause = Clause::FromFunction;
     let mut subject =

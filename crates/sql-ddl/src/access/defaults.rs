@@ -4,7 +4,6 @@ use quorate_sql_exec::Host;
 use quorate_sql_parser::access::{DefaultPrivileges, SetDefault};
 use quorate_sql_parser::ddl::SettingChange;
 use quorate_sql_schema::{Acl, DefaultAcl, Privileges, Securable, SessionDefault, oids};
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Oid, Result};
 
 use super::grant::{privileges_of, resolve_grant, securable};
@@ -22,9 +21,6 @@ pub(super) async fn set_default_privileges(
 ) -> Result<()> {
     let DefaultPrivileges { creators, schemas, grant } = defaults;
     let kind = securable(grant.class);
-    if kind == Securable::LargeObject {
-        writer.require_level(FormatLevel::THREE, "a default privilege on LARGE OBJECTS").await?;
-    }
     let mut privileges = Privileges::NONE;
     for privilege in &grant.privileges {
         if !privilege.columns.is_empty() {
@@ -83,14 +79,6 @@ fn default_acl_holders(
     schemas.iter().map(place).collect()
 }
 
-async fn admit_global_default(writer: &mut Writer<'_>) -> Result<()> {
-    if !writer.lookup().is_superuser() {
-        return Err(error!(INSUFFICIENT_PRIVILEGE, "permission denied to alter setting")
-            .with_detail("A setting for all roles needs a superuser."));
-    }
-    writer.require_level(FormatLevel::TWO, "ALTER ROLE ALL").await
-}
-
 /// The session has checked the name and the value.
 pub(super) async fn set_session_default(
     writer: &mut Writer<'_>,
@@ -106,8 +94,9 @@ pub(super) async fn set_session_default(
         .transpose()?
         .map(|role| role.oid);
     let object = role.or(database).unwrap_or(oids::PUBLIC);
-    if object == oids::PUBLIC {
-        admit_global_default(writer).await?;
+    if object == oids::PUBLIC && !writer.lookup().is_superuser() {
+        return Err(error!(INSUFFICIENT_PRIVILEGE, "permission denied to alter setting")
+            .with_detail("A setting for all roles needs a superuser."));
     }
     let mut properties = claim_properties(&mut writer.locks, object).await?;
     match role {

@@ -8,7 +8,6 @@ use quorate_sql_parser::ddl::{
 use quorate_sql_schema::{
     Address, Catalog, Object, Part, Policy, PolicyCommand, Relation, Table, TableLock, Wait, oids,
 };
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Notice, Oid, Result, Severity, SqlError, SqlState};
 
 use crate::errors::wrong_kind;
@@ -52,7 +51,6 @@ async fn edit_policy(
     };
     let policy = match change {
         PolicyChange::Create { is_restrictive, command, clauses } => {
-            writer.require_level(FormatLevel::TWO, "CREATE POLICY").await?;
             let blank = Policy {
                 oid: writer.new_oid().await?,
                 name: name.clone(),
@@ -161,17 +159,13 @@ pub(super) async fn remove_from_policies(writer: &mut Writer<'_>, role: Oid) -> 
 }
 
 impl Editor<'_, '_> {
-    pub(crate) async fn switch_row_security(&mut self, switch: RowSecuritySwitch) -> Result<()> {
+    pub(crate) fn switch_row_security(&mut self, switch: RowSecuritySwitch) {
         use RowSecuritySwitch::{Disable, Enable, Force, NoForce};
         let is_on = matches!(switch, Enable | Force);
-        if is_on {
-            self.statement.writer.require_level(FormatLevel::TWO, "ROW LEVEL SECURITY").await?;
-        }
         match switch {
             Enable | Disable => self.table.has_row_security = is_on,
             Force | NoForce => self.table.forces_row_security = is_on,
         }
-        Ok(())
     }
 }
 

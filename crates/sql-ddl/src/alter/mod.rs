@@ -173,12 +173,12 @@ pub(crate) async fn apply_action(
             alter_sequence(writer, *host, &sequence, options).await
         }
         (Relation::Table(table), Action::SetStatistics(column, target)) => {
-            set_statistics_target(writer, notices, table, column, *target).await
+            set_statistics_target(writer, notices, table, column, *target)
         }
         (Relation::Index(table, place), Action::SetStatistics(column, target)) => {
-            tune_key(writer, notices, table, place, column, *target).await
+            tune_key(writer, notices, table, place, column, *target)
         }
-        (relation, Action::Tune(tuning)) => tune(writer, notices, relation, tuning).await,
+        (relation, Action::Tune(tuning)) => tune(writer, notices, relation, tuning),
         (relation, Action::SwitchTriggers(switch, choice)) if relation.noun() == "table" => {
             switch_triggers(writer, relation, *switch, choice).await
         }
@@ -219,7 +219,10 @@ impl Editor<'_, '_> {
             Action::DropExpression(part) => done(self.drop_expression(part)),
             Action::AlterConstraint(name, change) => Box::pin(self.alter_constraint(name, *change)),
             Action::Validate(name) => Box::pin(self.validate_constraint(name)),
-            Action::SwitchRowSecurity(switch) => Box::pin(self.switch_row_security(*switch)),
+            Action::SwitchRowSecurity(switch) => {
+                self.switch_row_security(*switch);
+                done(Ok(()))
+            }
             Action::SetReplicaIdentity(identity) => done(self.set_replica_identity(identity)),
             Action::SetType(_) => {
                 let changes = group.iter().filter_map(|action| match action {

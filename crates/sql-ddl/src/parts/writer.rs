@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_range_placement::Roster;
 use quorate_sql_schema::{Catalog, Object, Relation, Sequence, StorageId, Table};
-use quorate_sql_store::{FormatLevel, LargeObjects, Position, SqlTransaction};
+use quorate_sql_store::{LargeObjects, Position, SqlTransaction};
 use quorate_sql_types::{Oid, Result};
 
 use super::locks::Locks;
@@ -106,22 +106,14 @@ impl<'a> Writer<'a> {
 
     pub(crate) fn require_level(
         &mut self,
-        level: FormatLevel,
+        level: u32,
         feature: &str,
     ) -> impl Future<Output = Result<()>> {
         self.locks.transaction.require_level(level, feature)
     }
 
-    pub(crate) fn format_level(&self) -> FormatLevel {
-        self.locks.transaction.format_level()
-    }
-
     pub(crate) fn recoveries(&self) -> u32 {
         self.locks.transaction.recoveries()
-    }
-
-    pub(crate) fn storable_recoveries(&self) -> u32 {
-        self.locks.transaction.storable_recoveries()
     }
 
     pub(crate) fn roster(&self) -> Arc<Roster> {

@@ -6,7 +6,7 @@ use quorate_sql_functions::{Class, Resolver, entry_with_oid, is_listed_cast};
 use quorate_sql_parser::ast::TypeName;
 use quorate_sql_parser::ddl::{CreateCast, DropCast, RoutineClass};
 use quorate_sql_schema::{Address, Object, RoutineKind, UserCast};
-use quorate_sql_store::{Claim, FormatLevel};
+use quorate_sql_store::Claim;
 use quorate_sql_types::{Category, Notice, Oid, Result, SqlError, SqlState, Type};
 
 use super::lookup::find_routine;
@@ -23,7 +23,6 @@ pub(crate) async fn create_cast(
     notices: &mut Notices<'_>,
     create: &CreateCast,
 ) -> Result<()> {
-    writer.require_level(FormatLevel::TWO, "CREATE CAST").await?;
     let [source, target] = cast_types(writer.lookup(), host, &create.types)?;
     check_owns_either(writer.lookup(), [source, target])?;
     for (side, ty) in [("source", source), ("target", target)] {

@@ -7,7 +7,7 @@ use quorate_sql_exec::Host;
 use quorate_sql_parser::ddl::{BodySource, CreateRoutine, Existing, Persistence, RoutineClass};
 use quorate_sql_routines::{ExtraCheck, validate};
 use quorate_sql_schema::{Object, Parallel, Routine, RoutineBody, RoutineKind};
-use quorate_sql_store::{Claim, FormatLevel};
+use quorate_sql_store::Claim;
 use quorate_sql_types::{
     OtherSettings, Result, SqlError, StringSyntax, Volatility, split_identifiers,
 };
@@ -100,8 +100,6 @@ pub(crate) async fn store_routine(
     mut routine: Routine,
     existing: Existing,
 ) -> Result<Arc<Routine>> {
-    let command = format!("CREATE {}", routine.kind.noun().to_uppercase());
-    writer.require_level(FormatLevel::TWO, &command).await?;
     check_polymorphism(&routine)?;
     for parameter in &routine.parameters {
         use_routine_type(writer, parameter.ty).await?;

@@ -22,7 +22,7 @@ use quorate_sql_parser::ddl::{
     DropRoutines, HeaderChange, RoutineClass, RoutineName, RoutineOptions, RoutineStatement,
 };
 use quorate_sql_schema::{Address, Object, Pending, Routine, RoutineKind};
-use quorate_sql_store::{Claim, FormatLevel};
+use quorate_sql_store::Claim;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::header::alter_header;
@@ -161,9 +161,7 @@ pub(crate) fn duplicate_function(name: &str) -> SqlError {
 async fn require_level_of_functions(writer: &mut Writer<'_>, functions: &[Oid]) -> Result<()> {
     for oid in functions {
         let Some(entry) = entry_with_oid(*oid) else { continue };
-        let Some(number) = entry.since_level() else { continue };
-        let level = u8::try_from(number).ok().and_then(FormatLevel::known);
-        let level = level.expect("a function's level is known to its program");
+        let Some(level) = entry.since_level() else { continue };
         writer.require_level(level, &format!("function {}", entry.name)).await?;
     }
     Ok(())

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use self::configuration::{change_mappings, first_mappings};
 use self::dictionary::dictionary_settings;
 use self::indexes::rebuild_search_indexes;
-use quorate_range_placement::FormatLevel;
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{
     ObjectKind, Persistence, SearchAction, SearchOption, SearchStatement,
@@ -77,7 +76,6 @@ async fn create_search_object(
     options: &[SearchOption],
 ) -> Result<()> {
     let schema = creation_schema(writer, name, Persistence::Permanent).await?;
-    writer.require_level(FormatLevel::TWO, "CREATE TEXT SEARCH").await?;
     // The end of a session could not refuse to drop it while indexed rows name it.
     if writer.catalog().is_temporary(schema) {
         return Err(SqlError::unsupported(format_args!("a temporary {}", kind.noun())));

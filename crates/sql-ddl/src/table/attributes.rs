@@ -1,8 +1,7 @@
 //! The attributes of constraints: NOT VALID, NOT ENFORCED, NO INHERIT and DEFERRABLE.
 
-use quorate_sql_parser::ddl::{self, ConstraintChange, Rule};
+use quorate_sql_parser::ddl::{self, ConstraintChange};
 use quorate_sql_schema::{Constraint, Enabled, TableLock};
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::partition::lock_tree;
@@ -12,21 +11,6 @@ impl Editor<'_, '_> {
     /// A new table has no row that could violate a constraint, so NOT VALID means nothing there.
     pub(super) fn begins_valid(&self, new: &ddl::Constraint) -> bool {
         !new.is_unenforced && (new.is_valid || self.contents == Contents::Empty)
-    }
-
-    pub(super) async fn require_level_for_attributes(
-        &mut self,
-        constraints: &[ddl::Constraint],
-    ) -> Result<()> {
-        for new in constraints {
-            let feature = match new.rule {
-                _ if new.is_unenforced => "NOT ENFORCED",
-                Rule::NotNull(_) if new.no_inherit || !new.is_valid => "NOT NULL with attributes",
-                _ => continue,
-            };
-            self.statement.writer.require_level(FormatLevel::TWO, feature).await?;
-        }
-        Ok(())
     }
 
     /// Adds NOT NULL, or merges it with the column's present one. Returns whether the stored values
@@ -88,7 +72,6 @@ impl Editor<'_, '_> {
         if let Some(inherits) = change.inherits {
             let column =
                 self.required_column(name).ok_or_else(|| self.no_constraint(name, "not-null"))?;
-            self.statement.writer.require_level(FormatLevel::TWO, "NO INHERIT").await?;
             self.not_null_at(position_of(&self.table, &column)?).no_inherit = !inherits;
             if change.deferral.is_none() && change.is_enforced.is_none() {
                 return Ok(());
@@ -101,7 +84,6 @@ impl Editor<'_, '_> {
         let Some(is_enforced) = change.is_enforced.filter(|new| *new == key.is_unenforced) else {
             return Ok(());
         };
-        self.statement.writer.require_level(FormatLevel::TWO, "NOT ENFORCED").await?;
         // The lock excludes the parent's writers that know only the former state.
         lock_tree(self.statement.locks(), key.parent, TableLock::ShareRowExclusive).await?;
         self.statement.executor().check_no_events(key.parent, "ALTER TABLE").await?;

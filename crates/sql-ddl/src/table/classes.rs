@@ -1,6 +1,5 @@
 //! The methods and operator classes of indexes.
 
-use quorate_range_placement::FormatLevel;
 use quorate_sql_parser::ddl::{IndexDefinition, KeyColumn, Uniqueness};
 use quorate_sql_schema::DeclaredMethod::{self, Btree, Gist, Hash, Hnsw, IvfFlat, SpGist};
 use quorate_sql_schema::{IndexColumn, OperatorClass, Table};
@@ -78,7 +77,7 @@ pub(super) async fn set_class(
     };
     column.key_collation =
         match class.terms(writer.catalog().default_collation(writer.database()).for_case()) {
-            // Level 1 has these classes.
+            // Indexes of format level 1 record no OID for these classes, so new ones do not either.
             TermClass::Jsonb | TermClass::JsonbPath | TermClass::Array => {
                 column.key_collation = rules.for_equality();
                 return Ok(());
@@ -89,7 +88,6 @@ pub(super) async fn set_class(
             _ => rules,
         };
     column.class_oid = Some(class.oid);
-    writer.require_level(FormatLevel::TWO, &format!("operator class {}", class.name)).await?;
     match class.extension {
         Some(extension) => keep_extension(&mut writer.locks, extension).await,
         None => Ok(()),

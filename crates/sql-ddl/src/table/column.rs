@@ -46,7 +46,7 @@ impl Editor<'_, '_> {
         let untyped = Column::new(0, &definition.name, Type::UNKNOWN);
         let mut column = self.with_type(untyped, &definition.ty, definition.collation.as_ref())?;
         for clause in &definition.tuning {
-            tune_column(&mut self.statement.writer, &mut column, clause).await?;
+            tune_column(&mut column, clause)?;
         }
         self.push_column(column).await
     }
@@ -83,7 +83,7 @@ impl Editor<'_, '_> {
         if is_suspect && !transaction.is_rehearsal() {
             let stored = transaction.last_stored_column(&self.table).await?;
             self.table.last_column = self.table.last_column.max(stored);
-            self.table.known_recoveries = transaction.storable_recoveries();
+            self.table.known_recoveries = transaction.recoveries();
             // An older snapshot can have such values in rows that have changed since.
             self.table.valid_from = ValidFrom::Commit;
         }

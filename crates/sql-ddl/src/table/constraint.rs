@@ -32,7 +32,6 @@ impl Editor<'_, '_> {
                 "a statement can add at most {CONSTRAINTS_MAX} constraints"
             ));
         }
-        self.require_level_for_attributes(constraints).await?;
         for constraint in constraints {
             if let Rule::Check(condition) = &constraint.rule {
                 self.add_check(constraint, condition).await?;

@@ -164,7 +164,7 @@ pub(super) async fn new_table<'a, 'b>(
         options,
         storage,
         on_commit,
-        known_recoveries: statement.writer.storable_recoveries(),
+        known_recoveries: statement.writer.recoveries(),
         is_unlogged: new.persistence == Persistence::Unlogged,
         ..Table::default()
     };

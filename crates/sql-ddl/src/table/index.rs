@@ -1,13 +1,12 @@
 //! CREATE INDEX, and the way between the definition of an index and its descriptor.
 
-use quorate_range_placement::FormatLevel;
 use quorate_sql_bind::{Described, Purpose, resolve_collation};
 use quorate_sql_exec::Host;
 use quorate_sql_parser::ast::ExprKind;
 use quorate_sql_parser::ddl::{CreateIndex, IndexDefinition, KeyColumn, KeyPart, Uniqueness};
 use quorate_sql_schema::{
-    DeclaredMethod, Index, IndexColumn, IndexKind, IndexMethod, KeyExpression, KeySource,
-    NamedCollation, Table, TableLock,
+    DeclaredMethod, Index, IndexColumn, IndexKind, IndexMethod, KeyExpression, KeySource, Table,
+    TableLock,
 };
 use quorate_sql_store::Claim;
 use quorate_sql_types::key::Order;
@@ -164,9 +163,7 @@ impl Editor<'_, '_> {
             ));
         }
         let method = method_of(self.statement.writer.lookup(), definition)?;
-        // The clause changes nothing, so level 1 accepts it, although it cannot store it.
-        index.says_nulls_not_distinct = definition.uniqueness == Uniqueness::NoneNotDistinct
-            && self.statement.writer.format_level() >= FormatLevel::TWO;
+        index.says_nulls_not_distinct = definition.uniqueness == Uniqueness::NoneNotDistinct;
         index.kind = match definition.uniqueness {
             Uniqueness::None | Uniqueness::NoneNotDistinct => IndexKind::Plain,
             Uniqueness::NullsDistinct => IndexKind::Unique,
@@ -177,8 +174,6 @@ impl Editor<'_, '_> {
         for written in &definition.columns {
             if written.exclusion.is_some() {
                 check_method(method)?;
-                let writer = &mut self.statement.writer;
-                writer.require_level(FormatLevel::THREE, "an exclusion constraint").await?;
             }
             let column = self.key_column(written, method).await?;
             let operator =
@@ -264,9 +259,6 @@ impl Editor<'_, '_> {
         };
         let outermost = matches!(source.tree.kind, ExprKind::Collate(..))
             .then(|| collation.take().unwrap_or(CollationId::of_type(ty)));
-        // Level 1 cannot store it, but its own collations all have the same order.
-        let is_level_1 = self.statement.writer.format_level() < FormatLevel::TWO;
-        collation.take_if(|id| is_level_1 && NamedCollation::name_at_level_1(*id).is_some());
         Ok(match position.filter(|position| self.table.columns[*position].ty == ty) {
             Some(position) => (KeySource::Column(position), outermost),
             None => {

@@ -34,7 +34,6 @@ use quorate_sql_exec::Host;
 use quorate_sql_parser::ddl::Behavior;
 use quorate_sql_parser::{Expr, Sourced, parse_expression, with_standard_strings};
 use quorate_sql_schema::{Address, Index, Part, StoredSql, Table};
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Oid, Result};
 pub(crate) use retype::source_purpose;
 pub(crate) use rows::as_build_error;
@@ -70,10 +69,8 @@ pub(crate) async fn bind_table_expression(
     source: &Sourced<Expr>,
     purpose: Purpose<'_>,
 ) -> Result<Described> {
-    let has_row_types = writer.format_level() >= FormatLevel::TWO;
-    let whole_row = if has_row_types { WholeRow::Typed } else { WholeRow::Frozen };
     let bound = writer.locks.bind_stored(host, |scope| {
-        describe_expression(source, table, purpose, whole_row, scope)
+        describe_expression(source, table, purpose, WholeRow::Typed, scope)
             .map(|described| (described.sql.clone(), described))
     });
     let (_, described) = bound.await?;

@@ -20,7 +20,7 @@ impl Editor<'_, '_> {
         let transaction = &mut *self.statement.transaction();
         self.table.storage = transaction.new_storage().await?;
         self.table.valid_from = ValidFrom::Commit;
-        self.table.known_recoveries = transaction.storable_recoveries();
+        self.table.known_recoveries = transaction.recoveries();
         for index in &mut self.table.indexes {
             index.valid_from = ValidFrom::Always;
             index.is_readable |= index.is_ready();

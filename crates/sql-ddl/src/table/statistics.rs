@@ -9,7 +9,7 @@ use quorate_sql_parser::ddl::{CreateStatistics, KeyPart, Persistence, Statistics
 use quorate_sql_schema::{
     Catalog, ColumnId, Object, Part, Properties, StatisticsObject, StoredSql, Table, TableLock,
 };
-use quorate_sql_store::{Claim, FormatLevel};
+use quorate_sql_store::Claim;
 use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState};
 
 use super::{bind_table_expression, check_column_name, position_of, reparse_stored};
@@ -35,7 +35,6 @@ pub(crate) async fn create_statistics(
     notices: &mut Notices<'_>,
     create: &CreateStatistics,
 ) -> Result<()> {
-    writer.require_level(FormatLevel::TWO, "CREATE STATISTICS").await?;
     let table = writer.locks.open_table(&create.table, TableLock::ShareUpdateExclusive).await?;
     match define_statistics(
         writer,
@@ -237,7 +236,7 @@ pub(crate) async fn alter_statistics(
             alter_header(writer, host, opened?.oid, change).await
         }
         (opened, StatisticsChange::Target { target, .. }) => {
-            let target = checked_target(writer, notices, *target).await?;
+            let target = checked_target(notices, *target)?;
             put_statistics(writer, StatisticsObject { target, ..opened? });
             Ok(())
         }

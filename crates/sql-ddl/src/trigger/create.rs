@@ -10,7 +10,6 @@ use quorate_sql_schema::{
     ColumnId, Enabled, Operation, Privileges, Relation, TableLock, Trigger, TriggerConstraint,
     TriggerLevel, TriggerTiming, Wait,
 };
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Oid, Result, SqlError, Type};
 
 use super::{change_triggers, check_holder, duplicate_trigger, find_trigger};
@@ -23,7 +22,6 @@ pub(crate) async fn create_trigger(
     statement: &mut Statement<'_>,
     create: &CreateTrigger,
 ) -> Result<()> {
-    statement.writer.require_level(FormatLevel::TWO, "CREATE TRIGGER").await?;
     check_holder(&statement.lookup().find(&create.relation)?)?;
     let relation =
         open_for_trigger(statement.locks(), &create.relation, TableLock::ShareRowExclusive).await?;

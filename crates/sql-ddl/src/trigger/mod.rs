@@ -8,7 +8,6 @@ use std::sync::Arc;
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{DropPart, Renaming, TriggerChoice, TriggerSwitch};
 use quorate_sql_schema::{Enabled, Object, Part, Relation, TableLock, Trigger, Wait};
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::drop::check_droppable;
@@ -145,9 +144,6 @@ async fn switch_foreign_keys(writer: &mut Writer<'_>, table: Oid, state: Enabled
             "permission denied: the triggers of foreign key \"{}\" are system triggers", first.name
         )
         .with_hint("TRIGGER USER leaves foreign keys alone."));
-    }
-    if state != Enabled::Origin {
-        writer.require_level(FormatLevel::TWO, "DISABLE TRIGGER ALL").await?;
     }
     // The table's lock excludes new keys. Nothing changes for the writers of another child.
     for oid in BTreeSet::from_iter(keys.iter().map(|(child, _)| child.oid)) {

@@ -3,7 +3,6 @@
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{AttributeChange, ColumnDefinition, DropPart};
 use quorate_sql_schema::{Column, ColumnRef, Composite, Object, Relation};
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Oid, Result, Type};
 
 use super::stored_values::{
@@ -30,7 +29,6 @@ pub(crate) async fn create_composite(
     name: &QualifiedName,
     attributes: &[ColumnDefinition],
 ) -> Result<()> {
-    statement.writer.require_level(FormatLevel::TWO, "a composite type").await?;
     let schema = reserve_new_type(&mut statement.writer, name).await?;
     let name = name.name.clone();
     reserve_relation_name(statement.locks(), schema, &name).await?;

@@ -7,7 +7,6 @@ use quorate_sql_parser::ast::ExprKind;
 use quorate_sql_parser::ddl::{CreateDomain, DomainChange, DomainConstraint, ObjectKind, Renaming};
 use quorate_sql_parser::{Expr, QualifiedName, Sourced};
 use quorate_sql_schema::{Check, Column, Constraint, Domain, Object};
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Category, Oid, Result, SqlError, Type};
 
 use super::stored_values::{DomainRule, reindex_domain, validate_domain};
@@ -30,7 +29,6 @@ pub(crate) async fn create_domain(
     statement: &mut Statement<'_>,
     create: &CreateDomain,
 ) -> Result<()> {
-    statement.writer.require_level(FormatLevel::TWO, "CREATE DOMAIN").await?;
     let schema = reserve_new_type(&mut statement.writer, &create.name).await?;
     let name = create.name.name.clone();
     let untyped = Column::new(0, &name, Type::UNKNOWN);

@@ -32,7 +32,7 @@ pub(crate) async fn create_enum(
         name: name.name.clone(),
         owner,
         labels: Vec::new(),
-        known_recoveries: writer.storable_recoveries(),
+        known_recoveries: writer.recoveries(),
     };
     for (place, label) in labels.iter().enumerate() {
         insert_label(writer, &mut new.labels, place, label).await?;

@@ -13,7 +13,7 @@ use self::enums::change_labels;
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::{ObjectKind, Persistence, TypeChange};
 use quorate_sql_schema::{Address, Catalog, Privileges, Relation, Securable};
-use quorate_sql_store::{Claim, FormatLevel};
+use quorate_sql_store::Claim;
 use quorate_sql_types::{Oid, Result, SqlError, Type};
 
 use crate::drop::check_droppable;
@@ -150,11 +150,7 @@ pub(crate) async fn alter_type(
 
 /// Checks USAGE on a type, and keeps its extension. Returns its definition, if it has one.
 async fn admit_type(writer: &mut Writer<'_>, ty: Type) -> Result<Option<Oid>> {
-    if let Some(number) = ty.since_level() {
-        let level = u8::try_from(number).ok().and_then(FormatLevel::known);
-        let level = level.expect("a type's level is known to its program");
-        writer.require_level(level, &format!("type {ty}")).await?;
-    }
+    writer.require_level(ty.since_level(), &format!("type {ty}")).await?;
     if let Some(extension) = ty.extension() {
         keep_extension(&mut writer.locks, extension).await?;
     }
@@ -175,9 +171,6 @@ pub(crate) async fn use_routine_type(writer: &mut Writer<'_>, ty: Type) -> Resul
 /// Prepares a type to become a part of `container`: a relation's column, or a domain's base.
 pub(crate) async fn use_type(writer: &mut Writer<'_>, ty: Type, container: Oid) -> Result<()> {
     let Some(definition) = admit_type(writer, ty).await? else { return Ok(()) };
-    if !ty.leaf().is_enum() {
-        writer.require_level(FormatLevel::TWO, "a column of a row type").await?;
-    }
     if keep_type(&mut writer.locks, ty).await?.contains(&container) {
         let own = Type::of_row(container);
         return Err(error!(INVALID_TABLE_DEFINITION, "composite type {own} would contain itself"));

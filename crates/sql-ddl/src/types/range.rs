@@ -4,7 +4,6 @@ use quorate_sql_bind::{find_support_function, resolve_collation, resolve_type};
 use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ddl::CreateRange;
 use quorate_sql_schema::{DeclaredMethod, Object, Privileges, RangeType};
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Category, CollationId, Oid, Result, SqlError, Type, Volatility};
 
 use super::{new_type_oid, reserve_new_type, use_type};
@@ -16,7 +15,6 @@ pub(crate) async fn create_range(
     statement: &mut Statement<'_>,
     create: &CreateRange,
 ) -> Result<()> {
-    statement.writer.require_level(FormatLevel::THREE, "a range type").await?;
     let schema = reserve_new_type(&mut statement.writer, &create.name).await?;
     let (subtype, _) = statement.bind(|scope| resolve_type(&create.subtype, scope))?;
     check_subtype(subtype, create.class.as_deref())?;

@@ -9,7 +9,6 @@ pub(super) const EXTENSION: Extension = Extension {
     name: "amcheck",
     version: "1.5",
     comment: "compare indexes with their tables, and check stored rows",
-    since_level: Some(3),
     signatures: &[
         "bt_index_check;regclass;void;fv!;0;15950;index",
         "bt_index_check;regclass bool;void;fv!;0;15951;index heapallindexed",
@@ -26,7 +25,10 @@ pub(super) const EXTENSION: Extension = Extension {
          blkno:20 offnum:23 attnum:23 msg:25",
     ],
     definitions: &[
-        session("bt_index_check, bt_index_parent_check", SessionFunction::Check(CheckFunction::Btree)),
+        session(
+            "bt_index_check, bt_index_parent_check",
+            SessionFunction::Check(CheckFunction::Btree),
+        ),
         session("gin_index_check", SessionFunction::Check(CheckFunction::Gin)),
         session("verify_heapam", SessionFunction::Check(CheckFunction::Rows)),
     ],

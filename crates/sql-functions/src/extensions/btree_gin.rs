@@ -6,6 +6,5 @@ pub(super) const EXTENSION: Extension = Extension {
     name: "btree_gin",
     version: "1.3",
     comment: "accepts scalar columns in GIN indexes",
-    since_level: Some(2),
     ..Extension::EMPTY
 };

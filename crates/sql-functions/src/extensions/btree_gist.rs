@@ -11,7 +11,6 @@ pub(super) const EXTENSION: Extension = Extension {
     name: "btree_gist",
     version: "1.8",
     comment: "accepts scalar columns in GiST indexes",
-    since_level: Some(2),
     signatures: SIGNATURES,
     definitions: &[
         scalar("<->, int2_dist, int4_dist, int8_dist, float4_dist, float8_dist", distance),

@@ -20,7 +20,6 @@ pub(super) const EXTENSION: Extension = Extension {
     name: "citext",
     version: "1.8",
     comment: "a text type that ignores case in comparisons",
-    since_level: Some(2),
     signatures: SIGNATURES,
     casts: &[
         "citext|text|i|i",
@@ -60,6 +59,7 @@ pub(super) const EXTENSION: Extension = Extension {
         scalar("split_part", split_part).uses(Case),
         scalar("translate", translate).uses(Case),
     ],
+    ..Extension::EMPTY
 };
 
 const SIGNATURES: &[&str] = &[

@@ -10,7 +10,6 @@ pub(super) const EXTENSION: Extension = Extension {
     name: "fuzzystrmatch",
     version: "1.2",
     comment: "measures how much two strings differ in spelling or sound",
-    since_level: Some(3),
     signatures: &[
         "levenshtein;text text;int4;fi!;0;15960",
         "levenshtein;text text int4 int4 int4;int4;fi!;0;15961",
@@ -35,7 +34,8 @@ pub(super) const EXTENSION: Extension = Extension {
             Ok(String::from_iter(soundex(c.text(0)?).into_iter().flatten().map(char::from)).into())
         }),
         scalar("difference", |c| {
-            let [left, right] = [c.text(0)?, c.text(1)?].map(|text| soundex(text).unwrap_or_default());
+            let [left, right] =
+                [c.text(0)?, c.text(1)?].map(|text| soundex(text).unwrap_or_default());
             Ok(Value::Int(left.iter().zip(right).filter(|(a, b)| *a == b).count() as i64))
         }),
     ],
@@ -95,7 +95,8 @@ fn soundex(text: &str) -> Option<[u8; 4]> {
     let word = &text.as_bytes()[text.bytes().position(|byte| byte.is_ascii_alphabetic())?..];
     let digits = word.windows(2).filter_map(|pair| {
         let digit = digit_of(pair[1]);
-        (pair[1].is_ascii_alphabetic() && digit != b'0' && digit != digit_of(pair[0])).then_some(digit)
+        (pair[1].is_ascii_alphabetic() && digit != b'0' && digit != digit_of(pair[0]))
+            .then_some(digit)
     });
     let mut code = [word[0].to_ascii_uppercase(), b'0', b'0', b'0'];
     code[1..].iter_mut().zip(digits).for_each(|(place, digit)| *place = digit);

@@ -2,7 +2,7 @@
 //!
 //! Their functions are always in the registry. CREATE EXTENSION only gives them a schema.
 
-use quorate_sql_types::{CastContext, Oid};
+use quorate_sql_types::{BASE_LEVEL, CastContext, Oid};
 
 pub(crate) use self::vector::{Total as VectorTotal, cast as cast_vector};
 use crate::registry::{Definition, cast_of_line};
@@ -42,8 +42,8 @@ pub struct Extension {
     pub version: &'static str,
     /// Its description in the catalog.
     pub comment: &'static str,
-    /// The format level that it and its functions need. `None` if every release has it.
-    pub since_level: Option<u32>,
+    /// The format level that it and its functions need.
+    pub since_level: u32,
     /// Its functions and operators, as lines of `postgres/signatures.txt`. Their OIDs lie between
     /// 15000 and 16383, and never change, because `regproc` values can be stored.
     pub(crate) signatures: &'static [&'static str],
@@ -65,7 +65,7 @@ impl Extension {
         name: "",
         version: "",
         comment: "",
-        since_level: None,
+        since_level: BASE_LEVEL,
         signatures: &[],
         casts: &[],
         definitions: &[],

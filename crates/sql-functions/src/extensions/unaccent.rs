@@ -10,7 +10,6 @@ pub(super) const EXTENSION: Extension = Extension {
     name: "unaccent",
     version: "1.1",
     comment: "turns accented letters into plain ones",
-    since_level: Some(2),
     signatures: &["unaccent;regdictionary text;text;fs!;0;15051", "unaccent;text;text;fs!;0;15052"],
     definitions: &[
         scalar("unaccent(text)", |c| unaccent(c.text(0)?).map(Value::from)),

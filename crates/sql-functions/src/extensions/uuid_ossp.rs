@@ -8,6 +8,7 @@ use crate::call::Call;
 use crate::registry::scalar;
 use crate::scalar::bytes::MICROS_FROM_1582_TO_1970;
 use crate::scalar::random::random_bytes;
+use crate::scalar::session::uuid;
 
 pub(super) const EXTENSION: Extension = Extension {
     name: "uuid-ossp",
@@ -49,15 +50,6 @@ fn qualified_name(call: &Call<'_>) -> Result<Vec<u8>> {
 
 fn namespace(number: u128) -> Value {
     Value::Uuid((0x6BA7B810_9DAD_11D1_80B4_00C04FD430C8 + (number << 96)).to_be_bytes())
-}
-
-/// Marks the first 16 bytes with a version, and with the variant of RFC 9562.
-fn uuid(version: u8, bytes: &[u8]) -> Value {
-    Value::Uuid(std::array::from_fn(|place| match place {
-        6 => bytes[6] & 0x0F | version << 4,
-        8 => bytes[8] & 0x3F | 0x80,
-        _ => bytes[place],
-    }))
 }
 
 /// The node is a random multicast address, which no network card has.

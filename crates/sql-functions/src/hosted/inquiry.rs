@@ -20,15 +20,15 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     inquiry("pg_index_has_property", Inquiry::IndexProperty),
     inquiry("pg_index_column_has_property", Inquiry::IndexColumnProperty),
     inquiry("_pg_index_position", Inquiry::IndexPosition),
-    inquiry("_pg_truetypid", Inquiry::TrueType).since_level(3),
-    inquiry("_pg_truetypmod", Inquiry::TrueTypmod).since_level(3),
-    inquiry("_pg_interval_type", Inquiry::IntervalFields).since_level(3),
+    inquiry("_pg_truetypid", Inquiry::TrueType),
+    inquiry("_pg_truetypmod", Inquiry::TrueTypmod),
+    inquiry("_pg_interval_type", Inquiry::IntervalFields),
     inquiry("pg_sequence_parameters", Inquiry::SequenceParameters),
     inquiry("pg_tablespace_databases", Inquiry::TablespaceDatabases),
 ];
 
 const fn inquiry(name: &'static str, inquiry: Inquiry) -> Definition {
-    define(name, Body::Catalog(CatalogFunction::Inquiry(inquiry))).since_level(2)
+    define(name, Body::Catalog(CatalogFunction::Inquiry(inquiry)))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -24,7 +24,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
 ];
 
 const fn function(selectors: &'static str, function: LargeObjectFunction) -> Definition {
-    session(selectors, SessionFunction::LargeObject(function)).since_level(3)
+    session(selectors, SessionFunction::LargeObject(function))
 }
 
 /// What a function does with a large object.

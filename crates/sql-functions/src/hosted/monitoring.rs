@@ -52,11 +52,10 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     counter("pg_stat_get_db_active_time", Database, "active_time"),
     counter("pg_stat_get_db_idle_in_transaction_time", Database, "idle_in_transaction_time"),
     counter("pg_stat_get_db_stat_reset_time", Database, "stats_reset"),
-    session("pg_stat_reset, pg_stat_reset_single_table_counters", SessionFunction::ResetCounters)
-        .since_level(2),
-    session("pg_reload_conf", SessionFunction::ReloadConfiguration).since_level(2),
+    session("pg_stat_reset, pg_stat_reset_single_table_counters", SessionFunction::ResetCounters),
+    session("pg_reload_conf", SessionFunction::ReloadConfiguration),
     // Each transaction adds its counts when it ends.
-    scalar("pg_stat_force_next_flush", |_| Ok(Value::void())).since_level(2),
+    scalar("pg_stat_force_next_flush", |_| Ok(Value::void())),
     // These events never happen here.
     scalar(
         "pg_stat_get_bgwriter_buf_written_clean, pg_stat_get_bgwriter_maxwritten_clean, \
@@ -73,8 +72,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
          pg_stat_get_db_conflict_startup_deadlock, pg_stat_get_db_conflict_tablespace, \
          pg_stat_get_db_parallel_workers_launched, pg_stat_get_db_parallel_workers_to_launch",
         |c| Ok(if c.function.result == Type::FLOAT8 { Value::Float8(0.0) } else { Value::Int(0) }),
-    )
-    .since_level(2),
+    ),
     // Quorate does not measure these.
     scalar(
         "pg_stat_get_autovacuum_count, pg_stat_get_bgwriter_stat_reset_time, \
@@ -94,16 +92,15 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
          pg_stat_get_xact_function_total_time, pg_stat_get_xact_tuples_hot_updated, \
          pg_stat_get_xact_tuples_newpage_updated",
         |_| Ok(Value::Null),
-    )
-    .since_level(2),
+    ),
 ];
 
 const fn view(name: &'static str, view: &'static str) -> Definition {
-    define(name, Body::View(view)).since_level(2)
+    define(name, Body::View(view))
 }
 
 const fn counter(name: &'static str, scope: CounterScope, column: &'static str) -> Definition {
-    session(name, SessionFunction::Counter(scope, column)).since_level(2)
+    session(name, SessionFunction::Counter(scope, column))
 }
 
 /// The counters that a function reads.

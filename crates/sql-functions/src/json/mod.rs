@@ -66,9 +66,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         populate::records(c).map(elements)
     })
     .role(Role::TakesColumns),
-    scalar("jsonb_populate_record_valid", populate::is_valid)
-        .role(Role::TestsRecord)
-        .since_level(2),
+    scalar("jsonb_populate_record_valid", populate::is_valid).role(Role::TestsRecord),
     // Containment.
     scalar("@>, jsonb_contains(jsonb, jsonb)", |c| contain::contains(c.jsonb(0)?, c.jsonb(1)?))
         .cheap()

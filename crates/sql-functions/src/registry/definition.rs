@@ -1,5 +1,6 @@
 //! The implementation of some overloads, and what other layers need to know about it.
 
+use quorate_sql_types::BASE_LEVEL;
 use quorate_sql_types::inverted::Operator;
 use quorate_sql_types::vector::Metric;
 
@@ -15,7 +16,8 @@ pub(crate) struct Definition {
     pub selectors: &'static str,
     pub body: Body,
     pub role: Option<Role>,
-    pub since_level: Option<u32>,
+    /// Releases below this format level lack it, so only then may the catalog store a call.
+    pub since_level: u32,
     pub is_cheap: bool,
     pub reads_zone: bool,
     pub reads_catalog: bool,
@@ -95,7 +97,7 @@ pub(crate) const fn define(selectors: &'static str, body: Body) -> Definition {
         selectors,
         body,
         role: None,
-        since_level: None,
+        since_level: BASE_LEVEL,
         is_cheap: false,
         reads_zone: false,
         reads_catalog: matches!(body, Body::Catalog(_)),
@@ -125,11 +127,6 @@ pub(crate) const fn aggregate(selectors: &'static str, kind: Kind) -> Definition
 impl Definition {
     pub(crate) const fn role(self, role: Role) -> Self {
         Self { role: Some(role), ..self }
-    }
-
-    /// Releases below this format level lack it, so only then may the catalog store a call.
-    pub(crate) const fn since_level(self, level: u32) -> Self {
-        Self { since_level: Some(level), ..self }
     }
 
     /// It is quick enough to run at a range, if it is immutable.

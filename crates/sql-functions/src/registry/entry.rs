@@ -124,7 +124,7 @@ impl Entry {
 
     /// The format level from which every node has its body, apart from the level of an extension.
     pub fn since_level(&self) -> Option<u32> {
-        self.definition?.since_level
+        Some(self.definition?.since_level)
     }
 
     /// Whether it has the definition of its operator, and none of its own.

@@ -9,22 +9,22 @@ use crate::call::Call;
 use crate::registry::{Definition, scalar};
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
-    scalar("&, bitand(bit, bit)", |c| Bitwise::And.apply(c.bits(0)?, c.bits(1)?)).since_level(2),
-    scalar("|, bitor(bit, bit)", |c| Bitwise::Or.apply(c.bits(0)?, c.bits(1)?)).since_level(2),
-    scalar("#, bitxor(bit, bit)", |c| Bitwise::Xor.apply(c.bits(0)?, c.bits(1)?)).since_level(2),
-    scalar("~, bitnot(bit)", invert).since_level(2),
-    scalar("<<, bitshiftleft(bit, int4)", |c| shift_left(c, c.int(1)?)).since_level(2),
-    scalar(">>, bitshiftright(bit, int4)", |c| shift_left(c, -c.int(1)?)).since_level(2),
-    scalar("||, bitcat(varbit, varbit)", |c| join(c, &[c.bits(0)?, c.bits(1)?])).since_level(2),
-    scalar("length, bit_length(bit)", |c| Ok(count(c.bits(0)?.len()))).since_level(2),
-    scalar("octet_length(bit)", |c| Ok(count(c.bits(0)?.len().div_ceil(8)))).since_level(2),
-    scalar("bit_count(bit)", |c| Ok(count(c.bits(0)?.matches('1').count()))).since_level(2),
-    scalar("get_bit(bit, ..)", get_bit).since_level(2),
-    scalar("set_bit(bit, ..)", set_bit).since_level(2),
-    scalar("position(bit, bit)", position).since_level(2),
-    scalar("substring(bit, ..)", substring).since_level(2),
-    scalar("overlay(bit, ..)", overlay).since_level(2),
-    scalar("bit(integer, int4)", of_integer).since_level(2),
+    scalar("&, bitand(bit, bit)", |c| Bitwise::And.apply(c.bits(0)?, c.bits(1)?)),
+    scalar("|, bitor(bit, bit)", |c| Bitwise::Or.apply(c.bits(0)?, c.bits(1)?)),
+    scalar("#, bitxor(bit, bit)", |c| Bitwise::Xor.apply(c.bits(0)?, c.bits(1)?)),
+    scalar("~, bitnot(bit)", invert),
+    scalar("<<, bitshiftleft(bit, int4)", |c| shift_left(c, c.int(1)?)),
+    scalar(">>, bitshiftright(bit, int4)", |c| shift_left(c, -c.int(1)?)),
+    scalar("||, bitcat(varbit, varbit)", |c| join(c, &[c.bits(0)?, c.bits(1)?])),
+    scalar("length, bit_length(bit)", |c| Ok(count(c.bits(0)?.len()))),
+    scalar("octet_length(bit)", |c| Ok(count(c.bits(0)?.len().div_ceil(8)))),
+    scalar("bit_count(bit)", |c| Ok(count(c.bits(0)?.matches('1').count()))),
+    scalar("get_bit(bit, ..)", get_bit),
+    scalar("set_bit(bit, ..)", set_bit),
+    scalar("position(bit, bit)", position),
+    scalar("substring(bit, ..)", substring),
+    scalar("overlay(bit, ..)", overlay),
+    scalar("bit(integer, int4)", of_integer),
 ];
 
 /// An operation on two strings of equal length.

@@ -64,9 +64,9 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("decode", decode),
     scalar("convert_from", |c| Ok(Value::text(encoding(c, 1)?.decode(c.bytes(0)?)?))),
     scalar("convert_to", |c| Ok(encoding(c, 1)?.encode(c.text(0)?)?.into_owned().into())),
-    scalar("convert", convert).since_level(2),
-    scalar("crc32", |c| Ok(i64::from(crc32fast::hash(c.bytes(0)?)).into())).since_level(2),
-    scalar("crc32c", |c| Ok(i64::from(crc32c::crc32c(c.bytes(0)?)).into())).since_level(2),
+    scalar("convert", convert),
+    scalar("crc32", |c| Ok(i64::from(crc32fast::hash(c.bytes(0)?)).into())),
+    scalar("crc32c", |c| Ok(i64::from(crc32c::crc32c(c.bytes(0)?)).into())),
     scalar("uuid_extract_version", |c| Ok(uuid_bits(c)?.map(|bits| bits >> 12 & 15).into())),
     scalar("uuid_extract_timestamp", |c| {
         Ok(uuid_bits(c)?.and_then(uuid_time).map(Value::TimestampTz).into())

@@ -31,12 +31,10 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
          namesend, numeric_send, oidsend, pg_lsn_send, record_send, regclasssend, regtypesend, \
          time_send, timestamp_send, timestamptz_send, timetz_send, varcharsend, xid8send, xidsend",
         send,
-    )
-    .since_level(2),
-    scalar("bit_send, varbit_send", send).since_level(2),
-    scalar("cash_send, cidsend, macaddr_send, macaddr8_send, point_send, xml_send", send)
-        .since_level(3),
-    scalar("pg_column_size", column_size).since_level(2),
+    ),
+    scalar("bit_send, varbit_send", send),
+    scalar("cash_send, cidsend, macaddr_send, macaddr8_send, point_send, xml_send", send),
+    scalar("pg_column_size", column_size),
     scalar("||(text, text|anynonarray); ||(anynonarray, text)", concatenate).casts_to_text(),
 ];
 

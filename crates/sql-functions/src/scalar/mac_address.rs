@@ -11,18 +11,16 @@ const MANUFACTURER_BYTES: usize = 3;
 const UNIVERSAL_BIT: u8 = 0x02;
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
-    scalar("macaddr, macaddr8", |c| c.mac_address(0)?.cast(c.function.result)).since_level(3),
+    scalar("macaddr, macaddr8", |c| c.mac_address(0)?.cast(c.function.result)),
     scalar("trunc(macaddr|macaddr8)", |c| {
         map_bytes(c, |place, byte| if place < MANUFACTURER_BYTES { byte } else { 0 })
-    })
-    .since_level(3),
+    }),
     scalar("macaddr8_set7bit", |c| {
         map_bytes(c, |place, byte| if place == 0 { byte | UNIVERSAL_BIT } else { byte })
-    })
-    .since_level(3),
-    scalar("~(macaddr|macaddr8)", |c| map_bytes(c, |_, byte| !byte)).since_level(3),
-    scalar("&(macaddr|macaddr8, _)", |c| combine(c, |left, right| left & right)).since_level(3),
-    scalar("|(macaddr|macaddr8, _)", |c| combine(c, |left, right| left | right)).since_level(3),
+    }),
+    scalar("~(macaddr|macaddr8)", |c| map_bytes(c, |_, byte| !byte)),
+    scalar("&(macaddr|macaddr8, _)", |c| combine(c, |left, right| left & right)),
+    scalar("|(macaddr|macaddr8, _)", |c| combine(c, |left, right| left | right)),
 ];
 
 fn map_bytes(call: &Call<'_>, change: impl Fn(usize, u8) -> u8) -> Result<Value> {

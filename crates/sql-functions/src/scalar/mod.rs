@@ -52,8 +52,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     ),
     scalar("pg_typeof", |c| Ok(Value::Oid(c.function.types[0].oid()))).role(Role::TypeOf),
     scalar("pg_collation_for", |_| Err(SqlError::unsupported("this call of pg_collation_for")))
-        .role(Role::CollationOf)
-        .since_level(2),
+        .role(Role::CollationOf),
 ];
 
 impl Call<'_> {

@@ -11,16 +11,12 @@ const CENTS_PER_UNIT: i64 = 100;
 const DECIMALS: i32 = 2;
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
-    scalar("+(money, money)", |c| checked(c.money(0)?.checked_add(c.money(1)?)))
-        .cheap()
-        .since_level(3),
-    scalar("-(money, money)", |c| checked(c.money(0)?.checked_sub(c.money(1)?)))
-        .cheap()
-        .since_level(3),
-    scalar("*(money, _)", |c| multiply(c, c.money(0)?, 1)).cheap().since_level(3),
-    scalar("*(_, money)", |c| multiply(c, c.money(1)?, 0)).cheap().since_level(3),
-    scalar("/(money, _)", divide).cheap().since_level(3),
-    scalar("money", |c| cast(c.value(0)?)).since_level(3),
+    scalar("+(money, money)", |c| checked(c.money(0)?.checked_add(c.money(1)?))).cheap(),
+    scalar("-(money, money)", |c| checked(c.money(0)?.checked_sub(c.money(1)?))).cheap(),
+    scalar("*(money, _)", |c| multiply(c, c.money(0)?, 1)).cheap(),
+    scalar("*(_, money)", |c| multiply(c, c.money(1)?, 0)).cheap(),
+    scalar("/(money, _)", divide).cheap(),
+    scalar("money", |c| cast(c.value(0)?)),
 ];
 
 /// `None` stands for an overflow.

@@ -19,8 +19,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         let pattern =
             like_escape(&as_latin1(c.bytes(0)?), only_character(&as_latin1(c.bytes(1)?))?);
         Ok(Vec::from_iter(work::stepping(pattern.chars()).map(|character| character as u8)).into())
-    })
-    .since_level(2),
+    }),
     scalar("similar_to_escape", |c| Ok(similar_to_regex(c.text(0)?, escape(c, 1)?)?.into())),
     scalar("~(string, text)", |c| Ok(is_match(c, &*regex(c, 2)?)?.into()))
         .role(Role::RegexMatch)

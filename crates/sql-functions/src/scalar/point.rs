@@ -10,19 +10,16 @@ use crate::registry::{Definition, scalar};
 const TOLERANCE: f64 = 1e-6;
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
-    scalar("point(float8, float8)", |c| Ok(Value::Point([c.float(0)?, c.float(1)?])))
-        .cheap()
-        .since_level(3),
+    scalar("point(float8, float8)", |c| Ok(Value::Point([c.float(0)?, c.float(1)?]))).cheap(),
     scalar("[](point, _)", |c| {
         let point = c.point(0)?;
         Ok(axis(c.int(1)?).map(|axis| point[axis]).into())
     })
-    .cheap()
-    .since_level(3),
-    scalar("[]=(point, ..)", with_coordinate).since_level(3),
-    scalar("<->(point, point)", distance).cheap().since_level(3),
-    scalar("~=(point, point)", |c| are_same(c).map(Value::from)).cheap().since_level(3),
-    scalar("<>(point, point)", |c| Ok((!are_same(c)?).into())).cheap().since_level(3),
+    .cheap(),
+    scalar("[]=(point, ..)", with_coordinate),
+    scalar("<->(point, point)", distance).cheap(),
+    scalar("~=(point, point)", |c| are_same(c).map(Value::from)).cheap(),
+    scalar("<>(point, point)", |c| Ok((!are_same(c)?).into())).cheap(),
 ];
 
 fn axis(subscript: i64) -> Option<usize> {

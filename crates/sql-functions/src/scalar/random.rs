@@ -34,7 +34,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("setseed", set_seed),
     scalar("random()", |c| fraction(c).map(Value::from)),
     scalar("random(integer, integer)", between),
-    scalar("random(numeric, numeric)", between_numerics).since_level(2),
+    scalar("random(numeric, numeric)", between_numerics),
     // Box and Muller's transform.
     scalar("random_normal", |c| {
         let standard =

@@ -15,7 +15,7 @@ const CONSTRUCTOR: &str = "RANGE";
 const MICROSECONDS_PER_SECOND: f64 = 1e6;
 
 const fn of_ranges(selectors: &'static str, body: Scalar) -> Definition {
-    scalar(selectors, body).since_level(3).cheap()
+    scalar(selectors, body).cheap()
 }
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
@@ -75,8 +75,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         let mut bytes = Vec::new();
         binary::output(c.value(0)?, c.function.types[0], c.context, &mut bytes)?;
         Ok(bytes.into())
-    })
-    .since_level(3),
+    }),
 ];
 
 /// The constructor of a user's range type that takes this many arguments.

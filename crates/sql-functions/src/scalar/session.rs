@@ -25,10 +25,10 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("pg_postmaster_start_time", |c| c.context.fact(Fact::StartTime)),
     scalar("current_user", |c| c.context.fact(Fact::CurrentUser)),
     scalar("session_user", |c| c.context.fact(Fact::SessionUser)),
-    scalar("system_user", |c| c.context.fact(Fact::SystemUser)).since_level(2),
+    scalar("system_user", |c| c.context.fact(Fact::SystemUser)),
     scalar("current_database", |c| c.context.fact(Fact::Database)),
     scalar("version", |c| c.context.fact(Fact::Version)),
-    scalar("pg_trigger_depth", |c| c.context.fact(Fact::TriggerDepth)).since_level(2),
+    scalar("pg_trigger_depth", |c| c.context.fact(Fact::TriggerDepth)),
     scalar("pg_backend_pid", |c| c.context.fact(Fact::BackendPid)),
     scalar("inet_client_addr", |c| c.context.fact(Fact::ClientAddress)),
     scalar("inet_client_port", |c| c.context.fact(Fact::ClientPort)),
@@ -50,8 +50,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("pg_encoding_max_length", |c| {
         let encoding = numbered_encoding(c.int(0)?)?;
         Ok(encoding.map(|encoding| if encoding == Encoding::Utf8 { 4_i64 } else { 1 }).into())
-    })
-    .since_level(2),
+    }),
     scalar("current_setting", |c| match c.context.setting(c.text(0)?) {
         Err(error) if MISSING_SETTING.contains(&error.code) && c.flag(1) => Ok(Value::Null),
         setting => Ok(setting?.into()),
@@ -62,19 +61,19 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         c.context.channel_function(ChannelFunction::QueueUsage, &[])
     }),
     scalar("set_config", set_config),
-    scalar("gen_random_uuid, uuidv4", |c| c.context.random().and_then(|bits| uuid(c, 4, bits))),
+    scalar("gen_random_uuid, uuidv4", |c| {
+        c.context.random().and_then(|bits| random_uuid(c, 4, bits))
+    }),
     scalar("uuidv7()", |c| uuid_with_time(c, Interval::default())),
-    scalar("uuidv7(interval)", |c| c.interval(0).and_then(|shift| uuid_with_time(c, shift)))
-        .since_level(2),
+    scalar("uuidv7(interval)", |c| c.interval(0).and_then(|shift| uuid_with_time(c, shift))),
     rows("pg_listening_channels", |c| {
         c.context.channel_function(ChannelFunction::Listening, &[]).map(elements)
     }),
     scalar("timeofday", |c| {
         let now = c.context.fact(Fact::ClockTime)?;
         format_time(&now, "Dy Mon DD HH24:MI:SS.US YYYY TZ", &c.context.settings().time_zone)
-    })
-    .since_level(2),
-    scalar("current_query", |c| c.context.fact(Fact::Query)).since_level(2),
+    }),
+    scalar("current_query", |c| c.context.fact(Fact::Query)),
 ];
 
 fn encoding_number(encoding: Encoding) -> i64 {
@@ -105,10 +104,18 @@ fn set_config(call: &mut Call<'_>) -> Result<Value> {
     Ok(call.context.setting(name)?.into())
 }
 
-fn uuid(call: &mut Call<'_>, version: u64, first_half: u64) -> Result<Value> {
-    let (first, second) =
-        (first_half & !0xF000 | version << 12, call.context.random()? >> 2 | 1 << 63);
-    Ok(Value::Uuid((u128::from(first) << 64 | u128::from(second)).to_be_bytes()))
+/// Marks the first 16 bytes with a version, and with the variant of RFC 9562.
+pub(crate) fn uuid(version: u8, bytes: &[u8]) -> Value {
+    Value::Uuid(std::array::from_fn(|place| match place {
+        6 => bytes[6] & 0x0F | version << 4,
+        8 => bytes[8] & 0x3F | 0x80,
+        _ => bytes[place],
+    }))
+}
+
+fn random_uuid(call: &mut Call<'_>, version: u8, first_half: u64) -> Result<Value> {
+    let second_half = call.context.random()? >> 2;
+    Ok(uuid(version, [first_half, second_half].map(u64::to_be_bytes).as_flattened()))
 }
 
 fn uuid_with_time(call: &mut Call<'_>, shift: Interval) -> Result<Value> {
@@ -121,5 +128,5 @@ fn uuid_with_time(call: &mut Call<'_>, shift: Interval) -> Result<Value> {
     if time < Timestamp::UNIX_EPOCH || (micros / 1000) >> 48 != 0 {
         return Err(super::time::impossible("timestamp out of range for UUID version 7"));
     }
-    uuid(call, 7, ((micros / 1000) << 16) | (micros % 1000 * 4096 / 1000))
+    random_uuid(call, 7, ((micros / 1000) << 16) | (micros % 1000 * 4096 / 1000))
 }

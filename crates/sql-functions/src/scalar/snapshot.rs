@@ -13,9 +13,8 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         let too_large =
             |_| SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "xid8 out of range");
         xmin(c)?.try_into().map(Value::Int).map_err(too_large)
-    })
-    .since_level(3),
-    scalar("txid_snapshot_xmin", |c| Ok(xmin(c)?.cast_signed().into())).since_level(3),
+    }),
+    scalar("txid_snapshot_xmin", |c| Ok(xmin(c)?.cast_signed().into())),
 ];
 
 fn xmin(call: &Call<'_>) -> Result<u64> {

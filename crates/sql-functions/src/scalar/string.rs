@@ -77,13 +77,11 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("translate(string, ..)", translate),
     scalar("split_part(string, ..)", split_part).uses(Search),
     scalar("quote_ident(string, ..)", |c| Ok(Value::text(quote_identifier(c.text(0)?)))),
-    scalar("unicode_assigned", |c| Ok(stepping(c.text(0)?.chars()).all(is_assigned).into()))
-        .since_level(2),
+    scalar("unicode_assigned", |c| Ok(stepping(c.text(0)?.chars()).all(is_assigned).into())),
     scalar("unicode_version", |_| {
         let (major, minor, _) = unicode_normalization::UNICODE_VERSION;
         Ok(format!("{major}.{minor}").into())
-    })
-    .since_level(2),
+    }),
 ];
 
 pub(super) fn length(text: &str) -> i64 {

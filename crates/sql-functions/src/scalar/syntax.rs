@@ -12,8 +12,8 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("parse_ident", parse_ident),
     scalar("pg_size_bytes", size_bytes),
     scalar("pg_input_is_valid", |c| Ok(input_error(c)?.is_none().into())),
-    scalar("pg_input_error_info", input_error_info).since_level(2),
-    scalar("unistr", unistr).since_level(2),
+    scalar("pg_input_error_info", input_error_info),
+    scalar("unistr", unistr),
 ];
 
 fn parse_ident(call: &mut Call<'_>) -> Result<Value> {

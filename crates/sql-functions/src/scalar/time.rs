@@ -44,8 +44,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     scalar("timestamptz(date, time)", |c| {
         let local = c.date(0)?.midnight()?.shift(c.time(1)?.0)?;
         Ok(Value::TimestampTz(c.context.settings().time_zone.to_utc(local)?))
-    })
-    .since_level(2),
+    }),
 ];
 
 fn sum(call: &mut Call<'_>) -> Result<Value> {

@@ -7,59 +7,40 @@ use crate::registry::{Body, Definition, entry_with_oid, scalar};
 use crate::{CollationUse, Resolver, find_cast};
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
-    // The registry adds the functions of all other operators, which need a later level.
+    // The registry adds the functions of all other operators.
     scalar(
         "int2pl, int4pl, int8pl, float4pl, float8pl, numeric_add, \
          int2mi, int4mi, int8mi, float4mi, float8mi, numeric_sub, \
          int2mul, int4mul, int8mul, float4mul, float8mul, numeric_mul, textcat, byteacat",
         operator,
-    )
-    .since_level(2),
-    scalar("int2larger, int4larger, int8larger, float8larger, numeric_larger", larger)
-        .since_level(2),
-    scalar("int2smaller, int4smaller, int8smaller, float8smaller, numeric_smaller", smaller)
-        .since_level(2),
-    scalar("text_larger, array_larger", larger)
-        .uses(CollationUse::Order)
-        .compares_elements()
-        .since_level(2),
-    scalar("text_smaller, array_smaller", smaller)
-        .uses(CollationUse::Order)
-        .compares_elements()
-        .since_level(2),
+    ),
+    scalar("int2larger, int4larger, int8larger, float8larger, numeric_larger", larger),
+    scalar("int2smaller, int4smaller, int8smaller, float8smaller, numeric_smaller", smaller),
+    scalar("text_larger, array_larger", larger).uses(CollationUse::Order).compares_elements(),
+    scalar("text_smaller, array_smaller", smaller).uses(CollationUse::Order).compares_elements(),
     scalar(
         "bytea_larger, date_larger, float4larger, interval_larger, network_larger, oidlarger, \
          pg_lsn_larger, time_larger, timestamp_larger, timestamptz_larger, timetz_larger",
         larger,
-    )
-    .since_level(3),
+    ),
     scalar(
         "bytea_smaller, date_smaller, float4smaller, interval_smaller, network_smaller, oidsmaller, \
          pg_lsn_smaller, time_smaller, timestamp_smaller, timestamptz_smaller, timetz_smaller",
         smaller,
-    )
-    .since_level(3),
-    scalar("boolor_statefunc", larger).since_level(2),
-    scalar("booland_statefunc", smaller).since_level(2),
-    scalar("int8inc, int8inc_any", |c| add(c.int(0)?, 1)).since_level(2),
+    ),
+    scalar("boolor_statefunc", larger),
+    scalar("booland_statefunc", smaller),
+    scalar("int8inc, int8inc_any", |c| add(c.int(0)?, 1)),
     scalar("int2_sum, int4_sum", |c| match (c.optional_int(0), c.optional_int(1)) {
         (Some(sum), Some(next)) => add(sum, next),
         (sum, next) => Ok(sum.or(next).into()),
-    })
-    .since_level(2),
+    }),
 ];
 
 /// The definition of the function behind an operator. No index serves its calls, as in PostgreSQL.
 pub(crate) fn behind(of_operator: &Definition) -> Definition {
     let body = Body::Scalar(operator);
-    Definition {
-        selectors: "",
-        body,
-        role: None,
-        since_level: Some(3),
-        is_cheap: false,
-        ..*of_operator
-    }
+    Definition { selectors: "", body, role: None, is_cheap: false, ..*of_operator }
 }
 
 fn operator(call: &mut Call<'_>) -> Result<Value> {

@@ -8,10 +8,9 @@ use crate::registry::{Definition, scalar};
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
     // The setting `xmloption` is always `content`.
-    scalar("xml_is_well_formed, xml_is_well_formed_content", |c| is_well_formed(c, Form::Content))
-        .since_level(3),
-    scalar("xml_is_well_formed_document", |c| is_well_formed(c, Form::Document)).since_level(3),
-    scalar("xml", |c| c.cast(c.value(0)?.clone(), c.function.types[0])).since_level(3),
+    scalar("xml_is_well_formed, xml_is_well_formed_content", |c| is_well_formed(c, Form::Content)),
+    scalar("xml_is_well_formed_document", |c| is_well_formed(c, Form::Document)),
+    scalar("xml", |c| c.cast(c.value(0)?.clone(), c.function.types[0])),
 ];
 
 fn is_well_formed(call: &Call<'_>, form: Form) -> Result<Value> {

@@ -13,73 +13,69 @@ use crate::call::{Call, Scalar};
 use crate::registry::{Body, Definition, Role, define, rows, scalar};
 use crate::{CollationUse, Effect, Function, SessionFunction};
 
-const fn plain(selectors: &'static str, body: Scalar) -> Definition {
-    scalar(selectors, body).since_level(2)
-}
-
 /// For a function that splits text into words, or converts their case.
 const fn analyzing(selectors: &'static str, body: Scalar) -> Definition {
-    plain(selectors, body).uses(CollationUse::Locale)
+    scalar(selectors, body).uses(CollationUse::Locale)
 }
 
 const fn querying(selectors: &'static str, function: SessionFunction) -> Definition {
-    define(selectors, Body::Effect(Effect::Session(function))).since_level(2)
+    define(selectors, Body::Effect(Effect::Session(function)))
 }
 
 pub(crate) const DEFINITIONS: &[Definition] = &[
-    plain("@@, @@@(tsvector, tsquery)", vector_matches)
+    scalar("@@, @@@(tsvector, tsquery)", vector_matches)
         .cheap()
         .role(Role::Search(Operator::Matches)),
-    plain("@@, @@@(tsquery, tsvector)", query_matches)
+    scalar("@@, @@@(tsquery, tsvector)", query_matches)
         .cheap()
         .role(Role::SearchRight(Operator::Matches)),
-    plain("ts_match_vq", vector_matches),
-    plain("ts_match_qv", query_matches),
+    scalar("ts_match_vq", vector_matches),
+    scalar("ts_match_qv", query_matches),
     analyzing("@@(text, text|tsquery); ts_match_tq, ts_match_tt", text_matches),
-    plain("ts_rank", |c| rank(c, Ranking::by_frequency)).cheap(),
-    plain("ts_rank_cd", |c| rank(c, Ranking::by_cover_density)).cheap(),
-    plain("tsvector_cmp, tsquery_cmp", |c| Ok((c.value(0)?.cmp(c.value(1)?) as i64).into())),
-    plain("get_current_ts_config", |c| default_configuration(c).map(Value::Oid)),
+    scalar("ts_rank", |c| rank(c, Ranking::by_frequency)).cheap(),
+    scalar("ts_rank_cd", |c| rank(c, Ranking::by_cover_density)).cheap(),
+    scalar("tsvector_cmp, tsquery_cmp", |c| Ok((c.value(0)?.cmp(c.value(1)?) as i64).into())),
+    scalar("get_current_ts_config", |c| default_configuration(c).map(Value::Oid)),
     analyzing("to_tsvector, json_to_tsvector, jsonb_to_tsvector", document::vector),
     analyzing("ts_headline", document::headline),
     analyzing("to_tsquery", |c| query(c, QuerySyntax::Operators)),
     analyzing("plainto_tsquery", |c| query(c, QuerySyntax::Plain)),
     analyzing("phraseto_tsquery", |c| query(c, QuerySyntax::Phrase)),
     analyzing("websearch_to_tsquery", |c| query(c, QuerySyntax::Web)),
-    plain("&&, tsquery_and(tsquery, tsquery)", |c| join(c, Connective::And)),
-    plain("||, tsquery_or(tsquery, tsquery)", |c| join(c, Connective::Or)),
-    plain("<->, tsquery_phrase(tsquery, ..)", |c| {
+    scalar("&&, tsquery_and(tsquery, tsquery)", |c| join(c, Connective::And)),
+    scalar("||, tsquery_or(tsquery, tsquery)", |c| join(c, Connective::Or)),
+    scalar("<->, tsquery_phrase(tsquery, ..)", |c| {
         join(c, Connective::phrase(c.optional_int(2).unwrap_or(1))?)
     }),
-    plain("!!, tsquery_not(tsquery)", |c| queries::negate(c.tsquery(0)?).map(Value::from)),
-    plain("@>, tsq_mcontains(tsquery, _)", |c| {
+    scalar("!!, tsquery_not(tsquery)", |c| queries::negate(c.tsquery(0)?).map(Value::from)),
+    scalar("@>, tsq_mcontains(tsquery, _)", |c| {
         Ok(queries::contains(c.tsquery(0)?, c.tsquery(1)?).into())
     })
     .role(Role::Search(Operator::Contains)),
-    plain("<@, tsq_mcontained(tsquery, _)", |c| {
+    scalar("<@, tsq_mcontained(tsquery, _)", |c| {
         Ok(queries::contains(c.tsquery(1)?, c.tsquery(0)?).into())
     })
     .role(Role::Search(Operator::ContainedBy)),
-    plain("numnode", |c| Ok((c.tsquery(0)?.node_count() as i64).into())),
-    plain("querytree", |c| queries::indexable_text(c.tsquery(0)?).map(Value::from)),
-    plain("ts_rewrite(_, _, _)", |c| {
+    scalar("numnode", |c| Ok((c.tsquery(0)?.node_count() as i64).into())),
+    scalar("querytree", |c| queries::indexable_text(c.tsquery(0)?).map(Value::from)),
+    scalar("ts_rewrite(_, _, _)", |c| {
         Rewriter::once(c.tsquery(0)?, c.tsquery(1)?, c.tsquery(2)?).map(Value::from)
     }),
     querying("ts_rewrite(_, text)", SessionFunction::RewriteSearch),
     querying("ts_stat", SessionFunction::CountLexemes),
-    plain("length(tsvector)", |c| Ok((c.tsvector(0)?.len() as i64).into())).cheap(),
-    plain("||, tsvector_concat(tsvector, tsvector)", vector::concatenate),
-    plain("strip", vector::strip),
-    plain("setweight", vector::set_weight),
-    plain("ts_delete", vector::delete),
-    plain("ts_filter", vector::filter),
-    plain("array_to_tsvector", vector::from_array),
-    plain("tsvector_to_array", vector::to_array),
-    rows("unnest(tsvector)", vector::unnest).since_level(2),
+    scalar("length(tsvector)", |c| Ok((c.tsvector(0)?.len() as i64).into())).cheap(),
+    scalar("||, tsvector_concat(tsvector, tsvector)", vector::concatenate),
+    scalar("strip", vector::strip),
+    scalar("setweight", vector::set_weight),
+    scalar("ts_delete", vector::delete),
+    scalar("ts_filter", vector::filter),
+    scalar("array_to_tsvector", vector::from_array),
+    scalar("tsvector_to_array", vector::to_array),
+    rows("unnest(tsvector)", vector::unnest),
     analyzing("ts_lexize", inspect::lexize),
-    rows("ts_token_type", inspect::token_types).since_level(2),
-    rows("ts_parse", inspect::parse).since_level(2).uses(CollationUse::Locale),
-    rows("ts_debug", inspect::debug).since_level(2).uses(CollationUse::Locale),
+    rows("ts_token_type", inspect::token_types),
+    rows("ts_parse", inspect::parse).uses(CollationUse::Locale),
+    rows("ts_debug", inspect::debug).uses(CollationUse::Locale),
 ];
 
 impl Function {

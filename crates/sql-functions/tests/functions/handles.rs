@@ -79,9 +79,7 @@ fn partial_aggregates_match_their_samples() {
             }
             let mut bytes = Vec::new();
             codec::encode(&state.partial(), &mut bytes);
-            write!(found, "{name} {texts} ").unwrap();
-            bytes.iter().for_each(|byte| write!(found, "{byte:02x}").unwrap());
-            found.push('\n');
+            writeln!(found, "{name} {texts} {}", hex::encode(bytes)).unwrap();
         }
     }
     assert!(found == include_str!("partial-aggregates.txt"), "the bytes are now:\n{found}");

@@ -63,9 +63,7 @@ pub enum Body {
 pub struct With {
     /// Whether the tables see themselves and each other.
     pub recursive: bool,
-    /// Whether a table has moved behind a later table that it reads.
-    pub is_reordered: bool,
-    /// Otherwise in the order of the text.
+    /// In the order of the text, except that RECURSIVE moves a table behind those that it reads.
     pub tables: Vec<CommonTable>,
 }
 

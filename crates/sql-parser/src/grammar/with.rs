@@ -17,7 +17,7 @@ impl Tokens<'_> {
     pub(super) fn with(&mut self) -> Result<With> {
         if matches!(self.symbol(1), "as" | "(") || !self.eat("recursive") {
             let tables = self.list(Self::common_table)?;
-            return Ok(With { recursive: false, is_reordered: false, tables });
+            return Ok(With { recursive: false, tables });
         }
         let parts = self.list(|tokens| {
             let first = tokens.read_tables.get_or_insert_default().len();
@@ -81,7 +81,7 @@ impl Tokens<'_> {
 /// Puts each part after the parts that it reads. Parts that read each other stay in the order of the
 /// text: an inner WITH may hide one of the names, which only the binder can tell.
 fn in_order_of_needs(mut parts: Vec<Part>) -> With {
-    let mut with = With { recursive: true, is_reordered: false, tables: Vec::new() };
+    let mut with = With { recursive: true, tables: Vec::new() };
     let mut waiting =
         BTreeSet::from_iter(parts.iter().map(|part| part.table.alias.table.name.clone()));
     while !parts.is_empty() {
@@ -89,7 +89,6 @@ fn in_order_of_needs(mut parts: Vec<Part>) -> With {
         let is_ready =
             |part: &Part| !work::stepping(part.reads.iter()).any(|name| waiting.contains(name));
         let next = parts.iter().position(is_ready).unwrap_or(0);
-        with.is_reordered |= next > 0;
         let table = parts.remove(next).table;
         waiting.remove(&table.alias.table.name);
         with.tables.push(table);

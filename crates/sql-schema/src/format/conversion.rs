@@ -50,7 +50,7 @@ conversions! {
     usize as u64: |number| *number as u64, |form| form.try_into().ok();
     String as String: |text| text.clone(), |form| Some(form);
     Type as u64: |ty| ty.to_bits(), |form| Self::from_bits(form);
-    // Level 1 stores the names of its collations, and has only the rules of C.
+    // The collations of format level 1 are stored by name, and all others by OID.
     CollationId as String:
         |id| NamedCollation::name_at_level_1(*id).map_or_else(|| id.0.to_string(), String::from),
         |form| form.parse().ok().map(Self).or_else(|| NamedCollation::built_in_named(&form));

@@ -1,7 +1,8 @@
 //! Descriptors as they are stored. The working types have no encoding, and can change freely.
 //!
 //! One set of stored types serves both formats. Through serde it gives the positional fields of
-//! format 1, which are frozen. Through prost it gives tagged fields, which can grow.
+//! format 1, which are frozen. Only tests write those, to compare them with the released samples.
+//! Through prost it gives tagged fields, which can grow.
 
 mod conversion;
 mod forms;

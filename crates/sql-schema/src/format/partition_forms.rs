@@ -1,5 +1,4 @@
-//! The stored forms of partitions. They exist since level 2, and follow the rules of
-//! [`forms`](super::forms).
+//! The stored forms of partitions. They follow the rules of [`forms`](super::forms).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The stored form of a policy. It exists since level 2, and follows the rules of [`forms`](super::forms).
+//! The stored form of a policy. It follows the rules of [`forms`](super::forms).
 
 use serde::{Deserialize, Serialize};
 

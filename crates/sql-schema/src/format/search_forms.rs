@@ -1,5 +1,4 @@
-//! The stored forms of text search objects. They exist since level 2, and follow the rules of
-//! [`forms`](super::forms).
+//! The stored forms of text search objects. They follow the rules of [`forms`](super::forms).
 
 use serde::{Deserialize, Serialize};
 

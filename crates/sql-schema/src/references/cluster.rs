@@ -13,7 +13,7 @@ impl Walk<'_> {
         } = database;
         self.renumber([oid, owner]);
         for Extension { oid, name: _, schema, since_level } in extensions {
-            self.function_level = self.function_level.max(*since_level);
+            since_level.iter().for_each(|level| self.needs_level(*level));
             self.renumber([&mut *oid]);
             self.at.part = Part::Extension(*oid);
             self.needs_object(schema, Normal);

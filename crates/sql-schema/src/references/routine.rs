@@ -1,32 +1,20 @@
 //! The part of the walk that covers routines, casts and triggers.
 
-use quorate_sql_types::StringSyntax;
-
 use super::Walk;
 use crate::DependencyKind::{Automatic, Normal};
 use crate::{Address, Part, Routine, RoutineBody, RoutineParameter, Trigger, TriggerConstraint};
 use crate::{AggregateSteps, UserAggregate, UserCast};
 
 impl Walk<'_> {
-    /// Earlier releases know only standard strings.
-    pub(super) fn setting(&mut self, name: &str, value: &str) {
-        if name.eq_ignore_ascii_case(StringSyntax::SETTING)
-            && StringSyntax::of_setting(value) == StringSyntax::Escapes
-        {
-            self.function_level = self.function_level.max(Some(3));
-        }
-    }
-
     pub(super) fn routine(&mut self, routine: &mut Routine) {
         #[rustfmt::skip]
         let Routine {
-            oid, schema, owner, parameters, result, body, settings,
+            oid, schema, owner, parameters, result, body, settings: _,
             name: _, kind: _, returns_set: _, volatility: _, is_strict: _, is_security_definer: _,
             is_leakproof: _, parallel: _, cost: _, rows: _,
         } = routine;
         self.header(oid, schema, owner);
         self.needs_type(result);
-        settings.iter().for_each(|setting| self.setting(&setting.name, &setting.value));
         for RoutineParameter { ty, default, name: _, mode: _ } in parameters {
             self.needs_type(ty);
             default.iter_mut().for_each(|sql| self.sql(sql));

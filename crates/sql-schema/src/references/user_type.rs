@@ -29,7 +29,6 @@ impl Walk<'_> {
     }
 
     pub(super) fn range_type(&mut self, definition: &mut RangeType) {
-        self.function_level = self.function_level.max(definition.ty().since_level());
         let RangeType { oid, schema, owner, subtype, collation, difference, name: _ } = definition;
         self.header(oid, schema, owner);
         self.needs_type(subtype);

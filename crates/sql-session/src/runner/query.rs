@@ -17,7 +17,7 @@ use super::reply::check_reply;
 use super::rows::Rows;
 use super::statement::{Invocation, Outcome, Place};
 use crate::environment::Environment;
-use crate::identity::{admit_reads, admit_views};
+use crate::identity::admit_views;
 use crate::routines::Running;
 use crate::service::count;
 
@@ -253,7 +253,9 @@ impl Runner<'_> {
 
     /// Refuses what must not run, also because the transaction is read-only.
     pub(crate) fn admit_plan(&self, plan: &Plan) -> Result<()> {
-        admit_reads(plan, &self.environment.service.store)?;
+        if let Some(refusal) = &plan.refusal {
+            return Err(refusal.clone());
+        }
         if plan.has_feed && !self.environment.calls.is_empty() {
             return Err(SqlError::unsupported("a feed in a routine"));
         }

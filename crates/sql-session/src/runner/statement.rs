@@ -13,7 +13,6 @@ use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_parser::utility::{Assignment, Discard, Set, Utility};
 use quorate_sql_plan::{Plan, ResultColumn};
 use quorate_sql_schema::Catalog;
-use quorate_sql_store::FormatLevel;
 use quorate_sql_types::{Notice, Result, Severity, SqlError, SqlState, Value};
 
 use super::Runner;
@@ -24,7 +23,7 @@ use super::statements::Prepared;
 use super::transaction::needs_block;
 use crate::backups::check_backup_setting;
 use crate::cache::PlanSource;
-use crate::identity::{AUTHORIZATION, names_a_role, new_stored_setting};
+use crate::identity::{AUTHORIZATION, names_a_role};
 use crate::output::send_columns;
 use crate::routines::{OpenQueries, Running};
 use crate::service::count;
@@ -203,9 +202,6 @@ impl Runner<'_> {
         let mut notices = Vec::new();
         self.enter_read_mode().await?;
         self.storage();
-        if let Some(name) = new_stored_setting(ddl) {
-            self.storage().require_level(FormatLevel::TWO, name).await?;
-        }
         let tag = self
             .execute_ddl(checked.as_ref().unwrap_or(ddl), Some(invocation), profile, &mut notices)
             .await;

@@ -21,7 +21,6 @@ use identity::Identity;
 pub(crate) use origin::Origin;
 pub(crate) use overrides::Overrides;
 pub(crate) use planning::PlanCacheMode;
-pub(crate) use postgres::is_of_level_two;
 use quorate_sql_functions::SettingScope;
 use quorate_sql_types::{Result, SqlError, SqlState};
 pub(crate) use shown::ShownSettings;

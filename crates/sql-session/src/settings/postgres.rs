@@ -75,12 +75,6 @@ pub(super) static OTHERS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
     PostgresSetting::all().iter().filter(|setting| !is_own(setting.name)).map(define).collect()
 });
 
-/// Whether nodes of format level 1 lack this setting.
-pub(crate) fn is_of_level_two(name: &str) -> bool {
-    name.eq_ignore_ascii_case("default_text_search_config")
-        || OTHERS.iter().any(|other| other.name.eq_ignore_ascii_case(name))
-}
-
 fn define(setting: &'static PostgresSetting) -> Definition {
     let (name, units) = (setting.name, units::based_on(setting.unit));
     let [min, max] = [setting.min, setting.max].map(|bound| bound.parse().unwrap_or(0.0));

@@ -44,19 +44,26 @@ fn collection_passes_a_stalled_feed_but_not_an_idle_one() {
     });
 }
 
+/// Returns the values of a row with 1000 bytes in each column. Such values never leave their row.
+fn create_wide_table(scene: &mut Scene<'_>, name: &str, columns: usize) -> String {
+    let definitions = Vec::from_iter((0..columns).map(|number| format!("c{number} text")));
+    scene.query('a', &format!("CREATE TABLE {name} ({})", definitions.join(", ")));
+    vec!["repeat('x', 1000)"; columns].join(", ")
+}
+
 #[test]
 fn a_large_transaction_leaves_the_shared_poll_to_the_other_feeds() {
     play(
-        // At level 1, large values stay in their rows.
-        super::levels::old_program,
+        |_| {},
         |scene| {
-            scene.query('a', "CREATE TABLE large (n int, body text); CREATE TABLE small (n int)");
+            let row = create_wide_table(scene, "large", 100);
+            scene.query('a', "CREATE TABLE small (n int)");
             declare(scene, 'a', "small");
             declare(scene, 'd', "large");
             assert_eq!(outcome(scene, 'a', "FETCH ALL f"), "waits");
             let service = scene.services.on(NodeNumber(1));
             let before = service.feeds().stats().own_reads;
-            let rows = "SELECT generate_series(1, 25), repeat('x', 100000)";
+            let rows = format!("SELECT {row} FROM generate_series(1, 25)");
             scene.query('b', &format!("INSERT INTO large {rows}; INSERT INTO small VALUES (1)"));
             assert_eq!(scene.receive('a').unwrap(), "insert, commit");
             let stats = service.feeds().stats();
@@ -101,12 +108,11 @@ fn an_unavailable_table_stalls_only_its_own_feed() {
 #[test]
 fn a_backlog_that_exceeds_the_temporary_files_arrives_in_parts() {
     play(
-        // At level 1, large values stay in their rows.
-        super::levels::old_program,
+        |_| {},
         |scene| {
-            scene.query('a', "CREATE TABLE t (body text)");
+            let row = create_wide_table(scene, "t", 300);
             for _ in 0..5 {
-                scene.query('a', "INSERT INTO t VALUES (repeat('x', 300000))");
+                scene.query('a', &format!("INSERT INTO t VALUES ({row})"));
             }
             let store = scene.services.on(NodeNumber(1)).store().clone();
             let commits = scene.call(async move {

@@ -7,7 +7,6 @@ use quorate_sql_store::transfer;
 use sql_cases::script::Server as _;
 
 use super::feeds::{outcome, short_history};
-use super::levels::old_program;
 use super::scene::{Scene, play};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int)";
@@ -48,18 +47,6 @@ fn new_storage_is_loaded() {
             assert_eq!(loaded_by(scene, statement), keys, "{statement}");
         }
         assert_eq!(outcome(scene, 'c', "SELECT id FROM t WHERE n = -3"), "3");
-    });
-}
-
-#[test]
-fn level_1_loads_nothing() {
-    let configure = |config: &mut Config| {
-        small_loads(config);
-        old_program(config);
-    };
-    play(configure, |scene| {
-        assert_eq!(loaded_by(scene, &format!("{TABLE}; {FILL}; CREATE INDEX ON t (n)")), 0);
-        assert_eq!(loaded_by(scene, "CREATE INDEX CONCURRENTLY ON t (n)"), 0);
     });
 }
 

@@ -146,15 +146,12 @@ impl Trial<'_> {
         })
     }
 
-    /// Repeats the request while the cluster recovers. `None` if it still has nodes of an old release.
-    fn query(&mut self, text: &str) -> Option<Vec<String>> {
+    /// Repeats the request while the cluster recovers.
+    fn query(&mut self, text: &str) -> Vec<String> {
         for _ in 0..30 {
             let request = self.send(text.into());
             match self.cluster.join(&request).unwrap() {
-                Some(Ok(values)) => return Some(values),
-                Some(Err(error)) if error.code == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {
-                    return None;
-                }
+                Some(Ok(values)) => return values,
                 _ => self.cluster.run_for(1000 * MS).unwrap(),
             }
         }
@@ -223,10 +220,9 @@ fn follow_through_faults(trial: &mut Trial<'_>) -> usize {
         trial.cluster.join(writer).unwrap();
     }
     trial.cluster.run_for(10_000 * MS).unwrap();
-    let committed = BTreeSet::from_iter(trial.query("SELECT id FROM outbox").unwrap());
+    let committed = BTreeSet::from_iter(trial.query("SELECT id FROM outbox"));
     for (reader, opening) in readers.iter_mut().zip(OPENINGS) {
-        let Some(values) = trial.query(&reader.query()) else { return 0 };
-        reader.advance(&values);
+        reader.advance(&trial.query(&reader.query()));
         let missed = Vec::from_iter(committed.symmetric_difference(&reader.seen));
         assert!(missed.is_empty(), "the reader with {opening:?} has missed {missed:?}");
     }

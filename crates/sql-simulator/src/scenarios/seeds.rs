@@ -72,16 +72,6 @@ fn a_short_seed_passes_twice_in_the_same_way() {
 
 #[test]
 #[ignore = "slow"]
-fn a_seed_upgrades_its_nodes_under_ddl_and_faults() {
-    let report = run_seed(3, 9000 * MS, Detail::Off);
-    assert_eq!(report.violation, None);
-    for name in ["levels: nodes that saw the rise", "sql: Alter", "feed: commit"] {
-        assert!(report.counters.get(name) > 0, "{name}");
-    }
-}
-
-#[test]
-#[ignore = "slow"]
 fn a_short_seed_builds_indexes_beside_foreign_keys() {
     let report = run_seed(2, 2500 * MS, Detail::Off);
     assert_eq!(report.violation, None);

@@ -5,11 +5,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use quorate_range_placement::{NodeNumber, Span};
 use quorate_sql_schema::TableStatistics;
 use quorate_sql_store::OwnRows;
+use quorate_sql_types::Value;
 use quorate_sql_types::key::{self, Order};
-use quorate_sql_types::{SqlState, Value};
 use sql_cases::script::Server;
 
-use super::levels::old_program;
 use super::scene::{Scene, play};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int);
@@ -100,18 +99,6 @@ fn a_sample_appears_at_its_commit_survives_a_restart_and_ends_with_its_storage()
             }
         },
     );
-}
-
-#[test]
-fn level_1_only_counts() {
-    play(old_program, |scene| {
-        scene.query('a', TABLE);
-        scene.query('b', "ANALYZE t");
-        scene.direct(URGENT);
-        assert_eq!((scene.statistics("t").rows, scene.stored_samples()), (Some(200.0), 0));
-        let error = scene.error('a', "ALTER TABLE t ALTER n SET STATISTICS 5");
-        assert_eq!(error.code, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
-    });
 }
 
 #[test]

@@ -163,24 +163,15 @@ impl LogEntry {
 
 #[cfg(test)]
 mod tests {
-    use std::fmt::Write as _;
-
     use super::*;
-
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().fold(String::new(), |mut text, byte| {
-            write!(text, "{byte:02x}").unwrap();
-            text
-        })
-    }
 
     #[test]
     fn a_definition_is_stored_as_its_descriptor() {
         let entry = LogEntry::Definition { ordinal: 7, descriptor: Bytes::from_static(&[2, 9]) };
         let key = entry.key(MESSAGES, Epoch(2));
         let stored = entry.clone().into_value();
-        assert_eq!(hex(&key), format!("1000000001fffd{:016x}{:016x}04", 2, 7));
-        assert_eq!(hex(&stored), "0209");
+        assert_eq!(hex::encode(&key), format!("1000000001fffd{:016x}{:016x}04", 2, 7));
+        assert_eq!(hex::encode(&stored), "0209");
         assert_eq!(LogEntry::decode(&key, stored).unwrap(), entry);
     }
 
@@ -202,8 +193,8 @@ mod tests {
         ] {
             let key = entry.key(StorageId(16), Epoch(2));
             let stored = entry.clone().into_value();
-            assert_eq!(hex(&key), format!("1000000010ff{part}{:016x}{:016x}{kind}", 2, 7));
-            assert_eq!(hex(&stored), value);
+            assert_eq!(hex::encode(&key), format!("1000000010ff{part}{:016x}{:016x}{kind}", 2, 7));
+            assert_eq!(hex::encode(&stored), value);
             assert!(keys::all_of(StorageId(16)).contains(&key));
             assert_eq!(keys::moved(&key, StorageId(17)), None, "a restore leaves it out");
             assert_eq!(LogEntry::decode(&key, stored.clone()).unwrap(), entry);

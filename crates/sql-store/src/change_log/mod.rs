@@ -17,7 +17,7 @@
 //! The reader derives both changes from that entry.
 //!
 //! Updates and deletions without an entry come before all others. That saves the entry of a
-//! transaction's first change, and covers changes from before the publication or the format level.
+//! transaction's first change, and covers changes from before the publication, or from format level 1.
 
 mod entry;
 mod regrouping;

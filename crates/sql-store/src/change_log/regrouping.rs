@@ -65,7 +65,7 @@ impl LogWriter<'_> {
         let epoch = self.access.epoch();
         let level = self.access.format_level();
         for object in definitions {
-            let descriptor = descriptor::encode(&object, level).expect("level 2 has all objects");
+            let descriptor = descriptor::encode(&object, level);
             let entry =
                 LogEntry::Definition { ordinal: self.access.shared.new_number(), descriptor };
             write(&mut self.access.inner, MESSAGES, epoch, entry).await?;

@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_range_cluster::Node;
-use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Epoch, Transaction, VALUE_BYTES_MAX};
 use quorate_sql_resources::{OnDemand, on_demand};
 use quorate_sql_schema::{Catalog, Message, Object, Row, StorageId, Table};
@@ -75,9 +73,8 @@ impl ChangeLog {
         self.truncations.iter().rev().copied().filter(leads_there).collect()
     }
 
-    pub(crate) fn covers(&self, table: &Table, catalog: &Catalog, node: &Node) -> bool {
-        self.tables_with_entries.contains(&table.oid)
-            || (catalog.is_published(table) && node.format_level() >= FormatLevel::TWO)
+    pub(crate) fn covers(&self, table: &Table, catalog: &Catalog) -> bool {
+        self.tables_with_entries.contains(&table.oid) || catalog.is_published(table)
     }
 }
 
@@ -120,7 +117,7 @@ impl<'a> LogWriter<'a> {
 
 impl LogWriter<'_> {
     fn logs_changes_of(&self, table: &Table) -> bool {
-        self.change_log.covers(table, &self.draft.catalog, &self.access.shared.node)
+        self.change_log.covers(table, &self.draft.catalog)
     }
 
     pub(crate) fn log_inserts(&mut self, table: &Table) {

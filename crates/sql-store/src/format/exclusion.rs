@@ -190,8 +190,7 @@ mod tests {
         let values = [Range::between(Cut::Below(3.into()), Cut::Highest).into(), 5.into()];
         let entries = |operator| {
             let key = ExclusionKey::of(&index(operator), &values).unwrap();
-            let hex = |key: Bytes| String::from_iter(key.iter().map(|byte| format!("{byte:02x}")));
-            Vec::from_iter(key.entries(b"table\x02\x80").map(hex))
+            Vec::from_iter(key.entries(b"table\x02\x80").map(hex::encode))
         };
         let (group, lower, upper) = ("1000000007800202810500", "0201028103010100", "020200");
         assert_eq!(entries(ExclusionOperator::Overlaps), [format!("{group}{upper}{lower}0280")]);

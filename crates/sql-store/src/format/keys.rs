@@ -213,8 +213,7 @@ pub(crate) fn of_values<'a>(index: &Index, values: impl IntoIterator<Item = &'a 
 /// The keys that a writer locks for these values of a deferrable index: its bare key, without a row.
 ///
 /// REINDEX CONCURRENTLY gives the index a new storage while older writers still lock in the former
-/// one. Its twin has the other storage, so the key in the twin is a guard too. That holds before the
-/// exchange as well, because a node of format level 2 locks only in the index's present storage.
+/// one. Its twin has the other storage, so the key in the twin is a guard too.
 pub(crate) fn guards<'a>(
     table: &'a Table,
     index: &'a Index,

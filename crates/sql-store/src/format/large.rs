@@ -81,10 +81,10 @@ pub(crate) fn with_references(references: &[LargeRef], plain: Bytes) -> Bytes {
     let mut start = vec![Header::WITH_REFERENCES];
     for &LargeRef { epoch, number, bytes, place } in references {
         for part in [place.into(), epoch, number, bytes.into()] {
-            codec::put_varint(part, &mut list);
+            codec::put_varint(&mut list, part);
         }
     }
-    codec::put_varint(list.len() as u64, &mut start);
+    codec::put_varint(&mut start, list.len() as u64);
     [&start[..], &list, &plain].concat().into()
 }
 

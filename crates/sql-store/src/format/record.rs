@@ -13,14 +13,6 @@ pub(crate) fn encode(record: &impl Serialize) -> Bytes {
     postcard::to_extend(record, vec![FORMAT]).expect("postcard encodes our types").into()
 }
 
-/// `None` if the record uses a field or variant with `#[serde(skip)]`, which this format lacks.
-pub(super) fn encode_without_loss<T: Serialize + DeserializeOwned + PartialEq>(
-    record: &T,
-) -> Option<Bytes> {
-    let bytes = postcard::to_extend(record, vec![FORMAT]).ok()?;
-    (decode::<T>(&bytes).ok()? == *record).then(|| bytes.into())
-}
-
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     match postcard::take_from_bytes(body(bytes)?) {
         Ok((record, [])) => Ok(record),

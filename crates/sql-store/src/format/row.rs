@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_range_placement::{FormatLevel, Timestamp};
+use quorate_range_placement::Timestamp;
 use quorate_sql_schema::{ColumnId, Index, IndexMethod, Row, Table};
 pub(crate) use quorate_sql_schema::{RowHeader as Header, RowId};
 use quorate_sql_types::{LargeRef, Result, SqlError, Value, codec};
@@ -19,24 +19,6 @@ use super::large;
 
 /// Large values that have been read.
 pub(crate) type LargeValues = BTreeMap<LargeRef, Value>;
-
-/// Gives the rows that one transaction updates their next headers.
-#[derive(Clone, Copy)]
-pub(crate) struct Reviser {
-    pub(crate) level: FormatLevel,
-    pub(crate) seed: u64,
-}
-
-impl Reviser {
-    /// A row with a revision proves that the level has risen.
-    pub(crate) fn next_header(self, old: Header) -> Header {
-        if self.level >= FormatLevel::TWO || old.revision > 0 {
-            old.revised(self.seed)
-        } else {
-            old
-        }
-    }
-}
 
 pub(crate) fn encode_row(table: &Table, header: Header, row: &[Value]) -> Bytes {
     let mut bytes = header.begin();
@@ -67,13 +49,6 @@ pub(crate) fn convert_values(stored: &[u8], convert: &dyn Fn(&Value) -> Value) -
         codec::encode(&convert(&codec::decode(&mut input)?), &mut bytes);
     }
     Ok(large::with_references(&references, bytes.into()))
-}
-
-/// The same row in the format of level 1.
-pub(crate) fn without_revision(mut stored: &[u8]) -> Result<Bytes> {
-    let mut bytes = Header { revision: 0, ..Header::take(&mut stored)? }.begin();
-    bytes.extend_from_slice(stored);
-    Ok(bytes.into())
 }
 
 /// The highest column ID that a row has a value for. It stops at a damaged value.
@@ -318,7 +293,7 @@ impl Handle {
 
     fn encode(&self) -> Vec<u8> {
         let mut bytes = self.header.begin();
-        codec::put_varint(self.read_at.0, &mut bytes);
+        codec::put_varint(&mut bytes, self.read_at.0);
         bytes.extend_from_slice(&self.key);
         bytes
     }

@@ -2,14 +2,14 @@
 
 use std::ops::{Bound, RangeBounds};
 
-use quorate_range_placement::{NodeNumber, Process, Timestamp};
+use quorate_range_placement::{FormatLevel, NodeNumber, Process, Timestamp};
 use quorate_range_txn::{Reducer as _, RowRef};
 use quorate_sql_schema::*;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::{EnumLabel, LargeRef, Type, Typmod, Value};
 
 use super::large::encode_referring;
-use super::row::{Header, Projection, Reviser, RowId, encode_entry, encode_row};
+use super::row::{Header, Projection, RowId, encode_entry, encode_row};
 use super::{descriptor, keys, record};
 use crate::advisory::Place;
 use crate::rows::PushedReader;
@@ -17,7 +17,7 @@ use crate::schema::Head;
 use crate::sequences::counter::Counter;
 use crate::slots::{Lsn, Owner, Slot, SlotLoss, SlotOptions, SlotProgress};
 use crate::transfer::moved_value;
-use crate::{Claim, FormatLevel, Position};
+use crate::{Claim, Position};
 
 const HEADER: Header = Header { id: RowId { epoch: 3, number: 300 }, has_moved: true, revision: 0 };
 
@@ -287,11 +287,7 @@ fn every_kind_of_row_keeps_its_bytes() {
         };
         rows.push((entry, encode_entry(&table, &index, HEADER.id, &[5.into(), "x".into()])));
     }
-    rows.extend(
-        objects()
-            .iter()
-            .map(|object| (keys::object(object.id()), encode_at(FormatLevel::ONE, object))),
-    );
+    rows.extend(objects().iter().map(|object| (keys::object(object.id()), in_postcard(object))));
     let found = String::from_iter(rows.iter().map(|(key, value)| format!("{key:x} {value:x}\n")));
     assert!(found == include_str!("format_1.txt"), "the bytes are now:\n{found}");
 }
@@ -336,32 +332,49 @@ fn a_range_leaves_a_program_that_it_cannot_load_to_the_clients_node() {
     }
 }
 
-fn encode_at(level: FormatLevel, object: &Object) -> bytes::Bytes {
-    descriptor::encode(object, level).unwrap()
+/// The descriptor of format level 1, which the sample pins.
+fn in_postcard(object: &Object) -> bytes::Bytes {
+    record::encode(&StoredObject::of(object))
+}
+
+/// The descriptors of `objects()`, as the releases of format levels 1 and 2 stored them.
+fn released_descriptors() -> [Vec<Vec<u8>>; 2] {
+    let rows = Vec::from_iter(include_str!("format_1.txt").lines());
+    let first = rows[rows.len() - objects().len()..].iter();
+    let first = first.map(|row| hex::decode(row.split_once(' ').unwrap().1).unwrap());
+    let second = include_str!("format_2.txt").lines().map(|line| hex::decode(line).unwrap());
+    [first.collect(), second.collect()]
+}
+
+#[test]
+fn released_descriptors_decode() {
+    for samples in released_descriptors() {
+        let read = Vec::from_iter(samples.iter().map(|bytes| descriptor::decode(bytes).unwrap()));
+        assert_eq!(format!("{read:?}"), format!("{:?}", objects()));
+    }
 }
 
 #[test]
 fn tagged_descriptors_keep_their_bytes() {
-    let line = |object| format!("{:x}\n", encode_at(FormatLevel::TWO, object));
+    let line = |object| format!("{:x}\n", descriptor::encode(object, FormatLevel::TWO));
     let found = String::from_iter(objects().iter().map(line));
     assert!(found == include_str!("format_2.txt"), "the bytes are now:\n{found}");
 }
 
 #[test]
-fn only_level_3_stores_its_extensions() {
+fn an_extension_keeps_its_level() {
     let name = "amcheck".into();
     let since_level = Some(3);
     let extensions = vec![quorate_sql_schema::Extension { oid: 7, name, schema: 8, since_level }];
     let database = quorate_sql_schema::Database { oid: 5, extensions, ..Default::default() };
     let database = Object::Database(database.into());
-    assert_eq!(descriptor::encode(&database, FormatLevel::TWO), None);
-    let stored = encode_at(FormatLevel::THREE, &database);
+    let stored = descriptor::encode(&database, FormatLevel::THREE);
     assert_eq!(format!("{stored:x}"), "030a130805220f08071207616d636865636b18082003");
-    assert_eq!(descriptor::decode(&stored).unwrap().function_level(), Some(3));
+    assert_eq!(format!("{:?}", descriptor::decode(&stored).unwrap()), format!("{database:?}"));
 }
 
 #[test]
-fn every_variant_of_a_descriptor_survives_both_levels() {
+fn every_variant_of_a_descriptor_survives_both_encodings() {
     let mut objects = objects();
     let mut samples = format_samples::Samples::default();
     // Some strings must name a collation.
@@ -369,12 +382,12 @@ fn every_variant_of_a_descriptor_survives_both_levels() {
     for stored in samples.add::<StoredObject>() {
         let released = record::encode(&stored);
         let object = descriptor::decode(&released).unwrap();
-        assert_eq!(encode_at(FormatLevel::ONE, &object), released);
+        assert_eq!(in_postcard(&object), released);
         objects.push(object);
     }
     for object in objects {
-        for level in [FormatLevel::ONE, FormatLevel::TWO] {
-            let read = descriptor::decode(&encode_at(level, &object)).unwrap();
+        for stored in [in_postcard(&object), descriptor::encode(&object, FormatLevel::LATEST)] {
+            let read = descriptor::decode(&stored).unwrap();
             assert_eq!(format!("{read:?}"), format!("{object:?}"));
         }
     }
@@ -392,30 +405,8 @@ fn a_tagged_descriptor_may_lack_fields_but_not_have_a_later_level() {
 }
 
 #[test]
-fn level_1_never_drops_a_later_field_or_variant() {
-    #[derive(PartialEq, serde::Serialize, serde::Deserialize)]
-    enum Grown {
-        Old {
-            kept: u8,
-            #[serde(skip)]
-            added: u8,
-        },
-        #[serde(skip)]
-        New,
-    }
-    assert_eq!(
-        record::encode_without_loss(&Grown::Old { kept: 7, added: 0 }).unwrap()[..],
-        [1, 0, 7]
-    );
-    assert_eq!(record::encode_without_loss(&Grown::Old { kept: 7, added: 1 }), None);
-    assert_eq!(record::encode_without_loss(&Grown::New), None);
-}
-
-#[test]
 fn fuzz_descriptors() {
-    let forms =
-        |object| [FormatLevel::ONE, FormatLevel::TWO].map(|level| encode_at(level, &object));
-    let samples = Vec::from_iter(objects().into_iter().flat_map(forms));
+    let samples = released_descriptors().concat();
     quorate_fuzz::fuzz(5, &samples, |bytes| descriptor::decode(bytes).is_ok());
 }
 
@@ -427,19 +418,15 @@ fn a_newer_format_is_refused_by_its_number() {
 }
 
 #[test]
-fn only_level_2_revises_rows() {
-    let next = |level, old| Reviser { level, seed: 7 }.next_header(old);
-    assert_eq!(next(FormatLevel::ONE, HEADER), HEADER);
-    assert!(next(FormatLevel::TWO, HEADER).revision > 0);
+fn an_updated_row_has_a_revision_that_a_restore_keeps() {
+    assert!(HEADER.revised(7).revision > 0);
     let header = Header { revision: 1, ..HEADER };
     assert_eq!(header.begin(), [2, 7, 0xac, 2, 1]);
     assert_eq!(Header::of(&header.begin()).unwrap(), header);
-    assert!(next(FormatLevel::ONE, header).revision > 1);
+    assert!(header.revised(7).revision > 1);
 
-    let stored = |header| encode_row(&table(), header, &[Value::Int(1), "c".into()]);
-    let restored = |level| moved_value(b"k", stored(header), level, None, &mut 0).unwrap();
-    assert_eq!(restored(FormatLevel::ONE), stored(HEADER));
-    assert_eq!(restored(FormatLevel::TWO), stored(header));
+    let stored = encode_row(&table(), header, &[Value::Int(1), "c".into()]);
+    assert_eq!(moved_value(b"k", stored.clone(), None, &mut 0).unwrap(), stored);
 }
 
 #[test]
@@ -505,9 +492,7 @@ fn large_values_match_their_samples_of_level_2() {
     assert_eq!(keys::moved(&key(16, 0xfb, 1), new), None);
 
     let mut number = 0;
-    let mut restore = |level| moved_value(&key(17, 0xfa, 1), "x".into(), level, None, &mut number);
-    assert_eq!(restore(FormatLevel::ONE).unwrap_err().code.as_str(), "55000");
-    assert_eq!(restore(FormatLevel::TWO).unwrap(), "x");
+    assert_eq!(moved_value(&key(17, 0xfa, 1), "x".into(), None, &mut number).unwrap(), "x");
     assert_eq!(number, 7);
 }
 

@@ -1,6 +1,6 @@
 //! The large values of rows that a transaction has locked, or is changing.
 
-use quorate_range_placement::{FormatLevel, Timestamp};
+use quorate_range_placement::Timestamp;
 use quorate_range_txn::{self as txn, Vantage};
 use quorate_sql_resources::Reservation;
 use quorate_sql_schema::{Row, StorageId};
@@ -13,11 +13,6 @@ use crate::format::row::{Handle, LargeValues, Projection, RowId};
 use crate::rows::RowAccess;
 
 impl RowAccess {
-    /// `None` while older nodes could not read a large value.
-    pub(crate) fn name_large_value(&self) -> Option<RowId> {
-        (self.format_level() >= FormatLevel::TWO).then(|| self.new_row_id())
-    }
-
     pub(crate) fn pieces(&mut self, storage: StorageId, vantage: Vantage) -> PieceReader<'_> {
         let shelf = Shelf::Rows(storage);
         PieceReader { transaction: &mut self.inner, vantage, shelf, share: &self.share }

@@ -265,7 +265,7 @@ mod tests {
 
     use super::*;
 
-    /// Format level 3 stores these values, in an ordinary row.
+    /// These values are a released format, in an ordinary row.
     #[test]
     fn metadata_matches_its_sample() {
         let (owner, all) = (20_000, Securable::LargeObject.all());

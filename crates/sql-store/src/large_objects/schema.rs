@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use quorate_range_placement::FormatLevel;
 use quorate_range_txn::Isolation;
 use quorate_sql_schema::{
     LargeObjectSchema, LargeObjectTable, Object, Schema, TableLock, Wait, oids,
@@ -83,7 +82,6 @@ impl LargeObjects<'_> {
         if self.database == oids::TEMPLATE {
             return Err(SqlError::unsupported("a large object in template1"));
         }
-        self.transaction.require_level(FormatLevel::THREE, "a large object").await?;
         // DROP ROLE must not read the list before it has these roles.
         self.transaction.depend_on(roles).await?;
         self.check_roles(roles)?;

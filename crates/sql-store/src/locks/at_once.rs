@@ -12,7 +12,7 @@ use futures_util::future::{join, join_all};
 use super::{Request, Turn};
 use crate::errors::Attempt;
 use crate::message::{Answer, MemberQuestion, Question};
-use crate::schema::{BanScope, Reach};
+use crate::schema::BanScope;
 use crate::store::Shared;
 
 /// Milliseconds that a member waits for holders, which lets short statements end.
@@ -49,7 +49,7 @@ impl Shared {
         let objects = requests.iter().map(|request| request.id.object);
         let scope = BanScope::of_locks(&self.catalog(), objects);
         // A ban in all ranges takes long, and queries would wait for the granted locks meanwhile.
-        if self.reach_of(&scope) == Reach::AllRanges {
+        if scope.is_everything {
             return Ok(false);
         }
         Box::pin(self.ban(&head.departed, &scope)).await.map(|()| true)

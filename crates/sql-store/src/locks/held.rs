@@ -116,7 +116,7 @@ impl HeldLocks {
     pub(crate) async fn release(mut self, delta: Option<Delta>) {
         let strong = self.forget(0);
         if !strong.is_empty() {
-            let question = match delta.filter(|delta| delta.can_travel(&self.shared)) {
+            let question = match delta.filter(Delta::can_travel) {
                 Some(delta) => Question::ReleaseWith(strong, delta),
                 None => Question::Release(strong),
             };

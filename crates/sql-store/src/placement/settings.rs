@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use quorate_range_cluster::RateKind;
-use quorate_range_placement::{self as placement, FormatLevel, REPLICAS_MAX, Rule};
+use quorate_range_placement::{self as placement, REPLICAS_MAX, Rule};
 use quorate_sql_schema::{Catalog, Locale};
 use quorate_sql_types::{Result, SqlError};
 
@@ -136,14 +136,6 @@ impl ClusterSetting {
             Self::RangeMaxBytes => "quorate.range_max_bytes",
             Self::ConnectionLimit => "quorate.connection_limit",
             Self::RoleLimitScope => "quorate.role_limit_scope",
-        }
-    }
-
-    /// The level from which all nodes follow it.
-    pub fn level(self) -> FormatLevel {
-        match self {
-            Self::DefaultLocale | Self::ConnectionLimit | Self::RoleLimitScope => FormatLevel::TWO,
-            _ => FormatLevel::ONE,
         }
     }
 

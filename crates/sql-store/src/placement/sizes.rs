@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, select};
 use quorate_range_cluster::Node;
 use quorate_range_mvcc::{split_point, stored_bytes};
-use quorate_range_placement::{FormatLevel, RangeId, RangeReport, Span};
+use quorate_range_placement::{RangeId, RangeReport, Span};
 use quorate_range_txn::ScanOptions;
 use quorate_sql_schema::{Catalog, StorageId};
 
@@ -139,8 +139,7 @@ impl Peers<'_> {
     ) -> Option<()> {
         let range = report.descriptor.id;
         let own = self.node.process().node;
-        let may_ask = self.node.format_level() >= FormatLevel::TWO;
-        let node = report.leader.filter(|_| may_ask).unwrap_or(own);
+        let node = report.leader.unwrap_or(own);
         while parts.iter().filter(|part| !part.unread.is_empty()).count() > 1 {
             for part in &mut *parts {
                 if part.unread.is_empty() {

@@ -11,17 +11,14 @@
 //!   no lock on the keys of a load under way.
 //! - The writer comes first. The load skips the key. The build then locks that row in a small
 //!   transaction, finds it gone, and adds no entry.
-//!
-//! At format level 1 there are no loads, and all rows take the second way.
 
 use std::mem::take;
 use std::slice;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Error, LockMode, Purpose};
-use quorate_sql_schema::{Index, Row, Scan, Table, TableLock};
+use quorate_sql_schema::{Index, Row, Table, TableLock};
 use quorate_sql_types::Result;
 use quorate_sql_types::work::yield_now;
 
@@ -29,10 +26,9 @@ use super::build::{FailingRows, Failures, RowKeys};
 use super::bulk::Sorter;
 use super::edits::Edits;
 use super::indexer::Indexer;
-use super::reader::Work;
 use crate::SqlTransaction;
 use crate::errors::{Attempt, Fault};
-use crate::format::row::{Handle, Projection};
+use crate::format::row::Projection;
 
 /// The rows that one transaction of a concurrent build locks.
 const BATCH_ROWS_MAX: usize = 512;
@@ -53,9 +49,6 @@ impl SqlTransaction {
 
     async fn backfill(&mut self, table: &Arc<Table>, index: &Index) -> Attempt {
         let indexer = self.access.shared.programs.indexer(self.catalog(), table, index)?;
-        if self.format_level() < FormatLevel::TWO {
-            return self.fill_all_rows(table, &indexer).await;
-        }
         let mut scan = self.scan_inputs(table, &indexer)?;
         let mut sorter = Sorter::default();
         let mut finished_rows = 0;
@@ -91,20 +84,6 @@ impl SqlTransaction {
             row_keys.sort();
             row_keys.dedup();
             self.fill_rows(indexer, &row_keys).await?;
-        }
-        Ok(())
-    }
-
-    async fn fill_all_rows(&mut self, table: &Arc<Table>, indexer: &Indexer<'_>) -> Attempt {
-        let all = Scan { with_handles: true, ..Scan::all(table, &[]) };
-        let mut scan = self.access.open_scan(&self.draft, &all, Work::Project)?;
-        let mut finished_rows = 0;
-        while let Some(page) = self.access.next_rows(&mut scan).await? {
-            self.access.session.report_rows(finished_rows);
-            finished_rows += page.len() as u64;
-            let keys = page.iter().map(|row| Ok(Handle::of_row(table, row)?.key));
-            let keys = keys.collect::<Result<Vec<_>>>()?;
-            self.fill_rows(indexer, &keys).await?;
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use super::Removal;
 use super::indexer::{Entries, Indexer, is_about_row};
 use crate::format::keys::Shelf;
 use crate::format::large::{self, INLINE_BYTES_MAX, Naming};
-use crate::format::row::{Handle, Header, Reviser, RowId, encode_entry, encode_row};
+use crate::format::row::{Handle, Header, RowId, encode_entry, encode_row};
 use crate::format::{keys, record};
 
 /// Edits are written once they take this much memory. One row can have many entries.
@@ -105,12 +105,12 @@ impl<'a> Edits<'a> {
     pub(super) fn update(
         &mut self,
         change @ RowChange { old, new }: &RowChange,
-        reviser: Reviser,
+        revision_seed: u64,
         naming: Naming<'_>,
     ) -> Result<Bytes> {
         let table = self.table;
         let handle = Handle::of_row(table, old)?;
-        let mut header = reviser.next_header(handle.header);
+        let mut header = handle.header.revised(revision_seed);
         let old_key = handle.key;
         let differs = |index: &Index| !index.has_same_key(old, new);
         let mut key = old_key.clone();
@@ -242,7 +242,7 @@ impl<'a> Edits<'a> {
             );
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
                 .with_table(name)
-                .with_hint("Larger rows need format level 2. The primary key must always fit."));
+                .with_hint("The primary key, and all values below 1 KiB, must fit into the row."));
         }
         self.push(key, Some(value), need);
         Ok(())

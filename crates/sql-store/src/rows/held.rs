@@ -100,7 +100,7 @@ impl SqlTransaction {
         let (table, _) = target.as_ref().expect("a row is held");
         let (header, row) = match updates.last() {
             Some(RowChange { old, new }) => {
-                (self.access.reviser().next_header(Handle::of_row(table, old)?.header), new)
+                (Handle::of_row(table, old)?.header.revised(self.access.revision_seed()), new)
             }
             None => (Header::new(drawn_ids[rows.len() - 1]), &rows[rows.len() - 1]),
         };

@@ -179,7 +179,9 @@ impl RowAccess {
             RowWrite::Insert(row) => {
                 drop(edits.insert(RowId { epoch: 0, number: 0 }, row, &|| None)?);
             }
-            RowWrite::Update(change) => drop(edits.update(change, self.reviser(), &|| None)?),
+            RowWrite::Update(change) => {
+                drop(edits.update(change, self.revision_seed(), &|| None)?);
+            }
             RowWrite::Delete(row) | RowWrite::MoveOut(row) => {
                 edits.delete(row, Removal::Deletion)?;
             }

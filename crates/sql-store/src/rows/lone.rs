@@ -19,7 +19,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::{Either, select};
-use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{self as txn, Isolation, LockMode, LoneOutcome, Rewritten};
 use quorate_sql_schema::{Evaluator, Operation, Program, Row, Table};
 use quorate_sql_types::{Result, SqlError, SqlState, Value, work};
@@ -193,7 +192,6 @@ impl SqlTransaction {
             && !self.access.inner.has_steps()
             && !self.has_written()
             && self.advisory.count() == 0
-            && self.format_level() >= FormatLevel::TWO
             && table.partition.is_none()
             && assigned.iter().all(is_free)
             && !(operation == Operation::Delete && has_dependents())
@@ -209,7 +207,7 @@ impl SqlTransaction {
             assigned,
             not_null: (0..table.columns.len()).filter(is_required).collect(),
             check_count: table.checks.len(),
-            revision_seed: self.access.reviser().seed,
+            revision_seed: self.access.revision_seed(),
         });
         let mode = if update.is_some() { LockMode::NoKeyUpdate } else { LockMode::Update };
         let recipe = ChangeRecipe {

@@ -6,7 +6,6 @@ mod block;
 mod build;
 mod bulk;
 mod by_index;
-mod count;
 mod discarder;
 mod edits;
 mod entries;

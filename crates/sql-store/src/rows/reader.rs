@@ -34,9 +34,9 @@ pub(super) enum Work {
     Project,
     Filter(Bytes),
     Aggregate(Bytes),
-    /// Returns the number of rows in each page.
+    /// Returns the number of rows in each page. Only 0.5.0 sends this.
     Count,
-    /// Projects or filters, and drops surplus rows. Only ranges get this, from format level 3 on.
+    /// Projects or filters, and drops surplus rows. Only ranges get this.
     Discard {
         filter: Option<Bytes>,
         surplus: Surplus,
@@ -315,7 +315,7 @@ impl txn::Reducer for PushedReader {
             return None;
         }
         let mut output = Vec::new();
-        codec::put_varint(self.reader.count as u64, &mut output);
+        codec::put_varint(&mut output, self.reader.count as u64);
         output.append(&mut self.results);
         let kept = self.discarder.map(Discarder::finish);
         for row in self.reader.end_page().ok()?.or(kept).unwrap_or_default() {
@@ -342,6 +342,6 @@ pub(super) fn page_length(batch: &txn::Batch) -> Result<usize> {
 }
 
 fn encode_result(row: &[Value], output: &mut Vec<u8>) {
-    codec::put_varint(row.len() as u64, output);
+    codec::put_varint(output, row.len() as u64);
     row.iter().for_each(|value| codec::encode(value, output));
 }

@@ -22,7 +22,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_range_placement::{FormatLevel, Span};
+use quorate_range_placement::Span;
 use quorate_range_txn::{self as txn, Batch, KEY_BYTES_MAX, PageLimit, ScanOptions, Snapshot};
 use quorate_sql_resources::{BATCH_BYTES_MAX, Need, Reservation, Share, row_size};
 use quorate_sql_schema::{
@@ -364,9 +364,7 @@ impl RowAccess {
 
     /// `None` unless the ranges can save traffic by following the recipe.
     fn program_for(&self, recipe: &mut Recipe, scan: &Scan<'_>) -> Option<Bytes> {
-        let surplus = scan.surplus.filter(|surplus| {
-            is_worth_sending(surplus) && self.format_level() >= FormatLevel::THREE
-        });
+        let surplus = scan.surplus.filter(|surplus| is_worth_sending(surplus));
         let saves_traffic = surplus.is_some()
             || !matches!(recipe.work, Work::Project)
             || recipe.projection.is_narrow();

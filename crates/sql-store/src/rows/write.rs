@@ -33,7 +33,7 @@ use crate::errors::{Attempt, Fault};
 use crate::events::{Recorder, RowTrigger};
 use crate::format::large;
 use crate::format::large::references_of;
-use crate::format::row::{Header, Reviser, RowId};
+use crate::format::row::{Header, RowId};
 use crate::{Extent, SqlTransaction};
 
 /// A statement that inserts this many rows takes no locks ahead of its intents.
@@ -79,7 +79,7 @@ impl SqlTransaction {
                     .split_off_first()
                     .copied()
                     .unwrap_or_else(|| self.access.new_row_id());
-                let address = edits.insert(id, row, &|| self.access.name_large_value())?;
+                let address = edits.insert(id, row, &|| Some(self.access.new_row_id()))?;
                 if !edits.exclusive.is_empty() {
                     recorder.exclude(&mut edits.exclusive);
                     // A duplicate key is the error that comes first.
@@ -136,7 +136,7 @@ impl SqlTransaction {
         self.access.session.count_use(table.oid, |usage| usage.updated += changes.len() as u64);
         let indexers = self.access.shared.programs.indexers(self.catalog(), table)?;
         let mut recorder = Recorder::of_updates(self.catalog(), &self.modes, table, changes);
-        let reviser = self.access.reviser();
+        let seed = self.access.revision_seed();
         while !changes.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.access.share);
             while let Some(mut change) = edits.admit(&mut changes) {
@@ -146,7 +146,7 @@ impl SqlTransaction {
                         Box::pin(self.prepare_large_update(table, &indexers, change)).await?;
                     change = &prepared;
                 }
-                let address = edits.update(change, reviser, &|| self.access.name_large_value())?;
+                let address = edits.update(change, seed, &|| Some(self.access.new_row_id()))?;
                 if !edits.exclusive.is_empty() {
                     recorder.exclude(&mut edits.exclusive);
                 }
@@ -242,9 +242,10 @@ impl RowAccess {
         RowId { epoch: self.epoch().0, number: self.shared.new_number() }
     }
 
-    pub(super) fn reviser(&self) -> Reviser {
+    /// What the transaction passes to [`Header::revised`] for the rows that it updates.
+    pub(super) fn revision_seed(&self) -> u64 {
         let id = self.inner.id();
-        Reviser { level: self.format_level(), seed: id.coordinator.boot.wrapping_add(id.number) }
+        id.coordinator.boot.wrapping_add(id.number)
     }
 
     /// Whether new rows can take their unique keys without a lock ahead of their intents.

@@ -23,7 +23,6 @@
 
 use std::collections::BTreeSet;
 
-use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{LockMode, Pass};
 use quorate_sql_schema::{Catalog, Object, ObjectId, Relation, RoutineBody, StorageId, Table};
 use quorate_sql_types::Oid;
@@ -40,7 +39,7 @@ pub(crate) struct BanScope {
     storages: BTreeSet<StorageId>,
     /// The tables whose partitions and containers have been added.
     visited: BTreeSet<Oid>,
-    is_everything: bool,
+    pub(crate) is_everything: bool,
 }
 
 impl BanScope {
@@ -212,7 +211,7 @@ impl Shared {
         }
         let scope = scope(&self.catalog());
         Box::pin(self.ban(&head.departed, &scope)).await?;
-        if self.reach_of(&scope) == Reach::AllRanges {
+        if scope.is_everything {
             Box::pin(self.forget_departed(&head.departed)).await?;
         }
         Ok(())
@@ -220,16 +219,11 @@ impl Shared {
 
     pub(crate) async fn ban(&self, passes: &[Pass], scope: &BanScope) -> Attempt {
         let transactions = self.node.transactions();
-        if self.reach_of(scope) == Reach::AllRanges {
+        if scope.is_everything {
             return Ok(transactions.ban(passes).await?);
         }
         let spans = scope.storages.iter().copied().map(keys::all_of).collect();
         Ok(transactions.ban_in(spans, passes).await?)
-    }
-
-    pub(crate) fn reach_of(&self, scope: &BanScope) -> Reach {
-        let is_limited = !scope.is_everything && self.node.format_level() >= FormatLevel::THREE;
-        if is_limited { Reach::SomeRanges } else { Reach::AllRanges }
     }
 
     async fn forget_departed(&self, banned: &[Pass]) -> Attempt {
@@ -241,10 +235,4 @@ impl Shared {
         self.sweep_after_ban();
         Ok(())
     }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reach {
-    SomeRanges,
-    AllRanges,
 }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use quorate_range_placement::{FormatLevel, Timestamp};
+use quorate_range_placement::Timestamp;
 use quorate_range_txn::{Isolation, ScanOptions, Transaction};
 use quorate_sql_schema::{Catalog, CatalogVersion, Object, ObjectId, ValidFrom};
 use quorate_sql_types::Result;
@@ -45,10 +45,10 @@ pub(crate) struct Delta {
 }
 
 impl Delta {
-    pub(crate) fn can_travel(&self, shared: &Shared) -> bool {
+    pub(crate) fn can_travel(&self) -> bool {
         let bytes =
             size_of_val(&self.objects[..]) + self.descriptors().map(Bytes::len).sum::<usize>();
-        bytes <= DELTA_BYTES_MAX && shared.node.format_level() >= FormatLevel::TWO
+        bytes <= DELTA_BYTES_MAX
     }
 
     fn descriptors(&self) -> impl Iterator<Item = &Bytes> {

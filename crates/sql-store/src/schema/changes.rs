@@ -17,7 +17,6 @@
 //!   therefore see the change at its commit.
 
 use futures_util::future::join;
-use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Conflict, LockMode, Pass, Purpose};
 use quorate_sql_schema::{Catalog, Object, ObjectId, StorageId, TableLock, Wait};
 use quorate_sql_types::{Oid, Result};
@@ -164,7 +163,7 @@ impl SqlTransaction {
         // Step 3: no other version can commit now. Check the result, and write it as the next one.
         self.check_merged_catalog(&head, &changes).await?;
         self.write_own_samples(&changes, head.version).await?;
-        let level = self.format_level();
+        let level = self.access.format_level();
         let delta = head.add_version(&mut self.access.inner, &changes, level).await?;
         head.write(&mut self.access.inner).await.map(|()| Some(delta))
     }
@@ -241,12 +240,9 @@ impl SqlTransaction {
     /// The rights at a drop decide who may read the object's past. If the same transaction has changed
     /// them, no version of the catalog shows them.
     async fn write_last_rights(&mut self) -> Attempt {
-        let level = self.format_level();
-        if level < FormatLevel::TWO {
-            return Ok(());
-        }
+        let level = self.access.format_level();
         for object in self.draft.last_rights() {
-            let value = descriptor::encode(object, level);
+            let value = Some(descriptor::encode(object, level));
             self.access.inner.write_covered(keys::last_rights(object.id()), value).await?;
         }
         Ok(())

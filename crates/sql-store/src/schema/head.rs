@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use quorate_range_placement::{FormatLevel, Process};
 use quorate_range_txn::{Epoch, LockMode, Pass, Purpose, Row, Transaction};
 use quorate_sql_schema::ObjectId;
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_types::Result;
 use serde::{Deserialize, Serialize};
 
 use super::{Changes, Delta};
@@ -73,13 +73,9 @@ impl Head {
         changed.retain(|key| !transaction.holds(key, LockMode::Update));
         changed.sort();
         transaction.lock_all(&changed, LockMode::Update, Purpose::Newest).await?;
-        let encode = |object| {
-            descriptor::encode(object, level)
-                .ok_or_else(|| SqlError::internal("a descriptor needs a later format level"))
-        };
         let mut objects = Vec::new();
         for (id, object) in changes {
-            let descriptor = object.as_ref().map(encode).transpose()?;
+            let descriptor = object.as_ref().map(|object| descriptor::encode(object, level));
             transaction.write_covered(keys::object(*id), descriptor.clone()).await?;
             objects.push((*id, descriptor));
         }

@@ -36,6 +36,11 @@ fn local_objects(node: &Node, range: RangeId) -> Option<Vec<Row>> {
     Some(page.rows)
 }
 
+/// The objects in the node's own replicas, for a node without a store. They may be outdated.
+pub fn stored_catalog(node: &Node) -> Arc<Catalog> {
+    local_catalog(node, Arc::new(Catalog::built_in(Vec::new())))
+}
+
 pub(crate) fn local_catalog(node: &Node, cached: Arc<Catalog>) -> Arc<Catalog> {
     if cached.version().committed > 0 {
         return cached;

@@ -14,11 +14,12 @@ mod recovery;
 mod rehearsal;
 mod steps;
 
-pub(crate) use bans::{BanScope, Reach};
+pub(crate) use bans::BanScope;
 pub(crate) use cache::{Delta, decode_object};
 pub use changes::Claim;
 pub(crate) use draft::{Changes, Draft};
 pub(crate) use head::{Head, Member, RECENT_OBJECTS_MAX};
 pub(crate) use local::local_catalog;
+pub use local::stored_catalog;
 pub(crate) use recovery::scan_column_ids;
 pub use rehearsal::{EarlyLocks, Needs};

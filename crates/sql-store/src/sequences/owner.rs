@@ -11,7 +11,7 @@
 //! 12.
 
 use quorate_range_cluster::Node;
-use quorate_range_placement::{FormatLevel, NodeNumber, Timestamp};
+use quorate_range_placement::{NodeNumber, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::counter::{Counter, Takeover};
@@ -56,9 +56,6 @@ impl Counters {
     }
 
     async fn ask_for_offer(&self, node: &Node, owner: NodeNumber, draw: Draw) -> Option<Offer> {
-        if node.format_level() < FormatLevel::TWO {
-            return None;
-        }
         match message::ask(node, owner, &Question::Offer(draw)).await? {
             Answer::Offer(offer) => offer,
             _ => None,

@@ -44,7 +44,7 @@ impl Connection {
 impl Peers<'_> {
     pub(crate) async fn contention(&self) -> BTreeMap<StatementKey, Contention> {
         let mut all = BTreeMap::<_, Contention>::new();
-        for (_, answer) in self.ask_at_level_two(|| SessionQuestion::Contention).await {
+        for (_, answer) in self.ask_all(|| SessionQuestion::Contention).await {
             let SessionAnswer::Contention(listed) = answer else { continue };
             for (key, part) in listed {
                 let sum = all.entry(key).or_default();

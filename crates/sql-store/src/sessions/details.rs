@@ -1,8 +1,8 @@
-//! What sessions report about themselves only from format level 2 on.
+//! What sessions report about themselves beside their activity.
 
 use serde::{Deserialize, Serialize};
 
-/// The part of an [`Activity`](super::Activity) that level 1 lacks.
+/// The part of an [`Activity`](super::Activity) that its frozen format lacks.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct SessionDetails {
     /// Present if its client uses TLS.

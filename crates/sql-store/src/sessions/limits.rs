@@ -74,7 +74,6 @@ impl Limits {
 }
 
 impl Peers<'_> {
-    /// Such limits exist only from level 2 on, so all nodes know the question.
     async fn add_peers(&self, newcomer: Newcomer, ahead: &mut SessionCounts) {
         let is_live_peer =
             |node: &NodeNumber| *node != newcomer.node && self.node.peer(*node).is_some();

@@ -103,7 +103,7 @@ pub struct Activity {
     /// The time that its database's counts do not include yet. Only its own node knows it.
     #[serde(skip)]
     pub times: StateTimes,
-    /// It travels beside the report, so it is unknown for another node's session at level 1.
+    /// It travels beside the report, whose format is frozen.
     #[serde(skip)]
     pub details: Option<SessionDetails>,
     /// The start of a transaction that is meant to last. Only its own node knows it.

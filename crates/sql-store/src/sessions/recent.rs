@@ -106,7 +106,7 @@ impl Peers<'_> {
         entries: fn(SessionAnswer) -> Vec<(u64, T)>,
     ) -> Vec<Recorded<T>> {
         let asked_ms = self.node.runtime().unix_ms();
-        let answers = self.ask_at_level_two(question).await;
+        let answers = self.ask_all(question).await;
         let mut all = Vec::new();
         for (node, answer) in answers {
             for (age_ms, value) in entries(answer) {

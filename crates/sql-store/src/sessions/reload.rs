@@ -9,7 +9,7 @@ pub(crate) type ReloadHandler = Box<dyn Fn() -> Option<String> + Send + Sync>;
 
 impl Peers<'_> {
     pub(crate) async fn reload(&self) -> Vec<String> {
-        let answers = BTreeMap::from_iter(self.ask_at_level_two(|| SessionQuestion::Reload).await);
+        let answers = BTreeMap::from_iter(self.ask_all(|| SessionQuestion::Reload).await);
         let warnings = self.nodes().filter_map(|node| match answers.get(&node) {
             Some(SessionAnswer::Reloaded { problem }) => {
                 Some(format!("node {node} keeps its previous rules: {}", problem.as_ref()?))

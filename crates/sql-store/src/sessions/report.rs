@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures_util::future::{Either, join_all, select};
-use quorate_range_placement::{FormatLevel, NodeNumber, RangeId, Span};
+use quorate_range_placement::{NodeNumber, RangeId, Span};
 use quorate_range_txn::TransactionId;
 use quorate_sql_schema::{AdvisoryKey, TableLock};
 use quorate_sql_types::Oid;
@@ -76,13 +76,13 @@ pub enum Permit {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum SessionQuestion {
+    // Only 0.5.0 asks this.
     List { from: i32 },
     Blockers(TransactionId),
     Signal { process_id: i32, signal: Signal, permit: Permit },
     Statements { slowest: usize },
     Traffic { slots: Range<u64>, unix_ms: u64 },
     ResetStatements(StatementKey),
-    // The following go to other nodes only from format level 2 on.
     Contention,
     Resources { within_ms: u64 },
     Events,
@@ -273,19 +273,8 @@ impl Peers<'_> {
     pub(super) async fn sessions_of(&self, node: NodeNumber) -> Vec<SessionReport> {
         let mut all = Vec::new();
         let mut rest = Some(0);
-        let has_details =
-            self.node.format_level() >= FormatLevel::TWO || node == self.node.process().node;
         while let Some(from) = rest {
-            let question = if has_details {
-                SessionQuestion::DetailedList { from }
-            } else {
-                SessionQuestion::List { from }
-            };
-            rest = match self.ask(node, question).await {
-                Some(SessionAnswer::Page { sessions, next }) => {
-                    all.extend(sessions);
-                    next
-                }
+            rest = match self.ask(node, SessionQuestion::DetailedList { from }).await {
                 Some(SessionAnswer::DetailedPage { sessions, next }) => {
                     for (mut session, details) in sessions {
                         session.activity.details = details;
@@ -361,16 +350,12 @@ impl Peers<'_> {
         Vec::from_iter(self.node.roster().members().map(|node| node.number)).into_iter()
     }
 
-    /// Asks all nodes, or only this one while others may not know the question.
-    pub(super) async fn ask_at_level_two(
+    /// Asks all nodes, and leaves out those that do not answer in time.
+    pub(super) async fn ask_all(
         &self,
         question: impl Fn() -> SessionQuestion,
     ) -> Vec<(NodeNumber, SessionAnswer)> {
-        let nodes = match self.node.format_level() >= FormatLevel::TWO {
-            true => Vec::from_iter(self.nodes()),
-            false => vec![self.node.process().node],
-        };
-        self.ask_briefly(nodes, question).await
+        self.ask_briefly(self.nodes().collect(), question).await
     }
 
     /// Leaves out the nodes that do not answer in time.

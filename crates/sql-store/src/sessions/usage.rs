@@ -173,7 +173,7 @@ impl NodeUsage {
 impl Peers<'_> {
     pub(crate) async fn usage(&self, database: Oid) -> Usage {
         let mut sums = Usage::default();
-        for (_, answer) in self.ask_at_level_two(|| SessionQuestion::Usage { database }).await {
+        for (_, answer) in self.ask_all(|| SessionQuestion::Usage { database }).await {
             let SessionAnswer::Usage { databases, relations } = answer else { continue };
             for (oid, part) in databases {
                 sums.databases.entry(oid).or_default().add(&part);
@@ -186,7 +186,7 @@ impl Peers<'_> {
     }
 
     pub(crate) async fn reset_usage(&self, reset: UsageReset) {
-        self.ask_at_level_two(|| SessionQuestion::ResetUsage(reset)).await;
+        self.ask_all(|| SessionQuestion::ResetUsage(reset)).await;
     }
 }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Error, LockMode, Purpose, Transaction};
 use quorate_sql_resources::{Need, Reservation, on_demand};
 use quorate_sql_schema::{Object, ObjectId, Sampling, Statistics, StorageId, Table};
@@ -45,8 +44,8 @@ pub(super) async fn write_samples(
 }
 
 impl SqlTransaction {
-    /// Counts the rows of a table that the transaction has locked. From format level 2 on, it also
-    /// samples the indexes, and the columns at these positions.
+    /// Counts the rows of a table that the transaction has locked. It also samples the indexes,
+    /// and the columns at these positions.
     pub async fn analyze(
         &mut self,
         table: &Arc<Table>,
@@ -57,11 +56,7 @@ impl SqlTransaction {
         let storage = table.storage;
         let known = self.catalog().statistics(storage).unwrap_or_default();
         let known = Statistics { storage, analyses: known.analyses + 1, ..known };
-        let statistics = if self.format_level() < FormatLevel::TWO {
-            self.access.count(&self.draft, table).await.map(|rows| Statistics { rows, ..known })
-        } else {
-            self.sample(table, columns, target, known).await
-        };
+        let statistics = self.sample(table, columns, target, known).await;
         let statistics = statistics.map_err(|fault| self.explain(fault))?;
         self.written.entry(storage).and_modify(|written| written.note_count());
         self.put(Object::Statistics(statistics));
@@ -134,8 +129,7 @@ impl SqlTransaction {
     pub(crate) async fn write_own_samples(&mut self, changes: &Changes, version: u64) -> Attempt {
         // If the node is behind the head, any table may have got a sample.
         let committed = self.access.shared.catalog();
-        let is_behind =
-            committed.version().committed < version && self.format_level() >= FormatLevel::TWO;
+        let is_behind = committed.version().committed < version;
         let mut samples = BTreeMap::new();
         for id in changes.keys() {
             let ObjectId::Statistics(storage) = *id else { continue };

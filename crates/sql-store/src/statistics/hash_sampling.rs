@@ -11,12 +11,12 @@ use crate::format::keys;
 
 /// Above every rank.
 pub(super) const ALL_RANKS: u64 = 1 << 32;
-/// The first byte of this program. No other begins with it, so an older node returns the rows.
+/// The first byte of this program. No other begins with it.
 const MARK: u8 = 0;
 
 pub(super) fn program(limit: u64) -> Bytes {
     let mut program = vec![MARK];
-    codec::put_varint(limit, &mut program);
+    codec::put_varint(&mut program, limit);
     program.into()
 }
 
@@ -47,8 +47,8 @@ impl PageSampler {
 
     fn output(self) -> Bytes {
         let mut output = Vec::new();
-        codec::put_varint(self.rows, &mut output);
-        codec::put_varint(self.bytes, &mut output);
+        codec::put_varint(&mut output, self.rows);
+        codec::put_varint(&mut output, self.bytes);
         output.extend(self.picked);
         output.into()
     }
@@ -60,8 +60,8 @@ impl Reducer for PageSampler {
         self.bytes += row.value.len() as u64;
         let rank = rank_of(row.key);
         if rank < self.limit {
-            codec::put_varint(rank, &mut self.picked);
-            codec::put_varint(row.value.len() as u64, &mut self.picked);
+            codec::put_varint(&mut self.picked, rank);
+            codec::put_varint(&mut self.picked, row.value.len() as u64);
             self.picked.extend_from_slice(row.value);
         }
     }

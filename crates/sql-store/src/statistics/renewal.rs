@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_range_placement::{FormatLevel, Span};
+use quorate_range_placement::Span;
 use quorate_range_txn::{Error, LockMode};
 use quorate_sql_schema::{Catalog, Object, ObjectId, Sampling, Statistics, StorageId, Table};
 use quorate_sql_types::text::parse_bool;
@@ -158,7 +158,7 @@ impl Shared {
         let mut pause_ms = INTERVAL_MS;
         loop {
             self.sleep(std::mem::replace(&mut pause_ms, INTERVAL_MS)).await;
-            if self.node.format_level() < FormatLevel::TWO || self.node.led_policy().is_none() {
+            if self.node.led_policy().is_none() {
                 continue;
             }
             let catalog = self.catalog();

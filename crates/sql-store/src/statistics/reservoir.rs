@@ -40,19 +40,19 @@ impl Cells {
         // As in PostgreSQL, a large value counts as distinct, and is not read.
         if let Some(large) = value.and_then(Value::as_unread) {
             codec::put_varint(
-                u64::from(large.bytes).max(VALUE_BYTES_MAX as u64 + 1),
                 &mut self.encoded,
+                u64::from(large.bytes).max(VALUE_BYTES_MAX as u64 + 1),
             );
-            codec::put_varint(large.number ^ (large.epoch << 20), &mut self.encoded);
+            codec::put_varint(&mut self.encoded, large.number ^ (large.epoch << 20));
             return;
         }
         self.value.clear();
         if let Some(value) = value {
             codec::encode(value, &mut self.value);
         }
-        codec::put_varint(self.value.len() as u64, &mut self.encoded);
+        codec::put_varint(&mut self.encoded, self.value.len() as u64);
         if self.value.len() > VALUE_BYTES_MAX {
-            codec::put_varint(crc32c::crc32c(&self.value).into(), &mut self.encoded);
+            codec::put_varint(&mut self.encoded, crc32c::crc32c(&self.value).into());
         } else {
             self.encoded.extend_from_slice(&self.value);
         }

@@ -51,17 +51,17 @@ impl Store {
         self.shared.monitor.record_event(self.node(), event);
     }
 
-    /// Of all nodes that answer. Below format level 2, only of this node.
+    /// Of all nodes that answer.
     pub async fn recent_resources(&self, within_ms: u64) -> Vec<Recorded<ResourceUse>> {
         self.peers().recent_resources(within_ms).await
     }
 
-    /// Of all nodes that answer. Below format level 2, only of this node.
+    /// Of all nodes that answer.
     pub async fn recent_events(&self) -> Vec<Recorded<ClusterEvent>> {
         self.peers().recent_events().await
     }
 
-    /// The sums over all nodes that answer in time. Below format level 2, only this node counts.
+    /// The sums over all nodes that answer in time.
     pub async fn usage(&self, database: Oid) -> Usage {
         self.peers().usage(database).await
     }
@@ -71,7 +71,7 @@ impl Store {
         self.peers().reset_usage(reset).await;
     }
 
-    /// The sums over all nodes that answer. Below format level 2, only this node counts.
+    /// The sums over all nodes that answer.
     pub async fn contention(&self) -> BTreeMap<StatementKey, Contention> {
         self.peers().contention().await
     }

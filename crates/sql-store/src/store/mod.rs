@@ -37,7 +37,7 @@ use crate::sessions::{Monitor, Peers};
 use crate::slots::SlotState;
 use crate::statistics::{Growth, SampleCache};
 use crate::transaction_ids::IdRegister;
-use crate::{Services, SqlTransaction};
+use crate::{Services, SqlTransaction, level};
 
 /// The SQL data of a cluster, as one node sees it. Cheap to clone.
 #[derive(Clone)]
@@ -49,8 +49,10 @@ impl Store {
     /// Spawns the tasks that load the catalog, or create it in a new cluster. They end with the node.
     ///
     /// # Panics
-    /// If the node already has a store.
+    /// If the node already has a store, or does not know that the cluster has reached
+    /// [`BASE_LEVEL`](quorate_sql_types::BASE_LEVEL).
     pub fn start(node: Node, tables: Vec<VirtualTable>, services: Services) -> Self {
+        level::assert_base_level(&node);
         let built_in = Arc::new(Catalog::built_in(tables));
         let state = Mutex::new(State { catalog: built_in.clone(), ..State::default() });
         let shared = Arc::new(Shared {

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use quorate_range_placement::{FormatLevel, Roster, Timestamp};
+use quorate_range_placement::{Roster, Timestamp};
 use quorate_range_txn::Transaction;
 use quorate_sql_schema::{
     AdvisoryCall, Catalog, ColumnId, Cursor, Index, KeySpan, Message, Row, Scan, StorageId, Table,
@@ -120,11 +120,6 @@ impl SqlTransaction {
         self.access.shared.recovered
     }
 
-    /// The same for a descriptor. Level 1 can store only 0, which errs on the safe side.
-    pub fn storable_recoveries(&self) -> u32 {
-        if self.format_level() == FormatLevel::ONE { 0 } else { self.recoveries() }
-    }
-
     /// Reads all rows, and returns the highest column ID among them.
     pub async fn last_stored_column(&mut self, table: &Table) -> Result<ColumnId> {
         schema::scan_column_ids(&mut self.access.inner, table)
@@ -132,14 +127,9 @@ impl SqlTransaction {
             .map_err(|fault| self.explain(fault))
     }
 
-    /// The cluster's format level, as far as this node knows.
-    pub fn format_level(&self) -> FormatLevel {
-        self.access.shared.node.format_level()
-    }
-
     /// Fails with 55000 below this format level, and names the nodes to upgrade. `feature` begins the
     /// message, as in `CREATE TRIGGER`.
-    pub async fn require_level(&mut self, level: FormatLevel, feature: &str) -> Result<()> {
+    pub async fn require_level(&mut self, level: u32, feature: &str) -> Result<()> {
         level::require_level(&self.access.shared.node, level, feature).await
     }
 
@@ -296,14 +286,13 @@ impl SqlTransaction {
     }
 
     pub(crate) fn logs_changes_of(&self, table: &Table) -> bool {
-        self.change_log.covers(table, &self.draft.catalog, &self.access.shared.node)
+        self.change_log.covers(table, &self.draft.catalog)
     }
 
     /// Returns the position of a message with its own commit. That of a transactional one is not known
     /// yet, so the result is a position before it.
     pub(crate) async fn log_message(&mut self, message: Message) -> Attempt<Lsn> {
         check_message_size(&message)?;
-        self.require_level(FormatLevel::TWO, "pg_logical_emit_message").await?;
         self.enter().await?;
         self.log_writer().write_message(message).await
     }
@@ -316,8 +305,7 @@ impl SqlTransaction {
     /// The catalog to keep for [`log_regroupings`](Self::log_regroupings), unless nothing is logged.
     pub fn catalog_before_regrouping(&self) -> Option<Arc<Catalog>> {
         let has_publications = self.catalog().all_publications().next().is_some();
-        (has_publications && self.format_level() >= FormatLevel::TWO)
-            .then(|| Arc::clone(&self.draft.catalog))
+        has_publications.then(|| Arc::clone(&self.draft.catalog))
     }
 
     /// Follows a statement that may have attached, detached or dropped partitions.

@@ -61,20 +61,6 @@ async fn a_backup_needs_only_the_public_key_and_a_restore_the_right_secret_one()
 }
 
 #[tokio::test]
-async fn a_cluster_that_may_have_older_nodes_refuses_recipients() {
-    let directory = tempfile::tempdir().unwrap();
-    let [to, key] = files_in(directory.path(), ["backups", "key"]);
-    let flags = ["--hold-format-level", "1", "--backup-key-file", &key];
-    let (current, held) = tokio::join!(start(1, &[]), start(1, &flags));
-    let statement =
-        format!("ALTER SYSTEM SET quorate.backup_recipients = '{}'", make_key(&held, &key).await);
-    assert_eq!(code(held.connect(0).await.query(&statement).await), "55000");
-    rows(&mut current.connect(0).await, &statement).await;
-    succeeds(&current, &format!("backup {to}"), "").await;
-    fails(&held, &format!("restore {to}"), "quorate.backup_recipients").await;
-}
-
-#[tokio::test]
 async fn buckets_that_differ_only_by_endpoint_have_their_own_chains() {
     let (cluster, first, second) = tokio::join!(start(1, &[]), Bucket::start(), Bucket::start());
     for expected in ["the full backup", "the incremental backup"] {

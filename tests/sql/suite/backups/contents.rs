@@ -253,24 +253,24 @@ async fn new_rows_get_other_ids_than_restored_ones() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn the_versions_of_one_row_may_span_blocks_and_files() {
-    const DIGEST: &str = "SELECT id, length(body), md5(body) FROM t ORDER BY id";
-    /// Almost a block, which does not compress.
-    const NOISE: &str =
-        "SELECT string_agg(gen_random_bytes(1024), '') FROM generate_series(1, 900)";
-    // At level 1, the value stays in its row.
-    let (cluster, directory) =
-        (start(1, &["--hold-format-level=1"]).await, tempfile::tempdir().unwrap());
+    const DIGEST: &str = "SELECT id, md5(t::text) FROM t ORDER BY id";
+    // Values below 1 KiB stay in their row. Together they almost fill a block, and do not compress.
+    let columns =
+        |value| Vec::from_iter((0..900).map(|number| format!("c{number} {value}"))).join(", ");
+    let noise = columns("= gen_random_bytes(1020)");
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
     let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
-    rows(session, "CREATE TABLE t AS SELECT generate_series(1, 3) id, ''::bytea body").await;
+    rows(session, &format!("CREATE TABLE t (id int, {})", columns("bytea"))).await;
+    rows(session, "INSERT INTO t VALUES (1), (2), (3)").await;
     succeeds(&cluster, &format!("backup {to}"), "the full backup").await;
     let mut moments = Vec::new();
     for _ in 0..11 {
-        rows(session, &format!("UPDATE t SET body = ({NOISE}) WHERE id = 2")).await;
+        rows(session, &format!("UPDATE t SET {noise} WHERE id = 2")).await;
         moments.push((position(session).await, rows(session, DIGEST).await));
     }
     succeeds(&cluster, &format!("backup {to}"), "the incremental backup").await;
     let files = super::files_in(directory.path(), &["data"]);
-    assert!(files.iter().any(|name| name.to_string_lossy().ends_with(".000002.data")));
+    assert!(files.iter().any(|name| name.to_string_lossy().ends_with("-0002.data")));
     for (at, expected) in [&moments[2], &moments[9]] {
         let restore = format!("restore {to} --database postgres --as at{at} --at {at}");
         succeeds(&cluster, &restore, "restored").await;

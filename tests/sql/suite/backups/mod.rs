@@ -26,7 +26,7 @@ pub(crate) fn command(cluster: &Cluster, line: &str) -> Command {
     command
 }
 
-async fn succeeds(cluster: &Cluster, line: &str, expected: &str) -> String {
+pub(crate) async fn succeeds(cluster: &Cluster, line: &str, expected: &str) -> String {
     let text = output(command(cluster, line)).await;
     assert!(text.contains(expected), "{line}: {text}");
     text
@@ -46,7 +46,7 @@ pub(crate) async fn open(cluster: &Cluster, index: usize, database: &str) -> Con
 }
 
 /// The sorted files of a location that have one of these extensions, also within folders.
-fn files_in(directory: &Path, extensions: &[&str]) -> Vec<PathBuf> {
+pub(crate) fn files_in(directory: &Path, extensions: &[&str]) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for path in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {

@@ -62,7 +62,7 @@ pub(super) async fn check_large_values(port: u16, length: usize) {
 }
 
 #[tokio::test]
-async fn a_stream_repeats_the_values_that_level_1_could_store() {
+async fn a_stream_repeats_unchanged_values_up_to_2_mib() {
     let cluster = start(1, &[]).await;
     check_large_values(cluster.nodes[0].port, 40_000).await;
 }

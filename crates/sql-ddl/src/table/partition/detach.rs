@@ -67,8 +67,7 @@ pub(super) async fn detach(
         PartitionChange::DetachConcurrently if keys_into(statement.catalog(), table).is_empty() => {
             hide_partition(statement, table).await?;
         }
-        // Nodes of format level 2 let an old snapshot reference the rows of a hidden partition. Only
-        // the strong lock keeps their transactions from that.
+        // The strong lock keeps writers from referencing the partition's rows after the check.
         _ => {
             if matches!(change, PartitionChange::DetachConcurrently) {
                 lock_both_sides_of_keys(statement.locks(), table).await?;

@@ -140,7 +140,7 @@ pub(crate) async fn cluster_leaves(
             && writer.lookup().rights().on(leaf.oid).contains(Privileges::MAINTAIN)
         {
             let mark = Tuning::ClusterOn(Some(leaf.indexes[place].name.clone()));
-            tune(writer, notices, Relation::Table(leaf), &mark).await?;
+            tune(writer, notices, Relation::Table(leaf), &mark)?;
         }
     }
     Ok(())

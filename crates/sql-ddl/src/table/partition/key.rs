@@ -6,7 +6,7 @@ use quorate_sql_schema::{
     DeclaredMethod, ExclusionOperator, Index, IndexColumn, IndexKind, PartitionKey,
     PartitionStrategy, Table,
 };
-use quorate_sql_store::{FormatLevel, rule_options};
+use quorate_sql_store::rule_options;
 use quorate_sql_types::{Result, SqlError, Type};
 
 use crate::table::index::KEY_COLUMNS_MAX;
@@ -17,7 +17,6 @@ impl Editor<'_, '_> {
         &mut self,
         written: &PartitionBy,
     ) -> Result<()> {
-        self.statement.writer.require_level(FormatLevel::TWO, "PARTITION BY").await?;
         if self.table.is_unlogged {
             return Err(error!(FEATURE_NOT_SUPPORTED, "partitioned tables cannot be unlogged"));
         }

@@ -30,18 +30,23 @@ pub(crate) fn from_array(array: &Array) -> Result<Value> {
 pub(super) fn from_keys_and_values(call: &mut Call<'_>) -> Result<Value> {
     let Some(keys) = call.value(0)?.as_array() else { return Ok(Value::Null) };
     let values = call.value(1)?.as_array();
-    if keys.dimensions().len() > 1 || values.is_some_and(|own| own.dimensions() != keys.dimensions())
+    if keys.dimensions().len() > 1
+        || values.is_some_and(|own| own.dimensions() != keys.dimensions())
     {
         return Err(no_pairs());
     }
-    let values = values.into_iter().flat_map(Array::elements).chain(std::iter::repeat(&Value::Null));
+    let values =
+        values.into_iter().flat_map(Array::elements).chain(std::iter::repeat(&Value::Null));
     from_values(keys.elements().iter().zip(values))
 }
 
 /// A NULL of a row type counts as a row of NULLs.
 fn row_of_nulls(ty: Type, context: &dyn FormatContext) -> Result<Record> {
     if !ty.is_composite() {
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "a NULL of type record has no fields"));
+        return Err(SqlError::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            "a NULL of type record has no fields",
+        ));
     }
     let types = Vec::from_iter(attributes_of(ty, context)?.iter().map(|attribute| attribute.ty));
     let values = vec![Value::Null; types.len()];
@@ -68,7 +73,10 @@ pub(super) fn from_record(call: &mut Call<'_>) -> Result<Value> {
 pub(super) fn populate_record(call: &mut Call<'_>) -> Result<Value> {
     let ty = call.function.result.base();
     if !ty.is_row() {
-        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "first argument must be a row type"));
+        return Err(SqlError::new(
+            SqlState::DATATYPE_MISMATCH,
+            "first argument must be a row type",
+        ));
     }
     let Value::Hstore(hstore) = call.value(1)? else { return call.value(0).cloned() };
     // After the two arguments, the binder can add a row of NULLs with the columns that the query expects.

@@ -23,7 +23,6 @@ pub(super) const EXTENSION: Extension = Extension {
     name: "hstore",
     version: "1.8",
     comment: "a type for sets of keys with text values",
-    since_level: Some(3),
     signatures: signatures::SIGNATURES,
     casts: &["_text|hstore|e|i", "hstore|json|e|i", "hstore|jsonb|e|i"],
     definitions: &[
@@ -35,7 +34,9 @@ pub(super) const EXTENSION: Extension = Extension {
         define("#>#, hstore_gt", Body::Comparison(Gt)),
         define("#>=#, hstore_ge", Body::Comparison(Ge)),
         scalar("hstore_cmp", |c| Ok(Value::Int(c.value(0)?.cmp(c.value(1)?) as i64))),
-        scalar("hstore_hash, hstore_hash_extended", |c| hash::finish(c, &hashed_bytes(c.hstore(0)?))),
+        scalar("hstore_hash, hstore_hash_extended", |c| {
+            hash::finish(c, &hashed_bytes(c.hstore(0)?))
+        }),
         // Tests.
         scalar("?, exist, isexists", |c| Ok(c.hstore(0)?.find(c.text(1)?).is_some().into()))
             .cheap()
@@ -66,7 +67,9 @@ pub(super) const EXTENSION: Extension = Extension {
         rows("skeys", |c| row_for_each_pair(c, key)),
         rows("svals", |c| row_for_each_pair(c, value)),
         rows("each", |c| {
-            row_for_each_pair(c, |pair| Value::record([Type::TEXT; 2], vec![key(pair), value(pair)]))
+            row_for_each_pair(c, |pair| {
+                Value::record([Type::TEXT; 2], vec![key(pair), value(pair)])
+            })
         }),
         // Changes.
         scalar("||, hs_concat", |c| {
@@ -89,6 +92,7 @@ pub(super) const EXTENSION: Extension = Extension {
             convert::to_json(c, convert::write_loosely)
         }),
     ],
+    ..Extension::EMPTY
 };
 
 fn key(pair: Pair<'_>) -> Value {

@@ -20,7 +20,6 @@ pub(super) const EXTENSION: Extension = Extension {
     name: "ltree",
     version: "1.3",
     comment: "paths of labels, with operators to search trees",
-    since_level: Some(2),
     signatures: signatures::SIGNATURES,
     definitions: &[
         define("=, ltree_eq", Body::Comparison(Eq)),

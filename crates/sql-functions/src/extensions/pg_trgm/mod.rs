@@ -15,7 +15,6 @@ pub(super) const EXTENSION: Extension = Extension {
     name: "pg_trgm",
     version: "1.6",
     comment: "finds similar strings by their trigrams",
-    since_level: Some(2),
     signatures: SIGNATURES,
     definitions: &[
         on_text("show_trgm", show),

@@ -3,8 +3,8 @@
 //! The libraries have no checkpoints, so the limits below keep a call to about a second.
 
 use base64::Engine;
-use base64::engine::general_purpose::NO_PAD;
 use base64::engine::GeneralPurpose;
+use base64::engine::general_purpose::NO_PAD;
 use md5::{Digest, Md5};
 use quorate_sql_types::{Result, SqlError, SqlState, Value, work};
 use sha_crypt::Params;
@@ -75,7 +75,9 @@ pub(super) fn crypt(password: &str, setting: &str) -> Result<String> {
 /// The setting is `$2a$`, two digits of cost, `$`, and 22 characters of salt.
 fn blowfish(password: &[u8], setting: &str) -> Result<String> {
     let cost = match setting.as_bytes()[4..] {
-        [tens @ b'0'..=b'9', ones @ b'0'..=b'9', b'$', ..] => u32::from((tens - b'0') * 10 + (ones - b'0')),
+        [tens @ b'0'..=b'9', ones @ b'0'..=b'9', b'$', ..] => {
+            u32::from((tens - b'0') * 10 + (ones - b'0'))
+        }
         _ => return Err(invalid_salt()),
     };
     let salt = setting.get(7..29).and_then(|salt| BLOWFISH_BASE64.decode(salt).ok());
@@ -90,7 +92,8 @@ fn blowfish(password: &[u8], setting: &str) -> Result<String> {
     // The key includes the zero that ends a string in C.
     let key = Vec::from_iter(password.iter().copied().chain([0]).take(72));
     let hash = bcrypt::bcrypt(cost, salt, &key);
-    Ok([&setting[..7], &BLOWFISH_BASE64.encode(salt), &BLOWFISH_BASE64.encode(&hash[..23])].concat())
+    Ok([&setting[..7], &BLOWFISH_BASE64.encode(salt), &BLOWFISH_BASE64.encode(&hash[..23])]
+        .concat())
 }
 
 /// Poul-Henning Kamp's scheme for FreeBSD.
@@ -134,13 +137,17 @@ fn sha(variant: Sha, password: &[u8], options: &str) -> Result<String> {
     let salt = salt.split('$').next().unwrap_or_default();
     let salt = &salt[..salt.ceil_char_boundary(16)];
     if let Some(other) = salt.chars().find(|c| !c.is_ascii_alphanumeric() && !"./".contains(*c)) {
-        return Err(SqlError::invalid_parameter(format!("invalid character in salt string: \"{other}\"")));
+        return Err(SqlError::invalid_parameter(format!(
+            "invalid character in salt string: \"{other}\""
+        )));
     }
 
     let count = rounds.unwrap_or(Params::RECOMMENDED_ROUNDS);
     let weighted = count as usize * (1 + password.len() / 64);
     if weighted > SHA_ROUNDS_MAX {
-        return Err(too_costly(format_args!("{SHA_ROUNDS_MAX} rounds of SHA, and fewer for long passwords")));
+        return Err(too_costly(format_args!(
+            "{SHA_ROUNDS_MAX} rounds of SHA, and fewer for long passwords"
+        )));
     }
     work::spend(STEPS_PER_HASH_ROUND * weighted);
     let params = Params::new(count).expect("the rounds are clamped");
@@ -159,7 +166,8 @@ fn sha(variant: Sha, password: &[u8], options: &str) -> Result<String> {
         }
         places
     });
-    let shuffled = Vec::from_iter(groups.chain((3 * third..digest.len()).rev()).map(|place| digest[place]));
+    let shuffled =
+        Vec::from_iter(groups.chain((3 * third..digest.len()).rev()).map(|place| digest[place]));
     let rounds = rounds.map(|rounds| format!("rounds={rounds}$")).unwrap_or_default();
     Ok(format!("{}{rounds}{salt}${}", variant.prefix(), encode(&shuffled)))
 }
@@ -168,7 +176,8 @@ fn sha(variant: Sha, password: &[u8], options: &str) -> Result<String> {
 fn parse_rounds(text: &str) -> Result<(u32, &str)> {
     let malformed = || SqlError::new(SqlState::SYNTAX_ERROR, "could not parse salt options");
     let (digits, rest) = text.split_once('$').ok_or_else(malformed)?;
-    let rounds: i64 = if digits.is_empty() { 0 } else { digits.parse().map_err(|_| malformed())? };
+    let rounds: i64 =
+        if digits.is_empty() { 0 } else { digits.parse().map_err(|_| malformed())? };
     Ok((rounds.clamp(Params::ROUNDS_MIN.into(), Params::ROUNDS_MAX.into()) as u32, rest))
 }
 
@@ -191,11 +200,13 @@ pub(super) fn gen_salt(call: &mut Call<'_>) -> Result<Value> {
     let random = random_bytes(call, 16)?;
     let sha = |variant: Sha| {
         let rounds = rounds(Params::RECOMMENDED_ROUNDS, Params::ROUNDS_MIN, Params::ROUNDS_MAX);
-        rounds.map(|rounds| format!("{}rounds={rounds}${}", variant.prefix(), encode(&random[..12])))
+        rounds
+            .map(|rounds| format!("{}rounds={rounds}${}", variant.prefix(), encode(&random[..12])))
     };
     Ok(Value::from(match &*call.text(0)?.to_ascii_lowercase() {
         "bf" => format!("$2a${:02}${}", rounds(6, 4, 31)?, BLOWFISH_BASE64.encode(&random)),
-        "md5" => rounds(MD5_ROUNDS, MD5_ROUNDS, MD5_ROUNDS).map(|_| format!("$1${}", encode(&random[..6])))?,
+        "md5" => rounds(MD5_ROUNDS, MD5_ROUNDS, MD5_ROUNDS)
+            .map(|_| format!("$1${}", encode(&random[..6])))?,
         "sha256crypt" => sha(Sha::Bits256)?,
         "sha512crypt" => sha(Sha::Bits512)?,
         "des" | "xdes" => return Err(no_des()),

@@ -61,9 +61,9 @@ pub(super) const EXTENSION: Extension = Extension {
         scalar("hmac", |c| {
             Ok((Algorithm::named(c.text(2)?)?.hmac)(c.bytes(0)?, c.bytes(1)?).into())
         }),
-        scalar("crypt", |c| Ok(crypt::crypt(c.text(0)?, c.text(1)?)?.into())).since_level(2),
-        scalar("gen_salt", crypt::gen_salt).since_level(2),
-        scalar("fips_mode", |_| Ok(false.into())).since_level(2),
+        scalar("crypt", |c| Ok(crypt::crypt(c.text(0)?, c.text(1)?)?.into())),
+        scalar("gen_salt", crypt::gen_salt),
+        scalar("fips_mode", |_| Ok(false.into())),
         scalar("gen_random_bytes", |c| match c.int(0)? {
             count @ 1..=RANDOM_BYTES_MAX => Ok(random_bytes(c, count as usize)?.into()),
             _ => Err(SqlError::new(

@@ -23,7 +23,6 @@ pub(super) const EXTENSION: Extension = Extension {
     name: "vector",
     version: "0.8.1",
     comment: "vectors, with their distances and an index for the nearest ones",
-    since_level: Some(3),
     signatures: signatures::SIGNATURES,
     casts: &[
         "_int4|vector|a|i",
@@ -75,6 +74,7 @@ pub(super) const EXTENSION: Extension = Extension {
         aggregate("sum", Kind::Sum),
         aggregate("avg", Kind::Average),
     ],
+    ..Extension::EMPTY
 };
 
 fn components(value: &Value) -> Result<Cow<'_, [f32]>> {

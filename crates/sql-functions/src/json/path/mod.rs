@@ -20,7 +20,7 @@ use crate::call::Call;
 use crate::template::standard::blames_template;
 use crate::work::Work;
 use moment::Moment;
-pub use predicate::{check_patterns, has_datetime_template};
+pub use predicate::check_patterns;
 pub(super) use search::{Passed, Search};
 
 #[derive(Clone, Copy)]

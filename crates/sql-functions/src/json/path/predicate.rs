@@ -108,20 +108,6 @@ pub fn check_patterns(value: &Value) -> Result<()> {
     refusal.map_or(Ok(()), Err)
 }
 
-/// Whether a value holds a JSON path that gives `.datetime()` a template, which 0.3.0 cannot run.
-pub fn has_datetime_template(value: &Value) -> bool {
-    let takes_template = |step: &Step| match step {
-        Step::Method(name, arguments) => *name == "datetime" && !arguments.is_empty(),
-        _ => false,
-    };
-    match value {
-        Value::Array(array) => array.elements().iter().any(has_datetime_template),
-        Value::JsonPath(path) => parts_of(&path.expr)
-            .any(|part| matches!(part, Expr::Steps(_, steps) if steps.iter().any(takes_template))),
-        _ => false,
-    }
-}
-
 /// An expression, and all expressions inside it.
 fn parts_of(whole: &Expr) -> impl Iterator<Item = &Expr> {
     let mut pending = vec![whole];

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::scenarios::levels::old_program;
 
 impl Trial<'_> {
     /// Begins a backup on node 1, which then hangs in its first write of such a file.
@@ -177,23 +176,6 @@ fn a_canceled_backup_does_not_resume_and_the_next_one_removes_its_files() {
             assert!(trial.bucket.content().files.keys().all(|name| name.contains(&position)));
         },
     );
-}
-
-#[test]
-#[ignore = "slow"]
-fn at_level_1_one_node_writes_the_released_format() {
-    run(STEADY, old_program, |trial| {
-        trial.fill();
-        trial.query(2, BACKUP);
-        trial.query(1, "DELETE FROM t WHERE id % 3 = 0");
-        let position = trial.query(2, BACKUP);
-        assert_eq!(trial.restored(1, &position), trial.query(1, DIGEST));
-        assert_eq!(BTreeSet::from_iter(trial.bucket.writers("")), [2].into());
-        for (name, file) in &trial.bucket.content().files {
-            assert!(!name.contains('/'));
-            assert!(name.ends_with(".data") || file.starts_with(b"QRTSQLBK\x01"));
-        }
-    });
 }
 
 #[test]

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_range_placement::FormatLevel;
+use quorate_sql_schema::StorageId;
+use quorate_sql_store::transfer;
 
 use super::*;
 
@@ -297,25 +298,23 @@ fn the_rows_of_a_restore_that_is_not_continued_are_erased() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn at_level_2_one_node_loads_and_its_death_erases_the_rows() {
-    let configure = |config: &mut Config| {
-        short_history(config);
-        config.release.offered = FormatLevel::TWO;
-        config.release.required = FormatLevel::TWO;
-    };
-    run(STEADY, configure, |trial| {
-        let backup = trial.back_up_large_table();
-        trial.send(1, RESTORE);
-        trial.until(|trial| trial.bucket.content().data_readers.len() > backup.files + 10);
-        trial.cluster.kill(NodeNumber(1), 0);
-        trial.cluster.run_for(SECOND).unwrap();
-        trial.until(|trial| trial.query(2, PHASE).is_empty());
-        trial.set("hold", "0");
-        trial.until_stored_at_most(backup.stored_bytes);
-        trial.query(1, RESTORE);
-        assert_eq!(trial.query_in(2, "copy", DIGEST), backup.digest);
-        assert_eq!(BTreeSet::from_iter(trial.take_readers()), [1].into());
+fn the_rows_of_a_restore_that_died_below_level_3_are_erased() {
+    // One restore of node 1, in the phase `Loading`, whose job owns the storages 20000..20001.
+    const LEDGER: &[u8] =
+        b"\x01\x01\x07\x01\x01\x07\x02/b\x07\x04\0\0\x01\xa0\x9c\x01\xa1\x9c\x01\0\0\0\0";
+    run(Conditions::Alone, short_history, |trial| {
+        trial.query(1, "SELECT");
+        let node = trial.services.on(NodeNumber(1)).store().node().clone();
+        let erased = trial.cluster.spawn(NodeNumber(1), async move {
+            let key = [&transfer::storage_span(StorageId(20_000)).start[..], b"row"].concat();
+            node.transactions().put(key.clone(), "value").await.unwrap();
+            node.transactions().put(transfer::ledger_key(), LEDGER).await.unwrap();
+            while node.transactions().get(key.clone()).await.unwrap().is_some() {
+                node.runtime().sleep(1000).await;
+            }
+        });
+        trial.until(|_| !erased.is_running());
+        assert_eq!(trial.query(1, PHASE), "");
     });
 }
 

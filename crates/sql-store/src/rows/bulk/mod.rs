@@ -48,7 +48,6 @@ mod sorter;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Error, Existing, LoadRow, LockMode, Purpose};
 use quorate_sql_resources::on_demand;
 use quorate_sql_schema::{Privileges, RelationUse, StorageId, Table};
@@ -126,10 +125,7 @@ impl Bulk {
         let is_large = sorter.is_full()
             || sorter.count >= access.inner.load_keys_min()
             || sorter.bytes >= LOAD_BYTES_MIN;
-        let loads = is_large
-            && !needs_intents
-            && storages.is_subset(&self.fresh)
-            && access.format_level() >= FormatLevel::TWO;
+        let loads = is_large && !needs_intents && storages.is_subset(&self.fresh);
         if loads {
             self.prepare_load(access, storages).await?;
         }

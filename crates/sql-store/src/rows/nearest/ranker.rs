@@ -170,7 +170,7 @@ impl Reducer for PageRanker {
     fn finish(self: Box<Self>) -> Option<Bytes> {
         self.steps_left?;
         let mut output = Vec::new();
-        codec::put_varint(self.stored_rows, &mut output);
+        codec::put_varint(&mut output, self.stored_rows);
         self.ranker.best.encode(&mut output);
         Some(output.into())
     }

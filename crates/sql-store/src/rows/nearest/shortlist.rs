@@ -132,7 +132,7 @@ impl Shortlist {
         self.trim();
         for Item { rank, row } in self.items {
             out.extend(rank.0.to_be_bytes());
-            codec::put_varint(row.len() as u64, out);
+            codec::put_varint(out, row.len() as u64);
             out.extend_from_slice(&self.rows[row]);
         }
     }
