@@ -60,7 +60,6 @@ impl Incarnation {
     }
 
     /// Draws the incarnation for the empty directory of a member that the cluster knows.
-    #[doc(hidden)]
     pub fn after(known: &Member) -> Self {
         match known.incarnation {
             0 => Self::fresh(),
@@ -108,7 +107,6 @@ impl Incarnation {
     }
 
     /// The incarnation in the log of a member for which the configuration records this one.
-    #[doc(hidden)]
     #[must_use]
     pub fn in_log(self) -> Self {
         Self::of_disk(self.disk())

@@ -11,14 +11,10 @@ use quorate_raft::NodeId;
 
 type Labels = Vec<(&'static str, String)>;
 
-use crate::audience::Audience;
-
 /// Counts connections, bytes and failures for each peer. Clones share their values. The default is
 /// not registered.
 #[derive(Clone, Debug)]
 pub struct PeerMetrics {
-    /// It is here because `Links` is released, and cannot get a field.
-    pub(crate) audience: Audience,
     local: String,
     sent: Family<Labels, Counter>,
     received: Family<Labels, Counter>,
@@ -37,7 +33,6 @@ impl Default for PeerMetrics {
         // etcd's buckets: from 0.1 ms to 3.3 s.
         let buckets = || Histogram::new(exponential_buckets(0.0001, 2.0, 16));
         Self {
-            audience: Audience::default(),
             local: String::new(),
             sent: Family::default(),
             received: Family::default(),
@@ -54,13 +49,6 @@ impl Default for PeerMetrics {
 }
 
 impl PeerMetrics {
-    /// The connections that report to these metrics also word their logs and errors for this audience.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn addressing(self, audience: Audience) -> Self {
-        Self { audience, ..self }
-    }
-
     pub fn register(registry: &mut Registry, own: NodeId) -> Self {
         let metrics = Self { local: format!("{:x}", own.0), ..Self::default() };
         let help = "Bytes sent to each peer";

@@ -31,9 +31,6 @@ pub const SOCKET_PATH_BYTES_MAX: usize =
 pub enum UrlError {
     #[error("URL scheme must be http, https, unix, or unixs: {0}")]
     Scheme(String),
-    /// No longer returned: Unix sockets are supported.
-    #[error("{0}: unix sockets are not supported; use an http:// or https:// URL")]
-    Unsupported(String),
     /// Host or port is missing, or the port is not a number below 65536.
     #[error("URL address does not have the form \"host:port\": {0}")]
     HostPort(String),

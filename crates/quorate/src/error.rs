@@ -157,6 +157,13 @@ pub enum StartError {
         /// Why it did not answer.
         error: Cause,
     },
+    /// A peer runs a release of this crate that cannot work with this one.
+    #[error("{address}: {}", quorate_net::transport::RosterError::OldRelease)]
+    #[non_exhaustive]
+    OldPeer {
+        /// The peer.
+        address: String,
+    },
     /// The members that found the group have different lists of peers.
     #[error("a running member founds the group with other peers: give all founders the same list")]
     OtherFounders,

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use quorate_net::description::Description;
 use quorate_net::identity::{ClusterId, Incarnation, cluster_id, member_id};
 use quorate_net::transport::{
-    ASKING_ROUND_MS_MAX, Founder, Inquiry, PeerListener, RosterError, Surveyed, TransportConfig,
-    answer_during, wait_for_caller,
+    ASKING_ROUND_MS_MAX, Answers, Founder, Inquiry, PeerListener, RosterError, Surveyed,
+    TransportConfig, answer_during, wait_for_caller,
 };
 use quorate_net::url::Url;
 use quorate_raft::{Configuration, Member, NodeId};
@@ -71,7 +71,7 @@ impl Joining<'_> {
             let other = latest.filter(|roster| roster.cluster != own.cluster);
             match (survey.decide(Founders::All), other) {
                 (Step::Found, None) => return Ok(founder),
-                (Step::Wait, None) => {}
+                (Step::Wait, None) => old_peer(&answers).map_or(Ok(()), Err)?,
                 // That group has never had a leader, so it cannot add this member.
                 (step, Some(other))
                     if step != Step::DataLost && other.configuration.version == 0 =>
@@ -105,6 +105,7 @@ impl Joining<'_> {
         loop {
             let mut answers = self.inquiry.ask(cluster, ASKING_ROUND_MS_MAX).await;
             let own = address_of(&self.inquiry.own[0]);
+            let old_peer = old_peer(&answers);
             let failure = match (answers.latest().ok().flatten(), answers.failures.pop()) {
                 (Some(roster), _) => match roster.find(&self.inquiry.own) {
                     Some((id, known)) if owner.is_none_or(|owner| owner.member == id.0) => {
@@ -118,6 +119,8 @@ impl Joining<'_> {
                     // A member that is added again gets a new ID, which this log cannot have.
                     _ => return Err(StartError::NotMember(own)),
                 },
+                // An upgraded member may still be starting.
+                (None, _) if let Some(error) = old_peer => error,
                 (None, failure) => {
                     let other_group = || (self.inquiry.peers[0].clone(), RosterError::Unknown);
                     let (url, error) = failure.unwrap_or_else(other_group);
@@ -134,6 +137,12 @@ impl Joining<'_> {
             tokio::time::sleep(ASKING_PAUSE).await;
         }
     }
+}
+
+/// The error for a peer of a release before 0.5.0, if one has answered.
+fn old_peer(answers: &Answers) -> Option<StartError> {
+    let address = address_of(answers.old_peer()?);
+    Some(StartError::OldPeer { address })
 }
 
 /// The new group of the peers, if they include this member. Every founder derives the same IDs.

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_net::audience::Audience;
-use quorate_net::metrics::PeerMetrics;
 use quorate_net::transport::{Inquiry, Links};
 use quorate_raft::{DropReason, NodeId, ReadFailure};
 use quorate_raft_runtime::{ProposeError, ReadError};
@@ -114,8 +113,7 @@ impl<M: StateMachine> Member<M> {
             group: group.subscribe(),
             stop: Arc::default(),
         });
-        let links =
-            Links { tls: to_peers, metrics: PeerMetrics::default().addressing(Audience::Library) };
+        let links = Links { tls: to_peers, audience: Audience::Library, ..Links::default() };
         let inquiry = Inquiry { own: vec![own], peers, links };
         let config = Arc::clone(&shared.config);
         let opener = Opener { config, listen, tls, inquiry, initial: Arc::new(initial) };

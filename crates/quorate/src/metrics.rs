@@ -2,7 +2,6 @@
 
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use quorate_net::audience::Audience;
 use quorate_net::metrics::PeerMetrics;
 use quorate_raft::{NodeId, Status};
 use quorate_raft_runtime::RuntimeMetrics;
@@ -49,7 +48,7 @@ impl Metrics {
     pub(crate) fn new(member: NodeId) -> Self {
         let mut registry = Registry::default();
         let runtime = RuntimeMetrics::register(&mut registry);
-        let peers = PeerMetrics::register(&mut registry, member).addressing(Audience::Library);
+        let peers = PeerMetrics::register(&mut registry, member);
         let gauges = GAUGES.map(|StatusGauge { name, help, .. }| {
             let gauge = Gauge::default();
             registry.register(name, help, gauge.clone());

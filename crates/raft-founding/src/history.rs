@@ -55,7 +55,7 @@ impl History {
     ) -> Self {
         let mut founders = Disks::new();
         match recorded.get(&member) {
-            // It has run with an earlier release, or has lost the stored history. The voters stand
+            // Its history is lost, or its data is from before 0.4.0 and has none. The voters stand
             // for the founders. A learner's record may still be replaced, so it proves nothing.
             Some(&known) if known == disk => {
                 founders.extend(recorded.iter().filter(|(id, _)| is_voter(**id)));

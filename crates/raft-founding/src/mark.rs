@@ -193,7 +193,7 @@ impl Mark {
         evidence
     }
 
-    /// For data without a mark, as from an earlier release. It is not doubtful. But its peers now learn
+    /// For data without a mark, as from before 0.5.0. It is not doubtful. But its peers now learn
     /// an epoch that its earlier copies lack.
     pub fn adopted(random: u64) -> Self {
         Self { epoch: Epoch::default().next(random), ..Self::default() }

@@ -114,7 +114,7 @@ impl Meeting<'_> {
         if caller.knows_a_disk_of(receiver) || receiver.knows_a_disk_of(caller) {
             return true;
         }
-        // They have nothing in common. Founders begin like that. But a cluster of an earlier release
+        // They have nothing in common. Founders begin like that. But a cluster founded before 0.4.0
         // may have forgotten its founders, and then only the member lists show the difference.
         let have_both_run = !caller.recorded.is_empty() && !receiver.recorded.is_empty();
         !(have_both_run

@@ -55,7 +55,7 @@ pub fn encode_claim(claim: &Claim) -> Vec<u8> {
     claim.encode_to_vec()
 }
 
-/// `None` if the bytes are empty, as from an earlier release, or malformed.
+/// `None` if the bytes are empty or malformed.
 pub fn decode_claim(bytes: &[u8]) -> Option<Claim> {
     /// Far above a claim with all its elections.
     const BYTES_MAX: usize = 64 << 10;

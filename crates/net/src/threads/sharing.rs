@@ -75,9 +75,4 @@ impl<T> ReadMostly<T> {
     pub fn try_read(&self) -> Option<impl Deref<Target = T>> {
         self.0.try_read().ok()
     }
-
-    /// `None` instead of blocking, and after a writer has panicked.
-    pub fn try_write(&self) -> Option<impl DerefMut<Target = T>> {
-        self.0.try_write().ok()
-    }
 }

@@ -106,7 +106,6 @@ impl TlsServer {
     }
 
     /// Words the logs about changed files for this audience.
-    #[doc(hidden)]
     #[must_use]
     pub fn addressing(self, audience: Audience) -> Self {
         self.config.address(audience);
@@ -218,7 +217,6 @@ impl TlsClient {
     ///
     /// # Errors
     /// There is no authority.
-    #[doc(hidden)]
     pub fn trusting(setting: &'static str, roots: Arc<RootCertStore>) -> Result<Self, TlsError> {
         let load = move || {
             let provider = Arc::new(provider(&[])?);
@@ -252,7 +250,6 @@ impl TlsClient {
     }
 
     /// Words the logs about changed files for this audience.
-    #[doc(hidden)]
     #[must_use]
     pub fn addressing(self, audience: Audience) -> Self {
         self.0.address(audience);

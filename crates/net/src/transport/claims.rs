@@ -61,7 +61,7 @@ impl Claims {
         while let Some(probed) = probes.join_next().await {
             let Ok(Some(probe::Resident { greeting, .. })) = probed else { continue };
             if greeting.introduction.disk == hello.incarnation.disk() {
-                // A process of an earlier release makes no claim.
+                // A resident without a claim is refused as a peer, but it still runs as this member.
                 let (peer, resident) = (hello.incarnation.0, greeting.claim.unwrap_or_default());
                 return self.mark.read(|mark| mark.is_rival(peer, caller, &resident));
             }

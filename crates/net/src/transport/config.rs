@@ -2,6 +2,7 @@
 
 use quorate_raft::NodeId;
 
+use crate::audience::Audience;
 use crate::identity::Incarnation;
 use crate::metrics::PeerMetrics;
 use crate::socket::Listener;
@@ -67,8 +68,7 @@ impl Default for TransportConfig {
     fn default() -> Self {
         Self {
             // Messages have at most 1 MiB (`append_bytes_max`), except for a single longer command:
-            // at most 48 MiB (`--max-request-bytes`) and its framing. Commit a857804 accepts 12 MiB,
-            // and receives no longer command.
+            // at most 48 MiB (`--max-request-bytes`) and its framing.
             frame_bytes_max: 50 << 20,
             // The core counts at least 64 bytes for each entry, so 1 MiB holds at most 16,384. No
             // member has more proposals in progress (`proposals_max`). Doubled for later versions.
@@ -98,18 +98,20 @@ impl Default for TransportConfig {
     }
 }
 
-/// The metrics and certificates of all connections to peers.
+/// What all connections to peers share.
 #[derive(Clone, Default)]
 pub struct Links {
     /// Counts bytes, connections and failures.
     pub metrics: PeerMetrics,
     /// Connects to `https` peers. Without it they are unreachable.
     pub tls: Option<TlsClient>,
+    /// Who reads their logs and errors.
+    pub audience: Audience,
 }
 
 impl Links {
     pub(super) fn reword(&self, message: &impl std::fmt::Display) -> String {
-        self.metrics.audience.reword(message)
+        self.audience.reword(message)
     }
 }
 

@@ -149,7 +149,6 @@ mod tests {
     use prost::Message as _;
     use quorate_raft::{Entry, Payload};
 
-    use super::super::handshake::Accepted;
     use super::*;
 
     const QUESTION: [u8; 6] = [10, 4, 8, 3, 16, 4];
@@ -181,10 +180,5 @@ mod tests {
             let answer = wire::CopiesAnswer::decode(input).ok().and_then(decode_answer);
             question.is_some() | answer.is_some()
         });
-    }
-
-    #[test]
-    fn earlier_versions_are_not_asked() {
-        assert!(!Accepted { latest: 0, purposes: 9 }.supports(Purpose::Copies));
     }
 }

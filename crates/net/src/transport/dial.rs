@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use super::addresses::Addresses;
 use super::config::{Links, PeerIdentity, TransportConfig};
 use super::handshake::{
-    ANSWER_BYTES, Accepted, HandshakeError, Hello, Purpose, Refusal, VERSION, decode_answer,
-    greeting_follows,
+    ANSWER_BYTES, Accepted, HandshakeError, Hello, OLD_RELEASE, Purpose, Refusal, VERSION,
+    decode_answer, greeting_follows,
 };
 use super::history::{Greeting, MergeError, OwnHistory};
 use super::known::Standing;
@@ -46,7 +46,7 @@ pub(super) struct Dialer {
 pub(super) struct Dialed {
     pub(super) stream: Stream,
     pub(super) accepted: Accepted,
-    /// The directory that has answered; the default if it runs a release without greetings.
+    /// The directory that has answered; the default if the handshake had no greetings.
     pub(super) receiver: Incarnation,
     /// The time of the successful attempt.
     pub(super) took: Duration,
@@ -62,6 +62,8 @@ pub(super) enum DialError {
     Handshake(#[from] HandshakeError),
     #[error(transparent)]
     Refused(#[from] Refusal),
+    #[error("{OLD_RELEASE}")]
+    OldRelease,
     #[error(transparent)]
     History(#[from] MergeError),
     #[error(
@@ -113,15 +115,20 @@ impl Dialer {
         let began = Instant::now();
         let mut result = Err(DialError::Late);
         for address in self.addresses() {
-            result = self.dial_at(&address, purpose, began).await;
-            if let Err(DialError::Refused(refusal)) = &mut result
+            let mut dialed = self.dial_at(&address, purpose, began).await;
+            if let Err(DialError::Refused(refusal)) = &mut dialed
                 && !self.believes(*refusal, &address)
             {
                 *refusal = Refusal::OtherCopy;
             }
-            if is_from_peer(&result) {
+            if is_from_peer(&dialed) {
                 self.lock_addresses().answered_at(address);
-                break;
+                return dialed;
+            }
+            // An old process may be another member, so the search goes on. But no failure at a later
+            // address may hide it from the operator.
+            if !matches!(result, Err(DialError::OldRelease)) {
+                result = dialed;
             }
         }
         result
@@ -225,9 +232,13 @@ impl Dialer {
         stream.flush().await?;
         let answer = read_answer(stream).await?;
         let round_trip = began.elapsed();
-        let greeted = match &self.history {
+        let (accepted, receiver) = match &self.history {
             Some(history) if answer == greeting_follows() => {
                 let theirs = Greeting::receive(stream).await?;
+                // Before this member's greeting, so that such a peer neither admits nor judges it.
+                if self.mark().is_some() && theirs.claim.is_none() {
+                    return Err(DialError::OldRelease);
+                }
                 history.greeting_for(self.peer, &theirs).await.send(stream).await?;
                 let verdict = decode_answer(&read_answer(stream).await?)?;
                 let accepted =
@@ -238,12 +249,25 @@ impl Dialer {
                 }
                 (accepted, Incarnation::of_disk(theirs.introduction.disk))
             }
-            _ => (decode_answer(&answer)??, Incarnation::default()),
+            _ => (self.verdict_without_greeting(&answer)?, Incarnation::default()),
         };
+        if accepted.purposes < Purpose::COUNT_MIN {
+            return Err(DialError::OldRelease);
+        }
         if purpose == Purpose::Messages {
             self.links.metrics.connected(self.peer, round_trip);
         }
-        Ok(greeted)
+        Ok((accepted, receiver))
+    }
+
+    /// A peer greets a member before it judges it, unless their protocol versions differ. So any other
+    /// verdict is from an old release, whose refusals must not stop this member.
+    fn verdict_without_greeting(&self, answer: &[u8; ANSWER_BYTES]) -> Result<Accepted, DialError> {
+        match decode_answer(answer)? {
+            Err(refusal @ Refusal::OlderVersion { .. }) => Err(refusal.into()),
+            _ if self.mark().is_some() => Err(DialError::OldRelease),
+            verdict => Ok(verdict?),
+        }
     }
 
     /// See [`OwnHistory::growth`].

@@ -27,11 +27,13 @@ use crate::url::Url;
 /// Senders whose last refusal is remembered, so that a retry is not logged again.
 const REPORTED_MAX: usize = 256;
 
+const TOO_OLD: Refusal = Refusal::OlderVersion { theirs: VERSION as u64 };
+
 type Verdict = Result<(), Refusal>;
 
 pub(super) struct Admitted {
     pub(super) hello: Hello,
-    /// From its claim, if both sides make claims.
+    /// From its claim. `None` if this member has no mark, and so compares no claims.
     pub(super) process: Option<u64>,
 }
 
@@ -57,16 +59,18 @@ impl Greeter<'_> {
                 let own = history.greeting_to(hello.incarnation);
                 let theirs = self.exchange(stream, &own).await?;
                 process = own.claim.as_ref().and(theirs.claim.as_ref()).map(|claim| claim.process);
-                self.compare(&hello, &own, &theirs, certificate, history).await?
+                if own.claim.is_some() && theirs.claim.is_none() {
+                    // Before the comparison, so that such a peer cannot make this member give way.
+                    Err(TOO_OLD)
+                } else {
+                    self.compare(&hello, &own, &theirs, certificate, history).await?
+                }
             }
+            _ if self.inbound.claims.is_some() && lacks_greeting(&hello) => Err(TOO_OLD),
             _ => self.check(&hello, certificate).await,
         };
         if verdict.is_ok() && is_from_member(&hello) {
             verdict = self.admit_incarnation(&hello);
-            if process.is_none() {
-                // The peer may have returned to an earlier release.
-                self.inbound.lock().admit_process(hello.sender, None);
-            }
         }
         if let (Ok(()), Purpose::Unknown(number)) = (verdict, hello.purpose) {
             return Err(HandshakeError::UnknownPurpose(number).into());
@@ -179,7 +183,7 @@ impl Greeter<'_> {
             return Err(Refusal::NewerVersion { theirs: VERSION.into() });
         }
         if hello.version < VERSION {
-            return Err(Refusal::OlderVersion { theirs: VERSION.into() });
+            return Err(TOO_OLD);
         }
         if hello.purpose == Purpose::Roster {
             return Ok(());
@@ -279,12 +283,13 @@ impl Greeter<'_> {
         if senders.reported.insert(hello.sender, refusal) != Some(refusal) {
             // The usual reasons would advise giving up the data of the restored peer.
             let own = senders.latest.version;
-            let reason =
-                if is_restored(hello.configuration) && !is_restored(own) && recoveries(own) == 0 {
-                    Refusal::OtherHistory.to_string()
-                } else {
-                    self.inbound.links.reword(&refusal.for_refusing_member())
-                };
+            let is_successor =
+                is_restored(hello.configuration) && !is_restored(own) && recoveries(own) == 0;
+            let reason = if is_successor && refusal != TOO_OLD {
+                Refusal::OtherHistory.to_string()
+            } else {
+                self.inbound.links.reword(&refusal.for_refusing_member())
+            };
             tracing::warn!(
                 peer = %hex(hello.sender),
                 cluster = %format_args!("{:x}", hello.cluster),
@@ -296,6 +301,11 @@ impl Greeter<'_> {
             );
         }
     }
+}
+
+/// Whether a member of this protocol version calls without a greeting, as 0.3.0 and earlier do.
+fn lacks_greeting(hello: &Hello) -> bool {
+    hello.version == VERSION && hello.purpose != Purpose::Roster && !hello.greets
 }
 
 /// Whether the caller must be in this member's list.

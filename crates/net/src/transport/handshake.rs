@@ -12,18 +12,18 @@
 //! All numbers are little-endian. The magic and the positions of version and checksum stay the same
 //! in every later version.
 //!
-//! Version 2 added the purpose, and with it snapshots. Version 3 added byte 56 and following: the
-//! version of the latest configuration that the sender knows. An acceptance contains the same of
-//! the receiver, a refusal the latest that is committed. So the member that is behind learns that
-//! it was removed, or receives the member list ([`Purpose::Tell`]). Members whose versions differ
-//! refuse each other.
+//! Byte 56 has the version of the latest configuration that the sender knows. An acceptance contains
+//! the same of the receiver, a refusal the latest that is committed. So the member that is behind
+//! learns that it was removed, or receives the member list ([`Purpose::Tell`]). Members whose protocol
+//! versions differ refuse each other.
 //!
-//! The number of purposes that the receiver supports tells the sender which connections it can open.
-//! Commit a857804 answers 0 there, ignores the number, and supports the first four.
+//! A member repeats its second checksum in `greets`, with the lowest bit set. A caller that only
+//! requests the member list sends zero there. The receiver answers a member with [`greeting_follows`]
+//! and its greeting. The sender returns its own, and gets the verdict.
 //!
-//! A sender that can compare histories repeats its second checksum in `greets`, with the lowest bit
-//! set. Earlier releases send zero there, and ignore it. A receiver that can compare them too answers
-//! with [`greeting_follows`] and its greeting. The sender returns its own, and gets the verdict.
+//! Releases before 0.5.0 have the same protocol version, and are refused. Such a peer sends no
+//! greeting, or one without a claim, and its acceptance counts fewer purposes. Only its request for
+//! the member list looks like that of a later release, and is answered.
 
 use bytes::{Buf, BufMut};
 use quorate_raft::NodeId;
@@ -37,17 +37,16 @@ pub(super) const MAGIC: [u8; 8] = *b"QUORPEER";
 /// The version of everything after the magic.
 pub(super) const VERSION: u32 = 3;
 pub(super) const HELLO_BYTES: usize = HEAD_BYTES + TAIL_BYTES;
-/// The part of a Hello that every version from 2 on has.
+/// The part of a Hello that every version has.
 pub(super) const HEAD_BYTES: usize = 56;
-/// The part that version 3 added.
+/// The part that depends on the version.
 pub(super) const TAIL_BYTES: usize = 16;
 pub(super) const ANSWER_BYTES: usize = 32;
 const GREETS_AT: usize = TAIL_BYTES - 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Purpose {
-    /// Raft messages and notices. Without entries and proposals, if the peer supports
-    /// [`Purpose::LargeMessages`].
+    /// Raft messages without entries and proposals, and notices.
     Messages,
     /// One snapshot.
     Snapshot,
@@ -65,20 +64,20 @@ pub(super) enum Purpose {
     Repair,
     /// The sender asks for the receiver's role and position.
     Status,
-    /// One question for records of the receiver's store.
-    Records,
     /// One question of a repair.
     Copies,
     /// One question of an operator's console.
     Console,
-    /// The sender only reads the receiver's greeting. A peer that supports this also reads claims.
+    /// The sender only reads the receiver's greeting.
     Probe,
     Unknown(u32),
 }
 
 impl Purpose {
-    /// The number of purposes that this version supports.
+    /// The first number that no purpose has had. Number 8 is retired.
     pub(super) const COUNT: u32 = 12;
+    /// The count of the oldest release that is accepted as a peer.
+    pub(super) const COUNT_MIN: u32 = 12;
 
     fn number(self) -> u32 {
         match self {
@@ -90,7 +89,6 @@ impl Purpose {
             Self::Checksums => 5,
             Self::Repair => 6,
             Self::Status => 7,
-            Self::Records => 8,
             Self::Copies => 9,
             Self::Console => 10,
             Self::Probe => 11,
@@ -115,6 +113,9 @@ pub(super) struct Hello {
     pub(super) greets: bool,
 }
 
+/// Why this member refuses a peer, in either direction of a connection.
+pub(super) const OLD_RELEASE: &str = "the peer runs a release before 0.5.0: upgrade all members to \
+    0.5.0 first, or stop all members and then start all with this release";
 const FORK: &str = "the peer belongs to a fork of this cluster (docs/runbooks/store-copies.md)";
 const OTHER_COPY: &str = "the peer and this member know different copies of a data directory (docs/runbooks/store-copies.md)";
 
@@ -155,6 +156,7 @@ pub(super) enum Refusal {
          restore its old data directory"
     )]
     TooManyReborn,
+    /// Also the answer to a release before 0.5.0, which understands it and keeps its data.
     #[error(
         "the peer uses peer protocol {theirs}, this member uses {VERSION}: upgrade this member"
     )]
@@ -166,22 +168,19 @@ pub(super) enum Refusal {
          one and --initial-cluster-state existing"
     )]
     OtherIncarnation { theirs: u64 },
-    /// Commit a857804 reports it as an unknown reason.
     #[error(
         "the peer has --peer-verify-identity, and this member's certificate is not valid for a peer \
          URL that the peer knows for it: add the host of that URL to the certificate"
     )]
     WrongCertificate,
-    /// Earlier releases report it as an unknown reason.
     #[error(
         "the peer was restored from a backup without this member: if this member belongs to the \
          old cluster, stop it, move its data directory away, and start it again"
     )]
     OtherHistory,
-    /// Only for a sender that greets.
     #[error("the peer belongs to another founding of this cluster (docs/runbooks/two-clusters.md)")]
     OtherFounding,
-    /// Like the next three, only for a sender with a claim: see `quorate_raft_founding::mark::Objection`.
+    /// For this and the next three, see `quorate_raft_founding::mark::Objection`.
     #[error("{FORK}")]
     Fork { known: Epoch },
     #[error("another process already runs as this member (docs/runbooks/store-copies.md)")]
@@ -216,7 +215,7 @@ impl Refusal {
             Self::NewerVersion { .. } => {
                 "the peer uses a newer peer protocol: upgrade this member first"
             }
-            Self::OlderVersion { .. } => "the peer uses an older peer protocol: upgrade the peer",
+            Self::OlderVersion { .. } => OLD_RELEASE,
             Self::WrongCertificate => {
                 "the peer's certificate is not valid for a known peer URL of the member that it \
                  claims to be, as --peer-verify-identity requires"
@@ -300,7 +299,6 @@ impl Hello {
                 5 => Purpose::Checksums,
                 6 => Purpose::Repair,
                 7 => Purpose::Status,
-                8 => Purpose::Records,
                 9 => Purpose::Copies,
                 10 => Purpose::Console,
                 11 => Purpose::Probe,
@@ -315,7 +313,7 @@ impl Hello {
         })
     }
 
-    /// Adds the part that version 3 added.
+    /// Adds the part that depends on the version.
     pub(super) fn decode_tail(&mut self, bytes: &[u8; TAIL_BYTES]) -> Result<(), HandshakeError> {
         self.configuration = unsealed(bytes)?.get_u64_le();
         self.greets = bytes[GREETS_AT..] != [0; 4];
@@ -346,15 +344,8 @@ fn greets_mark(tail: &[u8]) -> [u8; 4] {
 pub(super) struct Accepted {
     /// The version of the latest configuration that the receiver knows.
     pub(super) latest: u64,
-    /// The number of purposes that it supports; 0 from commit a857804.
+    /// Its [`Purpose::COUNT`].
     pub(super) purposes: u32,
-}
-
-impl Accepted {
-    /// Whether the peer accepts a connection for this purpose.
-    pub(super) fn supports(self, purpose: Purpose) -> bool {
-        purpose.number() < self.purposes
-    }
 }
 
 pub(super) fn encode_answer(verdict: Result<Accepted, Refusal>) -> [u8; ANSWER_BYTES] {
@@ -471,7 +462,8 @@ mod tests {
             let mut hello = HELLO;
             hello.purpose = Purpose::Unknown(number);
             hello = Hello::decode(&hello.encode()).expect("a good one");
-            assert_eq!(hello.purpose == Purpose::Unknown(number), number == Purpose::COUNT);
+            let is_unknown = [8, Purpose::COUNT].contains(&number);
+            assert_eq!(hello.purpose == Purpose::Unknown(number), is_unknown);
             assert_eq!(Hello::decode(&hello.encode()), Ok(hello));
         }
         // What follows the first checksum is zero, and of no meaning.

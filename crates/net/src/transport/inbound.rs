@@ -41,8 +41,9 @@ const ACCEPT_PAUSE_MS: u64 = 100;
 const READ_BYTES: usize = 64 << 10;
 /// Peers that may ask for this member's state at a time.
 const REPAIRS_MAX: usize = 4;
-/// Questions for records or copies that are answered at once. Each holds its answer in memory.
-const RECORD_QUESTIONS_MAX: usize = 8;
+/// Questions for copies that are answered at once. Each holds its answer in memory.
+const COPY_QUESTIONS_MAX: usize = 8;
+
 pub(super) struct Inbound {
     pub(super) config: TransportConfig,
     pub(super) links: Links,
@@ -57,7 +58,7 @@ pub(super) struct Inbound {
     pub(super) rejections: RateLimit,
     connections: Semaphore,
     repairs: Semaphore,
-    record_questions: Semaphore,
+    copy_questions: Semaphore,
     /// The version of the latest configuration known to be committed.
     pub(super) committed: AtomicU64,
     senders: Mutex<Senders>,
@@ -104,13 +105,12 @@ impl Inbound {
         members: &Configuration,
         inbox: Arc<dyn Inbox>,
     ) -> Arc<Self> {
-        let history = inbox
-            .history_host()
-            .map(|host| OwnHistory::new(identity, host, members, &links.metrics));
+        let history =
+            inbox.history_host().map(|host| OwnHistory::new(identity, host, members, &links));
         Arc::new(Self {
             connections: Semaphore::new(config.inbound_connections_max),
             repairs: Semaphore::new(REPAIRS_MAX),
-            record_questions: Semaphore::new(RECORD_QUESTIONS_MAX),
+            copy_questions: Semaphore::new(COPY_QUESTIONS_MAX),
             snapshots: SnapshotReceiver::new(&config, identity.member, Arc::clone(&inbox)),
             claims: history.as_ref().and_then(|history| history.mark.clone()).map(Claims::new),
             history,
@@ -268,10 +268,6 @@ impl Inbound {
             },
             Purpose::Repair => self.serve_repair(stream, hello.sender).await,
             Purpose::Checksums => self.answer(stream, RequestKind::Checksums, hello.sender).await,
-            Purpose::Records => {
-                let Ok(_permit) = self.record_questions.try_acquire() else { return };
-                self.answer(stream, RequestKind::Records, hello.sender).await;
-            }
             Purpose::Console => self.answer(stream, RequestKind::Console, hello.sender).await,
             Purpose::Copies => self.serve_copies(stream, hello.sender).await,
             Purpose::Status => peer_status::answer(stream, &*self.inbox).await,
@@ -301,7 +297,7 @@ impl Inbound {
     }
 
     async fn serve_copies(&self, stream: Stream, sender: NodeId) {
-        let Ok(_permit) = self.record_questions.try_acquire() else { return };
+        let Ok(_permit) = self.copy_questions.try_acquire() else { return };
         if let Err(error) = copies::answer(stream, &*self.inbox, &self.config).await {
             tracing::debug!(peer = %hex(sender), %error, "cannot send copies");
         }

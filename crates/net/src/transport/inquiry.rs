@@ -37,6 +37,13 @@ pub struct Answers {
 }
 
 impl Answers {
+    /// The address of a member that runs a release before 0.5.0, if one was asked. It may know that
+    /// the caller has run before, so a caller without data must not take it for a member that is down.
+    pub fn old_peer(&self) -> Option<&Url> {
+        let mut failures = self.failures.iter();
+        failures.find(|(_, error)| matches!(error, RosterError::OldRelease)).map(|(url, _)| url)
+    }
+
     /// The latest member list, if a member answered.
     ///
     /// # Errors
@@ -129,7 +136,6 @@ impl Inquiry {
 
 impl Roster {
     /// The member that has these peer URLs, perhaps written in another way. May resolve names.
-    #[doc(hidden)]
     pub fn find(&self, urls: &[Url]) -> Option<(NodeId, &Member)> {
         let find = |same: fn(&[Url], &[Url]) -> bool| {
             let mut members = self.configuration.members.iter();

@@ -11,7 +11,8 @@
 //!           -- frame frame ->              length, checksum, protobuf
 //! ```
 //!
-//! A damaged, oversized or malformed frame ends the connection, and so does any other protocol.
+//! A damaged, oversized or malformed frame ends the connection, and so does any other protocol. A peer
+//! of a release before 0.5.0 is refused in both directions (`handshake`).
 //!
 //! A member that lost its data may have voted and forgotten it:
 //!
@@ -36,7 +37,6 @@
 mod addresses;
 mod claims;
 mod codec;
-mod compat;
 mod config;
 mod copies;
 mod dial;

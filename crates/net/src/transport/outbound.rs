@@ -1,7 +1,6 @@
 //! The connections that a member opens to one peer, again and again: one for large messages, and one
-//! for all others, which must not wait behind them. A peer of an earlier version accepts only one
-//! connection. All waiting small messages are written at once, so that a batch costs one system
-//! call.
+//! for all others, which must not wait behind them. All waiting small messages are written at once, so
+//! that a batch costs one system call.
 
 use std::io;
 use std::sync::Arc;
@@ -11,13 +10,12 @@ use bytes::BytesMut;
 use quorate_raft::NodeId;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::codec::{claim_to_wire, envelope_to_wire, notice_to_wire};
 use super::dial::{DialError, Dialed, Dialer};
 use super::frame::write_message;
-use super::handshake::{Accepted, Purpose, Refusal};
+use super::handshake::{Purpose, Refusal};
 use super::inbound::Inbound;
 use super::inbox::Inbox;
 use super::known::recoveries;
@@ -39,8 +37,6 @@ pub(super) struct Outbound {
     dialer: Dialer,
     queue: Arc<SendQueue>,
     inbound: Arc<Inbound>,
-    /// The peer's answer to the handshake, while it is connected.
-    accepted: watch::Sender<Option<Accepted>>,
     /// The last reported error. A retry that fails in the same way is not reported again.
     reported: Option<String>,
     /// How long the last successful attempt to connect took.
@@ -64,19 +60,7 @@ enum OutboundError {
 
 impl Outbound {
     pub(super) fn new(dialer: Dialer, queue: Arc<SendQueue>, inbound: Arc<Inbound>) -> Self {
-        Self {
-            dialer,
-            queue,
-            inbound,
-            accepted: watch::Sender::new(None),
-            reported: None,
-            handshake: Duration::ZERO,
-        }
-    }
-
-    /// Follows the peer's answer to the handshake; `None` without a connection.
-    pub(super) fn accepted(&self) -> watch::Receiver<Option<Accepted>> {
-        self.accepted.subscribe()
+        Self { dialer, queue, inbound, reported: None, handshake: Duration::ZERO }
     }
 
     /// Connects and sends until the runtime ends.
@@ -99,7 +83,6 @@ impl Outbound {
                         peer = %hex(self.dialer.peer),
                         "connected to peer: established TCP streaming connection with remote peer"
                     );
-                    self.accepted.send_replace(Some(accepted));
                     self.queue.open();
                     if accepted.latest < self.dialer.standing.latest() {
                         self.send_roster().await;
@@ -107,7 +90,6 @@ impl Outbound {
                     let error = self.send(dialed, shown).await;
                     self.metrics().disconnected(self.dialer.peer);
                     self.queue.close();
-                    self.accepted.send_replace(None);
                     self.inbound.inbox.unreachable(self.dialer.peer);
                     self.report(&error);
                 }
@@ -215,18 +197,12 @@ impl Outbound {
 
     /// Sends until a connection breaks, and closes the other one.
     async fn send(&self, dialed: Dialed, shown: u64) -> OutboundError {
-        let accepted = dialed.accepted;
-        let shown = accepted.supports(Purpose::Status).then_some(shown);
         let sending = || Sending {
             dialer: self.dialer.clone(),
             queue: Arc::clone(&self.queue),
             shown,
-            reads_claims: accepted.supports(Purpose::Probe),
             claimed: None,
         };
-        if !accepted.supports(Purpose::LargeMessages) {
-            return sending().run(dialed, Lane::Both).await;
-        }
         // A task of its own: encoding a large message must not delay the small ones either. The set
         // ends it.
         let mut large = JoinSet::new();
@@ -275,9 +251,8 @@ impl Outbound {
 struct Sending {
     dialer: Dialer,
     queue: Arc<SendQueue>,
-    /// How often the history had grown when the peer last saw it. `None` if the peer is too old to look.
-    shown: Option<u64>,
-    reads_claims: bool,
+    /// How often the history had grown when the peer last saw it.
+    shown: u64,
     /// How often the mark had changed at the last claim.
     claimed: Option<u64>,
 }
@@ -299,11 +274,11 @@ impl Sending {
             };
             // These messages may depend on a founder that the peer does not know yet.
             let growth = self.dialer.history_growth();
-            if self.shown.is_some_and(|shown| shown != growth) {
+            if self.shown != growth {
                 if let Err(error) = self.dialer.show_history().await {
                     return error.into();
                 }
-                self.shown = Some(growth);
+                self.shown = growth;
             }
             self.write_claim(receiver, &mut buffer);
             buffer = match self.encode(batch, buffer).await {
@@ -327,7 +302,7 @@ impl Sending {
 
     /// The next messages may follow an election that the peer does not know yet.
     fn write_claim(&mut self, receiver: Incarnation, buffer: &mut BytesMut) {
-        let Some(mark) = self.dialer.mark().filter(|_| self.reads_claims) else { return };
+        let Some(mark) = self.dialer.mark() else { return };
         let changes = mark.changes();
         if self.claimed.replace(changes) != Some(changes) {
             // A copy may have replaced the receiver, which must not take the copy's votes and

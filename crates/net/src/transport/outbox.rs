@@ -6,7 +6,9 @@ use quorate_raft::{Configuration, Envelope, NodeId};
 use tokio::sync::oneshot;
 
 use super::copies::CopiesRequest;
+use super::notice::Notice;
 use super::peer_status::PeerStatus;
+use super::request::{Answering, Request};
 use super::snapshot::state::OutgoingSnapshot;
 use super::snapshot::{PeerState, StateError};
 use crate::url::Url;
@@ -41,19 +43,25 @@ pub trait Transport: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Whether the connected members know that a member which lost its data can regain its vote.
-    fn peers_know_reinstatement(&self) -> bool {
-        false
-    }
-
     /// Starts to send a snapshot to this member, unless one is being sent already. Returns whether
     /// snapshots can be sent to it at all. The inbox receives the outcome.
     fn send_snapshot(&self, _to: NodeId, _snapshot: Box<dyn OutgoingSnapshot>) -> bool {
         false
     }
 
-    /// Asks a peer for its status. Drops `respond` if the peer is not connected, or runs a version
-    /// without such questions.
+    /// Sends a notice. Returns whether there was a connection and room for it. It may still be lost.
+    fn send_notice(&self, _to: NodeId, _notice: Notice) -> bool {
+        false
+    }
+
+    /// Returns an exchange with a peer, which yields the frames of its answer, if it gives one. The
+    /// exchange must run within a tokio runtime, and has no timeout; dropping it cancels the question.
+    /// `None` if the peer is not connected.
+    fn ask(&self, _peer: NodeId, _request: Request) -> Option<Answering> {
+        None
+    }
+
+    /// Asks a peer for its status. Drops `respond` if the peer is not connected.
     fn ask_status(&self, _peer: NodeId, _respond: oneshot::Sender<PeerStatus>) {}
 
     /// Passes a question of a repair to a peer. Drops the request if the peer is not connected.

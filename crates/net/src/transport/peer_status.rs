@@ -74,7 +74,7 @@ mod tests {
     use tokio::net::TcpListener;
     use tokio::time::timeout;
 
-    use super::super::tests::{EARLIER, members_at};
+    use super::super::tests::members_at;
     use super::super::*;
     use super::*;
     use crate::identity::Incarnation;
@@ -131,11 +131,5 @@ mod tests {
             assert_eq!(answer_of(Some(status)).await, Some(status));
         }
         assert_eq!(answer_of(None).await, None);
-    }
-
-    #[test]
-    fn earlier_versions_are_not_asked() {
-        assert!(!EARLIER.supports(Purpose::Status));
-        assert!(!handshake::Accepted { purposes: 7, ..EARLIER }.supports(Purpose::Status));
     }
 }

@@ -2,14 +2,11 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use bytes::Bytes;
 use quorate_raft::{Configuration, Envelope, NodeId};
-use quorate_replica::repair::Answer;
 use tokio::sync::oneshot;
 
 use super::config::{Links, PeerIdentity, PeerListener, TransportConfig};
 use super::copies::{self, CopiesRequest};
-use super::handshake::Purpose;
 use super::inbound::Inbound;
 use super::inbox::Inbox;
 use super::known::Known;
@@ -17,7 +14,7 @@ use super::notice::Notice;
 use super::outbox::{AskedState, Transport};
 use super::peer_status::{self, PeerStatus};
 use super::peers::Peers;
-use super::request::{self, Request};
+use super::request::{self, Answering, Request};
 use super::snapshot::state::OutgoingSnapshot;
 use super::snapshot::{PeerState, SnapshotSender};
 use crate::url::Url;
@@ -56,22 +53,6 @@ impl PeerTransport {
             tokio::spawn(Arc::clone(&transport.inbound).listen(listener));
         }
         transport
-    }
-
-    /// Sends a notice. Returns whether there was a connection and room for it. It may still be lost.
-    pub fn send_notice(&self, to: NodeId, notice: Notice) -> bool {
-        self.peers.send_notice(to, notice)
-    }
-
-    /// Returns an exchange with a peer, which yields the frames of its answer, if it gives one. The
-    /// exchange must run within a tokio runtime, and has no timeout; dropping it cancels the question.
-    /// `None` if the peer is not connected, or runs a version without this kind of request.
-    pub fn ask(
-        &self,
-        peer: NodeId,
-        request: Request,
-    ) -> Option<impl Future<Output = Option<Vec<Bytes>>> + Send + use<>> {
-        Some(request::ask(self.peers.dialer_for(peer, request.kind.purpose())?, request))
     }
 
     fn lock_known(&self) -> MutexGuard<'_, Known> {
@@ -130,11 +111,6 @@ impl Transport for PeerTransport {
         self.peers.connected()
     }
 
-    fn peers_know_reinstatement(&self) -> bool {
-        // No release has one without the other.
-        self.peers.connected_support(Purpose::Repair)
-    }
-
     fn send_snapshot(&self, to: NodeId, snapshot: Box<dyn OutgoingSnapshot>) -> bool {
         self.peers.dialer(to).is_some_and(|dialer| {
             self.snapshots.send(dialer, snapshot);
@@ -142,17 +118,20 @@ impl Transport for PeerTransport {
         })
     }
 
+    fn send_notice(&self, to: NodeId, notice: Notice) -> bool {
+        self.peers.send_notice(to, notice)
+    }
+
+    fn ask(&self, peer: NodeId, request: Request) -> Option<Answering> {
+        Some(Box::pin(request::ask(self.peers.connected_dialer(peer)?, request)))
+    }
+
     fn ask_status(&self, peer: NodeId, respond: oneshot::Sender<PeerStatus>) {
-        self.peers.ask(peer, Purpose::Status, |dialer| peer_status::ask(dialer, respond));
+        self.peers.ask(peer, |dialer| peer_status::ask(dialer, respond));
     }
 
     fn ask_copies(&self, peer: NodeId, request: CopiesRequest) {
-        let purpose = Purpose::Copies;
-        if self.peers.is_known_to_lack(peer, purpose) {
-            let _ = request.respond.send(Answer::Unsupported);
-        } else {
-            self.peers.ask(peer, purpose, |dialer| copies::ask(dialer, request));
-        }
+        self.peers.ask(peer, |dialer| copies::ask(dialer, request));
     }
 
     fn ask_state(&self, peer: NodeId) -> Option<AskedState> {

@@ -7,12 +7,10 @@ use std::time::Duration;
 
 use quorate_raft::{Configuration, Envelope, NodeId};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::addresses::Addresses;
 use super::dial::Dialer;
-use super::handshake::{Accepted, Purpose};
 use super::inbound::Inbound;
 use super::known::{Known, Standing};
 use super::notice::Notice;
@@ -39,7 +37,6 @@ pub(super) struct Peers {
 struct Peer {
     dialer: Dialer,
     queue: Arc<SendQueue>,
-    accepted: watch::Receiver<Option<Accepted>>,
     task: AbortHandle,
     /// Closes the connection of a removed member after a while.
     leaving: Option<AbortHandle>,
@@ -136,9 +133,8 @@ impl Peers {
         };
         let queue = Arc::new(SendQueue::new(&inbound.config));
         let outbound = Outbound::new(dialer.clone(), Arc::clone(&queue), Arc::clone(inbound));
-        let accepted = outbound.accepted();
         let task = self.runtime.spawn(outbound.run()).abort_handle();
-        Peer { dialer, queue, accepted, task, leaving: None }
+        Peer { dialer, queue, task, leaving: None }
     }
 
     fn disconnect_later(&self, id: NodeId) -> AbortHandle {
@@ -174,34 +170,20 @@ impl Peers {
         self.lock().get(&to).is_some_and(|peer| peer.queue.push_notice(notice))
     }
 
-    /// Starts an exchange on a connection of its own. Drops it unless the peer has said that it supports
-    /// the purpose.
-    pub(super) fn ask<F>(&self, id: NodeId, purpose: Purpose, exchange: impl FnOnce(Dialer) -> F)
+    /// Starts an exchange on a connection of its own. Drops it unless the peer is connected.
+    pub(super) fn ask<F>(&self, id: NodeId, exchange: impl FnOnce(Dialer) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        if let Some(dialer) = self.dialer_for(id, purpose) {
+        if let Some(dialer) = self.connected_dialer(id) {
             self.runtime.spawn(exchange(dialer));
         }
     }
 
-    /// `None` unless the peer has said that it supports the purpose.
-    pub(super) fn dialer_for(&self, id: NodeId, purpose: Purpose) -> Option<Dialer> {
-        let supports = |peer: &&Peer| peer.accepted.borrow().is_some_and(|it| it.supports(purpose));
-        self.lock().get(&id).filter(supports).map(|peer| peer.dialer.clone())
-    }
-
-    /// Whether the peer has said that it does not support the purpose.
-    pub(super) fn is_known_to_lack(&self, id: NodeId, purpose: Purpose) -> bool {
-        let accepted = self.lock().get(&id).and_then(|peer| *peer.accepted.borrow());
-        accepted.is_some_and(|accepted| !accepted.supports(purpose))
-    }
-
-    /// Whether no connected peer lacks this purpose.
-    pub(super) fn connected_support(&self, purpose: Purpose) -> bool {
-        self.lock()
-            .values()
-            .all(|peer| peer.accepted.borrow().is_none_or(|it| it.supports(purpose)))
+    /// `None` unless the peer is connected.
+    pub(super) fn connected_dialer(&self, id: NodeId) -> Option<Dialer> {
+        let peers = self.lock();
+        peers.get(&id).filter(|peer| peer.queue.is_connected()).map(|peer| peer.dialer.clone())
     }
 
     pub(super) fn dialer(&self, id: NodeId) -> Option<Dialer> {

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use super::config::TransportConfig;
 use super::notice::Notice;
 
-/// Large messages are written in batches of this size, so that others can pass between them. A
+/// Large messages are written in batches of this size, which bounds the send buffer. A
 /// longer message is a batch of its own.
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -26,8 +26,6 @@ pub(super) enum Lane {
     Small,
     /// Entries and proposals.
     Large,
-    /// Everything, to a peer that accepts only one connection.
-    Both,
 }
 
 /// A bounded queue. Writers never wait; the readers do, one for each lane.
@@ -140,10 +138,6 @@ impl SendQueue {
             match lane {
                 Lane::Small => self.small_added.notified().await,
                 Lane::Large => self.large_added.notified().await,
-                Lane::Both => tokio::select! {
-                    () = self.small_added.notified() => {}
-                    () = self.large_added.notified() => {}
-                },
             }
         }
     }
@@ -166,11 +160,10 @@ impl SendQueue {
 impl State {
     fn take(&mut self, lane: Lane) -> Batch {
         let mut batch = Batch::default();
-        if lane != Lane::Large {
+        if lane == Lane::Small {
             batch.messages = std::mem::take(&mut self.small);
             batch.notices = std::mem::take(&mut self.notices);
-        }
-        if lane != Lane::Small {
+        } else {
             self.writing_bytes = 0;
             while let Some(next) = self.large.front() {
                 let bytes = entry_bytes(next);
@@ -281,13 +274,9 @@ mod tests {
     async fn small_messages_overtake_large_ones() {
         let queue = queue(9, usize::MAX);
         queue.open();
-        let messages = vec![append(1), heartbeat(1), append(2), heartbeat(2)];
-        queue.push(messages.clone());
+        queue.push(vec![append(1), heartbeat(1), append(2), heartbeat(2)]);
         assert_eq!(taken(&queue, Lane::Small).await, [heartbeat(1), heartbeat(2)]);
         assert_eq!(taken(&queue, Lane::Large).await, [append(1), append(2)]);
-        queue.push(messages);
-        let all = [heartbeat(1), heartbeat(2), append(1), append(2)];
-        assert_eq!(taken(&queue, Lane::Both).await, all);
     }
 
     /// One in 200 leaders with a stalled disk was replaced only after a second election timeout.
@@ -307,18 +296,16 @@ mod tests {
         assert_eq!(taken(&queue, Lane::Large).await, [append(1), request(1)]);
     }
 
-    /// Small messages can pass between the batches.
     #[tokio::test]
     async fn large_messages_are_taken_in_batches() {
         let queue = queue(9, usize::MAX);
         queue.open();
         let long = |index| command(index, BATCH_BYTES / 2);
         queue.push(vec![long(1), append(2), long(3), command(4, 3 * BATCH_BYTES), append(5)]);
-        assert_eq!(taken(&queue, Lane::Both).await, [long(1), append(2)]);
-        queue.push(vec![heartbeat(1)]);
-        assert_eq!(taken(&queue, Lane::Both).await, [heartbeat(1), long(3)]);
-        assert_eq!(taken(&queue, Lane::Both).await, [command(4, 3 * BATCH_BYTES)]);
-        assert_eq!(taken(&queue, Lane::Both).await, [append(5)]);
+        assert_eq!(taken(&queue, Lane::Large).await, [long(1), append(2)]);
+        assert_eq!(taken(&queue, Lane::Large).await, [long(3)]);
+        assert_eq!(taken(&queue, Lane::Large).await, [command(4, 3 * BATCH_BYTES)]);
+        assert_eq!(taken(&queue, Lane::Large).await, [append(5)]);
     }
 
     #[tokio::test]

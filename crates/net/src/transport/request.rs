@@ -28,14 +28,11 @@ pub struct Request {
     pub answer_frames: usize,
 }
 
-/// The kinds of requests. A peer says in its handshake which ones it supports.
+/// The kinds of requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestKind {
     /// A short answer, which may take as long as reading the whole state.
     Checksums,
-    /// Frames up to [`TransportConfig::frame_bytes_max`], within the time of a handshake: a client
-    /// waits for them. A member answers only a few at once.
-    Records,
     /// The figures of a member for an operator, in one frame. The peer that asks sets the timeout.
     Console,
 }
@@ -47,25 +44,16 @@ const CONSOLE_BYTES_MAX: usize = 1 << 20;
 pub type Answering = Pin<Box<dyn Future<Output = Option<Vec<Bytes>>> + Send>>;
 
 impl RequestKind {
-    pub const fn question_bytes_max(self) -> usize {
-        match self {
-            Self::Checksums | Self::Console => MESSAGE_BYTES_MAX,
-            Self::Records => 20 << 10,
-        }
-    }
-
-    fn frame_bytes_max(self, config: &TransportConfig) -> usize {
+    fn frame_bytes_max(self) -> usize {
         match self {
             Self::Checksums => MESSAGE_BYTES_MAX,
-            Self::Records => config.frame_bytes_max,
             Self::Console => CONSOLE_BYTES_MAX,
         }
     }
 
-    pub(super) fn purpose(self) -> Purpose {
+    fn purpose(self) -> Purpose {
         match self {
             Self::Checksums => Purpose::Checksums,
-            Self::Records => Purpose::Records,
             Self::Console => Purpose::Console,
         }
     }
@@ -73,7 +61,6 @@ impl RequestKind {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Checksums => "checksums",
-            Self::Records => "records",
             Self::Console => "figures",
         }
     }
@@ -84,9 +71,9 @@ pub(super) async fn ask(dialer: Dialer, request: Request) -> Option<Vec<Bytes>> 
     let Request { kind, question, answer_frames } = request;
     let exchange = async {
         let (mut stream, _) = dialer.dial(kind.purpose()).await?;
-        send_frame(&mut stream, &question, kind.question_bytes_max()).await?;
+        send_frame(&mut stream, &question, MESSAGE_BYTES_MAX).await?;
         let (mut buffer, mut frames) = (BytesMut::new(), Vec::new());
-        let bytes_max = kind.frame_bytes_max(&dialer.config);
+        let bytes_max = kind.frame_bytes_max();
         for _ in 0..answer_frames {
             frames.push(receive_frame(&mut stream, &mut buffer, bytes_max).await?);
         }
@@ -105,35 +92,17 @@ pub(super) async fn answer(
     config: &TransportConfig,
 ) -> Result<(), ExchangeError> {
     let patience = Duration::from_millis(config.handshake_timeout_ms);
-    let exchange = async {
-        let mut buffer = BytesMut::new();
-        let question = receive_frame(&mut stream, &mut buffer, kind.question_bytes_max());
-        let question = timeout(patience, question).await.map_err(io::Error::from)??;
-        let Some(answering) = inbox.answer(kind, question) else { return Ok(()) };
-        let frames = tokio::select! {
-            frames = answering => frames,
-            // The peer sends nothing more, so any result means that it has given up.
-            _ = stream.read_u8() => None,
-        };
-        for frame in frames.unwrap_or_default() {
-            send_frame(&mut stream, &frame, kind.frame_bytes_max(config)).await?;
-        }
-        Ok(())
+    let mut buffer = BytesMut::new();
+    let question = receive_frame(&mut stream, &mut buffer, MESSAGE_BYTES_MAX);
+    let question = timeout(patience, question).await.map_err(io::Error::from)??;
+    let Some(answering) = inbox.answer(kind, question) else { return Ok(()) };
+    let frames = tokio::select! {
+        frames = answering => frames,
+        // The peer sends nothing more, so any result means that it has given up.
+        _ = stream.read_u8() => None,
     };
-    match kind {
-        RequestKind::Checksums | RequestKind::Console => exchange.await,
-        RequestKind::Records => timeout(patience, exchange).await.map_err(io::Error::from)?,
+    for frame in frames.unwrap_or_default() {
+        send_frame(&mut stream, &frame, kind.frame_bytes_max()).await?;
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::handshake::Accepted;
-    use super::*;
-
-    #[test]
-    fn earlier_versions_are_not_asked() {
-        assert!(!Accepted { latest: 0, purposes: 8 }.supports(RequestKind::Records.purpose()));
-        assert!(!Accepted { latest: 0, purposes: 10 }.supports(RequestKind::Console.purpose()));
-    }
+    Ok(())
 }

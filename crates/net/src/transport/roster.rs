@@ -16,7 +16,7 @@ use super::codec::{configuration_from_wire, configuration_to_wire};
 use super::config::{Links, TransportConfig};
 use super::dial::{DialError, Dialer};
 use super::frame::{FrameError, read, write};
-use super::handshake::Purpose;
+use super::handshake::{OLD_RELEASE, Purpose};
 use crate::identity::ClusterId;
 use crate::proto as wire;
 use crate::tls::Stream;
@@ -52,6 +52,9 @@ pub enum RosterError {
     /// The member does not know the members itself.
     #[error("the member has not received the member list yet")]
     Unknown,
+    /// The member is running, but this release cannot be its peer.
+    #[error("{OLD_RELEASE}")]
+    OldRelease,
     #[error("{0}")]
     Socket(#[from] std::io::Error),
 }
@@ -60,6 +63,7 @@ impl From<DialError> for RosterError {
     fn from(error: DialError) -> Self {
         match error {
             DialError::Silent => Self::Late,
+            DialError::OldRelease => Self::OldRelease,
             other => Self::Dial(other.to_string()),
         }
     }

@@ -1,8 +1,6 @@
 //! Chooses among the member lists that peers sent. After a restore or a second founding, they may
 //! come from two clusters.
 
-use std::cmp::Reverse;
-
 use quorate_raft::Configuration;
 
 use super::roster::Roster;
@@ -34,12 +32,11 @@ pub(super) fn latest(rosters: &[Roster]) -> Result<Option<&Roster>, Tie> {
 }
 
 /// Orders member lists by age. Lists of one version can differ: a member whose log has not reached
-/// that version may not know which members have started. In earlier releases, its list also
-/// includes removed members.
-fn rank(roster: &Roster) -> (u64, Reverse<usize>, usize) {
+/// that version may not know which members have started.
+fn rank(roster: &Roster) -> (u64, usize) {
     let Configuration { version, members, .. } = &roster.configuration;
     let started = members.values().filter(|member| member.incarnation != 0).count();
-    (*version, Reverse(members.len()), started)
+    (*version, started)
 }
 
 #[cfg(test)]

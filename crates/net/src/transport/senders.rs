@@ -22,7 +22,7 @@ pub(super) struct Senders {
     pub(super) logged: u64,
     /// The incarnation with which each peer connected last, since this process started.
     pub(super) incarnations: BTreeMap<NodeId, Incarnation>,
-    /// The process with which each peer connected last. Earlier releases name none.
+    /// The process with which each peer connected last.
     processes: BTreeMap<NodeId, u64>,
     /// The connections of each peer. A new one replaces the old one for the same purpose, which the
     /// peer has given up.
@@ -73,10 +73,10 @@ impl Senders {
         self.processes.get(&peer).copied()
     }
 
-    /// The same, if it is connected; 0 for an earlier release.
+    /// The same, if it is connected.
     pub(super) fn connected_process(&self, peer: NodeId) -> Option<u64> {
         let task = self.connected.get(&(peer, Purpose::Messages))?;
-        (!task.is_finished()).then(|| self.process(peer).unwrap_or_default())
+        self.process(peer).filter(|_| !task.is_finished())
     }
 
     /// Hears only this process of the peer from now on.

@@ -3,6 +3,7 @@
 mod admission;
 mod histories;
 mod large;
+mod old_peers;
 mod tls;
 
 use std::sync::Arc;
@@ -23,8 +24,7 @@ use crate::url::Url;
 const CLUSTER: u64 = 0xC1;
 const US: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
-/// The answer of commit a857804, which supports one connection for messages.
-pub(super) const EARLIER: Accepted = Accepted { latest: 0, purposes: 0 };
+pub(super) const ACCEPTED: Accepted = Accepted { latest: 0, purposes: Purpose::COUNT };
 
 #[derive(Debug, PartialEq)]
 enum Arrived {
@@ -201,6 +201,18 @@ async fn greet(port: u16, hello: &Hello) -> (TcpStream, Result<(), Refusal>) {
     (stream, verdict)
 }
 
+/// Accepts the next connection of a member, and reads its Hello.
+async fn receive_hello(listener: &TcpListener) -> (TcpStream, Hello) {
+    loop {
+        let (mut stream, _) = listener.accept().await.expect("a member dials");
+        let mut bytes = [0; handshake::HELLO_BYTES];
+        // A member drops its other attempts when one ends.
+        if stream.read_exact(&mut bytes).await.is_ok() {
+            return (stream, Hello::decode(&bytes).expect("a good Hello"));
+        }
+    }
+}
+
 /// Waits until the other side closes, and returns the bytes it sent before.
 async fn rest(stream: &mut TcpStream) -> Vec<u8> {
     let mut rest = Vec::new();
@@ -222,17 +234,20 @@ async fn a_broken_connection_is_reported_and_replaced() {
     let (second, second_port) = listener().await;
     let mut a = member_on(first, US, PEER, second_port);
     // The test acts as the peer, so that it can break the connection.
-    let mut senders = Vec::new();
+    let (mut senders, mut unanswered) = (Vec::new(), Vec::new());
     for round in 0..2 {
-        let (mut stream, _) = second.accept().await.expect("a dials");
-        let mut bytes = [0; handshake::HELLO_BYTES];
-        stream.read_exact(&mut bytes).await.expect("a Hello");
-        let hello = Hello::decode(&bytes).expect("a good one");
+        let (mut stream, hello) = loop {
+            // The connection for large messages stays unanswered.
+            match receive_hello(&second).await {
+                (stream, Hello { purpose: Purpose::LargeMessages, .. }) => unanswered.push(stream),
+                called => break called,
+            }
+        };
         assert_eq!(
             (hello.sender, hello.receiver, hello.incarnation),
             (US, PEER, Incarnation(US.0))
         );
-        stream.write_all(&handshake::encode_answer(Ok(EARLIER))).await.expect("accepted");
+        stream.write_all(&handshake::encode_answer(Ok(ACCEPTED))).await.expect("accepted");
         let mut buffer = bytes::BytesMut::new();
         // Messages are dropped until the connection is up, so they are sent until one arrives.
         let mut sequence = 10 * round;

@@ -65,10 +65,6 @@ impl Transport for Partitioned {
         self.peers.connected().into_iter().filter(|peer| self.reaches(*peer)).collect()
     }
 
-    fn peers_know_reinstatement(&self) -> bool {
-        self.peers.peers_know_reinstatement()
-    }
-
     fn send_snapshot(&self, to: NodeId, snapshot: Box<dyn OutgoingSnapshot>) -> bool {
         self.reaches(to) && self.peers.send_snapshot(to, snapshot)
     }

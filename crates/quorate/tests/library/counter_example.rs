@@ -49,7 +49,11 @@ struct Process {
 
 impl Process {
     fn start(directory: &Path, address: &str, peers: &[String]) -> Self {
-        let mut command = Command::new(program());
+        Self::start_program(&program(), directory, address, peers)
+    }
+
+    fn start_program(program: &Path, directory: &Path, address: &str, peers: &[String]) -> Self {
+        let mut command = Command::new(program);
         command
             .arg(directory)
             .arg(address)
@@ -104,11 +108,7 @@ fn no_increment_is_lost_or_counted_twice() {
     let start =
         |index: usize| Process::start(&directory(index), &addresses[index], &addresses[..3]);
     let ledger = Arc::<Mutex<Ledger>>::default();
-    let progress = || {
-        let acknowledged = || ledger.lock().unwrap().acknowledged.len();
-        let goal = acknowledged() + STEP;
-        until("increments continue", || acknowledged() >= goal);
-    };
+    let progress = || until_progress(&ledger);
     let mut processes = Vec::from_iter((0..3).map(|index| Some(start(index).under_load(&ledger))));
     progress();
     // Each member in turn, and then the first again, without its disk.
@@ -136,7 +136,17 @@ fn no_increment_is_lost_or_counted_twice() {
     progress();
 
     processes.clear();
-    let processes = Vec::from_iter((0..4).map(start));
+    assert_counts(&Vec::from_iter((0..4).map(start)), &ledger);
+}
+
+fn until_progress(ledger: &Mutex<Ledger>) {
+    let acknowledged = || ledger.lock().unwrap().acknowledged.len();
+    let goal = acknowledged() + STEP;
+    until("increments continue", || acknowledged() >= goal);
+}
+
+/// Checks that processes without load have counted each acknowledged increment once.
+fn assert_counts(processes: &[Process], ledger: &Mutex<Ledger>) {
     // An increment of an earlier term may still be committed, but not after this one.
     let last: u64 = processes[0].ask("increment").parse().unwrap();
     let Ledger { acknowledged, unknown } = &*ledger.lock().unwrap();
@@ -146,6 +156,32 @@ fn no_increment_is_lost_or_counted_twice() {
     let counted = last - 1 - acknowledged.len() as u64;
     assert!(counted <= *unknown, "{counted} more increments, but only {unknown} without an answer");
     processes.iter().for_each(|process| assert_eq!(process.ask("count"), last.to_string()));
+}
+
+#[test]
+#[ignore = "needs the counter of the latest release: cargo xtask upgrade"]
+fn no_increment_is_lost_in_a_rolling_upgrade() {
+    let released = std::env::var_os("QUORATE_RELEASED_COUNTER").map(PathBuf::from);
+    let (released, built) = (released.expect("run `cargo xtask upgrade`"), program());
+    let (root, addresses) = (tempfile::tempdir().unwrap(), free_addresses::<3>());
+    let start = |program: &Path, index: usize| {
+        let directory = root.path().join(index.to_string());
+        Process::start_program(program, &directory, &addresses[index], &addresses)
+    };
+    let ledger = Arc::<Mutex<Ledger>>::default();
+    let mut processes = [0, 1, 2].map(|index| Some(start(&released, index).under_load(&ledger)));
+    until_progress(&ledger);
+    // While the second member is down, the quorum has one process of each release.
+    for (index, slot) in processes.iter_mut().enumerate() {
+        *slot = None;
+        until_progress(&ledger);
+        let upgraded = start(&built, index);
+        upgraded.ask("count");
+        *slot = Some(upgraded.under_load(&ledger));
+        until_progress(&ledger);
+    }
+    drop(processes);
+    assert_counts(&[0, 1, 2].map(|index| start(&built, index)), &ledger);
 }
 
 #[test]

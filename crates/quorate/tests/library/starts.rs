@@ -44,6 +44,30 @@ fn a_refused_start_names_the_cause_and_writes_nothing() {
 }
 
 #[test]
+fn a_peer_of_a_release_before_0_5_0_is_refused_with_the_upgrade_step() {
+    /// How 0.4.0 accepts a request for its member list.
+    const ACCEPTANCE: &[u8; 32] =
+        b"QUORPEER\0\0\0\0\x0b\0\0\0\0\0\0\0\0\0\0\0\x07\x31\x03\x3b\0\0\0\0";
+    const HELLO_BYTES: usize = 72;
+    let (root, [founder, joiner, old]) = (tempfile::tempdir().unwrap(), free_addresses());
+    let listener = std::net::TcpListener::bind(&old).unwrap();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let hello = stream.read_exact(&mut [0; HELLO_BYTES]);
+            let _ = hello.and_then(|()| stream.write_all(ACCEPTANCE));
+        }
+    });
+    for (own, peers) in [(&founder, vec![&founder, &old]), (&joiner, vec![&old])] {
+        let error = refusal(Config::new(root.path().join("data"), own, peers));
+        assert!(
+            matches!(&error, StartError::OldPeer { address, .. } if *address == old),
+            "{error}"
+        );
+        assert!(error.to_string().contains("upgrade all members to 0.5.0 first"), "{error}");
+    }
+}
+
+#[test]
 fn a_directory_serves_one_member_at_a_time() {
     let (directory, [own, other]) = (tempfile::tempdir().unwrap(), free_addresses());
     let config = Config::new(directory.path(), &own, [&own]);

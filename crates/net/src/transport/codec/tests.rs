@@ -1,4 +1,4 @@
-//! Round trips, the bytes of earlier releases, and malformed input.
+//! Round trips, the released bytes, and malformed input.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -155,14 +155,14 @@ fn every_message_is_decoded_as_it_was_encoded() {
     }
 }
 
-/// Members of earlier releases read these bytes.
+/// Members of other releases read these bytes.
 #[test]
 fn the_encoding_of_every_message_is_that_of_earlier_releases() {
     let bytes: Vec<u8> = messages().into_iter().flat_map(|m| encode(&envelope(m))).collect();
     assert_eq!((bytes.len(), crc32c::crc32c(&bytes)), (1818, 3_583_771_492));
 }
 
-/// Members of earlier releases read these bytes. An empty body is still a notice.
+/// Members of other releases read these bytes. An empty body is still a notice.
 #[test]
 fn notices_have_these_bytes() {
     let (from, to) = (NodeId(1), NodeId(2));

@@ -13,8 +13,8 @@ use tokio::task::AbortHandle;
 use super::Greeting;
 use crate::audience::Audience;
 use crate::identity::hex;
-use crate::metrics::PeerMetrics;
 use crate::rate_limit::RateLimit;
+use crate::transport::Links;
 use crate::url::Url;
 
 /// How long a peer counts after the last meeting. After it has given way, it is silent.
@@ -32,11 +32,11 @@ pub(super) struct Alarm {
 }
 
 impl Alarm {
-    pub(super) fn new(metrics: &PeerMetrics) -> Self {
+    pub(super) fn new(Links { metrics, audience, .. }: &Links) -> Self {
         Self {
             peers: Arc::default(),
             lines: Arc::default(),
-            audience: metrics.audience,
+            audience: *audience,
             count: metrics.of_other_history.clone(),
             meetings: metrics.other_history_meetings.clone(),
         }

@@ -26,7 +26,7 @@ const NAME_BYTES_MAX: usize = 256;
 /// What a member stores about the founding of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredHistory {
-    /// The log that it belongs to. An earlier release replaces a log without knowing of this file.
+    /// The log that it belongs to. A release before 0.4.0 may have replaced the log, and left this file.
     pub owner: Incarnation,
     /// The founding.
     pub history: History,
@@ -40,7 +40,7 @@ pub(in crate::transport) struct Greeting {
     pub(in crate::transport) introduction: Introduction,
     /// Confirmed only by a caller to which the receiver would give way.
     pub(in crate::transport) quorum: Quorum,
-    /// `None` from an earlier release.
+    /// `None` from a process without a mark. A member that has one refuses such a peer.
     pub(in crate::transport) claim: Option<Claim>,
     pub(in crate::transport) member_urls: Vec<Url>,
     /// The members of the cluster to which this whole history gives way; empty if it does not.

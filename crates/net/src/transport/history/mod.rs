@@ -28,8 +28,8 @@ use super::handshake::Refusal;
 use super::restores::is_restored;
 use crate::identity::Incarnation;
 use crate::mark::{OwnMark, Verdict};
-use crate::metrics::PeerMetrics;
 pub use crate::sealed::FormatError as HistoryFormatError;
+use crate::transport::Links;
 use crate::url::Url;
 
 /// Well below the timeout of a handshake, which waits for it.
@@ -102,7 +102,7 @@ impl OwnHistory {
         identity: PeerIdentity,
         host: Arc<dyn HistoryHost>,
         members: &Configuration,
-        metrics: &PeerMetrics,
+        links: &Links,
     ) -> Arc<Self> {
         let PeerIdentity { member, incarnation: owner, .. } = identity;
         let of_own_disk = |history| StoredHistory { owner, history, superseded_by: Vec::new() };
@@ -126,7 +126,7 @@ impl OwnHistory {
             written: Mutex::new(written),
             growth: AtomicU64::new(0),
             gives_way: Notify::new(),
-            alarm: Alarm::new(metrics),
+            alarm: Alarm::new(links),
         })
     }
 

@@ -14,19 +14,28 @@ use crate::mark::{Doubting, Opening, OwnMark};
 use crate::tls::{TlsClient, TlsServer};
 
 /// A member that has run, and has a quorum.
-struct Host {
+pub(super) struct Host {
     initial: History,
     written: Mutex<Option<StoredHistory>>,
     mark: Option<Arc<OwnMark>>,
 }
 
 impl Host {
-    fn with_founder(founder: NodeId, disk: u64) -> Arc<Self> {
+    pub(super) fn with_founder(founder: NodeId, disk: u64) -> Arc<Self> {
         let initial = History { founders: [(founder, Disk::First(disk))].into(), is_kept: false };
         Arc::new(Self { initial, written: Mutex::default(), mark: None })
     }
 
-    fn written(&self) -> Option<StoredHistory> {
+    /// The same with a mark, as every running member has.
+    pub(super) fn marked(founder: NodeId, disk: u64, directory: &std::path::Path) -> Arc<Self> {
+        let (doubting, term) = (Doubting::OnEvidence, quorate_raft::Term(0));
+        let opening = Opening { directory, owner: disk, address: "", doubting, term };
+        let mark = Some(OwnMark::open(opening).expect("a mark"));
+        let initial = Self::with_founder(founder, disk).initial.clone();
+        Arc::new(Self { initial, written: Mutex::default(), mark })
+    }
+
+    pub(super) fn written(&self) -> Option<StoredHistory> {
         self.written.lock().expect("no test panics with it").clone()
     }
 }

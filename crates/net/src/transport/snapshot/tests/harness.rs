@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use super::super::super::handshake::{
     ANSWER_BYTES, HELLO_BYTES, Hello, Purpose, Refusal, VERSION, decode_answer, encode_answer,
 };
-use super::super::super::tests::{EARLIER, members_at};
+use super::super::super::tests::{ACCEPTED, members_at};
 use super::super::super::{
     Inbox, Links, PeerIdentity, PeerListener, PeerTransport, TransportConfig,
 };
@@ -338,7 +338,7 @@ pub(super) async fn dialled(
         let mut hello = [0; HELLO_BYTES];
         stream.read_exact(&mut hello).await.expect("a Hello");
         let hello = Hello::decode(&hello).expect("a good one");
-        stream.write_all(&encode_answer(Ok(EARLIER))).await.expect("it hears");
+        stream.write_all(&encode_answer(Ok(ACCEPTED))).await.expect("it hears");
         if hello.purpose != Purpose::Snapshot {
             continue;
         }
