@@ -9,6 +9,7 @@ use quorate_raft::{
 
 /// An input of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Event {
     /// Time passed. Other events carry the time too.
     Tick,

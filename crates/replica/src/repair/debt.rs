@@ -16,8 +16,8 @@ use super::inquiry::Inquiry;
 use super::messages::{Answer, LogAnswer, Question, RepairAction, Report, Round};
 use super::{ANSWER_BYTES, Context};
 
-/// Milliseconds without progress before the operator hears of it, and before a peer of an earlier
-/// version is asked for its whole state. An election usually ends the debt sooner.
+/// Milliseconds without progress before the operator hears of it. An election usually ends the debt
+/// sooner.
 const PATIENCE_MS: u64 = 4000;
 /// Entries that one question asks for.
 const ASKED_MAX: u64 = 65_536;
@@ -34,8 +34,8 @@ pub(super) struct Debt {
     /// The latest configuration in the remains and in the answers.
     configuration: Configuration,
     inquiry: Inquiry,
-    /// The answers of this round, without their entries. `None` from a peer of an earlier version.
-    answers: BTreeMap<NodeId, Option<LogAnswer>>,
+    /// The answers of this round, without their entries.
+    answers: BTreeMap<NodeId, LogAnswer>,
     /// The log's last entry, and since when it is that.
     progress: Option<(EntryId, Millis)>,
     /// Whether all voters answered in the last round, and none could help.
@@ -120,12 +120,7 @@ impl Debt {
         answer: &Answer,
     ) {
         let is_current = self.inquiry.take_answer(peer, round);
-        let Answer::Log(answer) = answer else {
-            if is_current && *answer == Answer::Unsupported {
-                self.answers.insert(peer, None);
-            }
-            return;
-        };
+        let Answer::Log(answer) = answer else { return };
         let node = context.replica.node_mut();
         if answer.leads && answer.term >= node.term() {
             // This member has acknowledged nothing in a later term. So the leader has every entry
@@ -140,8 +135,7 @@ impl Debt {
         let useful = answer.entries.iter().filter(|entry| self.ids.contains(entry.id));
         self.copies.extend(useful.map(|entry| (entry.id, entry.clone())));
         if is_current {
-            self.answers
-                .insert(peer, Some(LogAnswer { entries: Vec::new(), ..(**answer).clone() }));
+            self.answers.insert(peer, LogAnswer { entries: Vec::new(), ..(**answer).clone() });
         }
     }
 
@@ -231,16 +225,12 @@ impl Debt {
     /// Decides what to do after a round that brought no copy.
     fn conclude(&mut self, context: &mut Context<'_>, need: Need) {
         let is_overdue = self.progress.is_some_and(|(_, at)| context.now.since(at) >= PATIENCE_MS);
-        let has_compacted = |answer: &Option<LogAnswer>| {
-            answer.as_ref().map_or(is_overdue, |it| it.ids.first().index >= need.index)
-        };
+        let has_compacted = |answer: &LogAnswer| answer.ids.first().index >= need.index;
         let sources = self.answers.iter().filter(|(_, answer)| has_compacted(answer));
         self.wanted_state = Wanted::from(sources.map(|(peer, _)| *peer), need.index);
-        let answers: Vec<&LogAnswer> = self.answers.values().flatten().collect();
+        let answers: Vec<&LogAnswer> = self.answers.values().collect();
         let may_help = |it: &&LogAnswer| {
-            it.leads
-                || it.ids.first().index >= need.index
-                || need.id.is_some_and(|id| it.ids.contains(id))
+            it.leads || has_compacted(it) || need.id.is_some_and(|id| it.ids.contains(id))
         };
         let node = context.replica.node();
         let silent = self.silent_voters(node);
@@ -271,8 +261,7 @@ impl Debt {
         let own = node.configuration();
         let is_own_latest = own.version >= self.configuration.version && !own.voters.is_empty();
         let latest = if is_own_latest { own } else { &self.configuration };
-        let is_silent =
-            |id: &NodeId| *id != node.id() && !matches!(self.answers.get(id), Some(Some(_)));
+        let is_silent = |id: &NodeId| *id != node.id() && !self.answers.contains_key(id);
         let silent = latest.voters.union(&latest.outgoing).copied().filter(is_silent);
         (!latest.voters.is_empty()).then(|| silent.collect())
     }

@@ -36,7 +36,7 @@ impl Doubt {
         }
         let LogAnswer { term, ids, configuration, is_searching, .. } = match answer {
             Answer::Log(log) => &**log,
-            // Release 0.1.0 cannot tell, and must not block an upgrade.
+            // The host of ranges answers so for a peer that it has waived. That counts as an empty log.
             Answer::Unsupported => &LogAnswer::new(node.term(), EntryIds::of(Default::default())),
             Answer::State(_) | Answer::None => return,
         };

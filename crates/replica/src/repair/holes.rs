@@ -80,18 +80,14 @@ impl Holes {
         round: Round,
         answer: &Answer,
     ) {
-        let is_source = match answer {
-            Answer::Log(answer) => {
-                for entry in &answer.entries {
-                    if self.damaged.contains_key(&entry.id) && self.mending.insert(entry.id) {
-                        context.request(RepairAction::MendEntry(entry.clone()));
-                    }
-                }
-                answer.ids.first().index >= self.asked.index
+        let is_current = self.inquiry.take_answer(peer, round);
+        let Answer::Log(answer) = answer else { return };
+        for entry in &answer.entries {
+            if self.damaged.contains_key(&entry.id) && self.mending.insert(entry.id) {
+                context.request(RepairAction::MendEntry(entry.clone()));
             }
-            other => *other == Answer::Unsupported,
-        };
-        if self.inquiry.take_answer(peer, round) && is_source {
+        }
+        if is_current && answer.ids.first().index >= self.asked.index {
             self.sources.insert(peer);
         }
     }

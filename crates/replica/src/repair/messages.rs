@@ -34,7 +34,8 @@ pub enum Answer {
     Log(Box<LogAnswer>),
     /// To [`Question::State`].
     State(Arc<[u8]>),
-    /// The peer runs, but never answers such a question. It may still send its whole state.
+    /// The peer runs, but never answers such a question. If it has no mender, it may still send its
+    /// whole state.
     Unsupported,
     /// The peer is unreachable, or has nothing to say now.
     None,

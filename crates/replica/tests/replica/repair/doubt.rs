@@ -115,7 +115,7 @@ fn vouching_gives_up_only_a_silent_minority() {
 }
 
 #[test]
-fn peers_that_cannot_answer_do_not_block_an_upgrade() {
+fn peers_that_the_host_waives_do_not_prolong_the_doubt() {
     let mut member = doubtful(&[1, 2, 3]);
     member.answer_both_passes([Answer::Unsupported, Answer::Unsupported]);
     assert!(member.is_trusted());
