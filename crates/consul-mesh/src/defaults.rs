@@ -295,10 +295,10 @@ impl ServiceDefaults {
 pub struct Defaults {
     proxy: ProxyDefaults,
     service: ServiceDefaults,
-    /// The keys for tracing. They travel apart, because agents of 0.4.0 serve no proxy that has them.
+    /// The keys for tracing. They travel apart from the other keys of `proxy`.
     #[serde(skip_serializing_if = "is_default")]
     tracing: Map<String, Value>,
-    /// See [`HttpMode`]. Servers of 0.4.0 send neither this field nor the next.
+    /// See [`HttpMode`].
     #[serde(skip_serializing_if = "is_default")]
     pub carries_http: bool,
     /// Whether any chain can differ from a direct connection over TCP.

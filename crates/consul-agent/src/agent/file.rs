@@ -97,17 +97,6 @@ impl Writer {
         self.journal = Some((journal, bytes + line.len()));
         Ok(())
     }
-
-    /// Leaves everything in the one file, which is all that an earlier release reads.
-    pub(super) fn close(&mut self, all: &Registrations) -> Result<(), StateError> {
-        let path = self.directory.join(JOURNAL_NAME);
-        self.journal = None;
-        if path.exists() {
-            files::store(&self.directory.join(NAME), all)?;
-            std::fs::remove_file(&path).map_err(disk_error(&path))?;
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]
@@ -138,7 +127,7 @@ mod tests {
             (80, 2, 0)
         );
 
-        Writer::new(directory).close(&loaded).unwrap();
+        files::store(&path, &loaded).unwrap();
         assert_eq!(files::load::<Registrations>(&path).unwrap().unwrap().0, loaded);
         assert!(fs::read_to_string(&path).unwrap().contains(r#""configured":[[],[]]"#));
 

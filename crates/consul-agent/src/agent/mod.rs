@@ -235,13 +235,4 @@ impl Agent {
         let (wanted, mut attempted) = (self.wanted.borrow().changes, self.attempted.subscribe());
         let _ = timeout(CATALOG_PATIENCE, attempted.wait_for(|&count| count >= Some(wanted))).await;
     }
-
-    /// Tidies the files before the program ends. Blocks.
-    pub fn close(&self) {
-        if let Ok(mut writer) = self.writer.try_lock()
-            && let Err(error) = writer.close(&self.registrations())
-        {
-            tracing::warn!(%error, "cannot tidy the agent's files; no registration is lost");
-        }
-    }
 }

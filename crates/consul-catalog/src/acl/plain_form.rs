@@ -1,8 +1,8 @@
 //! Rewrites the rarer forms of rules that Consul accepts: keywords with capitals, empty levels, and
 //! repeated names.
 //!
-//! A member or agent of an earlier release drops a policy that it cannot parse, with all its denials.
-//! So rules are stored in a plain form that every release reads alike.
+//! A member or agent drops a stored policy that it cannot parse, with all its denials. So rules are
+//! stored in a plain form that every release reads alike.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -26,8 +26,8 @@ pub enum Resource {
     Service,
     /// Sessions, by the name of their node.
     Session,
-    /// Intentions, by their destination. Agents of 0.3.0 cannot decode this variant or the next, so
-    /// such rules reach an agent only as text.
+    /// Intentions, by their destination. Rules for this variant or the next reach an agent only as
+    /// text.
     Intention,
     /// The settings of the whole mesh.
     Mesh,

@@ -124,7 +124,7 @@ impl CheckDefinition {
         if is_apart { &self.container_args } else { &self.args }
     }
 
-    /// Prepares it for the agent's file. After a downgrade, release 0.3.0 would run `args` on the host.
+    /// Prepares it for the agent's file, where a container's command has a field of its own.
     pub fn set_container_command_apart(&mut self) {
         if !self.docker_container_id.is_empty() && !self.args.is_empty() {
             self.container_args = std::mem::take(&mut self.args);
