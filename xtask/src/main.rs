@@ -83,7 +83,7 @@ Usage: cargo xtask COMMAND
   consistency [--rounds N]   use all members at once; no answer may be older than an earlier one. Then
                              the same while members are killed or stopped, N times
   kill-all [--rounds N]      kill all members at once, N times; no answer may be older than before
-  upgrade [--rounds N]       upgrade members of each release under load, and back, N times
+  upgrade [--rounds N]       upgrade members of the latest release under load, and back, N times
   ranges [--rounds N]        check transactions on real nodes under N faults, and memory under large loads
   sql-tools                  run psql and pgbench on three nodes, also through kills and splits
   sql-drivers                run a program with each of five drivers for PostgreSQL

@@ -1,4 +1,4 @@
-//! Builds the program of a released commit from this repository's history.
+//! Builds the programs of a released commit from this repository's history.
 
 use std::path::PathBuf;
 
@@ -7,31 +7,54 @@ use anyhow::{Context, Result, ensure};
 use crate::run::{command, output, root, run, run_command};
 use crate::tools;
 
-/// A release from which every later build can upgrade.
+/// A release from which this build upgrades one process at a time.
 #[derive(Clone, Copy)]
 pub(crate) struct Release {
     pub(crate) commit: &'static str,
-    /// The latest format level of the store that it supports.
-    pub(crate) format_level: &'static str,
-    /// The same for the database, if the release has one.
-    pub(crate) database_level: Option<&'static str>,
+    /// The latest format level of the database that it supports.
+    pub(crate) database_level: &'static str,
 }
 
-const FIRST: Release = Release { commit: "a857804", format_level: "0", database_level: None };
-const SECOND: Release = Release { commit: "9dd7da5", format_level: "3", database_level: None };
-const THIRD: Release = Release { commit: "46c79a4", format_level: "4", database_level: Some("1") };
-pub(crate) const LATEST: Release =
-    Release { commit: "8c0af90", format_level: "5", database_level: Some("2") };
-pub(crate) const ALL: [Release; 4] = [FIRST, SECOND, THIRD, LATEST];
+pub(crate) const LATEST: Release = Release { commit: "6215571", database_level: "3" };
+
+/// An executable of a release.
+struct Target {
+    /// Its name in the cache, before the commit.
+    name: &'static str,
+    /// What selects it for cargo.
+    selection: [&'static str; 4],
+    /// Where cargo puts it, below the target directory.
+    path: &'static str,
+}
+
+const PROGRAM: Target = Target {
+    name: "quorate",
+    selection: ["--package", "quorate-server", "--bin", "quorate"],
+    path: "debug/quorate",
+};
+const COUNTER: Target = Target {
+    name: "counter",
+    selection: ["--package", "quorate", "--example", "counter"],
+    path: "debug/examples/counter",
+};
 
 /// Whether the history contains the release. A shallow clone may lack it.
 pub(crate) fn is_in_history(Release { commit, .. }: Release) -> bool {
     output("git", &["cat-file", "-e", &format!("{commit}^{{commit}}")]).is_ok()
 }
 
-/// Builds the released `quorate` in `target/released`, unless the cache has it. Returns the path
-/// of the program.
+/// The path of the released `quorate`.
 pub(crate) fn program(release: Release) -> Result<PathBuf> {
+    build(release, &PROGRAM)
+}
+
+/// The path of the library's example `counter`, as released.
+pub(crate) fn counter(release: Release) -> Result<PathBuf> {
+    build(release, &COUNTER)
+}
+
+/// Builds the executable in `target/released`, unless the cache has it. Returns its path in the cache.
+fn build(release: Release, target: &Target) -> Result<PathBuf> {
     let (commit, folder) = (release.commit, root().join("target/released"));
     ensure!(
         is_in_history(release),
@@ -39,7 +62,7 @@ pub(crate) fn program(release: Release) -> Result<PathBuf> {
     );
     // Another clone may be building it.
     let _lock = tools::lock_cache("released")?;
-    let program = tools::cache()?.join(format!("quorate-{commit}"));
+    let program = tools::cache()?.join(format!("{}-{commit}", target.name));
     if program.exists() {
         return Ok(program);
     }
@@ -54,7 +77,7 @@ pub(crate) fn program(release: Release) -> Result<PathBuf> {
     run_command(command("git", &["checkout", "--quiet", "--force", commit]).current_dir(&source))?;
     let build = folder.join("build");
     let mut cargo = command("cargo", &["build", "--quiet", "--locked"]);
-    cargo.args(["--package", "quorate-server", "--bin", "quorate"]).current_dir(&source);
+    cargo.args(target.selection).current_dir(&source);
     // These would only slow the build down. The released program had none of them.
     cargo.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "0");
     cargo.env("CARGO_PROFILE_DEV_DEBUG_ASSERTIONS", "false");
@@ -62,7 +85,7 @@ pub(crate) fn program(release: Release) -> Result<PathBuf> {
     run_command(cargo.env("CARGO_TARGET_DIR", &build))?;
     // An interrupted copy must not pass for the program.
     let partial = program.with_extension("partial");
-    let copied = std::fs::copy(build.join("debug/quorate"), &partial);
+    let copied = std::fs::copy(build.join(target.path), &partial);
     copied.with_context(|| format!("the build of {commit} created no program"))?;
     std::fs::rename(partial, &program)?;
     Ok(program)

@@ -45,18 +45,15 @@ pub(crate) fn import(prefix: &str) -> Result<()> {
     ignored_tests(Profile::Debug, &format!("import::{prefix}"), &[])
 }
 
-/// Upgrades nodes of each release that has the database, one by one.
+/// Upgrades nodes of the latest release, one by one.
 pub(crate) fn upgrade() -> Result<()> {
-    crate::run::all(released::ALL.into_iter().map(|release| {
-        let Some(level) = release.database_level else { return Ok(()) };
-        println!("upgrading the database of {}", release.commit);
-        let program = released::program(release)?;
-        ignored_tests(
-            Profile::Debug,
-            "upgrade:: --test-threads=1",
-            &[("QUORATE_RELEASED", &program.to_string_lossy()), ("QUORATE_RELEASED_LEVEL", level)],
-        )
-    }))
+    let program = released::program(released::LATEST)?;
+    let level = released::LATEST.database_level;
+    ignored_tests(
+        Profile::Debug,
+        "upgrade:: --test-threads=1",
+        &[("QUORATE_RELEASED", &program.to_string_lossy()), ("QUORATE_RELEASED_LEVEL", level)],
+    )
 }
 
 /// Checks that PostgreSQL gives the answers that the shared scripts have recorded.

@@ -5,9 +5,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::released::{self, Release};
 use crate::run::{self, cargo_command, command, exists, run_command};
-use crate::{program, tools, workspace};
+use crate::{program, released, tools, workspace};
 
 /// The build profile of the tested program.
 #[derive(Clone, Copy)]
@@ -129,31 +128,34 @@ pub(crate) fn chaos(profile: Profile, options: &[&str]) -> Result<()> {
 /// The longest allowed pause without a successful write during an upgrade, in milliseconds.
 const SILENCE: (&str, &str) = ("QUORATE_SILENCE_MS_MAX", "2500");
 
-/// Upgrades a cluster from each release to this build and back, member by member, under load.
+/// Upgrades a cluster from the latest release to this build and back, member by member, under load.
+/// Then upgrades a group of the library.
 pub(crate) fn upgrade(profile: Profile, rounds: &str) -> Result<()> {
-    for release in released::ALL {
-        upgrade_from(profile, release, &[("QUORATE_ROUNDS", count(rounds)?), SILENCE])?;
-    }
-    Ok(())
+    upgrade_store(profile, &[("QUORATE_ROUNDS", count(rounds)?), SILENCE])?;
+    upgrade_library(profile)
 }
 
 /// Runs one round of [`upgrade`] for the gate. It prints the longest pause but does not
 /// limit it, because a busy machine may be slow for other reasons.
-pub(crate) fn upgrade_once(profile: Profile, releases: &[Release]) -> Result<()> {
-    let once = |release| upgrade_from(profile, release, &[("QUORATE_ROUNDS", "1")]);
-    run::all(releases.iter().copied().map(once))
+pub(crate) fn upgrade_once(profile: Profile) -> Result<()> {
+    run::all([upgrade_store(profile, &[("QUORATE_ROUNDS", "1")]), upgrade_library(profile)])
 }
 
-fn upgrade_from(profile: Profile, release: Release, variables: &[(&str, &str)]) -> Result<()> {
-    let program = released::program(release)?;
+fn upgrade_store(profile: Profile, variables: &[(&str, &str)]) -> Result<()> {
+    let program = released::program(released::LATEST)?;
     let program = program.to_str().context("the path of the repository is not UTF-8")?;
-    let release = [("QUORATE_RELEASED", program), ("QUORATE_RELEASED_LEVEL", release.format_level)];
     tools::require(&["envoy"])?;
-    conformance(
-        profile,
-        &["upgrade::"],
-        &[variables, &release, &[("QUORATE_TEST_ENVOY", "envoy")]].concat(),
-    )
+    let programs = [("QUORATE_RELEASED", program), ("QUORATE_TEST_ENVOY", "envoy")];
+    conformance(profile, &["upgrade::", "rolling_upgrade"], &[variables, &programs].concat())
+}
+
+fn upgrade_library(profile: Profile) -> Result<()> {
+    let counter = released::counter(released::LATEST)?;
+    let (profile_name, packages) = (profile.name(), workspace::select(["quorate"]));
+    run::cargo(&format!("build --quiet --profile {profile_name} {packages} --example counter"))?;
+    let mut cargo = test_command(profile, "quorate");
+    cargo.args(["--test", "library", "--", "--ignored", "rolling_upgrade"]);
+    run_command(cargo.env("QUORATE_RELEASED_COUNTER", counter))
 }
 
 /// Runs the tests of membership, repair and users on clusters that were restored from a backup.

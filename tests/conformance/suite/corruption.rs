@@ -4,8 +4,8 @@ use std::fs::File;
 use std::path::Path;
 
 use quorate_etcd_file::Database;
-use quorate_server::config::{Flags, ServerConfig};
 use quorate_store_machine::backup::Checked;
+use quorate_store_member::config::{Flags, ServerConfig};
 use testkit::cluster::proto::etcdserverpb::alarm_request::AlarmAction;
 use testkit::cluster::proto::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, HashKvRequest, MemberRemoveRequest,
@@ -29,7 +29,7 @@ fn restore(cluster: &Cluster, index: usize, file: &Path) {
     let config = ServerConfig::from_flags(&flags).expect("valid flags");
     let mut backup = Database::open(File::open(file).expect("it was saved")).expect("a backup");
     let backup = Checked::new(&mut backup, &mut |_, _| ()).expect("it is intact");
-    let restored = quorate_server::member::restore(&config, backup, Vec::new(), 0, &mut |_, _| ());
+    let restored = quorate_store_member::restore(&config, backup, Vec::new(), 0, &mut |_, _| ());
     restored.expect("there is room");
 }
 

@@ -68,6 +68,8 @@ mod metrics;
 mod migration;
 /// Networks with free default ports.
 mod network;
+/// Peers of releases before 0.5.0.
+mod old_peers;
 /// Long-running commands during outages.
 mod outages;
 /// The ten scenarios of the RaftNode API.

@@ -429,5 +429,5 @@ async fn a_cluster_that_cannot_follow_keeps_its_format_level() {
     let request = FollowRequest { step, lists_leases: false };
     let answer = MigrationClient::new(cluster.channel(0)).follow(request).await;
     assert_eq!(answer.expect("its state").into_inner().source, 0);
-    assert_eq!(crate::upgrade::format_level(&cluster, 0).await, Some(3));
+    assert_eq!(crate::upgrade::format_level(&cluster.client_address(0)).await, 3);
 }

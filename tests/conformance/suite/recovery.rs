@@ -20,7 +20,7 @@ use testkit::process::{quorate, run, until};
 
 const QUICK: &[&str] = &[HEARTBEAT, ELECTION];
 
-fn recover(directory: &Path, flags: &[&str]) -> Command {
+pub(crate) fn recover(directory: &Path, flags: &[&str]) -> Command {
     let mut command = quorate();
     command.arg("recover").arg("--data-dir").arg(directory).args(flags);
     command

@@ -1,7 +1,7 @@
 //! Data directories of an earlier build (`released/a857804`). Members of this build must find every
 //! key, every old revision that was not compacted, and every lease.
 
-mod with_users;
+pub(crate) mod with_users;
 
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -1,4 +1,4 @@
-//! Upgrades a running cluster from a released build to this one, member by member, as an operator
+//! Upgrades a running cluster from the latest release to this build, member by member, as an operator
 //! does: stop a member, and start the new program on the same data. Then goes back. `cargo xtask
 //! upgrade` builds the released program.
 
@@ -11,8 +11,7 @@ use quorate_raft::{Entry, EntryId, Payload, Persist, RequestId, WriteId};
 use quorate_wal::{Wal, WalConfig};
 use serde_json::json;
 use testkit::cluster::Cluster;
-use testkit::cluster::proto::etcdserverpb::alarm_request::AlarmAction;
-use testkit::cluster::proto::etcdserverpb::{AlarmRequest, AlarmType, MemberUpdateRequest};
+use testkit::cluster::proto::etcdserverpb::MemberUpdateRequest;
 use testkit::http_client::ask;
 use testkit::process::{free_port, until};
 
@@ -29,11 +28,6 @@ pub(crate) fn released() -> PathBuf {
     program.expect("QUORATE_RELEASED names the released program: run `cargo xtask upgrade`").into()
 }
 
-/// Whether the released program supports only format level 0.
-fn is_released_at_level_0() -> bool {
-    number("QUORATE_RELEASED_LEVEL", 0) == 0
-}
-
 /// Starts a cluster with this program; `None` for this build.
 async fn start(program: Option<&Path>) -> Cluster {
     let mut cluster = Cluster::prepare(MEMBERS.len(), &[]);
@@ -45,32 +39,30 @@ async fn start(program: Option<&Path>) -> Cluster {
     cluster
 }
 
-/// Starts a cluster of this build that the released program can take over. A program of level 0
-/// ignores the level. Later ones refuse a higher one, so they must be the founders.
+/// Starts a cluster of this build that the released program can take over. That program refuses a
+/// higher format level than its own, so it must be the founder.
 async fn start_with_way_back() -> Cluster {
-    if is_released_at_level_0() {
-        return start(None).await;
-    }
     let mut cluster = start(Some(&released())).await;
     for member in MEMBERS {
         cluster.wait_until_it_serves(member).await;
     }
-    let level = format_level(&cluster, 0).await;
+    let address = cluster.client_address(0);
+    let level = format_level(&address).await;
     for member in MEMBERS {
         assert_eq!(cluster.stop(member).await, Some(0), "{}", cluster.log(member));
         cluster.install(member, None);
         cluster.start_member(member);
         cluster.wait_until_it_serves(member).await;
     }
-    assert_eq!(format_level(&cluster, 0).await, level, "an upgrade alone raises no level");
+    assert_eq!(format_level(&address).await, level, "an upgrade alone raises no level");
     cluster
 }
 
-/// The format level of the cluster, as a member reports it. A program of level 0 does not.
-pub(crate) async fn format_level(cluster: &Cluster, member: usize) -> Option<u64> {
-    let answer = ask(&cluster.client_address(member), "GET", "/debug/vars", &[], "").await;
+/// The format level of the cluster, as a member reports it.
+pub(crate) async fn format_level(client_address: &str) -> u64 {
+    let answer = ask(client_address, "GET", "/debug/vars", &[], "").await;
     let vars: serde_json::Value = serde_json::from_str(&answer.body).expect("JSON");
-    vars["quorate.format_level"]["used"].as_u64()
+    vars["quorate.format_level"]["used"].as_u64().expect("a level")
 }
 
 /// Replaces the program of one member after the other, starting with `first`, while clients use all
@@ -83,8 +75,6 @@ async fn replace(cluster: &mut Cluster, clients: &Clients, first: usize, program
         cluster.install(member, program);
         cluster.start_member(member);
         cluster.wait_until_it_serves(member).await;
-        let reports_level = program.is_none() || !is_released_at_level_0();
-        assert_eq!(format_level(cluster, member).await.is_some(), reports_level);
         clients.wait_for_answers(&MEMBERS, ANSWERS).await;
         clients.check();
     }
@@ -99,7 +89,7 @@ fn judge_silence(what: &str, clients: &Clients) {
 }
 
 #[tokio::test]
-#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+#[ignore = "needs the program of the latest release: cargo xtask upgrade"]
 async fn members_are_upgraded_while_they_serve() {
     let released = released();
     for round in 0..number("QUORATE_ROUNDS", 1) {
@@ -112,8 +102,8 @@ async fn members_are_upgraded_while_they_serve() {
 }
 
 #[tokio::test]
-#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
-async fn a_second_founding_gives_way_to_a_cluster_of_the_earlier_build() {
+#[ignore = "needs the program of the latest release: cargo xtask upgrade"]
+async fn a_second_founding_gives_way_to_a_cluster_of_the_release() {
     let mut cluster = Cluster::prepare(1, crate::bad_input::QUICK);
     cluster.install(0, Some(&released()));
     cluster.start_member(0);
@@ -123,17 +113,26 @@ async fn a_second_founding_gives_way_to_a_cluster_of_the_earlier_build() {
     crate::second_cluster::assert_rejoins(&mut cluster).await;
 }
 
+/// Releases before 0.5.0 wrote no file `mark`.
 #[tokio::test]
-#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
-async fn after_an_upgrade_a_snapshot_from_before_it_loses_no_write() {
-    let mut cluster = start(Some(&released())).await;
-    cluster.wait_until_it_serves(0).await;
-    cluster.process(0).pause();
+async fn a_disk_snapshot_from_before_the_first_mark_loses_no_write() {
+    let mut cluster = start(None).await;
+    for member in MEMBERS {
+        cluster.wait_until_it_serves(member).await;
+    }
+    for member in MEMBERS {
+        cluster.kill(member);
+        std::fs::remove_file(cluster.data_directory(member).join("mark")).expect("it has run");
+    }
     let image = testkit::DiskImage::take(&cluster.data_directory(0));
-    cluster.process(0).resume();
-    let clients = Clients::start(&cluster).await;
-    replace(&mut cluster, &clients, 0, None).await;
-    clients.finish_and_find_writes(&cluster).await;
+    MEMBERS.into_iter().for_each(|member| cluster.start_member(member));
+    for member in MEMBERS {
+        cluster.wait_until_it_serves(member).await;
+    }
+    // A member learns the epoch of a peer from that peer's call.
+    let has_met_all =
+        async || cluster.server(0).latest_log().matches("connected to peer").count() >= 2;
+    until("the calls of the first member", has_met_all).await;
     assert!(MEMBERS.iter().all(|&member| !cluster.log(member).contains("doubtful")));
 
     cluster.kill(2);
@@ -151,7 +150,7 @@ async fn after_an_upgrade_a_snapshot_from_before_it_loses_no_write() {
 /// The clients send only linearizable requests: a released member serves immediately after its
 /// start, from a state that may be older than before.
 #[tokio::test]
-#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+#[ignore = "needs the program of the latest release: cargo xtask upgrade"]
 async fn members_go_back_while_they_serve() {
     let released = released();
     for round in 0..number("QUORATE_ROUNDS", 1) {
@@ -168,11 +167,8 @@ async fn members_go_back_while_they_serve() {
 
 /// Each program repairs its store from members that run the other one.
 #[tokio::test]
-#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+#[ignore = "needs the program of the latest release: cargo xtask upgrade"]
 async fn members_of_two_versions_repair_each_other() {
-    if is_released_at_level_0() {
-        return;
-    }
     let released = released();
     for (damaged, others) in [(None, Some(&*released)), (Some(&*released), None)] {
         let mut cluster = Cluster::prepare(MEMBERS.len(), &[]);
@@ -196,11 +192,8 @@ async fn members_of_two_versions_repair_each_other() {
 
 /// Members of both programs compare their data while users, leases and the registry change.
 #[tokio::test]
-#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+#[ignore = "needs the program of the latest release: cargo xtask upgrade"]
 async fn members_of_two_versions_share_users_and_the_registry() {
-    if is_released_at_level_0() {
-        return;
-    }
     let mut cluster = Cluster::prepare(MEMBERS.len(), &["--compact-hash-check-time=50ms"]);
     let consul = MEMBERS.map(|_| format!("127.0.0.1:{}", free_port()));
     let flags = |member: usize| [format!("--consul-http-addr={}", consul[member])];
@@ -235,32 +228,6 @@ async fn members_of_two_versions_share_users_and_the_registry() {
     }
 }
 
-/// A program of level 0 drops the request for a later format, so the next one must ask anew.
-#[tokio::test]
-#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
-async fn a_request_during_the_upgrade_succeeds_after_it() {
-    if !is_released_at_level_0() {
-        return;
-    }
-    let mut cluster = start(Some(&released())).await;
-    let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Nospace.into());
-    let request = AlarmRequest { action, member_id: 9, alarm };
-    for member in MEMBERS {
-        assert_eq!(cluster.stop(member).await, Some(0), "{}", cluster.log(member));
-        cluster.install(member, None);
-        cluster.start_member(member);
-        cluster.wait_until_it_serves(member).await;
-        if member == 0 {
-            let error = cluster.maintenance(0).alarm(request).await.expect_err("two are old");
-            assert!(error.message().contains("start or upgrade m"), "{error}");
-        }
-    }
-    until("the alarm", async || cluster.maintenance(0).alarm(request).await.is_ok()).await;
-    for member in MEMBERS {
-        until("the new level", async || format_level(&cluster, member).await > Some(0)).await;
-    }
-}
-
 /// Appends an entry to the log of a stopped member, then marks it as committed.
 fn append(cluster: &Cluster, (cluster_id, member_id): (u64, u64), payload: Payload) {
     let directory = cluster.data_directory(0).join("log");
@@ -278,7 +245,7 @@ fn append(cluster: &Cluster, (cluster_id, member_id): (u64, u64), payload: Paylo
 /// A member cannot go back once newer commands are in use. Checks the error of the released
 /// program.
 #[tokio::test]
-#[ignore = "needs the program of an earlier build: cargo xtask upgrade"]
+#[ignore = "needs the program of the latest release: cargo xtask upgrade"]
 async fn a_released_member_stops_at_a_newer_command() {
     // This build would found the cluster at a format level that the release refuses.
     let mut cluster = Cluster::prepare(1, &[]);

@@ -38,7 +38,7 @@ impl DiskImage {
                 fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).expect("removed");
             }
         }
-        // Earlier releases have none.
+        // An image from before the first start with a mark has none.
         let _ = fs::rename(self.image.join("mark"), self.original.join("mark"));
         copy_content(&self.image, &self.original);
     }

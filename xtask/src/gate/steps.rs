@@ -12,8 +12,8 @@ use crate::family::Family::{self, Raft, Sql, Store};
 use crate::program::Program;
 use crate::suites::Profile::{Debug, Release};
 use crate::{
-    book, check, costs, deny, deploy, linted_build, reference, release, released, run, seeds, sql,
-    suites, tools, tutorials, web,
+    book, check, costs, deny, deploy, linted_build, reference, release, run, seeds, sql, suites,
+    tools, tutorials, web,
 };
 
 pub(super) const STEPS: &[Step] = &[
@@ -38,7 +38,7 @@ pub(super) const STEPS: &[Step] = &[
     full(&[Raft, Store], "raft-node", raft_node),
     full(&[Raft, Store], "more-store-seeds", || seeds::store(Release, 50)),
     full(&[Raft, Store], "chaos", || suites::chaos(Debug, &["--faults", FAULTS])),
-    full(&[Raft, Store], "upgrade", || suites::upgrade_once(Debug, &released::ALL)),
+    full(&[Raft, Store], "upgrade", || suites::upgrade_once(Debug)),
     full(&[Raft, Store], "store-slow", || run_slow(Store)),
     full(&[Store], "etcdctl", || suites::etcdctl(Debug)),
     full(&[Store], "etcd-file", || suites::etcd_file(Debug)),

@@ -58,9 +58,8 @@ const SERVING: &[&str] = &[
     "store-member",
     "server",
 ];
-/// Crates that speak gRPC, and `store-service`, whose `compat` names a status code.
+/// Crates that speak gRPC.
 const GRPC: &[&str] = &[
-    "store-service",
     "api",
     "consul-agent",
     "consul",

@@ -19,6 +19,7 @@ mod keys;
 mod later_versions;
 mod logins;
 mod mesh;
+mod old_levels;
 mod operations;
 mod parameters;
 mod rights;

@@ -123,11 +123,11 @@ async fn a_refused_request_keeps_the_format_level() {
     agents.start_member(0);
     let client = agents.clients[0].with("root");
     client.until("kv/stored", "/0/Flags", 7).await;
-    let level = async || crate::upgrade::format_level(&agents.cluster, 0).await;
+    let level = async || crate::upgrade::format_level(&agents.cluster.client_address(0)).await;
     let query = json!({"Name": "q", "Service": {"Service": "web", "Connect": true}}).to_string();
     let unknown = "query/11111111-2222-3333-4444-555555555555";
     assert!(client.ask("PUT", unknown, &query).await.body.contains("non-existent"));
-    assert_eq!(level().await, Some(3));
+    assert_eq!(level().await, 3);
 
     let alarm = async |action: &str| {
         let body = json!({"action": action, "memberID": 9, "alarm": "NOSPACE"}).to_string();
@@ -140,7 +140,7 @@ async fn a_refused_request_keeps_the_format_level() {
     assert_ne!(client.status("POST", "query", &query).await, 200);
     assert_ne!(client.status("GET", "agent/connect/ca/leaf/web", "").await, 200);
     alarm("DEACTIVATE").await;
-    assert_eq!(level().await, Some(3));
+    assert_eq!(level().await, 3);
     client.until("agent/connect/ca/leaf/web", "/Service", "web").await;
-    assert!(level().await > Some(3));
+    assert!(level().await > 3);
 }

@@ -2,36 +2,38 @@
 //! backup and a snapshot of the registry.
 
 use std::path::Path;
+use std::process::Command;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::http_client::{ask, try_ask};
 use testkit::origin::succeed;
-use testkit::process::{Process, quorate, until};
+use testkit::process::{Process, program, quorate, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::{RELEASED, object, unpack};
 use crate::network::Network;
 
-const MEMBERS: [u16; 3] = [1, 2, 3];
+pub(crate) const MEMBERS: [u16; 3] = [1, 2, 3];
 const CLUSTER: &str = "--initial-cluster=m1=http://127.0.0.1:24481,m2=http://127.0.0.1:24482,m3=http://127.0.0.1:24483";
 /// Each member adds its number to these.
-const ETCD_PORT: u16 = 24470;
+pub(crate) const ETCD_PORT: u16 = 24470;
 const PEER_PORT: u16 = 24480;
-const CONSUL_PORT: u16 = 24490;
-const MANAGEMENT: (&str, &str) = ("X-Consul-Token", "11111111-2222-4333-8444-555555555555");
+pub(crate) const CONSUL_PORT: u16 = 24490;
+pub(crate) const MANAGEMENT: (&str, &str) =
+    ("X-Consul-Token", "11111111-2222-4333-8444-555555555555");
 
-fn address(port: u16, member: u16) -> String {
+pub(crate) fn address(port: u16, member: u16) -> String {
     format!("127.0.0.1:{}", port + member)
 }
 
-async fn network() -> Option<Network> {
+pub(crate) async fn network() -> Option<Network> {
     let ports = [ETCD_PORT, PEER_PORT, CONSUL_PORT].map(|port| MEMBERS.map(|member| port + member));
     Network::with_ports(ports.as_flattened()).await
 }
 
-fn unpack_members(release: &str) -> TempDir {
+pub(crate) fn unpack_members(release: &str) -> TempDir {
     unpack(&format!("{release}/three-members-killed.tar.gz"))
 }
 
@@ -41,29 +43,35 @@ fn answers(release: &str) -> Value {
     serde_json::from_str(&std::fs::read_to_string(file).expect("it is tracked")).expect("JSON")
 }
 
+pub(crate) fn start_member(mut command: Command, home: &TempDir, member: u16) -> Process {
+    let (client, peer) = (address(ETCD_PORT, member), address(PEER_PORT, member));
+    command.current_dir(home).stderr(std::process::Stdio::null());
+    command.args(["server", CLUSTER, "--consul-config=consul.hcl"]).args([
+        format!("--name=m{member}"),
+        format!("--data-dir=m{member}"),
+        format!("--listen-client-urls=http://{client}"),
+        format!("--advertise-client-urls=http://{client}"),
+        format!("--listen-peer-urls=http://{peer}"),
+        format!("--initial-advertise-peer-urls=http://{peer}"),
+        format!("--consul-http-addr={}", address(CONSUL_PORT, member)),
+    ]);
+    Process::start(&mut command)
+}
+
+pub(crate) async fn until_serving(member: u16) {
+    let address = address(CONSUL_PORT, member);
+    let serves = async || {
+        let answer = try_ask(&address, "GET", "/v1/acl/policies", &[MANAGEMENT], "").await;
+        answer.is_ok_and(|answer| answer.status == 200)
+    };
+    until("a released member to serve", serves).await;
+}
+
 /// Starts all members, and waits until they serve.
-async fn start(home: &TempDir) -> [Process; 3] {
-    let processes = MEMBERS.map(|member| {
-        let (client, peer) = (address(ETCD_PORT, member), address(PEER_PORT, member));
-        let mut command = quorate();
-        command.current_dir(home).stderr(std::process::Stdio::null());
-        command.args(["server", CLUSTER, "--consul-config=consul.hcl"]).args([
-            format!("--name=m{member}"),
-            format!("--data-dir=m{member}"),
-            format!("--listen-client-urls=http://{client}"),
-            format!("--advertise-client-urls=http://{client}"),
-            format!("--listen-peer-urls=http://{peer}"),
-            format!("--initial-advertise-peer-urls=http://{peer}"),
-            format!("--consul-http-addr={}", address(CONSUL_PORT, member)),
-        ]);
-        Process::start(&mut command)
-    });
-    for address in MEMBERS.map(|member| address(CONSUL_PORT, member)) {
-        let serves = async || {
-            let answer = try_ask(&address, "GET", "/v1/acl/policies", &[MANAGEMENT], "").await;
-            answer.is_ok_and(|answer| answer.status == 200)
-        };
-        until("a released member to serve", serves).await;
+pub(crate) async fn start(home: &TempDir) -> [Process; 3] {
+    let processes = MEMBERS.map(|member| start_member(quorate(), home, member));
+    for member in MEMBERS {
+        until_serving(member).await;
     }
     processes
 }
@@ -226,3 +234,29 @@ macro_rules! test_release {
 test_release!(of_9dd7da5, "9dd7da5");
 test_release!(of_46c79a4, "46c79a4");
 test_release!(of_8c0af90, "8c0af90");
+test_release!(of_6215571, "6215571");
+
+/// The latest release takes over data without marks, at an old format level. Its members are then
+/// upgraded one at a time.
+#[tokio::test]
+#[ignore = "needs the program of the latest release: cargo xtask upgrade"]
+async fn old_data_goes_through_a_rolling_upgrade() {
+    const RELEASE: &str = "46c79a4";
+    let Some(_network) = network().await else { return };
+    let (home, released) = (unpack_members(RELEASE), crate::upgrade::released());
+    let mut processes = MEMBERS.map(|member| start_member(program(&released), &home, member));
+    for member in MEMBERS {
+        until_serving(member).await;
+    }
+    for (process, member) in processes.iter_mut().zip(MEMBERS) {
+        process.terminate();
+        assert_eq!(process.ended().await, Some(0));
+        *process = start_member(quorate(), &home, member);
+        for member in MEMBERS {
+            until_serving(member).await;
+            check_consul(RELEASE, member).await;
+        }
+    }
+    check_etcd(RELEASE, 1).await;
+    assert_eq!(crate::upgrade::format_level(&address(ETCD_PORT, 1)).await, 4);
+}
