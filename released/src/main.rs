@@ -1,5 +1,5 @@
 //! All released programs in one. The name under which it starts selects the program, such as
-//! `a857804-counter`. An argument could not do that, because each program reads all arguments.
+//! `6215571-counter`. An argument could not do that, because each program reads all arguments.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

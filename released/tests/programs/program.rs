@@ -1,4 +1,3 @@
-use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
@@ -30,12 +29,6 @@ pub(crate) fn command(program: &str) -> Command {
 }
 
 impl Program {
-    pub(crate) fn start(program: &str, arguments: &[impl AsRef<OsStr>]) -> Self {
-        let mut command = command(program);
-        command.args(arguments);
-        Self::spawn(command)
-    }
-
     pub(crate) fn spawn(mut command: Command) -> Self {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("the program was built with this test");
@@ -74,7 +67,9 @@ impl Drop for Program {
 
 /// Runs a program to its end.
 pub(crate) fn run(program: &str, arguments: &[&str]) -> Ended {
-    let mut running = Program::start(program, arguments);
+    let mut command = command(program);
+    command.args(arguments);
+    let mut running = Program::spawn(command);
     drop(running.child.stdin.take());
     let deadline = Instant::now() + PATIENCE;
     let mut output = String::new();

@@ -1,0 +1,3 @@
+fn main() -> std::process::ExitCode {
+    quorate_server::cli::run()
+}
