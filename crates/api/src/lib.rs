@@ -12,7 +12,7 @@ pub mod proto;
 pub mod traces;
 
 #[doc(inline)]
-pub use quorate_store_service::{auth, lease, machine, metrics, recent_requests};
+pub use quorate_store_service::{lease, machine};
 
 #[cfg(test)]
 #[global_allocator]

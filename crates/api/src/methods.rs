@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use quorate_raft::NodeId;
+use quorate_store_service::metrics::{Facts, Metrics, Sample};
 use quorate_store_service::test_member::start_member;
 
-use crate::metrics::{Facts, Metrics, Sample};
 use crate::proto::descriptors;
 
 /// Which sides of a method are streams.

@@ -191,7 +191,7 @@ fn of_report(report: Report) -> Answer {
     }
 }
 
-/// All that a member of an earlier release, or one without a console, reports.
+/// All that a member without a console reports.
 async fn ask_status(reporter: &Reporter, member: NodeId) -> Option<Answer> {
     let status = reporter.backend.handle().ask_status(member).await.ok()?;
     let (role, applied) = (role_name(status.role).to_owned(), status.applied.0);

@@ -38,11 +38,7 @@ pub(crate) fn console_files() -> Router {
 
 /// The query names a page.
 async fn manual(uri: Uri) -> Result<&'static str, StatusCode> {
-    let name = match uri.query().unwrap_or("troubleshooting") {
-        // Earlier releases link to the page by this name.
-        "recovery" => "store-recovery",
-        name => name,
-    };
+    let name = uri.query().unwrap_or("troubleshooting");
     MANUAL.iter().find(|page| page.0 == name).map(|page| page.1).ok_or(StatusCode::NOT_FOUND)
 }
 

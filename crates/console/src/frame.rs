@@ -69,9 +69,9 @@ pub(crate) struct Member {
     /// Whether it waits to be promoted. An added voter that still catches up does not.
     pub(crate) is_learner: bool,
     pub(crate) is_connected: bool,
-    /// `None` if it does not answer, or runs a version that cannot.
+    /// `None` if it does not answer.
     pub(crate) status: Option<Status>,
-    /// `None` also if it runs an earlier release, or has no console.
+    /// `None` also if it has no console.
     pub(crate) process: Option<Process>,
 }
 

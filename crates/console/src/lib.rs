@@ -17,13 +17,12 @@
 //! # Caveats
 //!
 //! - Each member keeps only its own history, in memory. A member that is down has none to show.
-//! - A peer of an earlier release, or without a console, reports only its role and log position.
+//! - A peer without a console reports only its role and log position.
 //! - Client certificates admit a browser, but do not name its user.
 #![warn(missing_docs)]
 
 mod access;
 mod cluster;
-mod compat;
 mod files;
 mod frame;
 mod history;
@@ -44,8 +43,6 @@ use quorate_raft::Role;
 use quorate_store_service::metrics::Host;
 use quorate_store_service::{Backend, Site};
 
-#[expect(deprecated, reason = "released names")]
-pub use compat::{Options, console_pages};
 pub use files::{consul_pages, playground_files};
 pub use frame::Damage;
 pub use stream::json_lines;

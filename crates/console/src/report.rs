@@ -13,7 +13,7 @@ use quorate_store_service::machine::KvMachine;
 use quorate_store_service::members::Members;
 use quorate_store_service::metrics::Host;
 use quorate_store_service::problems::{Notes, problems};
-use quorate_store_service::{Backend, Site};
+use quorate_store_service::{Backend, Questions as _, Site};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -83,7 +83,7 @@ impl Reporter {
     }
 
     /// Asks any member, also this one. It has no timeout. `None` at once from a peer that is not
-    /// connected, or whose release does not know the question.
+    /// connected.
     pub(crate) async fn ask<T: DeserializeOwned>(
         &self,
         member: NodeId,

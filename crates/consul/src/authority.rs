@@ -31,7 +31,7 @@ use crate::messages::{AgentSigningRequest, SigningRequest};
 use crate::settings::AuthorityOptions;
 
 pub(crate) const DOCUMENT: &str = AUTHORITY_STATE;
-/// Its name has its version. It is apart, because servers of 0.4.0 drop unknown fields of the state.
+/// Its name has its version. It is stored apart from the state.
 pub(crate) const FORMER_KEYS: &str = "former-keys-1";
 /// Attempts to change the authority while other servers do.
 const ATTEMPTS_MAX: usize = 8;

@@ -43,7 +43,7 @@ impl Consul {
                 if is_complete { self.fitting(missing).await? } else { below_http_level(&missing) };
         }
         for entry in missing {
-            // Earlier releases ignored the setting, so it must not close the way back to them.
+            // Settings never raise the format level.
             if !store.has_mesh_level().await? {
                 return Err(Refusal::failed("the cluster does not use the mesh"));
             }
@@ -74,7 +74,7 @@ impl Consul {
     }
 }
 
-/// What release 0.4.0 would have stored. Settings never raise the format level.
+/// The parts of the entries that a cluster below the level of HTTP may store.
 fn below_http_level(entries: &[Entry]) -> Vec<Entry> {
     entries.iter().filter_map(Entry::without_http_settings).collect()
 }

@@ -162,9 +162,7 @@ impl Consul {
 
     /// Answers all blocking queries now, so that their clients can move to another member.
     pub fn stop(&self) {
-        if !self.stopping.send_replace(true) {
-            self.agent.close();
-        }
+        self.stopping.send_replace(true);
     }
 
     /// Waits for [`Consul::stop`], or until a client has made an agent without a member leave.

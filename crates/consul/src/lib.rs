@@ -45,7 +45,6 @@ mod access;
 mod agent_names;
 mod authority;
 mod cache;
-mod commands;
 mod configured_entries;
 mod consul;
 mod dns;
@@ -72,7 +71,6 @@ mod tallies;
 mod whereabouts;
 mod xds;
 
-pub use commands::{CommandError, LocalAgent};
 pub use consul::Consul;
 pub use dns::DnsPort;
 pub use endpoints::agent::monitor::LogMonitor;

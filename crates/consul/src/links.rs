@@ -50,9 +50,15 @@ pub struct Links {
     pub(crate) presence: Arc<Presence>,
 }
 
+/// Shows no field, because some hold keys.
+impl std::fmt::Debug for Links {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Links").finish_non_exhaustive()
+    }
+}
+
 impl Links {
     /// Replaces the addresses to join.
-    #[doc(hidden)]
     pub fn join_only(&mut self, servers: &[Url]) {
         self.network.seeds = servers.iter().map(|url| Url::new(url.host(), url.port())).collect();
     }

@@ -31,7 +31,7 @@ enum DefaultsSource {
         feed: Followed<Known>,
         last: Arc<Defaults>,
     },
-    /// The servers are down or of an earlier release, or the token may not read the destination.
+    /// The servers are down, or the token may not read the destination.
     Missing {
         retry_at: Instant,
     },
@@ -90,7 +90,7 @@ impl LocalService {
     pub(crate) fn require_defaults(&self) -> Result<Option<&Defaults>, Refusal> {
         match &self.defaults {
             DefaultsSource::Missing { .. } => Err(Refusal::failed(
-                "No server has sent the proxy's defaults: check that the servers have a leader, and are upgraded",
+                "No server has sent the proxy's defaults: check that the servers have a leader",
             )),
             DefaultsSource::Followed { last, .. } => Ok(Some(last)),
             DefaultsSource::Unneeded => Ok(None),

@@ -28,7 +28,7 @@ pub(crate) struct Remembered {
     pub(crate) earlier_founders: Vec<BTreeSet<String>>,
     /// The tokens from `/v1/agent/token`, by kind.
     pub(crate) tokens: BTreeMap<String, String>,
-    /// The checks that go through a proxy. Release 0.4.0 drops them.
+    /// The checks that go through a proxy.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) detours: Detours,
 }
@@ -103,7 +103,6 @@ impl Memory {
 ///
 /// # Errors
 /// Its file is damaged.
-#[doc(hidden)]
 pub fn is_client_agent(directory: &Path) -> Result<bool, StateError> {
     Ok(!Memory::load(directory)?.get().secret.is_empty())
 }
@@ -112,7 +111,6 @@ pub fn is_client_agent(directory: &Path) -> Result<bool, StateError> {
 ///
 /// # Errors
 /// Its file is damaged, or cannot be written.
-#[doc(hidden)]
 pub fn forget_servers(directory: &Path) -> Result<(), StateError> {
     Memory::load(directory)?.change_now(|remembered| {
         remembered.servers.clear();

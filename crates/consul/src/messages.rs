@@ -25,11 +25,10 @@ pub(crate) enum Message {
     Move {
         member: u64,
         url: String,
-        /// Two clusters can have the same member ID. Release 0.3.0 sends none.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        cluster: Option<u64>,
+        /// Two clusters can have the same member ID.
+        cluster: u64,
     },
-    /// From a member that seeks its peers; answered in kind. Release 0.3.0 refuses it.
+    /// From a member that seeks its peers; answered in kind.
     Meet(Whereabouts),
     /// From a follower at this URL to the leader: the hosts whose heartbeats it got.
     Heard {
@@ -62,7 +61,7 @@ pub(crate) enum Message {
     LookUp(Inquiry),
     /// Answered by a [`quorate_consul_authority::Signed`]. Servers below format level 5 refuse it.
     Sign(SigningRequest),
-    /// Answered likewise. Release 0.4.0 refuses it.
+    /// Answered likewise.
     SignAgent(AgentSigningRequest),
 }
 
@@ -135,7 +134,7 @@ impl Identity {
 #[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub(crate) struct Pulse {
-    /// The ID of the server's cluster. Release 0.3.0 sends none.
+    /// The ID of the server's cluster. `None` before the first answer.
     pub(crate) cluster: Option<u64>,
     /// The URLs of all members.
     pub(crate) servers: BTreeSet<String>,
@@ -164,9 +163,9 @@ pub(crate) enum Question {
         name: String,
         tag: Option<String>,
     },
-    /// The usable proxies and native instances of a service. Release 0.3.0 refuses it.
+    /// The usable proxies and native instances of a service.
     Proxies(String),
-    /// The usable ingress gateways of a service. Release 0.4.0 refuses it.
+    /// The usable ingress gateways of a service.
     Ingress(String),
     /// The result of a prepared query.
     Query(String),
@@ -222,7 +221,7 @@ fn messages_of_version_1_keep_their_form() {
         r#"{"Hello":{"datacenter":"dc1","key_proof":"","node":"a","token":""}}"#,
         r#"{"Heartbeat":{"node":"a","secret":"s"}}"#,
         r#"{"Starting":{"node":"a","secret":"s"}}"#,
-        r#"{"Move":{"member":1,"url":"http://a:1"}}"#,
+        r#"{"Move":{"member":1,"url":"http://a:1","cluster":7}}"#,
         r#"{"Meet":{"cluster":7,"member":1,"url":"http://a:1","version":3,"incarnations":{"1":9},"others":["http://b:1"]}}"#,
         r#"{"Sign":{"service":"n","public_key":"BAE=","token":""}}"#,
         r#"{"Sign":{"service":"n","public_key":"BAE=","token":"","for_ingress":true}}"#,

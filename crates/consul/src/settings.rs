@@ -251,7 +251,6 @@ impl Settings {
     }
 
     /// The services in these sources, as bodies for their registration. Warns of unknown names.
-    #[doc(hidden)]
     pub fn services_in(
         sources: &[Source],
         warn: impl FnMut(String),

@@ -16,7 +16,6 @@ use super::{Client, ClientError, Endpoint, EndpointError, Result};
 /// The answer of each member, in the order of the endpoints.
 pub type Answers<T> = Vec<(Endpoint, Result<T, EndpointError>)>;
 
-#[doc(hidden)]
 impl Client {
     /// Sends a request that changes users, roles or authentication.
     pub async fn change_auth<T>(

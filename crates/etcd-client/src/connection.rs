@@ -121,13 +121,11 @@ impl Client {
         Self { credentials, ..self }
     }
 
-    #[doc(hidden)]
     pub fn config(&self) -> &ClientConfig {
         &self.config
     }
 
     /// Sends this token with all requests, unless the client has credentials.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_token(mut self, token: Token) -> Self {
         self.extras.token = token;
@@ -135,7 +133,6 @@ impl Client {
     }
 
     /// Keeps connecting until a request's timeout if no member answers yet, as etcd's clients do.
-    #[doc(hidden)]
     #[must_use]
     pub fn patient(mut self) -> Self {
         self.extras.is_patient = true;
@@ -143,7 +140,6 @@ impl Client {
     }
 
     /// Explains refusals for lack of a permission, with [`ClientError::Denied`].
-    #[doc(hidden)]
     #[must_use]
     pub fn with_caller(mut self, caller: Option<Caller>) -> Self {
         self.extras.caller = caller;
@@ -151,7 +147,6 @@ impl Client {
     }
 
     /// Passes notes for the user to `notify`, such as that of an outage.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_notes(mut self, notify: fn(&str)) -> Self {
         self.extras.notify = Some(notify);
@@ -159,7 +154,6 @@ impl Client {
     }
 
     /// Requests the status of every member, in the order of the endpoints.
-    #[doc(hidden)]
     pub async fn status(&self) -> Vec<(Endpoint, Result<StatusResponse, EndpointError>)> {
         let mut deadline = self.deadline();
         let mut statuses = Vec::new();

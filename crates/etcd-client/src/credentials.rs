@@ -21,7 +21,6 @@ const NOT_ENABLED_TEXT: &str = "etcdserver: authentication is not enabled";
 pub struct Password(String);
 
 impl Password {
-    #[doc(hidden)]
     pub fn expose(&self) -> &str {
         &self.0
     }

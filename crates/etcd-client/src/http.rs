@@ -23,7 +23,6 @@ pub struct HttpPage {
     pub date: Option<SystemTime>,
 }
 
-#[doc(hidden)]
 impl Client {
     /// Reads a page; `None` if the member does not serve it in time.
     pub async fn page(&self, endpoint: &Endpoint, path: &str) -> Option<HttpPage> {

@@ -6,7 +6,6 @@ use quorate_store_group::tls::ClientTlsOptions;
 use crate::Result;
 use crate::credentials::{Connection, Credentials};
 
-#[doc(hidden)]
 impl Client {
     /// Connects to a member as the client's user. Prefers a member that knows a leader.
     pub async fn connection(&self) -> Result<Connection> {

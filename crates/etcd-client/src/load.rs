@@ -50,7 +50,6 @@ struct Sums {
     errors: BTreeMap<String, u64>,
 }
 
-#[doc(hidden)]
 impl Client {
     /// Runs a load on all members that answer, in turn.
     ///

@@ -13,7 +13,6 @@ use super::{Client, ClientError, Result};
 /// How long a list waits for a quorum: long enough for an election with the default timers.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(3);
 
-#[doc(hidden)]
 impl Client {
     /// The list as one member knows it. Needs no quorum.
     pub async fn known_member_list(&self) -> Result<MemberListResponse> {

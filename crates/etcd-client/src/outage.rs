@@ -54,7 +54,6 @@ impl Backoff {
     }
 }
 
-#[doc(hidden)]
 impl Client {
     /// Repeats `attempt` while it fails because of an outage, with pauses of up to `pause_max`.
     /// Repeating it must do no harm.

@@ -20,7 +20,6 @@ fn lease(connection: Connection) -> LeaseClient<Connection> {
     LeaseClient::new(connection).max_decoding_message_size(usize::MAX)
 }
 
-#[doc(hidden)]
 impl Client {
     pub async fn range(&self, request: &RangeRequest) -> Result<RangeResponse> {
         let send = async |connection| kv(connection).range(request.clone()).await;

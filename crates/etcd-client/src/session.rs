@@ -51,7 +51,6 @@ pub struct Held {
     pub found: wire::RangeResponse,
 }
 
-#[doc(hidden)]
 impl Client {
     /// Creates a lease with a time to live in seconds.
     pub async fn session(&self, ttl_seconds: i64) -> Result<Session<'_>> {

@@ -23,7 +23,6 @@ const COMPACTED_TEXT: &str = "etcdserver: mvcc: required revision has been compa
 /// Metadata that makes a member end the stream when it has no leader.
 const NEEDS_LEADER: &str = "hasleader";
 
-#[doc(hidden)]
 impl Client {
     /// Passes on the answer to a read. If the requested revision was compacted, the error names the
     /// oldest one that is left. Members report that one only to watches, so this starts one.

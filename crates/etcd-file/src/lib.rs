@@ -37,7 +37,7 @@ pub mod log;
 mod schema;
 mod snapshot;
 
-pub use bolt::{Database, Layout, Record, Records, Writer, write_database};
+pub use bolt::{Database, Layout, Record, Records, Writer};
 pub use directory::DataDirectory;
 pub use error::{Damage, EntryDamage, Error, LogDamage, RecordDamage};
 pub use schema::*;

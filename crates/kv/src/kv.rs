@@ -149,11 +149,6 @@ impl Kv {
         }
     }
 
-    /// The record at `id`, if it is recent enough to be in memory. All unflushed records are.
-    pub fn recent_record(&self, id: RecordId) -> Option<&KvEvent> {
-        self.ring.record(id)
-    }
-
     /// The latest record of a key, if the key exists.
     pub(crate) fn latest_record(&self, key: &[u8]) -> Result<Option<Arc<KeyValue>>, HistoryError> {
         match self.index.get(key) {

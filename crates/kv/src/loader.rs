@@ -87,18 +87,6 @@ pub enum LoadError {
     },
 }
 
-impl LoadError {
-    /// Whether the checkpoint is the cause, so that loading without it may succeed.
-    pub fn is_of_checkpoint(&self) -> bool {
-        !matches!(
-            self,
-            LoadError::InvalidRecord { .. }
-                | LoadError::InvalidLease { .. }
-                | LoadError::InvalidState { .. }
-        )
-    }
-}
-
 impl From<Malformed> for LoadError {
     fn from(_: Malformed) -> Self {
         LoadError::MalformedRow

@@ -160,7 +160,7 @@ impl KvEvent {
     }
 
     /// Whether the change created the key.
-    pub fn is_create(&self) -> bool {
+    pub(crate) fn is_create(&self) -> bool {
         match self {
             KvEvent::Put(record) => record.create_revision == record.mod_revision,
             KvEvent::Delete { .. } => false,

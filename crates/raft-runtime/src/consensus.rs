@@ -35,10 +35,10 @@ use super::watchdog::{Steps, Watchdog};
 /// A leader whose timer is later than this has missed a heartbeat at etcd's default interval.
 const HEARTBEAT_DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(100);
 
-pub(super) struct Consensus<M: HostedMachine, T> {
+pub(super) struct Consensus<M: HostedMachine> {
     shared: Arc<Shared<M>>,
     host: Host<Waiter<M>, Reader<M>, StagedState<M::Staged>>,
-    transport: Arc<T>,
+    transport: Arc<dyn Transport>,
     clock: Clock,
     member: NodeId,
     /// Whether any member is known to have lost its data.
@@ -67,11 +67,11 @@ pub(super) fn host_config(
     HostConfig { boot, incarnation: incarnation.0, committed, promoted, is_reborn }
 }
 
-impl<M: HostedMachine, T: Transport> Consensus<M, T> {
+impl<M: HostedMachine> Consensus<M> {
     pub(super) fn new(
         shared: Arc<Shared<M>>,
         replica: Replica,
-        transport: Arc<T>,
+        transport: Arc<dyn Transport>,
         clock: Clock,
         config: HostConfig,
         remains: Option<Remains>,
@@ -159,7 +159,7 @@ impl<M: HostedMachine, T: Transport> Consensus<M, T> {
         let now = self.clock.now();
         self.host.begin(now, log_is_behind);
         let reinstates = self.has_reborn && self.shared.reinstates.load(Ordering::Relaxed);
-        self.host.set_reinstating(reinstates && self.transport.peers_know_reinstatement());
+        self.host.set_reinstating(reinstates);
         if inputs.is_empty() {
             self.host.event(Event::Tick);
         }

@@ -43,6 +43,7 @@ pub enum ReadError {
     Stopped,
 }
 
+/// Why a member stopped.
 #[derive(Clone, Debug, Error)]
 pub enum StopReason {
     /// The host stopped it.
@@ -60,7 +61,7 @@ pub enum StopReason {
     /// The state machine failed otherwise.
     #[error("the state machine failed: {0}")]
     Machine(Failure),
-    /// The host [reported](crate::Handle::report_failed_read) it.
+    /// The host found a problem of its own, and [reported](crate::Handle::report_failed_read) it.
     #[error("{0}")]
     Reported(Failure),
     /// The member applied its own removal.

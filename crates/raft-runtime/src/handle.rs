@@ -16,7 +16,7 @@ use tokio::runtime;
 use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
 
 use super::config::HostedMachine;
-use super::error::{Failure, ProposeError, ReadError, StopReason};
+use super::error::{ProposeError, ReadError, StopReason};
 use super::input::{ApplyItem, CommandTimes, Input, Reader};
 use super::mailbox::Refused;
 use super::metrics::RuntimeMetrics;
@@ -130,21 +130,6 @@ impl<M: HostedMachine> Handle<M> {
     ) -> Result<T, ReadError> {
         let (read, response) = simple(read);
         self.serve_local(read, response).await
-    }
-
-    /// As [`Handle::read_local`], but on the calling thread if the apply thread is idle. `read` must
-    /// take only microseconds, and must not wait for a disk.
-    ///
-    /// # Errors
-    /// As there.
-    pub async fn read_local_briefly<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(&M) -> T + Send + 'static,
-    ) -> Result<T, ReadError> {
-        match self.shared.lender.try_read_alone(read) {
-            Ok(answer) => Ok(answer),
-            Err(read) => self.read_local(read).await,
-        }
     }
 
     /// Runs a linearizable read that may take long.
@@ -296,9 +281,9 @@ impl<M: HostedMachine> Handle<M> {
 
     /// Reports a failed read that the member's threads did not see. It ends [`Handle::failed_read`],
     /// and has the same effect: the caller must stop the member.
-    pub fn report_failed_read(&self, failure: Failure) {
+    pub fn report_failed_read(&self, reason: StopReason) {
         self.shared.failed_read.send_modify(|first| {
-            first.get_or_insert(StopReason::Reported(failure));
+            first.get_or_insert(reason);
         });
     }
 

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_net::identity::Incarnation;
 use quorate_net::transport::entry_bytes;
 use quorate_net::transport::{
-    Admission, CopiesRequest, Delivery, HistoryHost, Inbox, OutgoingSnapshot, PeerStatus,
-    SnapshotOffer,
+    Admission, Answering, CodecError, CopiesRequest, Delivery, HistoryHost, Inbox, Notice,
+    OutgoingSnapshot, PeerStatus, RequestKind, SnapshotOffer,
 };
 use quorate_raft::{Configuration, Envelope, Message, NodeId};
 use quorate_replica::Event;
@@ -31,6 +32,14 @@ impl<M: HostedMachine> Inbox for Handle<M> {
             peer_messages_waiting_max,
             peer_bytes_waiting_max,
         );
+    }
+
+    fn deliver_notice(&self, from: NodeId, notice: Notice) -> Result<(), CodecError> {
+        self.shared.listeners.deliver(from, notice)
+    }
+
+    fn answer(&self, kind: RequestKind, question: Bytes) -> Option<Answering> {
+        self.shared.listeners.answer(kind, question)
     }
 
     fn copies_requested(&self, request: CopiesRequest) {

@@ -33,14 +33,6 @@ impl<M: StateMachine> Lender<M> {
         self.is_lent.store(false, Ordering::Relaxed);
         self.machine.write().take().expect("readers leave the state machine in its place")
     }
-
-    /// Runs `read` if no other thread uses the state machine. Otherwise returns it.
-    pub(super) fn try_read_alone<T, F: FnOnce(&M) -> T>(&self, read: F) -> Result<T, F> {
-        match self.machine.try_write().as_deref() {
-            Some(Some(lent)) => Ok(read(lent.machine())),
-            _ => Err(read),
-        }
-    }
 }
 
 impl<M: StateMachine + Sync> Lender<M> {

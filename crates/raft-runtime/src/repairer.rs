@@ -23,8 +23,7 @@ pub struct Repairs {
     pub log: WalReader,
     /// What the log has lost (`quorate_wal::StartedLog::remains`).
     pub remains: Option<Remains>,
-    /// Internal: tells whether the directory may be a copy.
-    #[doc(hidden)]
+    /// Tells whether the directory may be a copy.
     pub mark: Option<Arc<OwnMark>>,
     /// Whether a damaged entry is mended. Otherwise it stops the member.
     pub mends_entries: bool,

@@ -1,7 +1,7 @@
 //! Starts and stops the threads of a member.
 
 use std::io;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -31,13 +31,11 @@ pub struct Options<M: StateMachine> {
     pub failure: fn(M::Error) -> Failure,
     /// What messages call the disk of the log.
     pub disk_name: &'static str,
-    /// A stopped member, whose receivers get this one's status, role and readiness.
-    pub(super) predecessor: Option<Handle<M>>,
 }
 
 impl<M: StateMachine> Default for Options<M> {
     fn default() -> Self {
-        Self { repairs: None, failure: Failure::new, disk_name: DISK_NAME, predecessor: None }
+        Self { repairs: None, failure: Failure::new, disk_name: DISK_NAME }
     }
 }
 
@@ -54,13 +52,12 @@ pub struct Running<M: StateMachine> {
 ///
 /// # Errors
 /// A thread cannot be started.
-pub fn start<M: HostedMachine, W: LogWriter, R: LogReader, T: Transport>(
+pub fn start<M: HostedMachine, W: LogWriter, R: LogReader>(
     parts: Parts<M, W, R>,
     options: Options<M>,
-    transport: impl FnOnce(&Handle<M>) -> Arc<T>,
+    transport: impl FnOnce(&Handle<M>) -> Arc<dyn Transport>,
 ) -> io::Result<Running<M>> {
-    let Options { mut repairs, failure, disk_name, predecessor } = options;
-    let earlier = predecessor.as_ref().map(|handle| &*handle.shared);
+    let Options { mut repairs, failure, disk_name } = options;
     let Parts { machine, mut writer, reader, committed, config, metrics, .. } = parts;
     let clock = Clock::start();
     let host = host_config(parts.replica.boot, parts.incarnation, committed);
@@ -78,7 +75,7 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader, T: Transport>(
         source: Mutex::new(machine.snapshot_source()),
         failure,
         disk_name,
-        ..Shared::new(config, metrics, runtime.handle.clone(), &replica, earlier)
+        ..Shared::new(config, metrics, runtime.handle.clone(), &replica)
     });
     shared.watch_mender();
     if let Some(mark) = shared.mark() {
@@ -87,7 +84,7 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader, T: Transport>(
     }
     let handle = Handle { shared: Arc::clone(&shared) };
     let transport = transport(&handle);
-    let _ = shared.transport.set(Arc::downgrade(&transport) as Weak<dyn Transport>);
+    let _ = shared.transport.set(Arc::downgrade(&transport));
     transport.committed(host.committed.version);
     let apply = ApplyThread::new(Arc::clone(&shared), machine);
     let consensus = Consensus::new(shared, replica, transport, clock, host, remains);
@@ -112,7 +109,7 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader, T: Transport>(
 /// Runs the replica, and then only the connections to peers until they are `released`.
 async fn run_consensus<M: HostedMachine>(
     shared: &Shared<M>,
-    consensus: Consensus<M, impl Transport>,
+    consensus: Consensus<M>,
     released: oneshot::Receiver<()>,
 ) {
     // Spawned, because the connections wake a task without a system call.

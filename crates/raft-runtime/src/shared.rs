@@ -20,6 +20,7 @@ use super::lender::Lender;
 use super::mailbox::Mailbox;
 use super::metrics::RuntimeMetrics;
 use super::query::BoxedRead;
+use super::questions::Listeners;
 use super::repairer::{RepairNews, Repairer};
 use super::requests::Requests;
 use super::standing::StandingConfirmation;
@@ -76,17 +77,16 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) standing: StandingConfirmation,
     /// Set after the start, because the transport is made from a handle, which it keeps.
     pub(super) transport: OnceLock<Weak<dyn Transport>>,
+    pub(super) listeners: Listeners,
     pub(super) history_file: OnceLock<HistoryFile>,
 }
 
 impl<M: StateMachine> Shared<M> {
-    /// Publishes to the receivers of `earlier`, if there is one.
     pub(super) fn new(
         config: RuntimeConfig,
         metrics: RuntimeMetrics,
         consensus_runtime: runtime::Handle,
         replica: &Replica,
-        earlier: Option<&Self>,
     ) -> Self {
         Self {
             consensus_runtime,
@@ -109,11 +109,11 @@ impl<M: StateMachine> Shared<M> {
             repairer: None,
             failure: Failure::new,
             disk_name: DISK_NAME,
-            status: publish(earlier.map(|it| &it.status), replica.status()),
+            status: watch::Sender::new(replica.status()),
             term: replica.status().role.term.0.into(),
-            role: publish(earlier.map(|it| &it.role), replica.status().role),
+            role: watch::Sender::new(replica.status().role),
             current_role: ReadMostly::new(replica.status().role),
-            readiness: publish(earlier.map(|it| &it.readiness), replica.readiness()),
+            readiness: watch::Sender::new(replica.readiness()),
             stopped: watch::Sender::new(None),
             failed_read: watch::Sender::new(None),
             is_quarantined: replica.node().is_quarantined().into(),
@@ -121,6 +121,7 @@ impl<M: StateMachine> Shared<M> {
             holds_notices: false.into(),
             standing: StandingConfirmation::default(),
             transport: OnceLock::new(),
+            listeners: Listeners::default(),
             history_file: OnceLock::new(),
         }
     }
@@ -210,11 +211,4 @@ impl<M: StateMachine> Shared<M> {
         self.tell_repair(RepairEvent::EntryDamaged { entry, load });
         true
     }
-}
-
-/// Publishes a first value, to the receivers of `earlier` if there is one.
-fn publish<T>(earlier: Option<&watch::Sender<T>>, value: T) -> watch::Sender<T> {
-    let Some(sender) = earlier else { return watch::Sender::new(value) };
-    sender.send_replace(value);
-    sender.clone()
 }

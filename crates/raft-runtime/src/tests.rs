@@ -158,14 +158,14 @@ async fn stopped(running: &Running<Journal>) -> StopReason {
 }
 
 #[tokio::test]
-async fn a_brief_read_uses_an_idle_state_machine_but_never_a_failed_one() {
+async fn a_shared_read_uses_an_idle_state_machine_but_never_a_failed_one() {
     let running = start_one(1, 1, &Wires::default(), RuntimeConfig::default(), MemoryLog::new());
     let handle = running.handle();
     let read = |journal: &Journal| (journal.commands.len(), std::thread::current().id());
     handle.propose(vec![1]).await.expect("it leads");
     let on_this_thread = async {
         loop {
-            let (commands, thread) = handle.read_local_briefly(read).await.expect("it runs");
+            let (commands, thread) = handle.read_shared(read).await.expect("it runs");
             assert_eq!(commands, 1);
             if thread == std::thread::current().id() {
                 break;
@@ -176,7 +176,7 @@ async fn a_brief_read_uses_an_idle_state_machine_but_never_a_failed_one() {
     tokio::time::timeout(PATIENCE, on_this_thread).await.expect("the apply thread becomes idle");
     handle.propose(BAD_COMMAND.to_vec()).await.expect_err("it stops the member");
     stopped(&running).await;
-    assert_eq!(handle.read_local_briefly(read).await, Err(ReadError::Stopped));
+    assert_eq!(handle.read_shared(read).await, Err(ReadError::Stopped));
 }
 
 #[tokio::test]

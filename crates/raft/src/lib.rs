@@ -163,8 +163,6 @@ pub use lease::{LeaseConflict, LeaseReads};
 pub use message::{AppendResult, Envelope, Message, Proposal};
 pub use node::Node;
 pub use outcome::{DropReason, ProposalEnd, ProposalOutcome, ReadEnd, ReadFailure, ReadOutcome};
-#[expect(deprecated, reason = "programs written before the new name")]
-pub use ready::RoleChange;
 pub use ready::{
     HandOut, Load, PeerProgress, Persist, ProgressState, Ready, Role, RoleStatus, Status, StepDown,
 };

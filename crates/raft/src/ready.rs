@@ -136,10 +136,6 @@ pub struct RoleStatus {
     pub leader: Option<NodeId>,
 }
 
-/// The earlier name of [`RoleStatus`].
-#[deprecated(note = "renamed to `RoleStatus`")]
-pub type RoleChange = RoleStatus;
-
 /// Why a member stopped leading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StepDown {

@@ -9,30 +9,8 @@ use crate::registry::{Registry, Writable};
 use crate::rows::{Item, Row};
 use crate::types::{Check, Health, Node, Service, Stored};
 
-/// An instance of a service, with everything that decides whether clients should use it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Instance {
-    /// Its node.
-    pub node: Stored<Node>,
-    /// The instance.
-    pub service: Stored<Service>,
-    /// The checks of the node, then its own.
-    pub checks: Vec<Stored<Check>>,
-}
-
-impl Instance {
-    /// The worst result of its checks.
-    pub fn health(&self) -> Health {
-        self.checks.iter().map(|check| check.health).max().unwrap_or(Health::Passing)
-    }
-
-    /// The address of the service, or else of its node.
-    pub fn address(&self) -> &str {
-        if self.service.address.is_empty() { &self.node.address } else { &self.service.address }
-    }
-}
-
-/// As [`Instance`], but all services of a node share the list of its checks.
+/// An instance of a service, with everything that decides whether clients should use it. All
+/// services of a node share the list of its checks.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Placement {
@@ -100,17 +78,6 @@ impl Registry {
     /// The checks of one node or of all, ordered by node and ID.
     pub fn checks(&self, node: Option<&str>) -> Vec<Stored<Check>> {
         self.rows.items(Table::Checks.name(node.as_slice()))
-    }
-
-    /// The instances of one service or of all, ordered by service name, node and ID. Each repeats
-    /// the checks of its node; [`placements`](Self::placements) avoids that.
-    pub fn instances(&self, name: Option<&str>) -> Vec<Instance> {
-        let instance = |it: Placement| Instance {
-            checks: it.checks().cloned().collect(),
-            node: it.node,
-            service: it.service,
-        };
-        self.placements(name).into_iter().map(instance).collect()
     }
 
     /// The instances of one service or of all, ordered by service name, node and ID.

@@ -29,7 +29,6 @@
 
 mod catalog;
 mod command;
-mod compat;
 mod keys;
 mod names;
 mod recent;
@@ -45,7 +44,7 @@ mod tests;
 mod timers;
 mod types;
 
-pub use catalog::{Instance, Placement};
+pub use catalog::Placement;
 pub use command::{Command, DecodeError, Failure, Operation, Outcome, Verb};
 pub use names::NAME_BYTES_MAX;
 pub use recent::ServiceChange;

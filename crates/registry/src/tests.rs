@@ -177,17 +177,24 @@ fn restoring(registry: &Registry) -> Vec<Command> {
 }
 
 #[test]
-#[allow(deprecated)]
-fn a_snapshot_read_row_by_row_equals_one_decoded_whole() {
+fn a_large_snapshot_is_restored_in_parts() {
     let mut source = registry();
     for number in 0..60 {
         let value = vec![7; if number == 30 { 400_000 } else { number * 997 }];
         let large = Entry { value, ..entry(&format!("k{number}"), "") };
         run(&mut source, [Operation::Key(Verb::Set, large)]).unwrap();
     }
-    let whole = Snapshot::decode(&source.snapshot().encode()).unwrap().into_commands("r");
-    assert!(whole.len() > 8);
-    assert_eq!(restoring(&source), whole);
+    let commands = restoring(&source);
+    assert!(commands.len() > 8);
+    let mut staged = Vec::new();
+    for command in commands {
+        if let Command::Stage { rows, .. } = command {
+            let bytes: usize = rows.iter().map(|row| crate::command::encode(row).len()).sum();
+            assert!(rows.len() == 1 || bytes <= crate::restore::PART_BYTES_MAX);
+            staged.extend(rows);
+        }
+    }
+    assert_eq!(staged, source.snapshot().0);
 }
 
 #[test]
@@ -217,7 +224,7 @@ fn a_restore_is_whole_or_has_no_effect() {
     assert!(target.entry("old").is_some() && target.entry("lock").is_none());
     target.apply(TERM, commands[1].clone()).0.unwrap();
     assert!(target.entry("old").is_none() && target.entry("lock").unwrap().modify_index > index);
-    assert_eq!(target.instances(Some("web")).len(), 1);
+    assert_eq!(target.placements(Some("web")).len(), 1);
 }
 
 #[test]
@@ -366,7 +373,7 @@ fn fuzz_registry_snapshots() {
         for command in commands.into_iter().chain(later) {
             let (_, changes) = target.apply(TERM, command);
             target.mirrored(&changes);
-            target.instances(None);
+            target.placements(None);
             Deadlines::new(&target, TERM, 0).due(1001);
         }
         true

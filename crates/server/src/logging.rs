@@ -60,9 +60,7 @@ pub(crate) fn start_logging(options: &LogOptions) -> Result<(), LogFileError> {
 
 fn filter(level: tracing::Level) -> EnvFilter {
     let directives = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
-    EnvFilter::builder()
-        .with_default_directive(level.into())
-        .parse_lossy(with_moved_targets(&directives))
+    EnvFilter::builder().with_default_directive(level.into()).parse_lossy(directives)
 }
 
 /// Changes the level of the running log.
@@ -95,79 +93,10 @@ fn open(outputs: &[LogOutput]) -> Result<BoxMakeWriter, LogFileError> {
     Ok(all)
 }
 
-/// A module or crate that has a new name, or whose parts went to another crate.
-struct Move {
-    from: &'static str,
-    to: &'static str,
-}
-
-/// Filters that were written for a release keep working. The moves have the order in which they were
-/// made, but of two with the same destination, the more specific one comes first.
-const MOVES: &[Move] = &[
-    Move { from: "quorate_server", to: "quorate_node" },
-    Move { from: "quorate_server", to: "quorate_api" },
-    Move { from: "quorate_server", to: "quorate_raft_node" },
-    Move { from: "quorate_server::member", to: "quorate_member" },
-    Move { from: "quorate_server::config", to: "quorate_member::config" },
-    Move { from: "quorate_server::client", to: "quorate_client" },
-    Move { from: "quorate_node", to: "quorate_net" },
-    Move { from: "quorate_node::runtime", to: "quorate_runtime" },
-    Move { from: "quorate_api::etcd", to: "quorate_service" },
-    Move { from: "quorate_api", to: "quorate_service" },
-    Move { from: "quorate_consul", to: "quorate_agent" },
-    Move { from: "quorate_agent", to: "quorate_consul_agent" },
-    Move { from: "quorate_link", to: "quorate_consul_link" },
-    Move { from: "quorate_member", to: "quorate_store_member" },
-    Move { from: "quorate_runtime", to: "quorate_raft_runtime" },
-    Move { from: "quorate_service", to: "quorate_store_service" },
-];
-
-/// Repeats each filter for the places to which its code has moved.
-fn with_moved_targets(directives: &str) -> String {
-    let mut all =
-        Vec::from_iter(directives.split(',').map(|directive| directive.trim().to_owned()));
-    for moved in MOVES {
-        // The last filter for a target wins. So a copy must replace neither a filter that was written,
-        // nor the copy of a more specific one.
-        let mut originals = Vec::from_iter(all.iter().rev().cloned());
-        originals.sort_by_key(|directive| std::cmp::Reverse(target_of(directive).len()));
-        for copy in originals.iter().filter_map(|directive| moved.copy(directive)) {
-            if !all.iter().any(|other| selector_of(other) == selector_of(&copy)) {
-                all.push(copy);
-            }
-        }
-    }
-    all.join(",")
-}
-
-impl Move {
-    /// The same filter for the new place, unless it concerns neither place, or both.
-    fn copy(&self, directive: &str) -> Option<String> {
-        let target = target_of(directive);
-        // A filter matches every target that begins with its own.
-        if self.to.starts_with(target) {
-            return None;
-        }
-        let inner =
-            if self.from.starts_with(target) { "" } else { target.strip_prefix(self.from)? };
-        Some(format!("{}{inner}{}", self.to, &directive[target.len()..]))
-    }
-}
-
-fn target_of(directive: &str) -> &str {
-    &directive[..directive.find(['[', '=']).unwrap_or(directive.len())]
-}
-
-/// The target with its spans, but without the level.
-fn selector_of(directive: &str) -> &str {
-    directive.rfind(']').map_or_else(|| target_of(directive), |end| &directive[..=end])
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::Write;
 
-    use tracing_subscriber::filter::Targets;
     use tracing_subscriber::fmt::MakeWriter;
 
     use super::*;
@@ -184,40 +113,5 @@ mod tests {
         let nowhere = LogOutput::File(directory.path().join("no/such/file"));
         let refused = open(&[nowhere]).err().unwrap().to_string();
         assert!(refused.starts_with("--log-outputs: cannot append to "), "{refused}");
-    }
-
-    #[test]
-    fn a_broad_filter_overrides_no_specific_one() {
-        for (written, target) in [
-            ("quorate_link=debug,quorate=info", "quorate_consul_link"),
-            ("quorate=info,quorate_raft_runtime=debug", "quorate_raft_runtime"),
-            ("quorate_consul_agent=debug,quorate_consul=info", "quorate_consul_agent"),
-            ("quorate_api=warn,quorate_api::etcd=debug", "quorate_store_service"),
-            ("quorate_link=info,quorate_link=debug", "quorate_consul_link"),
-            ("quorate_server=info,quorate_member=debug", "quorate_store_member"),
-        ] {
-            let filter: Targets = with_moved_targets(written).parse().unwrap();
-            assert!(filter.would_enable(target, &tracing::Level::DEBUG), "{written}");
-        }
-    }
-
-    #[test]
-    fn a_filter_follows_its_code_to_other_crates() {
-        for (written, moved) in [
-            ("info, quorate_server::runtime=debug", "quorate_raft_runtime=debug"),
-            ("quorate_server=debug", "quorate_store_member=debug"),
-            ("quorate_server::member::scrub", "quorate_store_member::scrub"),
-            ("quorate_member::scrub=trace", "quorate_store_member::scrub=trace"),
-            ("quorate_agent=off", "quorate_consul_agent=off"),
-            ("quorate_link=debug", "quorate_consul_link=debug"),
-            ("quorate_api=debug", "quorate_store_service=debug"),
-        ] {
-            let all = with_moved_targets(written);
-            assert!(all.split(',').any(|directive| directive == moved), "{all}");
-        }
-        assert!(!with_moved_targets("quorate_server::dev=off").contains("member"));
-        for unchanged in ["", "info,h2=off"] {
-            assert_eq!(with_moved_targets(unchanged), unchanged);
-        }
     }
 }

@@ -9,7 +9,9 @@ use quorate_store_group::identity::{Incarnation, cluster_id};
 use quorate_store_group::runtime::StopReason;
 use quorate_store_group::url::Url;
 use quorate_store_member::connections::{ConnectionLimit, PingIntervals, Security, accept};
-use quorate_store_member::{DataDirectory, StartError, stop_requested, survive_file_size_limit};
+use quorate_store_member::{
+    DataDirectory, StartError, describe_stop, stop_requested, survive_file_size_limit,
+};
 use tokio::net::TcpListener;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
@@ -64,6 +66,8 @@ async fn serve(node: &RaftNode, listener: TcpListener) {
             }
         }
         signal = stop_requested() => tracing::info!(signal, "stopping"),
-        reason = node.running().stopped() => tracing::error!(%reason, "node stopped"),
+        reason = node.running().handle().stopped() => {
+            tracing::error!(reason = %describe_stop(&reason), "node stopped");
+        }
     }
 }

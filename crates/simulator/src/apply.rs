@@ -5,7 +5,7 @@ use quorate_raft::{Entry, LogIndex, NodeId};
 use quorate_replica::{Event, StateMachine};
 
 use crate::checkers::Verdict;
-use crate::counters::{Counter, RepairCounter};
+use crate::counters::Counter;
 use crate::member::{ApplyItem, Input};
 use crate::schedule::{Place, Task};
 use crate::simulation::Simulation;
@@ -119,7 +119,7 @@ impl<W: Workload> Simulation<W> {
             return Err(stopped(place, "apply an entry", error));
         }
         self.note(format_args!("{} restarts: {error}", self.id_of(place)));
-        self.counters.count_repair(RepairCounter::AppliesFailed);
+        self.counters.count(Counter::AppliesFailed);
         self.members[place].wounds.failed_apply = true;
         self.restart(place, Death::Kill);
         Ok(())
@@ -187,7 +187,7 @@ impl<W: Workload> Simulation<W> {
             if !self.is_covered(place, &error) {
                 self.failed_read.get_or_insert(stopped(place, "read", &error));
             }
-            self.counters.count_repair(RepairCounter::ReadsFailed);
+            self.counters.count(Counter::ReadsMetDamage);
             self.finish(operation, Outcome::Failed, None);
         }
         self.schedule_background(place);

@@ -5,6 +5,7 @@ use std::fmt;
 
 /// What a counter measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum CounterKind {
     /// The amount of simulated work.
     Work,
@@ -18,6 +19,7 @@ macro_rules! counters {
     ($($kind:ident $name:ident $text:literal,)*) => {
         /// The counters, in the order of the summary.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[non_exhaustive]
         pub enum Counter {
             $(#[doc = $text] $name,)*
         }
@@ -183,71 +185,55 @@ counters! {
     Path DamageHarmless "damaged sectors that were unused, or had a second copy",
     Path DisksRepaired "damaged states replaced, rebuilt or replayed",
     Path ReinstatedLeaders "leaders that had lost a disk before",
-}
-
-macro_rules! repair_counters {
-    ($($name:ident $text:literal,)*) => {
-        /// The counters of damage and repairs. [`Counter`] is released, and cannot grow.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(crate) enum RepairCounter {
-            $($name,)*
-        }
-
-        const REPAIR_NAMES: &[&str] = &[$($text,)*];
-    };
-}
-
-repair_counters! {
-    RunningDamaged "damage: to running members",
-    SeveralDamaged "damage: to several members at once",
-    AllDamaged "damage: to all members at once",
-    LogEndsDamaged "damage: at the end of a log",
-    SegmentsShortened "damage: segments shortened",
-    SegmentsRemoved "damage: segments removed",
-    StoresRemoved "damage: stores removed",
-    LastCopiesSpared "damage: withheld, to spare a last copy",
-    PowerFailuresOfAll "damage: after a power failure of all members",
-    MembersKeptDown "damage: while a member stays down",
-    CrashesInStarts "repair: crashes during a start",
-    CrashesInMending "repair: crashes during the work of a mender",
-    CrashesInFetches "repair: crashes while a state was being fetched",
-    DebtsOfCrashes "repair: debts after a torn batch",
-    DebtsOfDamage "repair: debts after damage",
-    DebtsPaid "repair: debts paid by copies, under a leader",
-    DebtsPaidWithoutLeader "repair: debts paid by copies, without a leader",
-    DebtsOvertaken "repair: debts ended by other entries, or by a state",
-    DebtsForgiven "repair: debts of which no member had a copy",
-    DebtsWaited "repair: debts that waited for a member",
-    StatesFetchedForDebts "repair: states fetched for a debt",
-    HolesMended "repair: damaged entries overwritten by a copy",
-    HolesCovered "repair: damaged entries compacted",
-    HolesOwed "repair: restarts for a damaged entry without a copy",
-    StatesFetchedForHoles "repair: states fetched for a damaged entry",
-    Loans "repair: loans of intact stores",
-    LoansOfDamagedStores "repair: loans of damaged stores",
-    StatesRebuilt "repair: states rebuilt while in use",
-    UnloadedStatesRebuilt "repair: states rebuilt that could not be loaded",
-    StatesReplayed "repair: states made again from the log",
-    StatesFetchedForStores "repair: states fetched for a damaged store",
-    StartsWithoutState "repair: starts without a state",
-    LogsLost "repair: logs whose end was unknown, as lost disks",
-    ReadsFailed "repair: reads that met damage",
-    AppliesFailed "repair: entries that met damage",
-    FlushesDelayed "repair: flushes that met damage",
-    SnapshotsFailed "repair: snapshots that met damage",
-    ServedWithoutOne "repair: clusters that served while a member stayed down",
+    Fault RunningDamaged "damage: to running members",
+    Fault SeveralDamaged "damage: to several members at once",
+    Fault AllDamaged "damage: to all members at once",
+    Fault LogEndsDamaged "damage: at the end of a log",
+    Fault SegmentsShortened "damage: segments shortened",
+    Fault SegmentsRemoved "damage: segments removed",
+    Fault StoresRemoved "damage: stores removed",
+    Fault LastCopiesSpared "damage: withheld, to spare a last copy",
+    Fault PowerFailuresOfAll "damage: after a power failure of all members",
+    Fault MembersKeptDown "damage: while a member stays down",
+    Path CrashesInStarts "repair: crashes during a start",
+    Path CrashesInMending "repair: crashes during the work of a mender",
+    Path CrashesInFetches "repair: crashes while a state was being fetched",
+    Path DebtsOfCrashes "repair: debts after a torn batch",
+    Path DebtsOfDamage "repair: debts after damage",
+    Path DebtsPaid "repair: debts paid by copies, under a leader",
+    Path DebtsPaidWithoutLeader "repair: debts paid by copies, without a leader",
+    Path DebtsOvertaken "repair: debts ended by other entries, or by a state",
+    Path DebtsForgiven "repair: debts of which no member had a copy",
+    Path DebtsWaited "repair: debts that waited for a member",
+    Path StatesFetchedForDebts "repair: states fetched for a debt",
+    Path HolesMended "repair: damaged entries overwritten by a copy",
+    Path HolesCovered "repair: damaged entries compacted",
+    Path HolesOwed "repair: restarts for a damaged entry without a copy",
+    Path StatesFetchedForHoles "repair: states fetched for a damaged entry",
+    Path Loans "repair: loans of intact stores",
+    Path LoansOfDamagedStores "repair: loans of damaged stores",
+    Path StatesRebuilt "repair: states rebuilt while in use",
+    Path UnloadedStatesRebuilt "repair: states rebuilt that could not be loaded",
+    Path StatesReplayed "repair: states made again from the log",
+    Path StatesFetchedForStores "repair: states fetched for a damaged store",
+    Path StartsWithoutState "repair: starts without a state",
+    Path LogsLost "repair: logs whose end was unknown, as lost disks",
+    Path ReadsMetDamage "repair: reads that met damage",
+    Path AppliesFailed "repair: entries that met damage",
+    Path FlushesDelayed "repair: flushes that met damage",
+    Path SnapshotsFailed "repair: snapshots that met damage",
+    Path ServedWithoutOne "repair: clusters that served while a member stayed down",
 }
 
 /// The values of all counters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counters {
     values: Vec<u64>,
-    repairs: Vec<u64>,
 }
 
 impl Default for Counters {
     fn default() -> Self {
-        Self { values: vec![0; Counter::ALL.len()], repairs: vec![0; REPAIR_NAMES.len()] }
+        Self { values: vec![0; Counter::ALL.len()] }
     }
 }
 
@@ -267,19 +253,9 @@ impl Counters {
         self.values[counter as usize]
     }
 
-    pub(crate) fn count_repair(&mut self, counter: RepairCounter) {
-        self.repairs[counter as usize] += 1;
-    }
-
-    /// The counters of damage and repairs, with their names in the summary. Both may change.
-    pub fn repairs(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        REPAIR_NAMES.iter().copied().zip(self.repairs.iter().copied())
-    }
-
     /// Adds the counters of another run.
     pub fn merge(&mut self, other: &Self) {
-        let mine = self.values.iter_mut().chain(&mut self.repairs);
-        for (mine, theirs) in mine.zip(other.values.iter().chain(&other.repairs)) {
+        for (mine, theirs) in self.values.iter_mut().zip(&other.values) {
             *mine += theirs;
         }
     }
@@ -298,7 +274,7 @@ impl fmt::Display for Counters {
         for &counter in Counter::ALL {
             writeln!(f, "  {:>12}  {}", self.value(counter), counter.name())?;
         }
-        self.repairs().try_for_each(|(name, value)| writeln!(f, "  {value:>12}  {name}"))
+        Ok(())
     }
 }
 

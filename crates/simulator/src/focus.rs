@@ -7,6 +7,7 @@ use crate::options::{FaultKind, Options};
 
 /// A rare situation that every seed should reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Focus {
     /// Leaders replicate only with heartbeats, and often send snapshots.
     Heartbeats,

@@ -19,7 +19,9 @@ use quorate_kv::{
 };
 use quorate_raft::{EntryId, NodeId};
 use quorate_replica::{Readiness, StateMachine};
-use quorate_store_machine::{Command as DatabaseCommand, MachineError, MemberAttributes};
+use quorate_store_machine::{
+    Command as DatabaseCommand, MachineError, MemberAttributes, Publication,
+};
 
 use crate::counters::{Counter, Counters};
 use crate::focus::Focus;
@@ -320,7 +322,9 @@ impl KvWorkload {
             }
             KvOperation::Expire(request) => Command::LeaseExpire(request.clone()),
             KvOperation::Publish(member, name) => {
-                return Some(DatabaseCommand::PublishMember(attributes_of(*member, name)));
+                let attributes = attributes_of(*member, name);
+                let publication = Publication { attributes, ..Publication::default() };
+                return Some(DatabaseCommand::PublishMember(publication));
             }
             _ => return None,
         }))

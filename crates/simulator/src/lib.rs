@@ -35,7 +35,6 @@ mod apply;
 mod beside;
 mod checkers;
 mod clients;
-mod compat;
 mod copies;
 mod counters;
 mod damage;
@@ -72,7 +71,6 @@ mod transfer;
 mod violation;
 mod workload;
 
-pub use compat::*;
 pub use copies::{CopyRule, run_copies_seed};
 pub use counters::{Counter, CounterKind, Counters};
 pub use explore::{Bounds, BoundsError, Change, Exploration, MEMBERS_MAX, Scope, Start, explore};

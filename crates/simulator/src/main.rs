@@ -194,10 +194,8 @@ impl Totals {
 
     fn conclude(&self, seconds: f64) -> bool {
         say(&self.counters);
-        let repairs = self.counters.repairs().filter(|(_, value)| *value == 0);
-        let names = self.counters.never_reached().into_iter().map(Counter::name);
-        for name in names.chain(repairs.map(|(name, _)| name)) {
-            say(format_args!("never reached: {name}\n"));
+        for counter in self.counters.never_reached() {
+            say(format_args!("never reached: {}\n", counter.name()));
         }
         self.summarize(seconds)
     }

@@ -127,6 +127,7 @@ pub struct HostOptions {
 
 /// A kind of fault that occurs now and then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum FaultKind {
     /// A partition of the network, for a while.
     Partition,

@@ -18,6 +18,7 @@ use crate::violation::Violation;
 /// The result of [`run_pilot_seed`](crate::run_pilot_seed),
 /// [`run_founding_seed`](crate::run_founding_seed) and [`run_copies_seed`](crate::run_copies_seed).
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct PilotReport {
     /// The violation and the trace. Its counters have only the seed and its duration.
     pub report: Report,

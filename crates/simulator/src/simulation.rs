@@ -76,6 +76,7 @@ pub struct Simulation<W: Workload> {
 
 /// The result of a run. Its text has the recorded trace, then the violation with its seed.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Report {
     /// The seed.
     pub seed: u64,

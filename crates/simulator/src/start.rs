@@ -11,7 +11,7 @@ use quorate_replica::{Event, Host, HostConfig, Replica, ReplicaConfig, StateMach
 use quorate_wal::{LogStart, StartedLog, Wal, WalError};
 
 use crate::checkers::{Salvaged, Verdict};
-use crate::counters::{Counter, RepairCounter};
+use crate::counters::Counter;
 use crate::focus::Focus;
 use crate::member::{Input, Life, REINSTATEMENT, is_reborn};
 use crate::membership::promoted;
@@ -79,7 +79,7 @@ impl<W: Workload> Simulation<W> {
             Checker::Recovery.require(self.members[place].wounds.in_log > 0, || {
                 format!("{id} does not find the end of an intact log")
             })?;
-            self.counters.count_repair(RepairCounter::LogsLost);
+            self.counters.count(Counter::LogsLost);
             self.lose_disk(place)?;
             return self.start(place);
         };
@@ -185,9 +185,9 @@ impl<W: Workload> Simulation<W> {
         Checker::Recovery.require(is_explained, || format!("{id} finds {problem:?}"))?;
         self.note(format_args!("{id} finds {problem:?}, and votes by {}", found.end()));
         if found.end() > recovered.last_id() {
-            self.counters.count_repair(match is_damaged {
-                true => RepairCounter::DebtsOfDamage,
-                false => RepairCounter::DebtsOfCrashes,
+            self.counters.count(match is_damaged {
+                true => Counter::DebtsOfDamage,
+                false => Counter::DebtsOfCrashes,
             });
         }
         let entries = &Self::read_log(place, wal, recovered)?;
@@ -208,12 +208,12 @@ impl<W: Workload> Simulation<W> {
         }
         if found.lacks_state() {
             self.note(format_args!("{id} lacks its state"));
-            self.counters.count_repair(RepairCounter::StartsWithoutState);
+            self.counters.count(Counter::StartsWithoutState);
             self.checkers.started_without_state(place, base.index);
             return Ok(());
         }
         if found.replays() {
-            self.counters.count_repair(RepairCounter::StatesReplayed);
+            self.counters.count(Counter::StatesReplayed);
         }
         Checker::StorePosition.require(index >= base.index, || {
             format!("{id} has a state of {index}, its log is {base}")

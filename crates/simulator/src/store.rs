@@ -8,7 +8,7 @@ use quorate_replica::{Event, JobTicket, Next, StateMachine, StoreWork};
 
 use crate::apply::check_invariant;
 use crate::checkers::{Origin, Verdict};
-use crate::counters::{Counter, RepairCounter};
+use crate::counters::Counter;
 use crate::member::{Input, JobKind, StagedOf, StoreJob};
 use crate::places::first_id_of;
 use crate::schedule::{Place, Task};
@@ -115,7 +115,7 @@ impl<W: Workload> Simulation<W> {
                     self.push_input(place, Input::Event(event));
                 } else {
                     self.note(format_args!("{id} delays its flush of {}", at.last));
-                    self.counters.count_repair(RepairCounter::FlushesDelayed);
+                    self.counters.count(Counter::FlushesDelayed);
                 }
             }
             JobKind::Background(ticket) => {

@@ -1,10 +1,6 @@
 #![doc = include_str!("../README.md")]
 #![warn(missing_docs)]
 
-#[macro_use]
-mod delegate;
-
-mod compat;
 pub mod metrics;
 mod proto;
 pub mod runtime;

@@ -122,7 +122,6 @@ impl Alarms {
     }
 
     /// Checks that the alarms allow a change, which may add data.
-    #[doc(hidden)]
     pub fn check_change(&self, adds: bool) -> Result<(), KvError> {
         if self.has(AlarmKind::Corrupt) {
             return Err(KvError::Corrupt);

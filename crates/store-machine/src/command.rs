@@ -45,7 +45,7 @@ pub enum Command {
     /// expired leases, which only members propose.
     Kv(StoreCommand),
     /// Replaces the attributes of a member. Each member sends this after its start.
-    PublishMember(MemberAttributes),
+    PublishMember(Publication),
     /// Changes the store, if the author may do that.
     KvAs {
         /// The author.
@@ -73,6 +73,13 @@ pub enum Command {
     Token(Token),
     /// Changes the registry. The API that proposes it has checked the permissions.
     Registry(quorate_registry::Command),
+    /// Takes a step of [following etcd](crate::follow), if the author is `root`.
+    Follow {
+        /// The author.
+        author: Author,
+        /// An encoded [`Step`](crate::follow::Step). A malformed one is refused, and stops no member.
+        step: Vec<u8>,
+    },
 }
 
 /// A token of a user. Only its digest is replicated, so what is on the disks cannot be used to sign
@@ -99,8 +106,7 @@ pub struct MemberAttributes {
     pub client_urls: Vec<String>,
 }
 
-/// A [`Command::PublishMember`] as it is in the log: the attributes, and the formats that the
-/// member's program supports, which programs of level 0 ignore.
+/// What a member publishes: its attributes, and the formats that its program supports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Publication {
     /// The attributes.
@@ -125,26 +131,6 @@ fn is_false(value: &bool) -> bool {
     !value
 }
 
-impl Publication {
-    /// Encodes the command for the log.
-    pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = vec![KIND_PUBLISH_MEMBER];
-        serde_json::to_writer(&mut bytes, self)
-            .expect("strings and numbers always have a JSON form, and a Vec takes it");
-        bytes
-    }
-
-    /// Decodes a [`Command::PublishMember`].
-    ///
-    /// # Errors
-    /// The command is malformed, or of another kind.
-    pub(super) fn decode(command: &[u8]) -> Result<Self, CommandError> {
-        let content =
-            command.strip_prefix(&[KIND_PUBLISH_MEMBER]).ok_or(CommandError::Malformed)?;
-        serde_json::from_slice(content).map_err(|_| CommandError::Malformed)
-    }
-}
-
 const KIND_KV: u8 = 1;
 const KIND_PUBLISH_MEMBER: u8 = 2;
 const KIND_KV_AS: u8 = 3;
@@ -152,8 +138,7 @@ const KIND_AUTH: u8 = 4;
 const KIND_ALARM: u8 = 5;
 const KIND_TOKEN: u8 = 6;
 const KIND_REGISTRY: u8 = 7;
-/// Not a [`Command`], because that released type cannot gain a variant.
-pub(super) const KIND_FOLLOW: u8 = 8;
+const KIND_FOLLOW: u8 = 8;
 /// Kinds are only added, so this is also the version of the format.
 const KIND_MAX: u8 = KIND_FOLLOW;
 
@@ -179,6 +164,7 @@ impl Command {
                 USERS_LEVEL
             }
             Self::Registry(_) => REGISTRY_LEVEL,
+            Self::Follow { .. } => FOLLOW_LEVEL,
         }
     }
 
@@ -190,9 +176,11 @@ impl Command {
                 command.encode(&mut bytes);
                 bytes
             }
-            Self::PublishMember(attributes) => {
-                let attributes = attributes.clone();
-                Publication { attributes, ..Publication::default() }.encode()
+            Self::PublishMember(publication) => {
+                let mut bytes = vec![KIND_PUBLISH_MEMBER];
+                serde_json::to_writer(&mut bytes, publication)
+                    .expect("strings and numbers always have a JSON form, and a Vec takes it");
+                bytes
             }
             Self::KvAs { author, command } => {
                 let mut bytes = vec![KIND_KV_AS];
@@ -217,6 +205,12 @@ impl Command {
                 bytes
             }
             Self::Registry(command) => [vec![KIND_REGISTRY], command.encode()].concat(),
+            Self::Follow { author, step } => {
+                let mut bytes = vec![KIND_FOLLOW];
+                author.encode(&mut bytes);
+                bytes.extend_from_slice(step);
+                bytes
+            }
             Self::Token(Token { requester, digest }) => {
                 let mut bytes = vec![KIND_TOKEN];
                 requester.encode(&mut bytes);
@@ -244,8 +238,9 @@ impl Command {
             Some((&KIND_KV, command)) => {
                 StoreCommand::decode(command).map(Self::Kv).map_err(kv_command_error)
             }
-            Some((&KIND_PUBLISH_MEMBER, _)) => Publication::decode(bytes)
-                .map(|published| Self::PublishMember(published.attributes)),
+            Some((&KIND_PUBLISH_MEMBER, json)) => serde_json::from_slice(json)
+                .map(Self::PublishMember)
+                .map_err(|_| CommandError::Malformed),
             Some((&KIND_KV_AS, bytes)) => {
                 let (author, command) = Author::decode(bytes)?;
                 let command = StoreCommand::decode(command).map_err(kv_command_error)?;
@@ -279,6 +274,10 @@ impl Command {
                 }
                 Err(DecodeError::Malformed) => Err(CommandError::Malformed),
             },
+            Some((&KIND_FOLLOW, bytes)) => {
+                let (author, step) = Author::decode(bytes)?;
+                Ok(Self::Follow { author, step: step.to_vec() })
+            }
             Some((&kind, _)) if kind > KIND_MAX => {
                 Err(CommandError::Newer { found: kind, known: KIND_MAX })
             }

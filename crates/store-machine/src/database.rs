@@ -18,7 +18,6 @@ use quorate_store::{
 
 use super::alarms::{Alarm, Alarms};
 use super::author::Author;
-use super::command::KIND_FOLLOW;
 use super::command::{Command, MemberAttributes, Publication};
 use super::error::MachineError;
 use super::fingerprints::{Checksums, Fingerprints};
@@ -410,9 +409,6 @@ impl<H: Hooks> StateMachine for Database<H> {
         _request: RequestId,
         command: &[u8],
     ) -> Result<Self::Response, MachineError> {
-        if let [KIND_FOLLOW, content @ ..] = command {
-            return Ok(self.apply_follow(entry, content)?.into());
-        }
         let result = match Command::decode(command)? {
             Command::Kv(command) => {
                 let is_own = matches!(command, StoreCommand::LeaseExpire(_));
@@ -421,8 +417,9 @@ impl<H: Hooks> StateMachine for Database<H> {
             }
             Command::KvAs { author, command } => self.apply_kv(entry, &author, command)?,
             Command::Registry(command) => self.apply_registry(entry, command)?,
-            Command::PublishMember(_) => {
-                self.members.publish(Publication::decode(command)?, command);
+            Command::Follow { author, step } => self.apply_follow(entry, &author, &step)?,
+            Command::PublishMember(publication) => {
+                self.members.publish(publication, command);
                 self.raise_format_level();
                 self.members_changed = true;
                 Ok(Applied::MemberPublished)

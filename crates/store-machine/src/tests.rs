@@ -25,7 +25,7 @@ use quorate_store::{Identity, StoreConfig, StoreError, StoredKv};
 
 use super::{
     Alarms, Applied, Command, CommandError, Database, DatabaseConfig, Hooks, MachineError,
-    MemberAttributes, RangeQuery, TOKEN_DIGEST_BYTES, Token,
+    MemberAttributes, Publication, RangeQuery, TOKEN_DIGEST_BYTES, Token,
 };
 
 /// Hooks that note when they were called, each time with the store's revision.
@@ -141,11 +141,12 @@ fn compact(revision: i64) -> Command {
 }
 
 fn publish(name: &str) -> Command {
-    Command::PublishMember(MemberAttributes {
+    let attributes = MemberAttributes {
         member_id: u64::MAX,
         name: name.to_owned(),
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],
-    })
+    };
+    Command::PublishMember(Publication { attributes, ..Publication::default() })
 }
 
 fn apply(machine: &mut Machine, command: &Command) -> Result<Applied, KvError> {
@@ -547,8 +548,10 @@ fn a_rise_of_the_format_level_asks_for_one_flush() {
     };
     let publish_level = |machine: &mut Machine, member_id, format_level| {
         let attributes = MemberAttributes { member_id, name: "m".to_owned(), client_urls: vec![] };
-        let publication = super::Publication { attributes, format_level, asks_for_levels: false };
-        try_apply(machine, &publication.encode()).expect("known").expect("published");
+        let publication = Publication { attributes, format_level, asks_for_levels: false };
+        try_apply(machine, &Command::PublishMember(publication).encode())
+            .expect("known")
+            .expect("published");
     };
     let (_disk, mut machine) = fresh();
     machine.configured(&meta(0).configuration);

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_api::auth::{Authentication, JwtKeys, TokenKind};
+use quorate_store_service::auth::{Authentication, JwtKeys, TokenKind};
 
 use super::StartError;
 use crate::config::{AuthOptions, JwtOptions, TokenOptions};

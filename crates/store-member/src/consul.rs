@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use super::connections::ConnectionLimit;
 use super::ports::{self, KeptPorts};
 use super::{Run, StartError, consul_grpc};
-use crate::config::{MemberConfig, Url};
+use crate::config::{ServerConfig, Url};
 
 /// A node is critical after this many election timeouts without an answer to the leader. That ends
 /// its sessions, so a restart or a short pause must fit into it.
@@ -92,7 +92,7 @@ pub(super) struct ConsulApi {
 impl ConsulApi {
     /// Reads the settings and binds the ports for DNS and gRPC. Writes nothing.
     pub(super) async fn prepare(
-        config: &MemberConfig,
+        config: &ServerConfig,
         kept: &mut KeptPorts,
         doors: Option<Doors>,
     ) -> Result<Self, StartError> {
@@ -148,7 +148,7 @@ impl ConsulApi {
 /// Serves DNS and gRPC, and follows reloads.
 pub(super) fn serve(
     consul: &Arc<Consul>,
-    config: &MemberConfig,
+    config: &ServerConfig,
     ports: SidePorts,
     limit: &ConnectionLimit,
     spawner: &Spawner,

@@ -24,7 +24,7 @@ use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY};
 use super::ports::{Bound, KeptPorts};
 use super::serving::DRAIN_MS_MAX;
 use super::{DataDirectoryError, StartError, new_runtime, stop_requested, survive_file_size_limit};
-use crate::config::{MemberConfig, TlsOptions, TlsSide};
+use crate::config::{ServerConfig, TlsOptions, TlsSide};
 
 /// Consul's ports, without a member behind them.
 struct Lobby {
@@ -36,7 +36,7 @@ struct Lobby {
 }
 
 impl Lobby {
-    async fn open(config: &MemberConfig, links: &Links) -> Result<Self, StartError> {
+    async fn open(config: &ServerConfig, links: &Links) -> Result<Self, StartError> {
         survive_file_size_limit();
         let (mut config, mut kept) = (config.clone(), KeptPorts::default());
         (config.listen_peer_urls, config.listen_client_urls) = (Vec::new(), Vec::new());
@@ -60,7 +60,7 @@ impl Lobby {
                     Arc::clone(&consul),
                     port,
                     limit.clone(),
-                    (*config).clone(),
+                    config.clone(),
                     stopping.subscribe(),
                 )
                 .boxed(),
@@ -100,7 +100,7 @@ pub(crate) fn lock(directory: &Path) -> io::Result<File> {
 ///
 /// # Errors
 /// The agent did not start.
-pub fn run_agent(config: &MemberConfig, links: &Links) -> Result<(), StartError> {
+pub fn run_agent(config: &ServerConfig, links: &Links) -> Result<(), StartError> {
     new_runtime()?.block_on(async {
         let signal = stop_requested();
         let mut lobby = Lobby::open(config, links).await?;
@@ -123,7 +123,7 @@ pub fn run_agent(config: &MemberConfig, links: &Links) -> Result<(), StartError>
 ///
 /// # Errors
 /// It cannot listen, or write to its data directory.
-pub fn find_cluster(config: &MemberConfig, links: &Links) -> Result<Option<Admission>, StartError> {
+pub fn find_cluster(config: &ServerConfig, links: &Links) -> Result<Option<Admission>, StartError> {
     let links = &mut links.clone();
     if let Ok(superseded) = super::superseded(config.directories())
         && superseded.is_deliberate()
@@ -157,7 +157,7 @@ pub fn find_cluster(config: &MemberConfig, links: &Links) -> Result<Option<Admis
 ///
 /// # Errors
 /// The disk fails.
-pub fn discard_removed_member(config: &MemberConfig) -> Result<(), StartError> {
+pub fn discard_removed_member(config: &ServerConfig) -> Result<(), StartError> {
     let directories = config.directories();
     // The store goes first, because a store without a log is refused.
     for (parent, name) in

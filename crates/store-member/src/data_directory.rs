@@ -17,7 +17,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use quorate_api::machine::{DatabaseConfig, KvMachine};
 use quorate_disk::{Disk, DiskError, RealDisk};
 use quorate_raft::{Configuration, Member, NodeId, Recovered, SnapshotMeta};
 pub(super) use quorate_raft_runtime::upkeep::LOG_DIRECTORY;
@@ -26,6 +25,7 @@ use quorate_store::StoreError;
 use quorate_store_group::description::Description;
 use quorate_store_group::identity::Incarnation;
 use quorate_store_group::runtime::MachineError;
+use quorate_store_service::machine::KvMachine;
 use quorate_wal::{self as wal, Wal, WalConfig, WalError};
 use thiserror::Error;
 
@@ -105,13 +105,6 @@ pub enum DataDirectoryError {
     /// The log cannot be opened.
     #[error("data directory: {0}")]
     Log(#[from] WalError),
-    /// No longer returned: the log decides which member and cluster this is.
-    #[error(
-        "data directory: {0}. If the directory is the right one and the member was moved or added \
-         to a running cluster, start it with --initial-cluster-state existing; otherwise check \
-         --initial-cluster and --initial-cluster-token"
-    )]
-    Foreign(WalError),
     /// The store cannot be opened.
     #[error("data directory: {0}")]
     Store(#[from] MachineError),
@@ -218,7 +211,7 @@ impl DataDirectory {
     }
 
     /// Whether these directories contain a log. `false` if they cannot be accessed.
-    pub fn contains_log(directories: Directories<'_>) -> bool {
+    pub(crate) fn contains_log(directories: Directories<'_>) -> bool {
         Self::find_log(directories).unwrap_or(false)
     }
 
@@ -339,27 +332,6 @@ impl DataDirectory {
         let log = Wal::create(disk, &log_directory, identity, &snapshot, WalConfig::default())?;
         let recovered = Recovered { snapshot, ..Recovered::default() };
         Ok(Self { log, recovered, incarnation: Incarnation(incarnation) })
-    }
-
-    /// Opens or creates the state machine that belongs to the log.
-    ///
-    /// # Errors
-    /// The store cannot be used.
-    pub fn open_machine(
-        &mut self,
-        directory: &Path,
-        config: DatabaseConfig,
-    ) -> Result<KvMachine, DataDirectoryError> {
-        let began = Instant::now();
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let wal::Identity { cluster, member, .. } = self.log.identity();
-        let identity = quorate_store::Identity { cluster, member };
-        let root = directory.join(STORE_DIRECTORY);
-        let (machine, applied, warnings) =
-            KvMachine::open(disk, &root, identity, &self.recovered, config)?;
-        self.recovered.applied = applied;
-        log_opened_store(&machine, &self.recovered, &warnings, began);
-        Ok(machine)
     }
 }
 

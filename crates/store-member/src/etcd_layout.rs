@@ -209,13 +209,15 @@ fn convert(config: &ServerConfig, parent: &Path) -> Result<(), RestoreError> {
     let mut source = restored_by_etcdutl(parent, config.directories()).ok_or_else(unusable)?;
     let mut config = config.clone();
     (config.cluster, config.member) = (ClusterId(source.cluster_id()), NodeId(source.member_id()));
-    (config.members, config.more_peer_urls) = Default::default();
+    config.members.clear();
     for member in &source.metadata().members {
         let urls = member.peer_urls.iter().map(|url| Url::parse(url).map_err(|_| unusable()));
-        let mut urls = urls.collect::<Result<Vec<_>, _>>()?.into_iter();
-        let (name, peer_url) = (member.name.clone(), urls.next().ok_or_else(unusable)?);
-        config.members.insert(NodeId(member.id), ClusterMember { name, peer_url });
-        config.more_peer_urls.insert(NodeId(member.id), urls.collect());
+        let peer_urls = urls.collect::<Result<Vec<_>, _>>()?;
+        if peer_urls.is_empty() {
+            return Err(unusable());
+        }
+        let name = member.name.clone();
+        config.members.insert(NodeId(member.id), ClusterMember { name, peer_urls });
     }
     let checked: Result<_, ImportError> = Checked::new(source.database(), &mut |_, _| {});
     restore::remove_unfinished(config.directories());

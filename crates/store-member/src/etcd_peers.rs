@@ -22,7 +22,7 @@ const VERSION_FIELD: &str = "\"etcdserver\":\"";
 /// Fails if etcd listens at one of the URLs that gave no member list.
 pub(super) async fn check(failures: &[(Url, RosterError)], links: &Links) -> Result<(), JoinError> {
     for (url, error) in failures {
-        if !matches!(error, RosterError::Dial(_) | RosterError::Unknown)
+        if !matches!(error, RosterError::Dial(_) | RosterError::Unknown | RosterError::OldRelease)
             && let Ok(Some(version)) = timeout(PATIENCE, etcd_version(url, links)).await
         {
             return Err(JoinError::Etcd { url: url.clone(), version });

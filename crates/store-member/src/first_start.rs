@@ -15,7 +15,7 @@ use quorate_store_group::transport::{
 use tokio::time::{sleep, timeout};
 
 use super::joining::{JoinError, inquiry};
-use crate::config::{MemberConfig, ServerConfig, Url};
+use crate::config::{ServerConfig, Url};
 use crate::etcd_peers;
 
 const ASKING_PAUSE: Duration = Duration::from_millis(100);
@@ -28,7 +28,7 @@ const REJOINING_MEMBERS_MIN: usize = 3;
 /// # Errors
 /// A running cluster knows this member, and it cannot return by itself.
 pub(super) async fn must_rejoin(
-    config: &MemberConfig,
+    config: &ServerConfig,
     listeners: &[PeerListener],
     links: &Links,
 ) -> Result<bool, JoinError> {
@@ -46,7 +46,7 @@ pub(super) async fn must_rejoin(
     answer_during(&transport, listeners, ask_peers(config, links)).await
 }
 
-async fn ask_peers(config: &MemberConfig, links: &Links) -> Result<bool, JoinError> {
+async fn ask_peers(config: &ServerConfig, links: &Links) -> Result<bool, JoinError> {
     let inquiry = inquiry(config, links);
     let mut reported = Vec::new();
     loop {
@@ -55,7 +55,11 @@ async fn ask_peers(config: &MemberConfig, links: &Links) -> Result<bool, JoinErr
         if latest.is_none() {
             etcd_peers::check(&answers.failures, links).await?;
         }
-        match survey.decide(config.founders) {
+        let step = survey.decide(config.founders);
+        if let Some(url) = answers.old_peer().filter(|_| latest.is_none() || step == Step::Wait) {
+            return Err(JoinError::OldPeer { url: url.clone() });
+        }
+        match step {
             Step::Wait if silent == reported => {}
             Step::Wait => {
                 let peers = Url::list(&silent);

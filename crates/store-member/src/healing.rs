@@ -20,7 +20,8 @@ use super::joining::inquiry;
 use super::ports::KeptPorts;
 use super::remedy::WORDING;
 use super::split::superseded;
-use crate::config::{ClusterMember, InitialState, MemberConfig};
+use super::stop_reason::{describe_stop, is_difference, machine_error};
+use crate::config::{ClusterMember, InitialState, ServerConfig};
 
 /// The other members are asked again for this long, besides two election timeouts.
 const REJOIN_PATIENCE: Duration = Duration::from_secs(8);
@@ -30,7 +31,7 @@ const REJOIN_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// What lasts from one start of the member to the next.
 pub(super) struct Healer {
-    pub(super) config: MemberConfig,
+    pub(super) config: ServerConfig,
     pub(super) links: Links,
     pub(super) ports: KeptPorts,
     pub(super) damage: DamageHistory,
@@ -60,14 +61,15 @@ fn problem_of_start(error: &StartError) -> Option<Problem> {
 fn problem_of_stop(reason: &StopReason) -> Option<Problem> {
     match reason {
         StopReason::Log(error) => Problem::of_failed_log(error),
-        StopReason::Machine(error) | StopReason::Apply { error, .. } => match error {
+        StopReason::Machine(error) | StopReason::Apply { error, .. } => match machine_error(error)?
+        {
             MachineError::Store(cause) if cause.is_no_space() => Some(Problem::DiskFull),
             MachineError::Store(cause) if cause.is_corrupt() => Some(Problem::DamagedState),
             MachineError::History(_) => Some(Problem::DamagedState),
             _ => None,
         },
         StopReason::Fault(fault) => Problem::of_fault(fault),
-        StopReason::Differs => Some(Problem::Differs),
+        StopReason::Reported(failure) if is_difference(failure) => Some(Problem::Differs),
         StopReason::Copy(verdict) => Problem::of_copy(*verdict),
         StopReason::Forgotten => Some(Problem::Forgotten),
         _ => None,
@@ -75,7 +77,7 @@ fn problem_of_stop(reason: &StopReason) -> Option<Problem> {
 }
 
 impl Healer {
-    pub(super) fn new(config: MemberConfig) -> Self {
+    pub(super) fn new(config: ServerConfig) -> Self {
         Self {
             config,
             links: Links::default(),
@@ -117,7 +119,7 @@ impl Healer {
                 wait_for_room(&paths, 0, ROOM_WAIT_DEFAULT).await
             }
             Some(Remedy::Rejoin(old)) => {
-                let cause = ended.as_ref().map_or_else(ToString::to_string, ToString::to_string);
+                let cause = ended.as_ref().map_or_else(ToString::to_string, describe_stop);
                 (self.config.auto_rejoin && self.rejoin(&cause, old).await)
                     || (problem == Problem::Differs && self.discard_store())
             }
@@ -134,8 +136,8 @@ impl Healer {
     fn list_known_peers(&mut self) {
         for (&id, member) in &self.known.members {
             let Description { name, peer_urls, .. } = Description::of(member);
-            if let Some(peer_url) = peer_urls.into_iter().next() {
-                self.config.members.entry(id).or_insert(ClusterMember { name, peer_url });
+            if !peer_urls.is_empty() {
+                self.config.members.entry(id).or_insert(ClusterMember { name, peer_urls });
             }
         }
     }

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use quorate_api::metrics::{DiskSpace, FlagPath, Host};
 use quorate_disk::Space;
 use quorate_store_group::tls::certificate_expires;
+use quorate_store_service::metrics::{DiskSpace, FlagPath, Host};
 
 use crate::config::{Directories, ServerConfig};
 

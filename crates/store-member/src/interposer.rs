@@ -1,15 +1,16 @@
 //! Lets `quorate dev` come between a member and its peers. `quorate server` has no interposer, so
 //! no flag, variable or request can make it drop or delay a message.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
-use quorate_api::machine::KvMachine;
 use quorate_replica::ReplicaConfig;
 use quorate_store_group::runtime::Handle;
 use quorate_store_group::transport::{PeerTransport, Transport};
+use quorate_store_service::machine::KvMachine;
 
 /// Is called at each start of the member, also after a restart within the process.
-pub trait Interposer: Send + Sync {
+pub trait Interposer: Debug + Send + Sync {
     /// Changes the policies of the replica.
     fn configure(&self, config: ReplicaConfig) -> ReplicaConfig;
 

@@ -79,6 +79,9 @@ pub enum JoinError {
         /// The version that it reports.
         version: String,
     },
+    /// The flags name a member of a release that cannot be a peer of this one.
+    #[error("{url}: {}", RosterError::OldRelease)]
+    OldPeer { url: Url },
     /// The flags list no other member.
     #[error(
         "--initial-cluster lists only this member, but --initial-cluster-state is existing: add \
@@ -178,6 +181,7 @@ async fn find_self(config: &ServerConfig, inquiry: &Inquiry) -> Result<Joined, J
     );
     loop {
         let answers = inquiry.ask(None, ASKING_ROUND_MS_MAX).await;
+        let old_peer = answers.old_peer().cloned();
         let (latest, failures) = (answers.latest()?, answers.failures);
         if latest.is_none() {
             etcd_peers::check(&failures, &inquiry.links).await?;
@@ -196,6 +200,8 @@ async fn find_self(config: &ServerConfig, inquiry: &Inquiry) -> Result<Joined, J
                 },
             },
             (None, None) => return Err(JoinError::NobodyElse),
+            // An upgraded member may still be starting.
+            (None, Some(_)) if let Some(url) = old_peer => JoinError::OldPeer { url },
             (None, Some(_)) if waited_ms >= NOBODY_RUNS_MS && !waiting.is_empty() && !may_start => {
                 let waiting: Vec<Url> = waiting.into_iter().collect();
                 return Err(JoinError::NobodyRuns { waiting: Url::list(&waiting) });
@@ -298,7 +304,7 @@ mod tests {
     use quorate_raft::{Envelope, Member};
     use quorate_store_group::description::Description;
     use quorate_store_group::transport::{
-        Admission, Inbox, PeerIdentity, PeerListener, PeerTransport, SnapshotOffer,
+        Admission, Delivery, Inbox, PeerIdentity, PeerListener, PeerTransport, SnapshotOffer,
     };
     use tokio::net::TcpListener;
 
@@ -313,7 +319,7 @@ mod tests {
         fn unreachable(&self, _peer: NodeId) {}
         fn reborn(&self, _peer: NodeId) {}
         fn snapshot_advanced(&self, _to: NodeId) {}
-        fn snapshot_sent(&self, _to: NodeId, _delivered: bool) {}
+        fn snapshot_sent(&self, _to: NodeId, _delivery: Delivery) {}
         fn snapshot_offered(&self, _offer: &SnapshotOffer) -> Admission {
             Admission::Unwanted
         }

@@ -19,7 +19,6 @@ mod healing;
 mod host;
 pub mod interposer;
 mod joining;
-mod lending;
 mod lost_writes;
 mod memory;
 mod moves;
@@ -39,6 +38,7 @@ mod shared;
 mod space;
 mod split;
 mod start_error;
+mod stop_reason;
 mod traces;
 
 use std::cell::Cell;
@@ -48,8 +48,6 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use quorate_api::etcd::{ApiLimits, ClusterInfo, WatchLimits, until_outvoted};
-use quorate_api::machine::KvMachine;
-use quorate_api::metrics::{Facts, Metrics};
 use quorate_kv::KvLimits;
 use quorate_net::threads::ClientThreads;
 use quorate_raft::{Config, Configuration, ElectionTimeout, LeaseReads, NodeId};
@@ -66,9 +64,11 @@ use quorate_store_group::transport::{
     Inbox, Links, PeerIdentity, PeerListener, PeerTransport, TransportConfig,
 };
 use quorate_store_service::Gate;
+use quorate_store_service::machine::KvMachine;
+use quorate_store_service::metrics::{Facts, Metrics};
 use tokio::task::JoinSet;
 
-use crate::config::{InitialState, LeaseMode, MemberConfig, ServerConfig};
+use crate::config::{InitialState, LeaseMode, ServerConfig};
 use authentication::authentication;
 use consul::{ConsulApi, Doors};
 pub use consul_agent::{discard_removed_member, find_cluster, run_agent};
@@ -97,6 +97,7 @@ use serving::{Apis, DRAIN_MS_MAX, Stop};
 use shared::Run;
 pub use split::superseded;
 pub use start_error::StartError;
+pub use stop_reason::describe_stop;
 use traces::Traces;
 
 /// Runs a member until it is asked to stop, or fails. If its data is damaged or its disk is full, it
@@ -104,7 +105,7 @@ use traces::Traces;
 ///
 /// # Errors
 /// The member did not start.
-pub fn run(config: MemberConfig) -> Result<StopReason, StartError> {
+pub fn run(config: ServerConfig) -> Result<StopReason, StartError> {
     survive_file_size_limit();
     // Must come before the log, which keeps its segments open.
     quorate_process::limits::raise_file_limit();
@@ -241,7 +242,6 @@ fn start_helpers(
 ) -> JoinSet<()> {
     let gate = || Gate::new(handle.clone(), Arc::clone(&run.info));
     let mut helpers = JoinSet::new();
-    helpers.spawn(lending::lend(handle.clone()).boxed());
     if let Some(options) = &run.config.backups {
         helpers.spawn(
             backups::run(options.clone(), gate(), disk, run.metrics.backups.clone()).boxed(),
@@ -276,9 +276,9 @@ async fn until_stop(
         }
         reason = handle.failed_read() => reason,
         reason = scrubber.run(&store, config.scrub_interval), if config.auto_repair => reason,
-        () = outvoted, if config.auto_repair => StopReason::Differs,
+        () = outvoted, if config.auto_repair => stop_reason::differs(),
     };
-    tracing::error!(%reason, "stopping, because the data of this member is unusable");
+    tracing::error!(reason = %describe_stop(&reason), "stopping, because the data of this member is unusable");
     // Further damage must not end the current requests.
     handle.report_failed_read(reason.clone());
     *damage = Some(reason);
@@ -297,7 +297,7 @@ fn metrics(config: &ServerConfig, info: &ClusterInfo) -> Arc<Metrics> {
 
 /// Opens the member's data. Also returns the member list to use until the log provides one.
 async fn open_data(
-    config: &MemberConfig,
+    config: &ServerConfig,
     consul: Option<&quorate_consul::Prepared>,
     listeners: &[PeerListener],
     links: &Links,

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::etcd::ClusterInfo;
-use quorate_api::machine::KvMachine;
 use quorate_disk::{Disk, RealDisk};
 use quorate_raft_runtime::upkeep::LostWrites;
 use quorate_store_group::runtime::Handle;
 use quorate_store_machine::{Alarm, AlarmAction, AlarmKind, Author, Command};
+use quorate_store_service::machine::KvMachine;
 use tokio::time::sleep;
 
 use crate::config::ServerConfig;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_api::machine::KvMachine;
-use quorate_api::metrics::MemoryMetrics;
 use quorate_store_group::runtime::{Handle, MachineError, Query, Step};
+use quorate_store_service::machine::KvMachine;
+use quorate_store_service::metrics::MemoryMetrics;
 
 use super::connections::ConnectionLimit;
 use crate::config::MemoryBudget;

@@ -24,7 +24,7 @@ use quorate_store_service::Gate;
 use quorate_store_service::members::Members;
 use tokio::time::{Instant, sleep};
 
-use crate::config::{MemberConfig, Url};
+use crate::config::{ServerConfig, Url};
 
 const POLL: Duration = Duration::from_millis(500);
 /// How long a member seeks before it tells the operator what is missing.
@@ -51,7 +51,7 @@ struct Sighting {
 
 impl Moves {
     /// `None` for Consul's servers, which find each other in another way.
-    pub(super) fn new(config: &MemberConfig, links: &Links, gate: Gate) -> Option<Self> {
+    pub(super) fn new(config: &ServerConfig, links: &Links, gate: Gate) -> Option<Self> {
         let others = config.members.keys().filter(|&&id| id != config.member);
         let listed = others.map(|&id| config.peer_urls(id)).collect();
         let moves = Self { gate, links: links.clone(), listed, found: BTreeMap::new() };

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use quorate_api::machine::{DatabaseConfig, KvMachine};
 use quorate_disk::RealDisk;
 use quorate_net::mark::{Opening, OwnMark};
 use quorate_net::transport::{PeerListener, is_outgrown};
@@ -14,11 +13,12 @@ use quorate_raft_runtime::upkeep::{
 use quorate_replica::StateMachine as _;
 use quorate_store::{MendingStart, StoreError, Trust};
 use quorate_store_group::identity::{ClusterId, Incarnation};
+use quorate_store_service::machine::{DatabaseConfig, KvMachine};
 use quorate_wal::{LogStart, WalConfig};
 
 use super::data_directory::{STORE_DIRECTORY, first_configuration, log_opened_store};
 use super::{DataDirectory, DataDirectoryError, StartError};
-use crate::config::{MemberConfig, ServerConfig};
+use crate::config::ServerConfig;
 
 /// The data of a member that starts.
 pub(super) struct Opened {
@@ -68,7 +68,7 @@ pub(super) fn open(config: &ServerConfig, trust: Trust) -> Result<Opened, DataDi
 
 /// Opens the mark, which tells whether this data may be a copy.
 pub(super) async fn mark(
-    config: &MemberConfig,
+    config: &ServerConfig,
     data: &DataDirectory,
     listeners: &[PeerListener],
 ) -> Result<Arc<OwnMark>, StartError> {

@@ -12,7 +12,7 @@ use quorate_store_group::transport::PeerListener;
 use super::StartError;
 use super::clients::{ClientListener, Traffic};
 use super::connections::Security;
-use crate::config::{MemberConfig, ServerConfig, TlsOptions, TlsSide, Url};
+use crate::config::{ServerConfig, TlsOptions, TlsSide, Url};
 
 /// Keeps the ports for clients open between two runs of the member. Connections and DNS queries wait
 /// in the system's queues meanwhile, as they do while a member starts.
@@ -134,7 +134,7 @@ impl Bound {
     /// Reads the certificates, and creates self-signed ones if requested.
     pub(super) fn secure(
         self,
-        config: &MemberConfig,
+        config: &ServerConfig,
         guests: Option<&Guests>,
     ) -> Result<Ports, StartError> {
         let rules = config.consul_links.as_ref().filter(|links| links.protects_peers());

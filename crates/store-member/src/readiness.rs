@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::etcd::{ClusterInfo, Health, follow_upgrade, publish, support_latest_format};
-use quorate_api::machine::{FORMAT_LEVEL, KvMachine, MemberAttributes, Publication};
 use quorate_process::notify::{self, Notice};
 use quorate_replica::{QUORUM_WAIT_MS, Readiness};
 use quorate_store_group::runtime::Handle;
+use quorate_store_service::machine::{FORMAT_LEVEL, KvMachine, MemberAttributes, Publication};
 
 use crate::config::{InitialState, ServerConfig, Url};
 

@@ -15,7 +15,7 @@ pub(crate) mod flag;
 mod inspection;
 mod preview;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorate_disk::DiskError;
 use quorate_raft::EntryId;
@@ -125,32 +125,12 @@ pub enum RecoveryError {
 }
 
 impl Recovery {
-    /// Opens the data of a member, and checks that it could serve after a recovery.
+    /// Opens the data of a member, and checks that it could serve after a recovery. With
+    /// `last_survivor`, also accepts a member that lost its data once.
     ///
     /// # Errors
     /// The member is running, or its data cannot be used.
-    pub fn open(directory: &Path) -> Result<Self, RecoveryError> {
-        Self::open_in(Directories::new(directory, None), false)
-    }
-
-    /// Like [`Recovery::open`], but also accepts a member that lost its data once. Use it only if
-    /// no other member survives.
-    ///
-    /// # Errors
-    /// As [`Recovery::open`].
-    pub fn open_last_survivor(directory: &Path) -> Result<Self, RecoveryError> {
-        Self::open_in(Directories::new(directory, None), true)
-    }
-
-    /// Like [`Recovery::open`] or [`Recovery::open_last_survivor`], for a member whose log can be
-    /// in another directory.
-    ///
-    /// # Errors
-    /// As [`Recovery::open`].
-    pub fn open_in(
-        directories: Directories<'_>,
-        last_survivor: bool,
-    ) -> Result<Self, RecoveryError> {
+    pub fn open(directories: Directories<'_>, last_survivor: bool) -> Result<Self, RecoveryError> {
         let paths = directories.paths();
         let Some(survivor) = Survivor::open(&paths, WalConfig::default())? else {
             return Err(RecoveryError::NoLog { directory: paths.log_parent.display().to_string() });

@@ -13,6 +13,7 @@ use quorate_wal::WalError;
 
 use super::StartError;
 use super::data_directory::DataDirectoryError;
+use super::stop_reason::{is_difference, machine_error};
 use crate::config::Url;
 
 /// The server's part of the messages about repairs.
@@ -66,11 +67,14 @@ pub fn after_stop(reason: &StopReason) -> &'static str {
         StopReason::Fault(fault) => {
             matches!(fault, Fault::AcknowledgedEntryLost { .. } | Fault::TermBehindLog { .. })
         }
-        StopReason::Differs => true,
+        StopReason::Reported(failure) => is_difference(failure),
         StopReason::Copy(Verdict::Duplicate) => return AFTER_DUPLICATE,
         StopReason::Copy(_) => return AFTER_COPY,
         StopReason::Log(error) => matches!(**error, LogError::Wal(WalError::Corrupt { .. })),
-        StopReason::Machine(MachineError::Store(error)) => return of_store(error),
+        StopReason::Machine(failure) => match machine_error(failure) {
+            Some(MachineError::Store(error)) => return of_store(error),
+            _ => false,
+        },
         _ => false,
     };
     if lost { WITHOUT_ITS_DATA } else { "" }
@@ -115,6 +119,7 @@ mod tests {
         let (last, acknowledged) = (LogIndex(1), LogIndex(2));
         let lost = StopReason::Fault(Fault::AcknowledgedEntryLost { last, acknowledged });
         assert!(after_stop(&lost).contains("--initial-cluster-state existing"));
+        assert_eq!(after_stop(&crate::stop_reason::differs()), WITHOUT_ITS_DATA);
         assert_eq!(after_stop(&StopReason::Asked), "");
         let (file, first) = ("a".into(), 3);
         let behind = StoreError::BehindLog { file, index: 1, first };

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use quorate_api::machine::KvMachine;
 use quorate_kv::{History as _, KvEvent, RecordId, Revision};
 use quorate_raft_runtime::upkeep::{self, Scrubbed, not_now, rest};
 use quorate_replica::repair::RepairStatus;
 use quorate_store::{Store, StoreError};
-use quorate_store_group::runtime::{Handle, MachineError, StopReason};
+use quorate_store_group::runtime::{Failure, Handle, MachineError, StopReason};
+use quorate_store_service::machine::KvMachine;
 use quorate_wal::Inspection;
 use tokio::task::spawn_blocking;
 
@@ -82,6 +82,8 @@ impl ScrubbedStore<'_> {
 fn of_store(error: StoreError) -> Interrupted {
     match error.is_corrupt() {
         true => Interrupted::NotNow,
-        false => Interrupted::DiskFailed(StopReason::Machine(MachineError::Store(error))),
+        false => {
+            Interrupted::DiskFailed(StopReason::Machine(Failure::new(MachineError::Store(error))))
+        }
     }
 }

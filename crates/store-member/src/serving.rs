@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use quorate_api::auth::Authentication;
 use quorate_api::etcd::{
     ClusterInfo, Health, check_for_corruption, compact_by_itself, routes_with,
 };
-use quorate_api::lease::{LeaseConfig, Lessor};
-use quorate_api::machine::{KvMachine, LeaseClock};
-use quorate_api::metrics::Metrics;
 use quorate_store_group::runtime::{Handle, Running, StopReason};
+use quorate_store_service::auth::Authentication;
+use quorate_store_service::lease::{LeaseConfig, Lessor};
+use quorate_store_service::machine::{KvMachine, LeaseClock};
+use quorate_store_service::metrics::Metrics;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -20,7 +20,7 @@ use super::connections::ConnectionLimit;
 use super::consul::ConsulApi;
 use super::readiness::announce;
 use super::traces::Traces;
-use super::{Run, memory, space, superseded};
+use super::{Run, describe_stop, memory, space, superseded};
 use crate::config::ServerConfig;
 
 /// How long a stopping leader waits until another member has taken over.
@@ -96,7 +96,7 @@ impl Apis {
         let why = tokio::select! {
             why = stop => Some(why),
             // The current requests then fail with an unknown outcome.
-            reason = running.stopped() => {
+            reason = handle.stopped() => {
                 log_stop(config, &reason);
                 None
             }
@@ -163,8 +163,9 @@ impl Apis {
     }
 }
 
-fn log_stop(config: &ServerConfig, reason: &StopReason) {
-    match reason {
+fn log_stop(config: &ServerConfig, stop: &StopReason) {
+    let reason = describe_stop(stop);
+    match stop {
         StopReason::Asked => tracing::info!(%reason, "member stopped"),
         StopReason::Removed => tracing::info!(%reason, "{STOPPED_AS_REMOVED}"),
         StopReason::Disowned => tracing::error!(%reason, "{STOPPED_AS_REMOVED}"),

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use quorate_api::etcd::ClusterInfo;
-use quorate_api::metrics::Metrics;
 use quorate_net::threads::Spawner;
 use quorate_raft_runtime::upkeep::RepairLog;
+use quorate_store_service::metrics::Metrics;
 
-use crate::config::MemberConfig;
+use crate::config::ServerConfig;
 use crate::console::DamageHistory;
 
 /// What the parts of a member share from one start to the next stop.
 pub(crate) struct Run<'a> {
-    pub(crate) config: &'a MemberConfig,
+    pub(crate) config: &'a ServerConfig,
     pub(crate) info: Arc<ClusterInfo>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) news: RepairLog,

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::etcd::{ClusterInfo, enforce_space};
-use quorate_api::machine::KvMachine;
 use quorate_disk::Space;
 use quorate_store_group::runtime::Handle;
+use quorate_store_service::machine::KvMachine;
 use tokio::sync::watch;
 use tokio::time::sleep;
 

@@ -3,9 +3,9 @@
 use std::io;
 use std::path::PathBuf;
 
-use quorate_api::auth::JwtError;
 use quorate_raft_runtime::upkeep::SplitError;
 use quorate_store_group::tls::TlsError;
+use quorate_store_service::auth::JwtError;
 use thiserror::Error;
 
 use crate::config::Url;

@@ -14,7 +14,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use crate::error::ServiceError;
 use crate::gate::{Consistency, Gate};
 use crate::info::ClusterInfo;
-use crate::machine::{FORMAT_LEVEL, KvMachine, MemberAttributes, Publication};
+use crate::machine::{Command, FORMAT_LEVEL, KvMachine, MemberAttributes, Publication};
 
 /// How long a request waits for the other members, in milliseconds.
 const PATIENCE_MS: u64 = 4000;
@@ -75,9 +75,8 @@ async fn support(gate: &Gate, consistency: Consistency) -> Result<Support, Servi
 
 /// Clears the levels that all members have published.
 async fn withdraw(gate: &Gate, attributes: MemberAttributes) -> Result<(), ServiceError> {
-    gate.propose(&Publication { attributes, format_level: 0, asks_for_levels: true })
-        .await
-        .map(drop)
+    let publication = Publication { attributes, format_level: 0, asks_for_levels: true };
+    gate.propose(&Command::PublishMember(publication)).await.map(drop)
 }
 
 /// Publishes that this member supports the latest format, asks the others for the same, and waits
@@ -109,7 +108,7 @@ pub async fn use_format(gate: &Gate, needed: u8) -> Result<Option<String>, Servi
         if let Some(attributes) = unpublished {
             let format_level = FORMAT_LEVEL;
             let publication = Publication { attributes, format_level, asks_for_levels };
-            gate.propose(&publication).await?;
+            gate.propose(&Command::PublishMember(publication)).await?;
             asks_for_levels = false;
         } else {
             sleep(Duration::from_millis(POLL_MS)).await;
@@ -144,7 +143,7 @@ pub async fn support_latest_format(handle: Handle<KvMachine>, info: Arc<ClusterI
             Ok(Support { is_asked_for: true, unpublished: Some(attributes), .. }) => {
                 let (format_level, asks_for_levels) = (FORMAT_LEVEL, !has_asked);
                 let publication = Publication { attributes, format_level, asks_for_levels };
-                has_asked |= gate.propose(&publication).await.is_ok();
+                has_asked |= gate.propose(&Command::PublishMember(publication)).await.is_ok();
             }
             Ok(Support { published: Some(attributes), .. }) if unanswered >= ABANDONED_LOOKS => {
                 _ = withdraw(&gate, attributes).await;
@@ -175,7 +174,7 @@ mod tests {
     async fn publish(gate: &Gate, member_id: u64, format_level: u8) {
         let attributes = MemberAttributes { member_id, ..MemberAttributes::default() };
         let publication = Publication { attributes, format_level, asks_for_levels: false };
-        gate.propose(&publication).await.expect("it leads");
+        gate.propose(&Command::PublishMember(publication)).await.expect("it leads");
     }
 
     async fn upgraded(handle: &Handle<KvMachine>) -> Gate {

@@ -37,7 +37,7 @@ pub struct ApiLimits {
     pub learners_max: usize,
     /// Refuse changes of members that would probably cost the quorum: `--strict-reconfig-check`.
     pub strict_reconfiguration: bool,
-    /// `--quota-backend-bytes`, as reported to clients. `enforce_quota` enforces it.
+    /// `--quota-backend-bytes`, as reported to clients. `enforce_space` enforces it.
     pub quota_bytes: i64,
     /// Milliseconds without a leader after which streams end, and new requests are refused, whose
     /// clients need one: three election timeouts.

@@ -20,14 +20,12 @@
 //!
 //! - Users, leases and the checks of membership changes follow etcd's rules, and the metrics have
 //!   etcd's names, whichever front end uses them.
-//! - The feature `tonic` only keeps one released method that names tonic's status code.
 
 pub mod activity;
 pub mod admission;
 pub mod auth;
 mod backend;
 mod callers;
-mod compat;
 pub mod doctor;
 mod error;
 pub mod format_level;
@@ -54,6 +52,7 @@ pub use gate::{Consistency, Gate};
 pub use info::{ApiLimits, ClusterInfo, EMULATED_VERSION, WatchLimits};
 pub use probe::{Probe, Site};
 pub use proposal::Proposable;
+pub use quorate_store_group::transport::Questions;
 pub use slow::SlowLimits;
 
 #[cfg(test)]

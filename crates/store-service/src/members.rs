@@ -236,7 +236,6 @@ impl Members {
     ///
     /// # Errors
     /// There is no such member, or several others have these URLs.
-    #[doc(hidden)]
     pub fn claim(&self, id: NodeId, urls: &[Url]) -> Result<ConfigurationChange, ServiceError> {
         let former = self.get(id).ok_or(ServiceError::Change(ChangeRefusal::NotMember(id)))?;
         let mut displaced = self

@@ -11,7 +11,7 @@ use quorate_raft::DropReason;
 use quorate_store_group::runtime::{Handle, ProposeError, ReadError};
 use thiserror::Error;
 
-use crate::machine::{Applied, Command, KvMachine, LEVEL_0_COMMAND_BYTES_MAX, Publication};
+use crate::machine::{Applied, Command, KvMachine, LEVEL_0_COMMAND_BYTES_MAX};
 use crate::slow::{self, Observers};
 use crate::stages::Stage;
 
@@ -57,21 +57,6 @@ impl Proposable for EncodedCommand {
     /// Decodes the command again. That is rare, and a waiting request is in memory only once.
     fn describe(&self) -> String {
         Command::decode(&self.0).map_or_else(|error| error.to_string(), |it| slow::describe(&it))
-    }
-}
-
-/// Members of level 0 ignore the fields that they do not know.
-impl Proposable for Publication {
-    fn format_level(&self) -> u8 {
-        0
-    }
-
-    fn encode(&self) -> Arc<[u8]> {
-        Self::encode(self).into()
-    }
-
-    fn describe(&self) -> String {
-        "publish member".to_owned()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{LazyLock, Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_net::threads::PerThread;
@@ -14,9 +14,6 @@ const BUCKETS_PER_DOUBLING: f32 = 4.0;
 const SLOWEST_MAX: usize = 10;
 /// How long a slow request stays in the list.
 const RECENT: Duration = Duration::from_secs(300);
-
-/// The requests of all members, for the released functions in `compat`. Off unless they are used.
-pub(crate) static PROCESS_REQUESTS: LazyLock<Recorder> = LazyLock::new(Recorder::new);
 
 /// The reads of keys and the commands of a member.
 #[derive(Clone, Debug)]

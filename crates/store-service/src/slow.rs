@@ -12,7 +12,7 @@ use quorate_store_machine::MachineError;
 
 use crate::activity::Activity;
 use crate::machine::{Command, KvMachine};
-use crate::recent_requests::{PROCESS_REQUESTS, Recorder, RequestKind, SlowRequest};
+use crate::recent_requests::{Recorder, RequestKind, SlowRequest};
 use crate::stages::{Stage, add_stages};
 
 /// Characters of a key that are shown.
@@ -85,7 +85,9 @@ pub(crate) fn report(
     error: Option<&dyn Display>,
 ) {
     add_stages(began, stages);
-    if let (Some(&(first, _)), Some(&(_, ended))) = (stages.first(), stages.last()) {
+    if let Some(recorder) = recorder
+        && let (Some(&(first, _)), Some(&(_, ended))) = (stages.first(), stages.last())
+    {
         let kind = if first == REPLICATING { RequestKind::Write } else { RequestKind::Read };
         let describe = || {
             let Took { total: took, stages } = Took::of(began, stages).expect("there is a stage");
@@ -97,10 +99,7 @@ pub(crate) fn report(
                 error: error.map(ToString::to_string),
             }
         };
-        if let Some(recorder) = recorder {
-            recorder.note(kind, began..ended, describe);
-        }
-        PROCESS_REQUESTS.note(kind, began..ended, describe);
+        recorder.note(kind, began..ended, describe);
     }
     if !limits.are_exceeded(began, stages) {
         return;
@@ -166,6 +165,7 @@ pub(crate) fn describe(command: &Command) -> String {
         Command::Alarm { .. } => return "alarm".to_owned(),
         Command::Registry(_) => return "change of the service registry".to_owned(),
         Command::Token(_) => return "authentication".to_owned(),
+        Command::Follow { .. } => return "follow etcd".to_owned(),
     };
     match command {
         StoreCommand::Put(put) => {

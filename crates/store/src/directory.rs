@@ -25,7 +25,6 @@ use crate::error::OnDamage;
 use crate::error::StoreError;
 use crate::lock;
 use crate::position::Position;
-use crate::spare::SpareRecords;
 
 const LOCK_NAME: &str = "lock";
 const INCOMING_NAME: &str = "incoming.records";
@@ -46,8 +45,6 @@ pub(crate) struct Directory {
     incoming: AtomicBool,
     /// Whether a rebuild uses [`Directory::rebuilt_path`].
     pub(crate) is_rebuilding: AtomicBool,
-    /// For all states in this directory.
-    pub(crate) spare: OnceLock<Box<dyn SpareRecords>>,
     /// `None` unless damage is mended.
     pub(crate) alarm: Option<Arc<OnceLock<OnDamage>>>,
     /// The state that is being mended.
@@ -126,7 +123,6 @@ impl Directory {
             staged: Mutex::default(),
             incoming: AtomicBool::new(false),
             is_rebuilding: AtomicBool::new(false),
-            spare: OnceLock::new(),
             alarm: (on_damage == OnDamageDo::Mend).then(Arc::default),
             damaged: Mutex::default(),
             _lock: lock,

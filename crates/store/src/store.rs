@@ -216,11 +216,7 @@ impl Store {
         Arc::clone(&lock(&self.written))
     }
 
-    /// Reads records. A record that the file does not have is `None`.
-    pub(crate) fn find_records(
-        &self,
-        ids: &[RecordId],
-    ) -> Result<Vec<Option<KvEvent>>, StoreError> {
+    fn read_records(&self, ids: &[RecordId]) -> Result<Vec<KvEvent>, StoreError> {
         let keys: Vec<Key> = ids.iter().map(|id| key_from(*id)).collect();
         let mut events = Vec::with_capacity(ids.len());
         self.view()?.records(&keys, |place, row| {
@@ -230,12 +226,8 @@ impl Store {
             events.push(record.map(|record| record.event));
             Ok(())
         })?;
-        Ok(events)
-    }
-
-    fn read_records(&self, ids: &[RecordId]) -> Result<Vec<KvEvent>, StoreError> {
         let missing = |id| self.engine().corrupt(Part::Record(id), Damage::Missing);
-        let found = self.find_records(ids)?.into_iter().zip(ids);
+        let found = events.into_iter().zip(ids);
         found.map(|(event, id)| event.ok_or_else(|| missing(*id))).collect()
     }
 
@@ -285,10 +277,7 @@ fn history_error(at: RecordId, error: &StoreError) -> HistoryError {
 impl History for Store {
     fn read(&self, ids: &[RecordId]) -> Result<Vec<KvEvent>, HistoryError> {
         let at = ids.first().copied().unwrap_or_default();
-        self.read_records(ids).or_else(|error| {
-            let borrowed = self.directory.spare.get().and_then(|spare| spare.records(ids, &error));
-            borrowed.ok_or_else(|| history_error(at, &error))
-        })
+        self.read_records(ids).map_err(|error| history_error(at, &error))
     }
 
     fn slice(

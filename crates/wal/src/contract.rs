@@ -153,6 +153,7 @@ pub type ErrorOf<M> = <<M as Medium>::Log as LogStorage>::Error;
 
 /// One part of the contract.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum Case {
     /// Acknowledged writes survive a power failure, and recovery describes them correctly.
     Acknowledged,
@@ -219,6 +220,7 @@ pub fn check_all<M: Medium>(make: impl Fn() -> M) -> Result<(), Breach> {
 /// A log breaks the contract.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{case:?}: {evidence}")]
+#[non_exhaustive]
 pub struct Breach {
     /// The case that failed.
     pub case: Case,

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 pub use sources::types_without_samples;
 
 /// One for each format level. Only the last one may change: the others are released.
-const FILES: [&str; 3] = ["level-1.txt", "level-2.txt", "level-3.txt"];
+const FILES: [&str; 4] = ["level-1.txt", "level-2.txt", "level-3.txt", "level-4.txt"];
 
 /// The samples of this program's types.
 #[derive(Default)]

@@ -81,7 +81,6 @@ impl Backups {
 ///
 /// # Errors
 /// The member has stopped, or cannot confirm that its data is current.
-#[doc(hidden)]
 pub async fn own_backup(gate: &Gate) -> Result<mpsc::Receiver<Answer>, Status> {
     Ok(Backups::default().begin(gate).await?)
 }
@@ -122,7 +121,7 @@ async fn send(from: LockedStore, messages: mpsc::Sender<Answer>) -> Result<(), S
     let write = move || {
         let version = from.cluster.version.clone();
         let backup = Backup::new(&from.store, from.cluster)?;
-        let layout = backup.measure_while(&|| !messages.is_closed())?;
+        let layout = backup.measure(&|| !messages.is_closed())?;
         let (messages, remaining) = (&messages, layout.bytes());
         backup.write(&layout, &mut Messages { messages, version, remaining, message: Vec::new() })
     };

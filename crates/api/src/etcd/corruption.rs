@@ -103,10 +103,8 @@ pub async fn until_outvoted(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) {
 
 /// Whether the member has the data of most voters. `None` if too few of them answer alike.
 async fn agrees_with_majority(gate: &Gate, member: NodeId) -> Option<bool> {
-    let state = Survey::of_state(gate).await.ok()?;
-    // Members of earlier releases do not answer this question, so silence is no difference.
-    if state.suspects().contains(&member) {
-        return state.agrees_with_majority(member);
+    if !Survey::of_state(gate).await.ok()?.agrees_with_majority(member)? {
+        return Some(false);
     }
     Survey::of_contents(gate).await.ok()?.agrees_with_majority(member)
 }
@@ -150,8 +148,7 @@ impl<'a> Checker<'a> {
                 tracing::info!("initial corruption check passed: all members have equal data");
             }
             Ok(_) | Err(_) => tracing::info!(
-                "initial corruption check is incomplete: some members are down, behind, or run an \
-                 earlier version"
+                "initial corruption check is incomplete: some members are down or behind"
             ),
         }
     }

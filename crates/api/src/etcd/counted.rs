@@ -12,6 +12,7 @@ use http_body::{Frame, SizeHint};
 use opentelemetry::trace::FutureExt;
 use quorate_store_service::CertificateName;
 use quorate_store_service::admission::{RequestBudget, RequestBytes};
+use quorate_store_service::metrics::{Call, Metrics};
 use tonic::codegen::http::{Request, Response};
 use tonic::codegen::{BoxFuture, Service};
 use tonic::{Code, Status};
@@ -19,7 +20,6 @@ use tonic::{Code, Status};
 use super::direct::{DirectCalls, DirectRequest, Peeked, success};
 use super::lists::ListLimit;
 use super::transport_errors::{Deadline, within};
-use crate::metrics::{Call, Metrics};
 use crate::traces::{RequestSpan, RequestTracer, ServedAt};
 
 /// All services of the client port, with metrics and traces of their calls. Cheap to clone.
@@ -95,11 +95,11 @@ fn end_direct_call(mut call: Call, answer: Result<Bytes, Status>) -> Response<Bo
     match answer {
         Ok(message) => {
             call.sent(message.len());
-            call.end_with(Code::Ok.into());
+            call.end(Code::Ok.into());
             success(message)
         }
         Err(status) => {
-            call.end_with(status.code().into());
+            call.end(status.code().into());
             status.into_http()
         }
     }
@@ -113,7 +113,7 @@ struct Record {
 
 impl Record {
     fn end(&mut self, status: &Status) {
-        self.call.end_with(status.code().into());
+        self.call.end(status.code().into());
         if let Some(span) = &mut self.span {
             span.end(status);
         }

@@ -13,6 +13,7 @@ use quorate_kv::auth::{AuthCommand, ROOT_ROLE, ROOT_USER};
 use quorate_raft::NodeId;
 use quorate_store_group::identity::ClusterId;
 use quorate_store_group::runtime::Handle;
+use quorate_store_service::metrics::{Facts, Metrics};
 use quorate_store_service::test_member::{OWN, start_member};
 use tokio::time::timeout;
 use tonic::Status;
@@ -24,7 +25,6 @@ use super::{
 use crate::lease::{LeaseConfig, Lessor};
 use crate::machine::{Author, Command, KvMachine};
 use crate::methods::methods;
-use crate::metrics::{Facts, Metrics};
 
 /// Longer than anything here takes; only a test that fails waits for it.
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -71,7 +71,7 @@ fn fuzz_client_requests() {
         let answer = call(&mut services, &paths[usize::from(method) % paths.len()], message);
         runtime.block_on(async {
             let answer = tokio::time::timeout(WAIT_MAX, answer).await;
-            running.handle().read_local_briefly(|_| ()).await.expect("the member runs");
+            running.handle().read_shared(|_| ()).await.expect("the member runs");
             !answer.is_ok_and(|text| text.contains("decode") || text.contains("unmarshal"))
         })
     });

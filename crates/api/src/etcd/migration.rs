@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use prost::Message;
-use quorate_store_machine::{FOLLOW_LEVEL, follow};
+use quorate_store_machine::{Command, FOLLOW_LEVEL, follow};
 use quorate_store_service::format_level::use_format;
-use quorate_store_service::{Consistency, Gate, Proposable, ServiceError};
+use quorate_store_service::{Consistency, Gate, ServiceError};
 use tonic::{Request, Response, Status};
 
 use super::delegate::delegate;
@@ -41,22 +41,6 @@ pub(super) struct MigrationService {
     pub(super) gate: Arc<Gate>,
 }
 
-struct StepCommand(Arc<[u8]>);
-
-impl Proposable for StepCommand {
-    fn format_level(&self) -> u8 {
-        FOLLOW_LEVEL
-    }
-
-    fn encode(&self) -> Arc<[u8]> {
-        Arc::clone(&self.0)
-    }
-
-    fn describe(&self) -> String {
-        "follow etcd".to_owned()
-    }
-}
-
 impl MigrationService {
     /// Whether the step has an effect on a cluster that has never followed. No other may raise its level.
     async fn would_begin(&self, author: Author, step: &[u8]) -> Result<bool, Status> {
@@ -83,7 +67,7 @@ impl MigrationService {
         if !follow::Step::decode(step).is_ok_and(|step| step.source != 0 && step.action.is_some()) {
             return Err(Status::invalid_argument("quorate: the step is malformed"));
         }
-        let command = StepCommand(follow::command(author, step).into());
+        let command = Command::Follow { author: author.clone(), step: step.to_vec() };
         let mut applied = self.gate.propose(&command).await;
         if applied == Err(ServiceError::NotCapable) {
             if !self.would_begin(author.clone(), step).await? {

@@ -45,11 +45,12 @@ use std::sync::Arc;
 
 use quorate_store_group::runtime::Handle;
 use quorate_store_service::admission::{RequestBudget, Turns};
+use quorate_store_service::auth::Authentication;
 pub use quorate_store_service::format_level::support_latest_format;
 pub use quorate_store_service::members::ClusterMember;
 pub use quorate_store_service::{
-    ApiLimits, Backend, BackendError, CertificateName, ClusterInfo, Consistency, EMULATED_VERSION,
-    Probe, ServiceError, SlowLimits, WatchLimits,
+    ApiLimits, Backend, CertificateName, ClusterInfo, Consistency, EMULATED_VERSION, Probe,
+    SlowLimits, WatchLimits,
 };
 use quorate_store_service::{Callers, Gate};
 use tonic::codec::CompressionEncoding;
@@ -58,10 +59,8 @@ use tonic_health::ServingStatus;
 use tonic_health::pb::health_server::HealthServer;
 use tonic_health::server::{HealthReporter, HealthService};
 
-#[doc(hidden)]
 pub use self::access::{Access as RouteAccess, ROUTES};
 pub use self::auto_compaction::{AutoCompaction, compact_by_itself};
-#[doc(hidden)]
 pub use self::backup::own_backup;
 use self::callers::Guarded;
 
@@ -75,14 +74,11 @@ pub(crate) use self::lists::{ListLimit, delimited};
 pub use self::maintenance::NOTES_HEADER;
 pub(crate) use self::maintenance::{alarm_name, storage_version};
 use self::messages::MessageLimits;
-#[doc(hidden)]
 pub use self::migration::READS_COPY_HEADER;
-pub use self::publish::{follow_upgrade, publish, publish_member};
-pub use self::quota::{enforce_quota, enforce_space};
+pub use self::publish::{follow_upgrade, publish};
+pub use self::quota::enforce_space;
 use self::transport_errors::InEtcdWords;
-pub use self::transport_errors::{DEADLINE_TEXT, TIMEOUT_HEADER, note_deadline, parse_timeout};
-pub(crate) use self::transport_errors::{Deadline, within};
-use crate::auth::Authentication;
+pub(crate) use self::transport_errors::{Deadline, TIMEOUT_HEADER, parse_timeout, within};
 use crate::lease::Lessor;
 use crate::machine::KvMachine;
 use crate::proto::etcdserverpb::auth_server::AuthServer;

@@ -9,7 +9,7 @@ use quorate_store_group::runtime::Handle;
 use quorate_store_service::{ClusterInfo, Consistency, Gate, ServiceError};
 
 use super::error::etcd_text;
-use crate::machine::{KvMachine, MemberAttributes, Publication};
+use crate::machine::{Command, KvMachine, Publication};
 
 /// Pause after a failed attempt, in milliseconds.
 const RETRY_DELAY_MS: u64 = 200;
@@ -27,15 +27,6 @@ struct Published {
     format_level: u8,
 }
 
-/// As [`publish`], for a member that knows only format level 0.
-pub async fn publish_member(
-    handle: Handle<KvMachine>,
-    info: Arc<ClusterInfo>,
-    attributes: MemberAttributes,
-) {
-    publish(handle, info, Publication { attributes, ..Publication::default() }).await;
-}
-
 /// Publishes this member. Retries until it succeeds or the member stops; publishing twice does no
 /// harm.
 pub async fn publish(handle: Handle<KvMachine>, info: Arc<ClusterInfo>, publication: Publication) {
@@ -50,7 +41,8 @@ pub async fn publish(handle: Handle<KvMachine>, info: Arc<ClusterInfo>, publicat
         if published.is_ok_and(|published| published.is_current) && !asks_for_levels {
             return;
         }
-        match gate.propose(&Publication { asks_for_levels, ..publication.clone() }).await {
+        let publication = Publication { asks_for_levels, ..publication.clone() };
+        match gate.propose(&Command::PublishMember(publication)).await {
             Ok(_) | Err(ServiceError::Stopped | ServiceError::RequestTooLarge) => return,
             Err(error) => {
                 let reason = etcd_text(error);
@@ -82,7 +74,7 @@ pub async fn follow_upgrade(
             Ok(Published { is_current: true, .. }) => {}
             Ok(Published { is_current: false, .. }) => {
                 // If this fails, the next check repeats it.
-                let _ = gate.propose(&publication).await;
+                let _ = gate.propose(&Command::PublishMember(publication.clone())).await;
             }
             Err(ServiceError::Stopped) => return,
             Err(_) => {}
@@ -114,7 +106,7 @@ mod tests {
     use testkit_core::PATIENCE;
 
     use super::*;
-    use crate::machine::Applied;
+    use crate::machine::{Applied, MemberAttributes};
 
     fn publication(member_id: u64, format_level: u8) -> Publication {
         let attributes = MemberAttributes { member_id, ..MemberAttributes::default() };
@@ -130,7 +122,7 @@ mod tests {
         }
 
         fn encode(&self) -> Arc<[u8]> {
-            publication(OTHER, 1).encode().into()
+            Command::PublishMember(publication(OTHER, 1)).encode().into()
         }
 
         fn describe(&self) -> String {
@@ -145,7 +137,7 @@ mod tests {
         let info = cluster_info();
         let gate = Gate::new(handle.clone(), Arc::clone(&info));
         let hear = async |publication: Publication| {
-            gate.propose(&publication).await.expect("it leads");
+            gate.propose(&Command::PublishMember(publication)).await.expect("it leads");
         };
         let begin = |level| publish(handle.clone(), Arc::clone(&info), publication(OWN, level));
         let newer = async || gate.propose(&Newer).await;

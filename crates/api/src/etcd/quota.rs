@@ -22,12 +22,8 @@ const CHECK_MS: u64 = 100;
 const ROOM_MS_MIN: u64 = 5000;
 
 /// Enforces the quota of this many bytes until the member stops. An alarm that a client has cleared
-/// comes back with the next write, as in etcd.
-pub async fn enforce_quota(handle: Handle<KvMachine>, info: Arc<ClusterInfo>, quota_bytes: u64) {
-    enforce_space(handle, info, quota_bytes, |_| false).await;
-}
-
-/// As [`enforce_quota`]. Also raises the alarm while `is_disk_full` holds, which gets the bytes in use.
+/// comes back with the next write, as in etcd. Also raises the alarm while `is_disk_full` holds,
+/// which gets the bytes in use.
 pub async fn enforce_space(
     handle: Handle<KvMachine>,
     info: Arc<ClusterInfo>,

@@ -13,18 +13,18 @@ use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::server::NamedService;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 
 use super::error::to_status;
 use super::messages::{MessageLimits, prepare};
 
 /// The header with the client's timeout: digits, and a letter for the unit.
-pub const TIMEOUT_HEADER: &str = "grpc-timeout";
+pub(crate) const TIMEOUT_HEADER: &str = "grpc-timeout";
 /// Most digits that the protocol allows in it.
 const TIMEOUT_DIGITS_MAX: usize = 8;
 
 /// Go's text for a deadline that has passed.
-pub const DEADLINE_TEXT: &str = "context deadline exceeded";
+const DEADLINE_TEXT: &str = "context deadline exceeded";
 
 /// When the client of a request stops waiting.
 #[derive(Clone, Copy)]
@@ -48,20 +48,8 @@ pub(crate) async fn within<T>(
     timeout_at(at, work).await.map_err(|_elapsed| Status::deadline_exceeded(DEADLINE_TEXT))
 }
 
-/// Records the client's deadline in the request, for a host that uses tonic's server. Call it as
-/// soon as the request arrives: the deadline must pass before tonic's, whose error has other words.
-///
-/// # Errors
-/// None. An invalid header is ignored, as by tonic.
-pub fn note_deadline(mut request: Request<()>) -> Result<Request<()>, Status> {
-    if let Some(deadline) = Deadline::of(request.metadata().as_ref()) {
-        request.extensions_mut().insert(deadline);
-    }
-    Ok(request)
-}
-
 /// Parses a timeout in the protocol's notation: "100m" is a tenth of a second.
-pub fn parse_timeout(text: &str) -> Option<Duration> {
+pub(crate) fn parse_timeout(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     if digits.len() > TIMEOUT_DIGITS_MAX {
         return None;

@@ -12,12 +12,12 @@ use axum::routing::post;
 use http_body::Frame;
 use prost::Message as _;
 use quorate_raft::NodeId;
+use quorate_store_service::metrics::{Facts, Metrics};
 use testkit_core::PATIENCE;
 use tokio::time::timeout;
 use tonic::codegen::Service;
 
 use super::*;
-use crate::metrics::{Facts, Metrics};
 use crate::proto::etcdserverpb as wire;
 
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";

@@ -6,12 +6,12 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any};
+use quorate_store_service::metrics::{HealthCheck, HealthChecked};
 use quorate_store_service::{Consistency, Site};
 
 use super::plain_text;
 use crate::etcd::{alarm_name, etcd_text};
 use crate::machine::AlarmKind;
-use crate::metrics::{HealthCheck, HealthChecked};
 
 /// A check of `/livez` or `/readyz`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

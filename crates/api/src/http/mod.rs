@@ -13,13 +13,13 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use quorate_store_service::metrics::to_plain_text;
 
 pub use access::Access;
 pub use quorate_store_service::Site;
 
 use crate::etcd::storage_version;
 use crate::machine::FORMAT_LEVEL;
-use crate::metrics::to_plain_text;
 
 /// The pages of a client port; `gateway` serves `/v3/`.
 pub fn client_pages(site: Site, access: Access, secure: bool, gateway: Option<Router>) -> Router {

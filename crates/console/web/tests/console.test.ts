@@ -301,7 +301,7 @@ test("a follower's console moves the leader, and adds, promotes and removes a me
     await button(page, "Close").click();
     flags.push(`--data-dir=${join(sandbox.directory, "m4")}`, `--listen-peer-urls=${peer}`);
     flags.push(`--listen-client-urls=${client}`, `--advertise-client-urls=${client}`);
-    // Without a console, a member answers its peers as one of an earlier release does.
+    // Without a console, a member reports only its role and position to its peers.
     await sandbox.start(["server", "--enable-console=false", ...flags], "ready to serve");
     await shows(card(page, "Members").getByRole("row"), /^m4.*learner.*unknown.*0Promote/);
     await checkPage(page);

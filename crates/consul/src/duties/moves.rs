@@ -119,8 +119,7 @@ async fn record_own_url(consul: &Consul) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The way to move if the leader runs release 0.3.0, which dials only recorded URLs, or if this
-/// server's certificate names only its new host.
+/// The way to move if this server's certificate names only its new host.
 async fn ask_to_move(consul: &Consul) -> Result<(), Refusal> {
     let (info, links) = (consul.store().backend.info(), consul.links());
     let members = configuration(consul).await?;
@@ -130,7 +129,7 @@ async fn ask_to_move(consul: &Consul) -> Result<(), Refusal> {
     let message = Message::Move {
         member: info.member_id.0,
         url: links.own_url().to_string(),
-        cluster: Some(info.cluster_id.0),
+        cluster: info.cluster_id.0,
     };
     let others = members.members.iter().filter(|(id, _)| **id != info.member_id);
     let addresses = Vec::from_iter(others.flat_map(|(_, other)| Description::of(other).peer_urls));

@@ -172,7 +172,7 @@ impl Visit {
             }
             Message::Move { member, url, cluster } => {
                 let url = self.require_server(&url)?;
-                if cluster.is_some_and(|cluster| cluster != backend.info().cluster_id.0) {
+                if cluster != backend.info().cluster_id.0 {
                     return Err(other_cluster());
                 }
                 if answers(consul, NodeId(member)).await {

@@ -298,7 +298,7 @@ impl Settings {
 
 impl Security {
     /// Whether only `encrypt` protects the connections between servers.
-    pub fn relies_on_key(&self) -> bool {
+    pub(crate) fn relies_on_key(&self) -> bool {
         !self.uses_certificates && self.key.is_some()
     }
 

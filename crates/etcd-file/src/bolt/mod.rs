@@ -10,4 +10,4 @@ mod writer;
 
 pub use database::Database;
 pub use records::{Record, Records};
-pub use writer::{Layout, Writer, write_database};
+pub use writer::{Layout, Writer};

@@ -1,6 +1,6 @@
 //! Writes a database from sorted records.
 
-use std::io::{self, BufWriter, Seek, SeekFrom, Write};
+use std::io::{self, BufWriter, Write};
 
 use super::meta::Meta;
 use super::page::{BUCKET, FREE_LIST, Header};
@@ -36,19 +36,6 @@ struct Bucket {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Layout {
     meta: Meta,
-}
-
-/// Writes a database to an empty file.
-pub fn write_database<E: From<Error>>(
-    file: &mut (impl Write + Seek),
-    fill: impl FnOnce(&mut Writer<'_>) -> Result<(), E>,
-) -> Result<Layout, E> {
-    let begin = file.seek(SeekFrom::Start(META_PAGES * PAGE_SIZE as u64)).map_err(Error::Write);
-    begin?;
-    let layout = write_trees(file, fill)?;
-    let metas = file.seek(SeekFrom::Start(0)).and_then(|_| layout.write_metas(file));
-    metas.map_err(Error::Write)?;
-    Ok(layout)
 }
 
 impl Layout {

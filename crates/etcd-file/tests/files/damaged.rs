@@ -5,10 +5,11 @@ use std::fs::{self, File};
 use std::io::{Cursor, Read};
 use std::path::{Path, PathBuf};
 
-use quorate_etcd_file::{Damage, DataDirectory, Database, Error, verify_snapshot, write_database};
+use quorate_etcd_file::{Damage, DataDirectory, Database, Error, verify_snapshot};
 use quorate_fuzz::Random;
 
 use crate::real::{Keys, apply, database_keys, expected_keys, unpack};
+use crate::written::database;
 
 fn seeds() -> std::ops::Range<u64> {
     let seeds = std::env::var("QUORATE_SEEDS").ok().and_then(|text| text.parse().ok());
@@ -59,8 +60,7 @@ fn read_everything(file: &[u8]) -> Result<usize, Error> {
 fn databases() {
     let files = unpack("3.7.1");
     let snapshot = fs::read(files.path().join("snapshot.db")).expect("it is there");
-    let mut large = Cursor::new(Vec::new());
-    let written = write_database::<Error>(&mut large, |writer| {
+    let large = database(|writer| {
         writer.begin_bucket(b"key")?;
         for number in 0..5_000_u64 {
             let key = [&number.to_be_bytes()[..], b"_", &[0; 8]].concat();
@@ -68,8 +68,6 @@ fn databases() {
         }
         Ok(())
     });
-    written.expect("it is valid");
-    let large = large.into_inner();
 
     let mut errors = 0;
     for seed in seeds() {
@@ -160,13 +158,10 @@ fn latest_keys(data: &Path) -> Result<Keys, Error> {
 /// Pages that refer to each other would be read forever.
 #[test]
 fn a_cycle_ends_with_an_error() {
-    let mut file = Cursor::new(Vec::new());
-    let written = write_database::<Error>(&mut file, |writer| {
+    let mut file = database(|writer| {
         writer.begin_bucket(b"a")?;
         (0..5_000_u32).try_for_each(|number| writer.add(&number.to_be_bytes(), &[0; 10]))
     });
-    written.expect("it is valid");
-    let mut file = file.into_inner();
     let root = file.chunks(4096).rposition(|page| page[8] == 1).expect("there is a branch");
     // The page of the second element.
     let at = root * 4096 + 16 + 16 + 8;

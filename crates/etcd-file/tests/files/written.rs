@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::Cursor;
 
-use quorate_etcd_file::{Database, Error, Layout, Writer, verify_snapshot, write_database};
+use quorate_etcd_file::{Database, Error, Layout, Writer, verify_snapshot};
 
 use crate::real::{VERSIONS, unpack};
 
@@ -35,12 +35,16 @@ fn read(file: Vec<u8>) -> Result<Vec<(String, Vec<Pair>)>, Error> {
     Ok(buckets)
 }
 
+pub(crate) fn database(fill: impl Fn(&mut Writer<'_>) -> Result<(), Error>) -> Vec<u8> {
+    let (layout, mut file) = (Layout::measure(&fill).expect("it is valid"), Vec::new());
+    layout.write(&mut file, fill).expect("it is valid");
+    assert_eq!(file.len() as u64, layout.bytes());
+    file
+}
+
 #[track_caller]
 fn check(buckets: Vec<(&str, Vec<Pair>)>) {
-    let mut file = Cursor::new(Vec::new());
-    let layout = write_database(&mut file, |writer| write(&buckets, writer)).expect("it is valid");
-    let file = file.into_inner();
-    assert_eq!(file.len() as u64, layout.bytes());
+    let file = database(|writer| write(&buckets, writer));
     let found = read(file).expect("it is valid");
     let expected: Vec<_> = buckets.into_iter().map(|(name, pairs)| (name.into(), pairs)).collect();
     assert!(found == expected, "the same records");

@@ -116,7 +116,7 @@ impl LeaseDeadlines {
     }
 
     /// Records that all existing leases are counted that were granted up to this log index.
-    pub fn counts_up_to(&mut self, granted_at: u64) {
+    fn counts_up_to(&mut self, granted_at: u64) {
         if self.term.is_some() {
             self.last_grant = self.last_grant.max(granted_at);
         }

@@ -301,7 +301,7 @@ fn invalid_records_are_refused() {
     let event = |main| KvEvent::Delete { key: Arc::from(&b"a"[..]), mod_revision: Revision(main) };
     let at = |main, sub| RecordId { main: Revision(main), sub };
     let refused = |loader: &mut Loader, id, event: &KvEvent| match loader.record(id, event) {
-        Err(error @ LoadError::InvalidRecord { what, .. }) if !error.is_of_checkpoint() => what,
+        Err(LoadError::InvalidRecord { what, .. }) => what,
         other => panic!("{id}: {other:?}"),
     };
     let mut loader = loader(state, 7);
@@ -328,7 +328,6 @@ fn an_inconsistent_state_is_refused() {
     assert_eq!(new(KvState { compact_revision, ..state }, None), Some(error));
     let ahead = LoadError::CheckpointAhead { checkpoint: Revision(10), revision: state.revision };
     assert_eq!(new(state, Some(Revision(10))), Some(ahead));
-    assert!(ahead.is_of_checkpoint());
 }
 
 proptest! {

@@ -1,7 +1,7 @@
 use std::sync::Mutex as StdMutex;
 
 use quorate_raft::{AppendResult, EntryId, GroupId, LogIndex, Term};
-use quorate_store_group::transport::Admission;
+use quorate_store_group::transport::{Admission, Delivery};
 use testkit_core::PATIENCE;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -111,7 +111,7 @@ impl Inbox for Delivered {
 
     fn snapshot_advanced(&self, _to: NodeId) {}
 
-    fn snapshot_sent(&self, _to: NodeId, _delivered: bool) {}
+    fn snapshot_sent(&self, _to: NodeId, _delivery: Delivery) {}
 
     fn snapshot_offered(
         &self,

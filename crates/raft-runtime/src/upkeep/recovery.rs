@@ -201,7 +201,8 @@ async fn ask(member: NodeId, addresses: Vec<Url>, cluster: ClusterId, links: Lin
                 let lost = known.is_some_and(|known| Incarnation(known.incarnation).is_reborn());
                 Reply::Up(Up { recoveries, can_elect: !lost })
             }
-            Err(RosterError::Late) => Reply::Timeout,
+            // An old release runs too, and its data is just as unknown as that of a paused member.
+            Err(RosterError::Late | RosterError::OldRelease) => Reply::Timeout,
             Ok(_) | Err(RosterError::Unknown) => Reply::Absent,
             Err(_) if listens_with_tls(&address).await => Reply::NeedsCertificates,
             Err(_) => Reply::Absent,

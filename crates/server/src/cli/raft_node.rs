@@ -6,6 +6,7 @@ use clap::Args;
 use quorate_raft_node::RaftNodeConfig;
 use quorate_store_group::runtime::StopReason;
 use quorate_store_member::config::{LogFormat, LogOptions, LogOutput};
+use quorate_store_member::describe_stop;
 
 use super::{EXIT_DONE, EXIT_FAULT, EXIT_REFUSED, EXIT_USAGE, complain, counted, milliseconds};
 use crate::logging::start_logging;
@@ -95,7 +96,7 @@ pub(super) fn run(arguments: RaftNodeArguments) -> u8 {
     match raft_node::run(my_port, data_dir.as_deref(), &config) {
         Ok(StopReason::Asked) => EXIT_DONE,
         Ok(reason) => {
-            complain("raft-node", format_args!("stopped: {reason}"));
+            complain("raft-node", format_args!("stopped: {}", describe_stop(&reason)));
             EXIT_FAULT
         }
         Err(error) => {

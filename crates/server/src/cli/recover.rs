@@ -32,7 +32,7 @@ pub(super) struct RecoverArguments {
 
 pub(super) fn run(arguments: &RecoverArguments) -> Result<(), RecoveryError> {
     let directories = Directories::new(&arguments.data_dir, arguments.wal_dir.as_deref());
-    let recovery = Recovery::open_in(directories, arguments.last_survivor)?;
+    let recovery = Recovery::open(directories, arguments.last_survivor)?;
     let (identity, last, (keys, revision)) =
         (recovery.identity(), recovery.last(), recovery.would_serve());
     let consul = super::consul_data(recovery.consul_bytes());

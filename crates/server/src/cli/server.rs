@@ -4,11 +4,9 @@ use std::sync::Arc;
 
 use quorate_consul::Settings;
 use quorate_store_group::runtime::StopReason;
-use quorate_store_member::config::{
-    ConfigError, Flags, MemberConfig, ServerConfig, USAGE_HINT, flag_help,
-};
+use quorate_store_member::config::{ConfigError, Flags, ServerConfig, USAGE_HINT, flag_help};
 use quorate_store_member::interposer::Interposer;
-use quorate_store_member::{StartError, after_refusal, after_stop, discover};
+use quorate_store_member::{StartError, after_refusal, after_stop, describe_stop, discover};
 
 use super::{EXIT_DONE, EXIT_FAULT, EXIT_REFUSED, EXIT_USAGE, complain, say};
 use crate::logging::start_logging;
@@ -49,7 +47,7 @@ fn warn_of_consul_tls(config: &ServerConfig) {
 }
 
 /// Runs the member with a configuration that `adjust` may change, and returns the exit status.
-fn run_with(flags: &Flags, adjust: impl FnOnce(&mut MemberConfig)) -> u8 {
+fn run_with(flags: &Flags, adjust: impl FnOnce(&mut ServerConfig)) -> u8 {
     match configure(flags) {
         Ok(mut config) => {
             adjust(&mut config);
@@ -60,7 +58,7 @@ fn run_with(flags: &Flags, adjust: impl FnOnce(&mut MemberConfig)) -> u8 {
 }
 
 /// Checks the flags, and starts logging. Returns the exit status if that fails.
-pub(super) fn configure(flags: &Flags) -> Result<MemberConfig, u8> {
+pub(super) fn configure(flags: &Flags) -> Result<ServerConfig, u8> {
     let config = ServerConfig::from_flags_and_data(flags, quorate_store_member::will_have_data)
         .map_err(|error| refuse(&error))?;
     if let Err(error) = start_logging(&config.log) {
@@ -76,8 +74,7 @@ pub(super) fn configure(flags: &Flags) -> Result<MemberConfig, u8> {
     for key in &flags.unknown_keys {
         tracing::warn!(key, "the configuration file sets something that is not known");
     }
-    MemberConfig::new(discovered(flags, config)?, flags, &variables())
-        .map_err(|error| refuse(&error))
+    discovered(flags, config)?.for_this_process(flags, &variables()).map_err(|error| refuse(&error))
 }
 
 /// Prints why a member has stopped or did not start, and returns the exit status.
@@ -87,15 +84,21 @@ pub(super) fn status_after(ended: Result<StopReason, StartError>) -> u8 {
         // Whether a removed member learns of it from its own log or from its peers is a matter of
         // timing. No restart helps it, and a service manager restarts only after a failure.
         Ok(reason @ (StopReason::Removed | StopReason::Disowned)) => {
-            complain("server", format_args!("stopped: {reason}"));
+            complain("server", format_args!("stopped: {}", describe_stop(&reason)));
             EXIT_DONE
         }
         Ok(reason @ (StopReason::Fenced | StopReason::Forgotten | StopReason::Copy(_))) => {
-            complain("server", format_args!("stopped: {reason}{}", after_stop(&reason)));
+            complain(
+                "server",
+                format_args!("stopped: {}{}", describe_stop(&reason), after_stop(&reason)),
+            );
             EXIT_REFUSED
         }
         Ok(reason) => {
-            complain("server", format_args!("stopped: {reason}{}", after_stop(&reason)));
+            complain(
+                "server",
+                format_args!("stopped: {}{}", describe_stop(&reason), after_stop(&reason)),
+            );
             EXIT_FAULT
         }
         Err(error) => {

@@ -2,12 +2,12 @@
 
 use std::time::SystemTime;
 
-use quorate_api::metrics::Host as _;
 use quorate_store_group::runtime::MachineError;
 use quorate_store_member::config::ServerConfig;
 use quorate_store_member::{
     DataDirectory, Inspection, LogInspection, LogRange, RecoveryError, superseded,
 };
+use quorate_store_service::metrics::Host as _;
 use quorate_wal::WalError;
 
 use super::facts::seconds;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_disk::{Disk, MemoryDisk, OpenOptions, SECTOR_BYTES};
 
-use crate::counters::{Counter, Counters, RepairCounter};
+use crate::counters::{Counter, Counters};
 use crate::rng::Rng;
 use crate::storage::{LOG_DIRECTORY, STORE_DIRECTORY};
 
@@ -190,14 +190,14 @@ impl Blow {
 
     pub(super) fn count(&self, counters: &mut Counters) {
         if self.target == Target::LogEnd {
-            counters.count_repair(RepairCounter::LogEndsDamaged);
+            counters.count(Counter::LogEndsDamaged);
         }
         match self.harm {
             Harm::Overwrite { .. } if self.is_in_store() => counters.count(Counter::StoresDamaged),
             Harm::Overwrite { .. } => counters.count(Counter::LogsDamaged),
-            Harm::Shorten { .. } => counters.count_repair(RepairCounter::SegmentsShortened),
-            Harm::Remove => counters.count_repair(RepairCounter::SegmentsRemoved),
-            Harm::Empty => counters.count_repair(RepairCounter::StoresRemoved),
+            Harm::Shorten { .. } => counters.count(Counter::SegmentsShortened),
+            Harm::Remove => counters.count(Counter::SegmentsRemoved),
+            Harm::Empty => counters.count(Counter::StoresRemoved),
         }
     }
 }

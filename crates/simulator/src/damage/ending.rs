@@ -4,7 +4,7 @@
 use quorate_raft::LogIndex;
 
 use crate::checkers::Verdict;
-use crate::counters::RepairCounter;
+use crate::counters::Counter;
 use crate::member::Member;
 use crate::schedule::{Occurrence, Place};
 use crate::simulation::Simulation;
@@ -28,7 +28,7 @@ impl<W: Workload> Simulation<W> {
             return Ok(());
         }
         self.note(format_args!("fault {} stays down", self.id_of(down)));
-        self.counters.count_repair(RepairCounter::MembersKeptDown);
+        self.counters.count(Counter::MembersKeptDown);
         self.die(down, Death::PowerFailure);
         self.members[down].absent = true;
         match self.damage_rng.chance(RECORDS_PERMILLE) {
@@ -39,7 +39,7 @@ impl<W: Workload> Simulation<W> {
         let mut probes =
             [true, false].into_iter().flat_map(|it| others.clone().map(move |at| (at, it)));
         match probes.try_for_each(|(place, write)| self.probe(place, write)) {
-            Ok(()) => self.counters.count_repair(RepairCounter::ServedWithoutOne),
+            Ok(()) => self.counters.count(Counter::ServedWithoutOne),
             Err(violation) if violation.checker == Checker::Liveness && self.waits_for(down) => {}
             Err(violation) => return Err(violation),
         }

@@ -11,7 +11,7 @@ use quorate_replica::StateMachine;
 
 use self::blows::{Blow, Target};
 use crate::checkers::Verdict;
-use crate::counters::RepairCounter;
+use crate::counters::Counter;
 use crate::focus::Focus;
 use crate::member::Member;
 use crate::options::FaultKind;
@@ -67,7 +67,7 @@ impl<W: Workload> Simulation<W> {
         }
         if self.damage_rng.chance(200) {
             self.note(format_args!("fault PowerFailure of all"));
-            self.counters.count_repair(RepairCounter::PowerFailuresOfAll);
+            self.counters.count(Counter::PowerFailuresOfAll);
             (0..self.members.len()).for_each(|place| self.restart(place, Death::PowerFailure));
         }
         if self.damage_rng.chance(250) {
@@ -124,9 +124,9 @@ impl<W: Workload> Simulation<W> {
             damaged += usize::from(self.damage_member(place, target, &mut atlas)?);
         }
         if damaged > 1 {
-            self.counters.count_repair(match damaged == members {
-                true => RepairCounter::AllDamaged,
-                false => RepairCounter::SeveralDamaged,
+            self.counters.count(match damaged == members {
+                true => Counter::AllDamaged,
+                false => Counter::SeveralDamaged,
             });
         }
         Ok(())
@@ -162,13 +162,13 @@ impl<W: Workload> Simulation<W> {
     ) -> Result<bool, Violation> {
         self.note(format_args!("{} may suffer {blow}", self.id_of(place)));
         if !self.allow(atlas, place, blow)? {
-            self.counters.count_repair(RepairCounter::LastCopiesSpared);
+            self.counters.count(Counter::LastCopiesSpared);
             return Ok(false);
         }
         self.note(format_args!("fault {blow} of {}", self.id_of(place)));
         blow.count(&mut self.counters);
         if self.members[place].life.is_some() {
-            self.counters.count_repair(RepairCounter::RunningDamaged);
+            self.counters.count(Counter::RunningDamaged);
         }
         blow.strike(&self.members[place].disk);
         Ok(true)
@@ -215,7 +215,7 @@ impl<W: Workload> Simulation<W> {
         }
         self.note(format_args!("{} dies in step {operations} of its start", self.id_of(place)));
         if found.is_err() {
-            self.counters.count_repair(RepairCounter::CrashesInStarts);
+            self.counters.count(Counter::CrashesInStarts);
         }
         let member = &mut self.members[place];
         (member.disk, member.wounds.cut_start) = (disk.fork(), true);

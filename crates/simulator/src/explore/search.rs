@@ -10,6 +10,7 @@ use crate::violation::Violation;
 
 /// The result of an exploration.
 #[derive(Debug, Default)]
+#[non_exhaustive]
 pub struct Exploration {
     /// Distinct states, all of which were checked.
     pub states: usize,

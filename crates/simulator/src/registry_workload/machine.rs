@@ -59,9 +59,9 @@ fn result(registry: &Registry, scope: &Scope) -> Vec<Row> {
         Scope::Key(key) => Vec::from_iter(registry.entry(key).cloned().map(Row::Entry)),
         Scope::Tree(prefix) => registry.entries(prefix).into_iter().map(Row::Entry).collect(),
         Scope::Service(name) => {
-            let rows = registry.instances(Some(name)).into_iter().flat_map(|instance| {
-                let checks = instance.checks.into_iter().map(Row::Check);
-                checks.chain([Row::Node(instance.node), Row::Service(instance.service)])
+            let rows = registry.placements(Some(name)).into_iter().flat_map(|instance| {
+                let checks = Vec::from_iter(instance.checks().cloned().map(Row::Check));
+                checks.into_iter().chain([Row::Node(instance.node), Row::Service(instance.service)])
             });
             rows.collect()
         }

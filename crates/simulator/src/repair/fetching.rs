@@ -7,7 +7,7 @@ use quorate_replica::repair::RepairEvent;
 use super::state::{Arriving, Fetching};
 use super::task::RepairTask;
 use crate::checkers::Verdict;
-use crate::counters::{Counter, RepairCounter};
+use crate::counters::Counter;
 use crate::member::Input;
 use crate::places::place_of;
 use crate::schedule::Place;
@@ -91,7 +91,7 @@ impl<W: Workload> Simulation<W> {
             }
             Err(_) => {
                 if !peers_life.repair.lacks_state() {
-                    self.counters.count_repair(RepairCounter::SnapshotsFailed);
+                    self.counters.count(Counter::SnapshotsFailed);
                 }
                 return Ok(None);
             }
@@ -118,10 +118,10 @@ impl<W: Workload> Simulation<W> {
         }
         let status = life.host.repair_status();
         self.counters.count(Counter::DisksRepaired);
-        self.counters.count_repair(match status.owed {
-            Some(_) => RepairCounter::StatesFetchedForDebts,
-            None if !status.damaged_entries.is_empty() => RepairCounter::StatesFetchedForHoles,
-            None => RepairCounter::StatesFetchedForStores,
+        self.counters.count(match status.owed {
+            Some(_) => Counter::StatesFetchedForDebts,
+            None if !status.damaged_entries.is_empty() => Counter::StatesFetchedForHoles,
+            None => Counter::StatesFetchedForStores,
         });
         self.note(format_args!("{} has fetched {} from {peer}", self.id_of(place), meta.last));
         self.push_input(place, adoption);

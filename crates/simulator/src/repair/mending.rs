@@ -9,7 +9,7 @@ use quorate_replica::repair::{Mending, RepairAction, RepairEvent};
 use super::state::{CallsInSecond, MenderCall, Repairing};
 use super::task::RepairTask;
 use crate::checkers::Verdict;
-use crate::counters::{Counter, Counters, RepairCounter};
+use crate::counters::{Counter, Counters};
 use crate::member::Input;
 use crate::rng::Rng;
 use crate::schedule::Place;
@@ -29,11 +29,11 @@ impl<W: Workload> Repairing<W> {
     /// Does the work that a crash is about to interrupt.
     pub(crate) fn interrupt(&mut self, rng: &mut Rng, disk: &MemoryDisk, counters: &mut Counters) {
         if let (Some(MenderCall { loan }), Some(mender)) = (self.call.take(), &self.mender) {
-            counters.count_repair(RepairCounter::CrashesInMending);
+            counters.count(Counter::CrashesInMending);
             do_half(rng, disk, || drop(mender.work(loan.as_deref())));
         }
         if let Some(fetching) = &mut self.fetching {
-            counters.count_repair(RepairCounter::CrashesInFetches);
+            counters.count(Counter::CrashesInFetches);
             do_half(rng, disk, || fetching.write_interrupted());
         }
     }
@@ -103,9 +103,9 @@ impl<W: Workload> Simulation<W> {
         life.machine.disturb();
         if was_damaged && mender.damage().is_none() {
             self.counters.count(Counter::DisksRepaired);
-            self.counters.count_repair(match mender.lacks_state() {
-                true => RepairCounter::UnloadedStatesRebuilt,
-                false => RepairCounter::StatesRebuilt,
+            self.counters.count(match mender.lacks_state() {
+                true => Counter::UnloadedStatesRebuilt,
+                false => Counter::StatesRebuilt,
             });
         }
         self.note(format_args!("{} mends its store: {mending:?}", self.id_of(place)));

@@ -15,7 +15,7 @@ use quorate_replica::repair::{RepairAction, RepairEvent, RepairStatus, Report};
 use self::state::{MenderCall, Repairing};
 use self::task::RepairTask;
 use crate::checkers::Verdict;
-use crate::counters::RepairCounter;
+use crate::counters::Counter;
 use crate::member::{Input, Life};
 use crate::schedule::{Place, Task};
 use crate::simulation::Simulation;
@@ -47,7 +47,7 @@ impl<W: Workload> Simulation<W> {
             }
             RepairAction::KeepRemains { kept, owed } => {
                 self.note(format_args!("{id} drops its entries after {kept} up to {owed}"));
-                self.counters.count_repair(RepairCounter::DebtsForgiven);
+                self.counters.count(Counter::DebtsForgiven);
                 self.members[place].life.iter_mut().for_each(|life| life.repair.owed = None);
                 self.queue_log_action(place, action);
             }
@@ -58,7 +58,7 @@ impl<W: Workload> Simulation<W> {
             RepairAction::FetchState { peer, at_least } => self.begin_fetch(place, peer, at_least),
             RepairAction::Restart(entry) => {
                 self.note(format_args!("{id} restarts, because it has lost {entry}"));
-                self.counters.count_repair(RepairCounter::HolesOwed);
+                self.counters.count(Counter::HolesOwed);
                 self.restart(place, Death::Kill);
             }
             RepairAction::Report(report) => return self.take_report(place, &report),
@@ -76,21 +76,21 @@ impl<W: Workload> Simulation<W> {
             Report::LogRestored => match life.repair.owed {
                 None => return Ok(()),
                 Some(owed) if node.term_at(owed.index) != Some(owed.term) => {
-                    RepairCounter::DebtsOvertaken
+                    Counter::DebtsOvertaken
                 }
-                Some(_) if node.leader().is_none() => RepairCounter::DebtsPaidWithoutLeader,
-                Some(_) => RepairCounter::DebtsPaid,
+                Some(_) if node.leader().is_none() => Counter::DebtsPaidWithoutLeader,
+                Some(_) => Counter::DebtsPaid,
             },
-            Report::WaitsFor { .. } => RepairCounter::DebtsWaited,
-            Report::EntryMended(_) => RepairCounter::HolesMended,
-            Report::EntriesCovered(_) => RepairCounter::HolesCovered,
+            Report::WaitsFor { .. } => Counter::DebtsWaited,
+            Report::EntryMended(_) => Counter::HolesMended,
+            Report::EntriesCovered(_) => Counter::HolesCovered,
             Report::CommittedEntryLost(index) => {
                 let evidence = format!("{id} finds no copy of the committed entry {index}");
                 return Err(Violation::new(Checker::Recovery, evidence));
             }
             _ => return Ok(()),
         };
-        self.counters.count_repair(counter);
+        self.counters.count(counter);
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use quorate_wal::WalError;
 
 use super::task::{Asker, RepairTask};
 use crate::checkers::Verdict;
-use crate::counters::RepairCounter;
+use crate::counters::Counter;
 use crate::places::place_of;
 use crate::schedule::Place;
 use crate::simulation::Simulation;
@@ -118,9 +118,9 @@ impl<W: Workload> Simulation<W> {
         };
         let Some(loan) = mender.lend(question) else { return Answer::None };
         let is_damaged = mender.damage().is_some();
-        self.counters.count_repair(match is_damaged {
-            true => RepairCounter::LoansOfDamagedStores,
-            false => RepairCounter::Loans,
+        self.counters.count(match is_damaged {
+            true => Counter::LoansOfDamagedStores,
+            false => Counter::Loans,
         });
         self.note(format_args!("{} lends {} bytes", self.id_of(place), loan.len()));
         Answer::State(loan.into())

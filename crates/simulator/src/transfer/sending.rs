@@ -6,7 +6,7 @@ use quorate_replica::{Event, StateMachine};
 
 use super::{Part, Reply, Sending};
 use crate::checkers::Verdict;
-use crate::counters::{Counter, RepairCounter};
+use crate::counters::Counter;
 use crate::member::Input;
 use crate::schedule::{Occurrence, Place, Task};
 use crate::simulation::Simulation;
@@ -113,7 +113,7 @@ impl<W: Workload> Simulation<W> {
         if !self.is_covered(place, error) {
             return Err(stopped(place, "read a snapshot", error));
         }
-        self.counters.count_repair(RepairCounter::SnapshotsFailed);
+        self.counters.count(Counter::SnapshotsFailed);
         self.connection_broke(place, to);
         self.end_sending(place, to, false);
         Ok(())

@@ -101,7 +101,8 @@ fn repaired_members_keep_every_promise() {
         counters.merge(&report.counters);
     }
     for path in ["to all members", "debts after damage", "states rebuilt", "states fetched"] {
-        let is_reached = counters.repairs().any(|(name, count)| name.contains(path) && count > 0);
+        let is_reached =
+            Counter::ALL.iter().any(|&it| it.name().contains(path) && counters.value(it) > 0);
         assert!(is_reached, "{path} was reached");
     }
     assert!(matches!(Runner::new(make).length(length).compare_twice(2), Comparison::Same { .. }));

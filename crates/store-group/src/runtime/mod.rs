@@ -1,22 +1,53 @@
-//! One running member: the threads of [`quorate_raft_runtime`], with the errors of the key-value store
-//! and its questions to peers.
+//! One running member: the threads of [`quorate_raft_runtime`], with the errors of the key-value store.
 
-pub(crate) mod handle;
-mod questions;
-pub(crate) mod running;
-pub(crate) mod stop;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
-#[expect(deprecated, reason = "programs that stop a member for its repair")]
-pub use crate::compat::{DamageReport, ResumeError, Suspended, start_successor};
-pub use handle::Handle;
+use std::io;
+use std::sync::Arc;
+
+use quorate_raft_runtime::Options;
 pub use quorate_raft_runtime::{
-    Clock, CommandTimes, LogError, LogReader, LogWriter, MemoryLog, Parts, ProposeError, ReadError,
-    RepairNews, Repairs, RuntimeConfig,
+    Clock, CommandTimes, Failure, Handle, HostedMachine, LogError, LogReader, LogWriter, MemoryLog,
+    Parts, ProposeError, ReadError, RepairNews, Repairs, Running, RuntimeConfig, StopReason,
 };
 pub use quorate_replica::repair::{Condition, RepairStatus};
 pub use quorate_replica::{Query, SharedQuery, Step};
 pub use quorate_store_machine::{CommandError, MachineError};
-pub use running::{Running, start, start_repairing};
-pub use stop::{HostedMachine, StopReason};
+
+use crate::transport::Transport;
+
+/// Starts a member. `transport` makes the transport from the member's handle, to which it delivers
+/// messages. If the state machine fails, the [`Failure`] holds a [`MachineError`].
+///
+/// # Errors
+/// A thread cannot be started.
+pub fn start<M: HostedMachine<Error: Into<MachineError>>>(
+    parts: Parts<M, impl LogWriter, impl LogReader>,
+    transport: impl FnOnce(&Handle<M>) -> Arc<dyn Transport>,
+) -> io::Result<Running<M>> {
+    quorate_raft_runtime::start(parts, options(None), transport)
+}
+
+/// As [`start`], for a member that repairs its log and its state from its peers, and lends to them.
+///
+/// # Errors
+/// A thread cannot be started.
+pub fn start_repairing<M: HostedMachine<Error: Into<MachineError>>>(
+    parts: Parts<M, impl LogWriter, impl LogReader>,
+    repairs: Repairs,
+    transport: impl FnOnce(&Handle<M>) -> Arc<dyn Transport>,
+) -> io::Result<Running<M>> {
+    quorate_raft_runtime::start(parts, options(Some(repairs)), transport)
+}
+
+fn options<M: HostedMachine<Error: Into<MachineError>>>(repairs: Option<Repairs>) -> Options<M> {
+    Options { repairs, failure, disk_name: "the disk of --data-dir" }
+}
+
+/// Wraps an error of the state machine for the runtime, which must know whether data is damaged.
+fn failure(error: impl Into<MachineError>) -> Failure {
+    let error = error.into();
+    let is_damage = matches!(&error, MachineError::Store(cause) if cause.is_corrupt());
+    if is_damage { Failure::damage(error) } else { Failure::new(error) }
+}

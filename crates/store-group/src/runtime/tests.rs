@@ -1,15 +1,11 @@
-//! Members on real threads: the errors of the store, and handles that outlast their member.
+//! Members on real threads: the errors of the store.
 
 mod damage;
-mod succession;
 
 use std::convert::Infallible;
-use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_raft::{
-    Config, Configuration, DropReason, EntryId, Envelope, NodeId, Recovered, RequestId,
-    SnapshotMeta,
+    Config, Configuration, EntryId, Envelope, NodeId, Recovered, RequestId, SnapshotMeta,
 };
 use quorate_replica::{ReplicaConfig, StateMachine};
 use testkit_core::PATIENCE;
@@ -17,13 +13,12 @@ use testkit_core::PATIENCE;
 use super::*;
 use crate::identity::Incarnation;
 use crate::metrics::RuntimeMetrics;
-use crate::transport::Transport;
 
 const BAD_COMMAND: &[u8] = b"from the future";
 
 /// Stores every command. The response is their number.
 #[derive(Debug, Default)]
-struct Journal {
+pub(crate) struct Journal {
     commands: Vec<Vec<u8>>,
 }
 
@@ -63,7 +58,7 @@ impl Transport for Alone {
     fn send(&self, _: Vec<Envelope>) {}
 }
 
-fn parts<M>(machine: M, config: RuntimeConfig) -> Parts<M, MemoryLog, MemoryLog> {
+pub(crate) fn parts<M>(machine: M, config: RuntimeConfig) -> Parts<M, MemoryLog, MemoryLog> {
     let configuration = Configuration::of_voters([NodeId(1)]);
     let snapshot = SnapshotMeta { configuration, ..SnapshotMeta::default() };
     Parts {
@@ -79,7 +74,10 @@ fn parts<M>(machine: M, config: RuntimeConfig) -> Parts<M, MemoryLog, MemoryLog>
     }
 }
 
-fn start_alone<M: HostedMachine>(machine: M, config: RuntimeConfig) -> Running<M> {
+fn start_alone<M: HostedMachine<Error: Into<MachineError>>>(
+    machine: M,
+    config: RuntimeConfig,
+) -> Running<M> {
     start(parts(machine, config), |_| Arc::new(Alone)).expect("threads are to be had")
 }
 
@@ -87,18 +85,17 @@ fn start_alone<M: HostedMachine>(machine: M, config: RuntimeConfig) -> Running<M
 async fn the_reason_to_stop_has_the_error_of_the_state_machine() {
     let member = start_alone(Journal::default(), RuntimeConfig::default());
     assert_eq!(member.handle().propose(BAD_COMMAND.to_vec()).await, Err(ProposeError::Stopped));
-    let stopped = tokio::time::timeout(PATIENCE, member.stopped()).await.expect("in time");
+    let stopped = tokio::time::timeout(PATIENCE, member.handle().stopped()).await.expect("in time");
     for reason in [stopped, member.stop()] {
-        let StopReason::Apply { error: MachineError::Command(error), .. } = reason else {
-            panic!("{reason}")
-        };
-        assert_eq!(error, CommandError::Newer { found: 9, known: 1 });
+        let StopReason::Apply { error, .. } = &reason else { panic!("{reason}") };
+        let Some(MachineError::Command(error)) = error.downcast_ref() else { panic!("{reason}") };
+        assert_eq!(*error, CommandError::Newer { found: 9, known: 1 });
     }
 }
 
 #[tokio::test]
 async fn a_reported_reason_comes_back_unchanged() {
     let member = start_alone(Journal::default(), RuntimeConfig::default());
-    member.handle().report_failed_read(StopReason::Differs);
-    assert!(matches!(member.handle().failed_read().await, StopReason::Differs));
+    member.handle().report_failed_read(StopReason::Fenced);
+    assert!(matches!(member.handle().failed_read().await, StopReason::Fenced));
 }

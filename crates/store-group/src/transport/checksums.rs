@@ -6,9 +6,8 @@ use quorate_kv::Revision;
 use quorate_net::transport::{Answering, Request, RequestKind};
 use quorate_raft::LogIndex;
 use quorate_store_machine::Fingerprint;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
-use super::inbox::Inbox;
 use crate::proto as wire;
 
 /// Which checksums a member should report.
@@ -49,6 +48,15 @@ pub struct StateDigestRequest {
     pub respond: oneshot::Sender<u64>,
 }
 
+/// The waiting requests of peers.
+#[derive(Debug)]
+pub struct ChecksumRequests {
+    /// For the checksums of the keys.
+    pub of_keys: mpsc::Receiver<ChecksumRequest>,
+    /// For the checksum of the rest of the state.
+    pub of_state: mpsc::Receiver<StateDigestRequest>,
+}
+
 pub(super) fn request(ChecksumQuestion { index, with_contents }: ChecksumQuestion) -> Request {
     encode_question(wire::ChecksumQuestion { index: index.0, with_contents, of_state: false })
 }
@@ -68,27 +76,30 @@ pub(super) fn decode(mut frames: Vec<Bytes>) -> Option<Checksums> {
     Some(Checksums { fingerprint, contents: answer.contents })
 }
 
-/// `None` also from a peer that does not know this question.
 pub(super) fn decode_digest(mut frames: Vec<Bytes>) -> Option<u64> {
     wire::Checksums::decode(frames.pop()?).ok()?.state
 }
 
-/// Passes a peer's question to the inbox. `None` if it is malformed.
-pub(super) fn answer(question: Bytes, inbox: &(impl Inbox + ?Sized)) -> Option<Answering> {
+/// Queues a peer's question. `None` if it is malformed.
+pub(super) fn answer(
+    question: Bytes,
+    keys: &mpsc::Sender<ChecksumRequest>,
+    state: &mpsc::Sender<StateDigestRequest>,
+) -> Option<Answering> {
     let wire::ChecksumQuestion { index, with_contents, of_state } =
         wire::ChecksumQuestion::decode(question).ok()?;
     let index = LogIndex(index);
     let frames = |answer: wire::Checksums| Some(vec![answer.encode_to_vec().into()]);
     if of_state {
         let (respond, digest) = oneshot::channel();
-        inbox.state_digest_requested(StateDigestRequest { index, respond });
+        state.try_send(StateDigestRequest { index, respond }).ok()?;
         return Some(Box::pin(async move {
             frames(wire::Checksums { state: Some(digest.await.ok()?), ..Default::default() })
         }));
     }
     let (respond, checksums) = oneshot::channel();
     let question = ChecksumQuestion { index, with_contents };
-    inbox.checksums_requested(ChecksumRequest { question, respond });
+    keys.try_send(ChecksumRequest { question, respond }).ok()?;
     Some(Box::pin(async move {
         let Checksums { fingerprint, contents } = checksums.await.ok()?;
         let Fingerprint { revision: Revision(revision), digest } = fingerprint;

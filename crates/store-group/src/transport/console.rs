@@ -2,9 +2,7 @@
 
 use bytes::Bytes;
 use quorate_net::transport::{Answering, Request, RequestKind};
-use tokio::sync::oneshot;
-
-use super::inbox::Inbox;
+use tokio::sync::{mpsc, oneshot};
 
 /// A question in progress. Dropping it means that there is no answer; dropping the receiver of the
 /// answer cancels it.
@@ -25,9 +23,9 @@ pub(super) fn decode(mut frames: Vec<Bytes>) -> Option<Vec<u8>> {
     frames.pop().map(Vec::from)
 }
 
-/// Passes a peer's question to the inbox.
-pub(super) fn answer(question: Bytes, inbox: &(impl Inbox + ?Sized)) -> Answering {
+/// Queues a peer's question.
+pub(super) fn answer(question: Bytes, queue: &mpsc::Sender<ConsoleRequest>) -> Option<Answering> {
     let (respond, answer) = oneshot::channel();
-    inbox.console_requested(ConsoleRequest { question: question.into(), respond });
-    Box::pin(async move { Some(vec![answer.await.ok()?.into()]) })
+    queue.try_send(ConsoleRequest { question: question.into(), respond }).ok()?;
+    Some(Box::pin(async move { Some(vec![answer.await.ok()?.into()]) }))
 }

@@ -107,7 +107,7 @@ mod tests {
         }
     }
 
-    /// Members of earlier releases read these bytes.
+    /// Members of other releases read these bytes.
     #[test]
     fn the_encoding_of_lease_messages_is_that_of_earlier_releases() {
         let in_envelope = |Notice { kind, body }| {

@@ -70,14 +70,8 @@ impl Backup {
     /// Reads everything once, to find the length of the file.
     ///
     /// # Errors
-    /// The store cannot be read.
-    pub fn measure(&self) -> Result<etcd::Layout, BackupError> {
-        self.measure_while(&|| true)
-    }
-
-    /// Internal: as `measure`, but fails as soon as the backup is no longer wanted.
-    #[doc(hidden)]
-    pub fn measure_while(&self, is_wanted: &dyn Fn() -> bool) -> Result<etcd::Layout, BackupError> {
+    /// The store cannot be read, or the backup is no longer wanted.
+    pub fn measure(&self, is_wanted: &dyn Fn() -> bool) -> Result<etcd::Layout, BackupError> {
         etcd::Layout::measure(|writer| self.fill(writer, is_wanted))
     }
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use quorate_disk::Disk;
 use quorate_etcd_file as etcd;
 use quorate_etcd_file::log::Entry;
-use quorate_kv::auth::AuthError;
 use quorate_kv::{KeptLease, KeyValue, KvEvent, KvState, LeaseId, LoadError, RecordId, Revision};
 use quorate_raft::{EntryId, Recovered, SnapshotMeta};
 use quorate_replica::StateMachine as _;
@@ -77,14 +76,6 @@ pub enum ImportError {
     /// The revision cannot be raised so far.
     #[error("the revision cannot be raised beyond {RAISED_REVISION_MAX}: choose a smaller number")]
     RevisionTooHigh,
-    /// A user or role is invalid.
-    #[error("user or role {name:?}: {error}")]
-    Auth {
-        /// The name.
-        name: String,
-        /// The cause.
-        error: AuthError,
-    },
     /// Only etcd can apply an entry of its log.
     #[error(
         "entry {index} of etcd's log cannot be applied here: start etcd, stop it with SIGTERM, and \

@@ -97,7 +97,7 @@ fn file(database: &Database<()>) -> Vec<u8> {
     let info = ClusterInfo { members: Vec::new(), version: "3.7.0".into() };
     let backup = Backup::new(database.store(), info).expect("it is whole");
     let mut bytes = Vec::new();
-    backup.write(&backup.measure().expect("it fits"), &mut bytes).expect("there is room");
+    backup.write(&backup.measure(&|| true).expect("it fits"), &mut bytes).expect("there is room");
     bytes
 }
 

@@ -19,16 +19,7 @@ use quorate_raft::EntryId;
 
 pub use self::state::Following;
 pub use self::step::{Action, Leases, Part, Records, STEP_BYTES_MAX, Step};
-use crate::command::KIND_FOLLOW;
 use crate::{Applied, Author, Database, Hooks, MachineError};
-
-/// The command for an encoded [`Step`]. It needs [`FOLLOW_LEVEL`](crate::FOLLOW_LEVEL).
-pub fn command(author: &Author, step: &[u8]) -> Vec<u8> {
-    let mut bytes = vec![KIND_FOLLOW];
-    author.encode(&mut bytes);
-    bytes.extend_from_slice(step);
-    bytes
-}
 
 impl<H: Hooks> Database<H> {
     /// Whether and how far the cluster has followed etcd.
@@ -36,15 +27,15 @@ impl<H: Hooks> Database<H> {
         self.guard.following()
     }
 
-    /// Applies the content of a [`command`]. Like a token, it has no result: the importer reads the
-    /// state afterwards.
+    /// Applies a [`Command::Follow`](crate::Command::Follow). Like a token, it has no result: the
+    /// importer reads the state afterwards.
     pub(crate) fn apply_follow(
         &mut self,
         entry: EntryId,
-        content: &[u8],
+        author: &Author,
+        step: &[u8],
     ) -> Result<Result<Applied, KvError>, MachineError> {
-        let (author, step) = Author::decode(content)?;
-        let action = match self.admit_step(&author, step) {
+        let action = match self.admit_step(author, step) {
             Ok(Some(action)) => action,
             other => return Ok(other.map(|_| Applied::Auth)),
         };
@@ -81,7 +72,6 @@ impl<H: Hooks> Database<H> {
     }
 
     /// Whether clients have never written a key, and have no lease.
-    #[doc(hidden)]
     pub fn is_unused(&self) -> bool {
         self.following().source == 0
             && self.kv().revision() == Revision(1)

@@ -6,12 +6,14 @@ use quorate_kv::auth::AuthCommand;
 
 use super::*;
 use crate::Author;
-use crate::follow::{Action, Following, Leases, Records, Step, command};
+use crate::follow::{Action, Following, Leases, Records, Step};
 
 const SOURCE: u64 = 0xE7CD;
 
 fn send(machine: &mut Machine, step: &[u8]) -> Result<(), KvError> {
-    try_apply(machine, &command(&Author::Anonymous, step)).expect("a known command").map(drop)
+    try_apply(machine, &Command::Follow { author: Author::Anonymous, step: step.to_vec() }.encode())
+        .expect("a known command")
+        .map(drop)
 }
 
 fn take(machine: &mut Machine, action: Action) -> Result<(), KvError> {

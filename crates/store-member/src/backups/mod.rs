@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_api::etcd::own_backup;
-use quorate_api::metrics::BackupMetrics;
 use quorate_archive::{Archive, ArchiveError, Encryption, Upload};
 use quorate_etcd_file::SnapshotCheck;
 use quorate_raft::{Node, NodeId, Role};
 use quorate_raft_founding::mark::Mark;
 use quorate_store_group::identity::Incarnation;
 use quorate_store_service::Gate;
+use quorate_store_service::metrics::BackupMetrics;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 use tokio::runtime::{Builder, Handle, Runtime};

@@ -229,7 +229,6 @@ impl Flags {
     }
 
     /// The value of a flag: the given one, or its default.
-    #[doc(hidden)]
     pub fn value(&self, name: &str) -> &str {
         self.text(name).unwrap_or_else(|| default_value(name))
     }

@@ -3,13 +3,11 @@
 
 mod backups;
 mod flags;
-mod member;
 mod server;
 mod threads;
 
 pub(crate) use backups::{BackupOptions, Retention, Secrecy};
 pub use flags::{FlagError, Flags, USAGE_HINT, flag_help, parse_switch};
-pub use member::MemberConfig;
 pub use quorate_process::units::{parse_duration, parse_duration_in, parse_size};
 pub use server::{
     AuthOptions, AutoCompaction, ClusterMember, ConfigError, ConnectionOptions, ConsulOptions,

@@ -48,7 +48,7 @@ pub(crate) async fn force_new_cluster(
         );
         return Ok(());
     }
-    let recovery = Recovery::open_in(config.directories(), false)?;
+    let recovery = Recovery::open(config.directories(), false)?;
     let members = recovery.ask_members(links).await;
     if members.len() > 1 {
         let own = recovery.identity().member;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_api::machine::{DatabaseConfig, KvMachine};
 use quorate_raft::{NodeId, Recovered};
 use quorate_raft_runtime::upkeep::{DryDisk, OpenError, replay};
 use quorate_store_group::runtime::MachineError;
+use quorate_store_service::machine::{DatabaseConfig, KvMachine};
 use quorate_wal::{self as wal, Wal};
 
 use super::RecoveryError;

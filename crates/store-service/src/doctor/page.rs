@@ -79,7 +79,7 @@ impl Page {
         ["data", "log"].into_iter().filter_map(disk).collect()
     }
 
-    /// The directory of a flag. Earlier releases do not report it.
+    /// The directory of a flag.
     pub(super) fn directory(&self, flag: &str) -> Option<&str> {
         let mut labels = self.labelled("quorate_directory_info{flag=");
         labels.find_map(|(labels, _)| labels.strip_prefix(flag)?.strip_prefix("\",path=\""))
@@ -89,7 +89,6 @@ impl Page {
         self.number("quorate_damaged") == Some(1)
     }
 
-    /// Earlier releases do not report it.
     pub(super) fn log_range(&self) -> Option<LogRange> {
         let number = |what| self.number(&format!("quorate_log_{what}"));
         let last = EntryId::new(number("last_term")?, number("last_index")?);

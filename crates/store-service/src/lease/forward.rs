@@ -7,7 +7,9 @@ use std::time::Duration;
 use quorate_kv::{LeaseAsked, LeaseForwards, LeaseTime};
 use quorate_raft::NodeId;
 use quorate_store_group::random_u64;
-use quorate_store_group::transport::{LeaseAnswer, LeaseMessage, LeaseRefusal, LeaseRequest};
+use quorate_store_group::transport::{
+    LeaseAnswer, LeaseMessage, LeaseRefusal, LeaseRequest, Questions as _,
+};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -62,7 +64,7 @@ impl Lessor {
         let _forwarded = Forwarded { forwards: &self.forwards, sequence };
         let leases = asked.iter().map(|asked| asked.lease).collect();
         let request = LeaseMessage::Request(LeaseRequest { sequence, renew, leases });
-        if !self.handle.send_lease_message(leader, request) {
+        if !self.handle.send_lease_message(leader, &request) {
             return Err(LeaseError::LeaderChanged);
         }
         let mut role = self.handle.role_changes();
@@ -122,7 +124,7 @@ impl Lessor {
                 };
                 // If the answer cannot be sent, the peer repeats its request.
                 let answer = LeaseMessage::Answer(LeaseAnswer { sequence, outcome });
-                lessor.handle.send_lease_message(from, answer);
+                lessor.handle.send_lease_message(from, &answer);
             });
         }
     }

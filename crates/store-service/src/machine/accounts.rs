@@ -84,7 +84,7 @@ impl Accounts {
     }
 
     /// Sets how long a token is valid after its last use: `--auth-token-ttl`.
-    pub fn set_token_ttl(&self, ttl: Duration) {
+    pub(crate) fn set_token_ttl(&self, ttl: Duration) {
         self.tokens().ttl = ttl;
     }
 
@@ -119,13 +119,6 @@ impl Accounts {
 
     pub(super) fn forget_tokens(&self) {
         self.tokens().sessions.clear();
-    }
-
-    /// Adds the tokens of `other`, as far as there is room.
-    pub(super) fn take_tokens(&self, other: &Self) {
-        let mut tokens = self.tokens();
-        let room = TOKENS_MAX.saturating_sub(tokens.sessions.len());
-        tokens.sessions.extend(other.tokens().sessions.drain().take(room));
     }
 
     /// Forgets the tokens of users whose credentials have changed; all of them if authentication is

@@ -8,17 +8,17 @@ use quorate_kv::{Command, Kv, KvError, KvEvent, Revision};
 use quorate_raft::EntryId;
 use quorate_registry::{Changes, Registry};
 use quorate_store::{StoreError, StoredKv};
-use quorate_store_machine::{Applied, Hooks, KvMachineHooks, Token};
+use quorate_store_machine::{Applied, Hooks, Token};
 use tokio::sync::watch;
 
-use super::{Accounts, KvMachine, LeaseClock, RegistryFeed};
+use super::{Accounts, LeaseClock, RegistryFeed};
 use crate::activity::Activity;
 use crate::recent_requests::Recorder;
 use quorate_store_machine::follow::Following;
 use std::sync::atomic::Ordering;
 
-/// The hooks of the server. A clone notifies the same tasks, and keeps their receivers open.
-#[derive(Clone, Debug)]
+/// The hooks of the server.
+#[derive(Debug)]
 pub struct ServerHooks {
     leases: Arc<LeaseClock>,
     accounts: Arc<Accounts>,
@@ -79,30 +79,6 @@ impl ServerHooks {
     /// The users and their tokens.
     pub fn accounts(&self) -> Arc<Accounts> {
         Arc::clone(&self.accounts)
-    }
-
-    /// Replaces the hooks of a repaired database, which must not be behind that of these hooks. To
-    /// the tasks that follow them, this is an installed snapshot.
-    #[deprecated(note = "a member repairs its data without a restart")]
-    #[doc(hidden)]
-    pub fn move_to(mut self, machine: &mut KvMachine) {
-        self.auth_changed(machine.auth());
-        self.registry.loaded(machine.registry());
-        self.skipped_commands();
-        let unused = std::mem::replace(machine.hooks_and_kv().0, self);
-        let hooks = machine.hooks();
-        hooks.accounts.take_tokens(&unused.accounts);
-        hooks.compacted.send_replace(*unused.compacted.borrow());
-        hooks.revisions.send_replace(machine.kv().revision());
-    }
-
-    /// Drops what the commands before a new state may have outdated. Follows `auth_changed`.
-    fn skipped_commands(&self) {
-        // Authentication may have been off meanwhile, which ends all tokens.
-        if self.is_auth_revised {
-            self.accounts.forget_tokens();
-        }
-        self.leases.state_replaced();
     }
 
     pub(crate) fn activity(&self) -> Arc<Activity> {
@@ -199,7 +175,11 @@ impl Hooks for ServerHooks {
     }
 
     fn installed(&mut self, stored: &mut StoredKv) {
-        self.skipped_commands();
+        // Authentication may have been off meanwhile, which ends all tokens.
+        if self.is_auth_revised {
+            self.accounts.forget_tokens();
+        }
+        self.leases.state_replaced();
         self.note_revision(stored.kv());
     }
 
@@ -218,32 +198,5 @@ impl Hooks for ServerHooks {
 
     fn snapshot_left(error: &StoreError) {
         tracing::warn!(%error, "cannot remove a received snapshot");
-    }
-}
-
-/// For programs that still call these methods on the database.
-impl KvMachineHooks for ServerHooks {
-    type Changes = ChangeCounts;
-    type Revisions = watch::Receiver<Revision>;
-    type Leases = Arc<LeaseClock>;
-
-    fn changes(&self) -> ChangeCounts {
-        self.changes()
-    }
-
-    fn compactions(&self) -> watch::Receiver<Revision> {
-        self.compactions()
-    }
-
-    fn revisions(&self) -> watch::Receiver<Revision> {
-        self.revisions()
-    }
-
-    fn lease_clock(&self) -> Arc<LeaseClock> {
-        self.lease_clock()
-    }
-
-    fn lead_leases(&self, kv: &Kv, term: u64, allowance_ms: u64) {
-        self.leases.lead(kv, term, allowance_ms);
     }
 }

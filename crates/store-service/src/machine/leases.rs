@@ -55,7 +55,7 @@ impl LeaseClock {
     }
 
     /// Resolves once the next deadline may have come nearer since the last call.
-    pub async fn nearer(&self) {
+    pub(crate) async fn nearer(&self) {
         self.nearer.notified().await;
     }
 
@@ -65,7 +65,7 @@ impl LeaseClock {
     }
 
     /// Reports that an expiry has ended, or that this member no longer leads.
-    pub fn note_ended(&self) {
+    pub(crate) fn note_ended(&self) {
         self.ended.send_modify(|ended| *ended += 1);
     }
 

@@ -21,7 +21,3 @@ pub use registry::Subscription;
 
 /// The database of a server.
 pub type KvMachine = quorate_store_machine::Database<ServerHooks>;
-
-/// The configuration of a database's store.
-#[deprecated(note = "renamed to `DatabaseConfig`")]
-pub type MachineConfig = DatabaseConfig;

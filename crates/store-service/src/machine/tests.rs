@@ -185,23 +185,3 @@ fn changed_keys_are_counted() {
     }
     assert_eq!(machine.hooks().changes(), ChangeCounts { puts: 3, deletes: 2 });
 }
-
-/// Programs written against the first release call these on the machine itself.
-#[test]
-#[expect(deprecated)]
-fn methods_of_the_first_release_remain() {
-    use crate::machine::MachineConfig;
-
-    let (disk, root) = (Arc::new(MemoryDisk::new(1)), Path::new("store"));
-    let identity = Identity { cluster: 0xC1, member: 1 };
-    let config = MachineConfig::default();
-    let opened = KvMachine::open(disk, root, identity, &Recovered::default(), config);
-    let (mut machine, _, _) = opened.expect("a new store");
-    machine.lead_leases(1, 0);
-    apply(&mut machine, &grant(1)).expect("it is new");
-    apply(&mut machine, &put("a", "1")).expect("a put");
-    assert_eq!(machine.lease_clock().deadlines().count(), 1);
-    assert_eq!(*KvMachine::revisions(&machine).borrow(), Revision(2));
-    assert_eq!(*KvMachine::compactions(&machine).borrow(), Revision(-1));
-    assert_eq!(machine.changes(), ChangeCounts { puts: 1, deletes: 0 });
-}

@@ -77,7 +77,7 @@ struct MethodMetrics {
     handling: Option<Histogram>,
 }
 
-/// A call in progress. If it is dropped before [`Call::end_with`], its client has cancelled it.
+/// A call in progress. If it is dropped before [`Call::end`], its client has cancelled it.
 #[derive(Debug)]
 pub struct Call {
     method: Option<Arc<MethodMetrics>>,
@@ -174,7 +174,7 @@ impl Call {
     }
 
     /// Counts the end of the call with the number of its gRPC status. Only the first end counts.
-    pub fn end_with(&mut self, code: i32) {
+    pub fn end(&mut self, code: i32) {
         if let Some(method) = self.method.take() {
             if let Some(count) = method.handled.get(code as usize) {
                 count.inc();
@@ -188,6 +188,6 @@ impl Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
-        self.end_with(CANCELLED);
+        self.end(CANCELLED);
     }
 }

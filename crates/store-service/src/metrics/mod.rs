@@ -50,7 +50,7 @@ pub struct Metrics {
     quota: Gauge,
     pub backups: BackupMetrics,
     pub health: HealthMetrics,
-    #[doc(hidden)]
+    /// The service mesh.
     pub mesh: mesh::MeshMetrics,
     /// The log, the store and proposals.
     pub runtime: RuntimeMetrics,

@@ -1,11 +1,9 @@
-use std::sync::Arc;
-
-use quorate_disk::{Disk, MemoryDisk, OpenOptions, SECTOR_BYTES};
-use quorate_kv::{Command, KvEvent, RecordId, Revision};
-use quorate_store::{Background, LogExtent, SpareRecords, Store, StoreConfig, StoreError};
+use quorate_disk::{Disk, MemoryDisk, OpenOptions};
+use quorate_kv::Command;
+use quorate_store::{Background, StoreError};
 
 use crate::install::{chunks, names, sender};
-use crate::support::{Member, Model, TERM, kv_config, log, open, open_with, root, store_config};
+use crate::support::{Member, Model, log, open, root};
 
 /// A disk with a store and a checkpoint on it, at the end of the log.
 fn image(log: &[Command]) -> MemoryDisk {
@@ -171,42 +169,4 @@ fn scrubbing_finds_every_sector_whose_damage_a_start_would_find() {
         disk.flip_bit(&root().join(&name), offset, 0).unwrap();
     }
     assert!(found > 5, "only {found} flips were found");
-}
-
-struct Peer(Arc<Store>);
-
-impl SpareRecords for Peer {
-    fn records(&self, ids: &[RecordId], cause: &StoreError) -> Option<Vec<KvEvent>> {
-        assert!(cause.is_corrupt(), "{cause}");
-        self.0.lend(ids).unwrap()
-    }
-}
-
-#[test]
-fn with_a_spare_no_damaged_sector_fails_a_read() {
-    let log = log(55, 30);
-    let (model, disk, last) = (Model::new(&log), image(&log), log.len() as u64);
-    let peer = Arc::clone(open(&disk.fork(), 0, last).unwrap().stored.store());
-    let (name, length) = file(&disk, ".records");
-    let extent =
-        LogExtent { first: 0, last, term_of: &|index| Some(if index == 0 { 0 } else { TERM }) };
-    let uncached = StoreConfig { cache_bytes: 0, ..store_config() };
-    let mut found = 0;
-    for offset in (0..length).step_by(SECTOR_BYTES) {
-        let disk = disk.fork();
-        let stored = open_with(&disk, &extent, uncached, kv_config()).unwrap().stored;
-        stored.store().set_spare(Box::new(Peer(Arc::clone(&peer))));
-        disk.flip_bit(&root().join(&name), offset + 9, 0).unwrap();
-        model.check(stored.kv(), last);
-        found += u32::from(stored.store().failure().is_some());
-    }
-    assert!(found > 5, "only {found} flips were found");
-}
-
-#[test]
-fn a_record_that_cannot_be_lent_is_no_damage() {
-    let log = log(55, 30);
-    let stored = open(&image(&log), 0, log.len() as u64).unwrap().stored;
-    assert_eq!(stored.store().lend(&[RecordId::first_of(Revision(1000))]).unwrap(), None);
-    assert!(stored.store().failure().is_none());
 }

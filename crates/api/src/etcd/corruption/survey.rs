@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use quorate_kv::Revision;
 use quorate_raft::{Configuration, LogIndex, NodeId};
-use quorate_store_group::transport::{ChecksumQuestion, ChecksumRequest, Checksums};
+use quorate_store_group::transport::{
+    ChecksumQuestion, ChecksumRequest, Checksums, Questions as _, StateDigestRequest,
+};
 use quorate_store_service::{Consistency, Gate, ServiceError};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -162,11 +164,14 @@ impl fmt::Display for Survey {
 
 /// Answers the questions of peers.
 pub(super) async fn answer_peers(gate: Arc<Gate>) {
-    tokio::join!(answer_about_state(&gate), answer_about_keys(Arc::clone(&gate)));
+    let Some(requests) = gate.handle().checksum_requests(QUESTIONS_MAX) else { return };
+    tokio::join!(
+        answer_about_state(&gate, requests.of_state),
+        answer_about_keys(&gate, requests.of_keys)
+    );
 }
 
-async fn answer_about_state(gate: &Gate) {
-    let Some(mut requests) = gate.handle().state_digest_requests(QUESTIONS_MAX) else { return };
+async fn answer_about_state(gate: &Gate, mut requests: mpsc::Receiver<StateDigestRequest>) {
     while let Some(request) = requests.recv().await {
         if !request.respond.is_closed()
             && let Some(digest) = state_digest(gate, request.index).await
@@ -182,14 +187,13 @@ async fn state_digest(gate: &Gate, index: LogIndex) -> Option<u64> {
     gate.read(Consistency::Linearizable, look_up).await.ok()?
 }
 
-async fn answer_about_keys(gate: Arc<Gate>) {
-    let Some(mut requests) = gate.handle().checksum_requests(QUESTIONS_MAX) else { return };
+async fn answer_about_keys(gate: &Arc<Gate>, mut requests: mpsc::Receiver<ChecksumRequest>) {
     let mut answering = JoinSet::new();
     while let Some(ChecksumRequest { question, mut respond }) = requests.recv().await {
         if answering.len() == QUESTIONS_MAX {
             answering.join_next().await;
         }
-        let gate = Arc::clone(&gate);
+        let gate = Arc::clone(gate);
         answering.spawn(async move {
             let answer = tokio::select! {
                 answer = checksums(&gate, question) => answer,

@@ -75,7 +75,7 @@ function Address({ member, frame }: { member: Member; frame: Frame }) {
 
 function Version({ member: { process, status } }: { member: Member }) {
   if (process) return <span title={`Commit ${process.commit}`}>{process.version}</span>;
-  const why = "It runs an earlier release, or has no console";
+  const why = "It has no console";
   return status ? <span title={why}>unknown</span> : <span>–</span>;
 }
 

@@ -222,7 +222,7 @@ async fn join_at(consul: &Consul, url: Url) -> Result<(), Refusal> {
                 ))
             }
             Welcome::Member { .. } => {
-                // One of the two may have moved. An earlier release refuses, but is joined already.
+                // One of the two may have moved. They are joined already, even if this fails.
                 let _ = meet(consul, &url).await;
                 Ok(())
             }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_consul::{Admission, Links, Network, Security, Settings, Source};
 use quorate_store_group::random_u64;
 use quorate_store_group::runtime::StopReason;
-use quorate_store_member::config::{Flags, MemberConfig};
+use quorate_store_member::config::{Flags, ServerConfig};
 use quorate_store_member::{
     JoinError, StartError, discard_removed_member, find_cluster, run_agent, superseded,
     will_have_data,
@@ -158,7 +158,7 @@ impl Agent {
         }
     }
 
-    fn configure(&self, admission: Option<&Admission>) -> Result<MemberConfig, u8> {
+    fn configure(&self, admission: Option<&Admission>) -> Result<ServerConfig, u8> {
         let flags = member_flags(&self.settings, &self.links, admission).and_then(|flags| {
             Ok(Flags::parse(flags.into_iter().chain(self.server_flags.iter().cloned()), [])?)
         });
@@ -175,11 +175,11 @@ impl Agent {
             .iter()
             .all(|flag| flags.text(flag).is_none())
         {
-            let (member, security) = (&mut *config, &self.links.security);
+            let security = &self.links.security;
             let peers = security.peer_options().ok().flatten();
             for (options, wanted) in [
-                (&mut member.client_tls, Some(&security.https)),
-                (&mut member.peer_tls, peers.as_ref()),
+                (&mut config.client_tls, Some(&security.https)),
+                (&mut config.peer_tls, peers.as_ref()),
             ] {
                 wanted.inspect(|it| {
                     (options.versions, options.cipher_suites) =

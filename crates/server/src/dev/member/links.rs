@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_raft::{AppendResult, Configuration, Envelope, Message, NodeId};
-use quorate_store_group::transport::{
-    AskedState, ChecksumRequest, ConsoleRequest, CopiesRequest, LeaseMessage, OutgoingSnapshot,
-    PeerStatus, PeerTransport, RecordsRequest, StateDigestRequest, Transport,
+use quorate_net::transport::{
+    Answering, AskedState, CopiesRequest, Notice, OutgoingSnapshot, PeerStatus, PeerTransport,
+    Request, Transport,
 };
+use quorate_raft::{AppendResult, Configuration, Envelope, Message, NodeId};
 use quorate_store_group::url::Url;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
@@ -161,10 +161,6 @@ impl Transport for FaultyLinks {
         self.peers.configuration_received(configuration);
     }
 
-    fn told(&self, configuration: Configuration) {
-        self.configuration_received(configuration);
-    }
-
     fn seek_at(&self, peer: NodeId, url: Url) {
         self.peers.seek_at(peer, url);
     }
@@ -177,39 +173,21 @@ impl Transport for FaultyLinks {
         self.peers.connected().into_iter().filter(|&peer| self.reaches(peer)).collect()
     }
 
-    fn peers_know_reinstatement(&self) -> bool {
-        self.peers.peers_know_reinstatement()
-    }
-
     fn send_snapshot(&self, to: NodeId, snapshot: Box<dyn OutgoingSnapshot>) -> bool {
         self.reaches(to) && self.peers.send_snapshot(to, snapshot)
     }
 
-    fn send_lease_message(&self, to: NodeId, message: LeaseMessage) -> bool {
-        self.reaches(to) && self.peers.send_lease_message(to, message)
+    fn send_notice(&self, to: NodeId, notice: Notice) -> bool {
+        self.reaches(to) && self.peers.send_notice(to, notice)
     }
 
-    fn ask_checksums(&self, peer: NodeId, request: ChecksumRequest) {
-        if self.reaches(peer) {
-            self.peers.ask_checksums(peer, request);
-        }
-    }
-
-    fn ask_state_digest(&self, peer: NodeId, request: StateDigestRequest) {
-        if self.reaches(peer) {
-            self.peers.ask_state_digest(peer, request);
-        }
+    fn ask(&self, peer: NodeId, request: Request) -> Option<Answering> {
+        self.peers.ask(peer, request).filter(|_| self.reaches(peer))
     }
 
     fn ask_status(&self, peer: NodeId, respond: oneshot::Sender<PeerStatus>) {
         if self.reaches(peer) {
             self.peers.ask_status(peer, respond);
-        }
-    }
-
-    fn ask_console(&self, peer: NodeId, request: ConsoleRequest) {
-        if self.reaches(peer) {
-            self.peers.ask_console(peer, request);
         }
     }
 
@@ -221,12 +199,6 @@ impl Transport for FaultyLinks {
 
     fn ask_state(&self, peer: NodeId) -> Option<AskedState> {
         self.peers.ask_state(peer).filter(|_| self.reaches(peer))
-    }
-
-    fn ask_records(&self, peer: NodeId, request: RecordsRequest) {
-        if self.reaches(peer) {
-            self.peers.ask_records(peer, request);
-        }
     }
 
     fn stop_snapshots(&self) {

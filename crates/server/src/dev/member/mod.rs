@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
-use quorate_api::machine::KvMachine;
 use quorate_console::role_name;
 use quorate_raft::{Config, ElectionTimeout, LogIndex, Node};
 use quorate_replica::ReplicaConfig;
 use quorate_store_group::runtime::Handle;
 use quorate_store_group::transport::{PeerTransport, Transport};
 use quorate_store_member::interposer::Interposer;
+use quorate_store_service::machine::KvMachine;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -33,6 +33,7 @@ const READ_RETRY_MS: u64 = 5000;
 /// The timeout of a stopped election timer: a year.
 const NEVER_MS: u64 = 365 * 24 * 3600 * 1000;
 
+#[derive(Debug)]
 struct Supervisor {
     rules: watch::Receiver<Rules>,
     updates: SyncSender<Update>,

@@ -82,7 +82,7 @@ async fn other_failures_and_unheeded_damage_stop_the_member_at_once() {
             let running = start_failing(error, in_job);
             let stopped = async {
                 let _ = running.handle().propose(vec![1]).await;
-                tokio::time::timeout(PATIENCE, running.stopped()).await
+                tokio::time::timeout(PATIENCE, running.handle().stopped()).await
             };
             tokio::select! {
                 biased;

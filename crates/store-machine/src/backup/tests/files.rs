@@ -125,7 +125,7 @@ fn a_backup_names_its_position_and_members() {
     let info = ClusterInfo { members: members.clone(), version: "3.7.0".into() };
     let backup = Backup::new(database.store(), info).expect("it is whole");
     let mut bytes = Vec::new();
-    backup.write(&backup.measure().expect("it fits"), &mut bytes).expect("there is room");
+    backup.write(&backup.measure(&|| true).expect("it fits"), &mut bytes).expect("there is room");
     let metadata = metadata_of(&bytes);
     assert_eq!((metadata.consistent_index, metadata.term), (backup.position().index, 1));
     assert_eq!(metadata.members, members);

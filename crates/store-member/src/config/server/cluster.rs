@@ -21,8 +21,6 @@ pub(super) struct InitialCluster {
     pub(super) cluster: ClusterId,
     /// See [`ServerConfig::members`](super::ServerConfig::members).
     pub(super) members: BTreeMap<NodeId, ClusterMember>,
-    /// See [`ServerConfig::more_peer_urls`](super::ServerConfig::more_peer_urls).
-    pub(super) more_peer_urls: BTreeMap<NodeId, Vec<Url>>,
 }
 
 impl InitialCluster {
@@ -73,17 +71,13 @@ impl InitialCluster {
             member_id(&urls, token, None)
         };
         let member = id(own);
-        let (mut members, mut more_peer_urls) = (BTreeMap::new(), BTreeMap::new());
-        for (name, mut urls) in by_name {
-            let id = id(&urls);
-            let peer_url = urls.remove(0);
-            members.insert(id, ClusterMember { name, peer_url });
-            if !urls.is_empty() {
-                more_peer_urls.insert(id, urls);
-            }
-        }
+        let members = BTreeMap::from_iter(
+            by_name
+                .into_iter()
+                .map(|(name, peer_urls)| (id(&peer_urls), ClusterMember { name, peer_urls })),
+        );
         let ids: Vec<NodeId> = members.keys().copied().collect();
-        Self { member, cluster: cluster_id(&ids), members, more_peer_urls }
+        Self { member, cluster: cluster_id(&ids), members }
     }
 }
 

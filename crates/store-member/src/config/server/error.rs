@@ -43,9 +43,6 @@ pub enum ConfigError {
     /// A part of `--initial-cluster` is not `name=url`.
     #[error("--initial-cluster: {0:?} does not have the form name=url")]
     MemberForm(String),
-    /// No longer returned: a member that is listed twice has two URLs.
-    #[error("--initial-cluster contains {0:?} twice: give each member its own name and URL")]
-    DuplicateName(String),
     /// Two members with the same URL.
     #[error(
         "--initial-cluster has the same URL {url} for both {first:?} and {second:?}: give each member \

@@ -57,12 +57,12 @@ impl MemoryBudget {
 
     /// Bytes for the latest values if index and connections take `required_bytes`. A fifth of the
     /// budget always remains, so that frequently read values stay in memory.
-    pub fn value_bytes_beside(self, required_bytes: usize) -> usize {
+    pub(crate) fn value_bytes_beside(self, required_bytes: usize) -> usize {
         self.value_bytes().saturating_sub(required_bytes).max(self.bytes / 5)
     }
 
     /// Whether index and connections of this size leave too little for the caches.
-    pub fn is_exceeded_by(self, required_bytes: usize) -> bool {
+    pub(crate) fn is_exceeded_by(self, required_bytes: usize) -> bool {
         required_bytes + self.value_bytes_beside(required_bytes) > self.value_bytes()
     }
 }

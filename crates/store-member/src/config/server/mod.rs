@@ -20,9 +20,13 @@ mod values;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_process::limits::raise_file_limit;
 use quorate_raft::NodeId;
+use quorate_raft_founding::first_start::Founders;
+use quorate_raft_founding::mark::Doubting;
 use quorate_store_group::identity::ClusterId;
 use quorate_store_group::url::Url;
 
@@ -44,7 +48,10 @@ pub use traces::TraceOptions;
 use urls::{advertise_client_urls, check_ports, listen_urls};
 use values::choose;
 
+use super::backups::BackupOptions;
 use super::flags::Flags;
+use super::threads::ThreadCount;
+use crate::interposer::Interposer;
 pub use quorate_api::etcd::{AutoCompaction, CorruptionChecks, SlowLimits};
 pub use quorate_store_group::tls::{TlsOptions, TlsSide, TlsVersion};
 
@@ -62,7 +69,7 @@ const WATCH_PROGRESS_MS_MIN: u64 = 100;
 const LEARNERS_LIMIT: u64 = 64;
 
 /// The checked configuration of one member.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct ServerConfig {
     /// Name of the member, unique in the cluster.
     pub name: String,
@@ -89,8 +96,6 @@ pub struct ServerConfig {
     pub cluster: ClusterId,
     /// All members. A member with data is missing if its flags do not name its peer URLs.
     pub members: BTreeMap<NodeId, ClusterMember>,
-    /// The further URLs of members that have more than `ClusterMember::peer_url`.
-    pub more_peer_urls: BTreeMap<NodeId, Vec<Url>>,
     /// Whether to create a cluster or to join one.
     pub initial_state: InitialState,
     /// How to find the initial members, if `members` only has this one.
@@ -143,6 +148,16 @@ pub struct ServerConfig {
     /// Options of the users' passwords and tokens.
     pub auth: AuthOptions,
     pub consul: Option<ConsulOptions>,
+    /// Makes the member a server of `consul agent`.
+    pub consul_links: Option<quorate_consul::Links>,
+    /// Gets Consul's settings after each reload.
+    pub on_consul_reload: Option<fn(&quorate_consul::Settings)>,
+    /// Comes between the member and its peers. No flag sets it.
+    pub interposer: Option<Arc<dyn Interposer>>,
+    pub(crate) backups: Option<BackupOptions>,
+    pub(crate) client_threads: ThreadCount,
+    pub(crate) founders: Founders,
+    pub(crate) doubting: Doubting,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,8 +179,8 @@ impl<'a> Directories<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterMember {
     pub name: String,
-    /// The first URL where other members reach it. See [`ServerConfig::peer_urls`] for all.
-    pub peer_url: Url,
+    /// The URLs where other members reach it. There is at least one.
+    pub peer_urls: Vec<Url>,
 }
 
 /// What a member without data does when it starts.
@@ -216,20 +231,13 @@ impl ServerConfig {
     ) -> Result<Self, ConfigError> {
         let name = Some(flags.value("name")).filter(|name| !name.is_empty());
         let name = name.ok_or(ConfigError::NameEmpty)?.to_owned();
-        let listen_peer_urls = listen_urls(flags, "listen-peer-urls")?;
-        let listen_client_urls = listen_urls(flags, "listen-client-urls")?;
-        let http = HttpOptions::from_flags(flags)?;
-        let consul = ConsulOptions::from_flags(flags)?;
-        let client_ports = client_ports(&listen_client_urls, &http, consul.as_ref());
-        check_ports(&[&[("listen-peer-urls", &listen_peer_urls[..])], &client_ports[..]].concat())?;
-        let client_tls = client_tls(flags, &client_ports)?;
-        let peer_tls = tls_options(flags, TlsSide::Peer)?;
-        check_urls(&peer_tls, "listen-peer-urls", &listen_peer_urls)?;
+        let Listening { listen_peer_urls, listen_client_urls, http, consul, client_tls, peer_tls } =
+            Listening::from_flags(flags)?;
         let initial_state = initial_state(flags)?;
         let data_directory = data_directory(flags, &name);
         let wal_directory = wal_directory(flags);
         let has_data = has_data(Directories::new(&data_directory, wal_directory.as_deref()));
-        let InitialCluster { member, cluster, members, more_peer_urls } = if has_data {
+        let InitialCluster { member, cluster, members } = if has_data {
             InitialCluster::of_member_with_data(flags, &name)?
         } else {
             InitialCluster::from_flags(flags, &name, initial_state)?
@@ -269,6 +277,13 @@ impl ServerConfig {
             traces: TraceOptions::from_flags(flags)?,
             auth: AuthOptions::from_flags(flags)?,
             consul,
+            consul_links: None,
+            on_consul_reload: None,
+            interposer: None,
+            backups: None,
+            client_threads: ThreadCount::PerCore,
+            founders: founders(flags),
+            doubting: doubting(flags),
             name,
             listen_peer_urls,
             listen_client_urls,
@@ -279,9 +294,26 @@ impl ServerConfig {
             member,
             cluster,
             members,
-            more_peer_urls,
             heartbeat_interval_ms,
             election_timeout_ms,
+        })
+    }
+
+    /// Adds the settings that depend on the process that runs the member: backups take credentials
+    /// from its environment `variables`, and its limit of open files bounds the client threads.
+    /// Raises that limit.
+    ///
+    /// # Errors
+    /// The first invalid flag.
+    pub fn for_this_process(
+        self,
+        flags: &Flags,
+        variables: &[(String, String)],
+    ) -> Result<Self, ConfigError> {
+        Ok(Self {
+            backups: BackupOptions::from_flags(flags, variables)?,
+            client_threads: ThreadCount::from_flags(flags, raise_file_limit())?,
+            ..self
         })
     }
 
@@ -290,7 +322,7 @@ impl ServerConfig {
     }
 
     /// Whether requests can be longer than recommended.
-    pub fn allows_long_requests(&self) -> bool {
+    pub(crate) fn allows_long_requests(&self) -> bool {
         self.request_bytes_max > REQUEST_BYTES_RECOMMENDED
     }
 
@@ -302,9 +334,7 @@ impl ServerConfig {
 
     /// All URLs where other members reach this member, sorted. Empty if the flags do not list it.
     pub fn peer_urls(&self, member: NodeId) -> Vec<Url> {
-        let first = self.members.get(&member).map(|member| member.peer_url.clone());
-        let more = self.more_peer_urls.get(&member).into_iter().flatten().cloned();
-        first.into_iter().chain(more).collect()
+        self.members.get(&member).map(|member| member.peer_urls.clone()).unwrap_or_default()
     }
 }
 
@@ -348,6 +378,39 @@ fn initial_state(flags: &Flags) -> Result<InitialState, ConfigError> {
     const FLAG: &str = "initial-cluster-state";
     let states = [("new", InitialState::New), ("existing", InitialState::Existing)];
     choose(FLAG, flags.value(FLAG), "new, existing", &states)
+}
+
+/// Where a member listens, and with which certificates. These settings must fit each other.
+struct Listening {
+    listen_peer_urls: Vec<Url>,
+    listen_client_urls: Vec<Url>,
+    http: HttpOptions,
+    consul: Option<ConsulOptions>,
+    client_tls: TlsOptions,
+    peer_tls: TlsOptions,
+}
+
+impl Listening {
+    fn from_flags(flags: &Flags) -> Result<Self, ConfigError> {
+        let listen_peer_urls = listen_urls(flags, "listen-peer-urls")?;
+        let listen_client_urls = listen_urls(flags, "listen-client-urls")?;
+        let http = HttpOptions::from_flags(flags)?;
+        let consul = ConsulOptions::from_flags(flags)?;
+        let client_ports = client_ports(&listen_client_urls, &http, consul.as_ref());
+        check_ports(&[&[("listen-peer-urls", &listen_peer_urls[..])], &client_ports[..]].concat())?;
+        let client_tls = client_tls(flags, &client_ports)?;
+        let peer_tls = tls_options(flags, TlsSide::Peer)?;
+        check_urls(&peer_tls, "listen-peer-urls", &listen_peer_urls)?;
+        Ok(Self { listen_peer_urls, listen_client_urls, http, consul, client_tls, peer_tls })
+    }
+}
+
+fn founders(flags: &Flags) -> Founders {
+    if flags.is_on("initial-cluster-wait") { Founders::All } else { Founders::Majority }
+}
+
+fn doubting(flags: &Flags) -> Doubting {
+    if flags.is_on("doubt-every-start") { Doubting::Always } else { Doubting::OnEvidence }
 }
 
 /// Clients parse the version to find out which features they can use.

@@ -18,7 +18,8 @@ fn without_flags_it_is_etcds_single_member() {
     let config = configure(&[]).expect("defaults");
     assert_eq!(config.name, "default");
     assert_eq!(config.data_directory, PathBuf::from("default.etcd"));
-    assert_eq!(configure(&["--data-dir="]).expect("as without"), config);
+    let with_empty_flag = configure(&["--data-dir="]).expect("as without");
+    assert_eq!(format!("{with_empty_flag:?}"), format!("{config:?}"));
     assert_eq!(config.members.len(), 1);
     // What etcd prints for its defaults.
     assert_eq!(format!("{:x}", config.member.0), "8e9e05c52164694d");
