@@ -11,7 +11,7 @@ use crate::family::Family::{self, Raft, Sql, Store};
 use crate::program::Profile::{Checked, Debug};
 use crate::program::Program;
 use crate::{
-    book, check, costs, deny, deploy, ignored, linted_build, manual, reference, release, released,
+    book, check, costs, deny, deploy, ignored, linted_build, manual, reference, release,
     run, seeds, sql, suites, tutorials, web, whole,
 };
 
@@ -51,7 +51,7 @@ pub(super) const STEPS: &[Step] = steps![
     full(&[Raft, Store], "chaos", || {
         suites::chaos(Debug, &["--faults", "kill,partition,link-lose,data-wipe,data-old"])
     }),
-    full(&[Raft, Store], "upgrade", || suites::upgrade_once(Debug, &released::ALL)),
+    full(&[Raft, Store], "upgrade", || suites::upgrade_once(Debug)),
     full(&[Raft, Store], "store-slow", || ignored::run_slow(Store)),
     full(&[Store], "etcdctl", || suites::etcdctl(Debug)),
     full(&[Store], "etcd-file", || suites::etcd_file(Debug)),
