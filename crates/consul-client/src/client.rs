@@ -9,25 +9,26 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{Method, header};
 use http_body_util::Full;
-use hyper::client::conn::http1;
 use quorate_net::socket::Socket;
-use quorate_net::tls::{self, ClientTlsOptions, TlsClient};
-use quorate_process::http_client::{Pool, handshake};
+use quorate_net::tls::{ClientTlsOptions, TlsClient};
+use quorate_net::url::Url;
+use quorate_process::http_client::{self, Connection, Reuse};
 use tokio::time::timeout;
 
 use crate::address::Address;
-use crate::error::{Error, with_cause};
+use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, Stream};
-use crate::transport::Transport;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-const IDLE_CONNECTIONS_MAX: usize = 16;
-/// Below the time after which servers close an idle connection, because a write that meets the
-/// closing cannot be repeated.
-const IDLE_TIME_MAX: Duration = Duration::from_secs(4);
-
-pub(crate) type Sender = http1::SendRequest<Full<Bytes>>;
+const REUSE: Reuse = Reuse {
+    idle_connections_max: 16,
+    // Below the time after which servers close an idle connection, because a write that meets the
+    // closing cannot be repeated.
+    idle_time_max: Duration::from_secs(4),
+    // After a refusal, the agent may close the connection instead of reading the request's body.
+    after: |status| status.is_success() || status == 404,
+};
 
 /// Where an agent listens, and how to be admitted. An empty text is not set.
 #[derive(Clone, Default)]
@@ -50,9 +51,29 @@ pub struct Client(Arc<Shared>);
 struct Shared {
     options: Options,
     address: Address,
+    http: http_client::Client,
+}
+
+/// Opens connections to the agent.
+#[derive(Clone)]
+struct Dialer {
+    socket: Url,
     tls: Option<TlsClient>,
-    /// All connections lead to the same agent, so they need no key.
-    idle: Pool<(), Full<Bytes>>,
+    /// The name that the agent's certificate must have.
+    server_name: String,
+}
+
+impl Dialer {
+    async fn connect(self) -> io::Result<Connection> {
+        let open = async {
+            let socket = Socket::connect(&self.socket).await?;
+            Ok(match &self.tls {
+                Some(tls) => Connection::to_server(tls.connect(&self.server_name, socket).await?),
+                None => Connection::to_server(socket),
+            })
+        };
+        timeout(CONNECT_TIMEOUT, open).await.map_err(|_| io::ErrorKind::TimedOut)?
+    }
 }
 
 impl Client {
@@ -63,12 +84,13 @@ impl Client {
         let load = || TlsClient::for_check(options.tls.clone(), Some("http/1.1"));
         let tls = address.is_secure.then(load).transpose();
         let tls = tls.map_err(|error| Error::Tls(Box::new(error)))?;
-        Ok(Self(Arc::new(Shared {
-            options: options.clone(),
-            address,
-            tls,
-            idle: Pool::new(IDLE_CONNECTIONS_MAX, IDLE_TIME_MAX),
-        })))
+        let server_name = match &*options.server_name {
+            "" => address.socket.host().to_owned(),
+            name => name.to_owned(),
+        };
+        let dialer = Dialer { socket: address.socket.clone(), tls, server_name };
+        let http = http_client::Client::new(REUSE, move |_| dialer.clone().connect());
+        Ok(Self(Arc::new(Shared { options: options.clone(), address, http })))
     }
 
     /// Sends a request. A status other than 2xx is an error.
@@ -117,22 +139,15 @@ impl Client {
 
     async fn exchange(&self, request: &Request) -> Result<Stream, Error> {
         let message = self.encode(request)?;
-        let broken = |error| self.unreachable(with_cause(error));
-        if let Some(mut sender) = self.0.idle.take(|(), _| true)
-            && sender.ready().await.is_ok()
-        {
-            match sender.try_send_request(message.clone()).await {
-                Ok(answer) => return Ok(Stream { answer, sender, client: self.clone() }),
-                // The agent may have restarted. Repeat only what cannot take effect twice.
-                Err(error) if error.message().is_some() || request.method == Method::GET => {}
-                Err(error) => return Err(broken(error.into_error())),
+        let answer = match self.0.http.send(message.clone()).await {
+            // The agent may have restarted. Repeat only what cannot take effect twice.
+            Err(http_client::Error::Exchange(_)) if request.method == Method::GET => {
+                self.0.http.send(message).await
             }
-        }
-        let connect = async { self.connect().await.map_err(|cause| self.unreachable(cause)) };
-        // Boxed, so that the large state of a handshake is not part of every call.
-        let mut sender = self.within(Some(CONNECT_TIMEOUT), Box::pin(connect)).await?;
-        let answer = sender.send_request(message).await.map_err(broken)?;
-        Ok(Stream { answer, sender, client: self.clone() })
+            answer => answer,
+        };
+        let answer = answer.map_err(|error| self.unreachable(error.into()))?;
+        Ok(Stream { answer, client: self.clone() })
     }
 
     fn encode(&self, request: &Request) -> Result<http::Request<Full<Bytes>>, Error> {
@@ -142,7 +157,8 @@ impl Client {
         let Shared { options, address, .. } = &*self.0;
         let mut message = http::Request::builder()
             .method(&request.method)
-            .uri(format!("{}{}", address.prefix, request.target()))
+            // The dialer ignores the scheme and the host.
+            .uri(format!("http://agent{}{}", address.prefix, request.target()))
             .header(header::HOST, &address.host);
         if request.method != Method::GET {
             // Hyper omits a length of zero, which some reverse proxies require.
@@ -163,22 +179,6 @@ impl Client {
         }
         let body = Full::new(request.body.clone());
         message.body(body).map_err(|error| Error::Unsendable(error.to_string()))
-    }
-
-    async fn connect(&self) -> io::Result<Sender> {
-        let Shared { options, address, tls, .. } = &*self.0;
-        let socket = Socket::connect(&address.socket).await?;
-        let stream = match (tls, &*options.server_name) {
-            (None, _) => tls::Stream::Plain(socket),
-            (Some(tls), "") => tls.connect(address.socket.host(), socket).await?,
-            (Some(tls), name) => tls.connect(name, socket).await?,
-        };
-        // Without vectored writes, hyper would copy a whole snapshot into its buffer.
-        handshake(http1::Builder::new().writev(true), Transport(stream)).await.map_err(with_cause)
-    }
-
-    pub(crate) fn keep(&self, sender: Sender) {
-        self.0.idle.keep((), sender);
     }
 
     pub(crate) fn unreachable(&self, cause: io::Error) -> Error {

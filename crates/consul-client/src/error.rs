@@ -80,11 +80,3 @@ fn remedy(cause: &io::Error) -> &'static str {
         _ => "check that it runs, and -http-addr",
     }
 }
-
-/// Hyper's own message omits the cause, such as a refused certificate.
-pub(crate) fn with_cause(error: hyper::Error) -> io::Error {
-    match std::error::Error::source(&error) {
-        Some(cause) => io::Error::other(format!("{error}: {cause}")),
-        None => io::Error::other(error),
-    }
-}

@@ -7,7 +7,6 @@ mod request;
 mod response;
 #[cfg(test)]
 mod tests;
-mod transport;
 mod watch;
 
 pub use client::{Client, Options};

@@ -4,9 +4,10 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use quorate_process::http_client::with_causes;
 
-use crate::client::{Client, Sender};
-use crate::error::{Error, with_cause};
+use crate::client::Client;
+use crate::error::Error;
 
 /// An export of all keys is the longest answer that is not streamed.
 const ANSWER_BYTES_MAX: usize = 2 << 30;
@@ -56,7 +57,6 @@ impl Response {
 /// An answer whose body is still arriving. Dropping it closes the connection.
 pub struct Stream {
     pub(crate) answer: http::Response<Incoming>,
-    pub(crate) sender: Sender,
     pub(crate) client: Client,
 }
 
@@ -70,7 +70,7 @@ impl Stream {
     /// The next part of the body, or `None` at its end. A body that breaks off is an error.
     pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, Error> {
         while let Some(frame) = self.answer.body_mut().frame().await {
-            let frame = frame.map_err(|error| self.client.unreachable(with_cause(error)))?;
+            let frame = frame.map_err(|error| self.client.unreachable(with_causes(&error)))?;
             if let Ok(chunk) = frame.into_data() {
                 return Ok(Some(chunk));
             }
@@ -88,10 +88,6 @@ impl Stream {
             body.extend_from_slice(&chunk);
         }
         let (head, _) = self.answer.into_parts();
-        // After a refusal, the agent may close the connection instead of reading the request's body.
-        if head.status.is_success() || head.status == 404 {
-            self.client.keep(self.sender);
-        }
         Ok(Response { status: head.status.as_u16(), headers: head.headers, body: body.into() })
     }
 }

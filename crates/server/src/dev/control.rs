@@ -6,10 +6,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes, to_bytes};
+use axum::http::{Method, Request, header};
 use clap::Subcommand;
-use hyper::client::conn::http1;
-use hyper::{Method, Request, header};
-use quorate_process::http_client::handshake;
+use quorate_process::http_client::{Client, Connection, Reuse};
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 
@@ -93,9 +92,9 @@ async fn call<T: DeserializeOwned>(
         Some(action) => (Method::POST, serde_json::to_string(action).map_err(io::Error::from)?),
         None => (Method::GET, String::new()),
     };
-    let request = Request::builder().method(method).uri(path);
+    let request =
+        Request::builder().method(method).uri(format!("http://127.0.0.1:{}{path}", link.port));
     let request = request.header(header::AUTHORIZATION, format!("Bearer {}", link.token));
-    let request = request.header(header::HOST, format!("127.0.0.1:{}", link.port));
     let Ok(request) = request.body(Body::from(body)) else { return Ok(None) };
     let answer = tokio::time::timeout(PATIENCE, ask(link, request)).await;
     let body = answer.map_err(|late| DevError::NoAnswer(late.into()))?;
@@ -104,8 +103,9 @@ async fn call<T: DeserializeOwned>(
 
 /// Returns the body of the answer. `None` if nothing answers in HTTP.
 async fn ask(link: &PlaygroundLink, request: Request<Body>) -> Option<Bytes> {
-    let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, link.port)).await.ok()?;
-    let mut sender = handshake(&http1::Builder::new(), stream).await.ok()?;
-    let answer = sender.send_request(request).await.ok()?;
+    let address = (Ipv4Addr::LOCALHOST, link.port);
+    let connect =
+        move |_| async move { TcpStream::connect(address).await.map(Connection::to_server) };
+    let answer = Client::new(Reuse::NEVER, connect).send(request).await.ok()?;
     to_bytes(Body::new(answer.into_body()), REPLY_BYTES_MAX).await.ok()
 }
