@@ -14,6 +14,7 @@ use age::secrecy::ExposeSecret as _;
 use age::stream::StreamWriter;
 use age::{DecryptError, Decryptor, Encryptor, pq, x25519};
 use bytes::Bytes;
+use encoding_rs::UTF_8;
 use thiserror::Error;
 
 /// The first bytes of every encrypted file.
@@ -188,9 +189,10 @@ impl KeyFile {
         if path.to_string_lossy().contains(SECRET_PREFIX) {
             return Err(KeyError::SecretAsPath);
         }
+        let mut bytes = Vec::new();
         let keys = File::open(path)
-            .and_then(|file| io::read_to_string(file.take(KEY_FILE_BYTES_MAX)))
-            .and_then(|text| parse_keys(&text).map_err(io::Error::other))
+            .and_then(|file| file.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes))
+            .and_then(|_| parse_keys(&UTF_8.decode(&bytes).0).map_err(io::Error::other))
             .map_err(|error| KeyError::File { path: path.to_owned(), error })?;
         Ok(Self { path: path.to_owned(), keys })
     }
@@ -225,8 +227,7 @@ impl SecretKey {
 /// Unlike the library's parser, this yields the public keys, and accepts what editors add.
 fn parse_keys(text: &str) -> Result<Vec<SecretKey>, String> {
     let mut keys = Vec::new();
-    for (number, line) in iter::zip(1.., text.trim_start_matches('\u{feff}').lines().map(str::trim))
-    {
+    for (number, line) in iter::zip(1.., text.lines().map(str::trim)) {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }

@@ -1,68 +1,58 @@
 //! Sends the requests of the S3 library with the HTTP and TLS that the program has anyway.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::uri::Scheme;
-use http::{HeaderValue, Response, StatusCode, Uri, header};
+use http::{Response, Uri, header};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::client::proxy::matcher::Intercept;
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
-    HttpResponse, HttpResponseBody, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
+    HttpResponseBody, HttpService,
 };
 use quorate_net::socket::Socket;
-use quorate_net::tls::{ClientTlsOptions, Stream, TlsClient};
-use quorate_process::http_client::{Pool, handshake};
+use quorate_net::tls::{ClientTlsOptions, TlsClient};
+use quorate_process::http_client::{self, Client, Connection, Reuse};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::listing;
-use super::proxy::{Proxies, tunnel};
+use super::proxy::{Proxies, Proxy};
 use super::retry::PassingAnswer;
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
-/// Servers and firewalls drop idle connections, some without notice.
-const IDLE_TIME_MAX: Duration = Duration::from_secs(15);
-const KEPT_CONNECTIONS_MAX: usize = 32;
+const REUSE: Reuse = Reuse {
+    idle_connections_max: 32,
+    // Servers and firewalls drop idle connections, some without notice.
+    idle_time_max: Duration::from_secs(15),
+    // After an error of one server, a new connection may reach another.
+    after: |status| !status.is_server_error(),
+};
 const ERROR_BYTES_MAX: usize = 64 << 10;
-/// How long a proxy that has never worked may take, so that time remains to go without it.
-const PROXY_TRIAL_TIME_MAX: Duration = Duration::from_secs(30);
+/// How long a proxy that has never answered may take. It is below the limit of a whole request,
+/// whose error does not name the proxy.
+const FIRST_ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug)]
 pub(super) struct Http {
-    tls: ClientTlsOptions,
     proxies: Arc<Proxies>,
-    idle: Arc<Pool<Destination, HttpRequestBody>>,
-    /// What has worked for each server that should be reached through a proxy.
-    routes: Arc<Mutex<BTreeMap<String, Route>>>,
+    /// Each has its own pool, because requests to one server can take both ways.
+    direct: Client,
+    proxied: Client,
+    proxy_has_answered: Arc<AtomicBool>,
+    first_answer_time_max: Duration,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Route {
-    Direct,
-    Proxy,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-struct Destination {
-    server: String,
-    route: Route,
-}
-
-type Outcome = Result<Response<Incoming>, HttpError>;
-
-fn is_secure(uri: &Uri) -> bool {
+pub(super) fn is_secure(uri: &Uri) -> bool {
     uri.scheme() == Some(&Scheme::HTTPS)
 }
 
 /// `HOST:PORT`.
-fn server_of(uri: &Uri) -> String {
+pub(super) fn server_of(uri: &Uri) -> String {
     let port = uri.port_u16().unwrap_or(if is_secure(uri) { 443 } else { 80 });
     format!("{}:{port}", uri.host().unwrap_or_default())
 }
@@ -71,17 +61,58 @@ fn broken(error: hyper::Error) -> HttpError {
     HttpError::new(HttpErrorKind::Interrupted, error)
 }
 
+fn kind_of(error: &http_client::Error) -> HttpErrorKind {
+    match error {
+        http_client::Error::Connect(_) => HttpErrorKind::Connect,
+        http_client::Error::Exchange(_) => HttpErrorKind::Interrupted,
+    }
+}
+
+async fn connect(
+    server: Uri,
+    proxy: Option<Proxy>,
+    tls: ClientTlsOptions,
+) -> io::Result<Connection> {
+    let open = async {
+        let socket = match &proxy {
+            Some(proxy) => proxy.connect(&server).await?,
+            None => TcpStream::connect(server_of(&server)).await?,
+        };
+        socket.set_nodelay(true)?;
+        if is_secure(&server) {
+            let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
+            let client = TlsClient::for_http1(&tls).map_err(io::Error::other)?;
+            Ok(Connection::to_server(client.connect(host, Socket::Tcp(socket)).await?))
+        } else if proxy.is_some() {
+            Ok(Connection::to_proxy(socket))
+        } else {
+            Ok(Connection::to_server(socket))
+        }
+    };
+    timeout(CONNECT_TIME_MAX, open).await?
+}
+
 impl Http {
     /// Trusts the authorities in `AWS_CA_BUNDLE`, or else those of the system.
     pub(super) fn new(variables: &[(String, String)]) -> Self {
         let bundle =
             variables.iter().find(|(name, file)| name == "AWS_CA_BUNDLE" && !file.is_empty());
         let trusted_ca_file = bundle.map(|(_, file)| file.into());
+        let tls = ClientTlsOptions { trusted_ca_file, ..ClientTlsOptions::default() };
+        let client = |proxies: Option<Arc<Proxies>>| {
+            let tls = tls.clone();
+            Client::new(REUSE, move |server| {
+                let proxy = proxies.as_ref().and_then(|all| all.for_server(&server)).cloned();
+                connect(server, proxy, tls.clone())
+            })
+        };
+        let proxies = Arc::new(Proxies::of(variables));
         Self {
-            tls: ClientTlsOptions { trusted_ca_file, ..ClientTlsOptions::default() },
-            proxies: Arc::new(Proxies::of(variables)),
-            idle: Arc::new(Pool::new(KEPT_CONNECTIONS_MAX, IDLE_TIME_MAX)),
-            routes: Arc::default(),
+            direct: client(None),
+            proxied: client(Some(Arc::clone(&proxies))),
+            proxies,
+            proxy_has_answered: Arc::default(),
+            first_answer_time_max: FIRST_ANSWER_TIME_MAX,
         }
     }
 
@@ -89,116 +120,28 @@ impl Http {
         text.parse::<Uri>().is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
     }
 
-    fn routes(&self) -> MutexGuard<'_, BTreeMap<String, Route>> {
-        self.routes.lock().expect("nothing panics under this lock")
-    }
-
-    async fn route(&self, request: HttpRequest) -> Outcome {
-        let Some(proxy) = self.proxies.choose(&request) else {
-            return self.send(request, None).await;
-        };
-        let server = server_of(request.uri());
-        let known = self.routes().get(&server).copied();
-        match known {
-            Some(Route::Proxy) => self.send(request, Some(&proxy)).await,
-            Some(Route::Direct) => {
-                self.send(request, None).await.inspect_err(|_| _ = self.routes().remove(&server))
-            }
-            None => self.find_route(request, &proxy, server).await,
-        }
-    }
-
-    /// Release 0.3.0 ignored proxies, so `NO_PROXY` may lack a server that only a direct connection
-    /// reaches. Its backups must go on.
-    async fn find_route(&self, request: HttpRequest, proxy: &Intercept, server: String) -> Outcome {
-        let status = |outcome: &Outcome| outcome.as_ref().ok().map(Response::status);
-        let trial = self.send(request.clone(), Some(proxy));
-        let proxied = match request.body().is_empty() {
-            true => timeout(PROXY_TRIAL_TIME_MAX, trial)
-                .await
-                .unwrap_or_else(|late| Err(HttpError::new(HttpErrorKind::Timeout, late))),
-            false => trial.await,
-        };
-        // Without TLS, an error can be the proxy's own.
-        let is_from_server = |status: StatusCode| status.is_success() || is_secure(request.uri());
-        if status(&proxied).is_some_and(is_from_server) {
-            self.routes().insert(server, Route::Proxy);
-            return proxied;
-        }
-        let direct = self.send(request, None).await;
-        if direct.is_err() || status(&direct) == status(&proxied) {
-            return proxied;
-        }
-        tracing::warn!(server, "the proxy fails, so S3 is reached directly: check NO_PROXY");
-        self.routes().insert(server, Route::Direct);
-        direct
-    }
-
-    async fn send(&self, mut request: HttpRequest, proxy: Option<&Intercept>) -> Outcome {
-        let uri = request.uri().clone();
-        if let Some(host) =
-            uri.authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok())
-        {
-            request.headers_mut().entry(header::HOST).or_insert(host);
-        }
-        // A proxy needs the whole URL, and the server itself only the path.
-        match proxy.filter(|_| !is_secure(&uri)) {
-            Some(proxy) => {
-                let credentials = proxy.basic_auth().cloned();
-                request
-                    .headers_mut()
-                    .extend(credentials.map(|value| (header::PROXY_AUTHORIZATION, value)));
-            }
-            None => {
-                *request.uri_mut() =
-                    uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
-            }
-        }
-        let route = proxy.map_or(Route::Direct, |_| Route::Proxy);
-        let destination = Destination { server: server_of(&uri), route };
-        // A connection enters the pool before its response has been read, and is ready only after that.
-        let idle = self.idle.take(|kept, sender| *kept == destination && sender.is_ready());
-        let mut sender = match idle {
-            Some(sender) => sender,
-            None => self.open_connection(&uri, proxy).await?,
-        };
-        let response = sender.send_request(request).await.map_err(broken)?;
-        // After an error of one server, a new connection may reach another.
-        if !response.status().is_server_error() {
-            self.idle.keep(destination, sender);
-        }
-        Ok(response)
-    }
-
-    async fn open_connection(
+    async fn send_through(
         &self,
-        uri: &Uri,
-        proxy: Option<&Intercept>,
-    ) -> Result<SendRequest<HttpRequestBody>, HttpError> {
-        let opened = timeout(CONNECT_TIME_MAX, self.open_stream(uri, proxy)).await;
-        let stream = opened.unwrap_or_else(|late| Err(late.into())).map_err(|error| {
-            let way = proxy.map(|proxy| format!(" (through the proxy {})", server_of(proxy.uri())));
-            let message = format!("{error}{}", way.unwrap_or_default());
-            HttpError::new_boxed(HttpErrorKind::Connect, message.into())
-        })?;
-        handshake(&http1::Builder::new(), stream).await.map_err(broken)
-    }
-
-    async fn open_stream(&self, uri: &Uri, proxy: Option<&Intercept>) -> io::Result<Stream> {
-        if proxy.is_some_and(|proxy| proxy.uri().scheme() != Some(&Scheme::HTTP)) {
-            return Err(io::Error::other("the URL of a proxy must begin with http://"));
+        proxy: &Proxy,
+        mut request: HttpRequest,
+    ) -> Result<Response<Incoming>, HttpError> {
+        let server = request.uri().clone();
+        let failed = |kind, cause: &dyn std::fmt::Display| {
+            HttpError::new_boxed(kind, format!("{}: {cause}", proxy.advice(&server)).into())
+        };
+        // In a tunnel, the server would get the header.
+        if let Some(credentials) = proxy.credentials().filter(|_| !is_secure(&server)) {
+            request.headers_mut().insert(header::PROXY_AUTHORIZATION, credentials.clone());
         }
-        let mut socket = TcpStream::connect(server_of(proxy.map_or(uri, Intercept::uri))).await?;
-        socket.set_nodelay(true)?;
-        if !is_secure(uri) {
-            return Ok(Stream::Plain(Socket::Tcp(socket)));
-        }
-        if let Some(proxy) = proxy {
-            socket = tunnel(socket, proxy, &server_of(uri)).await?;
-        }
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let client = TlsClient::for_http1(&self.tls).map_err(io::Error::other)?;
-        client.connect(host, Socket::Tcp(socket)).await
+        // An upload may be slow because of its size.
+        let is_limited =
+            request.body().is_empty() && !self.proxy_has_answered.load(Ordering::Relaxed);
+        let time_max = if is_limited { self.first_answer_time_max } else { Duration::MAX };
+        let answer = timeout(time_max, self.proxied.send(request)).await;
+        let answer = answer.map_err(|_| failed(HttpErrorKind::Timeout, &"no answer in time"))?;
+        let answer = answer.map_err(|error| failed(kind_of(&error), &error))?;
+        self.proxy_has_answered.store(true, Ordering::Relaxed);
+        Ok(answer)
     }
 }
 
@@ -211,9 +154,16 @@ impl HttpConnector for Http {
 #[async_trait::async_trait]
 impl HttpService for Http {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let is_listing = listing::is_listing(request.uri());
-        let (head, body) = self.route(request).await?.into_parts();
-        if head.status.is_success() && is_listing {
+        let (uri, proxy) = (request.uri().clone(), self.proxies.for_request(&request));
+        let answer = match proxy {
+            Some(proxy) => self.send_through(proxy, request).await?,
+            None => {
+                let answer = self.direct.send(request).await;
+                answer.map_err(|error| HttpError::new(kind_of(&error), error))?
+            }
+        };
+        let (head, body) = answer.into_parts();
+        if head.status.is_success() && listing::is_listing(&uri) {
             let page = Limited::new(body, listing::PAGE_BYTES_MAX).collect().await;
             let page =
                 page.map_err(|error| HttpError::new_boxed(HttpErrorKind::Interrupted, error))?;
@@ -225,11 +175,42 @@ impl HttpService for Http {
         if head.status.is_success() {
             return Ok(Response::from_parts(head, HttpResponseBody::new(body.map_err(broken))));
         }
-        let body =
+        let mut body =
             Limited::new(body, ERROR_BYTES_MAX).collect().await.unwrap_or_default().to_bytes();
+        // Without TLS, an error that lacks a code of S3 can be the proxy's own.
+        if let Some(proxy) = proxy.filter(|_| !is_secure(&uri)) {
+            let text = String::from_utf8_lossy(&body);
+            if !text.contains("<Code>") {
+                body = format!("{}: {text}", proxy.advice(&uri)).into();
+            }
+        }
         match PassingAnswer::of(head.status, &body) {
             Some(answer) => Err(HttpError::new(HttpErrorKind::Unknown, answer)),
             None => Ok(Response::from_parts(head, body.into())),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::client::HttpRequestBody;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_silent_proxy_is_named() {
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = silent.local_addr().unwrap();
+        let http = Http {
+            first_answer_time_max: Duration::from_millis(10),
+            ..Http::new(&[("HTTP_PROXY".into(), address.to_string())])
+        };
+        let request = http::Request::get(format!("http://{address}/b"))
+            .header(header::AUTHORIZATION, "AWS4-HMAC-SHA256")
+            .body(HttpRequestBody::empty());
+        let error = http.call(request.unwrap()).await.unwrap_err().to_string();
+        assert!(error.contains(&format!("proxy {address} in HTTP_PROXY")), "{error}");
+        assert!(error.ends_with("no answer in time"), "{error}");
     }
 }

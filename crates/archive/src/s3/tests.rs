@@ -110,6 +110,13 @@ async fn passing_errors_are_repeated_and_a_refusal_is_not() {
 }
 
 #[tokio::test]
+async fn a_connection_is_left_after_an_error_of_the_server() {
+    let server = Server::start(&[error("503", "SlowDown"), ok("")]).await;
+    server.archive().delete("f").await.unwrap();
+    assert_eq!(server.script.lock().unwrap().connections, 2);
+}
+
+#[tokio::test]
 async fn a_cut_download_continues_at_its_next_byte() {
     let server =
         Server::start(&[ok("abc|.."), answer("206\r\ncontent-range: bytes 3-5/6", "def")]).await;
@@ -193,17 +200,57 @@ async fn uploads_get_checksums_once_the_bucket_demands_them() {
 }
 
 #[tokio::test]
-async fn a_proxy_is_left_out_only_if_it_has_never_worked() {
-    let bucket = Server::start(&[ok(""), ok("")]).await;
-    let proxy = Server::start(&[ok(""), answer("403", ""), answer("403", "")]).await;
-    let open =
-        || archive(&format!("http://{}", bucket.address), &format!("http://u:p@{}", proxy.address));
-    let (proxied, direct) = (open(), open());
-    assert!(proxied.delete("f").await.is_ok() && proxied.delete("f").await.is_err());
-    assert!(direct.delete("f").await.is_ok() && direct.delete("g").await.is_ok());
-    assert_eq!(proxy.requests_with(&format!("DELETE http://{}/b/p/", bucket.address)), [0, 1, 2]);
-    assert_eq!(proxy.requests_with("proxy-authorization: Basic dTpw"), [0, 1, 2]);
-    assert!(bucket.requests_with("proxy-authorization").is_empty());
+async fn a_proxy_gets_the_whole_url_and_its_password() {
+    let (bucket, proxy) = (Server::start(&[]).await, Server::start(&[ok("")]).await);
+    let archive =
+        archive(&format!("http://{}", bucket.address), &format!("http://u:p@{}", proxy.address));
+    archive.delete("f").await.unwrap();
+    assert_eq!(proxy.requests_with(&format!("DELETE http://{}/b/p/f ", bucket.address)), [0]);
+    assert_eq!(proxy.requests_with("proxy-authorization: Basic dTpw"), [0]);
+}
+
+/// Deletes a file through a proxy that fails, although the bucket would answer. Returns the error.
+async fn error_through(scheme: &str, proxy: &str) -> String {
+    let bucket = Server::start(&[ok("")]).await;
+    let archive = archive(&format!("{scheme}://{}", bucket.address), proxy);
+    let error = archive.delete("f").await.unwrap_err().to_string();
+    assert!(error.contains("in ALL_PROXY") && error.contains("127.0.0.1 to NO_PROXY"), "{error}");
+    assert!(!error.contains("hidden"), "{error}");
+    assert_eq!(bucket.script.lock().unwrap().connections, 0, "{error}");
+    error
+}
+
+#[tokio::test]
+async fn a_failed_proxy_is_an_error_and_is_never_left_out() {
+    let check = async |scheme, reply: String, expected| {
+        let proxy = Server::start(&vec![reply; 20]).await;
+        let error = error_through(scheme, &format!("http://u:hidden@{}", proxy.address)).await;
+        assert!(error.contains(&format!("proxy {} in", proxy.address)), "{error}");
+        assert!(error.contains::<&str>(expected), "{error}");
+    };
+    tokio::join!(
+        check("http", answer("403", &"long page ".repeat(500)), "403"),
+        check("http", answer("407", ""), "407"),
+        check("http", answer("502", ""), "502"),
+        check("http", "|".into(), "connection closed"),
+        check("https", answer("403", ""), "CONNECT got 403"),
+    );
+}
+
+#[tokio::test]
+async fn an_unusable_url_of_a_proxy_is_an_error() {
+    let proxy = Server::start(&[]).await;
+    let check = async |beginning: &str| {
+        let error = error_through("http", &format!("{beginning}@{}", proxy.address)).await;
+        assert!(error.contains("must be http://"), "{error}");
+    };
+    tokio::join!(
+        check("socks5://u:hidden"),
+        check("https://u:hidden"),
+        check("ftp://u:hidden"),
+        check("http://u:hidden word"),
+        check("http://127.0.0.1:0/hidden"),
+    );
 }
 
 #[tokio::test]
