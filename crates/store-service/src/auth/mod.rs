@@ -29,6 +29,7 @@
 
 mod jwt;
 mod passwords;
+pub mod signatures;
 
 use std::sync::Arc;
 use std::time::Duration;
