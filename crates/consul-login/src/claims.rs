@@ -1,11 +1,11 @@
 //! Judges the times, the issuer and the audience of a signed JWT.
 
+use jiff::Timestamp;
 use jsonwebtoken::Algorithm;
 use quorate_consul_catalog::refusal::Refusal;
 use serde::Deserialize;
 use serde_json::Value;
 use thiserror::Error;
-use time::OffsetDateTime;
 
 use crate::config::{Config, Texts};
 
@@ -57,9 +57,9 @@ struct Registered {
     audiences: Option<Texts>,
 }
 
-pub(crate) fn check(config: &Config, claims: &Value, now: OffsetDateTime) -> Result<(), JwtError> {
+pub(crate) fn check(config: &Config, claims: &Value, now: Timestamp) -> Result<(), JwtError> {
     let claims = Registered::deserialize(claims).map_err(|_| JwtError::Malformed)?;
-    check_times(config, &claims, now.unix_timestamp() as f64)?;
+    check_times(config, &claims, now.as_second() as f64)?;
     let mut issuers = config.issuer.as_deref().into_iter().chain(config.discovered_issuer());
     if issuers.any(|issuer| claims.issuer.as_deref() != Some(issuer)) {
         return Err(JwtError::Issuer);

@@ -13,8 +13,7 @@ use serde_json::Value;
 use thiserror::Error;
 
 use crate::fetch::{FetchError, Protocol, RemoteKeys};
-use crate::keys::{KEYS_MAX, Key, KeySet};
-use crate::signatures::is_supported;
+use crate::keys::{KEYS_MAX, Key, KeySet, is_supported};
 
 /// Entries in `ClaimMappings`, and in `ListClaimMappings`. A login copies the claim of each.
 const MAPPINGS_MAX: usize = 64;

@@ -1,8 +1,8 @@
 //! Changed settings, rules, keys and claims.
 
+use jiff::Timestamp;
 use quorate_fuzz::fuzz;
 use serde_json::json;
-use time::OffsetDateTime;
 
 use crate::identity::Identity;
 use crate::keys::KeySet;
@@ -47,7 +47,7 @@ fn fuzz_claims() {
         &[r#"{"exp":1.5,"iat":0,"aud":[],"sub":"a","pod":{"uid":1},"groups":["b"]}"#],
         |bytes| {
             serde_json::from_slice(bytes).is_ok_and(|claims| {
-                claims::check(&config, &claims, OffsetDateTime::UNIX_EPOCH).is_ok()
+                claims::check(&config, &claims, Timestamp::UNIX_EPOCH).is_ok()
                     && Identity::of(&config, &claims).is_ok()
             })
         },

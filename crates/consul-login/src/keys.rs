@@ -6,16 +6,11 @@ use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{Jwk, KeyAlgorithm, KeyOperations, PublicKeyUse};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, Header};
 use quorate_consul_catalog::formats::json;
+use quorate_store_service::auth::signatures::{public_key, signed_claims, significant};
 use serde::Deserialize;
 use serde_json::Value;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
-use x509_parser::oid_registry::{OID_EC_P256, OID_NIST_EC_P384, OID_SIG_ED25519};
-use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo, X509Certificate};
-use x509_parser::public_key::PublicKey;
 
 use crate::claims::JwtError;
-use crate::signatures::{is_supported, signed_claims, significant};
 
 /// Keys of one issuer. A JWT without a key ID is tried with each.
 pub(crate) const KEYS_MAX: usize = 128;
@@ -32,14 +27,8 @@ pub(crate) struct Key {
 impl Key {
     /// Reads a public key or a certificate. `None` unless it can verify a supported algorithm.
     pub(crate) fn from_pem(pem: &str) -> Option<Self> {
-        let material = match SubjectPublicKeyInfoDer::from_pem_slice(pem.as_bytes()) {
-            Ok(der) => material_of(&SubjectPublicKeyInfo::from_der(&der).ok()?.1),
-            Err(_) => {
-                let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
-                material_of(X509Certificate::from_der(&der).ok()?.1.public_key())
-            }
-        };
-        Some(Self { id: None, algorithm: None, material: material.filter(is_usable)? })
+        let material = public_key(pem.as_bytes()).filter(is_usable)?;
+        Some(Self { id: None, algorithm: None, material })
     }
 
     fn from_jwk(fields: Value) -> Option<Self> {
@@ -58,21 +47,9 @@ impl Key {
     }
 }
 
-fn material_of(info: &SubjectPublicKeyInfo<'_>) -> Option<DecodingKey> {
-    if info.algorithm.algorithm == OID_SIG_ED25519 {
-        return Some(DecodingKey::from_ed_der(&info.subject_public_key.data));
-    }
-    match info.parsed().ok()? {
-        PublicKey::RSA(key) => {
-            Some(DecodingKey::from_rsa_raw_components(key.modulus, key.exponent))
-        }
-        PublicKey::EC(point) => {
-            let curve = info.algorithm.parameters.as_ref()?.as_oid().ok()?;
-            let is_known = curve == OID_EC_P256 || curve == OID_NIST_EC_P384;
-            is_known.then(|| DecodingKey::from_ec_der(point.data()))
-        }
-        _ => None,
-    }
+/// With HMAC, every reader of the key could also sign.
+pub(crate) fn is_supported(algorithm: Algorithm) -> bool {
+    algorithm.family() != AlgorithmFamily::Hmac
 }
 
 fn is_usable(key: &DecodingKey) -> bool {
@@ -108,7 +85,7 @@ impl KeySet {
             return Err(JwtError::Algorithm(header.alg));
         }
         for key in self.0.iter().filter(|key| key.fits(&header)) {
-            match signed_claims(jwt, header.alg, &key.material) {
+            match signed_claims::<Value>(jwt, header.alg, &key.material) {
                 Ok(claims) if claims.is_object() => return Ok(claims),
                 Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature) => {}
                 _ => return Err(JwtError::Malformed),

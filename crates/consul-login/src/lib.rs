@@ -12,7 +12,6 @@ mod keys;
 mod login;
 mod method;
 mod rule;
-mod signatures;
 #[cfg(test)]
 mod tests;
 

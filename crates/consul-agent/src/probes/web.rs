@@ -12,8 +12,6 @@ use tokio::io::AsyncWriteExt;
 
 use super::http1::{Answer, encode};
 
-/// Redirects that a download follows.
-const DOWNLOAD_REDIRECTS_MAX: usize = 5;
 /// What Go escapes in a URL that a person has written.
 const UNSAFE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 const UNSAFE_IN_PATH: &AsciiSet = &UNSAFE.add(b'{').add(b'}').add(b'|').add(b'^').add(b'\\');
@@ -32,7 +30,7 @@ pub fn address(text: &str) -> Option<Uri> {
 }
 
 /// The target of a redirect, by section 5.2 of RFC 3986.
-pub(super) fn resolve(base: &Uri, location: &str) -> Option<Uri> {
+pub fn resolve(base: &Uri, location: &str) -> Option<Uri> {
     let (scheme, authority, path) = (base.scheme_str()?, base.authority()?, base.path());
     let folder = path.trim_end_matches(|letter| letter != '/');
     let target = address(location).or_else(|| {
@@ -58,11 +56,6 @@ pub(super) fn resolve(base: &Uri, location: &str) -> Option<Uri> {
         .ok()
 }
 
-/// Whether a link leads from HTTPS to plain HTTP.
-pub fn is_downgrade(from: &Uri, to: &Uri) -> bool {
-    from.scheme_str() == Some("https") && to.scheme_str() != Some("https")
-}
-
 /// The protocol that TLS offers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Protocol {
@@ -77,8 +70,6 @@ pub(super) enum Protocol {
 pub struct Caller {
     /// The authorities to trust, and the certificate to present.
     pub tls: ClientTlsOptions,
-    /// Replaces `tls`, for authorities that are not in a file.
-    pub prepared_tls: Option<TlsClient>,
     /// The name that a certificate must have, if not the host.
     pub server_name: Option<String>,
     /// A Unix socket, instead of the host of a URL.
@@ -99,10 +90,7 @@ impl Caller {
         };
         // Reads the system's certificates.
         let open = move || TlsClient::for_check(options, name);
-        let tls = match &self.prepared_tls {
-            Some(prepared) => prepared.clone(),
-            None => tokio::task::spawn_blocking(open).await?.map_err(io::Error::other)?,
-        };
+        let tls = tokio::task::spawn_blocking(open).await?.map_err(io::Error::other)?;
         tls.connect(self.server_name.as_deref().unwrap_or(address.host()), socket).await
     }
 
@@ -118,33 +106,6 @@ impl Caller {
         let mut response = Response::new(String::from_utf8_lossy(&body).into_owned());
         *response.status_mut() = answer.status;
         Ok(response)
-    }
-
-    /// Gets a document of at most `bytes_max` bytes. Follows redirects, except from HTTPS to HTTP.
-    pub async fn download(&self, mut url: Uri, bytes_max: usize) -> io::Result<Vec<u8>> {
-        for _ in 0..=DOWNLOAD_REDIRECTS_MAX {
-            let request = Request::get(&url).header(header::USER_AGENT, "Quorate");
-            let mut answer =
-                self.send(request.body(Bytes::new()).map_err(io::Error::other)?).await?;
-            if answer.status.is_redirection()
-                && let Some(location) = &answer.location
-            {
-                let next = resolve(&url, location).filter(|next| !is_downgrade(&url, next));
-                url =
-                    next.ok_or_else(|| io::Error::other("a redirect is invalid, or drops TLS"))?;
-                continue;
-            }
-            if !answer.status.is_success() {
-                return Err(io::Error::other(format!("the answer has status {}", answer.status)));
-            }
-            let mut body = Vec::new();
-            answer.read_body(&mut body, bytes_max + 1).await?;
-            if body.len() > bytes_max {
-                return Err(io::Error::other(format!("the answer exceeds {bytes_max} bytes")));
-            }
-            return Ok(body);
-        }
-        Err(io::Error::other(format!("more than {DOWNLOAD_REDIRECTS_MAX} redirects")))
     }
 
     /// Sends a request with a whole URL, and waits for the head of the response.
@@ -178,8 +139,8 @@ pub(super) async fn while_driving<T>(
     }
 }
 
-/// Turns the authority of a URL into headers, unless the check has its own.
-fn add_authority(headers: &mut HeaderMap, uri: &Uri) -> io::Result<()> {
+/// Turns the authority of a URL into headers, unless the request has its own.
+pub fn add_authority(headers: &mut HeaderMap, uri: &Uri) -> io::Result<()> {
     use base64::Engine as _;
     let mut add = |name: HeaderName, value: String| {
         headers.entry(name).or_insert(value.try_into().map_err(io::Error::other)?);

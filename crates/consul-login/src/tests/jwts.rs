@@ -2,9 +2,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use jiff::Timestamp;
 use jsonwebtoken::Algorithm;
 use serde_json::{Value, json};
-use time::OffsetDateTime;
 
 use super::{config, samples};
 use crate::claims::{JwtError, check};
@@ -104,7 +104,7 @@ const VERDICTS: &str = r#"
 
 #[test]
 fn times_issuer_and_audience_must_fit() {
-    let now = OffsetDateTime::from_unix_timestamp(1000).unwrap();
+    let now = Timestamp::from_second(1000).unwrap();
     for line in VERDICTS.trim().lines() {
         let [settings, claims, expected] = Vec::from_iter(line.split(" | "))[..] else {
             panic!("{line}")
