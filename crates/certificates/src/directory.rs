@@ -48,7 +48,7 @@ impl Directory {
         let mut builder = DirBuilder::new();
         builder.recursive(true).mode(0o700).create(&self.path).map_err(failed(&self.path))?;
         // Browsers confuse the authorities of two clusters if they have the same name.
-        let cluster = hex(&random()?[..4]);
+        let cluster = hex::encode(&random()?[..4]);
         create([AUTHORITY, PEER_AUTHORITY].map(|name| {
             let template = template(Purpose::Authority, &format!("quorate-{name}-{cluster}"), &[])?;
             self.new_files(name, |key| sign_itself(template, key, lifetime))
@@ -105,7 +105,7 @@ impl Directory {
         if summary.expires <= time::OffsetDateTime::now_utc() {
             return Err(summary.unusable("it has expired: run `quorate cert renew` first"));
         }
-        let (path, password) = (summary.path.with_extension("p12"), hex(&random()?[..12]));
+        let (path, password) = (summary.path.with_extension("p12"), hex::encode(&random()?[..12]));
         let content = pkcs12::pack(&summary, key.serialized_der(), &password)?;
         files::create_all(&[NewFile { path: path.clone(), content, mode: SECRET }])?;
         Ok(BrowserFile { path, password, authority: self.certificate(AUTHORITY) })
@@ -181,8 +181,4 @@ fn create(pairs: impl IntoIterator<Item = Result<[NewFile; 2]>>) -> Result<Vec<S
     let pairs = pairs.into_iter().collect::<Result<Vec<_>>>()?;
     files::create_all(pairs.as_flattened())?;
     pairs.iter().map(|[certificate, _]| Summary::read(&certificate.path)).collect()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

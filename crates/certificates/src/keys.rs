@@ -6,17 +6,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::KeyPair;
 use x509_parser::pem::Pem;
+use yasna::Tag;
+use yasna::models::ObjectIdentifier;
 
 use crate::Result;
-use crate::der::{
-    BITS, EXPLICIT, IDENTIFIER, INTEGER, NULL, OCTETS, SECOND_EXPLICIT, der, named, sequence,
-};
 
-/// Object identifiers, encoded.
-const ELLIPTIC_CURVE: &[u8] = b"\x2a\x86\x48\xce\x3d\x02\x01";
-const P_256: &[u8] = b"\x2a\x86\x48\xce\x3d\x03\x01\x07";
-const P_384: &[u8] = b"\x2b\x81\x04\x00\x22";
-const RSA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01";
+const ELLIPTIC_CURVE: &[u64] = &[1, 2, 840, 10045, 2, 1];
+const P_256: &[u64] = &[1, 2, 840, 10045, 3, 1, 7];
+const P_384: &[u64] = &[1, 3, 132, 0, 34];
+const RSA: &[u64] = &[1, 2, 840, 113_549, 1, 1, 1];
 
 /// The place of the secret number in a PKCS#8 key on P-256, whose fields all have fixed lengths.
 const SECRET_NUMBER: Range<usize> = 36..68;
@@ -26,17 +24,26 @@ const LINE_BYTES: usize = 48;
 /// The first usable private key in a PEM file.
 pub(crate) fn parse(pem: &[u8]) -> Option<KeyPair> {
     Pem::iter_from_buffer(pem).map_while(Result::ok).find_map(|block| {
-        // PKCS#8 is the older format, after the name of its algorithm.
-        let wrapped = |algorithm| {
-            let pkcs8 = sequence([der(INTEGER, &[0]), algorithm, der(OCTETS, &block.contents)]);
-            KeyPair::try_from(pkcs8.as_slice()).ok()
-        };
-        let on_curve = |curve| wrapped(named(ELLIPTIC_CURVE, &der(IDENTIFIER, curve)));
+        let wrapped = |curve| KeyPair::try_from(pkcs8(curve, &block.contents).as_slice()).ok();
         match block.label.as_str() {
-            "EC PRIVATE KEY" => on_curve(P_256).or_else(|| on_curve(P_384)),
-            "RSA PRIVATE KEY" => wrapped(named(RSA, &der(NULL, &[]))),
+            "EC PRIVATE KEY" => wrapped(Some(P_256)).or_else(|| wrapped(Some(P_384))),
+            "RSA PRIVATE KEY" => wrapped(None),
             _ => KeyPair::try_from(block.contents.as_slice()).ok(),
         }
+    })
+}
+
+/// Puts the name of its algorithm before a key in an older format. Without a curve, it is RSA.
+fn pkcs8(curve: Option<&[u64]>, key: &[u8]) -> Vec<u8> {
+    let name = ObjectIdentifier::from_slice;
+    let algorithm = match curve {
+        Some(curve) => yasna::encode_der(&(name(ELLIPTIC_CURVE), name(curve))),
+        None => yasna::encode_der(&(name(RSA), ())),
+    };
+    yasna::construct_der_seq(|fields| {
+        fields.next().write_u8(0);
+        fields.next().write_der(&algorithm);
+        fields.next().write_bytes(key);
     })
 }
 
@@ -49,12 +56,15 @@ pub(crate) struct Sec1Key {
 impl Sec1Key {
     pub(crate) fn generate() -> Result<Self> {
         let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-        let encoded = sequence([
-            der(INTEGER, &[1]),
-            der(OCTETS, &pair.serialized_der()[SECRET_NUMBER]),
-            der(EXPLICIT, &der(IDENTIFIER, P_256)),
-            der(SECOND_EXPLICIT, &der(BITS, &[&[0], pair.public_key_raw()].concat())),
-        ]);
+        let (curve, point) = (ObjectIdentifier::from_slice(P_256), pair.public_key_raw());
+        let encoded = yasna::construct_der_seq(|fields| {
+            fields.next().write_u8(1);
+            fields.next().write_bytes(&pair.serialized_der()[SECRET_NUMBER]);
+            fields.next().write_tagged(Tag::context(0), |field| field.write_oid(&curve));
+            fields.next().write_tagged(Tag::context(1), |field| {
+                field.write_bitvec_bytes(point, 8 * point.len());
+            });
+        });
         let lines: String =
             encoded.chunks(LINE_BYTES).map(|line| STANDARD.encode(line) + "\n").collect();
         let pem = format!("-----BEGIN EC PRIVATE KEY-----\n{lines}-----END EC PRIVATE KEY-----\n");

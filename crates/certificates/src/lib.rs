@@ -18,7 +18,6 @@
 //! - There are no revocation lists, and no intermediate authorities.
 
 pub mod consul;
-mod der;
 mod directory;
 mod error;
 mod files;

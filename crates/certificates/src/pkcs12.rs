@@ -9,48 +9,64 @@ use aes::Aes256;
 use aes::cipher::{BlockCipherEncrypt as _, KeyInit as _};
 use ring::digest::{SHA256, digest};
 use ring::{hmac, pbkdf2};
+use yasna::models::ObjectIdentifier;
+use yasna::{DERWriter, Tag};
 
-use crate::der::{
-    BMP_STRING, EXPLICIT, INTEGER, NULL, OCTETS, SEQUENCE, SET, der, named, sequence,
-};
 use crate::signing::random;
 use crate::{Result, Summary};
 
 /// The password is random and long, so more would add nothing.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(2048).unwrap();
+const VERSION: u8 = 3;
 const AES_BLOCK_BYTES: usize = 16;
 const SHA256_BLOCK_BYTES: usize = 64;
 
-/// Object identifiers, encoded. All but the last two begin with 1.2.840.113549.
-const DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
-const KEY_BAG: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01\x02";
-const CERTIFICATE_BAG: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01\x03";
-const X509_CERTIFICATE: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x09\x16\x01";
-const FRIENDLY_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x09\x14";
-const LOCAL_KEY_ID: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x09\x15";
-const PBES2: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0d";
-const PBKDF2: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0c";
-const HMAC_SHA256: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x02\x09";
-const AES_256_CBC: &[u8] = b"\x60\x86\x48\x01\x65\x03\x04\x01\x2a";
-const SHA_256: &[u8] = b"\x60\x86\x48\x01\x65\x03\x04\x02\x01";
+const DATA: &[u64] = &[1, 2, 840, 113_549, 1, 7, 1];
+const KEY_BAG: &[u64] = &[1, 2, 840, 113_549, 1, 12, 10, 1, 2];
+const CERTIFICATE_BAG: &[u64] = &[1, 2, 840, 113_549, 1, 12, 10, 1, 3];
+const X509_CERTIFICATE: &[u64] = &[1, 2, 840, 113_549, 1, 9, 22, 1];
+const FRIENDLY_NAME: &[u64] = &[1, 2, 840, 113_549, 1, 9, 20];
+const LOCAL_KEY_ID: &[u64] = &[1, 2, 840, 113_549, 1, 9, 21];
+const PBES2: &[u64] = &[1, 2, 840, 113_549, 1, 5, 13];
+const PBKDF2: &[u64] = &[1, 2, 840, 113_549, 1, 5, 12];
+const HMAC_SHA256: &[u64] = &[1, 2, 840, 113_549, 2, 9];
+const AES_256_CBC: &[u64] = &[2, 16, 840, 1, 101, 3, 4, 1, 42];
+const SHA_256: &[u64] = &[2, 16, 840, 1, 101, 3, 4, 2, 1];
 
 /// `key` is in PKCS#8 format.
 pub(crate) fn pack(certificate: &Summary, key: &[u8], password: &str) -> Result<Vec<u8>> {
-    // The same identifier in both bags pairs the key with the certificate.
-    let identifier = der(OCTETS, &digest(&SHA256, &certificate.der).as_ref()[..20]);
-    let mut attributes = [
-        named(FRIENDLY_NAME, &der(SET, &der(BMP_STRING, &utf16(&certificate.name)))),
-        named(LOCAL_KEY_ID, &der(SET, &identifier)),
-    ];
-    attributes.sort();
-    let attributes = der(SET, &attributes.concat());
-    let bag = |kind, content: &[u8]| {
-        let bag = named(kind, &[der(EXPLICIT, content), attributes.clone()].concat());
-        data(&der(SEQUENCE, &bag))
-    };
-    let x509 = named(X509_CERTIFICATE, &der(EXPLICIT, &der(OCTETS, &certificate.der)));
-    let bags = sequence([bag(CERTIFICATE_BAG, &x509), bag(KEY_BAG, &encrypted(key, password)?)]);
-    Ok(sequence([der(INTEGER, &[3]), data(&bags), authentication(&bags, password)?]))
+    let key = encrypted(key, password)?;
+    let x509 = yasna::construct_der(|it| write_content(it, X509_CERTIFICATE, &certificate.der));
+    let bags = yasna::construct_der_seq(|bags| {
+        write_content(bags.next(), DATA, &one_bag(CERTIFICATE_BAG, &x509, certificate));
+        write_content(bags.next(), DATA, &one_bag(KEY_BAG, &key, certificate));
+    });
+    let code = authentication(&bags, password)?;
+    Ok(yasna::construct_der_seq(|fields| {
+        fields.next().write_u8(VERSION);
+        write_content(fields.next(), DATA, &bags);
+        fields.next().write_der(&code);
+    }))
+}
+
+/// A `SafeContents` with one bag. The same identifier in both bags pairs the key with the certificate.
+fn one_bag(kind: &[u64], content: &[u8], certificate: &Summary) -> Vec<u8> {
+    let name = yasna::construct_der(|it| it.write_bmp_string(&certificate.name));
+    let identifier = yasna::encode_der(&digest(&SHA256, &certificate.der).as_ref()[..20]);
+    let attributes = [(FRIENDLY_NAME, name), (LOCAL_KEY_ID, identifier)].map(|(kind, value)| {
+        yasna::construct_der_seq(|fields| {
+            fields.next().write_oid(&oid(kind));
+            fields.next().write_set_of(|values| values.next().write_der(&value));
+        })
+    });
+    yasna::construct_der_seq(|bags| {
+        bags.next().write_sequence(|bag| {
+            bag.next().write_oid(&oid(kind));
+            bag.next().write_tagged(Tag::context(0), |it| it.write_der(content));
+            bag.next()
+                .write_set_of(|set| attributes.iter().for_each(|it| set.next().write_der(it)));
+        });
+    })
 }
 
 /// An `EncryptedPrivateKeyInfo`.
@@ -66,9 +82,9 @@ fn encrypted(plain: &[u8], password: &str) -> Result<Vec<u8>> {
         *block = mixed.into();
         previous = *block;
     }
-    let derivation = [der(OCTETS, &salt), iterations(), named(HMAC_SHA256, &der(NULL, &[]))];
-    let steps = [named(PBKDF2, &sequence(derivation)), named(AES_256_CBC, &der(OCTETS, &vector))];
-    Ok(sequence([named(PBES2, &sequence(steps)), der(OCTETS, &bytes)]))
+    let derivation = (oid(PBKDF2), (&salt[..], ITERATIONS.get(), (oid(HMAC_SHA256), ())));
+    let encryption = (oid(AES_256_CBC), &vector[..]);
+    Ok(yasna::encode_der(&((oid(PBES2), (derivation, encryption)), &bytes[..])))
 }
 
 /// The `MacData`. Its key is derived as in appendix B.2, which takes one round for a key of one hash.
@@ -79,25 +95,23 @@ fn authentication(content: &[u8], password: &str) -> Result<Vec<u8>> {
         bytes.iter().copied().cycle().take(length).collect()
     };
     let salt = random()?;
-    let password = utf16(&format!("{password}\0"));
+    let password = Vec::from_iter(password.encode_utf16().chain([0]).flat_map(u16::to_be_bytes));
     let mut key = [filled(&[FOR_MAC]), filled(&salt), filled(&password)].concat();
     for _ in 0..ITERATIONS.get() {
         key = digest(&SHA256, &key).as_ref().to_vec();
     }
     let code = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), content);
-    let code = sequence([named(SHA_256, &der(NULL, &[])), der(OCTETS, code.as_ref())]);
-    Ok(sequence([code, der(OCTETS, &salt), iterations()]))
+    Ok(yasna::encode_der(&(((oid(SHA_256), ()), code.as_ref()), &salt[..], ITERATIONS.get())))
 }
 
-fn iterations() -> Vec<u8> {
-    der(INTEGER, &ITERATIONS.get().to_be_bytes()[2..])
+fn oid(numbers: &[u64]) -> ObjectIdentifier {
+    ObjectIdentifier::from_slice(numbers)
 }
 
-fn utf16(text: &str) -> Vec<u8> {
-    text.encode_utf16().flat_map(u16::to_be_bytes).collect()
-}
-
-/// A `ContentInfo` that is not encrypted.
-fn data(content: &[u8]) -> Vec<u8> {
-    named(DATA, &der(EXPLICIT, &der(OCTETS, content)))
+/// Writes bytes after the name of their kind: a `ContentInfo` or a `CertBag`.
+fn write_content(writer: DERWriter<'_>, kind: &[u64], content: &[u8]) {
+    writer.write_sequence(|fields| {
+        fields.next().write_oid(&oid(kind));
+        fields.next().write_tagged(Tag::context(0), |it| it.write_bytes(content));
+    });
 }
