@@ -31,6 +31,7 @@ mod memory;
 #[cfg(target_os = "linux")]
 mod page_cache;
 mod real;
+mod rng;
 mod space;
 
 use std::path::Path;
@@ -38,6 +39,7 @@ use std::path::Path;
 pub use error::{DiskError, Operation};
 pub use memory::{MemoryDisk, Trace};
 pub use real::RealDisk;
+pub use rng::Rng;
 pub use space::Space;
 
 /// Bytes that are written wholly or not at all: the logical sector of every disk in use.

@@ -3,7 +3,6 @@
 //! determine everything.
 
 mod inode;
-mod random;
 mod state;
 mod trace;
 

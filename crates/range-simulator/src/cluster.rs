@@ -7,10 +7,10 @@ use bytes::Bytes;
 use quorate_range_cluster::{Config, Node, Space};
 use quorate_range_placement::{NodeNumber, RangeId};
 
+use crate::Rng;
 use crate::checks::Violation;
 use crate::journal::Detail;
 use crate::nemesis::{Membership, Nemesis, advance_upgrade};
-use crate::rng::Rng;
 use crate::seed::{self, Report};
 use crate::world::{Crash, MS, Micros, Pace, Paces, Pending, Settings, World};
 
@@ -185,7 +185,7 @@ fn stored_key(world: &World, rng: &mut Rng) -> Option<Bytes> {
     let mut ranges = states.all();
     ranges.retain(|applied| applied.descriptor.id != RangeId::SYSTEM);
     let (applied, rows) =
-        states.view(ranges.get(rng.below(ranges.len() as u64) as usize)?.descriptor.id)?;
-    let left_bytes = rng.below(applied.state.bytes());
+        states.view(ranges.get(rng.position(ranges.len().max(1)))?.descriptor.id)?;
+    let left_bytes = rng.below(applied.state.bytes().max(1));
     Some(quorate_range_mvcc::split_point(&rows, &applied.descriptor.span, left_bytes).ok()??.key)
 }

@@ -6,7 +6,6 @@ mod clients;
 mod cluster;
 mod journal;
 mod nemesis;
-mod rng;
 mod scale;
 #[cfg(test)]
 mod scenarios;
@@ -16,7 +15,7 @@ mod world;
 pub use checks::{Checker, Violation};
 pub use cluster::{Cluster, Conditions};
 pub use journal::{Counters, Detail};
-pub use rng::Rng;
+pub use quorate_disk::Rng;
 pub use scale::{Shares, Work, measure_work};
 pub use seed::{Report, run_seed};
 pub use world::{MS, Micros, Pending};

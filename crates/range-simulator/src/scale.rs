@@ -8,10 +8,10 @@ use quorate_range_cluster::{Node, Status};
 use quorate_range_placement::{self as placement, Action, Descriptor, NodeNumber, RangeId};
 use quorate_range_txn::{Isolation, LockMode};
 
+use crate::Rng;
 use crate::checks::{Checked, Checker, Violation, ensure};
 use crate::clients::{Script, Step, Write};
 use crate::journal::Detail;
-use crate::rng::Rng;
 use crate::world::{MS, Micros, Pending, Settings, World};
 
 const RANGES_PER_NODE: u64 = 6;

@@ -6,13 +6,13 @@ use std::rc::Rc;
 
 use quorate_range_placement::{NodeNumber, NodeState};
 
+use crate::Rng;
 use crate::checks::{Checked, Checker, Violation};
 use crate::clients::Workload;
 use crate::journal::{Counters, Detail};
 use crate::nemesis::copies::Copier;
 use crate::nemesis::sickness::sicken_one_node;
 use crate::nemesis::{Membership, Nemesis, advance_upgrade};
-use crate::rng::Rng;
 use crate::world::{MS, Micros, Pace, Program, Settings, World};
 
 /// The time with clients and faults.

@@ -4,10 +4,10 @@
 
 use quorate_raft::{Millis, NodeId, Role};
 
+use crate::Rng;
 use crate::counters::Counter;
 use crate::member::{ApplyItem, Ask};
 use crate::places::place_of;
-use crate::rng::Rng;
 use crate::schedule::{LifeNumber, Occurrence, Place, Task};
 use crate::simulation::Simulation;
 use crate::storage::Death;

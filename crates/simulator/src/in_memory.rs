@@ -10,7 +10,7 @@ use std::sync::Arc;
 use quorate_raft::{Configuration, EntryId, RequestId};
 use quorate_replica::StateMachine;
 
-use crate::rng::Rng;
+use crate::Rng;
 use crate::workload::{Home, MachineError, Opened, Request, Workload};
 
 /// A state machine in memory with its commands and invariant. Members start with its default.

@@ -21,10 +21,10 @@ use quorate_raft::{EntryId, NodeId};
 use quorate_replica::{Readiness, StateMachine};
 use quorate_store_machine::{Command as DatabaseCommand, MachineError, MemberAttributes};
 
+use crate::Rng;
 use crate::counters::{Counter, Counters};
 use crate::focus::Focus;
 use crate::options::{FaultKind, Options};
-use crate::rng::Rng;
 use crate::workload::{
     BesideAction, BesideEvent, BoxedReading, Home, Losses, Moment, Opened, Request, Workload,
 };

@@ -59,7 +59,6 @@ mod pilot;
 mod places;
 mod registry_workload;
 mod repair;
-mod rng;
 mod runner;
 mod scenario;
 mod schedule;
@@ -87,10 +86,10 @@ pub use options::{
     StorageOptions,
 };
 pub use pilot::run_pilot_seed;
+pub use quorate_disk::Rng;
 pub use registry_workload::{
     RegistryAnswer, RegistryHooks, RegistryModel, RegistryOperation, RegistryWorkload,
 };
-pub use rng::Rng;
 pub use runner::{Comparison, Runner, TAIL_LINES, run_seed_of};
 pub use scenario::PilotReport;
 pub use simulation::{Report, Simulation};

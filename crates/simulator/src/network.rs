@@ -3,9 +3,9 @@
 
 use quorate_raft::Envelope;
 
+use crate::Rng;
 use crate::counters::{Counter, Counters};
 use crate::options::NetworkOptions;
-use crate::rng::Rng;
 use crate::schedule::Place;
 
 /// A message with the disks between which it travels. Connections end with the process at either

@@ -5,7 +5,7 @@ use quorate_raft::{Config, ElectionTimeout, LeaseReads, NodeId, Replication};
 use quorate_replica::FlushConfig;
 use quorate_wal::WalConfig;
 
-use crate::rng::Rng;
+use crate::Rng;
 
 /// The minimum length of a run. It ends when both minimums are reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,8 +15,8 @@ use quorate_store_machine::{Command as LogCommand, Database, MachineError};
 pub use machine::{RegistryAnswer, RegistryHooks};
 pub use model::RegistryModel;
 
+use crate::Rng;
 use crate::kv_workload::open_database;
-use crate::rng::Rng;
 use crate::workload::{BesideAction, BesideEvent, Home, Losses, Moment, Opened, Request, Workload};
 
 const KEYS: [&str; 4] = ["a/1", "a/2", "a", "b"];

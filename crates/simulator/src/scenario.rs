@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use crate::Rng;
 use crate::checkers::Verdict;
 use crate::counters::{Counter, Counters};
-use crate::rng::Rng;
 use crate::simulation::Report;
 use crate::trace::{Trace, TraceMode};
 use crate::violation::Violation;

@@ -9,6 +9,7 @@ use quorate_disk::MemoryDisk;
 use quorate_raft::{NodeId, Term};
 use quorate_replica::Event;
 
+use crate::Rng;
 use crate::beside::BesideFaults;
 use crate::checkers::{Checkers, Verdict, check_linearizability};
 use crate::clients::Client;
@@ -19,7 +20,6 @@ use crate::network::{Network, Sent};
 use crate::options::Options;
 use crate::places::first_snapshot;
 use crate::places::place_of;
-use crate::rng::Rng;
 use crate::schedule::{LifeNumber, Occurrence, Place, Schedule, Task};
 use crate::storage::Death;
 use crate::trace::{Shown, Trace, TraceMode};

@@ -9,6 +9,7 @@ use quorate_raft::{Entry, Persist, Recovered, SnapshotMeta};
 use quorate_replica::Event;
 use quorate_wal::{Identity, Wal};
 
+use crate::Rng;
 use crate::checkers::Verdict;
 use crate::counters::{Counter, Counters};
 use crate::damage::wounds::Wounds;
@@ -18,7 +19,6 @@ use crate::member::{
 };
 use crate::places::first_id_of;
 use crate::places::first_snapshot;
-use crate::rng::Rng;
 use crate::schedule::{Occurrence, Place};
 use crate::simulation::Simulation;
 use crate::violation::{Checker, Violation};

@@ -11,9 +11,9 @@ use quorate_disk::Disk;
 use quorate_raft::{EntryId, LogIndex, Millis, NodeId, Recovered, RequestId, SnapshotMeta, Term};
 use quorate_replica::{Readiness, StateMachine};
 
+use crate::Rng;
 use crate::counters::{Counter, Counters};
 use crate::options::{Options, StorageOptions};
-use crate::rng::Rng;
 
 /// A state machine with its clients and its model.
 ///

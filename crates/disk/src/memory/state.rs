@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use super::crashed;
 use super::inode::{Inode, usize_of};
-use super::random::Random;
 use super::trace::{Step, Trace};
+use crate::Rng;
 use crate::error::DiskError;
 use crate::{SECTOR_BYTES, parent_of};
 
@@ -23,7 +23,7 @@ struct NameChange {
 
 #[derive(Clone, Default)]
 pub(super) struct State {
-    pub(super) random: Random,
+    pub(super) random: Rng,
     /// Counts crashes and kills.
     pub(super) epoch: u64,
     pub(super) has_power: bool,
@@ -50,7 +50,7 @@ pub(super) struct State {
 impl State {
     pub(super) fn new(seed: u64) -> Self {
         Self {
-            random: Random::new(seed),
+            random: Rng::new(seed),
             has_power: true,
             directories: BTreeSet::from([PathBuf::new(), PathBuf::from("/")]),
             ..Self::default()

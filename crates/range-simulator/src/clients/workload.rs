@@ -7,8 +7,8 @@ use quorate_range_placement::{NodeNumber, Span, Timestamp};
 use quorate_range_txn::{Direction, Existing, Filter, Isolation, LockMode, ScanOptions, Wait};
 
 use super::{Script, Step, Write};
+use crate::Rng;
 use crate::checks::Checked;
-use crate::rng::Rng;
 use crate::world::{MS, Micros, Pending, World};
 
 /// Readers that one node runs at a time. They have their own limit, so that a node whose writers

@@ -8,8 +8,8 @@ use quorate_range_placement::{
     Span, Step,
 };
 
+use crate::Rng;
 use crate::clients::Client;
-use crate::rng::Rng;
 use crate::world::World;
 
 const NODES_MAX: usize = 20;

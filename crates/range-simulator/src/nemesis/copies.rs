@@ -2,7 +2,7 @@
 
 use quorate_raft_founding::mark::Files;
 
-use crate::rng::Rng;
+use crate::Rng;
 use crate::world::{Image, MS, Micros, Twin, World};
 
 /// Copies that wait for their start.

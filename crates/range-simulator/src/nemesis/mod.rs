@@ -11,7 +11,7 @@ use quorate_range_placement::{NodeNumber, RangeId, Settings};
 
 use self::changes::{Change, Changes, SAFE_VOTERS};
 pub(crate) use self::upgrade::advance_upgrade;
-use crate::rng::Rng;
+use crate::Rng;
 use crate::world::{Crash, MS, Micros, Weather, World};
 
 /// Long enough for a failover, and some transactions after it.
@@ -277,7 +277,9 @@ impl Nemesis {
                 nodes.iter().for_each(|&it| world.storage(it).disk.cut_power_after(rng.below(2)));
             }
             Fault::Blackout => {
-                nodes.iter().for_each(|&it| world.crash(it, Crash::PowerFailure, rng.below(time)));
+                nodes
+                    .iter()
+                    .for_each(|&it| world.crash(it, Crash::PowerFailure, rng.below(time.max(1))));
             }
             Fault::LowSpace => world.report_space(node, Space::Low),
             Fault::NoSpace => world.storage(node).fill(),

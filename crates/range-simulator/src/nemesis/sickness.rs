@@ -5,9 +5,9 @@ use quorate_range_cluster::{Access, Lane, Space};
 use quorate_range_placement::{NodeNumber, RangeId};
 use quorate_range_txn::{Isolation, LockMode};
 
+use crate::Rng;
 use crate::checks::{Checked, check_pauses};
 use crate::clients::{Script, Step, Write};
-use crate::rng::Rng;
 use crate::world::{MS, Micros, World};
 
 /// Longer than any run.

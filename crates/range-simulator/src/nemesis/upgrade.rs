@@ -1,6 +1,6 @@
 //! Upgrades a cluster node by node. Some nodes hold the level, or go back.
 
-use crate::rng::Rng;
+use crate::Rng;
 use crate::world::{MS, Micros, Program, World};
 
 /// The time for one restart of each node, at most.

@@ -40,10 +40,10 @@ use quorate_range_placement::{Action, NodeNumber, RangeId, Timestamp};
 use quorate_range_txn::Isolation;
 
 use self::steps::{removal, swap, with_planner};
+use crate::Rng;
 use crate::checks::Checked;
 use crate::clients::{Client, Failure, Script, Step, Write};
 use crate::journal::Detail;
-use crate::rng::Rng;
 use crate::world::{Crash, MS, Micros, Settings, World};
 
 const N1: NodeNumber = NodeNumber(1);

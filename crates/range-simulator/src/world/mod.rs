@@ -35,10 +35,10 @@ use self::process::{Effect, Frames, Process};
 pub(crate) use self::process::{Pace, Paces};
 pub(crate) use self::storage::open_engine;
 pub(crate) use self::upgrades::Program;
+use crate::Rng;
 use crate::checks::{Checked, Checker, History, Replicas, ensure};
 use crate::clients::Client;
 use crate::journal::{Detail, Journal};
-use crate::rng::Rng;
 
 /// Milliseconds within which anything awaited must happen.
 const PATIENCE_MS: u64 = 60_000;

@@ -8,7 +8,7 @@ use quorate_range_placement::NodeNumber;
 use super::copies::Epochs;
 use super::executor::{MS, Micros, NEVER};
 use super::process::Pace;
-use crate::rng::Rng;
+use crate::Rng;
 
 /// Milliseconds by which a stray frame is late, at most. It can outlive its sender and its receiver.
 const STRAY_MS_MAX: u64 = 4000;

@@ -13,7 +13,7 @@ use quorate_range_placement::{self as placement, NodeNumber, Roster};
 
 use super::Pending;
 use super::executor::{Executor, MS, Micros, NEVER};
-use crate::rng::Rng;
+use crate::Rng;
 
 /// How often the messages of a frame wait for a later step, so that calls overtake them.
 const BUSY_CORE_PERMILLE: u64 = 200;

@@ -9,8 +9,8 @@ use quorate_range_cluster::HostError;
 use quorate_range_engine::{Config, Engine, EngineError};
 use quorate_range_placement::system::SystemError;
 
+use crate::Rng;
 use crate::clients::VALUE_MARK;
-use crate::rng::Rng;
 
 pub(super) const DIRECTORY: &str = "node";
 

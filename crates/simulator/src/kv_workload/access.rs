@@ -14,9 +14,9 @@ use quorate_store_machine::{Alarm, AlarmAction, AlarmKind, Alarms, Author};
 
 use super::machine::refused;
 use super::{KEYS, KvAnswer, KvOperation, everything, key_of, range_of};
+use crate::Rng;
 use crate::counters::{Counter, Counters};
 use crate::places::place_of;
-use crate::rng::Rng;
 
 const USERS: [&str; 4] = [ROOT_USER, "user1", "user2", "user3"];
 const ROLES: [&str; 3] = [ROOT_ROLE, "role1", "role2"];

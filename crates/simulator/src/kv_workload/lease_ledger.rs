@@ -15,10 +15,10 @@ use std::collections::{BTreeMap, VecDeque};
 use quorate_kv::{Command, Kv, LeaseId, LeaseMessage, LeaseTime};
 use quorate_raft::{EntryId, LogIndex, NodeId};
 
+use crate::Rng;
 use crate::beside::BesideFaults;
 use crate::counters::{Counter, Counters};
 use crate::options::Options;
-use crate::rng::Rng;
 use crate::workload::Moment;
 
 /// Counts events of leases, to detect runs without them.

@@ -14,9 +14,9 @@ use quorate_raft::{EntryId, Millis, NodeId};
 
 use super::lease_ledger::LeaseLedger;
 use super::{KvAnswer, KvOperation, lock};
+use crate::Rng;
 use crate::counters::Counter;
 use crate::options::Options;
-use crate::rng::Rng;
 use crate::workload::{BesideAction, BesideEvent, Moment, OperationId, Outcome};
 
 type Event = BesideEvent<KvOperation, KvAnswer>;

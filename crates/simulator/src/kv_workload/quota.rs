@@ -6,8 +6,8 @@ use quorate_store_machine::{AlarmAction, Author, Quota, QuotaStep};
 
 use super::machine::KvMachine;
 use super::{KvAnswer, KvOperation};
+use crate::Rng;
 use crate::options::Options;
-use crate::rng::Rng;
 use crate::workload::{BesideAction, BesideEvent, Moment};
 
 /// The time between two looks at the size, in milliseconds.

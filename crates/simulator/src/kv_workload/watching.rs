@@ -20,8 +20,8 @@ use quorate_replica::Readiness;
 use quorate_store::{Store, StoredKv};
 
 use super::{KEYS, everything, lock, range_of};
+use crate::Rng;
 use crate::counters::{Counter, Counters};
-use crate::rng::Rng;
 
 /// The number of streams at each member.
 const STREAMS: u64 = 2;

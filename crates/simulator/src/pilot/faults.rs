@@ -3,7 +3,7 @@
 use super::member::Member;
 use super::server::Server;
 use super::{AGENTS, World};
-use crate::rng::Rng;
+use crate::Rng;
 
 #[derive(Clone, Copy)]
 enum Fault {

@@ -7,7 +7,7 @@ use quorate_consul_pilot::formation::Greeting;
 use quorate_raft::{Envelope, NodeId};
 
 use super::member::Roster;
-use crate::rng::Rng;
+use crate::Rng;
 
 /// A server or an agent, by its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

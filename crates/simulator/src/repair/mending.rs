@@ -8,10 +8,10 @@ use quorate_replica::repair::{Mending, RepairAction, RepairEvent};
 
 use super::state::{CallsInSecond, MenderCall, Repairing};
 use super::task::RepairTask;
+use crate::Rng;
 use crate::checkers::Verdict;
 use crate::counters::{Counter, Counters, RepairCounter};
 use crate::member::Input;
-use crate::rng::Rng;
 use crate::schedule::Place;
 use crate::simulation::Simulation;
 use crate::storage::{broken, do_half};

@@ -1,8 +1,8 @@
-//! Generates all random numbers of a run. The generator is implemented here because a library could
-//! change its numbers in a new version, and every seed would then mean another run.
+//! Generates the random numbers of the disk in memory, and of the simulators that run on it. A
+//! library could change its numbers in a new version, and every seed would then mean another run.
 
 /// `SplitMix64` (Steele, Lea and Flood, 2014). Every seed is equally good.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Rng {
     state: u64,
 }
@@ -32,6 +32,13 @@ impl Rng {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
+    /// Returns a number from 1 to `max`. Each order of magnitude is about equally likely. Panics if
+    /// `max` is 0.
+    pub fn spread(&mut self, max: u64) -> u64 {
+        let halvings = self.below(max.ilog2().into());
+        1 + self.below(max >> halvings)
+    }
+
     /// Returns a position in a list of `count` elements. Panics if `count` is 0.
     pub fn position(&mut self, count: usize) -> usize {
         assert!(count > 0, "nothing to choose from");
@@ -44,8 +51,13 @@ impl Rng {
     }
 
     /// Returns one of the choices. Panics if there are none.
-    pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.position(choices.len())]
+    pub fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices[self.position(choices.len())].clone()
+    }
+
+    /// Returns each of the items with a probability of `permille` in a thousand.
+    pub fn subset<T: Copy>(&mut self, all: &[T], permille: u64) -> Vec<T> {
+        all.iter().copied().filter(|_| self.chance(permille)).collect()
     }
 
     /// Creates an independent generator, so that draws from one do not shift the other.
