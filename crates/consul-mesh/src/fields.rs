@@ -7,13 +7,11 @@ use std::time::Duration;
 use quorate_consul_catalog::acl::WILDCARD;
 use quorate_consul_catalog::definitions::envoy_json;
 use quorate_consul_catalog::formats::GoDuration;
-use quorate_consul_catalog::formats::json::is_same_name;
+use quorate_consul_catalog::formats::json::{decode_weakly, is_same_name};
 use quorate_consul_catalog::refusal::Refusal;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize as _, Deserializer};
 use serde_json::{Map, Value};
-
-use crate::weak;
 
 /// Answers repeat the name of a destination for each of its sources.
 const NAME_BYTES_MAX: usize = 256;
@@ -297,7 +295,7 @@ pub(crate) fn decode_in<T: DeserializeOwned>(
     if let Some(unenforced) = sift(&mut value, family).first() {
         return Err(unenforced.refusal());
     }
-    weak::decode(value).map_err(malformed)
+    decode_weakly(value).map_err(malformed)
 }
 
 /// Accepts the name of a service, or `*`.

@@ -25,7 +25,6 @@ mod routing;
 mod salvage;
 pub mod splitter;
 pub mod stored;
-mod weak;
 
 pub use callers::{Action, Callers, Decision, DefaultPolicy};
 pub use change::Change;

@@ -1,11 +1,9 @@
 //! Reads the `Config` of a proxy or an upstream, so that it means the same to every kind of proxy.
 
-use std::fmt;
-use std::marker::PhantomData;
 use std::str::FromStr;
 use std::time::Duration;
 
-use serde::de::{DeserializeOwned, Error, Visitor};
+use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
@@ -98,35 +96,15 @@ impl Number {
 
 impl<'de, T: FromStr> Deserialize<'de> for Number<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(NumberVisitor(PhantomData)).map(Self)
-    }
-}
-
-/// [`json::decode`] adds the name of the key only to the errors of a visitor.
-struct NumberVisitor<T>(PhantomData<T>);
-
-impl<T: FromStr> Visitor<'_> for NumberVisitor<T> {
-    type Value = T;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("a whole number")
-    }
-
-    fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
+        let text = match Value::deserialize(deserializer)? {
+            Value::String(text) => text,
+            // Go has no other numbers in a map than floats, so 5.0 is whole.
+            Value::Number(number) => number.to_string().trim_end_matches(".0").to_owned(),
+            _ => return Err(Error::custom("expected a whole number")),
+        };
         let bits = 8 * size_of::<T>();
-        let wrong = |_| E::custom(format!("{text:?} is not a whole number of at most {bits} bits"));
-        text.parse().map_err(wrong)
-    }
-
-    fn visit_u64<E: Error>(self, number: u64) -> Result<T, E> {
-        self.visit_str(&number.to_string())
-    }
-
-    fn visit_i64<E: Error>(self, number: i64) -> Result<T, E> {
-        self.visit_str(&number.to_string())
-    }
-
-    fn visit_f64<E: Error>(self, number: f64) -> Result<T, E> {
-        self.visit_str(&number.to_string())
+        let wrong =
+            |_| Error::custom(format!("{text:?} is not a whole number of at most {bits} bits"));
+        text.parse().map(Self).map_err(wrong)
     }
 }

@@ -1,13 +1,10 @@
-//! Decodes JSON as Consul does: the names of fields ignore letter case and underscores, and `null`
-//! counts as missing.
+//! Decodes, encodes and measures the JSON of Consul's API.
 
-use std::cell::RefCell;
 use std::io;
 
-use serde::de::value::{MapDeserializer, SeqDeserializer};
-use serde::de::{DeserializeOwned, Error as _, IntoDeserializer, Visitor};
-use serde::{Deserializer, forward_to_deserialize_any};
-use serde_json::{Error, Value};
+use serde::de::DeserializeOwned;
+
+pub use super::decoder::{decode, decode_weakly};
 
 /// Values in a body. Decoding takes up to 700 bytes for each, however short its text is.
 pub const VALUES_MAX: usize = 32_768;
@@ -24,13 +21,6 @@ pub fn count_values(text: &[u8]) -> usize {
         }
     }
     count
-}
-
-/// Decodes a value. Also returns the names of the fields that `T` does not have.
-pub fn decode<T: DeserializeOwned>(value: Value) -> Result<(T, Vec<String>), Error> {
-    let unknown = RefCell::default();
-    let decoded = T::deserialize(Lenient { value, field: "", unknown: &unknown })?;
-    Ok((decoded, unknown.into_inner()))
 }
 
 /// Decodes a text that this crate has encoded. A restored snapshot may contain any other.
@@ -76,83 +66,6 @@ pub fn is_same_name(one: &str, other: &str) -> bool {
     letters(one).eq(letters(other))
 }
 
-struct Lenient<'a> {
-    value: Value,
-    /// The field that contains the value, for errors.
-    field: &'static str,
-    unknown: &'a RefCell<Vec<String>>,
-}
-
-impl<'a> IntoDeserializer<'_, Error> for Lenient<'a> {
-    type Deserializer = Self;
-
-    fn into_deserializer(self) -> Self {
-        self
-    }
-}
-
-impl<'de> Deserializer<'de> for Lenient<'_> {
-    type Error = Error;
-
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let Self { value, field, unknown } = self;
-        let inner = |value| Lenient { value, field, unknown };
-        match value {
-            Value::Array(items) => {
-                visitor.visit_seq(SeqDeserializer::new(items.into_iter().map(inner)))
-            }
-            Value::Object(entries) => {
-                let entries = entries.into_iter().map(|(key, value)| (key, inner(value)));
-                visitor.visit_map(MapDeserializer::new(entries))
-            }
-            value if field.is_empty() => value.deserialize_any(visitor),
-            value => value
-                .deserialize_any(visitor)
-                .map_err(|error| Error::custom(format!("{field}: {error}"))),
-        }
-    }
-
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        if self.value.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
-    }
-
-    /// In HCL, a list of one block looks like the block itself.
-    fn deserialize_seq<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Error> {
-        if self.value.is_object() && !self.field.is_empty() {
-            self.value = Value::Array(vec![self.value]);
-        }
-        self.deserialize_any(visitor)
-    }
-
-    fn deserialize_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        fields: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Error> {
-        let Self { value, field, unknown } = self;
-        let Value::Object(entries) = value else {
-            let place = if field.is_empty() { String::new() } else { format!("{field}: ") };
-            return Err(Error::custom(format!("{place}expected one object")));
-        };
-        let known = entries.into_iter().filter(|(_, value)| !value.is_null()).filter_map(
-            |(name, value)| {
-                let field = fields.iter().copied().find(|field| is_same_name(field, &name));
-                if field.is_none() {
-                    unknown.borrow_mut().push(name);
-                }
-                field.map(|field| (field, Lenient { value, field, unknown }))
-            },
-        );
-        visitor.visit_map(MapDeserializer::new(known))
-    }
-
-    forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit
-        unit_struct newtype_struct tuple tuple_struct map enum identifier ignored_any
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -190,6 +103,10 @@ mod tests {
             error(json!({"lockdelay": "1"})),
             "LockDelay: invalid type: string \"1\", expected u16"
         );
-        assert_eq!(error(json!({"inner": [[]]})), "Inner: expected one object");
+        assert_eq!(error(json!({"inner": [[]]})), "Inner[0]: expected one block");
+        assert_eq!(
+            error(json!({"inner": [{"lockdelay": 1}, {"meta": {"a": 1}}]})),
+            r#"Inner[1].Meta["a"]: invalid type: integer `1`, expected a string"#
+        );
     }
 }
