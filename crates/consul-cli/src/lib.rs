@@ -8,5 +8,5 @@ pub use commands::{overview, run};
 /// Self-contained parts, public for their tests. Unit tests would compile this crate a second time.
 pub mod parts {
     pub use crate::frame::child::stop_within;
-    pub use crate::frame::flag::{Arguments, FlagError, Placement, Setting};
+    pub use crate::frame::flag::{Arguments, FlagError, Setting};
 }

@@ -4,6 +4,7 @@ pub mod allocator;
 pub mod directories;
 pub mod doctor;
 pub mod duration;
+pub mod go_flags;
 pub mod http_client;
 pub mod keep_alive;
 pub mod limits;

@@ -48,6 +48,7 @@ fn keygen(_: &Line) -> Outcome {
 }
 
 fn validate(line: &Line) -> Outcome {
+    line.refuse_late_flags()?;
     let paths = line.operands_with(&["config-file", "config-dir"]);
     if paths.is_empty() {
         return Err(Failure::usage("the command needs a file or directory"));
@@ -95,7 +96,7 @@ fn version(line: &Line) -> Outcome {
         rpc: Protocols { default: 2, min: 2, max: 3 },
         quorate: quorate_version::VERSION,
     };
-    match line.format().unwrap_or(Format::Pretty) {
+    match line.format()? {
         Format::Json => output::json(&version, "   "),
         Format::Pretty => {
             output::line(format_args!("Consul v{}\nQuorate {}", version.version, version.quorate))

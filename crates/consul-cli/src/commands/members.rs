@@ -120,8 +120,9 @@ fn members(line: &Line) -> Outcome {
 }
 
 fn join(line: &Line) -> Outcome {
-    if line.operands().is_empty() || line.is_on("wan") {
-        return Err(Failure::usage("the command needs an address in this datacenter"));
+    line.refuse_late_flags()?;
+    if line.operands().is_empty() {
+        return Err(Failure::usage("the command needs an address"));
     }
     let (agent, mut contacted) = (line.agent()?, 0);
     for address in line.operands() {

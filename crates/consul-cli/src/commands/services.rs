@@ -119,11 +119,7 @@ fn register(line: &Line) -> Outcome {
     for definition in definitions(line, "name")? {
         let request = Request::put("agent/service/register").json(&definition);
         let Identity { name, .. } = Identity::of(definition)?;
-        let response =
-            agent.send(request).context(format_args!("Error registering service {name:?}"))?;
-        if let Some(warning) = response.header("x-quorate-warning") {
-            output::warn(warning);
-        }
+        agent.send(request).context(format_args!("Error registering service {name:?}"))?;
         output::progress(format_args!("Registered service: {name}"));
     }
     Ok(())

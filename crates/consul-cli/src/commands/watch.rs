@@ -2,8 +2,8 @@
 
 use std::process::Stdio;
 
-use quorate_consul_catalog::formats::parse_bool;
 use quorate_consul_client::{Request, Response, Watch};
+use quorate_process::go_flags::parse_bool;
 use serde::Serialize;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Child;

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use quorate_consul_catalog::formats::parse_bool;
 use quorate_consul_client::{Client, ClientTlsOptions, Error, Options, Request, Response};
+use quorate_process::go_flags::parse_bool;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Runtime;
 

@@ -1,31 +1,10 @@
 //! Finds the command that the words name, runs it, and reports its failure.
 
-use super::flag::{Arguments, FlagError, Placement, asks_for_help};
-use super::{Command, Failure, Flag, HTTP, Line, Outcome, Program, help, output};
+use super::flag::{Arguments, FlagError, asks_for_help};
+use super::{Command, Failure, Line, Outcome, Program, help, output};
 
-/// For an unknown command, and for a wrong line of a command in [`LENIENT`].
+/// For an unknown command, and for a wrong line of `intention check`.
 const EXIT_USAGE: u8 = 2;
-
-/// Unlike in Consul, these commands take flags after operands, and ignore each other's flags.
-/// Scripts for earlier releases of Quorate may rely on that.
-const LENIENT: &[&str] = &[
-    "force-leave",
-    "join",
-    "keygen",
-    "leave",
-    "members",
-    "reload",
-    "snapshot restore",
-    "validate",
-];
-const LENIENT_FLAGS: &[Flag] = &[
-    Flag::value("config-format", "FORMAT", ""),
-    Flag::value("status", "PATTERN", ""),
-    Flag::switch("detailed", ""),
-    Flag::switch("prune", ""),
-    Flag::switch("quiet", ""),
-    Flag::switch("wan", ""),
-];
 
 /// The first words of several commands, such as `acl token`.
 pub(crate) struct Group {
@@ -96,20 +75,13 @@ impl Menu {
 }
 
 fn run(program: &'static Program, command: &Command, words: &[String]) -> Outcome {
-    let (mut flags, mut placement) = (command.flags.concat(), Placement::BeforeOperands);
-    if LENIENT.contains(&command.name) {
-        flags.extend(LENIENT_FLAGS.iter().chain(HTTP));
-        placement = Placement::Anywhere;
-    }
-    // As in earlier releases.
-    let ignores_mistakes = command.name == "version";
-    let line = match Arguments::parse(&flags, placement, words) {
+    let flags = command.flags.concat();
+    let line = match Arguments::parse(&flags, words) {
         Ok(arguments) => Line::new(program, &flags, arguments),
         Err(FlagError::Help) => return output::line(help::of_command(command)),
-        Err(_) if ignores_mistakes => Line::new(program, &flags, Arguments::default()),
         Err(error) => return Err(Failure::usage(error)),
     };
-    if command.operands.is_empty() && !ignores_mistakes {
+    if command.operands.is_empty() {
         line.exactly::<0>()?;
     }
     (command.run)(&line)
@@ -119,7 +91,7 @@ fn with_hint(command: &Command, mut failure: Failure) -> Failure {
     if failure.is_usage {
         failure.message += &format!("\nRun 'consul {} -help' for its usage.", command.name);
         // For `intention check`, 1 means "denied".
-        if LENIENT.contains(&command.name) || command.name == "intention check" {
+        if command.name == "intention check" {
             failure.status = EXIT_USAGE;
         }
     }

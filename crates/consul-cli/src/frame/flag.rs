@@ -1,6 +1,6 @@
 //! Declares flags, and reads them as Go's package `flag` does.
 
-use quorate_consul_catalog::formats::parse_bool;
+use quorate_process::go_flags::{self, Declared, Given, SyntaxError, parse_bool};
 
 /// A flag of a command. An empty text is not set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,17 +37,14 @@ impl Flag {
     }
 }
 
-pub(super) fn asks_for_help(word: &str) -> bool {
-    ["-h", "-help", "--help"].contains(&word)
+impl Declared for &Flag {
+    fn is_switch(&self) -> bool {
+        self.placeholder.is_empty()
+    }
 }
 
-/// Where flags may stand.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Placement {
-    /// As in Go, so that a value or a child's argument can begin with a hyphen.
-    BeforeOperands,
-    /// Also between and after the operands.
-    Anywhere,
+pub(super) fn asks_for_help(word: &str) -> bool {
+    ["-h", "-help", "--help"].contains(&word)
 }
 
 /// Why the words do not lead to a run of the command.
@@ -56,14 +53,11 @@ pub enum FlagError {
     /// The user wants the help instead.
     #[error("help requested")]
     Help,
-    /// The command has no flag of this name.
-    #[error("flag provided but not defined: -{0}")]
-    Unknown(String),
-    /// The last word is a flag that needs a value.
-    #[error("flag needs an argument: -{0}")]
-    NoValue(&'static str),
+    /// A flag is unknown, or lacks its value.
+    #[error(transparent)]
+    Syntax(#[from] SyntaxError),
     /// A switch has a value that is not boolean.
-    #[error("invalid boolean value {value:?} for -{flag}")]
+    #[error("invalid boolean value {value:?} for -{flag}: use true or false")]
     Switch {
         /// The name, without hyphens.
         flag: &'static str,
@@ -79,11 +73,10 @@ pub struct Setting {
     pub flag: &'static str,
     /// `true` for a switch without a value.
     pub value: String,
-    pub(super) operands_before: usize,
 }
 
 /// The words after the name of a command.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Arguments {
     /// The flags, in the order of their use.
     pub settings: Vec<Setting>,
@@ -92,51 +85,25 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// Separates flags from operands.
-    pub fn parse(
-        flags: &[Flag],
-        placement: Placement,
-        words: &[String],
-    ) -> Result<Self, FlagError> {
-        let (mut arguments, mut words) = (Self::default(), words.iter());
-        while let Some(word) = words.next().filter(|word| *word != "--") {
-            if asks_for_help(word) {
+    /// Separates flags from operands. Flags come first, so that an operand such as a child's argument
+    /// can begin with a hyphen.
+    pub fn parse(flags: &[Flag], mut words: &[String]) -> Result<Self, FlagError> {
+        let find = |name: &str| flags.iter().find(|flag| flag.name == name);
+        let mut settings = Vec::new();
+        loop {
+            if words.first().is_some_and(|word| asks_for_help(word)) {
                 return Err(FlagError::Help);
             }
-            let bare = word.strip_prefix("--").or_else(|| word.strip_prefix('-'));
-            let Some(bare) = bare.filter(|bare| !bare.is_empty()) else {
-                arguments.operands.push(word.clone());
-                match placement {
-                    Placement::BeforeOperands => break,
-                    Placement::Anywhere => continue,
-                }
-            };
-            let (name, attached) =
-                bare.split_once('=').map_or((bare, None), |(name, value)| (name, Some(value)));
-            let flag = flags.iter().find(|flag| flag.name == name);
-            let flag = flag.ok_or_else(|| FlagError::Unknown(name.to_owned()))?;
-            let is_switch = flag.placeholder.is_empty();
-            let value = match attached {
-                // The commands of earlier releases take any other value as "off".
-                Some(value)
-                    if is_switch
-                        && placement == Placement::BeforeOperands
-                        && parse_bool(value).is_none() =>
-                {
-                    return Err(FlagError::Switch { flag: flag.name, value: value.to_owned() });
-                }
-                Some(value) => value,
-                None if is_switch => "true",
-                None => words.next().ok_or(FlagError::NoValue(flag.name))?,
-            };
-            let operands_before = arguments.operands.len();
-            arguments.settings.push(Setting {
-                flag: flag.name,
-                value: value.to_owned(),
-                operands_before,
-            });
+            let Some(Given { flag, value }) = go_flags::take(&mut words, find)? else { break };
+            if flag.is_switch() && parse_bool(value).is_none() {
+                return Err(FlagError::Switch { flag: flag.name, value: value.to_owned() });
+            }
+            settings.push(Setting { flag: flag.name, value: value.to_owned() });
         }
-        arguments.operands.extend(words.cloned());
-        Ok(arguments)
+        let operands = match words {
+            [separator, rest @ ..] if separator == "--" => rest,
+            all => all,
+        };
+        Ok(Self { settings, operands: operands.to_vec() })
     }
 }

@@ -1,6 +1,9 @@
 //! Reads the data that an argument stands for.
 
+use std::borrow::Cow;
 use std::io::Read as _;
+
+use quorate_consul_catalog::formats::decode_text;
 
 use super::{Context as _, Failure};
 
@@ -33,8 +36,7 @@ pub fn file_text(path: &str) -> Result<String, Failure> {
     text(&file(path)?, path)
 }
 
-/// Drops the byte order mark of Windows' editors.
 pub(super) fn text(bytes: &[u8], source: &str) -> Result<String, Failure> {
-    let text = str::from_utf8(bytes).context(format_args!("{source} is not text in UTF-8"))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    let text = decode_text(bytes).map(Cow::into_owned);
+    text.ok_or_else(|| Failure::new(format_args!("{source} is not text in UTF-8")))
 }

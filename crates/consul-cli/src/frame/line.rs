@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use quorate_consul_catalog::formats::GoDuration;
-use quorate_consul_catalog::formats::parse_bool;
+use quorate_process::go_flags::{name_in, parse_bool};
 
 use super::flag::Arguments;
 use super::{Failure, Flag, LogFormat, Outcome, Program};
@@ -109,15 +109,18 @@ impl Line {
         &self.arguments.operands
     }
 
-    /// The operands and the values of these flags, in the order of the command line.
+    /// Fails if one of the command's flags follows an operand, where it would count as another.
+    pub fn refuse_late_flags(&self) -> Outcome {
+        let mut names = self.operands().iter().skip(1).filter_map(|word| name_in(word));
+        names.find(|name| self.fallbacks.contains_key(name)).map_or(Ok(()), |name| {
+            Err(Failure::usage(format_args!("Put the flag -{name} before the other arguments")))
+        })
+    }
+
+    /// The values of these flags, and then the operands, in the order of the command line.
     pub fn operands_with(&self, flags: &[&str]) -> Vec<&str> {
-        let mut words = Vec::from_iter(self.operands().iter().map(String::as_str));
-        for setting in self.arguments.settings.iter().rev() {
-            if flags.contains(&setting.flag) {
-                words.insert(setting.operands_before, &setting.value);
-            }
-        }
-        words
+        let given = self.arguments.settings.iter().filter(|setting| flags.contains(&setting.flag));
+        given.map(|setting| &setting.value).chain(self.operands()).map(String::as_str).collect()
     }
 
     /// The operands, if there are `N`.
@@ -135,6 +138,7 @@ impl Line {
         let operands = self.operands();
         match operands.len() {
             count if count > N => {
+                self.refuse_late_flags()?;
                 Err(Failure::usage(format_args!("Too many arguments (expected {N}, got {count})")))
             }
             _ => Ok(std::array::from_fn(|place| operands.get(place).map_or("", String::as_str))),

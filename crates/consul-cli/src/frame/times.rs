@@ -1,18 +1,17 @@
 //! Prints times as Consul does.
 
-use time::UtcDateTime;
-use time::format_description::well_known::Rfc3339;
+use jiff::Timestamp;
+use jiff::tz::Offset;
 
 /// Go's zero time, which Consul prints for an intention from a configuration entry.
 pub const NO_TIME: &str = "Monday, 01-Jan-01 00:00:00 UTC";
 
 /// Rewrites RFC 3339 as RFC 850, in UTC.
 pub fn rfc_850(rfc_3339: &str) -> Option<String> {
-    let time = UtcDateTime::parse(rfc_3339, &Rfc3339).ok()?;
-    let date =
-        format!("{:02}-{:.3}-{:02}", time.day(), time.month().to_string(), time.year() % 100);
-    let (hour, minute, second) = time.as_hms();
-    Some(format!("{}, {date} {hour:02}:{minute:02}:{second:02} UTC", time.weekday()))
+    let time = Offset::UTC.to_datetime(rfc_3339.parse::<Timestamp>().ok()?);
+    // `%y` refuses the years that two digits cannot name, such as that of Go's zero time.
+    let (day, clock) = (time.strftime("%A, %d-%b"), time.strftime("%T"));
+    Some(format!("{day}-{:02} {clock} UTC", time.year() % 100))
 }
 
 /// Rewrites RFC 3339 as Go prints a time.

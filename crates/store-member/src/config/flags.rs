@@ -1,7 +1,6 @@
 //! Reads etcd's flags from the command line, the environment or a configuration file.
 //!
-//! The command line follows Go's `flag` package, as in etcd: one dash or two, `--x=v` or `--x v`,
-//! switches with or without a value, and the last value of a repeated flag.
+//! The command line has the syntax of [`go_flags`], as in etcd. A repeated flag has its last value.
 
 mod file;
 mod numbers;
@@ -9,7 +8,7 @@ mod table;
 
 use std::collections::BTreeMap;
 
-use quorate_process::units::parse_duration;
+use quorate_process::go_flags::{self, Declared, Given, SyntaxError, parse_bool};
 use thiserror::Error;
 
 use numbers::{parse_amount, parse_number};
@@ -27,9 +26,6 @@ const ENVIRONMENT_PREFIX: &str = "ETCD_";
 const DEFAULT_DATA_DIR_VARIABLE: &str = "QUORATE_DEFAULT_DATA_DIR";
 /// Flags that only the command line can set. Images set `ETCD_VERSION` to the version in them.
 const COMMAND_LINE_ONLY: [&str; 2] = ["help", "version"];
-/// Commit a857804 accepts any text for these durations. So that its configurations still start, an
-/// invalid value is reported as without effect instead of refused.
-const ONCE_UNCHECKED: [&str; 2] = ["corrupt-check-time", "compact-hash-check-time"];
 
 /// The flags that were given, each with its last value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,15 +43,12 @@ pub struct Flags {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum FlagError {
-    /// A usage error: no such flag.
-    #[error("flag provided but not defined: -{0}")]
-    Unknown(String),
+    /// A usage error: no such flag, or its value is missing.
+    #[error(transparent)]
+    Syntax(#[from] SyntaxError),
     /// A usage error: an argument without a dash.
     #[error("{0:?} is not a valid flag{remedy}", remedy = instead_of_command(.0))]
     NotAFlag(String),
-    /// A usage error: the value is missing.
-    #[error("flag needs an argument: -{0}")]
-    NoValue(String),
     /// A usage error: a value of another kind than the flag's.
     #[error("invalid value {value:?} for flag -{flag}: expected {expected}")]
     Value { flag: &'static str, value: String, expected: &'static str },
@@ -102,6 +95,12 @@ impl FlagError {
     }
 }
 
+impl Declared for &Flag {
+    fn is_switch(&self) -> bool {
+        matches!(self.kind, Kind::Switch | Kind::Ignored)
+    }
+}
+
 impl Flags {
     /// Reads the arguments after the command's name, and the environment for flags that are not
     /// given there.
@@ -112,25 +111,14 @@ impl Flags {
         arguments: impl IntoIterator<Item = String>,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, FlagError> {
-        let mut flags = Self::default();
-        let mut arguments = arguments.into_iter();
-        while let Some(argument) = arguments.next() {
-            let Some(body) = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-'))
-            else {
-                return Err(FlagError::NotAFlag(argument));
-            };
-            let (name, value) = match body.split_once('=') {
-                Some((name, value)) => (name, Some(value.to_owned())),
-                None => (body, None),
-            };
-            let name = if name == "h" { "help" } else { name };
-            let flag = find(name).ok_or_else(|| FlagError::Unknown(name.to_owned()))?;
-            let value = match value {
-                Some(value) => value,
-                None if matches!(flag.kind, Kind::Switch | Kind::Ignored) => "true".to_owned(),
-                None => arguments.next().ok_or_else(|| FlagError::NoValue(name.to_owned()))?,
-            };
-            flags.set(flag, value)?;
+        let (mut flags, arguments) = (Self::default(), Vec::from_iter(arguments));
+        let mut words = &arguments[..];
+        let find = |name: &str| find(if name == "h" { "help" } else { name });
+        while let Some(Given { flag, value }) = go_flags::take(&mut words, find)? {
+            flags.set(flag, value.to_owned())?;
+        }
+        if let Some(operand) = words.first() {
+            return Err(FlagError::NotAFlag(operand.clone()));
         }
         flags.read_environment(environment)?;
         Ok(flags)
@@ -185,12 +173,8 @@ impl Flags {
                 Some(number) => number.to_string(),
                 None => return Err(invalid(value, unit.expected())),
             },
-            Kind::Switch if parse_switch(&value).is_none() => {
+            Kind::Switch if parse_bool(&value).is_none() => {
                 return Err(invalid(value, "true or false"));
-            }
-            _ if ONCE_UNCHECKED.contains(&flag.name) && parse_duration(&value).is_none() => {
-                self.without_effect.push(flag.name);
-                return Ok(());
             }
             _ => value,
         };
@@ -225,7 +209,7 @@ impl Flags {
 
     /// The value of a switch, if it was given.
     pub fn switch(&self, name: &str) -> Option<bool> {
-        parse_switch(self.text(name)?)
+        parse_bool(self.text(name)?)
     }
 
     /// The value of a flag: the given one, or its default.
@@ -236,22 +220,13 @@ impl Flags {
 
     /// Whether a switch is on, if necessary by default.
     pub(crate) fn is_on(&self, name: &str) -> bool {
-        parse_switch(self.value(name)) == Some(true)
+        parse_bool(self.value(name)) == Some(true)
     }
 }
 
 /// Whether the value turns off the feature of its flag: `false`, or `--proxy=off`.
 fn is_off(value: &str) -> bool {
-    value.is_empty() || value == "off" || parse_switch(value) == Some(false)
-}
-
-/// Accepts the spellings of Go's `strconv.ParseBool`.
-pub fn parse_switch(value: &str) -> Option<bool> {
-    match value {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
+    value.is_empty() || value == "off" || parse_bool(value) == Some(false)
 }
 
 #[cfg(test)]

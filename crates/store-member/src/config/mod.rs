@@ -8,7 +8,7 @@ mod server;
 mod threads;
 
 pub(crate) use backups::{BackupOptions, Retention, Secrecy};
-pub use flags::{FlagError, Flags, USAGE_HINT, flag_help, parse_switch};
+pub use flags::{FlagError, Flags, USAGE_HINT, flag_help};
 pub use member::MemberConfig;
 pub use quorate_process::units::{parse_duration, parse_duration_in, parse_size};
 pub use server::{

@@ -53,6 +53,8 @@ async fn wrong_flags_are_named_and_leave_no_data() {
     for (line, status, text) in [
         ("consul rtt a".to_owned(), 2, "`consul rtt` is not supported"),
         ("consul agent -dve".to_owned(), 2, "not defined: -dve"),
+        ("consul agent -dev server".to_owned(), 2, "\"server\" is not a valid flag"),
+        (format!("{server} --corrupt-check-time daily"), 1, "is not a duration"),
         ("consul agent -http-port eighty".to_owned(), 2, "invalid value \"eighty\""),
         ("consul agent -bind 127.0.0.1 -bootstrap -data-dir d".to_owned(), 1, "need -server"),
         (

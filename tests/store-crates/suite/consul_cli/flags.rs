@@ -1,15 +1,15 @@
 //! Flags in Go's syntax.
 
 use quorate_consul_cli::frame::Flag;
-use quorate_consul_cli::parts::{Arguments, FlagError, Placement, Setting};
+use quorate_consul_cli::parts::{Arguments, FlagError, Setting};
+use quorate_process::go_flags::SyntaxError;
 
 fn parse(line: &str) -> Result<String, FlagError> {
     let flags = [Flag::switch("on", ""), Flag::value("name", "NAME", "")];
     let words = Vec::from_iter(line.split(' ').map(str::to_owned));
-    let Arguments { settings, operands } =
-        Arguments::parse(&flags, Placement::BeforeOperands, &words)?;
+    let Arguments { settings, operands } = Arguments::parse(&flags, &words)?;
     assert!(words.ends_with(&operands));
-    let settings = settings.iter().map(|Setting { flag, value, .. }| format!("{flag}:{value} "));
+    let settings = settings.iter().map(|Setting { flag, value }| format!("{flag}:{value} "));
     Ok(format!("{}| {}", String::from_iter(settings), operands.join(" ")))
 }
 
@@ -26,8 +26,8 @@ fn flags_end_at_the_first_operand() {
         assert_eq!(parse(line).unwrap(), expected);
     }
     assert_eq!(parse("-on -h"), Err(FlagError::Help));
-    assert_eq!(parse("-name"), Err(FlagError::NoValue("name")));
-    assert_eq!(parse("-tokn=secret"), Err(FlagError::Unknown("tokn".to_owned())));
+    assert_eq!(parse("-name"), Err(SyntaxError::NoValue("name".to_owned()).into()));
+    assert_eq!(parse("-tokn=secret"), Err(SyntaxError::Unknown("tokn".to_owned()).into()));
     assert!(matches!(parse("-on=yes"), Err(FlagError::Switch { .. })));
 }
 

@@ -1,6 +1,7 @@
 //! Reads the flags of `consul agent` as sources of its configuration.
 
 use quorate_consul::Source;
+use quorate_process::go_flags::{self, Declared, Given, SyntaxError, parse_bool};
 use serde_json::{Value, json};
 use thiserror::Error;
 
@@ -86,12 +87,32 @@ const FLAGS: &[(&str, &str, Kind)] = &[
     ("hcl", "", Kind::Text),
 ];
 
+/// A row of [`FLAGS`].
+struct Flag {
+    name: &'static str,
+    setting: &'static str,
+    kind: Kind,
+}
+
+impl Flag {
+    fn find(wanted: &str) -> Option<Self> {
+        let &(name, setting, kind) = FLAGS.iter().find(|(name, ..)| *name == wanted)?;
+        Some(Self { name, setting, kind })
+    }
+}
+
+impl Declared for Flag {
+    fn is_switch(&self) -> bool {
+        self.kind == Kind::Switch
+    }
+}
+
 #[derive(Debug, Error)]
 pub(super) enum UsageError {
-    #[error("flag provided but not defined: {0}")]
-    Unknown(String),
-    #[error("flag needs an argument: -{0}")]
-    NoValue(&'static str),
+    #[error(transparent)]
+    Syntax(#[from] SyntaxError),
+    #[error("{0:?} is not a valid flag")]
+    NotAFlag(String),
     #[error("invalid value {0:?} for flag -{1}")]
     Value(String, &'static str),
 }
@@ -106,22 +127,11 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    pub(super) fn parse(words: &[String]) -> Result<Self, UsageError> {
-        let (mut arguments, mut settings, mut words) = (Self::default(), Vec::new(), words.iter());
+    pub(super) fn parse(mut words: &[String]) -> Result<Self, UsageError> {
+        let (mut arguments, mut settings) = (Self::default(), Vec::new());
         let mut reads_all_files = false;
-        while let Some(word) = words.next().filter(|word| *word != "--") {
-            let (name, given) = word
-                .split_once('=')
-                .map_or((word.as_str(), None), |(name, value)| (name, Some(value)));
-            let flag = FLAGS
-                .iter()
-                .find(|(flag, ..)| name.starts_with('-') && *flag == name.trim_start_matches('-'));
-            let &(flag, setting, kind) =
-                flag.ok_or_else(|| UsageError::Unknown(name.to_owned()))?;
-            let text = given
-                .or((kind == Kind::Switch).then_some("true"))
-                .or_else(|| words.next().map(String::as_str));
-            let text = text.ok_or(UsageError::NoValue(flag))?;
+        while let Some(Given { flag, value: text }) = go_flags::take(&mut words, Flag::find)? {
+            let Flag { name: flag, setting, kind } = flag;
             let value =
                 value(kind, text).ok_or_else(|| UsageError::Value(text.to_owned(), flag))?;
             match flag {
@@ -142,7 +152,15 @@ impl Arguments {
             arguments.sources = arguments.sources.into_iter().flat_map(with_all_files).collect();
         }
         arguments.sources.extend(settings.into_iter().map(Source::Text));
-        arguments.server_flags = words.cloned().collect();
+        arguments.server_flags = match words {
+            [] => Vec::new(),
+            [separator, rest @ ..] if separator == "--" => rest.to_vec(),
+            [operand, ..] => {
+                // A misplaced `encrypt=KEY` must not end up in a log.
+                let name = operand.split('=').next().unwrap_or_default();
+                return Err(UsageError::NotAFlag(name.to_owned()));
+            }
+        };
         Ok(arguments)
     }
 }
@@ -167,7 +185,7 @@ fn value(kind: Kind, text: &str) -> Option<Value> {
     match kind {
         Kind::Text => Some(text.into()),
         Kind::Number => text.parse::<i64>().ok().map(Value::from),
-        Kind::Switch => quorate_store_member::config::parse_switch(text).map(Value::from),
+        Kind::Switch => parse_bool(text).map(Value::from),
         Kind::List => Some(json!([text])),
         Kind::Label => text.split_once(':').map(|(key, value)| json!({ key: value })),
     }

@@ -10,7 +10,7 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
 use clap::{Arg, Command, Parser};
-use quorate_store_member::config::parse_switch;
+use quorate_process::go_flags::parse_bool;
 
 use super::Failure;
 
@@ -237,7 +237,7 @@ impl Line {
         let name = flag.get_long().unwrap_or_default();
         let value = if is_switch(flag) {
             let text = given.unwrap_or_else(|| "true".into());
-            match text.to_str().and_then(parse_switch) {
+            match text.to_str().and_then(parse_bool) {
                 Some(is_on) if flag.is_require_equals_set() => {
                     Value::Text(is_on.to_string().into())
                 }

@@ -58,16 +58,17 @@ impl Flags {
         Ok(flags)
     }
 
-    /// Reads the bytes of a configuration file, which can be UTF-8 or UTF-16.
+    /// Reads the bytes of a configuration file, which can be UTF-8, or UTF-16 with a byte order mark.
     ///
     /// # Errors
     /// Another encoding, or as [`Flags::from_file`].
     pub fn from_file_bytes(path: &str, bytes: &[u8]) -> Result<Self, FlagError> {
-        let unreadable = || FlagError::File {
-            path: path.to_owned(),
-            problem: "it is neither UTF-8 nor UTF-16 text; save it as UTF-8".to_owned(),
-        };
-        Self::from_file(path, &decode(bytes).ok_or_else(unreadable)?)
+        let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+        if is_malformed {
+            let problem = "it is neither UTF-8 nor UTF-16 text; save it as UTF-8".to_owned();
+            return Err(FlagError::File { path: path.to_owned(), problem });
+        }
+        Self::from_file(path, &text)
     }
 
     /// Sets a flag to a value as it was written. `is_text` says whether YAML takes it for text.
@@ -84,24 +85,6 @@ impl Flags {
             _ => text,
         };
         self.set(flag, text)
-    }
-}
-
-/// Decodes the bytes of a text file: UTF-8, or UTF-16 with a byte order mark, as editors on Windows
-/// save it. `None` if it is neither.
-fn decode(bytes: &[u8]) -> Option<String> {
-    let units = |from: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes[2..].as_chunks::<2>();
-        let units: Vec<u16> = pairs.iter().map(|&pair| from(pair)).collect();
-        String::from_utf16(&units).ok().filter(|_| rest.is_empty())
-    };
-    match bytes {
-        [0xFF, 0xFE, ..] => units(u16::from_le_bytes),
-        [0xFE, 0xFF, ..] => units(u16::from_be_bytes),
-        [0xEF, 0xBB, 0xBF, text @ ..] | text => {
-            // UTF-16 without a mark is valid UTF-8 with a zero in every other byte.
-            String::from_utf8(text.to_vec()).ok().filter(|text| !text.contains('\0'))
-        }
     }
 }
 
@@ -251,13 +234,19 @@ mod tests {
         let text = "name: \u{e9}\r\n";
         let utf16 = |to: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to).collect::<Vec<u8>>();
         let (little, big) = (utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
-        let marked = |mark: &[u8], text: &[u8]| decode(&[mark, text].concat());
-        assert_eq!(decode(text.as_bytes()).as_deref(), Some(text));
-        assert_eq!(marked(&[0xEF, 0xBB, 0xBF], text.as_bytes()).as_deref(), Some(text));
-        assert_eq!(marked(&[0xFF, 0xFE], &little).as_deref(), Some(text));
-        assert_eq!(marked(&[0xFE, 0xFF], &big).as_deref(), Some(text));
-        for bytes in [&little[..], &big, b"name: \xE9", b"\xFF\xFEa"] {
-            assert_eq!(decode(bytes), None);
+        let name = |mark: &[u8], text: &[u8]| {
+            let flags = Flags::from_file_bytes("f", &[mark, text].concat()).ok()?;
+            Some(flags.text("name").map(str::to_owned))
+        };
+        let read = Some(Some("\u{e9}".to_owned()));
+        assert_eq!(name(&[], text.as_bytes()), read);
+        assert_eq!(name(&[0xEF, 0xBB, 0xBF], text.as_bytes()), read);
+        assert_eq!(name(&[0xFF, 0xFE], &little), read);
+        assert_eq!(name(&[0xFE, 0xFF], &big), read);
+        // Without its mark, ASCII in UTF-16 is valid UTF-8. It must not pass as an empty file.
+        let unmarked: [&[u8]; 2] = [b"a\0:\0 \0b\0\n\0", b"\0a\0:\0 \0b\0\n"];
+        for bytes in [&little[..], &big, b"name: \xE9", b"\xFF\xFEa"].into_iter().chain(unmarked) {
+            assert_eq!(name(&[], bytes), None, "{bytes:?}");
         }
     }
 

@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use quorate_api::etcd::CorruptionChecks;
+use quorate_process::go_flags::parse_bool;
 
-use super::super::flags::{Flags, parse_switch};
+use super::super::flags::Flags;
 use super::error::ConfigError;
 
 pub(super) fn corruption_checks(flags: &Flags) -> Result<CorruptionChecks, ConfigError> {
@@ -23,7 +24,7 @@ fn is_enabled(flags: &Flags, gate: &str, switch: &str) -> bool {
     let gates = flags.list("feature-gates", &[',']);
     let mut settings = gates.iter().filter_map(|setting| setting.split_once('='));
     let setting = settings.rfind(|(name, _)| name.trim() == gate);
-    setting.and_then(|(_, value)| parse_switch(value.trim())).unwrap_or(flags.is_on(switch))
+    setting.and_then(|(_, value)| parse_bool(value.trim())).unwrap_or(flags.is_on(switch))
 }
 
 #[cfg(test)]
@@ -49,10 +50,10 @@ mod tests {
     }
 
     #[test]
-    fn durations_that_the_release_ignored_are_still_only_reported() {
-        let arguments = ["--corrupt-check-time=daily", "--compact-hash-check-time="];
-        assert_eq!(checks(&arguments), Ok((true, Some(60), None)));
-        let flags = Flags::parse(arguments.map(str::to_owned), []).unwrap();
-        assert_eq!(flags.without_effect, ["corrupt-check-time", "compact-hash-check-time"]);
+    fn an_invalid_duration_is_refused() {
+        for flag in ["corrupt-check-time", "compact-hash-check-time"] {
+            let refused = checks(&[&format!("--{flag}=daily")]);
+            assert_eq!(refused, Err(ConfigError::Duration { flag, value: "daily".to_owned() }));
+        }
     }
 }
