@@ -71,7 +71,7 @@ pub(crate) fn check_local_script(check: &CheckDefinition, scripts: Scripts) -> R
 }
 
 /// Says which definition of the configuration is refused.
-fn naming(kind: &str, name: &str, error: &Refusal) -> Refusal {
+pub(crate) fn naming(kind: &str, name: &str, error: &Refusal) -> Refusal {
     Refusal::new(error.status, format!("{error} (in the {kind} {name:?})"))
 }
 
@@ -211,14 +211,14 @@ impl Registrations {
         self.services.len() + self.checks.len()
     }
 
-    /// Replaces the services and checks that come from configuration files. Returns warnings.
+    /// Replaces the services and checks that come from configuration files.
     pub fn configure(
         &mut self,
         services: &[ServiceDefinition],
         checks: &[CheckDefinition],
         scripts: Scripts,
         sidecars: &SidecarSettings,
-    ) -> Result<Vec<String>, Refusal> {
+    ) -> Result<(), Refusal> {
         let earlier_ports = self.sidecar_ports();
         let old = std::mem::take(&mut self.configured);
         // Clients may have added checks, such as maintenance, to a service that stays.
@@ -234,7 +234,7 @@ impl Registrations {
             self.configured.services.insert(service.id_or_name().to_owned());
             self.configured.checks.extend(added);
         }
-        let warnings = self.configure_sidecars(services, &earlier_ports, scripts, sidecars);
+        self.configure_sidecars(services, &earlier_ports, scripts, sidecars)?;
         for check in checks {
             let named = |error| naming("check", &check.name, &error);
             check_local_script(check, scripts).map_err(named)?;
@@ -243,6 +243,6 @@ impl Registrations {
         }
         self.checks
             .retain(|_, it| it.service_id.is_empty() || self.services.contains_key(&it.service_id));
-        Ok(warnings)
+        Ok(())
     }
 }

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use quorate_consul_catalog::definitions::{Scripts, ServiceDefinition, Sidecar, sidecar_of};
+use quorate_consul_catalog::definitions::{Scripts, ServiceDefinition, Sidecar};
 use quorate_consul_catalog::refusal::Refusal;
 
-use crate::registrations::{Registrations, check_local_script};
+use crate::registrations::{Registrations, check_local_script, naming};
 
 /// What the agent's settings say about sidecars.
 #[derive(Clone, Debug)]
@@ -66,58 +66,40 @@ impl Registrations {
         Ok(checks)
     }
 
-    /// For a service whose new sidecar is skipped: removes the earlier one, unless it still leads to
-    /// the service. Another program may listen at its target now.
-    pub fn remove_outdated_sidecar(&mut self, parent: &ServiceDefinition, datacenter: &str) {
-        let id = sidecar_of(parent.id_or_name());
-        let earlier = self.services.get(&id).filter(|earlier| earlier.is_sidecar);
-        if earlier.is_some_and(|earlier| !parent.is_served_by(earlier, datacenter)) {
-            self.remove_service(&id);
-        }
-    }
-
     pub(crate) fn sidecar_ports(&self) -> BTreeMap<String, u16> {
         let sidecars = self.services.values().filter(|service| service.is_sidecar);
         sidecars.map(|sidecar| (sidecar.id.clone(), sidecar.port)).collect()
     }
 
-    /// Adds the sidecars of the services in the configuration, and returns a warning for each that it
-    /// skips. Earlier releases ignored sidecars, so none of them may stop the start.
+    /// Adds the sidecars of the services in the configuration.
     pub(crate) fn configure_sidecars(
         &mut self,
         parents: &[ServiceDefinition],
         earlier_ports: &BTreeMap<String, u16>,
         scripts: Scripts,
         settings: &SidecarSettings,
-    ) -> Vec<String> {
-        let mut warnings = Vec::new();
-        let mut skip = |all: &mut Self, parent: &ServiceDefinition, error: Refusal| {
-            // A client may have registered one.
-            all.remove_outdated_sidecar(parent, &settings.datacenter);
-            let parent = parent.id_or_name();
-            warnings.push(format!("skipped the sidecar_service of {parent:?}: {error}"));
+    ) -> Result<(), Refusal> {
+        let named = |parent: &ServiceDefinition, error: Refusal| {
+            naming("sidecar_service of", parent.id_or_name(), &error)
         };
         let mut wanted = Vec::new();
         for parent in parents {
-            match parent.sidecar(&settings.datacenter) {
-                Ok(sidecar) => wanted.extend(sidecar.map(|sidecar| (parent, sidecar))),
-                Err(error) => skip(self, parent, error),
-            }
+            let sidecar =
+                parent.sidecar(&settings.datacenter).map_err(|error| named(parent, error))?;
+            wanted.extend(sidecar.map(|sidecar| (parent, sidecar)));
         }
         // A new sidecar chooses last, so that it takes no port that another has asked for or had.
         let earlier = |sidecar: &Sidecar| earlier_ports.get(&sidecar.service().id).copied();
         wanted
             .sort_by_key(|(_, sidecar)| (sidecar.service().port == 0, earlier(sidecar).is_none()));
         for (parent, sidecar) in wanted {
-            let port = settings.choose(&sidecar, earlier(&sidecar), self);
-            let added =
-                port.and_then(|port| self.configure_sidecar(sidecar.on_port(port), scripts));
-            if let Err(error) = added {
-                skip(self, parent, error);
-            }
+            settings
+                .choose(&sidecar, earlier(&sidecar), self)
+                .and_then(|port| self.configure_sidecar(sidecar.on_port(port), scripts))
+                .map_err(|error| named(parent, error))?;
         }
         self.remove_orphans();
-        warnings
+        Ok(())
     }
 
     fn configure_sidecar(
@@ -129,12 +111,10 @@ impl Registrations {
         // A service replaces any other whose ID differs only in letter case.
         let is_rival = |other: &String| other.eq_ignore_ascii_case(&id) && !self.has_sidecar(other);
         if self.configured.services.iter().any(is_rival) {
-            return Err(Refusal::bad(format!("another service has the ID {id:?}")));
+            return Err(Refusal::bad(format!("another service has the ID {id:?}: rename it")));
         }
         sidecar.checks.iter().try_for_each(|check| check_local_script(check, scripts))?;
-        // Without its checks, it would look healthy.
-        let checks =
-            self.add_sidecar(sidecar, scripts).inspect_err(|_| self.remove_service(&id))?;
+        let checks = self.add_sidecar(sidecar, scripts)?;
         self.configured.checks.extend(checks);
         self.configured.services.insert(id);
         Ok(())
@@ -153,4 +133,21 @@ impl Registrations {
             self.remove_service(&parent);
         }
     }
+}
+
+#[test]
+fn a_start_judges_the_sidecars_in_its_settings_but_not_stored_ones() {
+    let stored = r#"{"services":{
+        "web":{"Id":"web","Name":"web","Connect":{"SidecarService":{"ID":"own"}}},
+        "web-sidecar-proxy":{"Id":"web-sidecar-proxy","IsSidecar":true,"Proxy":{"Mode":"transparent"}}
+    },"checks":{},"configured":[[],[]]}"#;
+    let stored: Registrations = serde_json::from_str(stored).unwrap();
+    let settings = SidecarSettings { datacenter: "dc1".to_owned(), ports: None };
+    let mut started = stored.clone();
+    started.configure(&[], &[], Scripts::Refused, &settings).unwrap();
+    assert_eq!(started, stored);
+
+    let web = ServiceDefinition::clone(&stored.services["web"]);
+    let refusal = started.configure(&[web], &[], Scripts::Refused, &settings).unwrap_err();
+    assert!(refusal.text.ends_with(r#"(in the sidecar_service of "web")"#), "{refusal}");
 }

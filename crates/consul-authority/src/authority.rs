@@ -117,6 +117,15 @@ impl Authority {
         Ok(Self { cluster_id, lifetimes: configuration.lifetimes, active, retired: Vec::new() })
     }
 
+    /// Refuses a configuration that can never make a first root. A supplied root may have expired:
+    /// settings still name it long after a cluster has rotated away from it.
+    pub fn check(configuration: &Configuration, now: Seconds) -> Result<(), AuthorityError> {
+        const ANY_CLUSTER: &str = "00000000-0000-0000-0000-000000000000";
+        let supplied = configuration.root_certificate.as_deref().map(Root::parse).transpose()?;
+        let time = supplied.map_or(now, |root| root.not_before);
+        Self::new(ANY_CLUSTER, configuration, time).map(drop)
+    }
+
     /// With a new configuration. Rotates if that has another key, so it is safe to repeat.
     pub fn configured(
         mut self,

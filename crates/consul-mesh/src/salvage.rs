@@ -1,5 +1,5 @@
-//! Takes what it can of entries that cannot simply be refused: those in a snapshot of Consul, and
-//! in the settings of a server.
+//! Takes what it can of entries that come from Consul: in its snapshot, or in the settings of a
+//! server.
 //!
 //! To drop a restriction would allow calls that Consul refused. So a restriction that nothing here
 //! enforces becomes a denial of all the calls that it covered.
@@ -18,8 +18,10 @@ use crate::intentions::{ServiceIntentions, Source};
 /// The extensions of Envoy that cannot refuse a call.
 const HARMLESS_EXTENSIONS: [&str; 3] =
     ["builtin/aws/lambda", "builtin/otel-access-logging", "builtin/property-override"];
-/// Release 0.4.0 left out these blocks of defaults. So a mistake in them must not cost the rest.
+/// Consul checks these blocks of defaults less strictly. A refusal of them must not cost the rest.
 const DISPENSABLE: [&str; 3] = ["Expose", "MeshGateway", "PassiveHealthCheck"];
+/// The status of [`Refusal::unsupported`].
+const UNSUPPORTED: u16 = 501;
 
 /// Collects entries in Consul's form.
 #[derive(Default)]
@@ -45,6 +47,11 @@ pub struct Salvaged {
 
 fn text<'a>(value: &'a Value, field: &str) -> &'a str {
     fields::get(value, field).as_str().unwrap_or_default()
+}
+
+/// The entries in one block `config_entries`.
+fn listed(block: &Value) -> impl Iterator<Item = Value> {
+    fields::items(fields::get(block, "bootstrap").clone()).into_iter().flat_map(fields::items)
 }
 
 /// Whether a field of defaults may have refused calls.
@@ -84,13 +91,26 @@ impl Salvage {
         Self { datacenter: datacenter.to_owned(), ..Self::default() }
     }
 
+    /// Refuses a mistake in the setting `config_entries`. An unsupported part is no mistake.
+    pub fn check_settings(blocks: &Value, datacenter: &str) -> Result<(), Refusal> {
+        let blocks = fields::items(blocks.clone());
+        if !blocks.iter().all(Value::is_object) {
+            return Err(Refusal::bad("expected a block with the list bootstrap"));
+        }
+        for entry in blocks.iter().flat_map(listed) {
+            let title = format!("{} {:?}", text(&entry, "Kind"), text(&entry, "Name"));
+            let refusal = Entry::decode(entry, datacenter).err();
+            if let Some(refusal) = refusal.filter(|refusal| refusal.status != UNSUPPORTED) {
+                return Err(Refusal::bad(format!("{refusal} (in {title})")));
+            }
+        }
+        Ok(())
+    }
+
     /// Takes the entries in the setting `config_entries`.
     pub fn of_settings(blocks: &Value, datacenter: &str) -> Salvaged {
         let mut salvage = Self::new(datacenter);
-        for block in fields::items(blocks.clone()) {
-            let listed = fields::items(fields::get(&block, "bootstrap").clone());
-            listed.into_iter().flat_map(fields::items).for_each(|entry| salvage.add(entry));
-        }
+        fields::items(blocks.clone()).iter().flat_map(listed).for_each(|entry| salvage.add(entry));
         for source in salvage.intentions.values_mut().flat_map(|entry| &mut entry.sources) {
             source.forget_id();
         }

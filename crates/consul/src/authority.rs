@@ -93,12 +93,12 @@ pub(crate) fn find_with_former_keys(registry: &Registry) -> (Option<Stored<Docum
 
 /// Creates the authority from this server's settings, unless another server is faster.
 pub(crate) async fn create(consul: &Consul) -> Result<(), Refusal> {
-    let options = consul.settings().connect.authority.clone()?;
-    let record = Record::first(&options, now().unix_timestamp())
+    let options = consul.settings().connect.authority.clone();
+    let record = Record::first(&options, now().as_second())
         .map_err(|error| Refusal::failed(format!("Invalid setting connect.ca_config: {error}")))?;
     // The settings may still have a key that was dropped before a restore.
     let (_, former) = consul.store().read(find_with_former_keys).await?;
-    let record = record.changed(|authority| former.purge(authority, now().unix_timestamp()))?;
+    let record = record.changed(|authority| former.purge(authority, now().as_second()))?;
     write(consul, vec![document(Verb::Ensure, AUTHORITY, DOCUMENT.to_owned(), &record)])
         .await
         .map(drop)
@@ -127,7 +127,7 @@ where
 {
     for _ in 0..ATTEMPTS_MAX {
         let (stored, known) = consul.store().read(find_with_former_keys).await?;
-        let Some(new) = plan(stored.as_ref(), now().unix_timestamp())? else { return Ok(None) };
+        let Some(new) = plan(stored.as_ref(), now().as_second())? else { return Ok(None) };
         let old = stored.as_ref().and_then(|old| Record::decode(old).ok());
         let mut former = known.clone();
         former.note(old.as_ref().map(|old| &old.authority), Some(&new.authority), handover);
@@ -240,7 +240,7 @@ async fn issue(consul: &Consul, order: Order) -> Result<Signed, Refusal> {
     // The first leaf creates the authority and raises the format level. Bad input must do neither.
     Authority::check_request(&order.name, &order.public_key.0).map_err(Refusal::bad)?;
     // The time comes before the read, so that no leaf outlives the trust in its root.
-    let (time, settings) = (now().unix_timestamp(), consul.settings());
+    let (time, settings) = (now().as_second(), consul.settings());
     let Record { authority, .. } = signer(consul, time).await?;
     let is_slow = matches!(authority.key_kind(), Ok(KeyKind::Rsa(_)));
     let signed = consul.workers.run(if is_slow { Steps::Long } else { Steps::Short }, move |_| {

@@ -15,7 +15,6 @@ use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 
-use quorate_consul_agent::SidecarSettings;
 use quorate_consul_agent::registrations::Registrations;
 use quorate_consul_catalog::definitions::{
     CheckDefinition, Scripts, ServiceDefinition, check_meta,
@@ -127,19 +126,10 @@ pub struct Settings {
     /// The names of the settings that have no effect.
     #[serde(skip)]
     pub ignored: Vec<String>,
-    /// A line for each name that no version of Consul knows, and for each mistake that stops no start.
+    /// A line for each name that no version of Consul knows, and for each part that is left out.
     #[serde(skip)]
     unknown: Vec<String>,
-    /// A line for each sidecar that cannot be registered.
-    #[serde(skip)]
-    skipped_sidecars: Vec<String>,
-    /// From `ports`, with any type: earlier releases started with every value.
-    sidecar_min_port: serde_json::Value,
-    sidecar_max_port: serde_json::Value,
-    expose_min_port: serde_json::Value,
-    expose_max_port: serde_json::Value,
-    /// With any type, for the same reason.
-    server_rejoin_age_max: serde_json::Value,
+    server_rejoin_age_max: GoDuration,
     pub(crate) domain: String,
     pub(crate) node_id: String,
     pub(crate) node_meta: BTreeMap<String, String>,
@@ -173,9 +163,6 @@ pub struct Settings {
     encrypt_verify_outgoing: Option<bool>,
     pub(crate) enable_agent_tls_for_checks: bool,
     serf_lan: String,
-    /// `ports.serf_lan`, for which [`Ports`] has no room.
-    serf_lan_port: Option<i32>,
-    grpc_entries: grpc::Grpc,
     pub(crate) advertise_addr_wan: String,
     pub(crate) tagged_addresses: BTreeMap<String, String>,
     pub(crate) alt_domain: String,
@@ -187,7 +174,7 @@ pub struct Settings {
     pub(crate) autopilot: Autopilot,
     /// A list with the block of each source.
     pub(crate) config_entries: serde_json::Value,
-    default_intention_policy: serde_json::Value,
+    default_intention_policy: String,
     pub(crate) reconnect_timeout: Option<GoDuration>,
     pub(crate) default_query_time: Option<GoDuration>,
     pub(crate) max_query_time: Option<GoDuration>,
@@ -209,6 +196,8 @@ pub struct Addresses {
     pub https: String,
     /// For DNS.
     pub dns: String,
+    grpc: String,
+    grpc_tls: String,
 }
 
 /// Ports. `None` is the default, and a number below 1 turns the port off.
@@ -223,6 +212,13 @@ pub struct Ports {
     pub dns: Option<i32>,
     /// For members.
     pub server: Option<i32>,
+    serf_lan: Option<i32>,
+    grpc: Option<i32>,
+    grpc_tls: Option<i32>,
+    sidecar_min_port: Option<i32>,
+    sidecar_max_port: Option<i32>,
+    expose_min_port: Option<i32>,
+    expose_max_port: Option<i32>,
 }
 
 impl Settings {
@@ -235,18 +231,22 @@ impl Settings {
         let (mut settings, ignored): (Self, _) =
             json::decode(merged).map_err(|error| invalid("the configuration", error))?;
         settings.ignored = Vec::from_iter(BTreeSet::from_iter(ignored));
-        settings.ignored.append(&mut settings.connect.ignored);
+        settings.fill_in();
+        settings.check()?;
+        settings.connect.read_authority()?;
+        settings.add_to(&mut Registrations::default())?;
         settings.unknown = unknown;
-        settings.unknown.extend(settings.connect.authority.as_ref().err().map(ToString::to_string));
-        settings.unknown.extend(settings.warnings_of_mesh());
+        let losses = settings.configured_entries().losses;
+        settings
+            .unknown
+            .extend(losses.iter().map(|loss| format!("config_entries: left out {loss}")));
         let (_, mistakes) = settings.addresses_to_join();
         settings
             .unknown
             .extend(mistakes.iter().map(|mistake| format!("skipped an entry of {mistake}")));
-        settings.unknown.extend(settings.warning_of_rejoin_age());
-        settings.fill_in();
-        settings.check()?;
-        settings.skipped_sidecars = settings.configure(&mut Registrations::default())?;
+        if settings.is_test_server() && settings.ports.grpc_tls > Some(0) {
+            settings.ignored.push("ports.grpc_tls".to_owned());
+        }
         Ok(settings)
     }
 
@@ -261,11 +261,12 @@ impl Settings {
         Ok(merged["services"].as_array().cloned().unwrap_or_default())
     }
 
-    /// A line for each unknown name and skipped sidecar, and one for the settings that have no effect.
+    /// A line for each unknown name and each part that is left out, and one for the settings that
+    /// have no effect.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let ignored = (!self.ignored.is_empty())
             .then(|| format!("settings without effect: {}", self.ignored.join(", ")));
-        self.unknown.iter().chain(&self.skipped_sidecars).cloned().chain(ignored)
+        self.unknown.iter().cloned().chain(ignored)
     }
 
     /// Logs the settings that have no effect.
@@ -418,7 +419,8 @@ impl Settings {
         self.watches.iter().try_for_each(Watch::check)?;
         self.unix_sockets.mode()?;
         self.http_config.headers()?;
-        Ok(())
+        self.check_rejoin_age_max()?;
+        self.check_mesh()
     }
 
     /// Whether the checks that clients register may run programs.
@@ -426,29 +428,8 @@ impl Settings {
         if self.enable_script_checks { Scripts::Allowed } else { Scripts::Refused }
     }
 
-    /// A bound that is 0, or no port at all, turns off the choice of ports.
-    pub(crate) fn sidecars(&self) -> SidecarSettings {
-        const MIN_PORT: u16 = 21000;
-        const MAX_PORT: u16 = 21255;
-        SidecarSettings {
-            datacenter: self.datacenter.clone(),
-            ports: mesh::port_range(
-                &self.sidecar_min_port,
-                &self.sidecar_max_port,
-                MIN_PORT..=MAX_PORT,
-            ),
-        }
-    }
-
     /// Replaces the services and checks of an earlier configuration by those of this one.
     pub(crate) fn add_to(&self, registrations: &mut Registrations) -> Result<(), SettingsError> {
-        for warning in self.configure(registrations)? {
-            tracing::warn!("{warning}");
-        }
-        Ok(())
-    }
-
-    fn configure(&self, registrations: &mut Registrations) -> Result<Vec<String>, SettingsError> {
         let scripts = if self.enable_local_script_checks {
             Scripts::Allowed
         } else {
@@ -517,7 +498,7 @@ mod tests {
             ("acl { default_policy = \"Deny\" }", "acl.default_policy: expected allow or deny"),
             (
                 "acl { enabled = \"yes\" }",
-                "the command line: enabled: invalid type: string \"yes\", expected a boolean",
+                "the command line: acl.enabled: invalid type: string \"yes\", expected a boolean",
             ),
             (
                 "auto_config { enabled = true }",
@@ -526,6 +507,18 @@ mod tests {
             (
                 "watches = [{ type = \"key\", args = [\"true\"] }]",
                 "watches: a watch of the type key needs key",
+            ),
+            (
+                "http_config { use_cache = 1 }",
+                "the command line: http_config.use_cache: invalid type",
+            ),
+            (
+                "auto_encrypt { dns_san = \"a\" }",
+                "the command line: auto_encrypt.dns_san: expected a list",
+            ),
+            (
+                "service { name = \"a\" connect { sidecar_service { id = \"b\" } } }",
+                "services and checks: Invalid SidecarService: remove its ID",
             ),
             ("service { port = 1 }", "services and checks: Missing service name"),
             (
@@ -558,7 +551,7 @@ mod tests {
             (*enabled, &**default_policy, &*tokens.dns, &*tokens.agent),
             (true, "deny", "d", "a")
         );
-        assert_eq!((settings.ports.http, settings.serf_lan_port), (Some(1), Some(2)));
+        assert_eq!((settings.ports.http, settings.ports.serf_lan), (Some(1), Some(2)));
         assert_eq!(
             (&*settings.log_level, settings.recursors.join(" ")),
             ("warn", "a b".to_owned())

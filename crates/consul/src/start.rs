@@ -15,6 +15,8 @@ use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_catalog::store::Store;
 use quorate_consul_catalog::work::Workers;
 use quorate_net::threads::{ReadMostly, Spawner};
+use quorate_net::tls::TlsError;
+use quorate_net::url::Url;
 use quorate_raft::NodeId;
 use quorate_registry::Registry;
 use quorate_store_service::{Backend, Site};
@@ -41,6 +43,20 @@ pub enum StartError {
     /// The agent's registrations cannot be read.
     #[error(transparent)]
     State(#[from] StateError),
+    /// A port for gRPC is in use, or its address is not local.
+    #[error(
+        "cannot listen for gRPC on {url}: {error}; choose another ports.grpc or ports.grpc_tls, or \
+         -1 to turn it off"
+    )]
+    GrpcPort {
+        /// The address.
+        url: Url,
+        /// The cause.
+        error: io::Error,
+    },
+    /// The certificates of `ports.grpc_tls` cannot be used.
+    #[error("ports.grpc_tls: {0}; correct tls.grpc, or set the port to -1")]
+    GrpcTls(TlsError),
 }
 
 /// The member that serves the API.
@@ -76,7 +92,7 @@ impl Prepared {
         let mut settings = Settings::load(sources)?;
         settings.expand_templates()?;
         settings.warn();
-        settings.check_rejoin_age(data_directory, now().unix_timestamp())?;
+        settings.check_rejoin_age(data_directory, now().as_second())?;
         let mut registrations = agent::load(data_directory)?;
         settings.add_to(&mut registrations)?;
         if !settings.server {
@@ -127,9 +143,11 @@ impl Prepared {
         self.settings.unix_sockets.apply(path)
     }
 
-    /// Opens `ports.grpc` and `ports.grpc_tls`. A port that cannot open is only logged, so call this
-    /// after binding all ports that a start needs.
-    pub async fn open_grpc_ports(&mut self) -> Vec<GrpcListener> {
+    /// Opens `ports.grpc` and `ports.grpc_tls`.
+    ///
+    /// # Errors
+    /// A port cannot open.
+    pub async fn open_grpc_ports(&mut self) -> Result<Vec<GrpcListener>, StartError> {
         self.grpc_ports.open(&self.settings, &self.data_directory).await
     }
 

@@ -105,7 +105,7 @@ impl ConsulApi {
             restricted.map_err(|error| StartError::Listen { url: url.clone(), error })?;
         }
         let dns = kept.bind_dns(&options.dns_addresses).await?;
-        let grpc = prepared.open_grpc_ports().await;
+        let grpc = prepared.open_grpc_ports().await?;
         Ok(Self { api: Some((prepared, SidePorts { dns, grpc })), doors })
     }
 

@@ -157,6 +157,8 @@ impl Apis {
         if stopping.send_replace(true) {
             return;
         }
+        // A start after a repair binds the ports for gRPC again, so they must be closed by then.
+        self.consul_tasks.shutdown().await;
         let drained = async { while self.servers.join_next().await.is_some() {} };
         // Streams such as watches do not end by themselves.
         let _ = tokio::time::timeout(DRAIN_MAX, drained).await;

@@ -138,3 +138,13 @@ fn version_1_of_the_former_keys_keeps_its_form() {
         json!({"ended": [], "dropped": ["1c:f7:c6:f5:9e:9d:c9:73:39:a7:c4:d5:0b:0f:f0:11"]})
     );
 }
+
+#[test]
+fn settings_may_name_an_expired_root_but_not_a_foreign_one() {
+    let key = KeyPair::generate().unwrap();
+    let expired = own_root(&key, |params| params.not_after = date_time_ymd(2020, 1, 1));
+    assert!(Authority::new(CLUSTER, &expired, NOW).is_err());
+    assert_eq!(Authority::check(&expired, NOW), Ok(()));
+    let refusal = AuthorityError::RootCert("needs its own key in PrivateKey");
+    assert_eq!(Authority::check(&supplying(RSA_KEY, EC_ROOT), NOW), Err(refusal));
+}

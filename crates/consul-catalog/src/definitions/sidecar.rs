@@ -2,8 +2,6 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use serde_json::{Map, json};
-
 use super::proxy::{PROXY_KIND, Proxy};
 use super::{CheckDefinition, ServiceDefinition, field};
 use crate::formats::{GoDuration, json};
@@ -11,9 +9,6 @@ use crate::refusal::Refusal;
 
 const SUFFIX: &str = "-sidecar-proxy";
 const FIELD: &str = "SidecarService";
-/// The fields of a proxy that say whose calls it takes, and where it sends them.
-const TARGET_FIELDS: [&str; 4] =
-    ["DestinationServiceName", "LocalServiceAddress", "LocalServicePort", "LocalServiceSocketPath"];
 const CHECK_INTERVAL: GoDuration = GoDuration::seconds(10);
 
 /// The ID of the sidecar of the service with this ID. Its default name is derived in the same way.
@@ -71,20 +66,6 @@ impl ServiceDefinition {
         service.proxy = proxy.to_fields();
         let host = listener_host(&service.address, &proxy).to_owned();
         Ok(Some(Sidecar { service, parent_id, parent_port, host }))
-    }
-
-    /// Whether `earlier` sends calls where this service's own sidecar would, even if that is invalid.
-    pub fn is_served_by(&self, earlier: &Self, datacenter: &str) -> bool {
-        let given = field(&self.connect, FIELD).as_object();
-        let proxy = given.and_then(|sidecar| field(sidecar, "Proxy").as_object());
-        let mut target = proxy.cloned().unwrap_or_default();
-        target.retain(|name, _| TARGET_FIELDS.iter().any(|kept| json::is_same_name(name, kept)));
-        let connect = Map::from_iter([(FIELD.to_owned(), json!({ "Proxy": target }))]);
-        let Ok(Some(wanted)) = (Self { connect, ..self.clone() }).sidecar(datacenter) else {
-            return false;
-        };
-        let is_same = |name| field(&wanted.service.proxy, name) == field(&earlier.proxy, name);
-        TARGET_FIELDS.into_iter().all(is_same)
     }
 
     fn decode_sidecar(&self) -> Result<Option<Self>, Refusal> {

@@ -162,9 +162,8 @@ pub(crate) async fn configure(call: &Call) -> Answer {
         Some(stored) => reconfigure(Record::decode(stored)?, &options, handover, now).map(Some),
         None => {
             let mut options = options.clone();
-            if let ("", Ok(of_settings)) = (&*options.cluster_id, &call.settings.connect.authority)
-            {
-                options.cluster_id.clone_from(&of_settings.cluster_id);
+            if options.cluster_id.is_empty() {
+                options.cluster_id.clone_from(&call.settings.connect.authority.cluster_id);
             }
             Record::first(&options, now).map(Some)
         }

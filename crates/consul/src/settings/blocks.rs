@@ -88,13 +88,12 @@ pub(crate) struct Http {
     /// Empty for all.
     pub(crate) allow_write_http_from: Vec<Cidr>,
     response_headers: BTreeMap<String, String>,
-    /// Earlier releases started with any value.
-    use_cache: serde_json::Value,
+    use_cache: Option<bool>,
 }
 
 impl Http {
     pub(crate) fn uses_cache(&self) -> bool {
-        self.use_cache != false
+        self.use_cache != Some(false)
     }
 
     pub(crate) fn headers(&self) -> Result<HeaderMap, SettingsError> {

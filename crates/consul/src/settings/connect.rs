@@ -1,68 +1,54 @@
 //! The block `connect`, and the options of the authority, which its route shares.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
-use quorate_consul_authority::{Configuration, KeyKind, Lifetimes, PrivateKey, Seconds};
-use quorate_consul_catalog::formats::{GoDuration, is_uuid, json};
+use quorate_consul_authority::{Authority, Configuration, KeyKind, Lifetimes, PrivateKey, Seconds};
+use quorate_consul_catalog::formats::{GoDuration, is_uuid, json, now};
 use quorate_consul_catalog::refusal::Refusal;
 use serde::Deserialize;
 use serde_json::Value;
+
+use super::{SettingsError, invalid};
 
 /// Options of Consul that nothing needs here: signing is cheap, and takes no write.
 const WITHOUT_EFFECT: [&str; 4] =
     ["CSRMaxConcurrent", "CSRMaxPerSecond", "RotationPeriod", "SkipValidate"];
 const STATE_BYTES_MAX: usize = 1 << 10;
 
-/// Earlier releases started with anything in this block. So a mistake in it does not stop the
-/// agent: it is logged, and the authority is not created.
-#[derive(Deserialize)]
-#[serde(from = "Value")]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 pub(crate) struct Connect {
-    pub(crate) is_enabled: bool,
+    enabled: Option<bool>,
+    ca_provider: String,
+    ca_config: Value,
     /// For the creation of the authority. Later changes need its route.
-    pub(crate) authority: Result<AuthorityOptions, Refusal>,
-    /// The names that have no effect.
-    pub(super) ignored: Vec<String>,
-}
-
-impl Default for Connect {
-    fn default() -> Self {
-        Self { is_enabled: true, authority: Ok(AuthorityOptions::default()), ignored: Vec::new() }
-    }
-}
-
-impl From<Value> for Connect {
-    fn from(block: Value) -> Self {
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct Fields {
-            enabled: Option<bool>,
-            ca_provider: String,
-            ca_config: Value,
-        }
-        let placed = |error: Refusal| {
-            Refusal::failed(format!(
-                "The setting connect prevents a certificate authority: {error}"
-            ))
-        };
-        match json::decode::<Fields>(block) {
-            Ok((fields, unknown)) => Self {
-                is_enabled: fields.enabled != Some(false),
-                authority: AuthorityOptions::read(&fields.ca_provider, fields.ca_config)
-                    .map_err(placed),
-                ignored: unknown.iter().map(|name| format!("connect.{name}")).collect(),
-            },
-            Err(error) => Self { authority: Err(placed(Refusal::bad(error))), ..Self::default() },
-        }
-    }
+    #[serde(skip)]
+    pub(crate) authority: AuthorityOptions,
 }
 
 impl Connect {
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.enabled != Some(false)
+    }
+
     pub(crate) fn require_enabled(&self) -> Result<(), Refusal> {
-        match self.is_enabled {
+        match self.is_enabled() {
             true => Ok(()),
             false => Err(Refusal::failed("Connect must be enabled in order to use this endpoint")),
         }
+    }
+
+    /// Reads and checks the options, once all sources are merged. A mesh that is off needs none.
+    pub(super) fn read_authority(&mut self) -> Result<(), SettingsError> {
+        let refused = |error: &dyn Display| invalid("connect", error);
+        if !self.is_enabled() {
+            return Ok(());
+        }
+        let options = AuthorityOptions::read(&self.ca_provider, self.ca_config.take());
+        self.authority = options.map_err(|error| refused(&error))?;
+        let configuration = self.authority.configuration().map_err(|error| refused(&error))?;
+        Authority::check(&configuration, now().as_second()).map_err(|error| refused(&error))
     }
 }
 
@@ -142,16 +128,19 @@ impl AuthorityOptions {
 }
 
 #[test]
-fn a_mistake_in_the_block_stops_only_the_authority() {
+fn a_mistake_in_the_block_stops_the_start() {
+    let load = |text: &str| super::Settings::load(&[super::Source::Text(text.to_owned())]);
     for (text, problem) in [
-        ("connect = true", "expected one object"),
+        ("connect = true", "connect: expected one block"),
         (r#"connect { enabled = "yes" }"#, "expected a boolean"),
         (r#"connect { ca_provider = "vault" ca_config { token = "t" } }"#, "provider \"vault\""),
         (r#"connect { ca_config { cluster_id = "a/b" } }"#, "must be a UUID"),
         (r#"connect { ca_config { leaf_ttl = "1h" } }"#, "no option \"leaf_ttl\""),
+        (r#"connect { ca_config { leaf_cert_ttl = "1s" } }"#, "LeafCertTTL"),
+        (r#"connect { ca_config { private_key = "key" } }"#, "PrivateKey"),
     ] {
-        let settings = super::Settings::load(&[super::Source::Text(text.to_owned())]).unwrap();
-        assert!(settings.warnings().any(|warning| warning.contains(problem)), "{text}");
-        assert!(settings.connect.authority.is_err(), "{text}");
+        let error = load(text).err().expect(text).to_string();
+        assert!(error.contains(problem), "{text}: {error}");
     }
+    assert!(load(r#"connect { enabled = false, ca_provider = "vault" }"#).is_ok());
 }

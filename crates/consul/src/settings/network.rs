@@ -63,7 +63,7 @@ pub(crate) fn single_address(setting: &str, text: &str) -> Result<Option<IpAddr>
 }
 
 /// `None` for a port that is off.
-fn port(port: i32) -> Result<Option<u16>, SettingsError> {
+pub(super) fn port(port: i32) -> Result<Option<u16>, SettingsError> {
     let checked = |port| {
         u16::try_from(port)
             .map_err(|_| invalid("ports", format!("{port} is not a port: use 1 to 65535")))
@@ -109,10 +109,10 @@ impl Settings {
         let server_port =
             server_port.ok_or_else(|| invalid("ports.server", "a server needs this port"))?;
         let join_ip = single_address("serf_lan", &self.serf_lan)?.unwrap_or(bound);
-        let join_port = port(self.serf_lan_port.unwrap_or(JOIN_PORT.into()))?;
+        let join_port = port(self.ports.serf_lan.unwrap_or(JOIN_PORT.into()))?;
         let mut http =
             self.urls("http", &self.addresses.http, self.ports.http.unwrap_or(HTTP_PORT))?;
-        // Consul's test servers name this port without having a certificate.
+        // See `is_test_server`.
         if self.has_https_certificate() {
             http.extend(self.urls(
                 "https",
@@ -122,6 +122,7 @@ impl Settings {
         }
         let dns = self.urls("http", &self.addresses.dns, self.ports.dns.unwrap_or(DNS_PORT))?;
         let dns = dns.iter().map(|url| url.bind_address().map(SocketAddr::from));
+        self.grpc_ports()?;
         let mut network = Network {
             bound: (bound, server_port).into(),
             advertised: (advertised, server_port).into(),
@@ -139,6 +140,12 @@ impl Settings {
             Some(mistake) if addresses.is_empty() => Err(mistake),
             _ => Ok(network),
         }
+    }
+
+    /// Whether `ports.https` has no certificate. The test servers of Consul's Go library name both
+    /// ports for TLS in this way, and expect a start.
+    pub(super) fn is_test_server(&self) -> bool {
+        self.ports.https > Some(0) && !self.has_https_certificate() && self.tls.grpc.is_none()
     }
 
     /// The usable addresses of `retry_join`, and why the others are skipped.

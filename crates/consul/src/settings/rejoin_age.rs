@@ -23,28 +23,22 @@ pub(crate) const RECORD_INTERVAL: Duration = Duration::from_secs(600);
 
 #[derive(Deserialize, Serialize)]
 struct LastSeen {
-    /// A file that Consul has left lacks this, and does not count: earlier releases ran beside it.
+    /// A file that Consul has left lacks this, and does not count: it tells when Consul ran.
     version: u32,
     last_seen_unix: i64,
 }
 
 impl Settings {
-    fn given_rejoin_age(&self) -> Option<GoDuration> {
-        GoDuration::deserialize(&self.server_rejoin_age_max).ok().filter(|age| !age.is_zero())
-    }
-
     fn rejoin_age_max(&self) -> Option<GoDuration> {
-        let given = self.given_rejoin_age().filter(|_| self.server);
-        given.map(|age| GoDuration(age.0.max(AGE_MIN.0)))
+        Some(self.server_rejoin_age_max).filter(|age| self.server && !age.is_zero())
     }
 
-    pub(super) fn warning_of_rejoin_age(&self) -> Option<String> {
-        match self.given_rejoin_age() {
-            Some(age) => {
-                (age.0 < AGE_MIN.0).then(|| format!("{SETTING}: raised to the minimum, {AGE_MIN}"))
+    pub(super) fn check_rejoin_age_max(&self) -> Result<(), SettingsError> {
+        match self.rejoin_age_max() {
+            Some(age) if age.0 < AGE_MIN.0 => {
+                Err(invalid(SETTING, format!("use at least {AGE_MIN}")))
             }
-            None if self.server_rejoin_age_max.is_null() => None,
-            None => Some(format!("{SETTING} has no effect: expected a duration such as \"168h\"")),
+            _ => Ok(()),
         }
     }
 
@@ -85,13 +79,12 @@ impl Settings {
 }
 
 #[test]
-fn a_mistaken_age_only_warns() {
-    for (value, hours, warnings) in
-        [(r#""7h""#, Some(7), 0), (r#""1s""#, Some(6), 1), (r#""7d""#, None, 1), ("true", None, 1)]
-    {
+fn a_mistaken_age_stops_the_start() {
+    let load = |value: &str| {
         let source = super::Source::Text(format!("server = true, {SETTING} = {value}"));
-        let settings = Settings::load(&[source]).unwrap();
-        assert_eq!(settings.rejoin_age_max().map(|age| age.0.as_secs() / 3600), hours, "{value}");
-        assert_eq!(settings.warnings().count(), warnings, "{value}");
-    }
+        Settings::load(&[source]).map(|it| it.rejoin_age_max()).map_err(|it| it.to_string())
+    };
+    assert_eq!(load(r#""7h""#), Ok(Some(GoDuration::seconds(7 * 3600))));
+    assert_eq!(load(r#""1s""#).unwrap_err(), "server_rejoin_age_max: use at least 6h0m0s");
+    assert!(load(r#""7d""#).unwrap_err().contains(r#"invalid duration "7d""#));
 }

@@ -12,22 +12,23 @@ use quorate_net::tls::{
 };
 use ring::hmac;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::{Settings, SettingsError, invalid};
 
 /// The block `tls`.
-#[derive(Default, Deserialize, PartialEq)]
+#[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Tls {
     defaults: Stanza,
     https: Stanza,
     internal_rpc: Stanza,
+    pub(super) grpc: Option<Stanza>,
 }
 
 impl Tls {
+    /// Leaves out `grpc`, which also takes effect on `quorate server`.
     pub(super) fn is_set(&self) -> bool {
-        *self != Self::default()
+        [&self.defaults, &self.https, &self.internal_rpc] != [&Stanza::default(); 3]
     }
 }
 
@@ -44,6 +45,8 @@ pub(super) struct Stanza {
     verify_incoming: Option<bool>,
     verify_outgoing: Option<bool>,
     verify_server_hostname: Option<bool>,
+    /// Only in `tls.grpc`.
+    use_auto_cert: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -53,16 +56,9 @@ pub(super) struct AutoEncrypt {
     allow_tls: bool,
     /// On an agent: it does so.
     tls: bool,
-    /// Further names in the certificate of its ports. Earlier releases started with any value.
-    dns_san: Value,
-    ip_san: Value,
-}
-
-/// The part of `tls.grpc` that no other stanza has.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct GrpcChoice {
-    use_auto_cert: bool,
+    /// Further names in the certificate of its ports.
+    dns_san: Vec<String>,
+    ip_san: Vec<String>,
 }
 
 impl Stanza {
@@ -82,6 +78,7 @@ impl Stanza {
             verify_incoming: self.verify_incoming.or(general.verify_incoming),
             verify_outgoing: self.verify_outgoing.or(general.verify_outgoing),
             verify_server_hostname: self.verify_server_hostname.or(general.verify_server_hostname),
+            use_auto_cert: self.use_auto_cert,
         }
     }
 
@@ -160,6 +157,7 @@ impl Settings {
             verify_incoming: Some(self.verify_incoming || verifies_incoming),
             verify_outgoing: Some(self.verify_outgoing),
             verify_server_hostname: Some(self.verify_server_hostname),
+            use_auto_cert: false,
         })
     }
 
@@ -187,9 +185,8 @@ impl Settings {
 
     /// The names and addresses for the certificate of an agent with `auto_encrypt`.
     pub(crate) fn auto_encrypt_hosts(&self) -> Vec<String> {
-        let lists = [&self.auto_encrypt.dns_san, &self.auto_encrypt.ip_san];
-        let given =
-            lists.into_iter().filter_map(Value::as_array).flatten().filter_map(Value::as_str);
+        let AutoEncrypt { dns_san, ip_san, .. } = &self.auto_encrypt;
+        let given = dns_san.iter().chain(ip_san).map(String::as_str);
         ["localhost", "127.0.0.1", "::1"].into_iter().chain(given).map(str::to_owned).collect()
     }
 
@@ -197,22 +194,19 @@ impl Settings {
         !self.https_stanza().cert_file.is_empty() || self.uses_auto_encrypt()
     }
 
-    /// For `ports.grpc_tls`, given the stanza `tls.grpc`.
-    pub(super) fn tls_of_grpc(
-        &self,
-        own: &Stanza,
-        choice: &GrpcChoice,
-    ) -> Result<TlsOptions, SettingsError> {
+    /// For `ports.grpc_tls`.
+    pub(super) fn tls_of_grpc(&self) -> Result<TlsOptions, SettingsError> {
+        let own = self.tls.grpc.clone().unwrap_or_default();
         let mut options =
             self.without_stray_key(own.or(&self.general_stanza(false))).options(TlsSide::Client)?;
         options.automatic =
-            options.cert_file.is_none() && choice.use_auto_cert && self.uses_auto_encrypt();
+            options.cert_file.is_none() && own.use_auto_cert && self.uses_auto_encrypt();
         // As in Consul, `verify_incoming` at the top level does not cover this port.
         options.client_cert_auth =
             own.verify_incoming.or(self.tls.defaults.verify_incoming) == Some(true);
         options.trusted_ca_file = options.trusted_ca_file.filter(|_| options.client_cert_auth);
         if options.cert_file.is_none() && !options.automatic {
-            let remedy = "this port needs cert_file and key_file, or auto_encrypt and tls.grpc.use_auto_cert";
+            let remedy = "this port needs cert_file and key_file, or auto_encrypt and tls.grpc.use_auto_cert; -1 turns it off";
             return Err(invalid("ports.grpc_tls", remedy));
         }
         if options.client_cert_auth && options.trusted_ca_file.is_none() {
@@ -342,13 +336,13 @@ impl Security {
 
     /// Proves the knowledge of `encrypt` inside TLS; empty without a key.
     pub(crate) fn key_proof(&self) -> String {
-        self.key.as_ref().map(|key| hex(&key.derive("proof"))).unwrap_or_default()
+        self.key.as_ref().map(|key| hex(key.derive("proof"))).unwrap_or_default()
     }
 
     /// Tells keys apart, and may be public; empty unless the servers rely on the key.
     pub(crate) fn key_name(&self) -> String {
         let key = self.key.as_ref().filter(|_| self.relies_on_key());
-        key.map(|key| hex(&key.derive("name")[..8])).unwrap_or_default()
+        key.map(|key| hex(key.derive("name")[..8])).unwrap_or_default()
     }
 
     /// How this agent calls servers.

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_consul_catalog::formats::hcl;
 use quorate_consul_catalog::formats::json::{decode, is_same_name};
+use quorate_consul_catalog::formats::{decode_text, hcl};
 use serde_json::{Map, Value, json};
 
 use super::{Settings, SettingsError, Source, invalid, names};
@@ -13,14 +13,6 @@ const SYNONYMS: [(&str, &str); 3] =
     [("service", "services"), ("check", "checks"), ("start_join", "retry_join")];
 /// Lists of blocks. Any other list of blocks is one block in parts.
 const LISTS: [&str; 3] = ["services", "checks", "watches"];
-/// Names in `ports` for which [`super::Ports`] has no room, and their fields in the settings.
-const MOVED_PORTS: [(&str, &str); 5] = [
-    ("serf_lan", "serf_lan_port"),
-    ("sidecar_min_port", "sidecar_min_port"),
-    ("sidecar_max_port", "sidecar_max_port"),
-    ("expose_min_port", "expose_min_port"),
-    ("expose_max_port", "expose_max_port"),
-];
 
 /// The merged sources, and a warning for each unknown name.
 pub(super) fn read(sources: &[Source]) -> Result<(Value, Vec<String>), SettingsError> {
@@ -40,8 +32,11 @@ pub(crate) fn texts(sources: &[Source]) -> Result<Vec<(String, String)>, Setting
             Source::Path(path) => {
                 for path in files(path)? {
                     let place = path.display().to_string();
-                    let text = std::fs::read_to_string(&path);
-                    texts.push((place, text.map_err(|error| SettingsError::Read { path, error })?));
+                    let bytes = std::fs::read(&path);
+                    let bytes = bytes.map_err(|error| SettingsError::Read { path, error })?;
+                    let text =
+                        decode_text(&bytes).ok_or_else(|| invalid(&place, "save it as UTF-8"))?;
+                    texts.push((place, text.into_owned()));
                 }
             }
         }
@@ -74,14 +69,7 @@ fn parse(place: &str, text: &str, unknown: &mut Vec<String>) -> Result<Value, Se
         }
         unknown.push(format!("{place}: {finding}"));
     }
-    let mut settings = block(parsed, Place::Top);
-    for (name, setting) in MOVED_PORTS {
-        let ports = settings.get_mut("ports").and_then(Value::as_object_mut);
-        if let Some(port) = ports.and_then(|ports| ports.remove(name)) {
-            settings[setting] = port;
-        }
-    }
-    super::grpc::gather(&mut settings);
+    let settings = block(parsed, Place::Top);
     decode::<Settings>(settings.clone()).map_err(|error| invalid(place, error))?;
     Ok(settings)
 }

@@ -4,9 +4,10 @@ use std::io;
 use std::path::Path;
 
 use quorate_net::socket::Listener;
-use quorate_net::tls::TlsServer;
+use quorate_net::tls::{TlsServer, with_own_certificate};
 use quorate_net::url::Url;
 
+use crate::StartError;
 use crate::settings::{GrpcPort, Settings};
 
 /// An open port for gRPC. Pass its requests to [`crate::Consul::answer_grpc`].
@@ -18,7 +19,7 @@ pub struct GrpcListener {
     pub tls: Option<TlsServer>,
 }
 
-/// The numbers of the ports that did open.
+/// The numbers of the ports that are open.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct OpenPorts {
     pub(crate) plain: Option<i32>,
@@ -30,20 +31,26 @@ impl OpenPorts {
         &mut self,
         settings: &Settings,
         data_directory: &Path,
-    ) -> Vec<GrpcListener> {
+    ) -> Result<Vec<GrpcListener>, StartError> {
         let mut listeners = Vec::new();
-        for GrpcPort { url, tls, number } in settings.grpc_ports(data_directory) {
-            match bind(settings, &url).await {
-                Ok(listener) => {
-                    tracing::info!(%url, "serving xDS");
-                    let noted = if tls.is_some() { &mut self.secure } else { &mut self.plain };
-                    *noted = Some(number);
-                    listeners.push(GrpcListener { listener, tls });
-                }
-                Err(error) => tracing::warn!(%url, %error, "a port for gRPC stays closed"),
+        for GrpcPort { urls, tls, number } in settings.grpc_ports()? {
+            let mut bound = Vec::new();
+            for url in &urls {
+                let failed = |error| StartError::GrpcPort { url: url.clone(), error };
+                bound.push(bind(settings, url).await.map_err(failed)?);
             }
+            // Only now, because it can write a certificate.
+            let open =
+                |given| TlsServer::open(&with_own_certificate(&given, data_directory, &urls)?);
+            let tls = tls.map(open).transpose().map_err(StartError::GrpcTls)?;
+            let noted = if tls.is_some() { &mut self.secure } else { &mut self.plain };
+            *noted = Some(number);
+            urls.iter().for_each(|url| tracing::info!(%url, "serving xDS"));
+            listeners.extend(
+                bound.into_iter().map(|listener| GrpcListener { listener, tls: tls.clone() }),
+            );
         }
-        listeners
+        Ok(listeners)
     }
 }
 

@@ -15,11 +15,14 @@ fn with_sidecar(name: &str, mut sidecar: Value) -> Value {
     json!({"Name": name, "Port": 80, "Connect": {"SidecarService": sidecar}})
 }
 
-/// Registers a service, and expects this cause in the warning about its sidecar.
-async fn assert_skips_sidecar(client: &Client, service: &str, cause: &str) {
+async fn assert_refused(client: &Client, service: &str, status: u16, cause: &str) {
     let answer = client.ask("PUT", REGISTER, service).await;
-    let warning = answer.header("x-quorate-warning").unwrap_or_default();
-    assert!(answer.status == 200 && warning.contains(cause), "{warning} {}", answer.body);
+    assert!(
+        answer.status == status && answer.body.contains(cause),
+        "{} {}",
+        answer.status,
+        answer.body
+    );
 }
 
 async fn ports(client: &Client) -> Value {
@@ -54,15 +57,14 @@ async fn a_sidecar_follows_its_service_until_both_are_removed() {
     client.put("agent/check/fail/service:w", "").await;
     client.until("health/connect/web?passing", "", json!([])).await;
 
-    // As in 0.3.0, a service is registered whatever its sidecar is.
-    for (sidecar, cause) in [
-        (json!({}), "sidecar_max_port"),
-        (json!({"Port": 1, "Proxy": {"Mode": "transparent"}}), "transparent"),
-        (json!({"Port": 1, "Checks": [{"Args": ["true"], "Interval": "1s"}]}), "Scripts"),
+    // A service is registered with its sidecar, or not at all.
+    for (sidecar, status, cause) in [
+        (json!({}), 400, "sidecar_max_port"),
+        (json!({"Port": 1, "Proxy": {"Mode": "transparent"}}), 501, "transparent"),
+        (json!({"Port": 1, "Checks": [{"Args": ["true"], "Interval": "1s"}]}), 400, "Scripts"),
     ] {
-        assert_skips_sidecar(&client, &with_sidecar("db", sidecar).to_string(), cause).await;
-        assert_eq!(ports(&client).await, json!({"db": 80, "w": 80, "w-sidecar-proxy": port}));
-        client.put("agent/service/deregister/db", "").await;
+        assert_refused(&client, &with_sidecar("db", sidecar).to_string(), status, cause).await;
+        assert_eq!(ports(&client).await, json!({"w": 80, "w-sidecar-proxy": port}));
     }
     client.put(&format!("{REGISTER}?replace-existing-checks"), with_sidecar("w", json!({}))).await;
     let checks = client.get("agent/checks").await;
@@ -83,7 +85,7 @@ async fn a_sidecar_follows_its_service_until_both_are_removed() {
 }
 
 #[tokio::test]
-async fn a_reload_keeps_the_ports_of_sidecars_and_skips_unusable_ones() {
+async fn a_reload_keeps_the_ports_of_sidecars_and_refuses_unusable_ones() {
     let service = |name: &str, sidecar: &str| {
         let check = r#"check { ttl = "1h" }"#;
         format!(
@@ -92,27 +94,36 @@ async fn a_reload_keeps_the_ports_of_sidecars_and_skips_unusable_ones() {
     };
     let upstreams = r#"proxy { upstreams { destination_name = "x", local_bind_port = 1 }
         upstreams { destination_name = "y", local_bind_port = 2, config { connect_timeout_ms = 5 } } }"#;
-    let unusable =
-        service("t", r#"proxy { mode = "transparent" }"#) + &service("u", r#"check { tcp = "x" }"#);
-    let agents = Agents::start(1, &[], &(service("b", upstreams) + &unusable)).await;
+    let agents = Agents::start(1, &[], &service("b", upstreams)).await;
     let client = &agents.clients[0];
-    assert_eq!(ports(client).await, json!({"b": 0, "b-sidecar-proxy": 21000, "t": 0, "u": 0}));
-    assert!(agents.cluster.log(0).contains("does not support transparent proxies"));
+    assert_eq!(ports(client).await, json!({"b": 0, "b-sidecar-proxy": 21000}));
     let sidecar = client.get("agent/service/b-sidecar-proxy").await;
     assert_eq!(sidecar["Proxy"]["Upstreams"][1]["Config"], json!({"connect_timeout_ms": 5}));
 
     let reload = async |settings: &str| {
         std::fs::write(agents.cluster.directory().join("consul.hcl"), settings).unwrap();
-        client.put("agent/reload", "").await;
-        ports(client).await
+        client.ask("PUT", "agent/reload", "").await
     };
-    let now =
-        reload(&[service("a", ""), service("b", ""), service("c", "port = 21001")].concat()).await;
+    let three = [service("a", ""), service("b", ""), service("c", "port = 21001")].concat();
+    assert_eq!(reload(&three).await.status, 200);
+    let now = ports(client).await;
     assert_eq!([&now["a-sidecar-proxy"], &now["b-sidecar-proxy"]], [21002, 21000]);
-    let with_rival = service("b", "") + r#"service { name = "B-sidecar-proxy" }"#;
-    assert_eq!(reload(&with_rival).await, json!({"b": 0, "B-sidecar-proxy": 0}));
-    let without_range = service("b", "") + "ports { sidecar_min_port = 0 }";
-    assert_eq!(reload(&without_range).await, json!({"b": 0}));
+    for (settings, cause) in [
+        (
+            service("b", "") + r#"service { name = "B-sidecar-proxy" }"#,
+            "another service has the ID",
+        ),
+        (service("b", "") + "ports { sidecar_min_port = 0 }", "No port is free"),
+        (service("b", r#"proxy { mode = "transparent" }"#), "does not support transparent proxies"),
+        (service("b", r#"check { tcp = "x" }"#), "Interval"),
+    ] {
+        let refusal = reload(&settings).await.body;
+        assert!(
+            refusal.contains(cause) && refusal.contains(r#"sidecar_service of "b""#),
+            "{refusal}"
+        );
+        assert_eq!(ports(client).await, now);
+    }
 }
 
 #[tokio::test]
@@ -122,7 +133,7 @@ async fn a_sidecar_needs_the_rights_for_both_names_and_its_destination() {
     let (only_web, _) = token_with(&root, "web", r#"service "web" { policy = "write" }"#).await;
     let web = with_sidecar("web", json!({})).to_string();
     assert_eq!(agents.clients[0].status("PUT", REGISTER, &web).await, 403);
-    assert_skips_sidecar(&only_web, &web, "Permission denied").await;
+    assert_refused(&only_web, &web, 403, "Permission denied").await;
     let template = json!({"TemplateName": "builtin/service", "TemplateVariables": {"Name": "web"}});
     for grants in [
         json!({"ServiceIdentities": [{"ServiceName": "web"}]}),
@@ -131,9 +142,9 @@ async fn a_sidecar_needs_the_rights_for_both_names_and_its_destination() {
         let owner = root.with(root.put("acl/token", grants).await["SecretID"].as_str().unwrap());
         for foreign in [json!({"Name": "db"}), json!({"Proxy": {"DestinationServiceName": "db"}})] {
             let foreign = with_sidecar("web", foreign).to_string();
-            assert_skips_sidecar(&owner, &foreign, "Permission denied").await;
+            assert_refused(&owner, &foreign, 403, "Permission denied").await;
         }
-        assert_eq!(ports(&root).await, json!({"web": 80}));
+        assert_eq!(ports(&root).await, json!({}));
         owner.put(REGISTER, &web).await;
         assert_eq!(
             only_web.status("PUT", "agent/service/deregister/web-sidecar-proxy", "").await,
@@ -230,31 +241,18 @@ async fn defaults_fill_the_gaps_of_a_registration_and_wake_its_readers() {
 }
 
 #[tokio::test]
-async fn a_skipped_sidecar_removes_an_earlier_one_that_leads_elsewhere() {
+async fn a_refused_sidecar_leaves_the_earlier_registration() {
     let agents = Agents::start(1, &[], DENY).await;
     let root = agents.clients[0].with("root");
     let (only_web, _) = token_with(&root, "web", r#"service "web" { policy = "write" }"#).await;
-    for (client, port, sidecar, stays) in [
-        (&root, 80, json!({"ID": "own"}), true),
-        (&root, 81, json!({"ID": "own"}), false),
-        (&root, 80, json!({"ID": "own", "proxy": {"local_service_port": 81}}), false),
-        (&root, 81, json!({"ID": "own", "Proxy": {"LocalServicePort": 80}}), true),
-        (&only_web, 80, json!({}), true),
-        (&only_web, 81, json!({}), false),
-    ] {
-        root.put(REGISTER, with_sidecar("web", json!({}))).await;
-        let mut web = with_sidecar("web", sidecar);
-        web["Port"] = port.into();
-        assert_skips_sidecar(client, &web.to_string(), "skipped").await;
-        let ports = ports(&root).await;
-        assert_eq!(ports["web"], port);
-        assert_eq!(ports.get("web-sidecar-proxy").is_some(), stays, "{web}");
-    }
     root.put(REGISTER, with_sidecar("web", json!({}))).await;
-    let moved =
-        r#"service { name = "web", port = 81, connect { sidecar_service { id = "own" } } }"#;
-    std::fs::write(agents.cluster.directory().join("consul.hcl"), format!("{DENY}\n{moved}"))
-        .unwrap();
-    root.put("agent/reload", "").await;
-    assert_eq!(ports(&root).await, json!({"web": 81}));
+    for (client, sidecar, status, cause) in [
+        (&root, json!({"ID": "own"}), 400, "remove its ID"),
+        (&only_web, json!({}), 403, "Permission denied"),
+    ] {
+        let mut web = with_sidecar("web", sidecar);
+        web["Port"] = 81.into();
+        assert_refused(client, &web.to_string(), status, cause).await;
+        assert_eq!(ports(&root).await, json!({"web": 80, "web-sidecar-proxy": 21000}));
+    }
 }

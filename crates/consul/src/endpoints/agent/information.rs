@@ -48,7 +48,7 @@ pub(crate) async fn own(call: &Call) -> Answer {
     let debug = json!({
         "ACLsEnabled": call.rights.is_enforced(),
         "AdvertiseAddrLAN": settings.advertise_addr,
-        "ConnectEnabled": settings.connect.is_enabled,
+        "ConnectEnabled": settings.connect.is_enabled(),
         "Datacenter": settings.datacenter,
         "DNSAddrs": Vec::from_iter(dns.clone().flat_map(|it| [format!("tcp://{it}"), format!("udp://{it}")])),
         "DNSDomain": format!("{}.", settings.domain),
@@ -115,7 +115,7 @@ pub(crate) async fn version(call: &Call) -> Answer {
 pub(crate) async fn host(call: &Call) -> Answer {
     call.rights.require(Resource::Operator, "", Level::Read)?;
     Ok(call.json(&json!({
-        "CollectionTime": now().unix_timestamp_nanos() as i64,
+        "CollectionTime": now().as_nanosecond() as i64,
         "Host": { "os": std::env::consts::OS, "kernelArch": std::env::consts::ARCH },
         "Errors": null,
     })))

@@ -29,8 +29,6 @@ use crate::endpoints::catalog::render;
 use crate::exchange::{Answer, Blocking, Call, RIGHTS_AGE_MAX, Reply};
 use crate::local_service::LocalService;
 
-/// A warning in a header can quote the request.
-const WARNING_BYTES_MAX: usize = 1024;
 const NODE_MAINTENANCE: &str = "_node_maintenance";
 const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 
@@ -146,37 +144,16 @@ pub(crate) async fn register_service(call: &Call) -> Answer {
     if service.token.is_empty() && !call.consul.is_server() {
         service.token = call.token();
     }
-    let refusal = match service.sidecar(&call.settings.datacenter) {
-        Ok(None) => return register(call, service, NewSidecar::Absent).await,
-        Ok(Some(sidecar)) => {
-            match register(call, service.clone(), NewSidecar::Valid(sidecar.into())).await {
-                Err(refusal) if matches!(refusal.status.as_u16(), 400 | 403 | 413) => refusal,
-                // After a passing failure, the client must try again with its sidecar.
-                answer => return answer,
-            }
-        }
-        Err(refusal) => refusal,
-    };
-    // Earlier releases skipped every sidecar, so none may cost a service its registration.
-    let warning = format!("skipped the sidecar_service of {:?}: {refusal}", service.id_or_name());
-    let printable = |letter: char| if letter.is_ascii_graphic() { letter } else { ' ' };
-    let warning = String::from_iter(warning.chars().take(WARNING_BYTES_MAX).map(printable));
-    let reply = register(call, service, NewSidecar::Skipped).await?;
-    tracing::warn!("{warning}");
-    Ok(reply.header("x-quorate-warning", warning))
-}
-
-/// The sidecar in a registration.
-enum NewSidecar {
-    Absent,
-    Valid(Box<Sidecar>),
-    Skipped,
+    let sidecar = service.sidecar(&call.settings.datacenter)?;
+    register(call, service, sidecar).await
 }
 
 /// Registers both, or neither.
-async fn register(call: &Call, mut service: ServiceDefinition, sidecar: NewSidecar) -> Answer {
-    let is_skipped = matches!(sidecar, NewSidecar::Skipped);
-    let mut sidecar = if let NewSidecar::Valid(sidecar) = sidecar { Some(sidecar) } else { None };
+async fn register(
+    call: &Call,
+    mut service: ServiceDefinition,
+    mut sidecar: Option<Sidecar>,
+) -> Answer {
     let settings = call.settings.sidecars();
     let mut count = service.checks.len() + usize::from(service.check != CheckDefinition::default());
     if let Some(sidecar) = &mut sidecar {
@@ -193,9 +170,6 @@ async fn register(call: &Call, mut service: ServiceDefinition, sidecar: NewSidec
     let replaces = call.is_on("replace-existing-checks");
     let (scripts, agent) = (call.settings.scripts_of_clients(), Arc::clone(&call.consul.agent));
     edit(call, subject, move |part| {
-        if is_skipped {
-            part.remove_outdated_sidecar(&service, &settings.datacenter);
-        }
         let mut owners = vec![service.id_or_name().to_owned()];
         let mut added = part.add_service(service, scripts)?;
         if let Some(sidecar) = sidecar {

@@ -216,10 +216,10 @@ async fn a_request_or_a_setting_can_rule_out_the_copy() {
 
 #[tokio::test]
 async fn the_configuration_changes_only_as_asked() {
-    let agents = Agents::start(1, &[], r#"connect { ca_provider = "vault" }"#).await;
-    let client = &agents.clients[0];
-    assert!(client.ask("GET", LEAF, "").await.body.contains("provider \"vault\""));
     let id = "11111111-2222-3333-4444-555555555555";
+    let settings = format!("connect {{ ca_config {{ cluster_id = {id:?} }} }}");
+    let agents = Agents::start(1, &[], &settings).await;
+    let client = &agents.clients[0];
     client.put(CONFIGURATION, options(&json!({"cluster_id": id, "LeafCertTTL": "1h"}))).await;
     let (roots, read) = (client.get(ROOTS).await, client.get(CONFIGURATION).await);
     assert_eq!(roots["TrustDomain"], format!("{id}.consul"));

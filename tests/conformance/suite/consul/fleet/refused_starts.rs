@@ -1,8 +1,8 @@
-//! Starts of a server that could harm its cluster.
+//! Starts of a server that could harm its cluster, or hide a wrong set-up.
 
 use std::fs;
 
-use testkit::process::{quorate, run, until};
+use testkit::process::{free_port, quorate, run, until};
 
 use super::protection::KEY;
 use super::{Host, three_servers};
@@ -38,4 +38,43 @@ async fn no_recovery_passes_a_majority_with_a_key() {
     drop((second, third));
     forced.restart_with_flags(&["--", "--force-new-cluster"]);
     forced.until_voters(&[&forced]).await;
+}
+
+#[tokio::test]
+async fn a_mistake_in_the_mesh_stops_servers_and_agents_before_they_write() {
+    let directory = tempfile::tempdir().unwrap();
+    let taken = std::net::TcpListener::bind(("127.0.0.1", free_port())).unwrap();
+    let missing = r#"tls { grpc { cert_file = "none.pem", key_file = "none.pem" } }"#;
+    let mistakes = [
+        (r#"connect { ca_provider = "vault" }"#.to_owned(), r#"use "consul""#),
+        (
+            r#"service { name = "a" connect { sidecar_service { id = "b" } } }"#.to_owned(),
+            "remove its ID",
+        ),
+        (
+            format!("ports {{ grpc = {} }}", taken.local_addr().unwrap().port()),
+            "choose another ports.grpc",
+        ),
+        (format!("ports {{ grpc_tls = {} }}", free_port()), "needs cert_file"),
+        (format!("ports {{ grpc_tls = {} }} {missing}", free_port()), "none.pem"),
+    ];
+    for (settings, remedy) in mistakes {
+        for role in ["-server -bootstrap", "-server=false"] {
+            let flags = format!(
+                "consul agent {role} -data-dir data -bind 127.0.0.1 -serf-lan-port -1 -dns-port -1 \
+                 -http-port {} -server-port {} -hcl",
+                free_port(),
+                free_port()
+            );
+            let mut command = quorate();
+            command.args(flags.split(' ')).arg(&settings).current_dir(&directory);
+            let ended = run(command).await;
+            assert!(
+                ended.status == Some(1) && ended.stderr.contains(remedy),
+                "{settings}: {}",
+                ended.stderr
+            );
+            assert!(!directory.path().join("data").exists(), "{role} {settings}");
+        }
+    }
 }

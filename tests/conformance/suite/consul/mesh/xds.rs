@@ -291,11 +291,8 @@ fn requests_of_sidecar(id: &str, cluster: &str) -> [Request; 5] {
 }
 
 #[tokio::test]
-async fn an_agent_starts_although_its_grpc_ports_cannot_open() {
-    let taken = std::net::TcpListener::bind((LOOPBACK, free_port())).unwrap();
-    let port = taken.local_addr().unwrap().port();
-    let agent =
-        Host::alone(&format!("ports {{ grpc = {port}, grpc_tls = {} }}", free_port())).await;
+async fn the_command_for_envoy_needs_a_grpc_port() {
+    let agent = Host::alone("").await;
     let own = agent.client.get("agent/self").await;
     assert!(own["xDS"].is_null() && own["DebugConfig"]["GRPCPort"] == -1, "{own}");
     agent
