@@ -34,7 +34,7 @@ pub fn disk_error(path: &Path) -> impl FnOnce(io::Error) -> StateError {
 
 /// The version and the checksum of a body.
 pub fn seal(body: &[u8]) -> String {
-    format!("{VERSION} {}", hex(&sha256(body)))
+    format!("{VERSION} {}", hex(sha256(body)))
 }
 
 /// `None` if the file does not exist.

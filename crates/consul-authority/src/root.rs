@@ -1,18 +1,19 @@
 //! The certificate of one root: how it is made, read and checked.
 
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, IsCa, Issuer,
     KeyIdMethod, KeyPair, KeyUsagePurpose, SanType, SerialNumber,
 };
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use ring::rand::{SecureRandom as _, SystemRandom};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::pem::Pem;
 use x509_parser::public_key::PublicKey;
+use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Name;
 
 use crate::error::AuthorityError::{self, RootCert};
@@ -183,7 +184,8 @@ pub(crate) fn common_params(
     not_after: Seconds,
 ) -> Result<CertificateParams, rcgen::Error> {
     let date = |time: Seconds| {
-        OffsetDateTime::from_unix_timestamp(time.max(0)).map_err(|_| rcgen::Error::Time)
+        let time = ASN1Time::from_timestamp(time.max(0)).map_err(|_| rcgen::Error::Time);
+        time.map(|time| time.to_datetime())
     };
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
@@ -211,6 +213,14 @@ pub(crate) fn colon_hex(bytes: &[u8]) -> String {
 
 /// RFC 3339; empty beyond the year 9999.
 pub(crate) fn timestamp(time: Seconds) -> String {
-    let date = OffsetDateTime::from_unix_timestamp(time).ok();
-    date.and_then(|date| date.format(&Rfc3339).ok()).unwrap_or_default()
+    // A `Timestamp` cannot hold the last day of 9999, on which a certificate without an end expires.
+    const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+    let date = EPOCH.checked_add(SignedDuration::from_secs(time));
+    date.map(|date| format!("{date}Z")).unwrap_or_default()
+}
+
+#[test]
+fn times_reach_the_end_of_the_year_9999() {
+    let texts = [0, 253_402_300_799, 253_402_300_800].map(timestamp);
+    assert_eq!(texts, ["1970-01-01T00:00:00Z", "9999-12-31T23:59:59Z", ""]);
 }

@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 use quorate_registry::{Command, Entry, Health, Operation, Registry, Verb};
 use rmpv::Value as Packed;
 use rmpv::decode::read_value_with_max_depth;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use time::OffsetDateTime;
 
 use crate::acl::policies::{self, Named, Policy, Role};
 use crate::acl::tokens;
@@ -20,7 +21,7 @@ use crate::definitions::{
     AgentMark, CatalogCheck, CatalogNode, NODE_CHECK, SERVER_SERVICE, ServiceDefinition,
     agent_check,
 };
-use crate::formats::{json, now, timestamp};
+use crate::formats::{json, now};
 use crate::queries::Query;
 use crate::refusal::Refusal;
 use crate::sessions::Definition;
@@ -143,7 +144,7 @@ pub fn decode<T: DeserializeOwned>(value: Value) -> Result<T, Refusal> {
 /// Go's binary form of a time: a version, seconds since the year 1, nanoseconds and a zone. `None`
 /// if the time is not set.
 pub fn time(value: &Packed) -> Result<Option<String>, Refusal> {
-    const SECONDS_UNTIL_1970: i64 = 62_135_596_800;
+    const GO_EPOCH: DateTime = DateTime::constant(1, 1, 1, 0, 0, 0, 0);
     let seconds = match bytes(value) {
         [] => return Ok(None),
         [1 | 2, rest @ ..] if rest.len() >= 14 => {
@@ -154,13 +155,10 @@ pub fn time(value: &Packed) -> Result<Option<String>, Refusal> {
     if seconds == Some(0) {
         return Ok(None);
     }
-    let time = seconds.and_then(|it| {
-        OffsetDateTime::from_unix_timestamp(it.checked_sub(SECONDS_UNTIL_1970)?).ok()
-    });
-    let time = time
-        .filter(|it| it.year() > 0)
-        .ok_or_else(|| Refusal::failed("it has a time in an unknown form"))?;
-    Ok(Some(timestamp(time)))
+    let since_year_1 = seconds.filter(|&seconds| seconds > 0).map(SignedDuration::from_secs);
+    let time = since_year_1.and_then(|since| GO_EPOCH.checked_add(since).ok());
+    let time = time.ok_or_else(|| Refusal::failed("it has a time in an unknown form"))?;
+    Ok(Some(format!("{time}Z")))
 }
 
 impl Imported {
@@ -300,7 +298,7 @@ fn registration(record: Value) -> Result<Vec<Operation>, Refusal> {
     if let Some(check) = check {
         let mut check = check.into_check()?;
         if check.id == NODE_CHECK {
-            let (seconds, is_alive) = (now().unix_timestamp(), check.health == Health::Passing);
+            let (seconds, is_alive) = (now().as_second(), check.health == Health::Passing);
             let mark = AgentMark {
                 awaited_until: seconds + AWAITED_SECONDS,
                 failed_at: if is_alive { 0 } else { seconds },

@@ -128,7 +128,7 @@ pub(crate) struct Identity {
 
 impl Identity {
     pub(crate) fn digest(&self) -> String {
-        hex(&sha256(self.secret.as_bytes()))
+        hex(sha256(self.secret.as_bytes()))
     }
 }
 

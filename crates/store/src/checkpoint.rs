@@ -240,10 +240,6 @@ mod tests {
 
     use quorate_disk::MemoryDisk;
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     #[test]
     fn the_bytes_of_a_checkpoint() {
         let (disk, path) = (MemoryDisk::new(1), Path::new("checkpoint"));
@@ -261,7 +257,7 @@ mod tests {
             "03000000a2b2292a726f77",
             "ffffffffb17d9ec6020000000000000007000000000000000600000000000000",
         );
-        assert_eq!(hex(&bytes), expected);
+        assert_eq!(hex::encode(bytes), expected);
         let mut reader = CheckpointReader::open(&disk, path, identity, Revision(5)).unwrap();
         assert!(matches!(reader.next().unwrap(), Next::Rows(rows) if rows == b"rows"));
         assert!(matches!(reader.next().unwrap(), Next::Rows(rows) if rows == b"row"));

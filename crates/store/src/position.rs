@@ -189,10 +189,6 @@ pub(crate) fn check_format(file: &Path, found: u32) -> Result<(), StoreError> {
 mod tests {
     use super::*;
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     fn row() -> PositionRow {
         PositionRow {
             identity: Identity { cluster: 7, member: 9 },
@@ -228,7 +224,7 @@ mod tests {
             "0500000000000000010000000000000064000000000000000800000000000000",
             "636f6e66",
         );
-        assert_eq!(hex(&row().encode()), expected);
+        assert_eq!(hex::encode(row().encode()), expected);
         assert_eq!(PositionRow::decode(Path::new("f"), &row().encode()).unwrap(), row());
     }
 
@@ -249,9 +245,7 @@ mod tests {
             "0500000000000000010000000000000064000000000000000800000000000000",
             "636f6e66",
         );
-        let digits = old.as_bytes().chunks(2);
-        let digits = digits.map(|pair| std::str::from_utf8(pair).unwrap());
-        let bytes: Vec<u8> = digits.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect();
+        let bytes = hex::decode(old).unwrap();
         let expected = PositionRow { leases: Tally::default(), ..row() };
         assert_eq!(PositionRow::decode(Path::new("f"), &bytes).unwrap(), expected);
     }

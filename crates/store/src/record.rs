@@ -143,20 +143,16 @@ mod tests {
         row
     }
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     #[test]
     fn the_bytes_of_a_put_and_of_a_tombstone() {
         let (id, event) = put();
-        assert_eq!(hex(&key_of(id)), "000000000000010200000003");
+        assert_eq!(hex::encode(key_of(id)), "000000000000010200000003");
         assert_eq!(
-            hex(&row(id, &event, true)),
+            hex::encode(row(id, &event, true)),
             concat!("d1a8d386", "0102", "02", "ac02", "03", "036b6579", "76616c7565")
         );
         let delete = KvEvent::Delete { key: Arc::from(*b"key"), mod_revision: id.main };
-        assert_eq!(hex(&row(id, &delete, false)), concat!("4a0df42f", "0101", "6b6579"));
+        assert_eq!(hex::encode(row(id, &delete, false)), concat!("4a0df42f", "0101", "6b6579"));
     }
 
     #[test]

@@ -69,10 +69,6 @@ fn texts(attributes: &[KeyValue]) -> Vec<String> {
     attributes.iter().map(text).collect()
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Sends a put whose client is in a trace.
 async fn traced_put(cluster: &Cluster, is_sampled: bool) {
     let flags = if is_sampled { "01" } else { "00" };
@@ -100,7 +96,10 @@ async fn a_sampled_request_has_the_spans_that_etcds_users_expect() {
     let spans = collector.spans();
     let is_request = |span: &&Span| span.name == "etcdserverpb.KV/Put";
     let request = spans.iter().find(is_request).unwrap_or_else(|| panic!("{spans:?}"));
-    assert_eq!((&*hex(&request.trace_id), &*hex(&request.parent_span_id)), (TRACE, PARENT));
+    assert_eq!(
+        (&*hex::encode(&request.trace_id), &*hex::encode(&request.parent_span_id)),
+        (TRACE, PARENT)
+    );
     let attributes = texts(&request.attributes);
     let expected = [
         "rpc.system.name=grpc".to_owned(),

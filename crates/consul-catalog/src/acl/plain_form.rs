@@ -82,7 +82,7 @@ fn meant_service_rules(text: &str) -> Option<Vec<Rule>> {
 /// Spares most policies the rewriting: only capitals, or a repeated name in JSON, hide a rule.
 fn may_hide_intentions(text: &str) -> bool {
     let count = |text: &str| text.matches("intentions").count();
-    let is_json = text.trim_start_matches('\u{feff}').trim_start().starts_with('{');
+    let is_json = hcl::without_marks(text).trim_start().starts_with('{');
     count(&text.to_ascii_lowercase()) > if is_json { 0 } else { count(text) }
 }
 
@@ -192,6 +192,14 @@ mod tests {
             r#"{"acl": "read"} acl"#,
         ] {
             assert!(plain_form(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn byte_order_marks_do_not_change_a_stored_policy() {
+        for text in [r#"key "a" { policy = "deny" }"#, r#"{"key": {"a": {"policy": "deny"}}}"#] {
+            let denial = Rule::exact(Resource::Key, "a", Level::Deny);
+            assert_eq!(stored_rules(&format!("\u{feff}\u{feff}{text}")), [denial]);
         }
     }
 }

@@ -1,10 +1,9 @@
 //! Tokens: how they are stored, the first ones of a cluster, and their expiry.
 
+use jiff::Timestamp;
 use quorate_registry::{Document, Indexed, Operation, Registry, Verb};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::directory::Directory;
 use super::policies::{
@@ -12,7 +11,7 @@ use super::policies::{
 };
 use super::templates::TemplatedPolicy;
 use super::{ANONYMOUS_SECRET, COLLECTION, denied, document_id, load, not_found, stamped};
-use crate::formats::{GoDuration, hex, is_uuid, json, now, random_uuid, sha256, timestamp};
+use crate::formats::{GoDuration, hex, is_uuid, json, normalize_time, now, random_uuid, sha256};
 use crate::refusal::Refusal;
 use crate::store::{Store, document};
 use crate::work::{Steps, Work, Workers};
@@ -88,18 +87,18 @@ impl Body {
             ..
         } = self;
         let expires = match (&*self.expiration_time, self.expiration_ttl.is_zero()) {
-            ("", true) => None,
-            ("", false) => Some(now() + self.expiration_ttl.0),
-            (text, true) => Some(OffsetDateTime::parse(text, &Rfc3339).map_err(|_| {
+            ("", true) => String::new(),
+            ("", false) => (now() + self.expiration_ttl.0).to_string(),
+            (text, true) => normalize_time(text).ok_or_else(|| {
                 Refusal::bad("ExpirationTime must be a time such as 2030-01-31T12:00:00Z")
-            })?),
+            })?,
             (_, false) => {
                 return Err(Refusal::bad("ExpirationTTL and ExpirationTime cannot both be set"));
             }
         };
         let grants =
             Grants { policies, roles, service_identities, node_identities, templated_policies };
-        let (created, expires) = (timestamp(now()), expires.map(timestamp).unwrap_or_default());
+        let created = now().to_string();
         let token = Token {
             accessor,
             secret,
@@ -115,7 +114,7 @@ impl Body {
 }
 
 fn digest(secret: &str) -> String {
-    hex(&sha256(secret.as_bytes()))
+    hex(sha256(secret.as_bytes()))
 }
 
 impl Token {
@@ -126,20 +125,17 @@ impl Token {
             secret,
             description: description.to_owned(),
             grants,
-            created: timestamp(now()),
+            created: now().to_string(),
             ..Self::default()
         }
     }
 
     /// A token for a login, still without IDs. Fails if it is too large.
-    pub fn of_login(
-        terms: LoginTerms,
-        grants: Grants,
-        now: OffsetDateTime,
-    ) -> Result<Self, Refusal> {
+    pub fn of_login(terms: LoginTerms, grants: Grants, now: Timestamp) -> Result<Self, Refusal> {
         let LoginTerms { auth_method, description, is_local, lifetime } = terms;
-        let expires = if lifetime.is_zero() { String::new() } else { timestamp(now + lifetime.0) };
-        let created = timestamp(now);
+        let expires =
+            if lifetime.is_zero() { String::new() } else { (now + lifetime.0).to_string() };
+        let created = now.to_string();
         let token = Self {
             description,
             grants,
@@ -153,7 +149,8 @@ impl Token {
     }
 
     fn has_expired(&self) -> bool {
-        OffsetDateTime::parse(&self.expires, &Rfc3339).is_ok_and(|end| end <= now())
+        // Most tokens have no end, and an error of the parser allocates.
+        !self.expires.is_empty() && self.expires.parse::<Timestamp>().is_ok_and(|end| end <= now())
     }
 
     /// `None` if it is unknown or has expired.
@@ -252,7 +249,7 @@ pub fn builtins(registry: &Registry) -> Vec<Operation> {
         accessor,
         secret,
         description: "Anonymous Token".to_owned(),
-        created: timestamp(now()),
+        created: now().to_string(),
         ..Token::default()
     };
     [policies, anonymous.operations(Verb::Set)].concat()

@@ -2,38 +2,23 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
 /// A network such as `10.0.0.0/8`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cidr {
-    address: IpAddr,
-    prefix_bits: u32,
-}
-
-/// The bits of an address from the left.
-fn bits(address: IpAddr) -> u128 {
-    match address {
-        IpAddr::V4(address) => u128::from(address.to_bits()) << 96,
-        IpAddr::V6(address) => address.to_bits(),
-    }
-}
+pub struct Cidr(IpNet);
 
 impl Cidr {
     /// An address without a prefix is a network of its own.
     pub fn parse(text: &str) -> Option<Self> {
-        let (address, prefix) = text.split_once('/').map_or((text, None), |(a, b)| (a, Some(b)));
-        let address: IpAddr = address.trim().parse().ok()?;
-        let all = if address.is_ipv4() { 32 } else { 128 };
-        let prefix_bits = prefix.map_or(Some(all), |prefix| prefix.trim().parse().ok())?;
-        (prefix_bits <= all).then_some(Self { address, prefix_bits })
+        let text = text.trim();
+        text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).ok().map(Self)
     }
 
     pub fn contains(&self, address: IpAddr) -> bool {
-        let address = address.to_canonical();
-        address.is_ipv4() == self.address.is_ipv4()
-            && (bits(address) ^ bits(self.address)).leading_zeros() >= self.prefix_bits
+        self.0.contains(&address.to_canonical())
     }
 }
 
@@ -44,4 +29,19 @@ impl<'de> Deserialize<'de> for Cidr {
             D::Error::custom(format!("{text:?} is not a network such as 10.0.0.0/8"))
         })
     }
+}
+
+#[test]
+fn a_network_contains_the_addresses_of_its_family_and_prefix() {
+    for (network, inside, outside) in [
+        ("10.1.2.3/8", "::ffff:10.255.0.1", "11.0.0.0"),
+        ("10.0.0.1", "10.0.0.1", "10.0.0.2"),
+        ("0.0.0.0/0", "1.2.3.4", "::1"),
+        ("fe80::/10", "febf::1", "fec0::1"),
+    ] {
+        let contains =
+            |address: &str| Cidr::parse(network).unwrap().contains(address.parse().unwrap());
+        assert!(contains(inside) && !contains(outside), "{network}");
+    }
+    assert_eq!(["10.0.0.0/33", "10.0.0.0/", "a/8"].map(Cidr::parse), [None; 3]);
 }

@@ -29,6 +29,12 @@ pub enum SyntaxError {
     TooLarge(usize),
 }
 
+/// A policy reaches the parser as text, in a request or from the registry, and no decoder has removed
+/// its byte order marks. A stored one can begin with several.
+pub(crate) fn without_marks(text: &str) -> &str {
+    text.trim_start_matches('\u{feff}')
+}
+
 /// Parses HCL or JSON. A label of a block becomes a nested object, and a repeated name a list.
 pub fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
     parse_within(text, usize::MAX, Repetition::Listed)
@@ -42,7 +48,7 @@ pub fn parse_settings(text: &str) -> Result<Map<String, Value>, SyntaxError> {
 /// Parses HCL or JSON, and keeps the order and repetitions of names: each block becomes a list of
 /// objects with one field. `None` if the text is malformed or too large.
 pub(crate) fn parse_in_order(text: &str) -> Option<Value> {
-    let rest = text.trim_start_matches('\u{feff}').trim_start();
+    let rest = without_marks(text).trim_start();
     let is_json = rest.starts_with('{');
     let assignment = if is_json { ":" } else { "=" };
     let mut parser = Parser {
@@ -74,7 +80,7 @@ fn parse_within(
     parts_max: usize,
     repetition: Repetition,
 ) -> Result<Map<String, Value>, SyntaxError> {
-    let text = text.trim_start_matches('\u{feff}');
+    let text = without_marks(text);
     if text.trim_start().starts_with('{') {
         if json::count_values(text.as_bytes()) > parts_max {
             return Err(SyntaxError::TooLarge(parts_max));

@@ -1,6 +1,7 @@
 //! The notations of Consul's API and configuration.
 
 pub mod cidr;
+mod decoder;
 pub mod filter;
 pub mod hcl;
 pub mod json;
@@ -9,6 +10,8 @@ pub mod pattern;
 pub mod templates;
 mod values;
 
+pub use hex::encode as hex;
+pub use quorate_process::go_flags::parse_bool;
 pub use values::{
-    Base64, GoDuration, hex, is_uuid, now, parse_bool, random_uuid, sha256, timestamp, uuid,
+    Base64, GoDuration, decode_text, is_uuid, normalize_time, now, random_uuid, sha256, uuid,
 };

@@ -1,17 +1,20 @@
 //! Durations, bytes, times and IDs as Go writes them.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate_store_group::duration::parse_duration;
+use jiff::Timestamp;
+use jiff::fmt::temporal::Pieces;
+use quorate_process::duration::parse_duration;
 use ring::rand::SystemRandom;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use uuid::Uuid;
+use uuid::fmt::Hyphenated;
 
 /// A duration: a text such as `1m30s`, or a number of nanoseconds. A negative one is zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,27 +88,31 @@ impl<'de> Deserialize<'de> for Base64 {
     }
 }
 
-/// The spellings of Go's `strconv.ParseBool`.
-pub fn parse_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
+/// Its text is RFC 3339.
+pub fn now() -> Timestamp {
+    Timestamp::now()
+}
+
+/// Spells a time in RFC 3339, and keeps its offset. `None` if that notation cannot express it.
+pub fn normalize_time(text: &str) -> Option<String> {
+    // Its parts, because a `Timestamp` cannot hold the last day of 9999, which stands for "never".
+    let parts = Pieces::parse(text).ok().filter(|parts| parts.time_zone_annotation().is_none())?;
+    let (date, time, offset) = (parts.date(), parts.time()?, parts.to_numeric_offset()?);
+    let (minutes, seconds) = (offset.seconds().abs() / 60, offset.seconds() % 60);
+    if date.year() < 0 || minutes >= 24 * 60 || seconds != 0 {
+        return None;
     }
+    let sign = if offset.is_negative() { '-' } else { '+' };
+    Some(match minutes {
+        0 => format!("{date}T{time}Z"),
+        _ => format!("{date}T{time}{sign}{:02}:{:02}", minutes / 60, minutes % 60),
+    })
 }
 
-pub fn now() -> OffsetDateTime {
-    OffsetDateTime::now_utc()
-}
-
-/// RFC 3339; empty beyond the year 9999.
-pub fn timestamp(time: OffsetDateTime) -> String {
-    time.format(&Rfc3339).unwrap_or_default()
-}
-
-/// Hexadecimal digits in lower case.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+/// Decodes a text file: UTF-8, or what its byte order mark names. `None` if it is malformed.
+pub fn decode_text(bytes: &[u8]) -> Option<Cow<'_, str>> {
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    (!is_malformed).then_some(text)
 }
 
 /// A digest of 32 bytes.
@@ -128,15 +135,12 @@ pub fn random_uuid() -> String {
 
 /// The text of the UUID with these two halves.
 pub fn uuid(high: u64, low: u64) -> String {
-    let mut text = format!("{high:016x}{low:016x}");
-    [20, 16, 12, 8].into_iter().for_each(|place| text.insert(place, '-'));
-    text
+    Uuid::from_u64_pair(high, low).to_string()
 }
 
 /// Whether the text has the form of a UUID, in either letter case.
 pub fn is_uuid(text: &str) -> bool {
-    text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
-        && text.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
+    text.len() == Hyphenated::LENGTH && Uuid::try_parse(text).is_ok()
 }
 
 #[cfg(test)]
@@ -151,9 +155,26 @@ mod tests {
     }
 
     #[test]
+    fn a_time_keeps_its_offset_and_must_fit_rfc_3339() {
+        for text in ["2030-01-31T12:00:00.5-03:30", "0001-01-01T00:00:00Z", "9999-12-31T23:59:59Z"]
+        {
+            assert_eq!(normalize_time(text).as_deref(), Some(text));
+        }
+        assert_eq!(
+            normalize_time("2030-01-31t12:00:00.10+00:00").unwrap(),
+            "2030-01-31T12:00:00.1Z"
+        );
+        for zone in ["", "+24:00", "+01:00:01", "Z[Asia/Tokyo]"] {
+            assert_eq!(normalize_time(&format!("2030-01-31T12:00:00{zone}")), None, "{zone}");
+        }
+        assert_eq!(normalize_time("-000001-01-31T12:00:00Z"), None);
+    }
+
+    #[test]
     fn uuids_have_five_groups() {
         assert_eq!(uuid(0x0123_4567_89ab_cdef, 2), "01234567-89ab-cdef-0000-000000000002");
         assert!(is_uuid(&random_uuid().to_uppercase()));
+        assert!(!is_uuid(&random_uuid().replace('-', "")));
         assert!(!is_uuid("0123456789ab-cdef-0000-0000-00000002"));
     }
 }

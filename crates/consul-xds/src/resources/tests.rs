@@ -61,7 +61,7 @@ fn every_setting_reaches_the_resources() {
     // JSON does not show the numbers of the fields.
     let encoded =
         resources.kinds.values().flat_map(Named::values).flat_map(prost::Message::encode_to_vec);
-    shown["sha256"] = hex(&sha256(&Vec::from_iter(encoded))).into();
+    shown["sha256"] = hex(sha256(&Vec::from_iter(encoded))).into();
     assert_golden("resources.json", &shown);
 }
 

@@ -160,7 +160,7 @@ fn record_data(data: &Data, domain: &str, dns: &Dns) -> Option<ZoneRecordData<Ve
             let [refresh, retry, expire, minimum] =
                 [dns.soa.refresh, dns.soa.retry, dns.soa.expire, dns.soa.min_ttl]
                     .map(Ttl::from_secs);
-            let serial = Serial(now().unix_timestamp() as u32);
+            let serial = Serial(now().as_second() as u32);
             Soa::new(server?, mailbox?, serial, refresh, retry, expire, minimum).into()
         }
     })

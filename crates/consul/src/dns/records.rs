@@ -281,8 +281,8 @@ fn location(instance: &Place, zone: &Zone) -> Item {
     let target = match (ip, node) {
         (None, _) => address.clone(),
         (Some(_), Some(node)) => zone.name(node, "node"),
-        (Some(IpAddr::V4(ip)), None) => zone.name(&hex(&ip.octets()), "addr"),
-        (Some(IpAddr::V6(ip)), None) => zone.name(&hex(&ip.octets()), "addr"),
+        (Some(IpAddr::V4(ip)), None) => zone.name(&hex(ip.octets()), "addr"),
+        (Some(IpAddr::V6(ip)), None) => zone.name(&hex(ip.octets()), "addr"),
     };
     let additional = Vec::from_iter(ip.map(|ip| (target.clone(), Data::Address(ip))));
     Item { additional, ..Data::Service { weight: *weight, port: *port, target }.into() }

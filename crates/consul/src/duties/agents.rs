@@ -137,7 +137,7 @@ async fn judge(consul: &Consul, own: NodeId) {
     let judgements = async {
         loop {
             std::mem::take(&mut *lock(&roll.heard)).iter().for_each(|name| liveness.hear(name));
-            let (all, seconds) = (roll.hosts(), now().unix_timestamp());
+            let (all, seconds) = (roll.hosts(), now().as_second());
             let patience = consul
                 .settings()
                 .reconnect_timeout

@@ -96,7 +96,7 @@ impl Consul {
     async fn record_last_seen(&self) {
         loop {
             let (settings, directory) = (self.settings(), self.memory.path.with_file_name(""));
-            let record = move || settings.record_last_seen(&directory, now().unix_timestamp());
+            let record = move || settings.record_last_seen(&directory, now().as_second());
             if let Ok(Err(error)) = spawn_blocking(record).await {
                 tracing::warn!(%error, "cannot record the time for server_rejoin_age_max");
             }

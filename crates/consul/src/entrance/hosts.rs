@@ -141,7 +141,7 @@ fn without_version(node: &Node) -> Node {
 /// The time since the last heartbeat, if the node with this check has failed.
 fn silence(check: &Check) -> Option<Duration> {
     let mark = json::stored::<CheckDetails>(&check.details).agent.filter(|it| it.failed_at > 0)?;
-    let seconds = u64::try_from(now().unix_timestamp() - mark.failed_at).unwrap_or(0);
+    let seconds = u64::try_from(now().as_second() - mark.failed_at).unwrap_or(0);
     Some(Duration::from_secs(seconds) + Duration::from_millis(SILENCE_MS_MAX))
 }
 

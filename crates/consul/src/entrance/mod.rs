@@ -277,7 +277,7 @@ async fn enlist(consul: &Consul, url: Url) -> Result<BTreeSet<String>, Refusal> 
         }
     } else {
         tracing::info!(%url, "adding a server that asks to join");
-        backend.add_running_member(url, now().unix_timestamp() as u64).await?;
+        backend.add_running_member(url, now().as_second() as u64).await?;
     }
     let (members, links) =
         (Vec::from_iter(backend.current_members().await?.iter()), consul.links());

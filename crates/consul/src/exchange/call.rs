@@ -318,11 +318,14 @@ impl Call {
 
     async fn decode_with_unknown<T: DeserializeOwned>(&self) -> Result<(T, Vec<String>), Refusal> {
         let body = self.json_body(BODY_BYTES_MAX).await?;
-        let body = match body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body).trim_ascii() {
-            b"" | b"null" => b"{}",
+        // Only UTF-8: `json_body` has counted the values in the bytes.
+        let (body, is_malformed) = encoding_rs::UTF_8.decode_with_bom_removal(&body);
+        let body = match body.trim_ascii() {
+            _ if is_malformed => return Err(Refusal::bad("Request decode failed: invalid UTF-8")),
+            "" | "null" => "{}",
             body => body,
         };
-        serde_json::from_slice(body)
+        serde_json::from_str(body)
             .and_then(json::decode)
             .map_err(|error| Refusal::bad(format!("Request decode failed: {error}")))
     }

@@ -1,11 +1,10 @@
 //! `quorate cert ...`: certificates for members, clients and browsers.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 use quorate_certificates::{CertificateError, Directory, Host, Name, Purpose, Summary};
-use time::OffsetDateTime;
 
 use super::{complain, counted, say, units};
 use crate::printing::table;
@@ -120,7 +119,7 @@ pub(super) fn run(CertArguments { dir, command }: CertArguments) -> Result<(), C
         CertCommand::List => return readable(&directory).map(|all| say(list(&all))),
         CertCommand::Renew { names, expiring_within, lifetime } => {
             let mut selected = select(&directory, &names)?;
-            let now = OffsetDateTime::now_utc();
+            let now = SystemTime::now();
             selected.retain(|it| expiring_within.is_none_or(|within| it.expires <= now + within));
             return renew(&directory, &selected, &lifetime);
         }
@@ -191,7 +190,7 @@ fn renew(
         say("No certificate needs to be renewed\n");
     }
     for Summary { path, purpose, .. } in selected {
-        let (lifetime, now) = (lifetime.of(*purpose), OffsetDateTime::now_utc());
+        let (lifetime, now) = (lifetime.of(*purpose), SystemTime::now());
         let expires = directory.renew(path, lifetime)?.expires;
         say(format_args!("Renewed {}, valid until {}\n", path.display(), expires.date()));
         if expires + DAY < now + lifetime {
@@ -212,7 +211,7 @@ fn renew(
 fn list(all: &[Summary]) -> String {
     let mut rows = vec![["FILE", "KIND", "NAME", "EXPIRES", "LEFT", "HOSTS"].map(str::to_owned)];
     for Summary { path, purpose, name, hosts, expires, .. } in all {
-        let left = Duration::try_from(*expires - OffsetDateTime::now_utc());
+        let left = Duration::try_from(*expires - SystemTime::now());
         let days = |left: Duration| counted((left.as_secs() / DAY.as_secs()) as usize, "day");
         rows.push([
             path.display().to_string(),

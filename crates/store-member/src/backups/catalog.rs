@@ -10,9 +10,8 @@
 
 use std::time::Duration;
 
+use jiff::Timestamp;
 use quorate_archive::{Ageing, Entry};
-use time::OffsetDateTime;
-use time::format_description::well_known::Iso8601;
 
 use crate::config::Retention;
 
@@ -41,11 +40,9 @@ pub(super) struct Catalog {
 
 /// The name of the backup that begins at this time.
 pub(super) fn name(series: &str, made: u64) -> String {
-    let time = i64::try_from(made).ok().and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
-    let time = time.unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
-    let (hour, minute, second) = time.to_hms();
-    format!("{series}-{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z{BACKUP}")
+    let time = i64::try_from(made).ok().and_then(|it| Timestamp::from_second(it).ok());
+    let time = time.unwrap_or(Timestamp::UNIX_EPOCH).strftime("%Y%m%dT%H%M%SZ");
+    format!("{series}-{time}{BACKUP}")
 }
 
 /// The time in the name of a backup, its checksum, or an unfinished file of either.
@@ -54,8 +51,8 @@ fn time_of(series: &str, name: &str) -> Option<u64> {
         name.strip_prefix(series)?.strip_prefix('-')?.split_at_checked(TIME_BYTES)?;
     let ending = ending.strip_suffix(".part").unwrap_or(ending).strip_prefix(BACKUP)?;
     let ending = ending.strip_prefix(ENCRYPTED).unwrap_or(ending);
-    let time = OffsetDateTime::parse(time, &Iso8601::DEFAULT).ok()?;
-    u64::try_from(time.unix_timestamp()).ok().filter(|_| ["", CHECKSUM].contains(&ending))
+    let time: Timestamp = time.parse().ok()?;
+    u64::try_from(time.as_second()).ok().filter(|_| ["", CHECKSUM].contains(&ending))
 }
 
 impl Catalog {

@@ -298,7 +298,7 @@ impl Schedule {
             return Ok(false);
         }
         // The format of `sha256sum --check`.
-        let digits = String::from_iter(written.iter().map(|byte| format!("{byte:02x}")));
+        let digits = hex::encode(written);
         archive.put(&[name, CHECKSUM].concat(), format!("{digits}  {name}\n").into()).await?;
         Ok(true)
     }

@@ -214,10 +214,6 @@ mod tests {
     use crate::record::key_of;
     use crate::tally::Tally;
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     #[test]
     fn the_bytes_of_a_snapshot() {
         let state = KvState {
@@ -248,7 +244,7 @@ mod tests {
             "01000000030000000000000004000000686f7374",
             "636f6e66",
         );
-        assert_eq!(hex(&first), expected);
+        assert_eq!(hex::encode(&first), expected);
         let mut writer = ChunkWriter::new(100);
         let key = key_of(RecordId { main: Revision(6), sub: 1 });
         writer.push(&key, b"a row");
@@ -257,7 +253,7 @@ mod tests {
             "aefb808802000000010000000000000022110000000000000300000000000000997f2afc03000000",
             "000000000000000600000001050000006120726f77",
         );
-        assert_eq!(hex(&second), expected);
+        assert_eq!(hex::encode(&second), expected);
 
         let mut writer = ChunkWriter::new(100);
         writer.push(&7_u64.to_le_bytes(), b"a lease");

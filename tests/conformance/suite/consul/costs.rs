@@ -469,7 +469,7 @@ async fn constant(meter: &mut Meter) {
 /// A small archive with right checksums, whose state announces one row and then has only zeros.
 fn inflating_archive() -> Vec<u8> {
     let state = [b"quorate registry\n\x01\x01", &vec![0; 96 * MIB][..]].concat();
-    let sum = |bytes| String::from_iter(Sha256::digest(bytes).iter().map(|it| format!("{it:02x}")));
+    let sum = |bytes| hex::encode(Sha256::digest(bytes));
     let sums = format!("{}  meta.json\n{}  state.bin\n", sum(&b"{}"[..]), sum(&state));
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
     for (name, bytes) in

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use quorate_consul_catalog::acl::{Level, Resource};
-use quorate_consul_catalog::formats::{now, timestamp};
+use quorate_consul_catalog::formats::now;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_catalog::work::{Steps, Work};
 use quorate_raft::Role;
@@ -160,7 +160,7 @@ impl Figures<'_> {
                 _ => {}
             }
         }
-        json!({ "Timestamp": timestamp(now()), "Gauges": gauges, "Counters": counters, "Points": [], "Samples": samples })
+        json!({ "Timestamp": now().to_string(), "Gauges": gauges, "Counters": counters, "Points": [], "Samples": samples })
     }
 }
 

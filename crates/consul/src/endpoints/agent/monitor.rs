@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::StatusCode;
 use quorate_consul_catalog::acl::{Level, Resource};
-use quorate_consul_catalog::formats::{now, timestamp};
+use quorate_consul_catalog::formats::now;
 use quorate_consul_catalog::refusal::Refusal;
 use serde_json::json;
 use tokio::sync::mpsc::{self, error::TrySendError};
@@ -56,7 +56,7 @@ impl<S: Subscriber> Layer<S> for LogMonitor {
                 write!(text, " {field}={value:?}")
             };
         });
-        let (level, time) = (*event.metadata().level(), timestamp(now()));
+        let (level, time) = (*event.metadata().level(), now().to_string());
         readers().retain(|reader| {
             let line = match reader.is_json {
                 true => format!("{}\n", json!({ "@timestamp": time, "@level": level.as_str().to_lowercase(), "@message": text })),

@@ -45,7 +45,7 @@ impl RestoredRoots {
         let current = current.and_then(|current| Record::decode(&current).ok());
         let mut former = self.former.clone().unwrap_or_default();
         former.merge(known);
-        let purge = |authority| former.purge(authority, now().unix_timestamp());
+        let purge = |authority| former.purge(authority, now().as_second());
         let purged = self.record.clone().map(|record| record.changed(purge)).transpose()?;
         former.note(
             authority_of(current.as_ref()),

@@ -47,7 +47,7 @@ pub(crate) async fn save(call: &Call) -> Answer {
         .read_registry(call.consistency(), |it: &Registry| (it.index(), it.snapshot()))
         .await?;
     let term = backend.handle().role().term.0;
-    let id = format!("{term}-{index}-{}", now().unix_timestamp() * 1000);
+    let id = format!("{term}-{index}-{}", now().as_second() * 1000);
     let meta = json!({ "Version": VERSION, "ID": id, "Index": index, "Term": term, "ConfigurationIndex": 0 });
     let archive = spawn_blocking(move || pack(meta, &snapshot))
         .await

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consul_catalog::acl::{Level, Resource, WILDCARD, denied};
 use quorate_consul_catalog::formats::lazy::{List, Object};
-use quorate_consul_catalog::formats::{is_uuid, now, random_uuid, timestamp};
+use quorate_consul_catalog::formats::{is_uuid, now, random_uuid};
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_catalog::work::Work;
 use quorate_consul_mesh::intentions::{
@@ -39,13 +39,13 @@ fn id_in_path(call: &Call) -> Result<String, Refusal> {
 
 pub(crate) async fn create(call: &Call) -> Answer {
     let (id, draft) = (random_uuid(), Draft::decode(call.decode().await?)?);
-    apply(call, Change::Create { id: id.clone(), draft, now: timestamp(now()) }, None).await?;
+    apply(call, Change::Create { id: id.clone(), draft, now: now().to_string() }, None).await?;
     Ok(call.json(&json!({ "ID": id })))
 }
 
 pub(crate) async fn update(call: &Call) -> Answer {
     let (id, draft) = (id_in_path(call)?, Draft::decode(call.decode().await?)?);
-    apply(call, Change::Update { id: id.clone(), draft, now: timestamp(now()) }, None).await?;
+    apply(call, Change::Update { id: id.clone(), draft, now: now().to_string() }, None).await?;
     Ok(call.json(&json!({ "ID": id })))
 }
 

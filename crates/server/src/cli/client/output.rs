@@ -278,10 +278,7 @@ fn status_row(endpoint: &Endpoint, status: &wire::StatusResponse) -> [String; 8]
 fn bytes_json(fields: &[(&str, &[u8])]) -> Value {
     let each = fields.iter().map(|(name, bytes)| match std::str::from_utf8(bytes) {
         Ok(text) => ((*name).to_owned(), text.into()),
-        Err(_) => {
-            let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            (format!("{name}_hex"), hex.into())
-        }
+        Err(_) => (format!("{name}_hex"), ::hex::encode(bytes).into()),
     });
     Value::Object(each.collect())
 }
