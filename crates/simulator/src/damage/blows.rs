@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use quorate_disk::{Disk, MemoryDisk, OpenOptions, SECTOR_BYTES};
 
 use crate::counters::{Counter, Counters};
-use crate::rng::Rng;
+use crate::Rng;
 use crate::storage::{LOG_DIRECTORY, STORE_DIRECTORY};
 
 const WELL: &str = "no failure of this disk is pending";
