@@ -11,8 +11,8 @@ use crate::family::Family::{self, Raft, Sql, Store};
 use crate::program::Profile::{Checked, Debug};
 use crate::program::Program;
 use crate::{
-    book, check, costs, deny, deploy, ignored, linted_build, manual, reference, release,
-    run, seeds, sql, suites, tutorials, web, whole,
+    book, check, costs, deny, deploy, ignored, linted_build, manual, reference, release, run,
+    seeds, sql, suites, tutorials, web, whole,
 };
 
 /// Lists steps, and gives each the text of its definition.

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use quorate_disk::{Disk, MemoryDisk, OpenOptions, SECTOR_BYTES};
 
-use crate::counters::{Counter, Counters};
 use crate::Rng;
+use crate::counters::{Counter, Counters};
 use crate::storage::{LOG_DIRECTORY, STORE_DIRECTORY};
 
 const WELL: &str = "no failure of this disk is pending";
