@@ -6,15 +6,19 @@ use std::path::Path;
 
 use flate2::Crc;
 
-fn read(path: &str) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)).expect(path)
+fn read(path: &str) -> Vec<u8> {
+    fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)).expect(path)
 }
 
-/// Covers the paragraphs that contain `mark`, which are all if it is empty.
-fn checksum(text: &str, mark: &str) -> String {
+/// Of a text, it covers the paragraphs that contain `mark`, which are all if it is empty.
+fn checksum(sample: &[u8], mark: &str) -> String {
     let mut crc = Crc::new();
-    for paragraph in text.split("\n\n").filter(|paragraph| paragraph.contains(mark)) {
-        crc.update(paragraph.trim().as_bytes());
+    match str::from_utf8(sample) {
+        Ok(text) => {
+            let paragraphs = text.split("\n\n").filter(|paragraph| paragraph.contains(mark));
+            paragraphs.for_each(|paragraph| crc.update(paragraph.trim().as_bytes()));
+        }
+        Err(_) => crc.update(sample),
     }
     assert!(crc.amount() > 0, "no sample contains {mark:?}");
     format!("{:08x}", crc.sum())
@@ -22,7 +26,7 @@ fn checksum(text: &str, mark: &str) -> String {
 
 #[test]
 fn no_released_sample_was_renewed() {
-    let list = read("released/frozen-samples.txt");
+    let list = String::from_utf8(read("released/frozen-samples.txt")).unwrap();
     let mut changed = Vec::new();
     for line in list.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (recorded, sample) = line.split_once(' ').expect("a checksum and a path");
