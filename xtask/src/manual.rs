@@ -60,3 +60,14 @@ fn the_tests_that_open_a_page_are_found() {
     assert!(modules().unwrap().contains(&way_back));
     assert_eq!(module_of(&workspace::packages().unwrap(), "crates/raft/src/lib.rs"), None);
 }
+
+/// The step also runs the ignored tests of these modules, and provides only PostgreSQL.
+#[test]
+fn no_test_beside_them_needs_another_program() {
+    let (packages, modules) = (workspace::packages().unwrap(), modules().unwrap());
+    for test in crate::ignored::all().unwrap() {
+        let is_run = module_of(&packages, &test.path).is_some_and(|own| modules.contains(&own));
+        let can_run = test.reason == crate::ignored::SLOW || test.reason.contains("PostgreSQL");
+        assert!(!is_run || can_run, "move {} out of {}", test.function, test.path);
+    }
+}

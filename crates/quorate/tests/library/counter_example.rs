@@ -9,7 +9,6 @@ use std::thread::JoinHandle;
 
 use crate::{eventually, free_addresses, snapshots, until};
 
-const SOURCE: &str = include_str!("../../examples/counter.rs");
 /// Acknowledged increments between two faults.
 const STEP: usize = 40;
 
@@ -204,13 +203,4 @@ fn founders_outlast_a_lost_disk_in_any_order() {
         processes = order.map(start);
         processes.iter().for_each(|process| assert_eq!(process.ask("count"), count));
     }
-}
-
-#[test]
-fn the_example_is_short_and_the_guide_shows_it() {
-    let code = SOURCE.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with("//"));
-    assert!(code.count() <= 40);
-    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/embedding/guide.md");
-    let program = &SOURCE[SOURCE.find("use std").unwrap()..];
-    assert!(std::fs::read_to_string(guide).unwrap().contains(program));
 }

@@ -4,6 +4,7 @@ mod calls;
 mod copies;
 mod counter_example;
 mod damage;
+mod guide;
 mod healing;
 mod large_state;
 mod membership;
