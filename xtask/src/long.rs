@@ -22,6 +22,8 @@ const SQL_SEEDS_PER_BATCH: u64 = 50;
 const ROUND: u64 = 400;
 /// The options of the store's simulator, batch by batch in turn.
 const MIXTURES: [&str; 4] = ["--watch --leases", "", "--watch --leases --focus repairs", "--watch"];
+/// What decides the behaviour of a dependency. `postgres` has the tables that the SQL crates embed.
+const LIBRARY_PARTS: [&str; 5] = ["Cargo.toml", "build.rs", "postgres/", "proto/", "src/"];
 
 struct Run {
     name: &'static str,
@@ -145,6 +147,13 @@ const FUZZED: &[&str] = &[
     "server",
 ];
 
+/// The files from which Cargo builds the library in this folder.
+fn library_files(folder: &str) -> Result<Vec<String>> {
+    let mut paths = files::tracked(folder)?;
+    paths.retain(|path| LIBRARY_PARTS.iter().any(|part| path[folder.len()..].starts_with(part)));
+    Ok(paths)
+}
+
 fn seeds_of(batch: u64, seeds_per_batch: u64) -> Range<u64> {
     let first = batch * seeds_per_batch + 1;
     first..first + seeds_per_batch
@@ -229,7 +238,7 @@ impl Run {
             if self.crates.iter().any(|name| package.name == format!("quorate-{name}")) {
                 paths.extend(files::tracked(&package.folder)?);
             } else if versions.iter().any(|words| words[0] == package.name) {
-                paths.extend(files::tracked(&format!("{}src", package.folder))?);
+                paths.extend(library_files(&package.folder)?);
             }
         }
         for path in paths.iter().filter(|path| !path.ends_with(".md") && !path.ends_with(".patch"))
@@ -335,4 +344,11 @@ fn no_batch_counts_twice() {
     let mut batches: Vec<u64> = (0..ROUND + 9).map(next).collect();
     batches.sort_unstable();
     assert!(batches.into_iter().eq(0..ROUND + 9));
+}
+
+#[test]
+fn the_tables_of_a_dependency_count_but_not_its_tests() {
+    let paths = library_files("crates/sql-functions/").unwrap();
+    assert!(paths.iter().any(|path| path.ends_with("postgres/signatures.txt")));
+    assert!(!paths.iter().any(|path| path.starts_with("crates/sql-functions/tests/")));
 }
