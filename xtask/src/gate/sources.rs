@@ -3,7 +3,7 @@
 //! Every file counts, unless a rule here says that the step does not read it.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::{fs, io};
 
 use anyhow::Result;
 use sha2::{Digest, Sha256};
@@ -44,18 +44,19 @@ struct File {
     whole: Vec<u8>,
     /// The same hash without the lines of Rust that are comments.
     code: Vec<u8>,
+    /// Whether clap may turn its comments into the program's help, which the manual repeats.
+    has_help: bool,
 }
 
 impl File {
     fn new(path: &str, content: &[u8]) -> Self {
         let whole = Sha256::digest(content).to_vec();
-        let code = if path.ends_with(".rs") {
-            let code = String::from_iter(code_lines(&String::from_utf8_lossy(content)));
-            Sha256::digest(code).to_vec()
-        } else {
-            whole.clone()
-        };
-        Self { path: path.to_owned(), whole, code }
+        if !path.ends_with(".rs") {
+            return Self { path: path.to_owned(), code: whole.clone(), whole, has_help: false };
+        }
+        let code = String::from_iter(code_lines(&String::from_utf8_lossy(content)));
+        let has_help = path.starts_with("crates/") && code.contains("clap::");
+        Self { path: path.to_owned(), whole, code: Sha256::digest(code).to_vec(), has_help }
     }
 
     fn is_prose(&self) -> bool {
@@ -65,6 +66,16 @@ impl File {
     /// A page of the manual, or a document at the root.
     fn is_manual(&self) -> bool {
         self.path.starts_with("docs/") || (self.is_prose() && !self.path.contains('/'))
+    }
+}
+
+/// A link counts by the path of its target, which has its own rules. The console embeds pages of the
+/// manual through links, and those must not pass for its code.
+fn content_of(path: &str) -> io::Result<Vec<u8>> {
+    let path = root().join(path);
+    match fs::read_link(&path) {
+        Ok(target) => Ok(target.into_os_string().into_encoded_bytes()),
+        Err(_) => fs::read(path),
     }
 }
 
@@ -86,7 +97,7 @@ impl Reach<'_> {
             Reads::Everything | Reads::Internet => Some(&file.whole),
             Reads::Workspace if file.is_prose() && !self.packages.iter().any(is_readme) => None,
             Reads::Workspace => Some(&file.whole),
-            Reads::CodeAndManual if file.is_manual() => Some(&file.whole),
+            Reads::CodeAndManual if file.is_manual() || file.has_help => Some(&file.whole),
             Reads::Code | Reads::CodeAndManual => {
                 (!file.is_prose() && self.runs(&file.path)).then_some(&file.code)
             }
@@ -122,7 +133,7 @@ impl Sources {
         // Sorted, because git lists new files apart, and a commit must not change the hash.
         for path in BTreeSet::from_iter(listed.split_terminator('\0')) {
             // Git still lists a file whose deletion is not committed.
-            if let Ok(content) = fs::read(root().join(path)) {
+            if let Ok(content) = content_of(path) {
                 sources.add(path, &content);
             }
         }
@@ -245,6 +256,25 @@ mod tests {
         let cargo = ["build", "tests", "examples", "clippy", "rustdoc", "packages", "deny"];
         assert_eq!(outdated_by("crates/raft/src/lib.rs", "/// b"), cargo);
         assert_eq!(outdated_by("crates/raft/README.md", "b"), cargo);
+    }
+
+    #[test]
+    fn the_help_of_a_flag_outdates_the_page_of_flags() {
+        let path = "crates/range-node/src/flags.rs";
+        let source = files::read(path).unwrap();
+        let [old, new] = [source.clone(), source.replace("/// ", "/// b")]
+            .map(|source| File::new(path, source.as_bytes()));
+        let is_outdated = |name| {
+            let reach = SOURCES.reach(crate::gate::find(name).unwrap());
+            reach.content(&old) != reach.content(&new)
+        };
+        assert!(is_outdated("reference") && !is_outdated("sql-dumps"));
+    }
+
+    #[test]
+    fn a_page_that_the_console_embeds_is_not_its_code() {
+        let link = content_of("crates/console/manual/backup.txt").unwrap();
+        assert_eq!(link, b"../../../docs/store/backup.md");
     }
 
     #[test]

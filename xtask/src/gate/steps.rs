@@ -138,7 +138,7 @@ const fn full(families: &'static [Family], name: &'static str, run: fn() -> Resu
 pub(super) enum Reads {
     /// The code of its families, and its own parts of xtask, without comments.
     Code,
-    /// Also the manual, and the documents at the root.
+    /// Also the manual, the documents at the root, and the comments that become help.
     CodeAndManual,
     /// All that Cargo reads: the code of every package, with its comments and its README.
     Workspace,
