@@ -342,7 +342,7 @@ impl Security {
     /// Tells keys apart, and may be public; empty unless the servers rely on the key.
     pub(crate) fn key_name(&self) -> String {
         let key = self.key.as_ref().filter(|_| self.relies_on_key());
-        key.map(|key| hex(key.derive("name")[..8])).unwrap_or_default()
+        key.map(|key| hex(&key.derive("name")[..8])).unwrap_or_default()
     }
 
     /// How this agent calls servers.
