@@ -102,7 +102,8 @@ impl Client {
         Self { pool, reuse }
     }
 
-    /// Sends a request with a whole URL, and waits for the head of the answer.
+    /// Sends a request with a whole URL, and waits for the head of the answer. A user and password in
+    /// the URL are not sent: they need a header.
     pub fn send<B>(&self, request: Request<B>) -> Pending<Result<Response<Incoming>, Error>>
     where
         B: Body<Data = Bytes, Error: StdError + Send + Sync> + Send + 'static,
@@ -114,6 +115,9 @@ impl Client {
         &self,
         mut request: Request<AnyBody>,
     ) -> Pending<Result<Response<Incoming>, Error>> {
+        if let Some(url) = without_user(request.uri()) {
+            *request.uri_mut() = url;
+        }
         let (used, is_reusable) = (capture_connection(&mut request), self.reuse.after);
         let answer = self.pool.request(request);
         Box::pin(async move {
@@ -125,5 +129,31 @@ impl Client {
             }
             Ok(answer)
         })
+    }
+}
+
+/// `None` if the URL has no user. The pool writes the authority of a URL to the log, with its password.
+fn without_user(url: &Uri) -> Option<Uri> {
+    let (_, server) = url.authority()?.as_str().rsplit_once('@')?;
+    let mut parts = url.clone().into_parts();
+    parts.authority = Some(server.parse().ok()?);
+    Uri::from_parts(parts).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::Empty;
+
+    use super::*;
+
+    /// The pool passes its key, which it also logs, to the function that connects.
+    #[tokio::test]
+    async fn the_pool_gets_no_password() {
+        let client = Client::new(Reuse::NEVER, |server: Uri| async move {
+            Err::<Connection, _>(io::Error::other(server.to_string()))
+        });
+        let request = Request::get("https://user:hidden@keys.test:8443/keys");
+        let error = client.send(request.body(Empty::<Bytes>::new()).unwrap()).await.unwrap_err();
+        assert_eq!(error.to_string(), "https://keys.test:8443/");
     }
 }
