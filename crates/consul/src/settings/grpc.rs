@@ -16,13 +16,18 @@ pub(crate) struct GrpcPort {
 }
 
 impl Settings {
+    /// Whether `ports.grpc` may open. Before Consul 1.14, the settings for TLS also covered this port,
+    /// which carries private keys. So beside them, `ports.grpc_tls` must show that the user knows.
+    pub fn allows_plain_grpc(&self) -> bool {
+        let has_https = self.ports.https > Some(0) && self.has_https_certificate();
+        !(has_https || self.tls.grpc.is_some()) || self.ports.grpc_tls.is_some()
+    }
+
     /// The ports that are on. Reads and writes no file.
     pub(crate) fn grpc_ports(&self) -> Result<Vec<GrpcPort>, SettingsError> {
         let mut ports = Vec::new();
         if let Some(number @ 1..) = self.ports.grpc {
-            // Before Consul 1.14, these settings put TLS on this port, which carries private keys.
-            let has_https = self.ports.https > Some(0) && self.has_https_certificate();
-            if (has_https || self.tls.grpc.is_some()) && self.ports.grpc_tls.is_none() {
+            if !self.allows_plain_grpc() {
                 let remedy = "this port has no TLS: set it to -1 and use ports.grpc_tls, or set \
                               that to -1 to confirm plain text";
                 return Err(invalid("ports.grpc", remedy));

@@ -51,9 +51,11 @@ pub(super) fn run(
     let mut defaults = serde_json::json!({ "node_name": host_name() });
     if is_dev {
         (defaults["server"], defaults["bind_addr"]) = (true.into(), "127.0.0.1".into());
-        defaults["ports"]["grpc"] = DEV_GRPC_PORT.into();
     }
     sources.insert(0, Source::Text(defaults.to_string()));
+    if is_dev {
+        add_dev_grpc_port(&mut sources)?;
+    }
     let (mut settings, mut temporary) = (Settings::load(&sources)?, Vec::new());
     if is_dev {
         let directory = std::env::temp_dir().join(format!("quorate-consul-{:016x}", random_u64()));
@@ -97,6 +99,14 @@ pub(super) fn run(
         .inspect(|token| (*token).clone_into(&mut links.cluster_token));
     let agent = Agent { settings, sources, links, server_flags, takes_links };
     Ok(agent.run().unwrap_or_else(|status| status))
+}
+
+/// Leaves the port off where the start would refuse it: the user has not asked for it.
+fn add_dev_grpc_port(sources: &mut Vec<Source>) -> Result<(), ConsulError> {
+    if Settings::load(sources)?.allows_plain_grpc() {
+        sources.insert(0, Source::Text(format!("ports {{ grpc = {DEV_GRPC_PORT} }}")));
+    }
+    Ok(())
 }
 
 /// Whether a server founds a cluster without asking any other.
@@ -207,4 +217,16 @@ fn host_name() -> String {
     // SAFETY: the call writes at most the given number of bytes.
     unsafe { libc::gethostname(name.as_mut_ptr().cast(), name.len() - 1) };
     String::from_utf8_lossy(&name).trim_end_matches('\0').to_owned()
+}
+
+#[test]
+fn the_grpc_port_of_dev_gives_way_to_https() {
+    let https = r#"ports { https = 8501 } cert_file = "c" key_file = "k""#;
+    for (text, has_port) in [("ports { http = 8500 }", true), (https, false)] {
+        let given = [r#"bind_addr = "127.0.0.1""#, text].map(|it| Source::Text(it.to_owned()));
+        let mut sources = Vec::from(given);
+        add_dev_grpc_port(&mut sources).unwrap();
+        assert_eq!(sources.len() == 3, has_port, "{text}");
+        assert!(Settings::load(&sources).unwrap().network().is_ok(), "{text}");
+    }
 }
