@@ -74,8 +74,13 @@ impl Settings {
             return Err(invalid("default_intention_policy", "expected allow or deny"));
         }
         Salvage::check_settings(&self.config_entries, &self.datacenter)
-            .and_then(|()| self.configured_entries().entries.iter().try_for_each(check_filters))
-            .map_err(|error| invalid("config_entries", error))
+            .map_err(|error| invalid("config_entries", error))?;
+        self.configured_entries().entries.iter().try_for_each(|entry| {
+            check_filters(entry).map_err(|error| {
+                let (kind, name) = (entry.kind().name(), entry.name());
+                invalid("config_entries", format!("{error} (in {kind} {name:?})"))
+            })
+        })
     }
 }
 
@@ -90,6 +95,7 @@ mod tests {
             subsets { v1 { filter = "Service.Tags == v1" } } } }"#;
         for (text, problem) in [
             (filter, "is a list"),
+            (filter, r#"(in service-resolver "web")"#),
             ("config_entries = 1", "config_entries: expected a block"),
             (
                 r#"config_entries { bootstrap { kind = "service-default", name = "a" } }"#,
