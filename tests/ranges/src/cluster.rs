@@ -94,11 +94,6 @@ impl Cluster {
         self.database.nodes[index].client_address()
     }
 
-    /// The address of a node's health and metrics.
-    pub fn http_address(&self, index: usize) -> String {
-        self.database.nodes[index].http.clone()
-    }
-
     /// The data directory of a node.
     pub fn data_directory(&self, index: usize) -> PathBuf {
         self.database.nodes[index].data_directory()

@@ -85,7 +85,7 @@ struct Options {
     /// Runs the matrix without the planner's shortcuts
     #[arg(long)]
     no_shortcuts: bool,
-    /// A build of `quorate` for the three nodes, such as an earlier release
+    /// A build of `quorate` for the three nodes, such as the last release
     #[arg(long, value_name = "PATH")]
     program: Option<PathBuf>,
     /// Distance between seeds. With 8, all rounds are of one kind

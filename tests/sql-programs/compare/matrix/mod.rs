@@ -38,8 +38,6 @@ const ORDERS: [[Step; 3]; 4] = {
 struct Matrix {
     postgres: Stage,
     quorate: Stage,
-    /// Release 0.4.0 lacks it.
-    has_check: bool,
     /// By the names of a statement and a lock.
     meetings: BTreeMap<[&'static str; 2], bool>,
     /// PostgreSQL's outcomes, by the requests of the steps.
@@ -65,11 +63,9 @@ pub(crate) async fn check(
     let mut matrix = Matrix {
         postgres: Stage::open([&urls.postgres; 2].map(|url| &**url), POSTGRES_SETTINGS).await,
         quorate: Stage::open(urls.nodes.each_ref().map(|url| &**url), &settings).await,
-        has_check: false,
         meetings: BTreeMap::new(),
         serial: BTreeMap::new(),
     };
-    matrix.has_check = !matrix.quorate.is_release().await;
     let mut cases = parts::cases();
     cases.retain(|case| {
         let name = case.to_string();
@@ -99,9 +95,7 @@ impl Matrix {
 
     async fn play(&mut self, case: &Case) -> Option<&'static str> {
         let found = self.quorate.interleave(case).await;
-        if self.has_check
-            && let Some(damage) = self.quorate.damage().await
-        {
+        if let Some(damage) = self.quorate.damage().await {
             println!("-- {case}\n-- the check has found: {damage}\n");
             return None;
         }

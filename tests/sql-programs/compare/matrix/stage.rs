@@ -210,11 +210,6 @@ impl Stage {
         outcome
     }
 
-    /// Releases up to 0.4.0 report the version 0.1.0.
-    pub(super) async fn is_release(&mut self) -> bool {
-        self.observer.run("SELECT WHERE version() LIKE '%0.1.0%'").await != "SELECT 0"
-    }
-
     /// What `quorate.check_table` finds, unless that is nothing.
     pub(super) async fn damage(&mut self) -> Option<Reply> {
         Some(self.observer.run(CHECK).await).filter(|reply| reply != "SELECT 0")
