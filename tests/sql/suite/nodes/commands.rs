@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use tempfile::TempDir;
 use testkit::database::Node;
@@ -12,6 +11,7 @@ use testkit::process::{self, assert_ended, free_address, until};
 use testkit::proxy::Proxy;
 
 use super::{Keys as _, new_group, new_node};
+use crate::access::certificates;
 
 #[tokio::test]
 async fn a_single_node_keeps_its_data_and_guards_its_directory() {
@@ -95,17 +95,6 @@ async fn a_stop_hands_over_and_a_lost_quorum_is_reported() {
     leader.start();
     until("the quorum", async || other.log()[logged..].contains("have a quorum again")).await;
     assert!(leader.has("kept").await);
-}
-
-/// Does what `quorate cert authority` and `quorate cert member` do.
-pub(super) fn certificates() -> TempDir {
-    let (path, lifetime) = (tempfile::tempdir().unwrap(), Duration::from_hours(1));
-    let directory = quorate_certificates::Directory::new(path.path().to_owned());
-    directory.create_authorities(lifetime).unwrap();
-    directory
-        .create_member(&"n".parse().unwrap(), &["127.0.0.1".parse().unwrap()], lifetime)
-        .unwrap();
-    path
 }
 
 pub(super) fn file_flag(flag: &str, directory: &Path, name: &str) -> String {

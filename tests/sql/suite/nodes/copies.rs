@@ -8,8 +8,9 @@ use testkit::DiskImage;
 use testkit::database::Node;
 use testkit::process::{self, Ended, assert_ended, until};
 
-use super::commands::{certificates, file_flag};
+use super::commands::file_flag;
 use super::{Keys as _, new_group, new_node, put_on_all};
+use crate::access::certificates;
 
 const VOUCH: &str = "quorate copy vouch --data-dir";
 const CONFIRM: &str = "quorate copy confirm --data-dir";

@@ -7,7 +7,7 @@ use quorate_fuzz::number;
 use sql_tests::cluster::{Cluster, eventually, rows, url};
 use sql_tests::programs::{command, figure, output};
 
-use super::{is_settled, pause_ms, total};
+use super::{is_settled, pause_ms};
 
 const ROWS: usize = 60_000;
 /// Both clusters get this many, divided among their nodes.
@@ -137,5 +137,5 @@ async fn a_new_replica_writes_each_byte_at_most_twice() {
         println!("== {} MiB received, {factor:.2} bytes written for each", received >> 20);
         assert!(received > 0 && factor <= 2.0);
     }
-    assert_eq!(total(&cluster, "cluster_ranges_underreplicated").await, 0);
+    assert_eq!(cluster.total("cluster_ranges_underreplicated").await, 0);
 }

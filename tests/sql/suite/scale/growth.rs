@@ -7,7 +7,7 @@ use quorate_fuzz::number;
 use sql_tests::cluster::{Cluster, eventually, rows, url};
 use sql_tests::programs::{command, figure, output};
 
-use super::{is_settled, pause_ms, total};
+use super::{is_settled, pause_ms};
 use crate::tools::BALANCES;
 
 const PHASE_MAX: Duration = Duration::from_mins(15);
@@ -35,7 +35,7 @@ async fn three_nodes_grow_to_six_and_lose_two() {
     let mut before = None;
     for phase in [Phase::Before, Phase::Grow, Phase::Balanced, Phase::Destroy, Phase::Decommission]
     {
-        let (began, moves) = (Instant::now(), total(&cluster, "moves_total").await);
+        let (began, moves) = (Instant::now(), cluster.total("moves_total").await);
         let mut latencies = run_phase(&mut cluster, phase).await;
         committed += latencies.len();
         let p99 = percentile_ms(&mut latencies, 99);
@@ -47,10 +47,7 @@ async fn three_nodes_grow_to_six_and_lose_two() {
             p99 / *before.get_or_insert(p99)
         );
         if phase == Phase::Balanced {
-            println!(
-                "== moves after the balance: {}",
-                total(&cluster, "moves_total").await - moves
-            );
+            println!("== moves after the balance: {}", cluster.total("moves_total").await - moves);
         }
     }
     let session = &mut cluster.connect(5).await;
@@ -70,7 +67,7 @@ pub(super) async fn load(cluster: &Cluster, body: &str) -> u64 {
     }
     let scale = number("QUORATE_SCALE", 10);
     output(command(&format!("pgbench -i -s {scale} {}", url(cluster.nodes[0].port)))).await;
-    eventually("the load's cleanup", async || total(cluster, "transactions").await == 0).await;
+    eventually("the load's cleanup", async || cluster.total("transactions").await == 0).await;
     let stored = rows(session, "SELECT sum(bytes) FROM quorate.ranges").await;
     let stored_mib = stored[0].parse::<u64>().unwrap() >> 20;
     let ballast_mib = number("QUORATE_MIB", 1024).saturating_sub(stored_mib);

@@ -7,7 +7,7 @@ use quorate_fuzz::number;
 use sql_tests::cluster::{Cluster, eventually, rows};
 use sql_tests::programs::figure;
 
-use super::{pause_ms, total};
+use super::pause_ms;
 
 #[tokio::test]
 #[ignore = "takes minutes: cargo xtask sql-scale"]
@@ -71,7 +71,7 @@ async fn idle_replicas_cost_little() {
 async fn until_total(cluster: &Cluster, metric: &str, least: u64) {
     eventually(metric, async || {
         pause_ms(200).await;
-        total(cluster, metric).await >= least
+        cluster.total(metric).await >= least
     })
     .await;
 }
@@ -81,7 +81,7 @@ async fn report_rest(cluster: &mut Cluster, when: &str, empty_kib: [f64; 3]) {
     let mut transfers = None;
     eventually("the leaders to stay", async || {
         pause_ms(5000).await;
-        let now = total(cluster, "leader_transfers_total").await;
+        let now = cluster.total("leader_transfers_total").await;
         transfers.replace(now) == Some(now)
     })
     .await;

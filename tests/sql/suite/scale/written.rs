@@ -5,8 +5,6 @@ use std::time::Duration;
 use quorate_fuzz::{Random, number};
 use sql_tests::cluster::{Cluster, rows};
 
-use super::total;
-
 const NODES: usize = 3;
 const ROWS: usize = 30_000;
 const ROWS_PER_UPDATE: usize = 10;
@@ -57,8 +55,8 @@ async fn a_steady_load_writes_little() {
 
 async fn written(cluster: &Cluster) -> [u64; 3] {
     [
-        total(cluster, "written_bytes_total").await,
-        total(cluster, "written_flush_bytes_total").await,
-        total(cluster, "written_compaction_bytes_total").await,
+        cluster.total("written_bytes_total").await,
+        cluster.total("written_flush_bytes_total").await,
+        cluster.total("written_compaction_bytes_total").await,
     ]
 }

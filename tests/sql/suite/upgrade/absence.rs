@@ -45,7 +45,7 @@ async fn snapshots_splits_and_merges_work_between_releases() {
         check_replicas_agree(&cluster).await;
         set(&cluster, "range_max_bytes", "64MB").await;
         set(&cluster, "merge_delay", "1s").await;
-        eventually("a merge", async || total(&cluster, "merges_total").await > 0).await;
+        eventually("a merge", async || cluster.total("merges_total").await > 0).await;
         check_replicas_agree(&cluster).await;
     }
 }

@@ -87,19 +87,10 @@ pub(crate) async fn until_risen(node: &Node) {
     .await;
 }
 
-/// Sums up a metric of the running nodes.
-async fn total(cluster: &Cluster, name: &str) -> u64 {
-    let mut sum = 0;
-    for node in cluster.nodes.iter().filter(|node| node.process.is_some()) {
-        sum += node.metric(name).await;
-    }
-    sum
-}
-
 /// Waits for some comparisons. No node has ever found a difference, damage or a strange frame.
 async fn check_replicas_agree(cluster: &Cluster) {
-    let before = total(cluster, "replica_checks_total").await;
-    eventually("comparisons", async || total(cluster, "replica_checks_total").await > before + 2)
+    let before = cluster.total("replica_checks_total").await;
+    eventually("comparisons", async || cluster.total("replica_checks_total").await > before + 2)
         .await;
     for node in &cluster.nodes {
         for sign in ["contents", "damaged", "malformed", "cannot talk to", ", but this "] {

@@ -75,6 +75,15 @@ impl Cluster {
         }
     }
 
+    /// The sum of a metric over the running nodes.
+    pub async fn total(&self, metric: &str) -> u64 {
+        let mut sum = 0;
+        for node in self.nodes.iter().filter(|node| node.process.is_some()) {
+            sum += node.metric(metric).await;
+        }
+        sum
+    }
+
     /// A command below `quorate sql`.
     pub fn command(&self, arguments: &[&str]) -> Command {
         self.program.command(arguments)
