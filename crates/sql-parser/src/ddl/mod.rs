@@ -274,7 +274,7 @@ pub(crate) fn dotted_name(tokens: &mut Tokens<'_>) -> Result<Vec<String>> {
 }
 
 /// A string, a number or a word.
-fn value(tokens: &mut Tokens<'_>) -> Result<String> {
+pub(crate) fn value(tokens: &mut Tokens<'_>) -> Result<String> {
     match tokens.eat_string() {
         Some(text) => Ok(text),
         None if tokens.peek_number() => tokens.number(),

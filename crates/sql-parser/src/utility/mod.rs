@@ -13,7 +13,7 @@ pub use setting::{Assignment, Set, SetConstraints};
 pub use transaction::{Chain, Control};
 
 use crate::ast::Call;
-use crate::ddl::Ddl;
+use crate::ddl::{Ddl, value};
 use crate::{Expr, Query, Sourced, Statement, Tokens, TypeName};
 
 /// A statement of this grammar. Where a name is optional, `None` means ALL.
@@ -218,20 +218,11 @@ fn option(tokens: &mut Tokens<'_>) -> Result<CommandOption> {
     let (position, name) = (tokens.position(), tokens.label()?);
     let argument = match tokens.symbol(0) {
         "," | ")" => Argument::Absent,
-        "(" => Argument::Columns(tokens.parenthesized_list(constant)?),
+        "(" => Argument::Columns(tokens.parenthesized_list(value)?),
         _ if tokens.eat("*") => Argument::AllColumns,
-        _ => Argument::Text(constant(tokens)?),
+        _ => Argument::Text(value(tokens)?),
     };
     Ok(CommandOption { name, argument, position })
-}
-
-/// A word, a string or a number.
-fn constant(tokens: &mut Tokens<'_>) -> Result<String> {
-    match tokens.eat_string() {
-        Some(text) => Ok(text),
-        None if tokens.peek_number() => tokens.number(),
-        None => tokens.label(),
-    }
 }
 
 type Rule<'a, T> = fn(&mut Tokens<'a>) -> Result<T>;

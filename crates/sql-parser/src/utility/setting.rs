@@ -2,7 +2,8 @@
 
 use quorate_sql_types::{Result, SqlError, quote_identifier, quote_literal};
 
-use super::{Utility, constant, transaction};
+use super::{Utility, transaction};
+use crate::ddl::value;
 use crate::{QualifiedName, Tokens};
 
 /// Changes when constraints are checked.
@@ -65,7 +66,7 @@ pub(super) fn set(tokens: &mut Tokens<'_>) -> Result<Utility> {
             return Ok(Utility::SetFromCurrent { local_command, name });
         }
         tokens.expect_any(&["=", "to"])?;
-        let values = if tokens.eat("default") { Vec::new() } else { tokens.list(constant)? };
+        let values = if tokens.eat("default") { Vec::new() } else { tokens.list(value)? };
         vec![Assignment { name, values }]
     } else if tokens.eat("constraints") {
         let names =
@@ -75,7 +76,7 @@ pub(super) fn set(tokens: &mut Tokens<'_>) -> Result<Utility> {
     } else if tokens.eat("transaction") {
         local_command = Some("SET TRANSACTION");
         if tokens.eat("snapshot") {
-            vec![Assignment { name: Assignment::SNAPSHOT.into(), values: vec![constant(tokens)?] }]
+            vec![Assignment { name: Assignment::SNAPSHOT.into(), values: vec![value(tokens)?] }]
         } else {
             transaction::modes(tokens, "transaction")?
         }
@@ -106,7 +107,7 @@ fn standard_form(tokens: &mut Tokens<'_>) -> Result<Assignment> {
         }
         vec![format!("INTERVAL {}", quote_literal(&text))]
     } else {
-        vec![constant(tokens)?]
+        vec![value(tokens)?]
     };
     Ok(Assignment { name, values })
 }
