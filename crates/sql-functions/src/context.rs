@@ -8,10 +8,14 @@ use crate::{CatalogFunction, SeededRandom};
 /// suffices for immutable functions.
 pub trait FunctionContext: FormatContext {
     /// Something that the session knows about itself.
-    fn fact(&mut self, fact: Fact) -> Result<Value>;
+    fn fact(&mut self, _fact: Fact) -> Result<Value> {
+        Err(no_session())
+    }
 
     /// 64 unpredictable bits. UUIDs are made of these.
-    fn random(&mut self) -> Result<u64>;
+    fn random(&mut self) -> Result<u64> {
+        Err(no_session())
+    }
 
     /// Where the session keeps the generator of `setseed`.
     fn seeded_random(&mut self) -> Result<&mut Option<SeededRandom>> {
@@ -29,14 +33,19 @@ pub trait FunctionContext: FormatContext {
     }
 
     /// What SHOW prints; 42704 if there is no such setting.
-    fn setting(&mut self, name: &str) -> Result<String>;
+    fn setting(&mut self, _name: &str) -> Result<String> {
+        Err(no_session())
+    }
 
     /// SET, or RESET if there is no value.
-    fn set_setting(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()>;
+    fn set_setting(&mut self, _name: &str, _value: Option<&str>, _: SettingScope) -> Result<()> {
+        Err(no_session())
+    }
 
     /// Runs a function that reads the catalog. A set of rows is returned as an array.
-    fn catalog_function(&mut self, function: CatalogFunction, arguments: &[Value])
-    -> Result<Value>;
+    fn catalog_function(&mut self, _: CatalogFunction, _arguments: &[Value]) -> Result<Value> {
+        Err(no_session())
+    }
 
     /// Runs a function of LISTEN and NOTIFY. A set of rows is returned as an array.
     fn channel_function(
@@ -107,24 +116,4 @@ pub(crate) fn no_session() -> SqlError {
     SqlError::unsupported("calling this function outside a session")
 }
 
-impl FunctionContext for FormatSettings {
-    fn fact(&mut self, _: Fact) -> Result<Value> {
-        Err(no_session())
-    }
-
-    fn random(&mut self) -> Result<u64> {
-        Err(no_session())
-    }
-
-    fn setting(&mut self, _: &str) -> Result<String> {
-        Err(no_session())
-    }
-
-    fn set_setting(&mut self, _: &str, _: Option<&str>, _: SettingScope) -> Result<()> {
-        Err(no_session())
-    }
-
-    fn catalog_function(&mut self, _: CatalogFunction, _: &[Value]) -> Result<Value> {
-        Err(no_session())
-    }
-}
+impl FunctionContext for FormatSettings {}

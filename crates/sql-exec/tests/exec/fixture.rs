@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use quorate_sql_bind::{Parameters, Scope, plan};
 use quorate_sql_exec::{Context, Execution, Host, RowStream, SequenceValues, load_program};
-use quorate_sql_functions::{
-    CatalogFunction, Fact, FunctionContext, SessionFunction, SettingScope,
-};
+use quorate_sql_functions::{FunctionContext, SessionFunction};
 use quorate_sql_plan::tree::Node;
 use quorate_sql_resources::{Account, Budget, FilesInMemory, Share};
 use quorate_sql_schema::*;
@@ -296,26 +294,6 @@ impl FunctionContext for Session {
     fn random(&mut self) -> Result<u64> {
         self.randoms_drawn += 1;
         Ok(self.randoms_drawn)
-    }
-
-    fn fact(&mut self, fact: Fact) -> Result<Value> {
-        self.settings.fact(fact)
-    }
-
-    fn setting(&mut self, name: &str) -> Result<String> {
-        self.settings.setting(name)
-    }
-
-    fn set_setting(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()> {
-        self.settings.set_setting(name, value, scope)
-    }
-
-    fn catalog_function(
-        &mut self,
-        function: CatalogFunction,
-        arguments: &[Value],
-    ) -> Result<Value> {
-        self.settings.catalog_function(function, arguments)
     }
 }
 

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use quorate_sql_bind::{Purpose, Scope, WholeRow, compile_expression, describe_expression};
 use quorate_sql_catalog::Viewer;
 use quorate_sql_feed::Side;
-use quorate_sql_functions::{
-    CatalogFunction, Fact, Function, FunctionContext, SettingScope, resolve_function,
-};
+use quorate_sql_functions::{CatalogFunction, Function, FunctionContext, resolve_function};
 use quorate_sql_parser::{Sourced, ast};
 use quorate_sql_plan::expr::{Evaluator, Expr};
 use quorate_sql_schema::{Catalog, Column, Row, SearchPath, Table};
@@ -221,22 +219,6 @@ impl FormatContext for Style {
 
 /// A filter is immutable, so it needs no session.
 impl FunctionContext for Style {
-    fn fact(&mut self, fact: Fact) -> Result<Value> {
-        self.format.fact(fact)
-    }
-
-    fn random(&mut self) -> Result<u64> {
-        self.format.random()
-    }
-
-    fn setting(&mut self, name: &str) -> Result<String> {
-        self.format.setting(name)
-    }
-
-    fn set_setting(&mut self, name: &str, value: Option<&str>, scope: SettingScope) -> Result<()> {
-        self.format.set_setting(name, value, scope)
-    }
-
     fn catalog_function(
         &mut self,
         function: CatalogFunction,
