@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use lexopt::{Arg, Parser, ValueExt};
-use quorate_simulator::{BoundsError, Checker, Exploration, Scope};
+use quorate_simulator::{Bounds, BoundsError, Checker, Exploration, explore};
 use thiserror::Error;
 
 use crate::say;
@@ -39,7 +39,7 @@ Exit status: 0 no violation, or the expected one; 1 otherwise; 2 invalid command
 
 #[derive(Debug, Default)]
 pub(crate) struct Arguments {
-    scope: Scope,
+    bounds: Bounds,
     expect: Option<Checker>,
     progress: bool,
 }
@@ -58,7 +58,7 @@ pub(crate) enum ArgumentError {
 /// Parses the rest of the command line. Returns `None` for a request for help.
 pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentError> {
     let (mut arguments, mut help) = (Arguments::default(), false);
-    let bounds = &mut arguments.scope.bounds;
+    let bounds = &mut arguments.bounds;
     while let Some(argument) = parser.next()? {
         match argument {
             Arg::Long("voters") => bounds.voters = parser.value()?.parse()?,
@@ -67,7 +67,7 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
             Arg::Long("crashes") => bounds.crashes = parser.value()?.parse()?,
             Arg::Long("crash-only") => bounds.crash_only = Some(parser.value()?.parse()?),
             Arg::Long("change") => bounds.changes.push(parser.value()?.string()?.parse()?),
-            Arg::Long("copies") => arguments.scope.copies = parser.value()?.parse()?,
+            Arg::Long("copies") => bounds.copies = parser.value()?.parse()?,
             Arg::Long("transfers") => bounds.transfers = parser.value()?.parse()?,
             Arg::Long("fast-disks") => bounds.slow_disks = false,
             Arg::Long("single-entries") => bounds.single_entries = true,
@@ -90,13 +90,13 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
 }
 
 /// Explores the states, and returns whether the result is as expected.
-pub(crate) fn run(Arguments { scope, expect, progress }: Arguments) -> bool {
+pub(crate) fn run(Arguments { bounds, expect, progress }: Arguments) -> bool {
     // Failed assertions are reported as violations, with the steps that led to them.
     std::panic::set_hook(Box::new(|_| {}));
     #[expect(clippy::disallowed_methods, reason = "measures real time")]
     let started = Instant::now();
     let seconds = || started.elapsed().as_secs_f64();
-    let exploration = scope.explore(&mut |so_far| {
+    let exploration = explore(bounds, &mut |so_far| {
         if progress {
             say(format_args!(
                 "{} steps away: {} states, {} of them expanded, {} members, {:.0} s\n",
@@ -145,8 +145,8 @@ mod tests {
     #[test]
     fn bounds_are_read() {
         let arguments = parsed("--voters 4 --change +5 --change -1 --expect fault").unwrap();
-        assert_eq!(arguments.scope.bounds.voters, 4);
-        assert_eq!(arguments.scope.bounds.changes.len(), 2);
+        assert_eq!(arguments.bounds.voters, 4);
+        assert_eq!(arguments.bounds.changes.len(), 2);
         assert_eq!(arguments.expect, Some(Checker::Fault));
     }
 

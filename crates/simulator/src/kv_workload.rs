@@ -28,12 +28,11 @@ use crate::counters::{Counter, Counters};
 use crate::focus::Focus;
 use crate::options::{FaultKind, Options};
 use crate::workload::{
-    BesideAction, BesideEvent, BoxedReading, Home, Losses, Moment, Opened, Request, Workload,
+    BesideAction, BesideEvent, BoxedReading, Home, Moment, Opened, Request, Workload,
 };
 
 use access::Access;
 use lease_ledger::LeaseLedger;
-pub use lease_ledger::LeaseTally;
 use leasing::Leasing;
 use machine::RangeReading;
 pub(crate) use machine::open_database;
@@ -41,7 +40,6 @@ pub use machine::{KvHooks, KvMachine};
 pub use model::KvModel;
 pub use operation::{KvAnswer, KvOperation};
 use quota::QuotaTask;
-pub use watching::WatchTally;
 use watching::{Watchers, Watching};
 
 /// The number of keys: few, so that operations conflict.
@@ -151,20 +149,6 @@ impl KvWorkload {
     pub fn focused(mut self, focus: Option<Focus>) -> Self {
         self.focus = focus;
         self
-    }
-
-    /// Returns a function that counts events of leases during and after the run.
-    pub fn lease_tally(&self) -> impl Fn() -> LeaseTally + use<> {
-        let leases = self.leases.clone();
-        let tally = |leases: &Arc<Mutex<LeaseLedger>>| (&lock(leases).counters).into();
-        move || leases.as_ref().map(tally).unwrap_or_default()
-    }
-
-    /// Returns a function that counts events of watches during and after the run.
-    pub fn watch_tally(&self) -> impl Fn() -> WatchTally + use<> {
-        let watchers = self.watchers.clone();
-        let tally = |watchers: &Arc<Mutex<Watchers>>| (&lock(watchers).counters).into();
-        move || watchers.as_ref().map(tally).unwrap_or_default()
     }
 
     fn value(&mut self, padding: u64) -> Vec<u8> {
@@ -373,10 +357,6 @@ impl Workload for KvWorkload {
         }
     }
 
-    fn open(&self, home: &Home<'_>) -> Result<Opened<KvMachine>, MachineError> {
-        self.open_mending(home, Losses::default())
-    }
-
     fn scrub(&self, machine: &KvMachine) -> Result<(), MachineError> {
         machine::scrub(machine)
     }
@@ -385,12 +365,8 @@ impl Workload for KvWorkload {
         machine::readable_revisions(machine)
     }
 
-    fn open_mending(
-        &self,
-        home: &Home<'_>,
-        losses: Losses,
-    ) -> Result<Opened<KvMachine>, MachineError> {
-        let mut opened = open_database::<KvHooks>(home, losses)?;
+    fn open(&self, home: &Home<'_>) -> Result<Opened<KvMachine>, MachineError> {
+        let mut opened = open_database::<KvHooks>(home)?;
         let (hooks, kv) = opened.machine.hooks_and_kv();
         hooks.slice_keys = home.storage.slice_records;
         hooks.watching =
@@ -591,6 +567,7 @@ mod tests {
 
     use super::*;
     use crate::options::Length;
+    use crate::workload::Losses;
 
     fn read(workload: &KvWorkload, machine: &mut KvMachine, operation: &KvOperation) -> KvAnswer {
         match workload.begin_read(machine, operation) {
@@ -629,8 +606,7 @@ mod tests {
             cluster: 1,
             member: NodeId(1),
             recovered: &Recovered { snapshot, ..Recovered::default() },
-            log_base: &SnapshotMeta::default(),
-            log_last: LogIndex(0),
+            losses: Losses::default(),
             log: &|index| (index == LogIndex(0)).then_some(Term(0)),
             storage: &options.storage,
             options: &options,

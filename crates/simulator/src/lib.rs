@@ -72,13 +72,11 @@ mod workload;
 
 pub use copies::{CopyRule, run_copies_seed};
 pub use counters::{Counter, CounterKind, Counters};
-pub use explore::{Bounds, BoundsError, Change, Exploration, MEMBERS_MAX, Scope, Start, explore};
+pub use explore::{Bounds, BoundsError, Change, Exploration, MEMBERS_MAX, Start, explore};
 pub use focus::Focus;
 pub use founding::run_founding_seed;
 pub use in_memory::{Answer, Answering, Asked, Commands, InMemory};
-pub use kv_workload::{
-    KvAnswer, KvHooks, KvMachine, KvModel, KvOperation, KvWorkload, LeaseTally, WatchTally,
-};
+pub use kv_workload::{KvAnswer, KvHooks, KvMachine, KvModel, KvOperation, KvWorkload};
 pub use options::{
     ClientOptions, FaultKind, FaultOptions, HostOptions, Length, NetworkOptions, Options,
     StorageOptions,

@@ -17,7 +17,7 @@ pub use model::RegistryModel;
 
 use crate::Rng;
 use crate::kv_workload::open_database;
-use crate::workload::{BesideAction, BesideEvent, Home, Losses, Moment, Opened, Request, Workload};
+use crate::workload::{BesideAction, BesideEvent, Home, Moment, Opened, Request, Workload};
 
 const KEYS: [&str; 4] = ["a/1", "a/2", "a", "b"];
 const NODE: &str = "n";
@@ -114,15 +114,7 @@ impl Workload for RegistryWorkload {
     }
 
     fn open(&self, home: &Home<'_>) -> Result<Opened<Self::Machine>, MachineError> {
-        self.open_mending(home, Losses::default())
-    }
-
-    fn open_mending(
-        &self,
-        home: &Home<'_>,
-        losses: Losses,
-    ) -> Result<Opened<Self::Machine>, MachineError> {
-        let mut opened = open_database::<RegistryHooks>(home, losses)?;
+        let mut opened = open_database::<RegistryHooks>(home)?;
         self.ledger.borrow_mut().drift_permille_max = home.options.host.drift_permille_max;
         opened.machine.hooks_and_kv().0.ledger = Rc::clone(&self.ledger);
         Ok(opened)

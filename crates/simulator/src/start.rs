@@ -161,13 +161,12 @@ impl<W: Workload> Simulation<W> {
             cluster: CLUSTER,
             member,
             recovered,
-            log_base: &recovered.snapshot,
-            log_last: recovered.last,
+            losses,
             log: &|index| term_in(recovered, index),
             storage,
             options: &self.options,
         };
-        self.workload.open_mending(&home, losses).map_err(|error| {
+        self.workload.open(&home).map_err(|error| {
             let evidence = format!("{member} could not open its store: {error}");
             Violation::new(Checker::StorePosition, evidence)
         })

@@ -41,8 +41,7 @@ pub trait Workload {
     }
 
     /// Whether the stored state contains the configuration with all attributes of members. If so,
-    /// leaders record them. State machines for real use need this; the default suits older
-    /// workloads.
+    /// leaders record them. State machines for real use need this.
     fn keeps_attributes(&self) -> bool {
         !self.keeps_state()
     }
@@ -52,23 +51,13 @@ pub trait Workload {
 
     /// Opens the machine of a member that starts: an empty one, or the stored state.
     ///
+    /// The disk of a machine with a [mender](StateMachine::mender) may be damaged. If the machine
+    /// drops a damaged state to apply the log again, [`Opened::reached`] must have
+    /// [`Counter::DisksRepaired`].
+    ///
     /// # Errors
     /// The stored state cannot be used. This is always a violation.
     fn open(&self, home: &Home<'_>) -> Result<Opened<Self::Machine>, MachineError<Self>>;
-
-    /// Opens a machine that has a [mender](StateMachine::mender), whose disk may be damaged. The
-    /// simulator calls this for every start. If the machine drops a damaged state to apply the log
-    /// again, [`Opened::reached`] must have [`Counter::DisksRepaired`].
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
-    fn open_mending(
-        &self,
-        home: &Home<'_>,
-        losses: Losses,
-    ) -> Result<Opened<Self::Machine>, MachineError<Self>> {
-        self.open(home)
-    }
 
     /// Reads the whole durable state of a machine with a mender.
     ///
@@ -291,10 +280,8 @@ pub struct Home<'a> {
     pub member: NodeId,
     /// Everything that the member found in its log.
     pub recovered: &'a Recovered,
-    /// Where the log begins. The stored state contains at least this entry.
-    pub log_base: &'a SnapshotMeta,
-    /// The last entry in the log.
-    pub log_last: LogIndex,
+    /// What the member knows of damage.
+    pub losses: Losses,
     /// Returns the term of an entry in the log, or of the entry before the first one.
     pub log: &'a dyn Fn(LogIndex) -> Option<Term>,
     /// The storage limits of this seed.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use quorate_raft::LogIndex;
 use quorate_simulator::{
-    Checker, Counter, Focus, Home, Length, Losses, Opened, Options, Request, Rng, TraceMode,
-    Workload, run_seed_of,
+    Checker, Counter, Focus, Home, Length, Opened, Options, Request, Rng, TraceMode, Workload,
+    run_seed_of,
 };
 use thiserror::Error;
 
@@ -224,17 +224,9 @@ where
     }
 
     fn open(&self, home: &Home<'_>) -> Result<Opened<Replicated<M>>, MachineError> {
-        self.open_mending(home, Losses::default())
-    }
-
-    fn open_mending(
-        &self,
-        home: &Home<'_>,
-        losses: Losses,
-    ) -> Result<Opened<Replicated<M>>, MachineError> {
         let (disk, directory) = (Arc::clone(&home.disk), home.directory.to_owned());
         let place = Place { disk, directory, cluster: home.cluster };
-        let loaded = place.load(Arc::new(M::default), home.recovered, losses.lost_through)?;
+        let loaded = place.load(Arc::new(M::default), home.recovered, home.losses.lost_through)?;
         let replays = loaded.damage.is_some() && !loaded.snapshots.is_lost();
         let reached = Vec::from_iter(replays.then_some(Counter::DisksRepaired));
         // The seed decides when to take snapshots.

@@ -10,7 +10,7 @@ use super::history::{self, History};
 use super::index::{Distinct, Index};
 use super::member::{Member, What, id, place};
 use super::network::Network;
-use super::options::{Bounds, MEMBERS_MAX, Scope};
+use super::options::{Bounds, MEMBERS_MAX};
 use crate::checkers::Verdict;
 use crate::violation::Violation;
 
@@ -58,7 +58,6 @@ struct Transition {
 #[derive(Debug)]
 pub(crate) struct Graph {
     pub(crate) bounds: Bounds,
-    copies_max: u8,
     pub(crate) network: Network,
     /// The number of members.
     pub(crate) group: usize,
@@ -73,11 +72,10 @@ pub(crate) struct Graph {
 
 impl Graph {
     /// Returns the graph with its first state.
-    pub(crate) fn new(Scope { bounds, copies }: Scope) -> (Self, World) {
+    pub(crate) fn new(bounds: Bounds) -> (Self, World) {
         let group = bounds.members();
         let mut graph = Self {
             bounds,
-            copies_max: copies,
             network: Network::new(),
             group,
             members: Distinct::new(),
@@ -158,7 +156,7 @@ impl Graph {
                 add(leads && is_allowed, What::Transfer(to));
             }
         }
-        if self.copies_max > 0 {
+        if self.bounds.copies > 0 {
             self.add_actions_of_copies(world, actions);
         }
         for &number in &world.messages {
@@ -182,7 +180,7 @@ impl Graph {
             // No rule can save what a whole quorum has forgotten.
             let loses_quorum = |facts: &Facts| facts.is_quorum(doubtful | 1 << place);
             match copies.image {
-                None if world.situation.copies < self.copies_max => add(What::Copy),
+                None if world.situation.copies < self.bounds.copies => add(What::Copy),
                 Some(_) if !self.group_facts(world).any(loses_quorum) => add(What::Restore),
                 _ => {}
             }

@@ -58,6 +58,8 @@ pub struct Bounds {
     pub crash_only: Option<u64>,
     /// Changes of the members, requested in any order.
     pub changes: Vec<Change>,
+    /// Copies of disks in total. A member may later start from its copy.
+    pub copies: u8,
     /// Leadership transfers in total.
     pub transfers: u8,
     /// Whether other events may happen before a write is durable.
@@ -74,22 +76,6 @@ pub struct Bounds {
     pub depth_max: u32,
 }
 
-/// Everything that an exploration tries. Unlike [`Bounds`], it can get further fields.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Scope {
-    /// The group, and its ordinary events.
-    pub bounds: Bounds,
-    /// Copies of disks in total. A member may later start from its copy.
-    pub copies: u8,
-}
-
-impl From<Bounds> for Scope {
-    fn from(bounds: Bounds) -> Self {
-        Self { bounds, copies: 0 }
-    }
-}
-
 impl Default for Bounds {
     fn default() -> Self {
         Self {
@@ -99,6 +85,7 @@ impl Default for Bounds {
             crashes: 1,
             crash_only: None,
             changes: Vec::new(),
+            copies: 0,
             transfers: 0,
             slow_disks: true,
             single_entries: false,

@@ -3,7 +3,7 @@
 use super::describe::described;
 use super::graph::{Action, Graph, World};
 use super::member::What;
-use super::options::{Bounds, Scope, Start};
+use super::options::{Bounds, Start};
 use super::store::Store;
 use super::symmetry::Symmetry;
 use crate::violation::Violation;
@@ -50,31 +50,24 @@ type Broken = (Violation, u32);
 
 /// Explores all states within the bounds. Calls `progress` at each greater distance.
 pub fn explore(bounds: Bounds, progress: &mut dyn FnMut(&Exploration)) -> Exploration {
-    Scope::from(bounds).explore(progress)
-}
-
-impl Scope {
-    /// Explores all states in this scope. Calls `progress` at each greater distance.
-    pub fn explore(self, progress: &mut dyn FnMut(&Exploration)) -> Exploration {
-        let (mut graph, mut start) = Graph::new(self);
-        if graph.bounds.start == Start::Led {
-            elect_first(&mut graph, &mut start);
-        }
-        let mut symmetry = Symmetry::new(&graph.bounds.alike());
-        let first = start.clone();
-        symmetry.settle(&mut graph, &mut start);
-        let mut search = Search {
-            graph,
-            start: first,
-            store: Store::new(),
-            symmetry,
-            report: Exploration::default(),
-            progress,
-        };
-        search.store.keep(&start, None);
-        let broken = search.run();
-        search.conclude(broken)
+    let (mut graph, mut start) = Graph::new(bounds);
+    if graph.bounds.start == Start::Led {
+        elect_first(&mut graph, &mut start);
     }
+    let mut symmetry = Symmetry::new(&graph.bounds.alike());
+    let first = start.clone();
+    symmetry.settle(&mut graph, &mut start);
+    let mut search = Search {
+        graph,
+        start: first,
+        store: Store::new(),
+        symmetry,
+        report: Exploration::default(),
+        progress,
+    };
+    search.store.keep(&start, None);
+    let broken = search.run();
+    search.conclude(broken)
 }
 
 /// Elects member 1, and replicates its first entry to all voters. The remaining messages are lost.

@@ -123,7 +123,7 @@ mod tests {
     use crate::Rng;
     use crate::explore::graph::Action;
     use crate::explore::member::{What, place};
-    use crate::explore::options::{Bounds, Scope};
+    use crate::explore::options::Bounds;
 
     #[test]
     fn every_order_once_and_the_given_one_first() {
@@ -136,10 +136,10 @@ mod tests {
     /// Every step of a long walk, taken with other names, leads to the same state with other names.
     #[test]
     fn the_core_does_not_depend_on_names() {
-        let bounds = Bounds { terms: 7, commands: 9, crashes: 9, ..Bounds::default() };
+        let bounds = Bounds { terms: 7, commands: 9, crashes: 9, copies: 3, ..Bounds::default() };
         let mut symmetry = Symmetry::new(&bounds.alike());
         assert_eq!(symmetry.renamings.len(), 6);
-        let (mut graph, start) = Graph::new(Scope { bounds, copies: 3 });
+        let (mut graph, start) = Graph::new(bounds);
         let mut rng = Rng::new(7);
         let (mut actions, mut after, mut mirrored) =
             (Vec::new(), World::default(), World::default());

@@ -21,48 +21,6 @@ use crate::counters::{Counter, Counters};
 use crate::options::Options;
 use crate::workload::Moment;
 
-/// Counts events of leases, to detect runs without them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LeaseTally {
-    /// Granted leases.
-    pub granted: u64,
-    /// Answers with a remaining time.
-    pub promised: u64,
-    /// Answers of leaders that other members forwarded.
-    pub forwarded: u64,
-    /// Answers to requests of a member's previous life.
-    pub of_other_lives: u64,
-    /// Expired leases.
-    pub expired: u64,
-    /// How often a new leader began to measure leases.
-    pub counted: u64,
-    /// Expiries in entries of a later term than their proposal.
-    pub of_other_terms: u64,
-    /// Renewals that waited for the outcome of an expiry.
-    pub waited: u64,
-    /// Answers that a lease does not exist.
-    pub not_found: u64,
-    /// Leases that outlived a change of the leader.
-    pub outlived: u64,
-}
-
-impl From<&Counters> for LeaseTally {
-    fn from(counters: &Counters) -> Self {
-        Self {
-            granted: counters.value(Counter::LeasesGranted),
-            promised: counters.value(Counter::LeasesPromised),
-            forwarded: counters.value(Counter::LeasesForwarded),
-            of_other_lives: counters.value(Counter::AnswersOfOtherLives),
-            expired: counters.value(Counter::LeasesExpired),
-            counted: counters.value(Counter::LeasesCounted),
-            of_other_terms: counters.value(Counter::ExpiriesOfOthers),
-            waited: counters.value(Counter::RenewalsWaited),
-            not_found: counters.value(Counter::LeasesMissed),
-            outlived: counters.value(Counter::LeasesOutlived),
-        }
-    }
-}
-
 /// The ledger of a run, shared by its members.
 #[derive(Debug, Default)]
 pub(super) struct LeaseLedger {

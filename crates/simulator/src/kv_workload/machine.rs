@@ -18,7 +18,7 @@ use super::watching::Watching;
 use super::{KvAnswer, KvWorkload};
 use crate::counters::Counter;
 use crate::options::StorageOptions;
-use crate::workload::{AfterInstall, Home, Losses, Opened, Reading};
+use crate::workload::{AfterInstall, Home, Opened, Reading};
 
 /// The state machine of the key-value store.
 pub type KvMachine = Database<KvHooks>;
@@ -72,14 +72,13 @@ impl Hooks for KvHooks {
 /// Opens the database with the limits of the seed.
 pub(crate) fn open_database<H: Hooks>(
     home: &Home<'_>,
-    losses: Losses,
 ) -> Result<Opened<Database<H>>, MachineError> {
     let identity = Identity { cluster: home.cluster, member: home.member.0 };
     let mut reached = reached(home);
     let (disk, config) = (Arc::clone(&home.disk), config(home.storage));
     let mut start = MendingStart::default();
-    start.lost_through = losses.lost_through.0;
-    start.trust = if losses.is_state_damaged { Trust::Damaged } else { Trust::Full };
+    start.lost_through = home.losses.lost_through.0;
+    start.trust = if home.losses.is_state_damaged { Trust::Damaged } else { Trust::Full };
     let opened =
         Database::<H>::open_mending(disk, home.directory, identity, home.recovered, start, config)?;
     reached.extend(opened.replayed_after.map(|_| Counter::DisksRepaired));

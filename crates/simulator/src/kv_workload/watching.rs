@@ -26,36 +26,6 @@ use crate::counters::{Counter, Counters};
 /// The number of streams at each member.
 const STREAMS: u64 = 2;
 
-/// Counts events of watches, to detect runs without them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct WatchTally {
-    /// Changes delivered to clients.
-    pub told: u64,
-    /// Watches resumed after the death of a member.
-    pub resumed: u64,
-    /// Watches that ended because their next change was compacted.
-    pub compacted: u64,
-    /// Progress reports.
-    pub progress: u64,
-    /// Reads from disk.
-    pub cold: u64,
-    /// Snapshots installed at members with watches.
-    pub installed: u64,
-}
-
-impl From<&Counters> for WatchTally {
-    fn from(counters: &Counters) -> Self {
-        Self {
-            told: counters.value(Counter::WatchersTold),
-            resumed: counters.value(Counter::WatchersResumed),
-            compacted: counters.value(Counter::WatchersCompacted),
-            progress: counters.value(Counter::WatchersProgress),
-            cold: counters.value(Counter::WatchersCold),
-            installed: counters.value(Counter::WatchersInstalled),
-        }
-    }
-}
-
 /// The clients of a run, shared by its members.
 #[derive(Debug)]
 pub(super) struct Watchers {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_simulator::{
-    Bounds, Checker, CopyRule, Length, Scope, Start, TAIL_LINES, TraceMode, run_copies_seed,
+    Bounds, Checker, CopyRule, Length, Start, TAIL_LINES, TraceMode, explore, run_copies_seed,
 };
 
 #[test]
@@ -63,9 +63,7 @@ fn a_copy_is_safe_in_every_order_of_an_election_a_write_and_a_removal() {
     let led = Bounds { start: Start::Led, ..empty.clone() };
     let changes = vec!["-3".parse().expect("a change")];
     for bounds in [empty, Bounds { commands: 1, ..led.clone() }, Bounds { changes, ..led }] {
-        let mut scope = Scope::from(bounds);
-        scope.copies = 1;
-        let exploration = scope.explore(&mut |_| {});
+        let exploration = explore(Bounds { copies: 1, ..bounds }, &mut |_| {});
         assert_eq!((exploration.violation, exploration.complete), (None, true));
     }
 }

@@ -1,22 +1,29 @@
-use quorate_simulator::{KvWorkload, LeaseTally, Length, TraceMode, run_seed_of};
+use quorate_simulator::{Counter, Counters, KvWorkload, Length, TraceMode, run_seed_of};
 
 /// Clients grant and renew leases and let them expire, while leaders change and messages are lost.
 /// More seeds: `quorate-simulate --leases`.
 #[test]
 #[ignore = "slow"]
 fn leases_last_as_promised_under_all_leaders() {
-    let mut sums = [0; 8];
+    let mut sums = Counters::default();
     for seed in [1, 4, 5] {
         let workload = KvWorkload::default().with_leases();
-        let tally = workload.lease_tally();
         let report = run_seed_of(seed, Length::default(), TraceMode::Off, workload);
         assert_eq!(report.violation, None, "seed {seed}");
-        let LeaseTally { granted, promised, forwarded, expired, .. } = tally();
-        let LeaseTally { counted, waited, not_found, outlived, .. } = tally();
-        let reached = [granted, promised, forwarded, expired, counted, waited, not_found, outlived];
-        sums.iter_mut().zip(reached).for_each(|(sum, count)| *sum += count);
+        sums.merge(&report.counters);
     }
-    assert!(sums.iter().all(|&sum| sum > 0), "not everything was reached: {sums:?}");
+    for counter in [
+        Counter::LeasesGranted,
+        Counter::LeasesPromised,
+        Counter::LeasesForwarded,
+        Counter::LeasesExpired,
+        Counter::LeasesCounted,
+        Counter::RenewalsWaited,
+        Counter::LeasesMissed,
+        Counter::LeasesOutlived,
+    ] {
+        assert!(sums.value(counter) > 0, "not reached: {}", counter.name());
+    }
 }
 
 /// Requests of a leader arrive so late that another member leads. Answers arrive after their
@@ -25,10 +32,10 @@ fn leases_last_as_promised_under_all_leaders() {
 #[ignore = "slow"]
 fn late_requests_and_answers_after_a_restart_are_harmless() {
     let workload = KvWorkload::default().with_leases();
-    let tally = workload.lease_tally();
     let report = run_seed_of(23, Length::default(), TraceMode::Off, workload);
     assert_eq!(report.violation, None);
-    let LeaseTally { of_other_terms, of_other_lives, .. } = tally();
+    let of_other_terms = report.counters.value(Counter::ExpiriesOfOthers);
+    let of_other_lives = report.counters.value(Counter::AnswersOfOtherLives);
     assert!(of_other_terms > 0 && of_other_lives > 0, "{of_other_terms}, {of_other_lives}");
 }
 

@@ -1,21 +1,27 @@
-use quorate_simulator::{KvWorkload, Length, TraceMode, WatchTally, run_seed_of};
+use quorate_simulator::{Counter, Counters, KvWorkload, Length, TraceMode, run_seed_of};
 
 /// Clients watch while members crash, lag, compact and receive snapshots. More seeds:
 /// `quorate-simulate --watch`.
 #[test]
 #[ignore = "slow"]
 fn watchers_receive_every_change_despite_faults() {
-    let mut sums = [0; 6];
+    let mut sums = Counters::default();
     for seed in [17, 20] {
         let workload = KvWorkload::watched(seed);
-        let tally = workload.watch_tally();
         let report = run_seed_of(seed, Length::default(), TraceMode::Off, workload);
         assert_eq!(report.violation, None, "seed {seed}");
-        let WatchTally { told, resumed, compacted, progress, cold, installed } = tally();
-        let reached = [told, resumed, compacted, progress, cold, installed];
-        sums.iter_mut().zip(reached).for_each(|(sum, count)| *sum += count);
+        sums.merge(&report.counters);
     }
-    assert!(sums.iter().all(|&sum| sum > 0), "not everything was reached: {sums:?}");
+    for counter in [
+        Counter::WatchersTold,
+        Counter::WatchersResumed,
+        Counter::WatchersCompacted,
+        Counter::WatchersProgress,
+        Counter::WatchersCold,
+        Counter::WatchersInstalled,
+    ] {
+        assert!(sums.value(counter) > 0, "not reached: {}", counter.name());
+    }
 }
 
 #[test]
