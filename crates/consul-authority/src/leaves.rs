@@ -111,19 +111,9 @@ impl Authority {
         }
     }
 
-    /// Makes the certificate of a service. The caller has checked the right to it.
+    /// Makes a certificate. `hosts` are names and IP addresses for clients outside the mesh. The caller
+    /// has checked the right to it.
     pub fn sign(
-        &self,
-        datacenter: &str,
-        service: &str,
-        public_key: &[u8],
-        now: Seconds,
-    ) -> Result<Signed, AuthorityError> {
-        self.sign_with_hosts(datacenter, Bearer::Service(service), &[], public_key, now)
-    }
-
-    /// As [`Authority::sign`], with names and IP addresses for clients outside the mesh.
-    pub fn sign_with_hosts(
         &self,
         datacenter: &str,
         bearer: Bearer<'_>,

@@ -246,7 +246,7 @@ async fn issue(consul: &Consul, order: Order) -> Result<Signed, Refusal> {
     let signed = consul.workers.run(if is_slow { Steps::Long } else { Steps::Short }, move |_| {
         let Order { name, bearer, hosts, public_key } = &order;
         authority
-            .sign_with_hosts(&settings.datacenter, bearer(name), hosts, &public_key.0, time)
+            .sign(&settings.datacenter, bearer(name), hosts, &public_key.0, time)
             .map_err(Refusal::bad)
     });
     signed.await

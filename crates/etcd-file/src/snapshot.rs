@@ -59,11 +59,6 @@ impl SnapshotCheck {
 }
 
 impl Layout {
-    /// The length of a snapshot file: the database and its checksum.
-    pub fn snapshot_bytes(&self) -> u64 {
-        self.bytes() + CHECKSUM_BYTES
-    }
-
     /// Writes a snapshot file, which can also go through a pipe or a connection. The content must
     /// be the same as when it was measured.
     pub fn write_snapshot<E: From<Error>>(

@@ -18,20 +18,12 @@ pub enum LogError {
 }
 
 pub trait LogWriter: Send + 'static {
-    /// Makes the whole batch durable before it returns.
+    /// Makes the whole batch durable before it returns. A log on disk also stores the commit index,
+    /// even with an empty batch.
     ///
     /// # Errors
     /// The log failed. Nothing may be written after that.
-    fn append(&mut self, batch: &[Persist]) -> Result<(), LogError>;
-
-    /// As `append`, and stores the commit index. An empty batch stores it alone. The default does
-    /// not store it.
-    ///
-    /// # Errors
-    /// As `append`.
-    fn append_with_commit(&mut self, batch: &[Persist], _commit: LogIndex) -> Result<(), LogError> {
-        self.append(batch)
-    }
+    fn append(&mut self, batch: &[Persist], commit: LogIndex) -> Result<(), LogError>;
 
     /// The stored commit index, or 0.
     fn commit(&self) -> LogIndex {
@@ -63,11 +55,7 @@ pub trait LogReader: Send + 'static {
 }
 
 impl LogWriter for Wal {
-    fn append(&mut self, batch: &[Persist]) -> Result<(), LogError> {
-        Ok(Self::append(self, batch)?)
-    }
-
-    fn append_with_commit(&mut self, batch: &[Persist], commit: LogIndex) -> Result<(), LogError> {
+    fn append(&mut self, batch: &[Persist], commit: LogIndex) -> Result<(), LogError> {
         Ok(Self::append_with_commit(self, batch, commit)?)
     }
 

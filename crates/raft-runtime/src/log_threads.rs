@@ -79,7 +79,7 @@ fn write<M: StateMachine>(
             }
             LogItem::Commit(commit) => {
                 append(shared, log, inherited, &mut batch, commit)?;
-                log.append_with_commit(&[], commit)?;
+                log.append(&[], commit)?;
             }
             LogItem::Compact(snapshot) => {
                 append(shared, log, inherited, &mut batch, committed)?;
@@ -103,7 +103,7 @@ fn append<M: StateMachine>(
             save_replaced(inherited, batch, log.commit());
         }
         let began = Instant::now();
-        log.append_with_commit(batch, commit)?;
+        log.append(batch, commit)?;
         shared.metrics.log_appends.observe(began.elapsed().as_secs_f64());
         shared.inputs.push(Input::Event(Event::Persisted(last)));
         batch.clear();

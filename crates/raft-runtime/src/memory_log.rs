@@ -31,7 +31,7 @@ fn position(index: LogIndex) -> usize {
 }
 
 impl LogWriter for MemoryLog {
-    fn append(&mut self, batch: &[Persist]) -> Result<(), LogError> {
+    fn append(&mut self, batch: &[Persist], _commit: LogIndex) -> Result<(), LogError> {
         let mut held = self.lock();
         for persist in batch {
             // The first entry replaces everything from its index on.
@@ -97,7 +97,7 @@ mod tests {
         let mut log = MemoryLog::new();
         let first = persist(1, &[(1, 1), (1, 2), (1, 3)]);
         let second = persist(2, &[(2, 2)]);
-        log.append(&[first, second]).expect("contiguous");
+        log.append(&[first, second], LogIndex(0)).expect("contiguous");
         let ids = |from, to, bytes_max| {
             let read = log.read(LogIndex(from), LogIndex(to), bytes_max);
             read.map(|entries| entries.iter().map(|entry| entry.id).collect::<Vec<_>>())
@@ -105,6 +105,6 @@ mod tests {
         assert_eq!(ids(1, 9, usize::MAX).expect("there"), [EntryId::new(1, 1), EntryId::new(2, 2)]);
         assert_eq!(ids(1, 9, 1).expect("at least one"), [EntryId::new(1, 1)]);
         assert!(matches!(ids(3, 3, 1), Err(LogError::Missing { index: LogIndex(3) })));
-        assert!(log.clone().append(&[persist(3, &[(2, 9)])]).is_err());
+        assert!(log.clone().append(&[persist(3, &[(2, 9)])], LogIndex(0)).is_err());
     }
 }

@@ -85,7 +85,7 @@ impl Transport for Wires {
 struct FailingLog;
 
 impl LogWriter for FailingLog {
-    fn append(&mut self, batch: &[Persist]) -> Result<(), LogError> {
+    fn append(&mut self, batch: &[Persist], _commit: LogIndex) -> Result<(), LogError> {
         if batch.iter().any(|persist| !persist.entries.is_empty()) {
             return Err(LogError::Missing { index: LogIndex(1) });
         }

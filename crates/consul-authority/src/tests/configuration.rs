@@ -27,8 +27,11 @@ fn a_leaf_has_one_identity_and_a_limited_life() {
     assert_eq!([-301, -300, 72 * 3600, 72 * 3600 + 1].map(is_valid), [false, true, true, false]);
     assert_eq!([0, u64::MAX].map(|random| leaf.renewal_age(random).as_secs() / 3600), [43, 64]);
     assert!(!accepts(&generated(), &authority));
-    assert_eq!(authority.sign("dc1", "web", &[4; 64], NOW).err(), Some(AuthorityError::LeafKey));
-    assert!(authority.sign("dc1", "*", &[4; 65], NOW).is_err());
+    assert_eq!(
+        authority.sign("dc1", Bearer::Service("web"), &[], &[4; 64], NOW).err(),
+        Some(AuthorityError::LeafKey)
+    );
+    assert!(authority.sign("dc1", Bearer::Service("*"), &[], &[4; 65], NOW).is_err());
 }
 
 #[test]

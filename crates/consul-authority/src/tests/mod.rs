@@ -13,7 +13,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{Error, RootCertStore};
 
-use crate::{Authority, Configuration, LeafKey, Seconds, Signed};
+use crate::{Authority, Bearer, Configuration, LeafKey, Seconds, Signed};
 
 const NOW: Seconds = 1_900_000_000;
 const CLUSTER: &str = "11111111-2222-3333-4444-555555555555";
@@ -36,7 +36,9 @@ fn supplying(key: &str, root: &str) -> Configuration {
 }
 
 fn sign(authority: &Authority, now: Seconds) -> Signed {
-    authority.sign("dc1", "web", LeafKey::generate().unwrap().public(), now).unwrap()
+    authority
+        .sign("dc1", Bearer::Service("web"), &[], LeafKey::generate().unwrap().public(), now)
+        .unwrap()
 }
 
 fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {

@@ -125,7 +125,6 @@ fn a_rewritten_snapshot_has_the_same_hash() {
         let layout = Layout::measure(fill).expect("it is valid");
         let mut snapshot = Vec::new();
         layout.write_snapshot(&mut snapshot, fill).expect("it is valid");
-        assert_eq!(snapshot.len() as u64, layout.snapshot_bytes());
         let mut snapshot = Cursor::new(snapshot);
         assert!(verify_snapshot(&mut snapshot).expect("it is intact"));
         let written = Database::open(snapshot).and_then(|mut database| database.status());

@@ -39,6 +39,8 @@ use quorate_kv::{
     WatchContent, WatchHub, WatchId, WatchRead, WatchRequest, WatchResponse,
 };
 
+use crate::scripts::key_range;
+
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/watch_scripts");
 
 macro_rules! scripts {
@@ -397,16 +399,6 @@ fn stream(args: &mut ArgumentConsumer<'_>) -> Result<StreamId, Box<dyn Error>> {
 
 fn number(args: &mut ArgumentConsumer<'_>, key: &str) -> Result<i64, Box<dyn Error>> {
     Ok(args.take_key(key).map(str::parse).transpose()?.unwrap_or(0))
-}
-
-fn key_range(args: &mut ArgumentConsumer<'_>) -> Result<KeyRange, Box<dyn Error>> {
-    let key = args.next_pos().ok_or("no key")?.as_bytes().to_vec();
-    let range_end = match args.next_pos() {
-        None => Vec::new(),
-        Some("_") => vec![0],
-        Some(end) => end.as_bytes().to_vec(),
-    };
-    Ok(KeyRange { key, range_end })
 }
 
 fn show_event(event: &KvEvent) -> String {

@@ -35,9 +35,9 @@ impl Delay {
 struct DelayedLog(MemoryLog, Delay);
 
 impl LogWriter for DelayedLog {
-    fn append(&mut self, batch: &[Persist]) -> Result<(), LogError> {
+    fn append(&mut self, batch: &[Persist], commit: LogIndex) -> Result<(), LogError> {
         self.1.wait();
-        self.0.append(batch)
+        self.0.append(batch, commit)
     }
 
     fn compact(&mut self, snapshot: &SnapshotMeta) -> Result<(), LogError> {

@@ -242,12 +242,12 @@ impl Transport for Wires {
 struct CompactingLog(MemoryLog, Arc<Mutex<LogIndex>>);
 
 impl LogWriter for CompactingLog {
-    fn append(&mut self, batch: &[Persist]) -> Result<(), LogError> {
+    fn append(&mut self, batch: &[Persist], commit: LogIndex) -> Result<(), LogError> {
         // A log in memory begins at entry 1, so it cannot follow a snapshot.
         if batch.iter().any(|persist| persist.snapshot.is_some()) {
             self.0 = MemoryLog::new();
         }
-        let _ = self.0.append(batch);
+        let _ = self.0.append(batch, commit);
         Ok(())
     }
 

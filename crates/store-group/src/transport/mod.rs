@@ -15,8 +15,7 @@ pub use console::ConsoleRequest;
 pub use questions::Questions;
 pub use quorate_kv::{LeaseAnswer, LeaseMessage, LeaseRefusal, LeaseRequest};
 pub use quorate_net::transport::{
-    Admission, AskedState, Caller, CopiesRequest, Delivery, Inbox, IncomingSnapshot, Links,
-    OutgoingSnapshot, PeerIdentity, PeerListener, PeerState, PeerStatus, PeerTransport,
-    RESTORED_VERSION, Roster, RosterError, SnapshotFailed, SnapshotOffer, StateError, Transport,
+    Admission, Caller, Delivery, Inbox, Links, PeerIdentity, PeerListener, PeerStatus,
+    PeerTransport, RESTORED_VERSION, Roster, RosterError, SnapshotOffer, Transport,
     TransportConfig, answer_during, wait_for_caller,
 };

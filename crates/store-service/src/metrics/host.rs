@@ -22,9 +22,7 @@ pub trait Host: fmt::Debug + Send + Sync {
     /// The flag of each certificate, and when that expires, in seconds since 1970.
     fn certificates(&self) -> Vec<(&'static str, i64)>;
     /// Its directories, so that `quorate doctor` can name them in a command.
-    fn paths(&self) -> Vec<FlagPath> {
-        Vec::new()
-    }
+    fn paths(&self) -> Vec<FlagPath>;
 }
 
 /// A directory of a member.
