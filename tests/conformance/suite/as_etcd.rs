@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use testkit::cluster::proto::etcdserverpb::MemberAddRequest;
 use testkit::cluster::{Cluster, put};
 use testkit::http_client::get;
-use testkit::process::{PATIENCE, Process, free_port, quorate, run, until};
+use testkit::process::{PATIENCE, Process, free_port, quorate, run, succeed, until};
 
 /// A directory that contains the program under the name `etcd`.
 struct Installed {
@@ -289,8 +289,7 @@ async fn it_prints_the_emulated_etcd_version() {
     let installed = Installed::new();
     let mut etcd = installed.etcd();
     etcd.arg("--version");
-    let ended = run(etcd).await;
-    assert_eq!(ended.status, Some(0));
+    let ended = succeed(etcd).await;
     let lines: Vec<&str> = ended.stdout.lines().collect();
     assert_eq!(lines[0], "etcd Version: 3.7.1");
     for (line, start) in lines[1..].iter().zip(["Git SHA: ", "Go Version: ", "Go OS/Arch: "]) {

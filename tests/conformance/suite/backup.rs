@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::process::CommandExt as _;
 
 use testkit::cluster::Cluster;
-use testkit::origin::restore;
-use testkit::process::{quorate, run};
+use testkit::origin::{restore, save};
+use testkit::process::{quorate, run, succeed};
 
 use crate::bad_input::QUICK;
 
@@ -15,17 +15,11 @@ async fn a_backup_becomes_a_new_cluster() {
     for number in 0..20 {
         old.put(0, &format!("key-{}", number % 7), &number.to_string()).await;
     }
-    let file = old.directory().join("backup.db");
-    let file = file.to_str().expect("UTF-8");
-    let mut save = quorate();
-    save.args(["--endpoints", &old.client_address(0), "snapshot", "save", file]);
-    let saved = run(save).await;
-    assert_eq!(saved.status, Some(0), "{}", saved.stderr);
+    let file = &save(&old).await;
 
     let mut new = Cluster::prepare(3, QUICK);
     for index in 0..3 {
-        let restored = run(restore(&new, index, file)).await;
-        assert_eq!(restored.status, Some(0), "{}", restored.stderr);
+        succeed(restore(&new, index, file)).await;
         new.start_member(index);
     }
     new.leader().await;
@@ -37,7 +31,7 @@ async fn a_backup_becomes_a_new_cluster() {
     let mut add = quorate();
     add.args(["--endpoints", &new.client_address(0), "member", "add", "added"]);
     add.args(["--peer-urls", &new.peer_url(added)]);
-    assert_eq!(run(add).await.status, Some(0));
+    succeed(add).await;
     new.start_member(added);
     new.wait_until_caught_up(added).await;
     assert_eq!(new.everything(added, "key-").await.len(), 8);
@@ -52,10 +46,7 @@ async fn a_backup_becomes_a_new_cluster() {
 async fn a_truncated_backup_leaves_nothing_behind() {
     let old = Cluster::start_with(1, QUICK).await;
     old.put(0, "key", "value").await;
-    let file = old.directory().join("backup.db");
-    let mut save = quorate();
-    save.args(["--endpoints", &old.client_address(0), "snapshot", "save"]).arg(&file);
-    assert_eq!(run(save).await.status, Some(0));
+    let file = save(&old).await;
     let bytes = fs::read(&file).expect("it was saved");
     let new = Cluster::prepare(1, QUICK);
     for length in [0, 100, 4096, bytes.len() / 2, bytes.len() - 1] {
@@ -74,10 +65,7 @@ async fn a_truncated_backup_leaves_nothing_behind() {
 async fn saved() -> (Cluster, String) {
     let old = Cluster::start_with(1, QUICK).await;
     old.put(0, "key", &"v".repeat(300_000)).await;
-    let file = old.directory().join("backup.db").display().to_string();
-    let mut save = quorate();
-    save.args(["--endpoints", &old.client_address(0), "snapshot", "save", &file]);
-    assert_eq!(run(save).await.status, Some(0));
+    let file = save(&old).await.display().to_string();
     (old, file)
 }
 
@@ -119,8 +107,7 @@ async fn a_restore_for_members_with_tls_needs_no_certificates() {
     let mut command = quorate();
     command.args(["snapshot", "restore", &file, "--data-dir"]).arg(old.directory().join("new"));
     command.args(["--name=a", "--initial-cluster=a=https://127.0.0.1:1"]);
-    let restored = run(command).await;
-    assert_eq!(restored.status, Some(0), "{}", restored.stderr);
+    succeed(command).await;
 }
 
 #[tokio::test]

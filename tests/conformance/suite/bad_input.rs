@@ -66,7 +66,7 @@ pub(crate) fn assert_no_panic(cluster: &Cluster) {
 }
 
 /// All files in the directory with their contents, to detect changes.
-fn contents(directory: &Path) -> BTreeMap<std::path::PathBuf, Vec<u8>> {
+pub(crate) fn contents(directory: &Path) -> BTreeMap<std::path::PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
     for entry in std::fs::read_dir(directory).expect("a directory") {
         let path = entry.expect("an entry").path();

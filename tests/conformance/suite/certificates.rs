@@ -6,7 +6,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use testkit::process::{Ended, Process, free_port, quorate, run, run_with_input, skipped, until};
+use testkit::process::{
+    Ended, Process, free_port, quorate, run, run_with_input, skipped, succeed, until,
+};
 
 use crate::as_etcdctl::words;
 
@@ -17,9 +19,7 @@ fn command(directory: &Path, line: &str) -> Command {
 }
 
 async fn ok(directory: &Path, line: &str) -> String {
-    let Ended { status, stdout, stderr } = run(command(directory, line)).await;
-    assert_eq!(status, Some(0), "{line}: {stderr}");
-    stdout
+    succeed(command(directory, line)).await.stdout
 }
 
 async fn refused(directory: &Path, line: &str, problem: &str) {

@@ -7,6 +7,8 @@ use std::process::Command;
 
 use testkit::cluster::Cluster;
 
+use crate::bad_input::assert_no_panic;
+
 fn tools(folder: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools").join(folder)
 }
@@ -29,9 +31,7 @@ async fn run(mut suite: Command) {
     suite.env("ENDPOINTS", endpoints.join(","));
     let suite = tokio::task::spawn_blocking(move || succeed(suite));
     let ended = suite.await;
-    for index in 0..cluster.count() {
-        assert!(!cluster.log(index).contains("panicked"), "{}", cluster.log(index));
-    }
+    assert_no_panic(&cluster);
     ended.expect("the suite passes");
 }
 

@@ -210,8 +210,7 @@ async fn alarms_and_health(stage: &mut Stage) {
 
 async fn backups_and_mirrors(stage: &mut Stage) {
     stage.ok("snapshot save backup.db").await;
-    let revision =
-        stage.cluster.status(0).await.expect("it runs").header.expect("a header").revision;
+    let revision = stage.cluster.revision(0).await;
     stage.prints("snapshot status backup.db", &format!(" {revision} ")).await;
     let mut copy = Cluster::prepare(1, &[]);
     let (directory, url) = (copy.data_directory(0), copy.peer_url(0));

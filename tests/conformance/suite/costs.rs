@@ -430,7 +430,7 @@ async fn a_long_range_has_the_keys_of_one_revision_up_to_its_limit() {
     let cluster = Cluster::start(1).await;
     put_many(&mut cluster.kv(0), KEYS, 0).await;
     let all = wire::RangeRequest { key: "m/".into(), range_end: "m0".into(), ..Default::default() };
-    let past = cluster.status(0).await.expect("it runs").header.expect("a header").revision;
+    let past = cluster.revision(0).await;
     cluster.put(0, &key("m", KEYS), "later").await;
     for (revision, limit, returned, count) in [
         (0, 0, KEYS + 1, KEYS + 1),

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use testkit::cluster::Cluster;
-use testkit::process::{quorate, run, until};
+use testkit::process::{quorate, run, succeed, until};
 
 use crate::bad_input::QUICK;
 use crate::membership::members;
@@ -152,8 +152,7 @@ async fn after_most_disks_are_lost_its_command_recovers_the_cluster() {
     let mut recover = quorate();
     assert!(!words.contains("--force"), "a copied command must lose nothing: {words}");
     recover.args(words.split(' ')).arg("--force");
-    let ended = run(recover).await;
-    assert_eq!(ended.status, Some(0), "{}", ended.stderr);
+    succeed(recover).await;
     cluster.start_member(1);
     cluster.wait_until_it_serves(1).await;
     assert_eq!(cluster.get(1, "key").await.expect("it serves"), Some(b"value".to_vec()));

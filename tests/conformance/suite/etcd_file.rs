@@ -15,7 +15,7 @@ use quorate_etcd_file::{
 };
 use serde_json::{Value, json};
 use testkit::etcd_programs::{etcd, etcdctl, etcdutl};
-use testkit::process::{Process, free_port, run, until};
+use testkit::process::{Process, free_port, run, succeed, until};
 
 const LEASE: i64 = 0x1234;
 /// Enough for branches above branches.
@@ -48,9 +48,7 @@ fn fill(writer: &mut Writer<'_>) -> Result<(), Error> {
 async fn output(program: &Path, line: &str) -> String {
     let mut command = Command::new(program);
     command.args(line.split(' '));
-    let ended = run(command).await;
-    assert_eq!(ended.status, Some(0), "{line}: {}", ended.stderr);
-    ended.stdout
+    succeed(command).await.stdout
 }
 
 #[tokio::test]

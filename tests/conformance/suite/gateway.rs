@@ -15,7 +15,7 @@ async fn post(address: &str, path: &str, body: &str) -> Answer {
     ask(address, "POST", path, &[], body).await
 }
 
-fn object(answer: &Answer) -> serde_json::Value {
+pub(crate) fn object(answer: &Answer) -> serde_json::Value {
     serde_json::from_str(&answer.body).unwrap_or_else(|error| panic!("{error}: {}", answer.body))
 }
 

@@ -6,8 +6,8 @@ use std::process::Command;
 use serde_json::Value;
 use testkit::cluster::Cluster;
 use testkit::etcd_programs;
-use testkit::http_client::{Objects, ask, get};
-use testkit::process::{program, quorate, run, until};
+use testkit::http_client::{Objects, ask};
+use testkit::process::{program, quorate, run, succeed, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
@@ -20,16 +20,7 @@ fn command(cluster: &Cluster, line: &str) -> Command {
 }
 
 async fn client(cluster: &Cluster, line: &str) -> String {
-    let ended = run(command(cluster, line)).await;
-    assert_eq!(ended.status, Some(0), "{line}: {}", ended.stderr);
-    ended.stdout
-}
-
-async fn metric(cluster: &Cluster, name: &str) -> u64 {
-    let page = get(&cluster.client_address(0), "/metrics").await.body;
-    page.lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
-        .expect(name)
+    succeed(command(cluster, line)).await.stdout
 }
 
 #[tokio::test]
@@ -95,7 +86,7 @@ async fn members_start_on_the_result_of_etcdutl_and_name_the_way_from_etcd() {
             "--bump-revision=1000",
             "--mark-compacted",
         ]);
-        assert_eq!(run(restore).await.status, Some(0));
+        succeed(restore).await;
         new.start_member(index);
     }
     new.wait_until_it_serves(2).await;
@@ -127,10 +118,10 @@ async fn the_quota_runbook_gives_space_back_and_metrics_count() {
         Cluster::start_with(1, &[QUICK, &["--quota-backend-bytes=33554432"]].concat()).await;
     cluster.put_all((0..20).map(|_| "large".to_owned()), &"x".repeat(1_000_000)).await;
     const SIZE: &str = "etcd_mvcc_db_total_size_in_bytes";
-    until("the flush", async || metric(&cluster, SIZE).await > 20_000_000).await;
+    until("the flush", async || cluster.metric(0, SIZE).await > 20_000_000).await;
     client(&cluster, "compaction 21").await;
     client(&cluster, "defrag").await;
-    assert!(metric(&cluster, SIZE).await < 4_000_000);
+    assert!(cluster.metric(0, SIZE).await < 4_000_000);
     cluster.kill(0);
     cluster.start_member(0);
     cluster.wait_until_it_serves(0).await;
@@ -140,7 +131,7 @@ async fn the_quota_runbook_gives_space_back_and_metrics_count() {
     );
 
     let (address, ranges) =
-        (cluster.client_address(0), metric(&cluster, "etcd_mvcc_range_total").await);
+        (cluster.client_address(0), cluster.metric(0, "etcd_mvcc_range_total").await);
     let mut watch =
         Objects::post(&address, "/v3/watch", r#"{"create_request":{"key":"YQ=="}}"#).await;
     watch.next().await;
@@ -176,7 +167,7 @@ async fn the_quota_runbook_gives_space_back_and_metrics_count() {
         ("etcd_debugging_lease_revoked_total", 1),
         ("etcd_debugging_server_lease_expired_total", 1),
     ] {
-        assert_eq!(metric(&cluster, name).await, expected, "{name}");
+        assert_eq!(cluster.metric(0, name).await, expected, "{name}");
     }
 }
 

@@ -15,6 +15,7 @@ use testkit::process::{free_port, until};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
+use crate::bad_input::assert_no_panic;
 use crate::lease;
 use crate::load::{Record, load, longest_silence, verify};
 
@@ -60,13 +61,6 @@ async fn promote(cluster: &Cluster, at: usize, id: u64) {
 async fn wait_until_recorded(cluster: &Cluster) {
     let recorded = |index| cluster.log(index).contains("\"recorded\":3");
     until("every incarnation to be recorded", async || (0..cluster.count()).all(recorded)).await;
-}
-
-fn assert_no_panic(cluster: &Cluster) {
-    for index in 0..cluster.count() {
-        let log = cluster.log(index);
-        assert!(!log.contains("panicked"), "m{index}: {log}");
-    }
 }
 
 #[tokio::test]

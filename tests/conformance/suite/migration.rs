@@ -16,7 +16,7 @@ use quorate_store_machine::follow::{Action, Records, Step};
 use testkit::cluster::{Cluster, prefix_end, put};
 use testkit::etcd_programs;
 use testkit::http_client::get;
-use testkit::process::{Ended, Process, quorate, run, until};
+use testkit::process::{Ended, Process, quorate, run, succeed, until};
 use tokio_stream::StreamExt;
 
 use crate::bad_input::QUICK;
@@ -89,17 +89,11 @@ impl Background {
 async fn client(cluster: &Cluster, line: &str) -> String {
     let mut command = quorate();
     command.args(["--endpoints", &cluster.endpoints(), "--user=root:secret"]).args(line.split(' '));
-    let ended = run(command).await;
-    assert_eq!(ended.status, Some(0), "{line}: {}", ended.stderr);
-    ended.stdout
-}
-
-async fn revision(cluster: &Cluster) -> i64 {
-    cluster.status(0).await.expect("a status").header.expect("a header").revision
+    succeed(command).await.stdout
 }
 
 async fn compact(cluster: &Cluster) {
-    let request = wire::CompactionRequest { revision: revision(cluster).await, physical: true };
+    let request = wire::CompactionRequest { revision: cluster.revision(0).await, physical: true };
     cluster.kv(0).compact(request).await.expect("a compaction");
 }
 
@@ -179,7 +173,7 @@ async fn moves_in_through_outages(program: Option<&Path>) {
     old.put(0, "k/1/4", "again").await;
     old.put(0, "k/2/2", "second").await;
     compact(&old).await;
-    let compacted = revision(&old).await;
+    let compacted = old.revision(0).await;
     let mut follower = Background::follow(&old, &new);
     follower.wait_for(READY).await;
     let leader = new.leader().await;
@@ -196,7 +190,7 @@ async fn moves_in_through_outages(program: Option<&Path>) {
     new.leader().await;
 
     leased(&old, "k/brief", 9, 3).await;
-    let (expected, last) = (old.everything(0, "k/").await, revision(&old).await);
+    let (expected, last) = (old.everything(0, "k/").await, old.revision(0).await);
     let mut switch = import("--switch", &old, &new);
     switch.arg("--watch-for=5s");
     let mut switch = Background::start(switch, new.directory().join("switch.log"));

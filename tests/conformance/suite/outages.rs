@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use testkit::cluster::Cluster;
-use testkit::process::{Ended, Process, quorate, run, until};
+use testkit::process::{Ended, Process, quorate, run, succeed, until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -33,9 +33,7 @@ fn client(cluster: &Cluster, line: &str) -> Command {
 }
 
 async fn ok(cluster: &Cluster, line: &str) -> Ended {
-    let ended = run(client(cluster, line)).await;
-    assert_eq!(ended.status, Some(0), "{line}: {}", ended.stderr);
-    ended
+    succeed(client(cluster, line)).await
 }
 
 /// A command that runs, with its output and its errors in files.

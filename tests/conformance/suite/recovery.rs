@@ -3,7 +3,6 @@
 
 mod tls;
 
-use std::ffi::OsString;
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
@@ -16,7 +15,9 @@ use quorate_wal::{Wal, WalConfig};
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::{MemberAddRequest, MemberListRequest};
 use testkit::cluster::quick::{ELECTION, HEARTBEAT};
-use testkit::process::{quorate, run, until};
+use testkit::process::{quorate, run, succeed, until};
+
+use crate::bad_input::{assert_no_panic, contents};
 
 const QUICK: &[&str] = &[HEARTBEAT, ELECTION];
 
@@ -37,21 +38,6 @@ fn copy(from: &Path, to: &Path) {
             fs::copy(entry.path(), target).expect("copied");
         }
     }
-}
-
-/// All files in the directory with their contents.
-fn contents(directory: &Path) -> Vec<(OsString, Vec<u8>)> {
-    let mut all = Vec::new();
-    for entry in fs::read_dir(directory).expect("a directory") {
-        let entry = entry.expect("an entry");
-        if entry.file_type().expect("its kind").is_dir() {
-            all.extend(contents(&entry.path()));
-        } else {
-            all.push((entry.path().into(), fs::read(entry.path()).expect("a file")));
-        }
-    }
-    all.sort();
-    all
 }
 
 #[tokio::test]
@@ -85,13 +71,11 @@ async fn the_last_disk_restores_the_data_and_lost_members_are_rejected() {
         fs::remove_dir_all(cluster.data_directory(index)).expect("removed");
     }
 
-    let asked = run(recover(&directory, &[])).await;
-    assert_eq!(asked.status, Some(0), "{}", asked.stderr);
+    let asked = succeed(recover(&directory, &[])).await;
     assert!(asked.stdout.contains("Nothing was changed"), "{}", asked.stdout);
     assert_eq!(asked.stdout.matches("unreachable, will be removed").count(), 2, "{}", asked.stdout);
     assert!(contents(&directory) == before, "nothing was changed");
-    let forced = run(recover(&directory, &["--force"])).await;
-    assert_eq!(forced.status, Some(0), "{}", forced.stderr);
+    succeed(recover(&directory, &["--force"])).await;
 
     cluster.start_member(survivor);
     cluster.wait_until_it_serves(survivor).await;
@@ -136,9 +120,7 @@ async fn the_last_disk_restores_the_data_and_lost_members_are_rejected() {
     .await;
     cluster.kill(survivor);
     cluster.put(dead[0], "without it", "value").await;
-    for index in 0..3 {
-        assert!(!cluster.log(index).contains("panicked"), "{}", cluster.log(index));
-    }
+    assert_no_panic(&cluster);
 }
 
 /// Checks that a recovery is refused, with and without `--force`.
@@ -191,8 +173,7 @@ async fn the_last_survivor_is_recovered_though_it_has_no_vote() {
     assert!(better.stderr.contains("recover that member instead"), "{}", better.stderr);
     cluster.kill(2);
 
-    let forced = run(recover(&directory, &["--last-survivor", "--force"])).await;
-    assert_eq!(forced.status, Some(0), "{}", forced.stderr);
+    let forced = succeed(recover(&directory, &["--last-survivor", "--force"])).await;
     let next = format!("quorate member add m1 --peer-urls={}", cluster.peer_url(1));
     assert!(forced.stdout.contains(&next), "{}", forced.stdout);
     cluster.start_member(0);
@@ -235,8 +216,7 @@ async fn a_member_without_a_usable_store_is_not_recovered() {
     let directory = cluster.data_directory(0);
     let store = directory.join("store");
     let before = contents(&directory);
-    let asked = run(recover(&directory, &[])).await;
-    assert_eq!(asked.status, Some(0), "{}", asked.stderr);
+    let asked = succeed(recover(&directory, &[])).await;
     assert!(asked.stdout.contains("Usable data: 1 key at revision"), "{}", asked.stdout);
     assert!(contents(&directory) == before, "nothing was changed");
 
@@ -255,8 +235,7 @@ async fn a_member_without_a_usable_store_is_not_recovered() {
     fs::remove_dir_all(&store).expect("removed");
     fs::rename(&elsewhere, &store).expect("back");
     assert!(contents(&directory) == before, "nothing was changed");
-    let forced = run(recover(&directory, &["--force"])).await;
-    assert_eq!(forced.status, Some(0), "{}", forced.stderr);
+    succeed(recover(&directory, &["--force"])).await;
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use testkit::http_client::{Answer, ask};
 use testkit::process::{Process, free_address, quorate, until};
 
+use crate::gateway::object;
 use crate::network::Network;
 
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../released");
@@ -43,10 +44,6 @@ fn released_keys(name: &str) -> Value {
 
 async fn post(address: &str, path: &str, body: Value) -> Answer {
     ask(address, "POST", path, &[], &body.to_string()).await
-}
-
-fn object(answer: &Answer) -> Value {
-    serde_json::from_str(&answer.body).unwrap_or_else(|error| panic!("{error}: {}", answer.body))
 }
 
 /// Reads all keys at a revision.

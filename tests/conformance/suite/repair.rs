@@ -127,8 +127,7 @@ async fn scrubbing_finds_damage_in_a_running_member() {
         flip(&cluster, 0, part);
         until_repaired(&cluster, 0, repairs).await;
     }
-    let metrics = http_client::get(&cluster.client_address(0), "/metrics").await.body;
-    assert!(metrics.contains("\nquorate_repairs_total 2\n"));
+    assert_eq!(cluster.metric(0, "quorate_repairs_total").await, 2);
     let mut status = quorate();
     status.args(["--endpoints", &cluster.client_address(0), "status"]);
     let shown = run(status).await.stdout;
@@ -262,8 +261,7 @@ async fn a_read_that_finds_damage_fails_if_no_peer_answers() {
     (1..3).for_each(|peer| cluster.process(peer).pause());
     let read = cluster.kv(0).range(RangeRequest { serializable: true, ..old_value() }).await;
     assert_eq!(read.expect_err("no copy is in reach").code(), Code::Unavailable);
-    let metrics = http_client::get(&cluster.client_address(0), "/metrics").await.body;
-    assert!(metrics.contains("\nquorate_damaged 1\n"));
+    assert_eq!(cluster.metric(0, "quorate_damaged").await, 1);
     let intact = RangeRequest { key: "key0".into(), serializable: true, ..RangeRequest::default() };
     assert_eq!(cluster.kv(0).range(intact).await.expect("it is intact").get_ref().count, 1);
     (1..3).for_each(|peer| cluster.process(peer).resume());

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::MemberRemoveRequest;
-use testkit::origin::{restore, save, succeed};
-use testkit::process::until;
+use testkit::origin::{restore, save};
+use testkit::process::{succeed, until};
 
 use crate::bad_input::QUICK;
 

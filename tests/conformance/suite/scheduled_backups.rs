@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering;
 
 use testkit::cluster::Cluster;
 use testkit::database::S3_CREDENTIALS;
-use testkit::http_client::get;
 use testkit::origin::restore;
 use testkit::process::{Process, quorate, run, until};
 
@@ -25,12 +24,6 @@ async fn start(count: usize, target: &str) -> Cluster {
     }
     cluster.wait_until_it_serves(0).await;
     cluster
-}
-
-async fn metric(cluster: &Cluster, index: usize, name: &str) -> u64 {
-    let page = get(&cluster.client_address(index), "/metrics").await.body;
-    let value = page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
-    value.unwrap_or_else(|| panic!("no {name}"))
 }
 
 /// The verified backups among these names, the newest last.
@@ -77,11 +70,9 @@ async fn outlasts_the_leader(
         names().await.iter().filter(|it| it.contains("Z.db")).count() == 4
     })
     .await;
-    until("the metrics", async || {
-        metric(&cluster, other, "quorate_backup_bytes").await > 9_000_000
-    })
-    .await;
-    assert_eq!(metric(&cluster, other, "quorate_backup_interval_seconds").await, 2);
+    until("the metrics", async || cluster.metric(other, "quorate_backup_bytes").await > 9_000_000)
+        .await;
+    assert_eq!(cluster.metric(other, "quorate_backup_interval_seconds").await, 2);
 
     let mut content = None;
     until("a backup to read", async || {
@@ -147,9 +138,9 @@ async fn a_bad_target_raises_the_metric_and_harms_nothing() {
     let bucket = testkit::s3::Bucket::start().await;
     let cluster = start(1, &bucket.location()).await;
     cluster.put_all((0..9).map(|number| format!("k/{number}")), &"x".repeat(1_000_000)).await;
-    let is_failing = async || metric(&cluster, 0, "quorate_backup_failing").await == 1;
+    let is_failing = async || cluster.metric(0, "quorate_backup_failing").await == 1;
     until("an upload in parts", async || {
-        metric(&cluster, 0, "quorate_backup_bytes").await > 9_000_000
+        cluster.metric(0, "quorate_backup_bytes").await > 9_000_000
     })
     .await;
     for fault in [&bucket.state.is_full, &bucket.state.flips_bits] {
@@ -157,7 +148,7 @@ async fn a_bad_target_raises_the_metric_and_harms_nothing() {
         until("the failure", is_failing).await;
         let kept = verified(&bucket.names());
         until("the age to grow", async || {
-            metric(&cluster, 0, "quorate_backup_age_seconds").await > 3
+            cluster.metric(0, "quorate_backup_age_seconds").await > 3
         })
         .await;
         cluster.put(0, "k/more", "1").await;
@@ -218,10 +209,10 @@ async fn an_encrypted_backup_restores_from_a_locked_bucket_and_no_plain_one_foll
     cluster.put(0, "k/1", &"x".repeat(300_000)).await;
     let (expected, before) = (cluster.everything(0, "k/").await, verified(&bucket.names()).len());
     until("backups", async || verified(&bucket.names()).len() >= before + 3).await;
-    assert_eq!(metric(&cluster, 0, "quorate_backup_failing").await, 0);
+    assert_eq!(cluster.metric(0, "quorate_backup_failing").await, 0);
     cluster.kill(0);
     start(&mut cluster, &[]).await;
-    until("the refusal", async || metric(&cluster, 0, "quorate_backup_failing").await == 1).await;
+    until("the refusal", async || cluster.metric(0, "quorate_backup_failing").await == 1).await;
 
     let newest = verified(&bucket.names()).pop().expect("a backup");
     assert!(newest.ends_with(".db.age"), "{newest}");

@@ -6,8 +6,8 @@ use std::fs;
 
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::MemberAddRequest;
-use testkit::origin::{restore, save, succeed};
-use testkit::process::{Ended, quorate, run, until};
+use testkit::origin::{restore, save};
+use testkit::process::{Ended, quorate, run, succeed, until};
 
 use crate::bad_input::QUICK;
 
@@ -115,15 +115,7 @@ async fn doctor_reports(cluster: &Cluster, index: usize) -> bool {
 /// Member 0 and the others both take writes, although the others have called it with a quorum.
 pub(crate) async fn assert_both_serve(cluster: &mut Cluster) {
     until_only(cluster, 1, "first").await;
-    let meetings = async || {
-        let page =
-            testkit::http_client::ask(&cluster.client_address(0), "GET", "/metrics", &[], "").await;
-        let count = page
-            .body
-            .lines()
-            .find_map(|line| line.strip_prefix("quorate_second_cluster_meetings_total "));
-        count.expect("the metric").parse::<u64>().expect("a number")
-    };
+    let meetings = async || cluster.metric(0, "quorate_second_cluster_meetings_total").await;
     let before = meetings().await;
     until("further calls", async || meetings().await > before + 6).await;
     for index in [0, 1] {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tonic::transport::{Channel, Endpoint};
 
+use crate::http_client;
 use crate::process::{PATIENCE, Process, free_port, program, quorate, until};
 use crate::server::{Directory, Server};
 
@@ -312,6 +313,18 @@ impl Cluster {
         let mut request = tonic::Request::new(StatusRequest::default());
         request.set_timeout(STATUS_TIMEOUT);
         Ok(self.maintenance(index).status(request).await?.into_inner())
+    }
+
+    /// The revision in a member's status.
+    pub async fn revision(&self, index: usize) -> i64 {
+        self.status(index).await.expect("a status").header.expect("a header").revision
+    }
+
+    /// The value of a member's metric without labels.
+    pub async fn metric(&self, index: usize, name: &str) -> u64 {
+        let page = http_client::get(&self.client_address(index), "/metrics").await.body;
+        let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        value.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no number in {name}"))
     }
 
     /// A client for the keys on one member.

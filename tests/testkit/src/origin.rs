@@ -7,7 +7,7 @@ use std::process::Command;
 
 use crate::cluster::Cluster;
 use crate::etcd_programs::etcd;
-use crate::process::{quorate, run, until};
+use crate::process::{quorate, succeed, until};
 
 /// The command that restores a backup or a directory of etcd for a member that is not running.
 pub fn restore(cluster: &Cluster, index: usize, source: impl AsRef<Path>) -> Command {
@@ -21,12 +21,6 @@ pub fn restore(cluster: &Cluster, index: usize, source: impl AsRef<Path>) -> Com
         .args(["--initial-cluster", &members.collect::<Vec<_>>().join(",")])
         .args(["--initial-advertise-peer-urls", &cluster.peer_url(index)]);
     command
-}
-
-/// Runs a command that must succeed.
-pub async fn succeed(command: Command) {
-    let ended = run(command).await;
-    assert_eq!(ended.status, Some(0), "{}", ended.stderr);
 }
 
 /// Saves a backup from the first member.

@@ -132,6 +132,14 @@ pub async fn run(command: Command) -> Ended {
     run_with_input(command, b"").await
 }
 
+/// Runs a program that must succeed.
+pub async fn succeed(command: Command) -> Ended {
+    let shown = format!("{command:?}");
+    let ended = run(command).await;
+    assert_eq!(ended.status, Some(0), "{shown}: {}", ended.stderr);
+    ended
+}
+
 /// Runs a program with this standard input until it ends.
 pub async fn run_with_input(command: Command, input: &[u8]) -> Ended {
     use tokio::io::AsyncWriteExt;

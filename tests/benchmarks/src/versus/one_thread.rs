@@ -9,8 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::json;
 use testkit::bars::Bars;
 use testkit::cluster::prefix_end;
-use testkit::origin::succeed;
-use testkit::process::{self, free_port};
+use testkit::process::{self, free_port, succeed};
 use tokio::task::JoinSet;
 
 use super::figures::Figure::{self, Throughput};

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use testkit::cluster::Cluster;
 use testkit::http_client::ask;
-use testkit::process::{free_port, quorate, run, run_with_input, until};
+use testkit::process::{free_port, quorate, run, run_with_input, succeed, until};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -109,8 +109,7 @@ async fn negative_answers_have_their_own_exit_status() {
     }
     let mut before = quorate();
     before.args(["--endpoints", &address, "--output", "json", "status"]);
-    let status = run(before).await;
-    assert_eq!(status.status, Some(0), "{}", status.stderr);
+    let status = succeed(before).await;
     assert_contains(&status.stdout, &["\"members\"", &address]);
 }
 

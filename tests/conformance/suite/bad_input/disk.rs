@@ -164,11 +164,7 @@ async fn without_auto_repair_a_full_disk_stops_the_member_and_loses_nothing() {
     cluster.start_member(0);
     cluster.wait_until_it_serves(0).await;
     until("the first flush", async || {
-        let metrics = testkit::http_client::get(&cluster.client_address(0), "/metrics").await.body;
-        metrics.lines().any(|line| {
-            line.strip_prefix("etcd_disk_backend_commit_duration_seconds_count ")
-                .is_some_and(|count| count != "0")
-        })
+        cluster.metric(0, "etcd_disk_backend_commit_duration_seconds_count").await > 0
     })
     .await;
     assert_eq!(cluster.stop(0).await, Some(0));

@@ -46,11 +46,6 @@ fn nested(depth: usize, key: &str) -> TxnRequest {
     (1..depth).fold(txn(vec![put_op(key)]), |inner, _| txn(vec![op(Request::RequestTxn(inner))]))
 }
 
-async fn revision(cluster: &Cluster) -> i64 {
-    let status = cluster.status(0).await.expect("it answers");
-    status.header.expect("a header").revision
-}
-
 #[tokio::test]
 async fn requests_that_are_too_large_are_refused() {
     let cluster = Cluster::start_with(1, QUICK).await;
@@ -64,7 +59,7 @@ async fn requests_that_are_too_large_are_refused() {
         let text = format!("grpc: received message larger than max ({found} vs. 2097152)");
         is(kv().put(put_of(bytes)).await, Code::ResourceExhausted, &text);
     }
-    assert_eq!(revision(&cluster).await, 1);
+    assert_eq!(cluster.revision(0).await, 1);
     kv().put(put_of(1_500_000)).await.expect("it is within the limit");
     assert_no_panic(&cluster);
 }
@@ -136,7 +131,7 @@ async fn invalid_requests_are_refused_with_etcds_errors() {
     let compaction = CompactionRequest { revision: 1000, ..CompactionRequest::default() };
     is(kv.compact(compaction).await, Code::OutOfRange, future);
 
-    assert_eq!(revision(&cluster).await, 1);
+    assert_eq!(cluster.revision(0).await, 1);
     assert_no_panic(&cluster);
 }
 
@@ -148,13 +143,13 @@ async fn the_depth_of_nested_transactions_is_limited() {
     let mut kv = cluster.kv(0);
     kv.txn(nested(20, "deep")).await.expect("etcd takes it too");
     assert_eq!(cluster.get(0, "deep").await.expect("served"), Some(b"v".to_vec()));
-    let before = revision(&cluster).await;
+    let before = cluster.revision(0).await;
     for depth in [200, 2000] {
         let Err(status) = kv.txn(nested(depth, "deeper")).await else { panic!("{depth} taken") };
         assert_eq!(status.code(), Code::InvalidArgument, "{status}");
         assert_eq!(status.message(), "etcdserver: too many operations in txn request");
     }
-    assert_eq!(revision(&cluster).await, before);
+    assert_eq!(cluster.revision(0).await, before);
     assert_no_panic(&cluster);
 }
 

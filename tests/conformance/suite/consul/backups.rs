@@ -1,6 +1,6 @@
 //! The tools for backups and data directories show the data of Consul's API.
 
-use testkit::process::{quorate, run};
+use testkit::process::{quorate, run, succeed};
 
 use super::Agents;
 
@@ -19,8 +19,7 @@ async fn data_of_consul_does_not_look_empty() {
     let save = format!("--endpoints {} snapshot save backup.db", agents.cluster.endpoints());
     assert_eq!(run(command(&save)).await.status, Some(0));
     for line in ["snapshot status backup.db", "snapshot restore backup.db --data-dir restored"] {
-        let ended = run(command(line)).await;
-        assert_eq!(ended.status, Some(0), "{}", ended.stderr);
+        let ended = succeed(command(line)).await;
         assert!(ended.stderr.contains("Consul's API: 3 keys, 1 node, "), "{}", ended.stderr);
         assert!(!ended.stdout.contains("Consul"), "{}", ended.stdout);
     }

@@ -171,8 +171,8 @@ async fn kubernetes_moves_in_while_it_serves() {
         );
         assert_eq!(switched.status, Some(0), "{}", switched.stderr);
         proxy = Some(Proxy::start(&store, &[new.client_address(0)]).await);
-        let opened_at = revision(&new).await;
-        patiently(async || revision(&new).await > opened_at + 100).await;
+        let opened_at = new.revision(0).await;
+        patiently(async || new.revision(0).await > opened_at + 100).await;
         stops.store(true, Ordering::Relaxed);
         lists
     };

@@ -7,8 +7,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::http_client::{ask, try_ask};
-use testkit::origin::succeed;
-use testkit::process::{Process, program, quorate, until};
+use testkit::process::{Process, program, quorate, succeed, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

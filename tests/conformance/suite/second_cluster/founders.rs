@@ -5,8 +5,8 @@ use std::fs::File;
 
 use quorate_etcd_file::{Error, KeyRecord, KeyValue, Layout, Metadata, Revision, Writer};
 use testkit::cluster::Cluster;
-use testkit::origin::{restore, succeed};
-use testkit::process::quorate;
+use testkit::origin::restore;
+use testkit::process::{quorate, succeed};
 
 use super::{MET, stop_all_and_lose_disk, until_only};
 use crate::bad_input::QUICK;

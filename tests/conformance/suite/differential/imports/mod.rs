@@ -20,7 +20,7 @@ use quorate_fuzz::Random;
 use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb as wire;
 use testkit::etcd_programs::{earlier_etcd, etcd};
-use testkit::process::{Ended, Process, program, quorate, run, until};
+use testkit::process::{Ended, Process, program, quorate, run, succeed, until};
 use tonic::Code;
 
 use super::auth::signed;
@@ -117,8 +117,7 @@ async fn import(from: &Path, options: &[&str], tokens: &str) -> (Cluster, Ended)
     let mut command = quorate();
     command.arg("import").arg(from).arg("--data-dir").arg(place.data_directory(0)).args(options);
     command.args(["--name", "m0", "--initial-cluster", &format!("m0={}", place.peer_url(0))]);
-    let ended = run(command).await;
-    assert_eq!(ended.status, Some(0), "{}", ended.stderr);
+    succeed(command).await;
     place.start_member_with(0, &[tokens.into()]);
     serving(&place).await;
     (place, ended)
