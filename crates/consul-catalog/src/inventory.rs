@@ -29,7 +29,7 @@ pub fn list(state: &mut dyn Read, visit: &mut dyn FnMut(Record<'_>)) -> io::Resu
     Snapshot::read_commands(state, "", BYTES_MAX, |command| {
         let Command::Stage { rows, .. } = command else { return Ok(()) };
         for (name, row) in &rows {
-            let bytes = postcard::to_allocvec(&(name, row)).map_err(io::Error::other)?.len() as u64;
+            let bytes = postcard::to_vec(&(name, row)).map_err(io::Error::other)?.len() as u64;
             let key = if let Row::Entry(entry) = row { Some(&*entry.key) } else { None };
             visit(Record { kind: kind_of_row(row), key, bytes });
         }

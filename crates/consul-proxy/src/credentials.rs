@@ -164,6 +164,7 @@ fn provider() -> CryptoProvider {
         CipherSuite::TLS13_AES_128_GCM_SHA256,
         CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
     ];
+    #[expect(deprecated, reason = "the provider with post-quantum keys needs a large C library")]
     let mut provider = crypto::ring::default_provider();
     provider.cipher_suites.sort_by_key(|suite| !PREFERRED.contains(&suite.suite()));
     provider

@@ -41,11 +41,11 @@ pub(crate) async fn supervise(
     let announce = async {
         ready.notified().await;
         announced = announcement.as_ref();
-        Some(announced?.maintain(&client).await)
+        announced?.maintain(&client).await
     };
     let signal = tokio::select! {
         Err(error) = ports.serve(source, &ready) => return Err(error),
-        Some(never) = announce => match never {},
+        Some::<!>(never) = announce => never,
         signal = stop => signal,
     };
 

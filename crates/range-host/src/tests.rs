@@ -75,7 +75,7 @@ fn the_level_keeps_its_place_in_the_state() {
     let mut state = RangeState::default();
     state.correct_size(5);
     state.raise_level(FormatLevel::TWO);
-    let bytes = postcard::to_allocvec(&state).unwrap();
+    let bytes = postcard::to_vec(&state).unwrap();
     assert_eq!(bytes, [0, 0, 0, 0, 0x85, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 1, 0, 0]);
     assert_eq!(postcard::from_bytes(&bytes), Ok(state));
 }

@@ -249,7 +249,7 @@ pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
 }
 
 pub(crate) fn encode_at(level: FormatLevel, message: &impl Serialize) -> Vec<u8> {
-    let body = postcard::to_allocvec(message).expect("plain data");
+    let body = postcard::to_vec(message).expect("plain data");
     [MAGIC, &[level.number(), PROTOCOL_VERSION], &frame::header(&body), &body].concat()
 }
 
@@ -401,7 +401,7 @@ mod tests {
 
     #[test]
     fn fuzz_requests() {
-        let sample = |profile| postcard::to_allocvec(&Request::Knock(profile)).unwrap();
+        let sample = |profile| postcard::to_vec(&Request::Knock(profile)).unwrap();
         quorate_fuzz::fuzz(1, &[waiting(1, &[1, 2]), founded()].map(sample), |bytes| {
             postcard::from_bytes::<Request>(bytes).is_ok()
         });

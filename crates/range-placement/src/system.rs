@@ -341,7 +341,7 @@ impl Table {
     }
 
     fn put(self, writer: &mut Writer, key: &[u8], row: &impl Serialize) {
-        let value = postcard::to_allocvec(row).expect("rows can be encoded");
+        let value = postcard::to_vec(row).expect("rows can be encoded");
         writer.put(self.key(key).into(), value.into());
     }
 

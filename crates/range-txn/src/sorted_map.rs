@@ -18,7 +18,7 @@ const CHUNK_ROOM_MIN: usize = 8;
 #[derive(Clone, Debug)]
 pub(crate) struct SortedMap<V> {
     /// The keys ascend through all chunks. Only a sole chunk can be empty.
-    chunks: SmallVec<[Vec<Entry<V>>; 1]>,
+    chunks: SmallVec<Vec<Entry<V>>, 1>,
     len: usize,
 }
 
@@ -54,7 +54,7 @@ struct Place {
 
 impl<V> Default for SortedMap<V> {
     fn default() -> Self {
-        Self { chunks: SmallVec::from_buf([Vec::new()]), len: 0 }
+        Self { chunks: SmallVec::from([Vec::new()]), len: 0 }
     }
 }
 
@@ -95,7 +95,7 @@ impl<V> SortedMap<V> {
     }
 
     pub(crate) fn retain(&mut self, mut keeps: impl FnMut(&Bytes, &mut V) -> bool) {
-        self.chunks.retain(|chunk| {
+        self.chunks.retain_mut(|chunk| {
             chunk.retain_mut(|Entry { key, value, .. }| keeps(key, value));
             shrink(chunk);
             !chunk.is_empty()

@@ -225,13 +225,13 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
 
 /// Measures the value first, because a buffer that grows needs up to twice the memory meanwhile.
 pub(crate) fn encode_large(value: &impl Serialize) -> Vec<u8> {
-    let size = postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default());
+    let size = postcard::serialized_size(value);
     encode_into(value, Vec::with_capacity(1 + size.expect("all lists have a length")))
 }
 
 fn encode_into(value: &impl Serialize, mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.push(VERSION);
-    postcard::to_extend(value, bytes).expect("all lists have a length, and a Vec has room")
+    postcard::serialize_with_flavor(value, bytes).expect("all lists have a length, and a Vec has room")
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {

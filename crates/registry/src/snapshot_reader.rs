@@ -81,7 +81,7 @@ impl<R: Read> Reader<R> {
                     self.start += bytes;
                     return Ok((value, bytes));
                 }
-                Err(postcard::Error::DeserializeUnexpectedEnd) => {}
+                Err(postcard::DeserializerError::Decode(postcard::DecodeError::Pop(_))) => {}
                 Err(_) => return Err(malformed()),
             }
             if window.len() == self.row_bytes_max {

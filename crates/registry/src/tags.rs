@@ -48,7 +48,7 @@ struct Summary {
 }
 
 fn encoding(value: &(impl Serialize + ?Sized)) -> Vec<u8> {
-    postcard::to_extend(value, Vec::new()).expect("all lists have a length, and a Vec has room")
+    postcard::to_vec(value).expect("all lists have a length, and a Vec has room")
 }
 
 impl Summary {

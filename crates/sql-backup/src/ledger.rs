@@ -104,7 +104,7 @@ impl Ledger {
     }
 
     fn encode(&self) -> Bytes {
-        postcard::to_extend(self, vec![FORMAT]).expect("postcard encodes our types").into()
+        postcard::serialize_with_flavor(self, vec![FORMAT]).expect("postcard encodes our types").into()
     }
 
     pub(crate) async fn read(store: &Store) -> Result<Self> {

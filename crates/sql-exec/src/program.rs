@@ -87,7 +87,7 @@ impl SentProgram {
         // Most programs fit, and then need no second allocation.
         let mut bytes = Vec::with_capacity(128);
         bytes.push(VERSION);
-        postcard::to_extend(self, bytes).map_err(|_| malformed())
+        postcard::serialize_with_flavor(self, bytes).map_err(|_| malformed())
     }
 }
 

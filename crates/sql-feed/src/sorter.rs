@@ -75,7 +75,7 @@ async fn append(mut run: Sorted, level: &mut RunFile, share: &Share) -> Result<(
     let mut yielded_at = level.bytes();
     while let Some(Ranked { rank, change: KeyChange { key, at, old, new } }) = run.next()? {
         level.push(rank.map(u64::to_be_bytes).as_flattened(), share, |out| {
-            *out = postcard::to_extend(&(key, at, old, new), take(out)).expect("it is plain data");
+            postcard::serialize_with_flavor(&(key, at, old, new), out).expect("it is plain data");
         })?;
         if level.bytes() - yielded_at >= BYTES_PER_YIELD {
             yielded_at = level.bytes();

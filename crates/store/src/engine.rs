@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use quorate_disk::File;
 use quorate_kv::{KvState, RecordId};
-use redb::{ReadableDatabase, TableDefinition};
+use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 
 use crate::error::OnDamage;
 use crate::error::{Damage, Part, StoreError};
@@ -379,8 +379,8 @@ impl View {
             let table = self.transaction.open_table(RECORDS)?;
             let rows = match end {
                 Some(end) if end <= from => return Ok(()),
-                Some(end) => table.range::<&Key>(from..end)?,
-                None => table.range::<&Key>(from..)?,
+                Some(end) => table.range(from..end)?,
+                None => table.range(from..)?,
             };
             let mut before: Option<Key> = None;
             for entry in rows {
@@ -421,7 +421,7 @@ impl View {
                 Err(redb::TableError::TableDoesNotExist(_)) => return Ok(()),
                 opened => opened?,
             };
-            for entry in table.range::<&[u8]>(from..)? {
+            for entry in table.range(from..)? {
                 let (name, row) = entry?;
                 if take(name.value(), row.value()).map_err(Fault::Store)?.is_break() {
                     break;

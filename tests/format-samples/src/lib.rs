@@ -47,7 +47,7 @@ impl Samples {
         let mut values = Vec::new();
         self.0.explore(&mut |sampler| {
             let value = T::deserialize(sampler)?;
-            let bytes = postcard::to_allocvec(&value).expect("postcard encodes our types");
+            let bytes = postcard::to_vec(&value).expect("postcard encodes our types");
             values.push(value);
             Ok(bytes)
         });

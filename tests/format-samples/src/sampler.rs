@@ -83,7 +83,7 @@ impl Sampler {
             (value, self.pass.gift) =
                 postcard::take_from_bytes(self.pass.gift).expect("a valid gift");
         }
-        let bytes = postcard::to_allocvec(&value).expect("a primitive value");
+        let bytes = postcard::to_vec(&value).expect("a primitive value");
         self.note(&String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))));
         self.pass.bytes.extend(bytes);
         value

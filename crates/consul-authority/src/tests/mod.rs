@@ -7,7 +7,7 @@ mod rotation;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio_rustls::rustls::crypto::ring::default_provider;
+use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
@@ -48,8 +48,9 @@ fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {
 fn verify(chain: &str, roots: &str, now: Seconds) -> Result<(), Error> {
     let (mut store, chain) = (RootCertStore::empty(), certificates(chain));
     certificates(roots).into_iter().try_for_each(|root| store.add(root))?;
+    #[expect(deprecated, reason = "the provider with post-quantum keys needs a large C library")]
     let builder =
-        WebPkiClientVerifier::builder_with_provider(store.into(), Arc::new(default_provider()));
+        WebPkiClientVerifier::builder_with_provider(store.into(), Arc::new(ring::default_provider()));
     let time = UnixTime::since_unix_epoch(Duration::from_secs(now.unsigned_abs()));
     builder.build().unwrap().verify_client_cert(&chain[0], &chain[1..], time).map(drop)
 }

@@ -46,8 +46,7 @@ fn is_named(suite: &SupportedCipherSuite, name: &str) -> bool {
 /// # Errors
 /// A suite does not exist, or none of them is supported.
 pub(super) fn provider(suites: &[String]) -> Result<CryptoProvider, TlsError> {
-    // Not `expect`: versions of rustls after the one in the lock file deprecate it.
-    #[allow(deprecated, reason = "ring lacks post-quantum keys, and offers no other provider")]
+    #[expect(deprecated, reason = "the provider with post-quantum keys needs a large C library")]
     let mut provider = ring::default_provider();
     if suites.is_empty() {
         return Ok(provider);

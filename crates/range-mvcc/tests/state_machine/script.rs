@@ -54,7 +54,7 @@ impl goldenscript::Runner for Runner {
             name => {
                 let command = self.command(name, &arguments);
                 let outcome = self.apply(&command);
-                let encoded = hex::encode(postcard::to_allocvec(&command)?);
+                let encoded = hex::encode(postcard::to_vec(&command)?);
                 if context.tags.contains("bytes") {
                     format!("{outcome}: {encoded}")
                 } else {
@@ -237,9 +237,9 @@ impl Runner {
     }
 
     fn stored(&self) -> String {
-        let state = postcard::to_allocvec(&self.state).unwrap();
+        let state = postcard::to_vec(&self.state).unwrap();
         assert_eq!(
-            postcard::to_allocvec(&postcard::from_bytes::<RangeState>(&state).unwrap()).unwrap(),
+            postcard::to_vec(&postcard::from_bytes::<RangeState>(&state).unwrap()).unwrap(),
             state
         );
         let rows = self.engine_rows().into_iter();

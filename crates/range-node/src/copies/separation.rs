@@ -64,7 +64,7 @@ impl Separation {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let mut bytes = postcard::to_extend(self, vec![VERSION]).expect("plain data");
+        let mut bytes = postcard::serialize_with_flavor(self, vec![VERSION]).expect("plain data");
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
         bytes
     }

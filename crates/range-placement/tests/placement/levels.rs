@@ -19,7 +19,7 @@ fn a_release_keeps_its_text_and_a_bare_version_has_level_1() {
 #[test]
 fn the_level_keeps_its_place_in_a_roster() {
     let risen = Roster { level: FormatLevel::TWO, recovered: 3, ..roster(&[""]) };
-    let bytes = postcard::to_allocvec(&risen).unwrap();
+    let bytes = postcard::to_vec(&risen).unwrap();
     assert_eq!(bytes[..7], [1, 0, 0, 0x83, 0x80, 0x80, 0x08]);
     assert_eq!(postcard::from_bytes(&bytes), Ok(risen));
 }

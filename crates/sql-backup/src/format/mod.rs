@@ -157,7 +157,7 @@ pub(crate) fn checksum(bytes: &[u8]) -> Checksum {
 impl Manifest {
     pub(crate) fn encode(&self) -> Bytes {
         let header = [&MAGIC[..], &FORMAT.to_le_bytes()].concat();
-        let encoded = postcard::to_extend(&(self, &self.timeline, &self.indexes), header);
+        let encoded = postcard::serialize_with_flavor(&(self, &self.timeline, &self.indexes), header);
         let mut bytes = encoded.expect("postcard encodes our types");
         bytes.extend(checksum(&bytes));
         bytes.into()
@@ -212,7 +212,7 @@ impl Manifest {
 }
 
 pub(crate) fn encode_index(files: &[PartFile]) -> Bytes {
-    postcard::to_extend(files, Vec::new()).expect("postcard encodes our types").into()
+    postcard::to_vec(files).expect("postcard encodes our types").into()
 }
 
 pub(crate) fn decode_index(bytes: &[u8]) -> Result<Vec<PartFile>, Flaw> {
@@ -224,7 +224,7 @@ pub(crate) fn decode_index(bytes: &[u8]) -> Result<Vec<PartFile>, Flaw> {
 
 pub(crate) fn encode_block(entries: &[Entry]) -> Vec<u8> {
     let append =
-        |bytes, entry| postcard::to_extend(entry, bytes).expect("postcard encodes our types");
+        |bytes, entry| postcard::serialize_with_flavor(entry, bytes).expect("postcard encodes our types");
     compress(&entries.iter().fold(Vec::new(), append))
 }
 

@@ -30,11 +30,11 @@ impl ProgramTemplate {
             for expr in exprs {
                 flatten(expr, row, &ColumnMap::IDENTITY, &mut |part| parts.push(part));
             }
-            code = postcard::to_extend(&parts.len(), code).ok()?;
+            code = postcard::serialize_with_flavor(&parts.len(), code).ok()?;
             for part in parts {
                 match part {
                     Part::Known(instruction) => {
-                        code = postcard::to_extend(&instruction, code).ok()?;
+                        code = postcard::serialize_with_flavor(&instruction, code).ok()?;
                     }
                     Part::Fixed(expr) => {
                         holes.push(Hole { offset: code.len(), expr: expr.clone() });
@@ -51,7 +51,7 @@ impl ProgramTemplate {
         for Hole { offset, expr } in &self.holes {
             code.extend_from_slice(&self.code[copied..*offset]);
             code =
-                postcard::to_extend(&Part::Fixed(expr).into_instruction(evaluator), code).ok()?;
+                postcard::serialize_with_flavor(&Part::Fixed(expr).into_instruction(evaluator), code).ok()?;
             copied = *offset;
         }
         code.extend_from_slice(&self.code[copied..]);

@@ -9,7 +9,7 @@ use quorate_sql_types::{FormatSettings, Type, Value, codec};
 fn a_function_travels_as_its_name_and_types() {
     let function = resolve_function("mod", &[Type::INT4, Type::INT2]).unwrap().function;
     let bytes = *b"\x03mod\x02\x17\x17\x17\x17\xE6\x11\x17\x00";
-    assert_eq!(postcard::to_allocvec(&function).unwrap(), bytes);
+    assert_eq!(postcard::to_vec(&function).unwrap(), bytes);
     assert_eq!(postcard::from_bytes(&bytes), Ok(function));
     assert!(postcard::from_bytes::<Function>(&[b"\x03new", &bytes[4..]].concat()).is_err());
 }

@@ -143,7 +143,7 @@ pub(crate) fn all_slots() -> Span {
 }
 
 fn tagged(tag: u8, name: &impl Serialize) -> Bytes {
-    postcard::to_extend(name, vec![tag]).expect("postcard encodes our types").into()
+    postcard::serialize_with_flavor(name, vec![tag]).expect("postcard encodes our types").into()
 }
 
 fn prefix(storage: StorageId) -> Vec<u8> {

@@ -10,7 +10,7 @@ pub(crate) const FORMAT: u8 = 1;
 const _: () = assert!(quorate_sql_types::codec::VERSION == 1, "raise FORMAT too");
 
 pub(crate) fn encode(record: &impl Serialize) -> Bytes {
-    postcard::to_extend(record, vec![FORMAT]).expect("postcard encodes our types").into()
+    postcard::serialize_with_flavor(record, vec![FORMAT]).expect("postcard encodes our types").into()
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {

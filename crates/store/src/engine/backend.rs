@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use quorate_disk::{DiskError, File};
+use redb::BackendError;
 
 use super::pages::Pages;
 use crate::error::{Damage, Part};
@@ -104,31 +105,31 @@ impl Backend {
 }
 
 impl redb::StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
-        self.noted(self.0.pages.length())
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.noted(self.0.pages.length())?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         match self.0.pages.read(offset, out) {
             Err(Failure::Damage(part, damage))
                 if self.0.tolerates_damage.load(Ordering::Acquire) && !std::thread::panicking() =>
             {
                 std::panic::resume_unwind(Box::new(DamagedPage(part, damage)))
             }
-            read => self.noted(read),
+            read => Ok(self.noted(read)?),
         }
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.change(|pages| pages.set_length(len))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.change(|pages| pages.set_length(len))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.change(Pages::sync)
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.change(Pages::sync)?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.change(|pages| pages.write(offset, data))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.change(|pages| pages.write(offset, data))?)
     }
 }
 

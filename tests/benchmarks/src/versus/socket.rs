@@ -32,6 +32,7 @@ pub(super) async fn tls(
 ) -> Result<Box<dyn Socket>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(authority)?)?;
+    #[expect(deprecated, reason = "the build has only one provider to choose from")]
     let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = vec![protocol.into()];
     // rustls reads in small pieces.

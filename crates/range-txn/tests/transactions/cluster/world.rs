@@ -386,7 +386,7 @@ impl Environment for Host {
 }
 
 fn through_wire<T: serde::Serialize + serde::de::DeserializeOwned>(message: &T) -> T {
-    let bytes = postcard::to_allocvec(message).unwrap();
+    let bytes = postcard::to_vec(message).unwrap();
     assert!(bytes.len() <= COMMAND_BYTES_MAX);
     postcard::from_bytes(&bytes).unwrap()
 }

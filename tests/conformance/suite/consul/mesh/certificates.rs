@@ -136,6 +136,7 @@ struct Caller(TlsConnector);
 
 impl Caller {
     fn new(version: &'static rustls::SupportedProtocolVersion, leaf: Option<Leaf>) -> Self {
+        #[expect(deprecated, reason = "the build has only one provider to choose from")]
         let builder = ClientConfig::builder_with_protocol_versions(&[version])
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(AnyServer));
@@ -181,6 +182,7 @@ pub(super) async fn are_checked(kind: Kind) {
 async fn check_upstream(agent: &Host, root: &Root, web: &Service, kind: Kind) {
     let acceptor = |flaw| {
         let Leaf { chain, key } = root.leaf("db", flaw);
+        #[expect(deprecated, reason = "the build has only one provider to choose from")]
         let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
         TlsAcceptor::from(Arc::new(config.unwrap()))
     };
