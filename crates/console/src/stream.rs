@@ -1,7 +1,5 @@
 //! Sends frames to a page, one JSON object on each line, for as long as its user has the right.
 
-use std::convert::Infallible;
-
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
@@ -24,7 +22,7 @@ struct Line<'a> {
 
 /// A response with one line of JSON for each text. It ends when the sender is dropped.
 pub fn json_lines(lines: mpsc::Receiver<String>) -> Response {
-    let lines = ReceiverStream::new(lines).map(|line| Ok::<_, Infallible>(line + "\n"));
+    let lines = ReceiverStream::new(lines).map(|line| Ok::<_, !>(line + "\n"));
     let headers = [
         (header::CONTENT_TYPE, "application/x-ndjson"),
         (header::CACHE_CONTROL, "no-store"),

@@ -1,6 +1,5 @@
 //! Accepts links, and passes their requests to a handler.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
 use std::pin::pin;
@@ -194,7 +193,7 @@ async fn converse<Answer>(
     let guest = Arc::new(guest);
     let service = service_fn(|request: Request<Incoming>| {
         let answer = handler(Arc::clone(&guest), request.map(Body::new));
-        Box::pin(async move { Ok::<_, Infallible>(answer.await) })
+        Box::pin(async move { Ok::<_, !>(answer.await) })
     });
     let mut builder = Builder::new(TokioExecutor::new());
     builder

@@ -1,6 +1,5 @@
 //! `-register`: a proxy keeps itself registered with its agent.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate_consul_catalog::definitions::proxy::PROXY_KIND;
@@ -32,7 +31,7 @@ impl Announcement {
     }
 
     /// Registers, and does so again whenever a heartbeat fails.
-    pub(crate) async fn maintain(&self, client: &Client) -> Infallible {
+    pub(crate) async fn maintain(&self, client: &Client) -> ! {
         let (id, warning) = (&self.id, Warning::default());
         let heartbeat = Request::put("agent/check/pass").segment(self.check_id());
         loop {

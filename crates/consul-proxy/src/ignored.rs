@@ -1,7 +1,6 @@
 //! Names the settings that only Envoy follows. This proxy carries every call as TCP.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate_consul_catalog::definitions::proxy::{Proxy, ProxyService};
@@ -36,7 +35,7 @@ pub(crate) fn warn_of_settings(answer: Value) {
 }
 
 /// Warns once of each upstream that has entries for routing, also if it gets them later.
-pub(crate) async fn warn_of_routing(client: Client, mut plans: Followed<Plan>) -> Infallible {
+pub(crate) async fn warn_of_routing(client: Client, mut plans: Followed<Plan>) -> ! {
     let mut reported = BTreeSet::new();
     loop {
         let plan = plans.catch_up();

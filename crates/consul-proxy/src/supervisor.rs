@@ -1,7 +1,6 @@
 //! Keeps the open ports equal to the plan, and drains them at the end.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -124,7 +123,7 @@ struct Ports {
 
 impl Ports {
     /// Notifies `ready` once all ports are open. Until then, a port that cannot open is fatal.
-    async fn serve(&mut self, source: PlanSource, ready: &Notify) -> Result<Infallible, Error> {
+    async fn serve(&mut self, source: PlanSource, ready: &Notify) -> Result<!, Error> {
         let plans = follow_plan(&self.client, source).await?;
         tokio::select! {
             never = ignored::warn_of_routing(self.client.clone(), plans.clone()) => match never {},
@@ -132,11 +131,7 @@ impl Ports {
         }
     }
 
-    async fn follow(
-        &mut self,
-        mut plans: Followed<Plan>,
-        ready: &Notify,
-    ) -> Result<Infallible, Error> {
+    async fn follow(&mut self, mut plans: Followed<Plan>, ready: &Notify) -> Result<!, Error> {
         let mut identity = Identity::follow(&self.client, &plans.known().await.service);
         let (mut is_ready, warning) = (false, Warning::default());
         loop {

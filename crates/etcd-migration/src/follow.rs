@@ -1,7 +1,6 @@
 //! Follows etcd until the switch, through outages of either cluster.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate_store_machine::follow::Action;
@@ -179,7 +178,7 @@ impl Follower {
 }
 
 impl Link<'_> {
-    async fn follow_changes(&self, mut after: i64) -> Result<Infallible> {
+    async fn follow_changes(&self, mut after: i64) -> Result<!> {
         loop {
             self.forward(after, i64::MAX).await?;
             // The switch has sent these changes, or has opened the cluster.

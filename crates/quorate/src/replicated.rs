@@ -1,6 +1,5 @@
 //! A program's state machine as the runtime needs it: with entries in bytes, tickets and snapshots.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use quorate_raft::{Configuration, EntryId, LogIndex, NodeId, RequestId, SnapshotMeta, Term};
@@ -101,7 +100,7 @@ impl<M: StateMachine> State<M> {
             self.commands += 1;
             let response = fresh.insert(self.machine.apply(command));
             // If it cannot be encoded, a repeated call cannot decode it, and reports it as lost.
-            Ok::<_, Infallible>(rmp_serde::to_vec_named(response).unwrap_or_default().into())
+            Ok::<_, !>(rmp_serde::to_vec_named(response).unwrap_or_default().into())
         });
         match (fresh, kept) {
             (Some(response), _) => Applied::Response(response),

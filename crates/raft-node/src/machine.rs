@@ -3,7 +3,6 @@
 //! the encoding must depend on these three alone.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 
 use quorate_raft::{EntryId, RequestId};
 use quorate_replica::StateMachine;
@@ -93,7 +92,7 @@ impl RaftNodeMachine {
 impl StateMachine for RaftNodeMachine {
     type Response = MapOutcome;
     type Error = CommandError;
-    type Staged = Infallible;
+    type Staged = !;
 
     fn apply(
         &mut self,
@@ -116,7 +115,7 @@ impl StateMachine for RaftNodeMachine {
         })
     }
 
-    fn install(&mut self, staged: Infallible) -> Result<(), CommandError> {
+    fn install(&mut self, staged: !) -> Result<(), CommandError> {
         match staged {}
     }
 

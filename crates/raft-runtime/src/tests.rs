@@ -4,7 +4,6 @@ mod sickness;
 mod stored;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Waker};
 use std::time::Duration;
@@ -40,7 +39,7 @@ struct Journal {
 impl StateMachine for Journal {
     type Response = usize;
     type Error = CommandError;
-    type Staged = Infallible;
+    type Staged = !;
 
     fn apply(
         &mut self,
@@ -57,7 +56,7 @@ impl StateMachine for Journal {
         }
     }
 
-    fn install(&mut self, staged: Infallible) -> Result<(), CommandError> {
+    fn install(&mut self, staged: !) -> Result<(), CommandError> {
         match staged {}
     }
 

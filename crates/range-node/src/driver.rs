@@ -2,7 +2,6 @@
 //! the core's timers, so heartbeats need no other thread. Other threads [take steps too](crate::stepper).
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
@@ -99,7 +98,7 @@ impl Driver {
         }
     }
 
-    pub(crate) async fn run(mut self, shared: &Shared) -> Result<Infallible, HostError> {
+    pub(crate) async fn run(mut self, shared: &Shared) -> Result<!, HostError> {
         let mut tick_due = self.stepper.epoch;
         let mut timer = pin!(sleep_until(tick_due));
         loop {

@@ -2,7 +2,6 @@
 //! The serving layer gets all other requests.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,7 +59,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, visitor: Visitor) {
         let responding = respond(Arc::clone(&shared), request);
         async move {
             let response = responding.await;
-            Ok::<_, Infallible>(match remainder {
+            Ok::<_, !>(match remainder {
                 Some(remainder) => remainder.settle(response).await,
                 None => response,
             })

@@ -2,7 +2,6 @@
 //! frames writes them. No thread waits for the socket.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -29,7 +28,7 @@ const POLL_BYTES_MAX: usize = 1 << 20;
 const SLICES_MAX: usize = 16;
 
 /// Completes when the link is dropped.
-pub(crate) type Closed = oneshot::Receiver<Infallible>;
+pub(crate) type Closed = oneshot::Receiver<!>;
 
 /// The driver's end.
 pub(crate) struct Link {
@@ -40,7 +39,7 @@ pub(crate) struct Link {
     pub(crate) run: u64,
     /// The driver counts this up, and every read resets it.
     pub(crate) silent_ticks: u32,
-    _closed: oneshot::Sender<Infallible>,
+    _closed: oneshot::Sender<!>,
 }
 
 /// The part of a link that all threads use.

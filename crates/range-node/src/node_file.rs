@@ -190,9 +190,11 @@ impl NodeFile {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut bytes =
-            postcard::serialize_with_flavor(self, [MAGIC, &[self.required_level().number()]].concat())
-                .expect("plain data");
+        let mut bytes = postcard::serialize_with_flavor(
+            self,
+            [MAGIC, &[self.required_level().number()]].concat(),
+        )
+        .expect("plain data");
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
         bytes
     }

@@ -1,6 +1,5 @@
 //! Opens the data of a founded node and serves it. Opens it again after a failure that can pass.
 
-use std::convert::Infallible;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +57,7 @@ struct Opened {
     threads: TaskThreads,
 }
 
-pub(crate) async fn keep_serving(shared: &Arc<Shared>) -> Result<Infallible, NodeError> {
+pub(crate) async fn keep_serving(shared: &Arc<Shared>) -> Result<!, NodeError> {
     let (mut repairs, mut pause) = (0, PAUSE_MIN);
     loop {
         let began = Instant::now();

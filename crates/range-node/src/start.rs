@@ -1,7 +1,6 @@
 //! `quorate sql start`: checks flags and directory, opens the ports, finds the node's cluster, and
 //! serves until a signal arrives.
 
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -148,7 +147,7 @@ fn identify(
     Ok(State::new(profile, file, copies))
 }
 
-async fn live(shared: &Arc<Shared>) -> Result<Infallible, NodeError> {
+async fn live(shared: &Arc<Shared>) -> Result<!, NodeError> {
     refuse_copy(shared).await?;
     if shared.state().file.stage == Stage::Waiting && shared.flags.join.is_empty() {
         joining::begin_alone(shared).await?;

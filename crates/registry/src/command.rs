@@ -231,7 +231,8 @@ pub(crate) fn encode_large(value: &impl Serialize) -> Vec<u8> {
 
 fn encode_into(value: &impl Serialize, mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.push(VERSION);
-    postcard::serialize_with_flavor(value, bytes).expect("all lists have a length, and a Vec has room")
+    postcard::serialize_with_flavor(value, bytes)
+        .expect("all lists have a length, and a Vec has room")
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {

@@ -11,7 +11,7 @@ use crate::repair::Mender;
 /// responses and digest on every member.
 ///
 /// A machine that lives in memory only implements `apply`, `digest` and `install`, and sets `Error`
-/// and `Staged` to [`Infallible`](std::convert::Infallible).
+/// and `Staged` to `!`.
 ///
 /// The host calls the machine when an effect says so; the replica never does. Slow work is returned
 /// as a job for another thread, so applying a command waits for a disk only if its data is nowhere

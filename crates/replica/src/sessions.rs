@@ -119,7 +119,6 @@ pub struct Opened {
 /// # Example
 ///
 /// ```
-/// use std::convert::Infallible;
 /// use quorate_raft::LogIndex;
 /// use quorate_replica::{SessionClient, SessionLimits, Sessions};
 ///
@@ -135,7 +134,7 @@ pub struct Opened {
 /// for index in [2, 3] {
 ///     let count = || {
 ///         counter += 1;
-///         Ok::<_, Infallible>(counter.to_be_bytes().into())
+///         Ok::<_, !>(counter.to_be_bytes().into())
 ///     };
 ///     let Ok(answer) = sessions.apply(LogIndex(index), command, count);
 ///     assert_eq!(*answer.unwrap(), 1u64.to_be_bytes());
@@ -352,8 +351,6 @@ impl SessionClient {
 mod tests {
     use super::*;
 
-    use std::convert::Infallible;
-
     use proptest::prelude::*;
 
     fn bytes(number: u64) -> Arc<[u8]> {
@@ -373,7 +370,7 @@ mod tests {
     ) -> Result<Arc<[u8]>, SessionError> {
         let run = || {
             *runs += 1;
-            Ok::<_, Infallible>(bytes(*runs))
+            Ok::<_, !>(bytes(*runs))
         };
         match sessions.apply(LogIndex(index), command, run) {
             Ok(answer) => answer,
@@ -425,9 +422,9 @@ mod tests {
         let mut sessions = Sessions::new(limits(1, 1));
         let command = SessionClient::new(open(&mut sessions, 1).session).next_command();
         let long: Arc<[u8]> = Arc::from([0; 9]);
-        let run = || Ok::<_, Infallible>(long.clone());
+        let run = || Ok::<_, !>(long.clone());
         assert_eq!(sessions.apply(LogIndex(2), command, run), Ok(Ok(long.clone())));
-        let again = sessions.apply(LogIndex(3), command, || Ok::<_, Infallible>(bytes(0)));
+        let again = sessions.apply(LogIndex(3), command, || Ok::<_, !>(bytes(0)));
         assert_eq!(again, Ok(Err(SessionError::AnswerNotKept)));
     }
 
@@ -487,7 +484,7 @@ mod tests {
                     let runs = &mut self.runs;
                     let run = || {
                         *runs.entry((session.0.0, sequence)).or_default() += 1;
-                        Ok::<_, Infallible>(bytes(index))
+                        Ok::<_, !>(bytes(index))
                     };
                     let Ok(answer) = self.sessions.apply(LogIndex(index), command, run);
                     return Some(answer);

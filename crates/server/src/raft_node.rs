@@ -1,6 +1,5 @@
 //! Runs one node of the RaftNode API. Without a data directory, its log is in memory.
 
-use std::convert::Infallible;
 use std::path::Path;
 
 use quorate_raft::NodeId;
@@ -57,7 +56,7 @@ async fn serve(node: &RaftNode, listener: TcpListener) {
     let (limit, pings) =
         (ConnectionLimit::of_system(), PingIntervals { plain_min_ms: 0, tls_min_ms: 0 });
     let accepted = accept(listener.into(), security, limit, pings, std::future::pending());
-    let incoming = ReceiverStream::new(accepted).map(Ok::<_, Infallible>);
+    let incoming = ReceiverStream::new(accepted).map(Ok::<_, !>);
     let served = Server::builder().add_routes(node.routes()).serve_with_incoming(incoming);
     tokio::select! {
         served = served => {

@@ -3,7 +3,6 @@
 //! The model is another instance of the machine, which runs alone. So a mistake that all instances
 //! share is detected only by [`check`](Commands::check). To detect more, implement [`Workload`].
 
-use std::convert::Infallible;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -20,7 +19,7 @@ use crate::workload::{Home, MachineError, Opened, Request, Workload};
 #[expect(unused_variables, reason = "the default method ignores its argument")]
 pub trait Commands {
     /// The state machine.
-    type Machine: Default + StateMachine<Error = Infallible, Response: Clone + Debug + PartialEq>;
+    type Machine: Default + StateMachine<Error = !, Response: Clone + Debug + PartialEq>;
 
     /// Draws a command.
     fn draw(&mut self, rng: &mut Rng) -> Vec<u8>;

@@ -104,7 +104,9 @@ impl Ledger {
     }
 
     fn encode(&self) -> Bytes {
-        postcard::serialize_with_flavor(self, vec![FORMAT]).expect("postcard encodes our types").into()
+        postcard::serialize_with_flavor(self, vec![FORMAT])
+            .expect("postcard encodes our types")
+            .into()
     }
 
     pub(crate) async fn read(store: &Store) -> Result<Self> {

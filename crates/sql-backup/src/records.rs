@@ -60,7 +60,9 @@ pub(crate) fn decode_bytes<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
 }
 
 pub(crate) fn encode(record: &impl Serialize) -> Bytes {
-    postcard::serialize_with_flavor(record, vec![FORMAT]).expect("postcard encodes our types").into()
+    postcard::serialize_with_flavor(record, vec![FORMAT])
+        .expect("postcard encodes our types")
+        .into()
 }
 
 pub(crate) async fn read<T: DeserializeOwned>(store: &Store, key: Bytes) -> Result<Option<T>> {

@@ -1,7 +1,6 @@
 //! Copies whole tables.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -23,7 +22,7 @@ struct Progress {
 }
 
 impl Progress {
-    async fn show(&self, import: &Import<'_>, total: usize) -> Infallible {
+    async fn show(&self, import: &Import<'_>, total: usize) -> ! {
         loop {
             sleep(PROGRESS_INTERVAL).await;
             let (tables, rows, size) = (self.tables.get(), self.rows.get(), self.bytes.get() >> 20);

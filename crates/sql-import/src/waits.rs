@@ -6,7 +6,6 @@
 //! 0.3 s a try.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -22,7 +21,7 @@ const APPLICATION_WAIT_MAX: &str = "2 seconds";
 const READER_GRACE: Duration = Duration::from_secs(10);
 
 /// Reports the import's waits in the source, and ends its sessions that others wait for.
-pub(crate) async fn watch_source(import: &Import<'_>) -> Infallible {
+pub(crate) async fn watch_source(import: &Import<'_>) -> ! {
     loop {
         sleep(POLL).await;
         // The work itself reports a server that has gone.
@@ -30,7 +29,7 @@ pub(crate) async fn watch_source(import: &Import<'_>) -> Infallible {
     }
 }
 
-async fn poll_source(import: &Import<'_>) -> Result<Infallible> {
+async fn poll_source(import: &Import<'_>) -> Result<!> {
     let own =
         format!("(SELECT pid FROM pg_stat_activity WHERE application_name = '{APPLICATION}')");
     let sql = format!(
@@ -60,14 +59,14 @@ async fn poll_source(import: &Import<'_>) -> Result<Infallible> {
 }
 
 /// Reports the clients that block the import in the copy, and ends them while `may_end` says so.
-pub(crate) async fn watch_copy(import: &Import<'_>, may_end: impl Fn() -> bool) -> Infallible {
+pub(crate) async fn watch_copy(import: &Import<'_>, may_end: impl Fn() -> bool) -> ! {
     loop {
         sleep(POLL).await;
         let _ = poll_copy(import, &may_end).await;
     }
 }
 
-async fn poll_copy(import: &Import<'_>, may_end: impl Fn() -> bool) -> Result<Infallible> {
+async fn poll_copy(import: &Import<'_>, may_end: impl Fn() -> bool) -> Result<!> {
     let sql = format!(
         "SELECT DISTINCT holder.pid, holder.usename \
          FROM pg_stat_activity waiter, unnest(pg_blocking_pids(waiter.pid)) blocker, \

@@ -1,7 +1,6 @@
 //! Serves the ports for clients. As in etcd, one port serves both gRPC and HTTP pages, unless HTTP
 //! has its own ports. Metrics ports serve only metrics and health checks.
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -200,7 +199,7 @@ impl Front {
             Box::pin(async move {
                 let (front, info) = &*shared;
                 let response = front.answer(request.map(Body::new), info).await;
-                Ok::<_, Infallible>(match remainder {
+                Ok::<_, !>(match remainder {
                     Some(remainder) => remainder.settle(response).await,
                     None => response,
                 })

@@ -1,6 +1,5 @@
 //! Serves the ports of Consul's API for gRPC, at which Envoy gets its configuration.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +37,7 @@ pub(super) async fn serve(
 
 async fn serve_connection(consul: Arc<Consul>, connection: ClientConnection) {
     let service = service_fn(move |request: Request<Incoming>| {
-        Arc::clone(&consul).answer_grpc(request.map(Body::new)).map(Ok::<_, Infallible>).boxed()
+        Arc::clone(&consul).answer_grpc(request.map(Body::new)).map(Ok::<_, !>).boxed()
     });
     let mut http2 = Builder::new(TokioExecutor::new());
     http2

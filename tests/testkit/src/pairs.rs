@@ -3,8 +3,6 @@
 //! The speed of a machine drifts, so the sides take turns in short blocks, in the order AB BA AB. Each
 //! pair of blocks gives one ratio for each figure, and the result is their geometric mean.
 
-use std::convert::Infallible;
-
 use crate::statistics::{Interval, geometric_mean};
 
 /// The indexes of the sides, in the order in which they run in this round.
@@ -18,7 +16,7 @@ pub struct Pairs<T>(pub Vec<[T; 2]>);
 impl<T> Pairs<T> {
     /// Calls `block` with the index of a side.
     pub async fn take(count: usize, mut block: impl AsyncFnMut(usize) -> T) -> Self {
-        let block = async |side| Ok::<T, Infallible>(block(side).await);
+        let block = async |side| Ok::<T, !>(block(side).await);
         let Ok(pairs) = Self::try_take(count, block).await;
         pairs
     }

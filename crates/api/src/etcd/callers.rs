@@ -2,7 +2,6 @@
 //! the name in the client's verified certificate. It wraps all services, so that a new method is
 //! refused until [`Access`] says what it needs.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -108,24 +107,20 @@ impl<S: NamedService> NamedService for Guarded<S> {
     const NAME: &'static str = S::NAME;
 }
 
-type Answer = BoxFuture<http::Response<Body>, Infallible>;
+type Answer = BoxFuture<http::Response<Body>, !>;
 
 impl<S> Service<http::Request<Body>> for Guarded<S>
 where
-    S: Service<
-            http::Request<Body>,
-            Response = http::Response<Body>,
-            Error = Infallible,
-            Future = Answer,
-        > + Clone
+    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = !, Future = Answer>
+        + Clone
         + Send
         + 'static,
 {
     type Response = http::Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = Answer;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.service.poll_ready(context)
     }
 

@@ -1,7 +1,6 @@
 //! Counts and traces the calls of gRPC clients. It wraps all services, because the status of a call
 //! is in the trailers, which no service sees.
 
-use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -122,7 +121,7 @@ impl Record {
 
 impl Service<Request<Body>> for CountedServices {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = BoxFuture<Self::Response, Self::Error>;
 
     fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {

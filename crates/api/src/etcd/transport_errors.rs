@@ -2,7 +2,6 @@
 //! of the transport get the wording that etcd's clients know: the transport itself refuses messages
 //! that are too long, and gives up a request at the client's deadline.
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -86,11 +85,11 @@ impl<S: NamedService> NamedService for InEtcdWords<S> {
 
 impl<S> Service<http::Request<Body>> for InEtcdWords<S>
 where
-    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
+    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = !>,
     S::Future: Send + 'static,
 {
     type Response = http::Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = BoxFuture<Self::Response, Self::Error>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {

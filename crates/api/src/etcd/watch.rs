@@ -21,7 +21,6 @@ mod own;
 mod permissions;
 mod stream;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -85,10 +84,10 @@ impl NamedService for WatchServer {
 
 impl Service<http::Request<Body>> for WatchServer {
     type Response = http::Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = BoxFuture<Self::Response, Self::Error>;
 
-    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

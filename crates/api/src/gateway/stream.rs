@@ -1,7 +1,6 @@
 //! Streaming calls. The body of a request is a sequence of JSON values, each of which is passed on
 //! as soon as it is complete. Each response is a line.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 
 use axum::body::{Body, Bytes, HttpBody};
@@ -85,7 +84,7 @@ pub(super) fn answer_lines(
     mut answers: Messages,
     first: Bytes,
 ) -> Response {
-    let (sender, lines) = mpsc::channel::<Result<Bytes, Infallible>>(MESSAGES_WAITING_MAX);
+    let (sender, lines) = mpsc::channel::<Result<Bytes, !>>(MESSAGES_WAITING_MAX);
     tokio::spawn(async move {
         let mut answer = Ok(Some(first));
         loop {

@@ -1,5 +1,4 @@
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -27,12 +26,12 @@ struct Frames(VecDeque<Frame<Bytes>>);
 
 impl HttpBody for Frames {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = !;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         _context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, !>>> {
         Poll::Ready(self.0.pop_front().map(Ok))
     }
 }
@@ -139,7 +138,7 @@ async fn a_client_that_waits_so_long_is_answered_by_then() {
 async fn a_stream_ends_when_its_client_waits_no_longer() {
     let (sender, messages) = tokio::sync::mpsc::channel(1);
     let answer = wire::LeaseKeepAliveResponse { header: None, id: 1, ttl: 9 };
-    sender.try_send(Ok::<_, Infallible>(call::frame(&answer.encode_to_vec()))).unwrap();
+    sender.try_send(Ok::<_, !>(call::frame(&answer.encode_to_vec()))).unwrap();
     let body = Body::from_stream(tokio_stream::wrappers::ReceiverStream::new(messages));
     let body = Arc::new(std::sync::Mutex::new(Some(body)));
     let answer = move || {
@@ -174,7 +173,7 @@ async fn an_endless_value_is_refused() {
     let counted = Arc::clone(&read);
     let pieces = std::iter::once("{\"ID\":\"").chain(std::iter::repeat(PIECE)).map(move |piece| {
         counted.fetch_add(piece.len(), Ordering::Relaxed);
-        Ok::<_, Infallible>(Bytes::from(piece))
+        Ok::<_, !>(Bytes::from(piece))
     });
     let body = Body::from_stream(tokio_stream::iter(pieces));
     // As the services do, it answers an error of the requests with that error.

@@ -2,8 +2,6 @@
 //! once. The client's messages become the body of a request, and each line of the response becomes a
 //! text message.
 
-use std::convert::Infallible;
-
 use axum::body::{Body, Bytes};
 use axum::extract::ws::{Message, Utf8Bytes, WebSocket, WebSocketUpgrade};
 use axum::extract::{FromRequestParts, Request};
@@ -44,7 +42,7 @@ pub(super) async fn upgrade(gateway: Gateway, route: &'static Route, request: Re
         .max_frame_size(gateway.body_bytes_max)
         .on_upgrade(async move |socket| {
             let is_stream = route.method().is_some_and(|method| method.is_client_streaming());
-            let (requests, received) = mpsc::channel::<Result<Bytes, Infallible>>(1);
+            let (requests, received) = mpsc::channel::<Result<Bytes, !>>(1);
             let request =
                 Request::from_parts(head, Body::from_stream(ReceiverStream::new(received)));
             let (lines, responses) = mpsc::channel(1);
@@ -69,7 +67,7 @@ async fn answer(
     route: &Route,
     request: Request,
     lines: mpsc::Sender<Utf8Bytes>,
-) -> Infallible {
+) -> ! {
     let response = gateway.serve(route, request).await.unwrap_or_else(|status| refusal(&status));
     let mut body = response.into_body();
     // The gateway writes each line as a frame of its own.
@@ -90,7 +88,7 @@ async fn answer(
 /// after `messages_max` messages.
 async fn relay(
     mut socket: WebSocket,
-    requests: mpsc::Sender<Result<Bytes, Infallible>>,
+    requests: mpsc::Sender<Result<Bytes, !>>,
     mut messages_max: u64,
     mut responses: mpsc::Receiver<Utf8Bytes>,
 ) {

@@ -73,7 +73,8 @@ impl Proxy {
             let authority = url.authority().map_or("", |authority| authority.as_str());
             authority.matches('@').count() == value.matches('@').count()
         });
-        let url = Matcher::builder().all(value).build_lossy().intercept(&Uri::from_static("http://any"));
+        let url =
+            Matcher::builder().all(value).build_lossy().intercept(&Uri::from_static("http://any"));
         let url = url.filter(|url| is_whole && url.uri().scheme_str() == Some("http"));
         Self { variable: variable.to_owned(), url }
     }

@@ -49,8 +49,10 @@ fn verify(chain: &str, roots: &str, now: Seconds) -> Result<(), Error> {
     let (mut store, chain) = (RootCertStore::empty(), certificates(chain));
     certificates(roots).into_iter().try_for_each(|root| store.add(root))?;
     #[expect(deprecated, reason = "the provider with post-quantum keys needs a large C library")]
-    let builder =
-        WebPkiClientVerifier::builder_with_provider(store.into(), Arc::new(ring::default_provider()));
+    let builder = WebPkiClientVerifier::builder_with_provider(
+        store.into(),
+        Arc::new(ring::default_provider()),
+    );
     let time = UnixTime::since_unix_epoch(Duration::from_secs(now.unsigned_abs()));
     builder.build().unwrap().verify_client_cert(&chain[0], &chain[1..], time).map(drop)
 }

@@ -144,7 +144,10 @@ async fn rustls_agrees_for_each_suite_and_length_and_across_changes_of_keys() {
     let web = Authority::new().credentials("web");
     let suites = crypto::ring::ALL_CIPHER_SUITES.iter();
     for &suite in suites.filter(|suite| !format!("{suite:?}").contains("RSA")) {
-        #[expect(deprecated, reason = "the provider with post-quantum keys needs a large C library")]
+        #[expect(
+            deprecated,
+            reason = "the provider with post-quantum keys needs a large C library"
+        )]
         let mut provider = crypto::ring::default_provider();
         provider.cipher_suites = vec![suite];
         let mut config = ServerConfig::builder_with_provider(provider.into())

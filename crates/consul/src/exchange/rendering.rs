@@ -1,6 +1,5 @@
 //! Writes long answers item by item, so that they need no more memory than their text.
 
-use std::convert::Infallible;
 use std::io;
 
 use axum::body::{Body, Bytes};
@@ -62,7 +61,7 @@ fn reply(
     if full.is_empty() {
         return Ok(Reply::new("application/json", last));
     }
-    let parts = tokio_stream::iter(full.into_iter().chain([last.into()]).map(Ok::<_, Infallible>));
+    let parts = tokio_stream::iter(full.into_iter().chain([last.into()]).map(Ok::<_, !>));
     Ok(Reply::new("application/json", Body::from_stream(parts)).header("content-length", bytes))
 }
 

@@ -1,6 +1,5 @@
 //! Follows all that one proxy depends on, for as long as its token has the right.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -37,7 +36,7 @@ pub(super) async fn follow(
     subscriber: &Subscriber,
     id: &str,
     resources: &watch::Sender<Resources>,
-) -> Result<Infallible, Refusal> {
+) -> Result<!, Refusal> {
     let Subscriber { consul, token } = subscriber;
     // Otherwise each invented token would get a share of the feeds, for the proxy's defaults.
     consul.known_rights(token).await?;
@@ -129,10 +128,7 @@ impl<'a> Proxy<'a> {
         Ok(Self { subscriber, admitted, settings, roots, sources: Sources::new(subscriber), feeds })
     }
 
-    async fn publish(
-        mut self,
-        resources: &watch::Sender<Resources>,
-    ) -> Result<Infallible, Refusal> {
+    async fn publish(mut self, resources: &watch::Sender<Resources>) -> Result<!, Refusal> {
         let mut has_changed = true;
         loop {
             let rights =

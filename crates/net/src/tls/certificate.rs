@@ -199,7 +199,10 @@ mod tests {
     fn is_accepted(authority: &Made, certificate: &[u8]) -> bool {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(authority.pem.as_bytes()).unwrap()).unwrap();
-        #[expect(deprecated, reason = "the provider with post-quantum keys needs a large C library")]
+        #[expect(
+            deprecated,
+            reason = "the provider with post-quantum keys needs a large C library"
+        )]
         let verifier = UnusualVerifier::new(&Arc::new(roots), &ring::default_provider());
         let (certificate, error) = (certificate.into(), Error::General("unusual".to_owned()));
         verifier.verify(&certificate, Usage::Client, UnixTime::now(), error).is_ok()

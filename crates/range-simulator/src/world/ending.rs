@@ -1,7 +1,6 @@
 //! The end of every run: without faults, the cluster must recover completely.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::ops::Range;
 
 use quorate_range_cluster::Node;
@@ -142,8 +141,7 @@ impl World {
     }
 
     fn check_placement(&mut self) -> Checked {
-        let survey =
-            self.command("a survey", async |node| Ok::<_, Infallible>(node.survey().await))?;
+        let survey = self.command("a survey", async |node| Ok::<_, !>(node.survey().await))?;
         let (plan, nodes) = (planner::plan(&survey), self.nodes());
         let is_whole =
             survey.gaps.is_empty() && nodes.iter().all(|&it| survey.report(it).is_some());

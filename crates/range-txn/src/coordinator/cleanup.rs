@@ -12,7 +12,6 @@
 //! message, and intents need an entry. After a spill, the coordinator no longer knows its keys, so
 //! `Resolve` walks the spilled spans in slices, at up to four places at once.
 
-use std::convert::Infallible;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -177,7 +176,7 @@ impl Node {
             jobs.push(Box::pin(self.resolve_spans(id, verdict, spans, keys_max)));
         }
         // A range that fails must not stop the others.
-        let jobs = Vec::from_iter(jobs.into_iter().map(|job| job.map(Ok::<_, Infallible>).boxed()));
+        let jobs = Vec::from_iter(jobs.into_iter().map(|job| job.map(Ok::<_, !>).boxed()));
         let Ok(_) = self.in_parallel(jobs).await;
     }
 

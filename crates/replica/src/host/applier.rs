@@ -169,7 +169,6 @@ impl<M: StateMachine> Applier<M> {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use quorate_raft::{Configuration, EntryId, RequestId};
 
@@ -186,19 +185,19 @@ mod tests {
     struct Nothing;
 
     impl Job for Nothing {
-        type Error = Infallible;
+        type Error = !;
 
-        fn run(self: Box<Self>) -> Result<(), Infallible> {
+        fn run(self: Box<Self>) -> Result<(), !> {
             Ok(())
         }
     }
 
     impl StateMachine for Notes {
         type Response = ();
-        type Error = Infallible;
+        type Error = !;
         type Staged = ();
 
-        fn apply(&mut self, _: EntryId, _: RequestId, _: &[u8]) -> Result<(), Infallible> {
+        fn apply(&mut self, _: EntryId, _: RequestId, _: &[u8]) -> Result<(), !> {
             self.heard.push("apply");
             Ok(())
         }
@@ -211,7 +210,7 @@ mod tests {
             0
         }
 
-        fn take_flush(&mut self, _: &SnapshotMeta) -> Option<BoxedJob<Infallible>> {
+        fn take_flush(&mut self, _: &SnapshotMeta) -> Option<BoxedJob<!>> {
             Some(Box::new(Nothing))
         }
 
@@ -219,7 +218,7 @@ mod tests {
             self.heard.push("flushed");
         }
 
-        fn background(&mut self) -> Result<Background<Infallible>, Infallible> {
+        fn background(&mut self) -> Result<Background<!>, !> {
             let has_work = std::mem::take(&mut self.has_work);
             Ok(if has_work { Background::Job(Box::new(Nothing)) } else { Background::Idle })
         }
@@ -228,7 +227,7 @@ mod tests {
             self.heard.push("job done");
         }
 
-        fn install(&mut self, (): ()) -> Result<(), Infallible> {
+        fn install(&mut self, (): ()) -> Result<(), !> {
             *self = Self::default();
             Ok(())
         }

@@ -2,7 +2,6 @@
 //! thread, except what a script holds back. Messages arrive at once unless the proxy delays them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 
@@ -73,7 +72,7 @@ enum Applying {
 /// A flush under way.
 struct Flushing {
     index: LogIndex,
-    job: BoxedJob<Infallible>,
+    job: BoxedJob<!>,
     /// Whether the machine that started it is still in use.
     told: bool,
 }

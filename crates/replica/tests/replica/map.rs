@@ -2,7 +2,6 @@
 //! it, the map stores its state on a disk.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -79,10 +78,10 @@ impl Map {
 
 impl StateMachine for Map {
     type Response = Response;
-    type Error = Infallible;
+    type Error = !;
     type Staged = StagedMap;
 
-    fn apply(&mut self, _: EntryId, _: RequestId, command: &[u8]) -> Result<Response, Infallible> {
+    fn apply(&mut self, _: EntryId, _: RequestId, command: &[u8]) -> Result<Response, !> {
         let text = String::from_utf8_lossy(command);
         let words: Vec<&str> = text.split(' ').collect();
         Ok(match words.as_slice() {
@@ -112,7 +111,7 @@ impl StateMachine for Map {
         digest
     }
 
-    fn take_flush(&mut self, at: &SnapshotMeta) -> Option<BoxedJob<Infallible>> {
+    fn take_flush(&mut self, at: &SnapshotMeta) -> Option<BoxedJob<!>> {
         assert_eq!(self.flushes_taken, self.flushes_ended, "one flush at a time");
         let disk = self.disk.clone()?;
         self.flushes_taken += 1;
@@ -129,7 +128,7 @@ impl StateMachine for Map {
         self.disk.clone().map(|disk| Arc::new(disk) as Arc<dyn SnapshotSource<Self>>)
     }
 
-    fn install(&mut self, mut staged: StagedMap) -> Result<(), Infallible> {
+    fn install(&mut self, mut staged: StagedMap) -> Result<(), !> {
         let stored = staged.stored.take().expect("installed once");
         let stored = staged.disk.lock().keep_alone(stored);
         *self = Self { values: stored.values, disk: self.disk.take(), ..Self::default() };
@@ -144,9 +143,9 @@ struct FlushJob {
 }
 
 impl Job for FlushJob {
-    type Error = Infallible;
+    type Error = !;
 
-    fn run(self: Box<Self>) -> Result<(), Infallible> {
+    fn run(self: Box<Self>) -> Result<(), !> {
         let mut disk = self.disk.lock();
         let index = self.stored.meta.last.index;
         // If another state was installed meanwhile, this one goes to a directory that is no longer
@@ -161,7 +160,7 @@ impl Job for FlushJob {
 }
 
 impl SnapshotSource<Map> for MapDisk {
-    fn open(&self) -> Result<Box<dyn SnapshotReader<Map>>, Infallible> {
+    fn open(&self) -> Result<Box<dyn SnapshotReader<Map>>, !> {
         let disk = self.lock();
         let stored = disk.states.get(&disk.in_use).expect("a disk holds the state in use").clone();
         let rows = stored.values.iter().map(|(key, value)| format!("{key} {value}").into_bytes());
@@ -169,7 +168,7 @@ impl SnapshotSource<Map> for MapDisk {
         Ok(Box::new(Reader { meta: stored.meta, chunks }))
     }
 
-    fn receive(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink<Map>>, Infallible> {
+    fn receive(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink<Map>>, !> {
         let stored = Stored { meta: meta.clone(), values: Values::new() };
         Ok(Box::new(Sink { disk: self.clone(), stored, chunks: 0 }))
     }
@@ -189,7 +188,7 @@ impl SnapshotReader<Map> for Reader {
         self.chunks.iter().map(|chunk| chunk.len() as u64).sum()
     }
 
-    fn chunk(&mut self, number: u64) -> Result<Option<Vec<u8>>, Infallible> {
+    fn chunk(&mut self, number: u64) -> Result<Option<Vec<u8>>, !> {
         let number = usize::try_from(number).expect("maps are small");
         Ok(self.chunks.get(number).cloned())
     }
@@ -202,7 +201,7 @@ struct Sink {
 }
 
 impl SnapshotSink<Map> for Sink {
-    fn write(&mut self, number: u64, bytes: &[u8]) -> Result<(), Infallible> {
+    fn write(&mut self, number: u64, bytes: &[u8]) -> Result<(), !> {
         assert_eq!(number, self.chunks, "chunks come in order, each once");
         self.chunks += 1;
         let text = String::from_utf8_lossy(bytes);
@@ -211,7 +210,7 @@ impl SnapshotSink<Map> for Sink {
         Ok(())
     }
 
-    fn finish(self: Box<Self>) -> Result<StagedMap, Infallible> {
+    fn finish(self: Box<Self>) -> Result<StagedMap, !> {
         let Self { disk, stored, .. } = *self;
         disk.lock().states.insert(stored.meta.last.index, stored.clone());
         Ok(StagedMap { disk, stored: Some(stored) })

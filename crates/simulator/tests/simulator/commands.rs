@@ -2,7 +2,6 @@
 //! which through the invariant. Also tests the example `simulate_your_machine`.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::process::{Command, Output};
 
 use quorate_raft::{EntryId, RequestId};
@@ -50,10 +49,10 @@ impl<const BUG: u8> Sum<BUG> {
 
 impl<const BUG: u8> StateMachine for Sum<BUG> {
     type Response = u64;
-    type Error = Infallible;
-    type Staged = Infallible;
+    type Error = !;
+    type Staged = !;
 
-    fn apply(&mut self, _: EntryId, _: RequestId, command: &[u8]) -> Result<u64, Infallible> {
+    fn apply(&mut self, _: EntryId, _: RequestId, command: &[u8]) -> Result<u64, !> {
         let amount = command.iter().map(|&byte| u64::from(byte)).sum::<u64>();
         self.total += if self.has(Bug::IsApart) { amount + self.born } else { amount };
         if !self.has(Bug::IsTooMuch) {
@@ -66,7 +65,7 @@ impl<const BUG: u8> StateMachine for Sum<BUG> {
         self.total
     }
 
-    fn install(&mut self, staged: Infallible) -> Result<(), Infallible> {
+    fn install(&mut self, staged: !) -> Result<(), !> {
         match staged {}
     }
 }

@@ -2,7 +2,6 @@
 //! `docs/embedding/testing.md` describes.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use quorate_raft::{EntryId, RequestId};
@@ -32,10 +31,10 @@ struct Sum {
 
 impl StateMachine for Sum {
     type Response = u64;
-    type Error = Infallible;
-    type Staged = Infallible;
+    type Error = !;
+    type Staged = !;
 
-    fn apply(&mut self, _: EntryId, _: RequestId, command: &[u8]) -> Result<u64, Infallible> {
+    fn apply(&mut self, _: EntryId, _: RequestId, command: &[u8]) -> Result<u64, !> {
         let amount = command.first().map_or(0, |&byte| u64::from(byte));
         assert!(self.bug != Bug::Panics(amount), "too much");
         if self.bug != Bug::Forgets(amount) {
@@ -44,7 +43,7 @@ impl StateMachine for Sum {
         Ok(self.total)
     }
 
-    fn install(&mut self, staged: Infallible) -> Result<(), Infallible> {
+    fn install(&mut self, staged: !) -> Result<(), !> {
         match staged {}
     }
 
@@ -76,7 +75,7 @@ impl Workload for Additions {
     type Response = u64;
     type Model = u64;
 
-    fn open(&self, _: &Home<'_>) -> Result<Opened<Sum>, Infallible> {
+    fn open(&self, _: &Home<'_>) -> Result<Opened<Sum>, !> {
         let number = self.machines.get();
         self.machines.set(number + 1);
         Ok(Opened {

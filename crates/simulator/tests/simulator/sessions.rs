@@ -2,7 +2,6 @@
 //! faults. Without them, some commands are applied twice, and the simulator detects it.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use quorate_raft::{EntryId, LogIndex, RequestId};
@@ -55,20 +54,15 @@ fn decode(bytes: &[u8]) -> SessionCommand {
 
 impl StateMachine for Sum {
     type Response = Answer;
-    type Error = Infallible;
-    type Staged = Infallible;
+    type Error = !;
+    type Staged = !;
 
-    fn apply(
-        &mut self,
-        entry: EntryId,
-        _: RequestId,
-        command: &[u8],
-    ) -> Result<Answer, Infallible> {
+    fn apply(&mut self, entry: EntryId, _: RequestId, command: &[u8]) -> Result<Answer, !> {
         let command = decode(command);
         let total = &mut self.total;
         let mut run = || {
             *total += amount(command);
-            Ok::<Arc<[u8]>, Infallible>(total.to_be_bytes().into())
+            Ok::<Arc<[u8]>, !>(total.to_be_bytes().into())
         };
         let answer = if self.uses_sessions {
             self.sessions.apply(entry.index, command, run)?
@@ -78,7 +72,7 @@ impl StateMachine for Sum {
         Ok(answer.map(|bytes| u64::from_be_bytes((*bytes).try_into().expect("a number"))))
     }
 
-    fn install(&mut self, staged: Infallible) -> Result<(), Infallible> {
+    fn install(&mut self, staged: !) -> Result<(), !> {
         match staged {}
     }
 
@@ -107,7 +101,7 @@ impl Workload for Retries {
     type Response = Answer;
     type Model = Model;
 
-    fn open(&self, _: &Home<'_>) -> Result<Opened<Sum>, Infallible> {
+    fn open(&self, _: &Home<'_>) -> Result<Opened<Sum>, !> {
         // The sessions exist from the start, because this test is about their commands.
         let mut sessions = Sessions::new(LIMITS);
         for index in 1..=SESSIONS {

@@ -1,6 +1,5 @@
 //! One node's share of a backup: it writes the files of the parts that it claims.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
@@ -42,7 +41,7 @@ pub(crate) async fn help(site: Arc<Site>) {
     }
 }
 
-async fn help_with(site: &Site, run: &Run) -> Result<Infallible> {
+async fn help_with(site: &Site, run: &Run) -> Result<!> {
     let repository = reach(site, run).await?;
     worker(site, &repository, run.full.at, Role::Helper).help().await
 }

@@ -157,7 +157,8 @@ pub(crate) fn checksum(bytes: &[u8]) -> Checksum {
 impl Manifest {
     pub(crate) fn encode(&self) -> Bytes {
         let header = [&MAGIC[..], &FORMAT.to_le_bytes()].concat();
-        let encoded = postcard::serialize_with_flavor(&(self, &self.timeline, &self.indexes), header);
+        let encoded =
+            postcard::serialize_with_flavor(&(self, &self.timeline, &self.indexes), header);
         let mut bytes = encoded.expect("postcard encodes our types");
         bytes.extend(checksum(&bytes));
         bytes.into()
@@ -223,8 +224,9 @@ pub(crate) fn decode_index(bytes: &[u8]) -> Result<Vec<PartFile>, Flaw> {
 }
 
 pub(crate) fn encode_block(entries: &[Entry]) -> Vec<u8> {
-    let append =
-        |bytes, entry| postcard::serialize_with_flavor(entry, bytes).expect("postcard encodes our types");
+    let append = |bytes, entry| {
+        postcard::serialize_with_flavor(entry, bytes).expect("postcard encodes our types")
+    };
     compress(&entries.iter().fold(Vec::new(), append))
 }
 

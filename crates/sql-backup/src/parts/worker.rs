@@ -1,6 +1,5 @@
 //! One node's share of a backup or restore: it claims a part, does its work, and claims the next.
 
-use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use tokio::sync::{Mutex, Notify};
@@ -83,11 +82,11 @@ impl Signals {
 }
 
 /// Repeats a helper's work after each failure, until the caller drops it at the end of the run.
-pub(crate) async fn keep_helping<F: Future<Output = Result<Infallible>>>(
+pub(crate) async fn keep_helping<F: Future<Output = Result<!>>>(
     site: &Site,
     command: Command,
     help: impl Fn() -> F,
-) -> Infallible {
+) -> ! {
     let mut absence_ms = ABSENCE_MS_MIN;
     loop {
         let Err(error) = Box::pin(help()).await;
@@ -99,7 +98,7 @@ pub(crate) async fn keep_helping<F: Future<Output = Result<Infallible>>>(
 }
 
 impl<L: Labor> Worker<'_, L> {
-    pub(crate) async fn help(mut self) -> Result<Infallible> {
+    pub(crate) async fn help(mut self) -> Result<!> {
         let site = self.site;
         loop {
             // On the coordinator's node, its own worker has the turn.
@@ -113,7 +112,7 @@ impl<L: Labor> Worker<'_, L> {
     }
 
     /// The coordinator is a worker too, since no other node may see the location.
-    pub(crate) async fn serve(mut self, signals: &Signals) -> Result<Infallible> {
+    pub(crate) async fn serve(mut self, signals: &Signals) -> Result<!> {
         let _turn = L::turn(self.site).lock().await;
         loop {
             signals.has_refilled.notified().await;
@@ -186,7 +185,7 @@ async fn report<L: Labor>(
     role: Role,
     part: &PartOf<L>,
     meter: &Meter,
-) -> Result<Infallible> {
+) -> Result<!> {
     let (store, by) = (&site.store, site.store.node().process());
     let mut retrying_reports = 0;
     while role == Role::Coordinator || retrying_reports < RETRYING_REPORTS_MAX {

@@ -4,8 +4,6 @@
 //! the file, and gives the part back. So it does after a minute without an answer. If the
 //! coordinator dies, the workers finish their files, and stop.
 
-use std::convert::Infallible;
-
 use quorate_range_placement::Timestamp;
 use tokio::sync::Mutex;
 
@@ -62,7 +60,7 @@ async fn until_over(site: &Site, id: Timestamp) {
     }
 }
 
-async fn help_with(site: &Site, id: Timestamp) -> Result<Infallible> {
+async fn help_with(site: &Site, id: Timestamp) -> Result<!> {
     let store = &site.store;
     // A repeated command may name another copy of the backups.
     let run = retry!(store, RestoreRun::read(store))?.filter(|run| run.id == id);

@@ -50,8 +50,11 @@ impl ProgramTemplate {
         let (mut code, mut copied) = (Vec::with_capacity(self.code.len() + VALUE_BYTES), 0);
         for Hole { offset, expr } in &self.holes {
             code.extend_from_slice(&self.code[copied..*offset]);
-            code =
-                postcard::serialize_with_flavor(&Part::Fixed(expr).into_instruction(evaluator), code).ok()?;
+            code = postcard::serialize_with_flavor(
+                &Part::Fixed(expr).into_instruction(evaluator),
+                code,
+            )
+            .ok()?;
             copied = *offset;
         }
         code.extend_from_slice(&self.code[copied..]);

@@ -142,7 +142,7 @@ pub(crate) fn make_key(flags: &BackupKeyFlags) -> ExitCode {
     })
 }
 
-async fn show_retries(target: &Target) -> std::convert::Infallible {
+async fn show_retries(target: &Target) -> ! {
     loop {
         tokio::time::sleep(PROGRESS_INTERVALS[usize::from(!io::stderr().is_terminal())]).await;
         if target.is_retrying() {
@@ -187,7 +187,7 @@ async fn call(cluster: &UrlFlag, command: &str, function: &str) -> Result {
 }
 
 /// It also shows an earlier job for which this one waits. Its own failures do not matter.
-async fn show_progress(target: &client::Target, command: &str) -> std::convert::Infallible {
+async fn show_progress(target: &client::Target, command: &str) -> ! {
     let query = format!(
         "SELECT format('node %s, %s: %s', node, location, phase), bytes_done, bytes_total \
          FROM quorate.backup_progress WHERE command = '{command}'"

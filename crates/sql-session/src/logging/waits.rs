@@ -7,7 +7,6 @@
 //! statement of the first one follow, unless its node takes over 3 s to answer, or 100 ms in a
 //! deadlock. These lines never show constants.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,7 +50,7 @@ impl Drop for LongWait<'_> {
 }
 
 impl Watcher {
-    async fn run(self) -> Infallible {
+    async fn run(self) -> ! {
         loop {
             if let Some(lock) = self.next_sample().await {
                 Box::pin(self.follow(lock)).await;
@@ -124,7 +123,7 @@ fn with_sessions(
 
 impl Logger<'_> {
     /// Poll it beside a step. `None` without `log_lock_waits`.
-    pub(crate) fn watch_lock_waits(&self) -> Option<BoxFuture<'static, Infallible>> {
+    pub(crate) fn watch_lock_waits(&self) -> Option<BoxFuture<'static, !>> {
         if !(self.log_settings().lock_waits && self.log_settings().admits_events()) {
             return None;
         }

@@ -10,7 +10,9 @@ pub(crate) const FORMAT: u8 = 1;
 const _: () = assert!(quorate_sql_types::codec::VERSION == 1, "raise FORMAT too");
 
 pub(crate) fn encode(record: &impl Serialize) -> Bytes {
-    postcard::serialize_with_flavor(record, vec![FORMAT]).expect("postcard encodes our types").into()
+    postcard::serialize_with_flavor(record, vec![FORMAT])
+        .expect("postcard encodes our types")
+        .into()
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {

@@ -2,8 +2,6 @@
 
 mod damage;
 
-use std::convert::Infallible;
-
 use quorate_raft::{
     Config, Configuration, EntryId, Envelope, NodeId, Recovered, RequestId, SnapshotMeta,
 };
@@ -25,7 +23,7 @@ pub(crate) struct Journal {
 impl StateMachine for Journal {
     type Response = usize;
     type Error = CommandError;
-    type Staged = Infallible;
+    type Staged = !;
 
     fn apply(
         &mut self,
@@ -42,7 +40,7 @@ impl StateMachine for Journal {
         }
     }
 
-    fn install(&mut self, staged: Infallible) -> Result<(), CommandError> {
+    fn install(&mut self, staged: !) -> Result<(), CommandError> {
         match staged {}
     }
 

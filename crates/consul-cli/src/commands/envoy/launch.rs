@@ -1,6 +1,5 @@
 //! Replaces this process with Envoy.
 
-use std::convert::Infallible;
 use std::io::{self, Seek as _, Write as _};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::process::CommandExt as _;
@@ -27,7 +26,7 @@ pub(super) fn version(program: &str) -> Option<String> {
 }
 
 /// The bootstrap contains the token. So Envoy inherits it as an open file that has no name.
-pub(super) fn exec(program: &str, bootstrap: &str, arguments: &[String]) -> io::Result<Infallible> {
+pub(super) fn exec(program: &str, bootstrap: &str, arguments: &[String]) -> io::Result<!> {
     let mut file = tempfile::tempfile()?;
     file.write_all(bootstrap.as_bytes())?;
     file.rewind()?;

@@ -1,6 +1,5 @@
 //! `/v1/agent/monitor`: the member's log as a stream.
 
-use std::convert::Infallible;
 use std::fmt::{Debug, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -96,7 +95,7 @@ pub(crate) async fn follow(call: &Call) -> Answer {
 async fn forward(
     call: Call,
     mut logged: mpsc::Receiver<String>,
-    sent: mpsc::Sender<Result<String, Infallible>>,
+    sent: mpsc::Sender<Result<String, !>>,
 ) {
     let mut lines = Vec::new();
     loop {

@@ -25,7 +25,7 @@ impl Job for FailingJob {
 impl StateMachine for Failing {
     type Response = ();
     type Error = MachineError;
-    type Staged = Infallible;
+    type Staged = !;
 
     fn apply(&mut self, _: EntryId, _: RequestId, _: &[u8]) -> Result<(), MachineError> {
         self.has_applied = true;
@@ -41,7 +41,7 @@ impl StateMachine for Failing {
         }
     }
 
-    fn install(&mut self, staged: Infallible) -> Result<(), MachineError> {
+    fn install(&mut self, staged: !) -> Result<(), MachineError> {
         match staged {}
     }
 

@@ -205,7 +205,10 @@ async fn the_mesh_signs_the_ports_of_an_agent_with_auto_encrypt() {
         roots.add_parsable_certificates(
             CertificateDer::pem_slice_iter(pem.as_bytes()).map(Result::unwrap),
         );
-        #[expect(deprecated, reason = "the provider with post-quantum keys needs a large C library")]
+        #[expect(
+            deprecated,
+            reason = "the provider with post-quantum keys needs a large C library"
+        )]
         let config = ClientConfig::builder_with_provider(ring::default_provider().into());
         let config =
             config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
