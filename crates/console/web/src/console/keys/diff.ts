@@ -34,7 +34,7 @@ function align(a: string[], b: string[]): Change[] {
     }
   }
   const changes: Change[] = [];
-  for (let i = 0, j = 0; i < a.length || j < b.length; ) {
+  for (let i = 0, j = 0; i < a.length || j < b.length;) {
     if (a[i] === b[j]) {
       changes.push({ kind: "same", line: a[i++] ?? "" });
       j++;

@@ -32,7 +32,7 @@ async function load(
   known: Version[],
 ): Promise<Loaded> {
   const versions = [latest];
-  for (let oldest = latest; oldest.version > 1 && versions.length < count; ) {
+  for (let oldest = latest; oldest.version > 1 && versions.length < count;) {
     const wanted = known[known.findIndex((it) => it.revision === oldest.revision) + 1 || -1];
     try {
       const earlier = wanted ?? (await read(name, oldest.revision - 1n));

@@ -22,7 +22,7 @@ export interface Folder {
 
 export async function readFolder(readable: Span[], prefix: Bytes, limit: number): Promise<Folder> {
   const [all, children] = [withPrefix(readable, prefix), [] as Child[]];
-  for (let left = all; left.length > 0 && children.length <= limit; ) {
+  for (let left = all; left.length > 0 && children.length <= limit;) {
     const { kvs, rest } = await readBatch(left, { limit: NAMES, keys_only: true });
     for (const { key } of kvs) add(children, atob(key), prefix);
     left = rest;
