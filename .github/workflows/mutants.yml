@@ -11,7 +11,7 @@ permissions:
 
 env:
   # The `rust-version` of Cargo.toml.
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 
 jobs:
   detect:

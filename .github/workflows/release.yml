@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The program needs the C library that it was built with, or a later one. Debian 12 has an older
     # one than the runner, and is the base of the image.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
