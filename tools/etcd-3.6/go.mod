@@ -1,7 +1,7 @@
 // The server of etcd 3.6, whose files quorate must import. Nothing of ours is here.
 module quorate/tools/etcd-3.6
 
-go 1.26.0
+go 1.27.0
 
 tool go.etcd.io/etcd/server/v3
 

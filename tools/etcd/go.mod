@@ -1,7 +1,7 @@
 // etcd's own tools, built from their modules to test quorate against them. Nothing of ours is here.
 module quorate/tools/etcd
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	go.etcd.io/etcd/etcdctl/v3

@@ -132,8 +132,7 @@ func write(ctx context.Context, client *clientv3.Client, key string, acknowledge
 func TestFailover(t *testing.T) {
 	members := killable(t)
 	client := connect(t, members.clients...)
-	ctx, stop := context.WithCancel(context.Background())
-	defer stop()
+	ctx := t.Context()
 	const prefix, key, leased = "failover/", "failover/number", "failover/leased"
 	const leaseSeconds = 6
 

@@ -1,6 +1,6 @@
 module quorate/tools/hashicorp-raft
 
-go 1.21
+go 1.27.0
 
 require (
 	github.com/hashicorp/raft v1.7.2

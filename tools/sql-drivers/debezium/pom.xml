@@ -4,7 +4,9 @@
   <artifactId>debezium-check</artifactId>
   <version>0</version>
   <properties>
-    <debezium>3.7.1.Final</debezium>
+    <debezium>3.8.0.Final</debezium>
+    <slf4j>2.0.20</slf4j>
+    <maven.compiler.release>25</maven.compiler.release>
   </properties>
   <dependencies>
     <dependency>
@@ -17,10 +19,16 @@
       <artifactId>debezium-connector-postgres</artifactId>
       <version>${debezium}</version>
     </dependency>
+    <!-- Debezium brings version 1.7 of the API, which would not find the logger below. -->
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-api</artifactId>
+      <version>${slf4j}</version>
+    </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
-      <version>1.7.36</version>
+      <version>${slf4j}</version>
     </dependency>
   </dependencies>
 </project>

@@ -8,7 +8,7 @@ from decimal import Decimal
 import psycopg
 
 ROW = (
-    "it's grün", Decimal("12.50"), dt.datetime(2024, 2, 29, 12, 0, 0, 1, dt.timezone.utc),
+    "it's grün", Decimal("12.50"), dt.datetime(2024, 2, 29, 12, 0, 0, 1, dt.UTC),
     dt.timedelta(days=1, seconds=2), uuid.uuid4(), b"\0\xff", [1, None, 3], 0.1, True,
 )
 COLUMNS = "name, price, at, span, token, data, sizes, weight, sold"
