@@ -122,11 +122,11 @@ mod tests {
 
     /// Runs the wrapper with compilers that print their command line, and returns that.
     fn compile(target: &Path, profile: &str) -> String {
-        let output = target.join(profile).join("deps");
+        let output = target.join(profile).join("build/a/1/out");
         fs::create_dir_all(&output).unwrap();
         let mut wrapper = Command::new(run::root().join(".cargo/rustc-wrapper"));
         wrapper.args(["echo", "--crate-name", "a", "-C", "extra-filename=-1", "--out-dir"]);
-        wrapper.arg(&output).arg("-L").arg(format!("dependency={}", output.display()));
+        wrapper.arg(&output);
         wrapper.env("PATH", format!("{}:{}", target.display(), std::env::var("PATH").unwrap()));
         let ended = wrapper.env_remove("CARGO_INCREMENTAL").output().unwrap();
         assert!(ended.status.success(), "{ended:?}");
@@ -147,12 +147,12 @@ mod tests {
 
             fs::write(target.join(profile).join(LINT_MARKER), "").unwrap();
             let inputs = "a: a.rs Cargo.toml a/Cargo.toml\n";
-            fs::write(target.join(profile).join("deps/a-1.d"), inputs).unwrap();
+            fs::write(target.join(profile).join("build/a/1/out/a-1.d"), inputs).unwrap();
             let second = compile(target, profile);
             assert_eq!(second.contains("linted"), profile == "debug", "{second}");
             assert_eq!(second.contains("incremental="), profile == "debug", "{second}");
         }
-        let inputs = fs::read_to_string(target.join("debug/deps/a-1.d")).unwrap();
+        let inputs = fs::read_to_string(target.join("debug/build/a/1/out/a-1.d")).unwrap();
         assert_eq!(inputs, "a: a.rs a/Cargo.toml\n");
     }
 

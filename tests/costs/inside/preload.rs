@@ -192,11 +192,11 @@ unsafe extern "C" fn pwrite64(file: c_int, data: *mut c_void, length: usize, off
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn write(file: c_int, data: *mut c_void, length: usize) -> isize {
+unsafe extern "C" fn write(file: c_int, data: *const c_void, length: usize) -> isize {
     if syncs_each_write(file) {
         count_sync();
     }
-    unsafe { libc::writev(file, &iovec { iov_base: data, iov_len: length }, 1) }
+    unsafe { libc::writev(file, &iovec { iov_base: data.cast_mut(), iov_len: length }, 1) }
 }
 
 /// Whether the file was opened with `O_DSYNC`, or with `O_SYNC`, which includes it.

@@ -2,11 +2,13 @@
 
 mod disk_image;
 mod ports;
+mod programs;
 
 use std::time::Duration;
 
 pub use disk_image::DiskImage;
 pub use ports::{FixedPorts, free_address, free_port};
+pub use programs::{built_program, is_test, profile_directory};
 
 /// The limit for everything that must eventually happen. Only a failing test waits this long, so
 /// it is far more than a debug build needs on a busy machine.

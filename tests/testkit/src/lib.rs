@@ -24,17 +24,19 @@ pub mod statistics;
 pub mod time_limit;
 pub mod unprivileged;
 
-pub use testkit_core::DiskImage;
+pub use testkit_core::{DiskImage, built_program};
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use testkit_core::{is_test, profile_directory};
+
 /// The program `quorate` of this build.
 pub fn program_path() -> &'static Path {
     static PATH: LazyLock<PathBuf> = LazyLock::new(|| {
-        if !own_directory().ends_with("deps") {
-            return own_directory().join("quorate");
+        if !is_test() {
+            return profile_directory().join("quorate");
         }
         // Cargo builds a test only the programs of its own package, so that package has a copy.
         // The link gives it the usual name, which its help prints.
@@ -47,25 +49,9 @@ pub fn program_path() -> &'static Path {
     &PATH
 }
 
-/// A program of the calling test's own package.
-pub fn built_program(name: &str) -> PathBuf {
-    // Tests are in `deps`, and programs beside that folder.
-    own_directory().with_file_name(name)
-}
-
 /// A directory for programs, in that of this build's profile.
 fn programs_directory() -> PathBuf {
-    let mut directory = own_directory();
-    if directory.ends_with("deps") {
-        directory.pop();
-    }
-    directory.push("testkit");
+    let directory = profile_directory().join("testkit");
     std::fs::create_dir_all(&directory).expect("the build's directory is writable");
     directory
-}
-
-fn own_directory() -> PathBuf {
-    let mut path = std::env::current_exe().expect("this program has a path");
-    path.pop();
-    path
 }

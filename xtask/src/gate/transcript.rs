@@ -82,7 +82,8 @@ fn checks_that_did_not_run_are_noticed() {
 
 #[test]
 fn each_failed_test_gets_its_command() {
-    let output = "     Running unittests src/lib.rs (target/debug/deps/quorate_kv-1f)
+    let output =
+        "     Running unittests src/lib.rs (target/debug/build/quorate-kv/1f/out/quorate_kv-1f)
 test a::slow has been running for over 60 seconds
 test a::slow ... ok
 failures:
@@ -96,7 +97,7 @@ failures:
 failures:
     crates/quorate/src/lib.rs - Member (line 3)
 
-     Running suite/main.rs (target/debug/deps/sql-2e)
+     Running suite/main.rs (target/debug/build/sql/2e/out/sql-2e)
 test b::endless has been running for over 60 seconds
 test b::stuck hangs: it has not ended within 300 s";
     let mut transcript = Transcript::default();

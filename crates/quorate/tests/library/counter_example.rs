@@ -12,12 +12,8 @@ use crate::{eventually, free_addresses, snapshots, until};
 /// Acknowledged increments between two faults.
 const STEP: usize = 40;
 
-/// `cargo test` builds the examples beside the tests.
 fn program() -> PathBuf {
-    let test = std::env::current_exe().unwrap();
-    let program = test.ancestors().nth(2).unwrap().join("examples/counter");
-    assert!(program.exists(), "build it first: cargo build -p quorate --example counter");
-    program
+    testkit_core::built_program("examples/counter")
 }
 
 struct Terminal(ChildStdin, BufReader<ChildStdout>);

@@ -12,13 +12,8 @@ use std::time::Instant;
 
 use testkit_core::{PATIENCE, free_address};
 
-/// `cargo test` builds the examples beside the tests.
 fn program() -> PathBuf {
-    let test = std::env::current_exe().expect("the test has a path");
-    let profile = test.ancestors().nth(2).expect("it is in a directory of the profile");
-    let program = profile.join("examples/own_host");
-    assert!(program.exists(), "build it first: cargo build -p quorate-replica --example own_host");
-    program
+    testkit_core::built_program("examples/own_host")
 }
 
 struct Process {

@@ -66,7 +66,5 @@ fn damage_at_every_sector_is_repaired_or_harmless() {
 }
 
 fn simulator() -> Command {
-    // Tests are in `deps`, and programs beside that folder.
-    let test = std::env::current_exe().unwrap();
-    Command::new(test.parent().unwrap().with_file_name("quorate-simulate"))
+    Command::new(testkit_core::built_program("quorate-simulate"))
 }

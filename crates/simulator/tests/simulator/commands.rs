@@ -115,12 +115,8 @@ fn a_broken_invariant_is_found() {
     assert_eq!(found::<3>(), Some(Checker::Invariant));
 }
 
-/// `cargo test` builds the examples beside the tests.
 fn example(arguments: &[&str]) -> (bool, String) {
-    let test = std::env::current_exe().expect("the test has a path");
-    let profile = test.ancestors().nth(2).expect("it is in a directory of the profile");
-    let program = profile.join("examples/simulate_your_machine");
-    assert!(program.exists(), "build the examples first: cargo build --examples");
+    let program = testkit_core::built_program("examples/simulate_your_machine");
     let Output { status, stdout, .. } = Command::new(program).args(arguments).output().unwrap();
     (status.success(), String::from_utf8(stdout).unwrap())
 }

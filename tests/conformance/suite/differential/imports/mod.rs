@@ -117,7 +117,7 @@ async fn import(from: &Path, options: &[&str], tokens: &str) -> (Cluster, Ended)
     let mut command = quorate();
     command.arg("import").arg(from).arg("--data-dir").arg(place.data_directory(0)).args(options);
     command.args(["--name", "m0", "--initial-cluster", &format!("m0={}", place.peer_url(0))]);
-    succeed(command).await;
+    let ended = succeed(command).await;
     place.start_member_with(0, &[tokens.into()]);
     serving(&place).await;
     (place, ended)
