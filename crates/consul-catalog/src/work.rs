@@ -59,7 +59,8 @@ impl Work {
     }
 
     fn run<T>(&self, job: &impl Fn(&Self) -> T) -> Option<T> {
-        Some(job(self)).filter(|_| !self.is_cut_short.get())
+        let result = job(self);
+        (!self.is_cut_short.get()).then_some(result)
     }
 }
 

@@ -41,7 +41,7 @@ pub(crate) async fn follow_timeline(
     runtime: &dyn Runtime,
     system_range: &impl CallSystem,
 ) {
-    for round in 0_u64.. {
+    for round in 0..u64::MAX {
         let timeline = match read_system(orders, states, system::timeline) {
             None if round.is_multiple_of(FETCH_ROUNDS) => {
                 fetch_timeline(knowledge, system_range).await.ok()

@@ -75,7 +75,7 @@ impl Trace {
 
 /// Returns a checksum of a trace, to compare runs.
 pub fn checksum(lines: &[String]) -> u64 {
-    fnv(lines.iter().flat_map(|line| line.bytes().chain([b'\n'])))
+    fnv(lines.iter().flat_map(|line| line.bytes().chain(*b"\n")))
 }
 
 /// FNV-1a with 64 bits: the same on every machine, but not safe against adversaries.

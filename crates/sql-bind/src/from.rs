@@ -124,7 +124,7 @@ impl<'a> Binder<'a> {
             schema: Some(self.lookup.schema_name(relation.schema())),
             relation: Some(relation),
             row_type: relation.row_type(),
-            table_oid: Some(oid).filter(|_| relation.noun() != "view"),
+            table_oid: (relation.noun() != "view").then_some(oid),
             ..Entry::default()
         };
         let node = match relation {

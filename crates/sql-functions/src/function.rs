@@ -275,7 +275,7 @@ impl Function {
 
     /// The name of the result, if that is a single OUT parameter.
     pub fn column_name(&self) -> Option<&'static str> {
-        Some(self.entry.outputs.split_once(':')?.0).filter(|_| self.result != Type::RECORD)
+        (self.result != Type::RECORD).then_some(self.entry.outputs.split_once(':')?.0)
     }
 
     pub fn takes_columns(&self) -> bool {

@@ -193,7 +193,7 @@ fn move_durably(from: &Path, to: &Path) -> Result<(), DiskError> {
 /// Opens the directory of etcd below `parent`, if no etcd has run on it. All members of a restored
 /// cluster then have the same data. Any other directory needs `quorate import`, with one source for all.
 fn restored_by_etcdutl(parent: &Path, directories: Directories<'_>) -> Option<etcd::DataDirectory> {
-    let wal = Some(directories.log_parent).filter(|_| !parent.join("member/wal").exists());
+    let wal = (!parent.join("member/wal").exists()).then_some(directories.log_parent);
     let directory = etcd::DataDirectory::open(parent, wal).ok()?;
     // etcdutl writes one entry of term 1 for each member. The first election begins term 2.
     let member_count = directory.metadata().members.len() as u64;

@@ -254,7 +254,7 @@ async fn until_ranges(target: &Target, condition: &str) {
 }
 
 async fn transfer(target: &Target) {
-    for step in 1.. {
+    for step in 1..i64::MAX {
         let (from, to) = (1 + step * 37 % ACCOUNTS, 1 + step * step % ACCOUNTS);
         let sql = format!(
             "UPDATE accounts SET balance = balance - {step} WHERE id = {from}; \

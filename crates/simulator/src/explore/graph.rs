@@ -85,9 +85,9 @@ impl Graph {
         };
         let mut world = World::default();
         world.situation.history = graph.histories.number(History::default(), |history| history);
-        for place in 0..group {
+        for (place, number) in world.situation.members[..group].iter_mut().enumerate() {
             let member = Member::new(id(place), &graph.bounds);
-            world.situation.members[place] = graph.member_number(member);
+            *number = graph.member_number(member);
         }
         (graph, world)
     }

@@ -129,7 +129,7 @@ fn edit<'a>(call: &Call<'a>, action: Action, new: Draft<'a>) -> Result<Value> {
         return Err(SqlError::invalid_parameter(format!("cannot {verb} path in scalar")));
     }
     let mut whole = Draft::Node(root);
-    let mut reached = Some(&mut whole).filter(|_| root.count() > 0 || action.adds());
+    let mut reached = (root.count() > 0 || action.adds()).then_some(&mut whole);
     for (level, step) in path.iter().enumerate() {
         let Some(parent) = reached else { break };
         let step = step

@@ -63,6 +63,7 @@ impl Set {
             "alnum" | "word" => of_locale(CharClass::Alnum),
             "alpha" => of_locale(CharClass::Alpha),
             "lower" | "upper" if flags.ignore_case => of_locale(CharClass::Alpha),
+            #[expect(clippy::single_range_in_vec_init, reason = "a class is a list of ranges")]
             "ascii" => &['\0'..='\x7F'],
             "blank" => &['\t'..='\t', ' '..=' '],
             "cntrl" => &['\0'..='\x1F', '\x7F'..='\u{9F}'],

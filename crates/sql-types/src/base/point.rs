@@ -45,7 +45,7 @@ impl Operations for PointOps {
     }
 
     fn write_text(point: &[f64; 2], io: Io<'_>, out: &mut Vec<u8>) -> Result<()> {
-        for (before, coordinate) in [b'(', b','].into_iter().zip(point) {
+        for (before, coordinate) in (*b"(,").into_iter().zip(point) {
             out.push(before);
             Float8Ops::write_text(coordinate, io, out)?;
         }

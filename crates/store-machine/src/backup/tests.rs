@@ -381,7 +381,7 @@ fn every_failed_write_fails_the_restore() {
     for write in 0..WRITES_MAX {
         let memory = MemoryDisk::new(1);
         memory.fail_write(write);
-        let disk: Arc<dyn Disk> = Arc::new(memory.clone());
+        let disk: Arc<dyn Disk> = Arc::new(memory);
         if restore(&disk, &bytes, Vec::new(), 0).is_ok() {
             let other = disk.open(Path::new("/data/other"), quorate_disk::OpenOptions::Create);
             assert!(

@@ -121,7 +121,7 @@ impl Pages {
             if read < part.len() {
                 return Err(damaged(block + (read / BLOCK_BYTES) as u64, Damage::Short));
             }
-            for (number, content) in (block..).zip(part.chunks_exact(BLOCK_BYTES)) {
+            for (number, content) in (block..).zip(part.as_chunks::<BLOCK_BYTES>().0) {
                 if self.stored_sum(number)? != sum_of(number, content) {
                     return Err(damaged(number, Damage::Checksum));
                 }
@@ -147,7 +147,7 @@ impl Pages {
             }
             self.file.write_at(place(block), part)?;
             let mut sums = self.sums();
-            for (number, content) in (block..).zip(part.chunks_exact(BLOCK_BYTES)) {
+            for (number, content) in (block..).zip(part.as_chunks::<BLOCK_BYTES>().0) {
                 let (stripe, at) = sum_place(number);
                 let stored = self.stripe(&mut sums, stripe)?;
                 stored[at..at + 4].copy_from_slice(&sum_of(number, content).to_le_bytes());

@@ -140,8 +140,7 @@ impl LiveArguments {
         // Once the new cluster has etcd's users, it wants etcd's password.
         let as_source_user = user.map(|user| quorate.as_user(user)).transpose()?;
         let has_own_user = quorate.credentials().is_some() || as_source_user.is_none();
-        let quorate =
-            Some(quorate).filter(|_| has_own_user).into_iter().chain(as_source_user).collect();
+        let quorate = has_own_user.then_some(quorate).into_iter().chain(as_source_user).collect();
         // /tmp is often in memory.
         let temporary = std::env::var_os("TMPDIR").map_or_else(|| "/var/tmp".into(), PathBuf::from);
         Ok(Migration {

@@ -197,7 +197,7 @@ impl Agent {
                 });
             }
         }
-        config.consul_links = Some(self.links.clone()).filter(|_| self.takes_links);
+        config.consul_links = self.takes_links.then(|| self.links.clone());
         if !self
             .server_flags
             .iter()
