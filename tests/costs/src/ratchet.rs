@@ -12,8 +12,6 @@ const READ_ALLOCATIONS_SPREAD: f64 = 0.5;
 const EVENTS_SPREAD: f64 = 0.25;
 /// The same for a whole bulk statement, whose sample lasts seconds.
 const BULK_EVENTS_SPREAD: f64 = 2.5;
-/// A few runs do not show the whole range of a noisy count.
-const RANGE_FACTOR: f64 = 2.0;
 
 /// One count, as each run has measured it.
 pub(crate) struct Measured {
@@ -85,19 +83,13 @@ impl Measured {
             (Verdict::Unrecorded, _) => String::new(),
             _ => return false,
         };
-        let count = self.median();
-        let mut spread =
-            self.steady_spread(build).max(RANGE_FACTOR * (self.highest() - self.lowest()));
-        if verdict == Verdict::Fell {
-            // A wider spread must not raise the limit without a reason.
-            let old = &record.lines[&self.key];
-            spread = spread.min(old.count + old.spread - count);
-        }
+        let (count, spread) = (self.median(), self.spread(build));
         record.lines.insert(self.key, Line { count, spread, reason });
         true
     }
 
-    fn steady_spread(&self, build: Build) -> f64 {
+    /// It does not depend on the runs: a count that varies by more is unfit for a ratchet.
+    fn spread(&self, build: Build) -> f64 {
         let Key { case, unit } = self.key;
         let rows = case.sample(build).rows;
         let part = STEADY_PART * self.median();
@@ -172,12 +164,12 @@ mod tests {
         assert_eq!(updated(Unit::Allocations, &[46.0], Some("why")).unwrap(), "46 0.5 why");
         assert_eq!(updated(Unit::Allocations, &[44.8], None), None);
         assert_eq!(updated(Unit::Allocations, &[40.0], None).unwrap(), "40 0.5 earlier");
-        assert_eq!(updated(Unit::Allocations, &[30.0, 44.0], None).unwrap(), "44 1.5 earlier");
+        assert_eq!(updated(Unit::Allocations, &[30.0, 44.0], None).unwrap(), "44 0.5 earlier");
     }
 
     #[test]
-    fn a_noisy_count_gets_its_measured_spread() {
+    fn noise_does_not_widen_a_spread() {
         assert_eq!(updated(Unit::Instructions, &[999.0, 1000.0, 1001.0], None).unwrap(), "1000 20");
-        assert_eq!(updated(Unit::Instructions, &[1030.0, 990.0, 1000.0], None).unwrap(), "1000 80");
+        assert_eq!(updated(Unit::Instructions, &[1030.0, 990.0, 1000.0], None).unwrap(), "1000 20");
     }
 }

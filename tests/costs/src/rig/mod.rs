@@ -1,7 +1,8 @@
-//! Runs servers so that their counts depend neither on the machine nor on its load.
+//! Runs servers so that their counts hardly depend on the speed of the machine.
 //!
 //! As in a simulator, time passes only when every thread has done its work. So work takes no time,
-//! and each timer fires between the same two operations in every run.
+//! and each timer fires between the same two operations in every run. But the kernel still chooses
+//! the order of the threads, and other load changes that order, so the machine must be idle.
 
 mod callgrind;
 #[cfg_attr(not(target_os = "linux"), path = "unsupported.rs")]
