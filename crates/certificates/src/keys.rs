@@ -6,8 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::KeyPair;
 use x509_parser::pem::Pem;
-use yasna::Tag;
 use yasna::models::ObjectIdentifier;
+use yasna::{DERWriterSeq, Tag};
 
 use crate::Result;
 
@@ -40,11 +40,16 @@ fn pkcs8(curve: Option<&[u64]>, key: &[u8]) -> Vec<u8> {
         Some(curve) => yasna::encode_der(&(name(ELLIPTIC_CURVE), name(curve))),
         None => yasna::encode_der(&(name(RSA), ())),
     };
-    yasna::construct_der_seq(|fields| {
+    sequence(|fields| {
         fields.next().write_u8(0);
         fields.next().write_der(&algorithm);
         fields.next().write_bytes(key);
     })
+}
+
+/// The DER of a sequence with these fields.
+pub(crate) fn sequence(fields: impl FnOnce(&mut DERWriterSeq<'_>)) -> Vec<u8> {
+    yasna::construct_der(|writer| writer.write_sequence(fields))
 }
 
 /// A key on P-256, with its text in the format of SEC 1 (RFC 5915).
@@ -57,7 +62,7 @@ impl Sec1Key {
     pub(crate) fn generate() -> Result<Self> {
         let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let (curve, point) = (ObjectIdentifier::from_slice(P_256), pair.public_key_raw());
-        let encoded = yasna::construct_der_seq(|fields| {
+        let encoded = sequence(|fields| {
             fields.next().write_u8(1);
             fields.next().write_bytes(&pair.serialized_der()[SECRET_NUMBER]);
             fields.next().write_tagged(Tag::context(0), |field| field.write_oid(&curve));

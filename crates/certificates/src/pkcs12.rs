@@ -12,6 +12,7 @@ use ring::{hmac, pbkdf2};
 use yasna::models::ObjectIdentifier;
 use yasna::{DERWriter, Tag};
 
+use crate::keys::sequence;
 use crate::signing::random;
 use crate::{Result, Summary};
 
@@ -37,12 +38,12 @@ const SHA_256: &[u64] = &[2, 16, 840, 1, 101, 3, 4, 2, 1];
 pub(crate) fn pack(certificate: &Summary, key: &[u8], password: &str) -> Result<Vec<u8>> {
     let key = encrypted(key, password)?;
     let x509 = yasna::construct_der(|it| write_content(it, X509_CERTIFICATE, &certificate.der));
-    let bags = yasna::construct_der_seq(|bags| {
+    let bags = sequence(|bags| {
         write_content(bags.next(), DATA, &one_bag(CERTIFICATE_BAG, &x509, certificate));
         write_content(bags.next(), DATA, &one_bag(KEY_BAG, &key, certificate));
     });
     let code = authentication(&bags, password)?;
-    Ok(yasna::construct_der_seq(|fields| {
+    Ok(sequence(|fields| {
         fields.next().write_u8(VERSION);
         write_content(fields.next(), DATA, &bags);
         fields.next().write_der(&code);
@@ -54,12 +55,12 @@ fn one_bag(kind: &[u64], content: &[u8], certificate: &Summary) -> Vec<u8> {
     let name = yasna::construct_der(|it| it.write_bmp_string(&certificate.name));
     let identifier = yasna::encode_der(&digest(&SHA256, &certificate.der).as_ref()[..20]);
     let attributes = [(FRIENDLY_NAME, name), (LOCAL_KEY_ID, identifier)].map(|(kind, value)| {
-        yasna::construct_der_seq(|fields| {
+        sequence(|fields| {
             fields.next().write_oid(&oid(kind));
             fields.next().write_set_of(|values| values.next().write_der(&value));
         })
     });
-    yasna::construct_der_seq(|bags| {
+    sequence(|bags| {
         bags.next().write_sequence(|bag| {
             bag.next().write_oid(&oid(kind));
             bag.next().write_tagged(Tag::context(0), |it| it.write_der(content));
