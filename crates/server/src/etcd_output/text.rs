@@ -1,5 +1,8 @@
 //! Writes bytes and sizes as Go's libraries do.
 
+use icu_properties::CodePointMapData;
+use icu_properties::props::{GeneralCategory, GeneralCategoryGroup};
+
 /// Every byte as `\x` and two digits.
 pub(crate) fn escaped_in_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect()
@@ -25,9 +28,11 @@ pub(crate) fn quoted(bytes: &[u8]) -> String {
     text + "\""
 }
 
-/// Rust escapes the same classes of characters as Go, but combining marks too if they come first.
+/// Go prints letters, marks, numbers, punctuation, symbols, and no other space than ASCII's.
 fn is_printable(character: char) -> bool {
-    character == '\'' || format!("a{character}").escape_debug().count() == 2
+    let unprinted = GeneralCategoryGroup::Other.union(GeneralCategoryGroup::Separator);
+    character == ' '
+        || !unprinted.contains(CodePointMapData::<GeneralCategory>::new().get(character))
 }
 
 #[cfg(test)]
