@@ -200,7 +200,8 @@ mod tests {
             std::thread::spawn(move || {
                 for _ in 0..FRAMES {
                     let mut step = lock(&steps);
-                    wire.queue(step.to_le_bytes().repeat(100), usize::MAX);
+                    // The first byte is 0, so no frame looks like a claim.
+                    wire.queue(step.to_be_bytes().repeat(100), usize::MAX);
                     *step += 1;
                     drop(step);
                     wire.send();
@@ -211,7 +212,7 @@ mod tests {
         let all = poll_fn(|context| {
             sender.poll(context, |_| ()).unwrap();
             let check =
-                |body: &[u8]| assert_eq!(body, expected.next().unwrap().to_le_bytes().repeat(100));
+                |body: &[u8]| assert_eq!(body, expected.next().unwrap().to_be_bytes().repeat(100));
             receiver.poll(context, check).unwrap();
             if expected.is_empty() { Poll::Ready(()) } else { Poll::Pending }
         });
