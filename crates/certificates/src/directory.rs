@@ -168,7 +168,8 @@ impl Directory {
         name: &str,
         sign: impl FnOnce(&KeyPair) -> Result<String>,
     ) -> Result<[NewFile; 2]> {
-        let (key, path) = (KeyPair::generate()?, self.certificate(name));
+        let (key, path) =
+            (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, self.certificate(name));
         let key_path = path.with_extension("key");
         Ok([
             NewFile { path, content: sign(&key)?.into_bytes(), mode: PUBLIC },

@@ -90,7 +90,7 @@ async fn a_damaged_log_is_not_repaired() {
 #[tokio::test]
 async fn a_running_member_reports_its_quota_and_its_certificate_for_peers() {
     let mut cluster = Cluster::prepare(1, QUICK);
-    let key = rcgen::KeyPair::generate().expect("a key");
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let mut expired = rcgen::CertificateParams::default();
     expired.not_after = rcgen::date_time_ymd(2001, 1, 1);
     let write = |flag: &str, text: String| {

@@ -29,7 +29,7 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, name);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let certificate = params.self_signed(&key).expect("a certificate");
         let directory = directory.join(name);
         fs::create_dir_all(&directory).expect("a directory");
@@ -53,7 +53,7 @@ impl Authority {
         let serial = self.next_serial;
         self.next_serial += 1;
         params.serial_number = Some(SerialNumber::from(serial));
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
         fs::write(self.file(&format!("{name}.key")), key.serialize_pem()).expect("written");
         fs::write(self.file(&format!("{name}.pem")), certificate.pem()).expect("written");

@@ -44,7 +44,13 @@ fn each_kind_of_root_takes_over_once() {
         ),
         (supplying(RSA_KEY, RSA_ROOT), KeyKind::Rsa(2048)),
         (supplying(EC_KEY, EC_ROOT), KeyKind::Ec(384)),
-        (supplying(&KeyPair::generate().unwrap().serialize_pem(), ""), KeyKind::Ec(256)),
+        (
+            supplying(
+                &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem(),
+                "",
+            ),
+            KeyKind::Ec(256),
+        ),
     ] {
         let next = configure(states.last().unwrap(), &configuration).unwrap();
         assert_eq!(
@@ -64,7 +70,7 @@ fn each_kind_of_root_takes_over_once() {
 
 #[test]
 fn an_own_root_can_be_extended_and_is_replaced_only_at_its_end() {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let short = own_root(&key, |params| params.not_after = date_time_ymd(2031, 1, 1));
     let first = Authority::new(CLUSTER, &short, NOW).unwrap();
     let extended = configure(&first, &own_root(&key, |_| ())).unwrap();
@@ -78,7 +84,8 @@ fn an_own_root_can_be_extended_and_is_replaced_only_at_its_end() {
 
 #[test]
 fn what_would_fail_later_is_refused() {
-    let (first, key) = (generated(), KeyPair::generate().unwrap());
+    let (first, key) =
+        (generated(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let lasting =
         |leaf, root| Configuration { lifetimes: Lifetimes { leaf, root }, ..Default::default() };
     for (configuration, reason) in [
@@ -144,7 +151,7 @@ fn version_1_of_the_former_keys_keeps_its_form() {
 
 #[test]
 fn settings_may_name_an_expired_root_but_not_a_foreign_one() {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let expired = own_root(&key, |params| params.not_after = date_time_ymd(2020, 1, 1));
     assert!(Authority::new(CLUSTER, &expired, NOW).is_err());
     assert_eq!(Authority::check(&expired, NOW), Ok(()));

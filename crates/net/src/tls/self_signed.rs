@@ -123,7 +123,7 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
 
 fn create(hosts: &[String], years: u64) -> Result<(String, String), rcgen::Error> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = parameters(hosts, now / SECONDS_A_DAY, years)?.self_signed(&key)?;
     Ok((certificate.pem(), key.serialize_pem()))
 }

@@ -27,13 +27,19 @@ pub(super) struct Made {
 impl Made {
     /// `openssl req -x509` makes such a certificate.
     pub(super) fn self_signed(name: &str, hosts: &[&str]) -> Self {
-        let (params, key) = (params(name, hosts, true), KeyPair::generate().unwrap());
+        let (params, key) = (
+            params(name, hosts, true),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        );
         let pem = params.self_signed(&key).unwrap().pem();
         Self { params, key, pem }
     }
 
     fn sign(&self, name: &str, hosts: &[&str], is_authority: bool) -> Self {
-        let (params, key) = (params(name, hosts, is_authority), KeyPair::generate().unwrap());
+        let (params, key) = (
+            params(name, hosts, is_authority),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        );
         let issuer = Issuer::from_params(&self.params, &self.key);
         let pem = params.signed_by(&key, &issuer).unwrap().pem();
         Self { params, key, pem }
@@ -272,7 +278,10 @@ async fn every_certificate_of_a_client_is_compared_with_the_revocation_list() {
 async fn only_a_check_without_verification_accepts_an_unreadable_certificate() {
     let mut extension = rcgen::CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0]);
     extension.set_criticality(true);
-    let (mut params, key) = (params("web", &["localhost"], false), KeyPair::generate().unwrap());
+    let (mut params, key) = (
+        params("web", &["localhost"], false),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    );
     params.custom_extensions.push(extension);
     let chain = vec![params.self_signed(&key).unwrap().der().clone()];
     let provider = Arc::new(provider(&[]).unwrap());

@@ -148,8 +148,15 @@ fn a_program_that_does_not_understand_the_data_stops_and_keeps_it() {
 pub(crate) fn certificate(folder: &Path, name: &str, address: &str) -> Tls {
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
-    let (host, key) = (address.split_once(':').unwrap().0, KeyPair::generate().unwrap());
+    let authority = CertifiedIssuer::self_signed(
+        authority,
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    )
+    .unwrap();
+    let (host, key) = (
+        address.split_once(':').unwrap().0,
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    );
     let signed = CertificateParams::new([host.to_owned()]).unwrap().signed_by(&key, &authority);
     let write = |extension: &str, text: String| {
         let path = folder.join(name).with_extension(extension);

@@ -224,7 +224,8 @@ mod tests {
 
     #[test]
     fn wrong_keys_are_refused_with_the_cause() {
-        let pair = || rcgen::KeyPair::generate().expect("a new pair");
+        let pair =
+            || rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a new pair");
         let (one, other) = (pair(), pair());
         let (private, public) = (one.serialize_pem(), other.public_key_pem());
         let new = |method, public: Option<&str>, private: Option<&str>| {
@@ -264,7 +265,8 @@ mod tests {
     /// A public key is no secret, so a token signed with it as if it were one is invalid.
     #[test]
     fn a_token_cannot_choose_its_method() {
-        let pair = rcgen::KeyPair::generate().expect("a new pair");
+        let pair =
+            rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a new pair");
         let (private, public) = (pair.serialize_pem(), pair.public_key_pem());
         let keys = JwtKeys::new("ES256", None, Some(private.as_bytes()), TTL_S).expect("good");
         let forger = JwtKeys::new("HS256", None, Some(public.as_bytes()), TTL_S).expect("good");

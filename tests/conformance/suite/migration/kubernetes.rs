@@ -22,7 +22,7 @@ impl ApiServer {
     async fn start(directory: &Path, store: &str) -> Self {
         let (key, tokens, port) =
             (directory.join("accounts.key"), directory.join("tokens.csv"), free_port());
-        let pair = rcgen::KeyPair::generate().expect("a key");
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         std::fs::write(&key, pair.serialize_pem() + &pair.public_key_pem()).expect("a file");
         std::fs::write(&tokens, "secret,admin,admin,system:masters\n").expect("a file");
         let mut command = program(Path::new("kube-apiserver"));

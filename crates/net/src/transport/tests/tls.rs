@@ -70,12 +70,15 @@ pub(super) fn certified<const N: usize>(directory: &Path, hosts: [&str; N]) -> [
         std::fs::write(directory.join(name), text).expect("written");
         Some(directory.join(name))
     };
-    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().expect("a key"));
+    let (mut params, key) = (
+        CertificateParams::default(),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"),
+    );
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let trusted_ca_file = written("ca.pem", params.self_signed(&key).expect("signed").pem());
     let issuer = Issuer::new(params, key);
     hosts.map(|host| {
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let params = CertificateParams::new([host.to_owned()]).expect("a good name");
         let certificate = params.signed_by(&key, &issuer).expect("signed");
         TlsOptions {

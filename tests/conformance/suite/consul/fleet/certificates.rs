@@ -258,7 +258,7 @@ fn unpacked(archive: &[u8]) -> String {
 
 #[tokio::test]
 async fn only_a_snapshot_has_the_key_and_a_restore_brings_it_back() {
-    let key = KeyPair::generate().unwrap().serialize_pem();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
     let secret = key.lines().nth(2).unwrap();
     let settings = format!(
         "{DENY}\nlog_level = \"trace\"\nconnect {{ ca_config {{ private_key = {key:?} }} }}"
@@ -319,7 +319,7 @@ async fn a_leaf_is_renewed_and_never_served_after_its_end() {
 
 #[tokio::test]
 async fn no_restore_trusts_a_dropped_root_again() {
-    let key = KeyPair::generate().unwrap().serialize_pem();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
     let server = Host::alone(&format!("connect {{ ca_config {{ private_key = {key:?} }} }}")).await;
     let client = &server.client;
     let save = async || client.exchange("GET snapshot", b"").await.1;

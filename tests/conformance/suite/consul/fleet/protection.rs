@@ -28,7 +28,11 @@ impl Authority {
         let mut own = CertificateParams::default();
         own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         own.distinguished_name.push(rcgen::DnType::CommonName, "authority");
-        let issuer = CertifiedIssuer::self_signed(own, KeyPair::generate().unwrap()).unwrap();
+        let issuer = CertifiedIssuer::self_signed(
+            own,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        )
+        .unwrap();
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("ca"), issuer.pem()).unwrap();
         Self { directory, issuer }
@@ -40,7 +44,7 @@ impl Authority {
         let mut files = format!("ca_file = {:?}", path("ca"));
         if !kind.is_empty() {
             let (key, names) = (
-                KeyPair::generate().unwrap(),
+                KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
                 [format!("{kind}.dc1.consul"), "localhost".into(), "127.0.0.1".into()],
             );
             let certificate =

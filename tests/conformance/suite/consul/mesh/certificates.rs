@@ -59,7 +59,11 @@ impl Root {
         let mut root = named("root", format!("spiffe://{trust_domain}"));
         root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         root.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let issuer = CertifiedIssuer::self_signed(root, KeyPair::generate().unwrap()).unwrap();
+        let issuer = CertifiedIssuer::self_signed(
+            root,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        )
+        .unwrap();
         Self { issuer, trust_domain: trust_domain.to_owned() }
     }
 
@@ -84,7 +88,8 @@ impl Root {
             Some(Flaw::Expired) | None => (&*self.trust_domain, service),
         };
         let uri = format!("spiffe://{trust_domain}/ns/default/dc/dc1/svc/{service}");
-        let (mut leaf, key) = (named(service, uri), KeyPair::generate().unwrap());
+        let (mut leaf, key) =
+            (named(service, uri), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         if flaw == Some(Flaw::Expired) {
             leaf.not_after = rcgen::date_time_ymd(2020, 1, 1);
         }
