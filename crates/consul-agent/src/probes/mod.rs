@@ -77,12 +77,9 @@ fn address(text: &str) -> Result<Url, ProbeError> {
 fn http_request(definition: &CheckDefinition) -> Result<Request<Bytes>, ProbeError> {
     let CheckDefinition { http, method, header, body, .. } = definition;
     let uri = web::address(http).ok_or_else(|| ProbeError::Url(http.clone()))?;
-    let mut request =
+    let request =
         Request::builder().method(if method.is_empty() { "GET" } else { method }).uri(uri);
-    for (name, values) in header {
-        request = values.iter().fold(request, |request, value| request.header(name, value));
-    }
-    let mut request = request.body(Bytes::from(body.clone()))?;
+    let mut request = web::with_headers(request, header).body(Bytes::from(body.clone()))?;
     for name in [header::HOST, header::USER_AGENT, header::ACCEPT] {
         if request.headers().get(&name).is_some_and(HeaderValue::is_empty) {
             request.headers_mut().remove(name);

@@ -1,8 +1,10 @@
 //! Sends one HTTP request on a new connection: for checks and watches.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use axum::body::Bytes;
+use axum::http::request::Builder;
 use axum::http::{HeaderMap, HeaderName, Request, Response, Uri, header};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use quorate_net::socket::Socket;
@@ -139,6 +141,16 @@ pub(super) async fn while_driving<T>(
     }
 }
 
+/// Adds a user's headers. They pass as bytes, because `http` accepts only ASCII in a text.
+pub fn with_headers(mut request: Builder, headers: &BTreeMap<String, Vec<String>>) -> Builder {
+    for (name, values) in headers {
+        for value in values {
+            request = request.header(name, value.as_bytes());
+        }
+    }
+    request
+}
+
 /// Turns the authority of a URL into headers, unless the request has its own.
 pub fn add_authority(headers: &mut HeaderMap, uri: &Uri) -> io::Result<()> {
     use base64::Engine as _;
@@ -172,5 +184,16 @@ mod tests {
             assert_eq!(address(text).unwrap().to_string(), expected);
         }
         assert_eq!([address("localhost:80/a"), address("ftp://a")], [None, None]);
+    }
+
+    #[test]
+    fn a_header_may_have_any_letter_but_no_line_break() {
+        let request = |value: &str| {
+            let headers = BTreeMap::from([("X-Site".to_owned(), vec![value.to_owned()])]);
+            with_headers(Request::builder(), &headers).body(())
+        };
+        let city = "Z\u{fc}rich";
+        assert_eq!(request(city).unwrap().headers()["x-site"].as_bytes(), city.as_bytes());
+        assert!(request("a\r\nb: c").is_err());
     }
 }

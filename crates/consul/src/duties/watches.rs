@@ -120,14 +120,12 @@ async fn handle(watch: &Watch, index: u64, input: String) -> Result<(), Refusal>
     let uri = web::address(&handler.path)
         .ok_or_else(|| Refusal::bad("its path is not a URL with http or https"))?;
     let method = if handler.method.is_empty() { "POST" } else { &handler.method };
-    let mut request = Request::builder()
+    let request = Request::builder()
         .method(method)
         .uri(uri)
         .header("content-type", "application/json")
         .header("x-consul-index", index);
-    for (name, values) in &handler.header {
-        request = values.iter().fold(request, |request, value| request.header(name, value));
-    }
+    let request = web::with_headers(request, &handler.header);
     let caller = web::Caller {
         tls: ClientTlsOptions { takes_any: handler.tls_skip_verify, ..Default::default() },
         ..Default::default()

@@ -72,7 +72,8 @@ impl Reply {
 
     /// Adds a header, unless the value has characters that HTTP does not allow.
     pub(crate) fn header(mut self, name: &'static str, value: impl Display) -> Self {
-        if let Ok(value) = HeaderValue::try_from(value.to_string()) {
+        // As bytes, because `http` accepts only ASCII in a text.
+        if let Ok(value) = HeaderValue::try_from(value.to_string().into_bytes()) {
             self.response.headers_mut().insert(name, value);
         }
         self
@@ -94,4 +95,11 @@ impl From<Refusal> for Reply {
     fn from(Refusal { status, text }: Refusal) -> Self {
         if text.is_empty() { Self::empty() } else { Self::text(text) }.status(status)
     }
+}
+
+#[test]
+fn a_header_may_have_any_letter() {
+    let reason = "ServiceId z\u{fc}rich not found";
+    let reply = Reply::empty().header("x-consul-reason", reason);
+    assert_eq!(reply.response.headers()["x-consul-reason"].as_bytes(), reason.as_bytes());
 }

@@ -98,7 +98,9 @@ impl Http {
 
     pub(crate) fn headers(&self) -> Result<HeaderMap, SettingsError> {
         let header = |(name, value): (&String, &String)| {
-            let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
+            // As bytes, because `http` accepts only ASCII in a text.
+            let value = HeaderValue::from_bytes(value.as_bytes());
+            let header = HeaderName::try_from(name).ok().zip(value.ok());
             header.ok_or_else(|| {
                 invalid("response_headers", format!("{name:?} is not a valid header"))
             })
@@ -269,4 +271,12 @@ impl Watch {
         };
         Err(invalid("watches", problem))
     }
+}
+
+#[test]
+fn a_response_header_may_have_any_letter() {
+    let city = "Z\u{fc}rich";
+    let response_headers = BTreeMap::from([("X-Site".to_owned(), city.to_owned())]);
+    let headers = Http { response_headers, ..Http::default() }.headers().unwrap();
+    assert_eq!(headers["x-site"].as_bytes(), city.as_bytes());
 }
