@@ -6,7 +6,9 @@
 
 use std::fmt;
 
-use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{
+    Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor,
+};
 use serde_json::Value;
 
 use super::table::{Kind, find};
@@ -23,7 +25,7 @@ impl Flags {
             problem: problem.lines().next().unwrap_or_default().to_owned(),
         };
         let options = || serde_saphyr::options! { strict_booleans: true };
-        let read: Value = serde_saphyr::from_str_with_options(text, options())
+        let Structure(read) = serde_saphyr::from_str_with_options(text, options())
             .map_err(|error| wrong(&error.to_string()))?;
         let mut flags = Self::default();
         if read.is_null() {
@@ -118,6 +120,77 @@ fn yaml_switch(text: &str) -> Option<bool> {
         "y" | "yes" | "on" => Some(true),
         "n" | "no" | "off" => Some(false),
         _ => None,
+    }
+}
+
+/// A value without the content of its scalars. `Value` itself refuses an integer beyond 64 bits, which
+/// can be a name or a token.
+struct Structure(Value);
+
+/// Stands for each scalar that is neither null nor text.
+const NUMBER_OR_SWITCH: Value = Value::Bool(true);
+
+impl<'de> Deserialize<'de> for Structure {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(StructureVisitor).map(Self)
+    }
+}
+
+struct StructureVisitor;
+
+impl<'de> Visitor<'de> for StructureVisitor {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("any value")
+    }
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_str<E>(self, _: &str) -> Result<Value, E> {
+        Ok(Value::String(String::new()))
+    }
+
+    fn visit_bool<E>(self, _: bool) -> Result<Value, E> {
+        Ok(NUMBER_OR_SWITCH)
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<Value, E> {
+        Ok(NUMBER_OR_SWITCH)
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<Value, E> {
+        Ok(NUMBER_OR_SWITCH)
+    }
+
+    fn visit_i128<E>(self, _: i128) -> Result<Value, E> {
+        Ok(NUMBER_OR_SWITCH)
+    }
+
+    fn visit_u128<E>(self, _: u128) -> Result<Value, E> {
+        Ok(NUMBER_OR_SWITCH)
+    }
+
+    fn visit_f64<E>(self, _: f64) -> Result<Value, E> {
+        Ok(NUMBER_OR_SWITCH)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
+        let mut values = Vec::new();
+        while let Some(Structure(value)) = items.next_element::<Structure>()? {
+            values.push(value);
+        }
+        Ok(Value::Array(values))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
+        let mut values = serde_json::Map::new();
+        while let Some(key) = entries.next_key::<String>()? {
+            values.insert(key, entries.next_value::<Structure>()?.0);
+        }
+        Ok(Value::Object(values))
     }
 }
 
@@ -226,6 +299,15 @@ mod tests {
         for (text, is_on) in [("yes", true), ("On", true), ("off", false), ("N", false)] {
             let flags = Flags::from_file("f", &format!("pre-vote: {text}")).expect(text);
             assert_eq!(flags.switch("pre-vote"), Some(is_on), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_token_may_look_like_an_integer_beyond_64_bits() {
+        for text in ["12345678901234567890123", "-12345678901234567890123", "0xFFFFFFFFFFFFFFFFF"] {
+            let file = format!("initial-cluster-token: {text}");
+            let flags = Flags::from_file("f", &file).expect(text);
+            assert_eq!(flags.text("initial-cluster-token"), Some(text));
         }
     }
 
