@@ -41,7 +41,8 @@ const STAGES: [Stage; 18] = [
 const REST: &str = "scheduler";
 /// Several stages use the types of these modules.
 const SHARED_MODULES: [&str; 2] = ["range_mvcc::command", "range_mvcc::transaction"];
-const ALLOCATING: [&str; 4] = ["mi_malloc", "mi_zalloc", "mi_calloc", "mi_realloc"];
+const ALLOCATING: [&str; 6] =
+    ["mi_malloc", "mi_zalloc", "mi_calloc", "mi_realloc", "mi_wmalloc", "mi_wzalloc"];
 /// The instructions of this object are the price of measuring.
 const PRELOAD: &str = "libcosts_preload.so";
 
@@ -221,6 +222,14 @@ totals: 1390
         profile.add(TEXT).unwrap();
         assert_eq!(profile.instructions(), 2 * 390);
         assert_eq!(profile.allocations, 2 * 4);
+    }
+
+    #[test]
+    fn the_allocators_entries_for_small_blocks_count() {
+        for entry in ["mi_wmalloc_small", "mi_wzalloc_small"] {
+            let profile = parse(&TEXT.replace("mi_malloc_aligned", entry)).unwrap();
+            assert_eq!(profile.allocations, 4, "{entry}");
+        }
     }
 
     #[test]
