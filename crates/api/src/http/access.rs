@@ -11,7 +11,6 @@ use axum::response::{IntoResponse, Response};
 
 use super::plain_text;
 use crate::gateway::is_upgrade;
-use axum::response::Redirect;
 
 const ANY: &str = "*";
 const METHODS: &str = "POST, GET, OPTIONS, PUT, DELETE";
@@ -104,7 +103,9 @@ fn misdirected(host: &str) -> Response {
 fn without_empty_segments(uri: &Uri) -> Response {
     let segments = uri.path().split(['/', '\\']).filter(|segment| !segment.is_empty());
     let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-    Redirect::temporary(&format!("/{}{query}", Vec::from_iter(segments).join("/"))).into_response()
+    // As bytes, because `http` accepts only ASCII in a text.
+    let location = format!("/{}{query}", Vec::from_iter(segments).join("/")).into_bytes();
+    (StatusCode::TEMPORARY_REDIRECT, [(header::LOCATION, location)]).into_response()
 }
 
 fn without_beta(uri: &Uri) -> Option<Uri> {
@@ -184,6 +185,13 @@ mod tests {
         assert_eq!(host_of(&headers, "/"), Err("too many Host headers"));
         headers.insert(header::HOST, HeaderValue::from_static("b@c"));
         assert_eq!(host_of(&headers, "/"), Err("malformed Host header"));
+    }
+
+    #[test]
+    fn a_redirect_keeps_letters_beyond_ascii() {
+        let response = without_empty_segments(&"//health?z\u{fc}".parse().unwrap());
+        assert_eq!(response.status(), StatusCode::TEMPORARY_REDIRECT);
+        assert_eq!(response.headers()[header::LOCATION].as_bytes(), "/health?z\u{fc}".as_bytes());
     }
 
     #[test]
