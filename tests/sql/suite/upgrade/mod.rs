@@ -102,16 +102,17 @@ async fn check_replicas_agree(cluster: &Cluster) {
 fn contents(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     match fs::read_dir(path) {
         Ok(entries) => entries.flat_map(|entry| contents(&entry.unwrap().path())).collect(),
+        Err(_) if !path.exists() => BTreeMap::new(),
         Err(_) => [(path.to_owned(), fs::read(path).unwrap())].into(),
     }
 }
 
 /// The node must be stopped, and have a hold below level 3 among its flags.
 async fn check_low_hold_is_refused(node: &mut Node) {
-    let before = contents(node.directory());
+    let before = contents(&node.data_directory());
     node.program = program();
     node.refuses("Remove the hold under 0.5.0 and let the level rise, or start without").await;
-    assert!(contents(node.directory()) == before, "the refused start has changed a file");
+    assert!(contents(&node.data_directory()) == before, "the refused start has changed a file");
 }
 
 #[tokio::test]

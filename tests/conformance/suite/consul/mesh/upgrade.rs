@@ -38,7 +38,10 @@ async fn old_and_new_agents_call_each_other() {
 
     server.stop().await;
     server.upgrade();
-    server.until_healthy("s").await;
+    // An agent refuses requests until it has found its only server again.
+    for host in [&server, &old, &new] {
+        host.until_healthy("s").await;
+    }
     for port in ports {
         let answer = Connection::open(port).await.unwrap().get("/").await;
         assert!(answer.body.contains("x-request-id"), "the proxies carry HTTP");
