@@ -139,13 +139,19 @@ impl LevelTooLow {
         release_of: impl Fn(NodeNumber) -> Option<&'a Release>,
     ) -> Self {
         let steps = roster.members().filter_map(|node| {
-            let action = match release_of(node.number) {
-                None => "start or decommission",
-                Some(release) if release.known < needed => "upgrade",
-                Some(release) if release.offered < needed => "remove --hold-format-level from",
+            let name = format!("node {} ({})", node.number, node.address);
+            Some(match release_of(node.number) {
+                None => format!("start or decommission {name}"),
+                // This program would cut it off from the other old nodes, which may still serve.
+                Some(release) if release.known < needed.min(FormatLevel::THREE) => {
+                    format!("upgrade {name} to 0.5.0")
+                }
+                Some(release) if release.known < needed => format!("upgrade {name}"),
+                Some(release) if release.offered < needed => {
+                    format!("remove --hold-format-level from {name}")
+                }
                 Some(_) => return None,
-            };
-            Some(format!("{action} node {} ({})", node.number, node.address))
+            })
         });
         Self { current: roster.level, needed, steps: steps.collect() }
     }

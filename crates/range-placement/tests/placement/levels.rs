@@ -78,7 +78,7 @@ fn a_low_level_names_the_nodes_in_its_way() {
     });
     assert_eq!(
         error.to_string(),
-        "the cluster has format level 1, not 2: upgrade node 2 (n2:1); remove --hold-format-level \
-         from node 3 (n3:1); start or decommission node 4 (n4:1)"
+        "the cluster has format level 1, not 2: upgrade node 2 (n2:1) to 0.5.0; remove \
+         --hold-format-level from node 3 (n3:1); start or decommission node 4 (n4:1)"
     );
 }

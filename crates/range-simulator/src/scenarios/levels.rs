@@ -45,7 +45,7 @@ impl Scene {
 fn an_old_a_holding_or_a_silent_node_keeps_the_way_back_open() -> Checked {
     let (mut scene, _) = Scene::halves(with_old_program(large_log(3)), 0)?;
     scene.restart_as(&[N1, N2], Program::New)?;
-    scene.stays_because("upgrade node 3 (node-3:1)")?;
+    scene.stays_because("upgrade node 3 (node-3:1) to 0.5.0")?;
     scene.restart_as(&[N3], Program::Holding)?;
     scene.stays_because("remove --hold-format-level from node 3 (node-3:1)")?;
     scene.replace_program(N3, Program::New, LONG);

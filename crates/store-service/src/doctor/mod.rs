@@ -178,9 +178,15 @@ fn builds(cluster: &ClusterFacts) -> Option<Finding> {
         Some((version, commit)) => format!("{version} (commit {commit}) on {}", names.join(", ")),
         None => format!("an early release, or etcd, on {}", names.join(", ")),
     });
+    let is_refused =
+        |build: &Option<_>| build.is_none_or(|(version, _)| numbers(version) < vec![0, 5]);
+    let remedy = match members.keys().any(is_refused) {
+        true => "go through each release up to 0.5.0, or upgrade all members at once",
+        false => "upgrade one member at a time",
+    };
     Some(Finding::warning(
         format!("{problem}: {}", builds.collect::<Vec<_>>().join("; ")),
-        "upgrade one member at a time (docs/store/upgrade.md)",
+        format!("{remedy} (docs/store/upgrade.md)"),
     ))
 }
 

@@ -159,6 +159,17 @@ fn old_and_mixed_programs_are_found() {
 }
 
 #[test]
+fn a_rolling_upgrade_is_advised_only_from_0_5_0() {
+    for (version, advice) in [("0.1.0", "go through each release"), ("0.5.0", "upgrade one member")]
+    {
+        let mut cluster = cluster(3);
+        *page(&mut cluster) = built(version, "bb");
+        let remedy = &examine(&cluster)[0].remedy;
+        assert!(remedy.starts_with(advice), "{version}: {remedy}");
+    }
+}
+
+#[test]
 fn a_damaged_member_makes_the_doctor_list_what_each_holds() {
     let found = problems(|cluster| {
         let log = "quorate_log_first_index 7\nquorate_log_last_index 9\nquorate_log_last_term 2";

@@ -4,7 +4,7 @@
 mod nodes;
 mod ranges;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use futures_util::future::{join, join_all};
@@ -76,6 +76,8 @@ struct Facts<'a> {
     survey: Survey,
     /// The error is the reason for the node's silence.
     visits: BTreeMap<NodeNumber, Result<Visit, Refusal>>,
+    /// The nodes that were refused, because their release is too old.
+    unsupported: BTreeSet<NodeNumber>,
     unix_ms: u64,
     serving_layer: &'a dyn ServingLayer,
 }
@@ -220,10 +222,8 @@ pub(super) async fn serve(
     let visits = Vec::from_iter(roster.members().map(|it| visit(shared, roster.cluster, it)));
     let (survey, visits) = join(node.survey(), join_all(visits)).await;
     let visits = roster.members().map(|it| it.number).zip(visits).collect();
-    Ok(examine(
-        &Facts { survey, visits, unix_ms: unix_ms(), serving_layer: &*shared.serving_layer },
-        stopping,
-    ))
+    let (unsupported, serving_layer) = (shared.state().unsupported.clone(), &*shared.serving_layer);
+    Ok(examine(&Facts { survey, visits, unsupported, unix_ms: unix_ms(), serving_layer }, stopping))
 }
 
 /// The ranges whose replicas on this node are fenced.

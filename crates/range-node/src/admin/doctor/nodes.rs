@@ -22,6 +22,11 @@ pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
     for record in facts.survey.roster.members() {
         let name = format!("node {} ({})", record.number, record.address);
         match facts.survey.report(record.number) {
+            None if facts.unsupported.contains(&record.number) => findings.push(Finding::failure(
+                format!("{name} runs a release before 0.5.0"),
+                "upgrade it to 0.5.0 (docs/sql-operations/upgrade.md). It may still serve, so do not \
+                 run `quorate sql recover`",
+            )),
             None => findings.push(silence(facts, record, &name)),
             Some(report) => findings.extend(condition(facts, record, report, &name)),
         }

@@ -48,7 +48,13 @@ fn healthy() -> Facts<'static> {
         range_bytes_max: 64 << 20,
     };
     let visits = numbers.map(|node| (node, Ok(Visit::default()))).into();
-    Facts { survey, visits, unix_ms: 1_000_000, serving_layer: &OneTable }
+    Facts {
+        survey,
+        visits,
+        unsupported: BTreeSet::new(),
+        unix_ms: 1_000_000,
+        serving_layer: &OneTable,
+    }
 }
 
 impl Facts<'_> {
@@ -169,10 +175,14 @@ fn problems_of_nodes_name_the_node() {
         it.silence(&[2]);
         it.survey.ranges.clear();
     });
+    finds("node 2 (n:2) runs a release before 0.5.0\n    upgrade it to 0.5.0", |it| {
+        it.silence(&[2]);
+        it.unsupported.insert(NodeNumber(2));
+    });
     finds("FAILURE: the disk of node 2 (n:2) is full", |it| it.second().is_disk_full = true);
     finds("it has room for 9.0 MiB", |it| it.second().room_bytes = Some(9 << 20));
     finds("on nodes 1, 3; 9.0 on node 2", |it| it.second().release.version = "9.0".into());
-    finds("is not finished\n    upgrade node 1 (n:1); upgrade node 3 (n:3)\n", |facts| {
+    finds("is not finished\n    upgrade node 1 (n:1) to 0.5.0; upgrade node 3 (n:3) to", |facts| {
         facts.second().release = Release::current();
     });
     finds("is not finished, and node 2 can no longer go back", |facts| {
