@@ -9,7 +9,7 @@
 //! |---|---|---|
 //! | `=` | `0x80 group "" ""` | all of the group |
 //! | `&&` | `0x80 group upper lower` | `upper > a` and `lower < b` |
-//! | `-|-` | `0x80 group lower "l"` and `0x80 group upper "u"` | `a "u"` and `b "l"` |
+//! | `-\|-` | `0x80 group lower "l"` and `0x80 group upper "u"` | `a "u"` and `b "l"` |
 //!
 //! Each field is a string as in [`quorate_sql_types::key`], and a bound is the key of its [`Cut`].
 
