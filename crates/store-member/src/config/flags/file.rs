@@ -24,7 +24,13 @@ impl Flags {
             path: path.to_owned(),
             problem: problem.lines().next().unwrap_or_default().to_owned(),
         };
-        let options = || serde_saphyr::options! { strict_booleans: true };
+        let options = || {
+            serde_saphyr::options! {
+                strict_booleans: true,
+                // A name such as `1234e567` looks like a number that is too large.
+                non_finite_float_policy: serde_saphyr::NonFiniteFloatPolicy::PassThrough,
+            }
+        };
         let Structure(read) = serde_saphyr::from_str_with_options(text, options())
             .map_err(|error| wrong(&error.to_string()))?;
         let mut flags = Self::default();
@@ -303,8 +309,10 @@ mod tests {
     }
 
     #[test]
-    fn a_token_may_look_like_an_integer_beyond_64_bits() {
-        for text in ["12345678901234567890123", "-12345678901234567890123", "0xFFFFFFFFFFFFFFFFF"] {
+    fn a_token_may_look_like_a_number_beyond_64_bits() {
+        let integers =
+            ["12345678901234567890123", "-12345678901234567890123", "0xFFFFFFFFFFFFFFFFF"];
+        for text in integers.into_iter().chain(["1234e567", ".inf", ".nan"]) {
             let file = format!("initial-cluster-token: {text}");
             let flags = Flags::from_file("f", &file).expect(text);
             assert_eq!(flags.text("initial-cluster-token"), Some(text));
