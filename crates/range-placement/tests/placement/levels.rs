@@ -81,4 +81,7 @@ fn a_low_level_names_the_nodes_in_its_way() {
         "the cluster has format level 1, not 2: upgrade node 2 (n2:1) to 0.5.0; remove \
          --hold-format-level from node 3 (n3:1); start or decommission node 4 (n4:1)"
     );
+    let (next, current) = (FormatLevel::numbered(FormatLevel::LATEST.number() + 1), &releases[0]);
+    let error = LevelTooLow::new(&roster(&[""]), next, |_| Some(current));
+    assert_eq!(error.remedy(), "upgrade node 1 (n1:1)");
 }

@@ -160,7 +160,7 @@ fn old_and_mixed_programs_are_found() {
 
 #[test]
 fn a_rolling_upgrade_is_advised_only_from_0_5_0() {
-    for (version, advice) in [("0.1.0", "go through each release"), ("0.5.0", "upgrade one member")]
+    for (version, advice) in [("0.4.0", "go through each release"), ("0.5.0", "upgrade one member")]
     {
         let mut cluster = cluster(3);
         *page(&mut cluster) = built(version, "bb");

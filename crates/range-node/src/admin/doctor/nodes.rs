@@ -24,8 +24,8 @@ pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
         match facts.survey.report(record.number) {
             None if facts.unsupported.contains(&record.number) => findings.push(Finding::failure(
                 format!("{name} runs a release before 0.5.0"),
-                "upgrade it to 0.5.0 (docs/sql-operations/upgrade.md). It may still serve, so do not \
-                 run `quorate sql recover`",
+                "go through each release up to 0.5.0 (docs/sql-operations/upgrade.md). It may still \
+                 serve, so do not run `quorate sql recover`",
             )),
             None => findings.push(silence(facts, record, &name)),
             Some(report) => findings.extend(condition(facts, record, report, &name)),
@@ -65,7 +65,8 @@ fn silence(facts: &Facts<'_>, record: &NodeRecord, name: &str) -> Finding {
         Some(Err(reason)) => reason.to_string(),
         _ => "its process runs, but is overloaded or cannot connect".to_owned(),
     };
-    let command = match has_outage(&facts.survey) {
+    // An outage that older nodes cause is no loss of data.
+    let command = match has_outage(&facts.survey) && facts.unsupported.is_empty() {
         true => "recover".to_owned(),
         false => format!("decommission {}", record.number),
     };

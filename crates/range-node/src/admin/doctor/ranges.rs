@@ -15,6 +15,9 @@ use crate::admin::words::{self, listed};
 
 const RESTORE_QUORUM: &str = "start the missing nodes, and delete no data directory. If their disks \
     are lost, `quorate sql recover` shows what a recovery would cost (docs/runbooks/sql-recovery.md)";
+/// The older nodes have no contact with this one, but may have a quorum among themselves.
+const REJOIN_OLDER_NODES: &str = "restart this node with its old program, and upgrade to each release \
+    in turn. If it no longer starts so, give all nodes this release (docs/sql-operations/upgrade.md)";
 
 pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
     let mut findings = Vec::from_iter(without_intact_copy(facts));
@@ -78,15 +81,16 @@ fn quorums(facts: &Facts<'_>) -> Vec<Finding> {
             groups.entry(survey.availability(range).missing).or_default().push(range);
         }
     }
+    let remedy = if facts.unsupported.is_empty() { RESTORE_QUORUM } else { REJOIN_OLDER_NODES };
     let mut findings = Vec::from_iter(groups.iter().map(|(missing, ranges)| {
         let (ranges, missing) = (words::ranges(*serving_layer, ranges), listed("node", missing));
-        Finding::failure(format!("no quorum for {ranges}: cannot reach {missing}"), RESTORE_QUORUM)
+        Finding::failure(format!("no quorum for {ranges}: cannot reach {missing}"), remedy)
     }));
     if has_lost_keys(survey) {
         let owner =
             words::tables(*serving_layer, &survey.gaps).unwrap_or_else(|| "the database".into());
         let problem = format!("no answering node has a replica of some keys of {owner}");
-        findings.push(Finding::failure(problem, RESTORE_QUORUM));
+        findings.push(Finding::failure(problem, remedy));
     }
     let is_unled = |it: &RangeReport| it.leader.is_none() && can_serve(facts, &it.descriptor);
     findings.extend(select(facts, is_unled).map(|ranges| {

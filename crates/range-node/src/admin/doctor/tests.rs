@@ -95,6 +95,22 @@ fn finds(expected: &str, change: fn(&mut Facts<'_>)) {
 }
 
 #[test]
+fn no_recovery_is_advised_beside_an_older_release() {
+    for older in [&[2, 3][..], &[2]] {
+        let mut facts = healthy();
+        facts.silence(&[2, 3]);
+        facts.survey.gaps.push(Span::all());
+        facts.unsupported.extend(older.iter().copied().map(NodeNumber));
+        let text = examine(&facts, &[]).to_string();
+        assert!(text.contains("restart this node with its old program"), "{text}");
+        assert!(
+            !text.replace("do not run `quorate sql recover`", "").contains("recover"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn problems_of_ranges_name_their_tables() {
     finds(
         "2 ranges, 2.0 MiB: no problems found\nsafe to stop, one at a time: nodes 1, 2, 3",
@@ -175,7 +191,7 @@ fn problems_of_nodes_name_the_node() {
         it.silence(&[2]);
         it.survey.ranges.clear();
     });
-    finds("node 2 (n:2) runs a release before 0.5.0\n    upgrade it to 0.5.0", |it| {
+    finds("node 2 (n:2) runs a release before 0.5.0\n    go through each release", |it| {
         it.silence(&[2]);
         it.unsupported.insert(NodeNumber(2));
     });
