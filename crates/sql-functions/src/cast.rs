@@ -223,11 +223,9 @@ impl Cast {
     /// A cast is stable if it depends on the settings or the catalog.
     pub fn volatility(&self) -> Volatility {
         // The text of `money` follows `lc_monetary` in PostgreSQL, which must be able to load our dumps.
-        let plain = |ty: Type| {
-            text::input_is_immutable(ty)
-                && ty.category() != Category::Pseudo
-                && ty.leaf() != Type::MONEY
-        };
+        let plain = |ty: Type| ty.category() != Category::Pseudo && ty.leaf() != Type::MONEY;
+        let has_fixed_texts =
+            text::output_is_immutable(self.source) && text::input_is_immutable(self.target);
         // PostgreSQL calls these text forms immutable, although settings change them.
         let styled = matches!(
             self.source.element().unwrap_or(self.source),
@@ -241,7 +239,9 @@ impl Cast {
             _ if self.source.leaf().is_range() || self.target.leaf().is_range() => {
                 Volatility::Stable
             }
-            _ if plain(self.source) && plain(self.target) && !styled => Volatility::Immutable,
+            _ if has_fixed_texts && plain(self.source) && plain(self.target) && !styled => {
+                Volatility::Immutable
+            }
             _ => Volatility::Stable,
         }
     }

@@ -35,6 +35,12 @@ pub fn input_is_immutable(ty: Type) -> bool {
         && !matches!(ty.innermost().category(), Category::DateTime | Category::Timespan)
 }
 
+/// The same for [`output`], apart from `extra_float_digits` and `bytea_output`. A time of day can be
+/// read from `now`, but has only one text.
+pub fn output_is_immutable(ty: Type) -> bool {
+    input_is_immutable(ty) || matches!(ty.base(), Type::TIME | Type::TIMETZ)
+}
+
 /// Appends a value in UTF-8. NULL appends nothing. The type matters only for OID aliases, `cidr`
 /// and the catalog's vectors.
 ///
