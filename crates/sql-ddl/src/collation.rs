@@ -165,9 +165,11 @@ pub(crate) fn check_indexable_fields(lookup: Lookup<'_>, ty: Type) -> Result<()>
             } else {
                 continue;
             };
-            return Err(error!(FEATURE_NOT_SUPPORTED, "type {ty} cannot be the key of an index")
-                .with_detail(format!("Its field \"{}\" {problem}.", field.name))
-                .with_hint("Index the fields instead."));
+            return Err(SqlError::missing_feature(format!(
+                "type {ty} cannot be the key of an index"
+            ))
+            .with_detail(format!("Its field \"{}\" {problem}.", field.name))
+            .with_hint("Index the fields instead."));
         }
         Ok(())
     })

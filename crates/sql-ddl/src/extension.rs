@@ -22,7 +22,8 @@ pub(crate) async fn create_extension(
 ) -> Result<()> {
     let name = &create.name.name;
     let Some(available) = quorate_sql_functions::Extension::named(name) else {
-        return Err(SqlError::unsupported(format_args!("extension \"{name}\"")));
+        // A server of PostgreSQL can lack it too, so scripts expect to catch this.
+        return Err(SqlError::unsupported_by_postgres(format_args!("extension \"{name}\"")));
     };
     let is_present = |lookup: Lookup<'_>| {
         *name == Extension::always_present().name || lookup.find_extension(name).is_ok()

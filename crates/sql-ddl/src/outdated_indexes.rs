@@ -49,7 +49,7 @@ fn may_see_rows(lookup: Lookup<'_>, table: &Table) -> bool {
 }
 
 fn explain_rebuild(lookup: Lookup<'_>, mut error: SqlError, table: &Table) -> SqlError {
-    if !may_see_rows(lookup, table) {
+    if !may_see_rows(lookup, table) && !error.is_missing_feature {
         error = SqlError::new(error.code, error.message.clone());
     }
     if error.code != SqlState::UNIQUE_VIOLATION {

@@ -47,6 +47,9 @@ pub struct Report {
     /// Whether it comes from RAISE. Its code then says nothing about the cluster.
     #[serde(skip)]
     pub is_raised: bool,
+    /// Whether its 0A000 stands for a feature that Quorate lacks, and not for a rule of PostgreSQL.
+    #[serde(skip)]
+    pub is_missing_feature: bool,
 }
 
 macro_rules! setters {
@@ -78,12 +81,25 @@ impl SqlError {
             datatype: None,
             internal_query: None,
             is_raised: false,
+            is_missing_feature: false,
         }))
     }
 
     /// 0A000: "`what` is not supported".
     pub fn unsupported(what: impl fmt::Display) -> Self {
+        Self::missing_feature(format!("{what} is not supported"))
+    }
+
+    /// The same for what PostgreSQL refuses too.
+    pub fn unsupported_by_postgres(what: impl fmt::Display) -> Self {
         Self::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{what} is not supported"))
+    }
+
+    /// 0A000 for what Quorate lacks. A handler for OTHERS does not catch it.
+    pub fn missing_feature(message: impl Into<String>) -> Self {
+        let mut error = Self::new(SqlState::FEATURE_NOT_SUPPORTED, message);
+        error.is_missing_feature = true;
+        error
     }
 
     /// XX000: a fault of Quorate's.

@@ -171,7 +171,7 @@ fn no_partition(change: &Change, branch: &Branch, key: &[Value], run: &Run<'_>) 
 }
 
 pub(super) fn moved_by_trigger() -> SqlError {
-    SqlError::unsupported("a BEFORE trigger that moves its row to another partition")
+    SqlError::unsupported_by_postgres("a BEFORE trigger that moves its row to another partition")
 }
 
 pub(super) fn moved_by_upsert() -> SqlError {

@@ -127,7 +127,7 @@ pub(super) fn like(model: &Array, elements: Vec<Value>) -> Result<Value> {
 fn flat<'a>(call: &Call<'a>, action: &str) -> Result<Option<&'a Array>> {
     match call.value(0)?.as_array() {
         Some(array) if array.dimensions().len() > 1 => {
-            Err(SqlError::unsupported(format_args!("{action} multidimensional arrays")))
+            Err(SqlError::unsupported_by_postgres(format_args!("{action} multidimensional arrays")))
         }
         array => Ok(array),
     }

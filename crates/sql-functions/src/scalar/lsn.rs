@@ -29,7 +29,9 @@ fn number(call: &Call<'_>, place: usize) -> Result<Numeric> {
 
 fn position(number: &Numeric) -> Result<Value> {
     if !number.is_finite() {
-        return Err(SqlError::unsupported(format_args!("converting {number} to pg_lsn")));
+        return Err(SqlError::unsupported_by_postgres(format_args!(
+            "converting {number} to pg_lsn"
+        )));
     }
     let position = u64::try_from(&*number.round(0)?.units());
     position.map(Value::Lsn).map_err(|_| SqlError::invalid_parameter("pg_lsn out of range"))

@@ -210,7 +210,7 @@ fn bin(call: &mut Call<'_>) -> Result<Value> {
         _ if !time.is_finite() => call.value(1).cloned(),
         _ if !origin.is_finite() => Err(overflow("origin")),
         _ if stride.months != 0 && stride.is_finite() => {
-            Err(SqlError::unsupported("binning into months or years"))
+            Err(SqlError::unsupported_by_postgres("binning into months or years"))
         }
         (Ok(..=0), _) => Err(impossible("stride must be greater than zero")),
         (Ok(stride), Some(distance)) => {

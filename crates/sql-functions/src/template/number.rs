@@ -319,7 +319,7 @@ pub(super) fn to_number(call: &mut Call<'_>) -> Result<Value> {
     }
     let template = Template::new(call.text(1)?)?;
     if template.notation == Notation::Scientific {
-        return Err(SqlError::unsupported("the pattern EEEE for input"));
+        return Err(SqlError::unsupported_by_postgres("the pattern EEEE for input"));
     }
     let mut reader =
         Reader { rest: call.text(0)?, sign: None, digits: String::new(), decimals: None };

@@ -58,7 +58,7 @@ impl Runner<'_> {
             return Err(Rows::none_for_cursor());
         }
         if changes_rows(&plan) && invocation.place != Place::InRoutine {
-            return Err(SqlError::unsupported("a cursor that changes rows"));
+            return Err(SqlError::unsupported_by_postgres("a cursor that changes rows"));
         }
         // A snapshot would hold collection back for as long as the feed runs.
         if !plan.has_feed || !plan.relations.is_empty() {
@@ -101,7 +101,9 @@ impl Runner<'_> {
             if !only_reads && (options.is_held || options.scroll == Scroll::Yes) {
                 let option = if options.is_held { "WITH HOLD" } else { "with SCROLL" };
                 let work = if plan.has_feed { "for a feed" } else { "that locks rows" };
-                return Err(SqlError::unsupported(format_args!("a cursor {option} {work}")));
+                return Err(SqlError::unsupported_by_postgres(format_args!(
+                    "a cursor {option} {work}"
+                )));
             }
             if only_reads
                 && options.scroll == Scroll::Unspecified

@@ -54,7 +54,7 @@ const NO_TYPE: u8 = 0;
 
 fn fields_to_read(io: Io<'_>) -> Result<Vec<Attribute<'_>>> {
     if io.ty == Type::RECORD {
-        return Err(SqlError::unsupported("input of anonymous composite types"));
+        return Err(SqlError::unsupported_by_postgres("input of anonymous composite types"));
     }
     attributes_of(io.ty, io.context)
 }

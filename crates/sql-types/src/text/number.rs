@@ -87,7 +87,7 @@ pub(crate) fn parse_float(text: &str, ty: Type) -> Result<Value> {
     let trimmed = text.trim_matches(is_space);
     let Some(number) = nearest_float(trimmed, ty) else {
         return Err(match split_radix(split_sign(trimmed).1) {
-            (16, digits) if !digits.is_empty() => {
+            (16, digits) if is_hexadecimal_float(digits) => {
                 SqlError::unsupported("hexadecimal input of floats")
             }
             _ => SqlError::invalid_text(ty, text),
@@ -98,6 +98,14 @@ pub(crate) fn parse_float(text: &str, ty: Type) -> Result<Value> {
         return Err(out_of_range(trimmed, ty));
     }
     Ok(if ty == Type::FLOAT4 { (number as f32).into() } else { number.into() })
+}
+
+/// Whether C's `strtod` reads all of this text after `0x`.
+fn is_hexadecimal_float(text: &str) -> bool {
+    let (mantissa, exponent) = text.split_once(['p', 'P']).unwrap_or((text, "0"));
+    let (digits, exponent) = (mantissa.replacen('.', "", 1), split_sign(exponent).1);
+    let has_only = |text: &str, radix| !text.is_empty() && text.chars().all(|c| c.is_digit(radix));
+    has_only(&digits, 16) && has_only(exponent, 10)
 }
 
 pub(crate) fn write_float(number: f64, ty: Type, settings: &FormatSettings, out: &mut Vec<u8>) {

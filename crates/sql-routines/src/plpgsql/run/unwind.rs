@@ -24,8 +24,11 @@ impl Open<'_> {
     }
 }
 
-fn takes(handler: &Handler, code: SqlState) -> bool {
+fn takes(handler: &Handler, error: &SqlError) -> bool {
+    let code = error.code;
     handler.conditions.iter().any(|condition| match condition {
+        // The author expects errors about data, and would take a missing feature for one.
+        Condition::Others if error.is_missing_feature => false,
         Condition::Others => !matches!(code, SqlState::QUERY_CANCELED | SqlState::ASSERT_FAILURE),
         Condition::Code(named) => {
             let named = named.as_str();
@@ -56,7 +59,7 @@ impl Machine<'_> {
                 self.runtime.unpin_cursor(name);
             }
             if let Open::Protected { subtransaction, handlers } = open
-                && let Some(handler) = handlers.list.iter().find(|own| takes(own, error.code))
+                && let Some(handler) = handlers.list.iter().find(|own| takes(own, &error))
             {
                 let error = self.runtime.catch(subtransaction, error).await?;
                 self.frame.store(handlers.sqlstate, error.code.as_str().into())?;

@@ -292,7 +292,7 @@ fn flags(given: &str) -> Result<String> {
         .with_detail(format!("like_regex has no flag \"{odd}\".")));
     }
     if given.contains('x') && !given.contains('q') {
-        return Err(SqlError::unsupported("the flag \"x\" of like_regex"));
+        return Err(SqlError::unsupported_by_postgres("the flag \"x\" of like_regex"));
     }
     Ok(FLAGS.chars().filter(|flag| given.contains(*flag)).collect())
 }
