@@ -70,6 +70,8 @@ pub(crate) struct Environment {
     /// The snapshot of the running statement, if that is the snapshot of its whole transaction.
     pub(crate) snapshot: Option<quorate_range_placement::Timestamp>,
     pub(crate) catalog: Arc<Catalog>,
+    /// The catalog whose rows the transaction has read, above READ COMMITTED.
+    pub(crate) snapshot_catalog: Option<Arc<Catalog>>,
     pub(crate) own_rows: OwnRows,
     pub(crate) statements: PreparedStatements,
     /// The settings from which `path` and `format` were derived.
@@ -146,6 +148,7 @@ impl Environment {
             snapshot: None,
             statement_time: service.now(),
             catalog: Arc::default(),
+            snapshot_catalog: None,
             own_rows: OwnRows::default(),
             statements: PreparedStatements::default(),
             followed: Arc::clone(&settings.current),
@@ -317,7 +320,7 @@ impl FunctionContext for Environment {
     ) -> Result<Value> {
         match self.schemas_with_planned_one(function, arguments) {
             Some(schemas) => Ok(schemas),
-            None => self.view().function(function, arguments),
+            None => self.answer_about_catalog(function, arguments),
         }
     }
 

@@ -98,10 +98,7 @@ impl Environment {
             }
             SessionFunction::ReloadConfiguration => Box::pin(self.reload_configuration()).await?,
             SessionFunction::SequenceLastValue => self.last_value(oid(0), storage).await?,
-            SessionFunction::SequenceData => {
-                let row = self.sequence_row(oid(0), Privileges::SELECT, storage).await?;
-                Value::record([Type::INT8, Type::BOOL], vec![row[0].clone(), row[2].clone()])
-            }
+            SessionFunction::SequenceData => self.sequence_data(oid(0), storage).await?,
             SessionFunction::Size(measure) => self.size(measure, arguments).await?,
         })
     }
@@ -311,6 +308,17 @@ impl Environment {
     pub(crate) async fn last_value(&self, oid: Oid, storage: &mut dyn Storage) -> Result<Value> {
         let row = self.sequence_row(oid, Privileges::SELECT | Privileges::USAGE, storage).await?;
         Ok(if row[2] == true.into() { row[0].clone() } else { Value::Null })
+    }
+
+    /// pg_dump must not take a sequence that was dropped after its snapshot for an unused one.
+    async fn sequence_data(&self, oid: Oid, storage: &mut dyn Storage) -> Result<Value> {
+        let seen = self.snapshot_catalog.as_ref().and_then(|catalog| catalog.sequence(oid));
+        if let Some(dropped) = seen.filter(|_| self.catalog.sequence(oid).is_none()) {
+            let message = format!("sequence \"{}\" was dropped after the snapshot", dropped.name);
+            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
+        }
+        let row = self.sequence_row(oid, Privileges::SELECT, storage).await?;
+        Ok(Value::record([Type::INT8, Type::BOOL], vec![row[0].clone(), row[2].clone()]))
     }
 
     /// All NULL unless the user has one of these privileges on a sequence of this database.

@@ -190,7 +190,7 @@ pub(crate) async fn catalog_rows(
     let (mut rows, table) = match &*scan.table.name {
         "pg_largeobject_metadata" => (Vec::new(), LargeObjectTable::Metadata),
         "pg_largeobject" => (Vec::new(), LargeObjectTable::Pages),
-        _ => (session.view().rows(scan)?, LargeObjectTable::Comments),
+        _ => (session.as_of_snapshot().view().rows(scan)?, LargeObjectTable::Comments),
     };
     rows.extend(stored_rows(table, storage, session, Sink::new(scan)).await?);
     Ok(rows)

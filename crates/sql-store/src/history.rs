@@ -98,7 +98,13 @@ impl Store {
         if head.version == cached.version().committed {
             return Ok(cached);
         }
-        self.shared.load_version(&mut transaction, &head, &cached).await.map(Arc::new)
+        // The present head lists all that has changed since a recent version.
+        let changed = match head.version < cached.version().committed {
+            true => Head::of(self.node().transactions().get(keys::head()).await?)?
+                .changed_since(head.version),
+            false => head.changed_since(cached.version().committed),
+        };
+        self.shared.load_changed(&mut transaction, &head, &cached, changed).await.map(Arc::new)
     }
 
     /// Applies what one commit has changed in [`catalog_span`].

@@ -100,7 +100,9 @@ impl SqlTransaction {
         let mut probe = probe.with_read_mode(ReadMode::At(at)).await?;
         self.past.make().rights = probe.past.make().rights.take();
         self.enter().await?;
-        self.access.inner.import_snapshot(at).await.map_err(|error| self.explain(error))
+        self.access.inner.import_snapshot(at).await.map_err(|error| self.explain(error))?;
+        // The exporter may have read the catalog for it.
+        self.read_snapshot_catalog().await.map(drop)
     }
 
     /// A reader of the past needs its rights both now and then.

@@ -40,3 +40,18 @@ async fn other_nodes_import_a_snapshot_and_the_last_node_still_reads() {
     tokio::time::sleep(std::time::Duration::from_millis(2)).await;
     assert_eq!(code(stale.query("SET quorate.max_staleness = 1; TABLE t").await), "58000");
 }
+
+/// The workers of pg_dump never read the catalog themselves.
+#[tokio::test]
+async fn an_imported_snapshot_does_not_take_a_new_table_for_the_old_one() {
+    let cluster = crate::start(1, &[]).await;
+    let (mut leader, mut worker) = tokio::join!(cluster.connect(0), cluster.connect(0));
+    rows(&mut leader, "CREATE TABLE u AS SELECT 1 id").await;
+    rows(&mut leader, "BEGIN ISOLATION LEVEL REPEATABLE READ").await;
+    let name = rows(&mut leader, "SELECT pg_export_snapshot()").await.remove(0);
+    rows(&mut worker, "ALTER TABLE u RENAME TO former; CREATE TABLE u AS TABLE former").await;
+    rows(&mut worker, "BEGIN ISOLATION LEVEL REPEATABLE READ").await;
+    rows(&mut worker, &format!("SET TRANSACTION SNAPSHOT '{name}'")).await;
+    assert_eq!(rows(&mut worker, "TABLE former").await, ["1"]);
+    assert_eq!(code(worker.query("TABLE u").await), "40001");
+}

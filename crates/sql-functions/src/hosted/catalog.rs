@@ -196,6 +196,35 @@ pub enum CatalogFunction {
     TypeSize(TypeSize),
 }
 
+impl CatalogFunction {
+    /// Whether it prints a part of the object that its first argument names.
+    pub fn describes_object(self) -> bool {
+        matches!(
+            self,
+            Self::ArgumentDefault
+                | Self::ConstraintDefinition
+                | Self::Description
+                | Self::Expression
+                | Self::FormatType
+                | Self::FunctionArguments
+                | Self::FunctionBody
+                | Self::FunctionDefinition
+                | Self::FunctionIdentity
+                | Self::FunctionResult
+                | Self::IndexDefinition
+                | Self::PartitionConstraint
+                | Self::PartitionKey
+                | Self::RoleName
+                | Self::RuleDefinition
+                | Self::StatisticsColumns
+                | Self::StatisticsDefinition
+                | Self::StatisticsExpressions
+                | Self::TriggerDefinition
+                | Self::ViewDefinition
+        )
+    }
+}
+
 /// The kind of object on which a function tests rights.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {

@@ -113,6 +113,7 @@ impl Runner<'_> {
     pub(crate) fn refresh(&mut self) {
         let own = self.transaction.as_ref().or(self.environment.lock_holder.as_deref());
         self.environment.own_rows = own.map(SqlTransaction::own_rows).unwrap_or_default();
+        self.environment.snapshot_catalog = own.and_then(SqlTransaction::snapshot_catalog).cloned();
         let own = own.map(|transaction| Arc::clone(transaction.catalog()));
         self.environment.follow(own.unwrap_or_else(|| self.environment.service.store.catalog()));
     }

@@ -1,6 +1,7 @@
 //! The views whose rows come from the session or the cluster, not from the catalog.
 
 mod activity;
+mod as_of_snapshot;
 mod cluster;
 mod counters;
 mod progress;
@@ -77,7 +78,10 @@ impl Environment {
             "pg_settings" => self.shown_settings().setting_rows(out()),
             "pg_file_settings" => settings::system_setting_rows(self.access(), out()),
             "pg_hba_file_rules" => access_rules::rule_rows(&self.service, self.access(), out()),
-            "pg_sequences" => self.sequence_rows(scan, storage).await,
+            "pg_sequences" => {
+                self.load_snapshot_catalog(storage).await?;
+                self.sequence_rows(scan, storage).await
+            }
             "pg_stat_activity" | "pg_stat_gssapi" | "pg_stat_ssl" => {
                 Ok(activity::activity_rows(&self.sessions().await, self.access(), out()))
             }
@@ -94,6 +98,7 @@ impl Environment {
                 Ok(slots::stream_rows(&sessions, now, self.access(), out()))
             }
             "pg_description" | "pg_largeobject" | "pg_largeobject_metadata" => {
+                self.load_snapshot_catalog(storage).await?;
                 Box::pin(large_objects::catalog_rows(scan, storage, self)).await
             }
             "pg_stats" => self.sample_reader().distribution_rows(out()).await,
@@ -122,7 +127,10 @@ impl Environment {
             "pg_stat_statements" => {
                 Ok(activity::statement_rows(&self.service.store, self.access(), out()).await)
             }
-            _ => self.view().rows(scan),
+            _ => {
+                self.load_snapshot_catalog(storage).await?;
+                self.as_of_snapshot().view().rows(scan)
+            }
         }
     }
 
@@ -135,7 +143,7 @@ impl Environment {
         let last = scan.table.columns.len() - 1;
         let equal =
             Vec::from_iter(scan.equal.iter().filter(|(position, _)| *position != last).cloned());
-        let mut rows = self.view().rows(VirtualScan { equal: &equal, ..scan })?;
+        let mut rows = self.as_of_snapshot().view().rows(VirtualScan { equal: &equal, ..scan })?;
         for row in &mut rows {
             if let Value::Oid(oid) = row[last] {
                 row[last] = self.last_value(oid, storage).await?;

@@ -122,8 +122,20 @@ impl Shared {
         head: &Head,
         cached: &Catalog,
     ) -> Attempt<Catalog> {
+        let changed = head.changed_since(cached.version().committed);
+        self.load_changed(transaction, head, cached, changed).await
+    }
+
+    /// The same, given the objects in which that catalog can differ from `cached`. `None` stands for all.
+    pub(crate) async fn load_changed(
+        &self,
+        transaction: &mut Transaction,
+        head: &Head,
+        cached: &Catalog,
+        changed: Option<Vec<ObjectId>>,
+    ) -> Attempt<Catalog> {
         self.skip_numbers(head.restored_row_number);
-        let (mut catalog, rows) = match head.changed_since(cached.version().committed) {
+        let (mut catalog, rows) = match changed {
             Some(changed) => {
                 let mut catalog = cached.clone();
                 changed.iter().for_each(|id| catalog.remove(*id));

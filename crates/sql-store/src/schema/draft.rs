@@ -13,6 +13,7 @@ use quorate_sql_schema::{Catalog, CatalogVersion, Object, ObjectId, Relation, St
 use quorate_sql_types::{Oid, Result};
 
 use super::Needs;
+use super::as_of_snapshot::SnapshotCatalog;
 use super::detaching::FirstLayouts;
 use super::outdated_indexes::InputChanges;
 use crate::store::Shared;
@@ -54,6 +55,8 @@ pub(super) struct Differences {
     /// Those of them that are indexes, and lack the rows for which a function has failed.
     incomplete: BTreeSet<StorageId>,
     pub(super) inputs: InputChanges,
+    /// Present once the transaction has read `pg_catalog` above READ COMMITTED.
+    pub(super) snapshot: Option<SnapshotCatalog>,
 }
 
 on_demand!(Differences);
@@ -135,6 +138,7 @@ impl Draft {
     }
 
     pub(crate) fn change(&mut self, id: ObjectId, mut object: Option<Object>, shared: &Shared) {
+        self.outdate_snapshot_catalog();
         self.own.make().inputs.note(
             self.catalog.object(id).as_ref(),
             object.as_ref(),
@@ -175,6 +179,7 @@ impl Draft {
 
     pub(crate) fn truncate(&mut self, change_count: usize, shared: &Shared) {
         if change_count < self.own.log.len() {
+            self.outdate_snapshot_catalog();
             self.own.make().log.truncate(change_count);
             let bytes = self.log_bytes().min(self.own.memory.bytes());
             self.own.make().memory.record(bytes, &shared.services.share);
@@ -262,7 +267,7 @@ impl Draft {
     }
 }
 
-fn apply(catalog: &mut Catalog, id: ObjectId, object: Option<Object>) {
+pub(super) fn apply(catalog: &mut Catalog, id: ObjectId, object: Option<Object>) {
     match object {
         Some(object) => catalog.put(object),
         None => catalog.remove(id),

@@ -1,5 +1,6 @@
 //! The catalog as transactional data, and what keeps the nodes' copies of it current.
 
+mod as_of_snapshot;
 mod bans;
 mod cache;
 mod changes;

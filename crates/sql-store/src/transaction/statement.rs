@@ -60,6 +60,7 @@ impl SqlTransaction {
                 .iter()
                 .for_each(|used| self.draft.keep_partitions(&self.access.shared, used.oid));
             for used in relations {
+                self.check_seen_definition(used.oid)?;
                 let admitted = self
                     .access
                     .admit_snapshot(&mut self.draft, snapshot, used.oid, used.mode)
