@@ -1,10 +1,9 @@
 //! The functions that wait: sequences, `pg_sleep`, and the session's.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_sql_functions::{CatalogFunction, Effect, Fact, Function, Subject};
+use quorate_sql_functions::{CatalogFunction, Effect, Fact, Function, Persistence, Subject};
 use quorate_sql_schema::{Column, VirtualScan, VirtualTable, oids};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
@@ -12,13 +11,6 @@ use crate::run::Run;
 
 /// A longer sleep would overflow the clocks of hosts. This is over a century.
 const SLEEP_SECONDS_MAX: f64 = u32::MAX as f64;
-
-/// The values that a session has last drawn from sequences.
-#[derive(Clone, Debug, Default)]
-pub struct SequenceValues {
-    pub(crate) current: BTreeMap<Oid, i64>,
-    last_used: Option<Oid>,
-}
 
 fn not_yet_defined(what: &str) -> SqlError {
     let message = format!("{what} is not yet defined in this session");
@@ -37,7 +29,7 @@ impl Run<'_> {
                 format!("permission denied for sequence {name}"),
             ));
         }
-        let value = self.host.sequences().current.get(&sequence).copied();
+        let value = self.host.sequences().current(sequence);
         value
             .map(Value::Int)
             .ok_or_else(|| not_yet_defined(&format!("currval of sequence \"{name}\"")))
@@ -87,8 +79,31 @@ impl Run<'_> {
 
     pub(crate) async fn effect(&mut self, effect: Effect, arguments: Vec<Value>) -> Result<Value> {
         self.pace().await;
-        match (effect, &arguments[..]) {
-            _ if effect.is_strict() && arguments.iter().any(Value::is_null) => Ok(Value::Null),
+        if effect.is_strict() && arguments.iter().any(Value::is_null) {
+            return Ok(Value::Null);
+        }
+        self.call_effect(effect, &arguments).await
+    }
+
+    /// Tells the host if a rollback would not undo the call.
+    pub(crate) async fn call_effect(
+        &mut self,
+        effect: Effect,
+        arguments: &[Value],
+    ) -> Result<Value> {
+        let persistence = effect.persistence(arguments);
+        if persistence == Persistence::Lasting {
+            self.host.forbid_retry();
+        }
+        let result = self.perform(effect, arguments).await?;
+        if persistence == Persistence::LastingIfDone && result != false.into() {
+            self.host.forbid_retry();
+        }
+        Ok(result)
+    }
+
+    async fn perform(&mut self, effect: Effect, arguments: &[Value]) -> Result<Value> {
+        match (effect, arguments) {
             (Effect::NextVal, &[Value::Oid(sequence)]) => {
                 let value = match self
                     .state
@@ -101,20 +116,21 @@ impl Run<'_> {
                     Some(value) => value,
                     None => self.storage.next_values(sequence, 1).await?[0],
                 };
-                self.host.sequences().current.insert(sequence, value);
-                self.host.sequences().last_used = Some(sequence);
+                self.host.sequences().note_drawn(sequence, value);
                 Ok(value.into())
             }
             (Effect::SetVal, &[Value::Oid(sequence), Value::Int(value), ..]) => {
                 let is_called = arguments.get(2).and_then(Value::as_bool).unwrap_or(true);
                 self.storage.set_value(sequence, value, is_called).await?;
                 self.state.stores.make().drawn.remove(&sequence);
-                self.host.sequences().current.extend(is_called.then_some((sequence, value)));
+                if is_called {
+                    self.host.sequences().set_current(sequence, value);
+                }
                 Ok(value.into())
             }
             (Effect::CurrVal, &[Value::Oid(sequence)]) => self.current_value(sequence),
             (Effect::LastVal, []) => {
-                let last = self.host.sequences().last_used;
+                let last = self.host.sequences().last_used();
                 let existing =
                     last.filter(|it| self.host.object_name(Type::REGCLASS, *it).is_some());
                 self.current_value(existing.ok_or_else(|| not_yet_defined("lastval"))?)
@@ -128,7 +144,7 @@ impl Run<'_> {
                 self.sleep(end.0.saturating_sub(now.0) as f64 / 1e6).await
             }
             (Effect::Session(function), _) => {
-                self.host.session_function(function, &arguments, self.storage).await
+                self.host.session_function(function, arguments, self.storage).await
             }
             _ => Err(SqlError::internal(format!("the arguments do not fit {effect:?}"))),
         }

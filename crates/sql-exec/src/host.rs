@@ -155,6 +155,9 @@ pub trait Host: FunctionContext + Send {
     /// What `currval` and `lastval` return in this session.
     fn sequences(&mut self) -> &mut SequenceValues;
 
+    /// Notes a change that a rollback would not undo, so that the statement must not be repeated.
+    fn forbid_retry(&mut self) {}
+
     /// The bytes that one operator may hold before it spills.
     fn work_mem(&self) -> usize;
 

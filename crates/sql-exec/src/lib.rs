@@ -32,15 +32,16 @@ mod operator;
 mod program;
 mod routine;
 mod run;
+mod sequence_values;
 mod spill;
 mod subquery;
 
-pub use effect::SequenceValues;
 pub use execution::Execution;
 pub use host::{Context, Firing, Host, RoleSwitch, RowStream, TransitionRows};
 pub use lone::{LonePlan, LonePrograms};
 pub use program::{SentProgram, load_program};
 pub use routine::evaluate;
+pub use sequence_values::SequenceValues;
 pub use spill::{BufferPosition, Finger, RowArray, RowBuffer};
 
 /// A fixed seed keeps executions deterministic.

@@ -37,7 +37,8 @@ pub use extensions::{EXTENSIONS, Extension, ExtensionCast};
 pub use function::{Function, FunctionKind};
 pub use hosted::catalog::{CatalogFunction, Searched, Subject, TypeSize};
 pub use hosted::effect::{
-    AdvisoryAction, AdvisoryMode, CheckFunction, Effect, Measure, SessionFunction, SlotAction,
+    AdvisoryAction, AdvisoryMode, CheckFunction, Effect, Measure, Persistence, SessionFunction,
+    SlotAction,
 };
 pub use hosted::inquiry::Inquiry;
 pub use hosted::large_object::LargeObjectFunction;

@@ -312,12 +312,11 @@ impl Environment {
         Ok(self.report_completion(completion))
     }
 
-    fn admit_backups(&mut self) -> Result<Arc<dyn Backups>> {
+    fn admit_backups(&self) -> Result<Arc<dyn Backups>> {
         self.settings.require_present("back up or restore")?;
         if !self.rights().is_superuser() {
             return Err(denied("to back up or restore", "SUPERUSER"));
         }
-        self.step.has_lasting_effect = true;
         self.service.backups().cloned()
     }
 

@@ -3,6 +3,7 @@
 //! The executor calls back into the whole [`Environment`], because a routine can run any statement. Other
 //! code takes only the parts that it needs. The module [`parts`] lists them.
 
+mod attempt;
 mod parts;
 
 use std::net::SocketAddr;
@@ -103,6 +104,8 @@ pub(crate) struct StepState {
     pub(crate) expiry: Option<Duration>,
     /// A rollback would not undo everything, so the session must not repeat the statement.
     pub(crate) has_lasting_effect: bool,
+    /// For tests: the running attempt fails in place of its commit.
+    pub(crate) must_fail: bool,
     /// Its latest transaction has committed, so no error may report a failure.
     pub(crate) has_committed: bool,
     /// The error of a deferred constraint, which must follow the reply to Execute.
@@ -428,6 +431,10 @@ impl Host for Environment {
 
     fn sequences(&mut self) -> &mut SequenceValues {
         &mut self.sequences
+    }
+
+    fn forbid_retry(&mut self) {
+        self.step.has_lasting_effect = true;
     }
 
     fn locale(&self) -> quorate_sql_types::Collation {

@@ -133,13 +133,12 @@ impl Environment {
         storage: &mut dyn Storage,
     ) -> Result<Value> {
         self.settings.require_present("execute pg_logical_emit_message()")?;
-        emit_message(self.path.database, &mut self.step, arguments, storage).await
+        emit_message(self.path.database, arguments, storage).await
     }
 
     async fn slot_function(&mut self, action: SlotAction, arguments: &[Value]) -> Result<Value> {
         let catalog = self.service.store.confirmed_catalog().await?;
         require_replication(self.user(), &catalog)?;
-        self.step.has_lasting_effect = true;
         change_slot(&mut self.slots, action, arguments).await
     }
 
@@ -216,7 +215,6 @@ impl Environment {
             AdvisoryAction::TryTransactionLock => (Tenure::Transaction, Wait::NoWait),
             AdvisoryAction::Unlock => {
                 let was_held = storage.advisory(AdvisoryCall::Unlock(lock)).await?;
-                self.step.has_lasting_effect |= was_held;
                 if !was_held {
                     self.warn(format!(
                         "this session holds no advisory lock on that key in mode {mode:?}"
@@ -226,7 +224,6 @@ impl Environment {
             }
         };
         let is_taken = storage.advisory(AdvisoryCall::Lock(lock, tenure, wait)).await?;
-        self.step.has_lasting_effect |= is_taken && tenure == Tenure::Session;
         Ok(if wait == Wait::NoWait { is_taken.into() } else { Value::void() })
     }
 

@@ -52,6 +52,16 @@ impl Outbox {
             && queue.notices.iter().all(|known| known.report.message != notice.report.message)
     }
 
+    pub(crate) fn count(&self) -> usize {
+        if self.has_notices.load(Relaxed) { work::lock(&self.queue).notices.len() } else { 0 }
+    }
+
+    /// Drops the notices of an attempt that is repeated.
+    pub(crate) fn truncate(&self, count: usize) {
+        work::lock(&self.queue).notices.truncate(count);
+        self.has_notices.store(count > 0, Relaxed);
+    }
+
     pub(crate) fn send(&self, client: &mut dyn Client) {
         if self.has_notices.load(Relaxed) {
             self.has_notices.store(false, Relaxed);

@@ -1,7 +1,7 @@
 //! What the sessions of a node share.
 
 use std::pin::pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -113,6 +113,7 @@ pub struct Service {
     pub(crate) cache: StatementCache,
     pub(crate) started: Timestamp,
     pub(crate) log_throttle: LogThrottle,
+    pub(crate) fails_first_attempts: AtomicBool,
     feeds: Feeds,
     notifier: Notifier,
     pub counters: Counters,
@@ -143,6 +144,7 @@ impl Service {
             account,
             cache: StatementCache::new(limits.cache_bytes),
             counters: Counters::default(),
+            fails_first_attempts: AtomicBool::new(false),
             log_throttle: LogThrottle::by("user"),
         });
         service

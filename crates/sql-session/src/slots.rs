@@ -7,7 +7,6 @@ use quorate_sql_schema::{Catalog, Message, Row, Storage};
 use quorate_sql_store::{Lsn, SessionReport, SlotOptions, SlotProgress, Slots, Store};
 use quorate_sql_types::{Interval, Oid, Result, SqlError, SqlState, Timestamp, Type, Value};
 
-use crate::environment::StepState;
 use crate::views::may_watch;
 
 pub(crate) fn require_replication(user: Oid, catalog: &Catalog) -> Result<()> {
@@ -49,7 +48,6 @@ pub(crate) async fn change_slot(
 /// The argument `flush` changes nothing, because every commit is durable.
 pub(crate) async fn emit_message(
     database: Oid,
-    step: &mut StepState,
     arguments: &[Value],
     storage: &mut dyn Storage,
 ) -> Result<Value> {
@@ -61,7 +59,6 @@ pub(crate) async fn emit_message(
         Value::Bytea(bytes) => bytes.to_vec(),
         text => text.as_str().ok_or_else(misfit)?.into(),
     };
-    step.has_lasting_effect |= !is_transactional;
     let message = Message {
         database,
         is_transactional: *is_transactional,

@@ -20,6 +20,7 @@ pub struct DdlMark(usize);
 impl SqlTransaction {
     /// Completes the writes of the open statement so far, and sets it aside.
     pub async fn suspend_for_routine(&mut self) -> Result<Suspended> {
+        self.check_keys_for_commit().await?;
         self.answer_before_commit().await?;
         self.write_held_rows().await?;
         self.check_keys().await?;

@@ -27,6 +27,8 @@ pub(crate) struct Verified {
     all_at: Option<u64>,
     /// What SERIALIZABLE has read under table locks that it has since freed.
     unlocked_reads: Vec<UnlockedRead>,
+    /// A statement has ended, and has left the check of its unique keys to the commit.
+    pub(crate) has_keys_for_commit: bool,
 }
 
 #[derive(PartialEq, Eq)]
@@ -63,6 +65,15 @@ impl SqlTransaction {
     pub async fn verify_result(&mut self) -> Result<(), SqlError> {
         self.access.inner.verify_locks().await.map_err(|error| self.explain(error))?;
         self.access.inner.flush().await.map_err(|error| self.explain(error))
+    }
+
+    /// Checks the keys that a statement has left to the commit, because more runs first: DDL could
+    /// replace their index, and a routine's handler could catch their error.
+    pub(crate) async fn check_keys_for_commit(&mut self) -> Result<(), SqlError> {
+        if std::mem::take(&mut self.verified.has_keys_for_commit) {
+            Box::pin(self.verify_result()).await?;
+        }
+        Ok(())
     }
 
     /// Locks those tables again for the commit, and fails unless writers still use the same storages.

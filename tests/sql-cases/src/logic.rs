@@ -14,6 +14,7 @@
 //! Write only `statement` or `query`, the options and the SQL: recording adds the rest. The option
 //! `messages` also compares notices, and the fields of an error. Before a record, `connection NAME`
 //! chooses another session, and `onlyif quorate` marks an answer that PostgreSQL does not give.
+//! `shows attempts` marks statistics or locks, which differ if the server repeats each statement.
 //! `exchange.rs` describes a third kind of record, for the protocol itself.
 //!
 //! A line of an answer that begins with `ours: ` has a text in Quorate's own words. It is compared
@@ -32,6 +33,7 @@ use crate::budget;
 
 const OPTIONS: [&str; 3] = ["rowsort", "colnames", "messages"];
 const DISABLED_RULES: &str = "quorate.disabled_rules";
+const SHOWS_ATTEMPTS: &str = "shows attempts";
 const OWN_WORDS: &str = "ours: ";
 
 /// What to do with the server's answers.
@@ -41,6 +43,8 @@ pub enum Mode {
     Check,
     /// The same with this rule of the planner switched off, and without the limits on work.
     CheckWithout(&'static str),
+    /// The same on a server that repeats each statement, and without the limits on work.
+    CheckRepeated,
     /// Write PostgreSQL's answers into the file.
     Record,
     /// Write Quorate's answers into the records with `onlyif quorate`, and compare the others.
@@ -59,7 +63,7 @@ impl<'a> Record<'a> {
     /// `None` for a comment.
     fn parse(block: &'a str) -> Option<Self> {
         let is_preface = |line: &&str| {
-            ["", "onlyif quorate"].contains(line)
+            ["", "onlyif quorate", SHOWS_ATTEMPTS].contains(line)
                 || ["#", "connection ", budget::PREFIX].iter().any(|start| line.starts_with(start))
         };
         let preface = Vec::from_iter(block.lines().take_while(is_preface));
@@ -184,7 +188,7 @@ pub async fn run(server: &Target, path: &Path, mode: Mode) -> Vec<String> {
                 sessions.entry(name).or_insert(Connection::open(&target).await.expect("it runs"))
             }
         };
-        if !matches!(mode, Mode::CheckWithout(_))
+        if !matches!(mode, Mode::CheckWithout(_) | Mode::CheckRepeated)
             && let Some(excess) = budget::check(session, &record.preface, &record.sql).await
         {
             differences.push(format!("{place}: {}\n{excess}", record.sql));
@@ -197,7 +201,10 @@ pub async fn run(server: &Target, path: &Path, mode: Mode) -> Vec<String> {
             record.render(result.inspect_err(|cause| error = cause.to_string()))
         };
         let found = mark_own_words(block, &found, mode);
-        let shows_mode = matches!(mode, Mode::CheckWithout(_)) && found.contains(DISABLED_RULES);
+        let shows_mode = match mode {
+            Mode::CheckWithout(_) => found.contains(DISABLED_RULES),
+            _ => mode == Mode::CheckRepeated && record.preface.contains(&SHOWS_ATTEMPTS),
+        };
         if mode == Mode::Record || (is_own && mode == Mode::RecordOwn) {
             *written = found;
         } else if found != block && !shows_mode {

@@ -49,7 +49,9 @@ async fn main() -> ExitCode {
     }
     match mode {
         Mode::Record => println!("{} files recorded", paths.len()),
-        Mode::Check | Mode::CheckWithout(_) | Mode::RecordOwn => println!("{count} differences"),
+        Mode::Check | Mode::CheckRepeated | Mode::CheckWithout(_) | Mode::RecordOwn => {
+            println!("{count} differences");
+        }
     }
     ExitCode::from(u8::from(count > 0))
 }

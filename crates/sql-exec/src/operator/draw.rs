@@ -192,7 +192,7 @@ impl Writer<'_> {
                 self.write(run).await?;
                 window.note_row(run.storage.round_trips() - round_trips);
                 for (sequence, value) in expected {
-                    if run.host.sequences().current.get(&sequence) != Some(&value) {
+                    if run.host.sequences().current(sequence) != Some(value) {
                         run.state.stores.make().drawn.remove(&sequence);
                         later_demand = ONE_ROW;
                     }

@@ -1,5 +1,6 @@
 //! Set-returning functions.
 
+use quorate_sql_functions::Effect;
 use quorate_sql_functions::{Rows, SqlJson};
 use quorate_sql_plan::expr::{Expr, Op, Var};
 use quorate_sql_plan::tree::{Definition, Expand};
@@ -78,7 +79,8 @@ impl Expanding {
                         && let Some(runner) = function.query_runner() =>
                 {
                     let arguments = run.values(&expr.args).await?;
-                    let rows = run.host.session_function(runner, &arguments, run.storage).await?;
+                    let rows =
+                        Box::pin(run.call_effect(Effect::Session(runner), &arguments)).await?;
                     let bytes = rows.memory_size();
                     (quorate_sql_functions::elements(rows), bytes)
                 }

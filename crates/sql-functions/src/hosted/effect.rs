@@ -1,5 +1,7 @@
 //! The functions that wait, and so cannot run inside the evaluator.
 
+use quorate_sql_types::Value;
+
 use crate::registry::{Body, Definition, define};
 use crate::{CounterScope, LargeObjectFunction};
 
@@ -95,6 +97,67 @@ impl Effect {
         use SessionFunction::{Backup, Restore, RestoreTable};
         !matches!(self, Self::Session(Backup | Restore | RestoreTable))
     }
+
+    /// What a rollback leaves of a call. The lists have no wildcard, so a new function must choose.
+    pub fn persistence(self, arguments: &[Value]) -> Persistence {
+        use AdvisoryAction::{Lock, TransactionLock, TryLock, TryTransactionLock, Unlock};
+        use SessionFunction as Session;
+        let function = match self {
+            // A drawn value leaves only a gap, as if another session had drawn it.
+            Self::NextVal | Self::CurrVal | Self::LastVal | Self::Sleep => {
+                return Persistence::Undone;
+            }
+            Self::SetVal => return Persistence::Lasting,
+            Self::Session(function) => function,
+        };
+        match function {
+            Session::EmitMessage if arguments.first() == Some(&Value::Bool(true)) => {
+                Persistence::Undone
+            }
+            Session::Advisory(Lock | TryLock | Unlock, _) => Persistence::LastingIfDone,
+            Session::AdvisoryUnlockAll
+            | Session::AwaitBackup
+            | Session::Backup
+            | Session::CancelBackend
+            | Session::CancelBackup
+            | Session::EmitMessage
+            | Session::ReloadConfiguration
+            | Session::ResetCounters
+            | Session::ResetStatements
+            | Session::Restore
+            | Session::RestoreTable
+            | Session::Slot(_)
+            | Session::TerminateBackend
+            | Session::TerminateSessions => Persistence::Lasting,
+            Session::Advisory(TransactionLock | TryTransactionLock, _)
+            | Session::AssignedTransactionId
+            | Session::BlockingPids
+            | Session::Check(_)
+            | Session::CountLexemes
+            | Session::Counter(..)
+            | Session::CurrentLsn
+            | Session::CurrentPosition
+            | Session::CurrentSnapshot
+            | Session::ExportSnapshot
+            | Session::LargeObject(_)
+            | Session::RewriteSearch
+            | Session::SequenceData
+            | Session::SequenceLastValue
+            | Session::Size(_)
+            | Session::TransactionId => Persistence::Undone,
+        }
+    }
+}
+
+/// Whether a rollback undoes a call. Only then may the session repeat its statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Persistence {
+    /// It changes nothing, or only what a second attempt finds restored.
+    Undone,
+    /// Its change may last, even if the call fails.
+    Lasting,
+    /// Its change lasts, but there is none if the call fails or returns false.
+    LastingIfDone,
 }
 
 /// A function that asks the cluster.

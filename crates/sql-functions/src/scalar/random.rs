@@ -10,7 +10,7 @@ use crate::registry::{Definition, scalar};
 
 /// The generator of a session that has called `setseed`: Blackman and Vigna's xoroshiro128**, seeded
 /// by SplitMix64. It gives the same numbers as PostgreSQL's. UUIDs never use it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct SeededRandom([u64; 2]);
 
 impl SeededRandom {

@@ -58,6 +58,11 @@ impl Environment {
         if self.block.take().is_some() {
             self.connection.count_transaction(ending, self.statement_time.0, &self.share);
         }
+        self.snapshot_catalog = None;
+        self.forget_transaction_id();
+    }
+
+    pub(crate) fn forget_transaction_id(&mut self) {
         if self.drawn_id.take().is_some() {
             self.report_transaction_id();
         }

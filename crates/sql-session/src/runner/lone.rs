@@ -23,6 +23,7 @@ impl Runner<'_> {
         arguments: &[Value],
     ) -> Result<Option<Outcome>> {
         let Some(mut change) = self.prepare_change(plan, lone, arguments) else { return Ok(None) };
+        self.fail_for_tests()?;
         for _ in 0..WAITS_MAX {
             self.environment.interrupt.begin_commit();
             let began = self.environment.service.platform.clock();

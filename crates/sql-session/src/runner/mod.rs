@@ -22,6 +22,7 @@ mod prepared;
 mod procedure;
 mod query;
 mod reply;
+mod retry;
 mod rows;
 mod scroll;
 mod snapshot;

@@ -36,6 +36,8 @@ pub(crate) struct Call {
     arguments: Vec<Value>,
     /// That of the arguments.
     catalog: Arc<Catalog>,
+    /// The arguments may have left something in the transaction, so the statement is only a part of it.
+    pub(super) may_have_effects: bool,
 }
 
 impl Call {
@@ -234,7 +236,10 @@ impl Runner<'_> {
         };
         let plan = self.begin_statement(&planner, None, Extent::Part).await?;
         let catalog = Arc::clone(&self.environment.catalog);
+        let is_active = plan.calls_routines || plan.is_volatile();
         let arguments = self.only_row(plan, Vec::new()).await?;
-        Ok(Call { source, prepared, arguments, catalog })
+        // `pg_current_xact_id` is stable, but gives the transaction its ID.
+        let may_have_effects = is_active || self.environment.drawn_id.is_some();
+        Ok(Call { source, prepared, arguments, catalog, may_have_effects })
     }
 }

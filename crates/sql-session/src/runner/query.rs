@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use quorate_sql_exec::{Execution, LonePlan};
-use quorate_sql_parser::Statement;
 use quorate_sql_parser::utility::Utility;
 use quorate_sql_plan::tree::{Action, Kind};
 use quorate_sql_plan::{Command, Plan, ResultColumn, Timing};
 use quorate_sql_schema::{Relation, RelationUse, TableLock};
-use quorate_sql_store::{Begun, Extent, Isolation, PlanLocks, ReadMode};
+use quorate_sql_store::{Begun, Extent, PlanLocks, ReadMode};
 use quorate_sql_types::{Result, SqlError, SqlState};
 
 use super::Runner;
@@ -23,8 +22,6 @@ use crate::service::count;
 
 /// The message if DDL has changed the columns of a prepared statement. Drivers then prepare it again.
 pub const CHANGED_RESULT_TYPE: &str = "cached plan must not change result type";
-/// Runs of a statement that loses its locks in failovers.
-const ATTEMPTS_MAX: u32 = 5;
 /// Plans for one run, while the schema keeps changing.
 pub(crate) const PLANS_MAX: u32 = 100;
 
@@ -271,61 +268,41 @@ impl Runner<'_> {
         if self.writes_only_temporary(plan) { Ok(()) } else { self.admit_write(command) }
     }
 
-    /// A failover can cost a transaction its locks. If the statement is the whole transaction, and the
-    /// client has seen none of it, the session repeats it.
-    pub(crate) async fn run_with_retries(
+    /// One attempt at DO, CALL or EXECUTE.
+    pub(super) async fn attempt_utility(
         &mut self,
-        mut invocation: Invocation<'_>,
+        utility: &Utility,
+        invocation: Invocation<'_>,
+        extent: Extent,
     ) -> Result<Outcome> {
-        // The arguments of EXECUTE may hold the transaction's ID, which must not outlast a retry.
-        let is_whole = invocation.place == Place::Alone
-            && !self.is_in_block(invocation.place)
-            && self.environment.drawn_id.is_none();
-        let extent = if is_whole { Extent::WholeTransaction } else { Extent::Part };
-        let isolation = self.environment.settings.modes.isolation;
-        let mut attempts =
-            if is_whole && isolation == Isolation::ReadCommitted { ATTEMPTS_MAX } else { 1 };
-        loop {
-            attempts -= 1;
-            let error = match self.attempt(invocation, extent).await {
-                Ok(outcome) => return Ok(outcome),
-                Err(error) => self.verify_error(error).await,
-            };
-            if error.code != SqlState::SERIALIZATION_FAILURE
-                || error.is_raised
-                || attempts == 0
-                || self.environment.step.has_lasting_effect
-                || self.environment.step.has_committed
-            {
-                return Err(error);
+        let mut outcome = match utility {
+            Utility::Execute { name, arguments } => {
+                let call = self.call(name, arguments).await?;
+                let own_extent = if call.may_have_effects { Extent::Part } else { extent };
+                match self.attempt_query(call.within(invocation), own_extent).await? {
+                    // Its commit belongs to the attempt too. Rows may not have been computed yet.
+                    done @ Outcome::Done(_) if own_extent != extent => done,
+                    outcome => return Ok(outcome),
+                }
             }
-            count(&self.environment.service.counters.retries);
-            self.environment.connection.count_retry();
-            self.environment.interrupt.permit();
-            // The commit has held it back, and further attempts may fail without a wait that notices it.
-            if let Some(cause) = self.environment.interrupt.cause() {
-                return Err(cause.into());
+            Utility::Do(body) => Box::pin(self.run_block(body, invocation)).await?,
+            _ => Box::pin(self.call_procedure(invocation)).await?,
+        };
+        if extent == Extent::WholeTransaction {
+            if let Outcome::Rows(rows) = &mut outcome {
+                check_reply(&self.environment.format, rows.columns(), invocation)?;
+                Box::pin(self.encode_reply(rows, invocation)).await?;
             }
-            self.undo();
-            invocation.checked = None;
+            self.commit_before_reply(invocation).await?;
         }
+        Ok(outcome)
     }
 
-    async fn attempt(&mut self, invocation: Invocation<'_>, extent: Extent) -> Result<Outcome> {
-        if let Statement::Utility(utility) = &*invocation.source.statement {
-            let mut outcome = match utility {
-                Utility::Do(body) => Box::pin(self.run_block(body, invocation)).await?,
-                _ => Box::pin(self.call_procedure(invocation)).await?,
-            };
-            if extent == Extent::WholeTransaction {
-                if let Outcome::Rows(rows) = &mut outcome {
-                    check_reply(&self.environment.format, rows.columns(), invocation)?;
-                    Box::pin(self.encode_reply(rows, invocation)).await?;
-                }
-                self.commit_before_reply(invocation).await?;
-            }
-            return Ok(outcome);
-        }
+    pub(super) async fn attempt_query(
+        &mut self,
+        invocation: Invocation<'_>,
+        extent: Extent,
+    ) -> Result<Outcome> {
         let plan = self.begin_query(invocation, extent).await?;
         self.admit_plan(&plan)?;
         let arguments = invocation.arguments(&plan, self.environment.scope())?;

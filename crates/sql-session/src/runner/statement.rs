@@ -161,7 +161,8 @@ impl Runner<'_> {
         invocation: Invocation<'_>,
     ) -> Result<Outcome> {
         match &*invocation.source.statement {
-            Statement::Query(_) | Statement::Utility(Utility::Call(_) | Utility::Do(_)) => {
+            Statement::Query(_)
+            | Statement::Utility(Utility::Call(_) | Utility::Do(_) | Utility::Execute { .. }) => {
                 self.run_with_retries(invocation).await
             }
             Statement::Utility(Utility::Control(control)) => {
@@ -284,8 +285,10 @@ impl Runner<'_> {
         invocation: Invocation<'_>,
     ) -> Result<Outcome> {
         // No rollback undoes these.
-        self.environment.step.has_lasting_effect |=
-            matches!(utility, Utility::Prepare { .. } | Utility::Deallocate(_));
+        self.environment.step.has_lasting_effect |= matches!(
+            utility,
+            Utility::Prepare { .. } | Utility::Deallocate(_) | Utility::Discard(_)
+        );
         let tag = match utility {
             Utility::Set(set) => self.set(set, invocation.place).await.map(|()| "SET")?,
             Utility::SetFromCurrent { local_command, name } => {
@@ -317,10 +320,6 @@ impl Runner<'_> {
             Utility::Prepare { name, types, query } => {
                 self.prepare_named(name, types, query).await.map(|()| "PREPARE")?
             }
-            Utility::Execute { name, arguments } => {
-                let call = self.call(name, arguments).await?;
-                return self.run_with_retries(call.within(invocation)).await;
-            }
             Utility::Deallocate(Some(name)) => {
                 self.environment.statements.get(name)?;
                 self.environment.statements.remove(name);
@@ -344,7 +343,11 @@ impl Runner<'_> {
             Utility::Explain { options, statement } => {
                 return self.explain(options, statement, invocation).await;
             }
-            Utility::Control(_) | Utility::Copy(_) | Utility::Call(_) | Utility::Do(_) => {
+            Utility::Control(_)
+            | Utility::Copy(_)
+            | Utility::Call(_)
+            | Utility::Do(_)
+            | Utility::Execute { .. } => {
                 unreachable!("the callers run {}", utility.command())
             }
         };

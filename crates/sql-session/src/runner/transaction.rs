@@ -285,6 +285,7 @@ impl Runner<'_> {
         if uses_channels {
             Box::pin(self.prepare_channels()).await?;
         }
+        self.fail_for_tests()?;
         if let Some(mut transaction) = self.transaction.take() {
             transaction.set_interrupt(self.environment.interrupt.begin_commit());
             let service = &self.environment.service;
@@ -349,6 +350,14 @@ impl Runner<'_> {
         match (block.savepoints.last(), self.transaction.as_mut()) {
             (Some(saved), Some(transaction)) => transaction.rollback_to(&saved.data),
             _ => drop((self.transaction.take(), self.environment.lock_holder.take())),
+        }
+    }
+
+    /// Unlike a rollback, this also forgets the names of an application's new settings.
+    pub(super) fn undo_for_retry(&mut self) {
+        self.undo();
+        if let Some(block) = &self.environment.block {
+            self.environment.settings = block.before.settings.clone();
         }
     }
 

@@ -1,6 +1,7 @@
 //! Runs each file in `tests/sql/logic` on one and on three simulated nodes.
 //!
-//! With `--ignored`, it runs them on one node without each of the planner's shortcuts.
+//! With `--ignored`, it runs them on one node without each of the planner's shortcuts, and with a
+//! failure of each statement's first attempt.
 
 mod port;
 
@@ -30,6 +31,7 @@ const THREE_NODES: Setup = Setup {
     gateway: NodeNumber(2),
     mode: Mode::Check,
 };
+const REPEATED: Setup = Setup { name: "repeated", mode: Mode::CheckRepeated, ..ONE_NODE };
 
 #[derive(Clone, Copy)]
 struct Setup {
@@ -62,7 +64,7 @@ fn main() -> ExitCode {
     let files = sql_cases::files(&logic::folder());
     assert!(!files.is_empty(), "there are no logic files");
     let without = |rule: Rule| Setup { mode: Mode::CheckWithout(rule.name()), ..ONE_NODE };
-    let setups = [ONE_NODE, THREE_NODES].into_iter().chain(Rule::SHORTCUTS.map(without));
+    let setups = [ONE_NODE, THREE_NODES, REPEATED].into_iter().chain(Rule::SHORTCUTS.map(without));
     let trials = setups.flat_map(|setup| files.iter().map(move |path| setup.trial(path)));
     libtest_mimic::run(&arguments, trials.filter(is_selected).collect()).exit_code()
 }
@@ -88,6 +90,9 @@ impl Setup {
             // Few statements of a file have the same template.
             if self.gateway == LEADER {
                 service.share_literals_at_once();
+            }
+            if self.mode == Mode::CheckRepeated {
+                service.fail_first_attempts();
             }
             cluster.lead_all(LEADER)?;
             let port = Port::open(self.gateway, service);

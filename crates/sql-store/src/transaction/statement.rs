@@ -110,6 +110,7 @@ impl SqlTransaction {
     /// Begins a statement that takes its own locks. Its scans show the newest rows at every isolation
     /// level, with all own writes from before the scan.
     pub async fn begin_ddl(&mut self) -> Result<()> {
+        self.check_keys_for_commit().await?;
         self.confirm_catalog().await?;
         if !self.reads_past() {
             self.enter().await?;
@@ -183,6 +184,7 @@ impl SqlTransaction {
         {
             self.check_keys().await?;
         }
+        self.verified.has_keys_for_commit |= self.access.statement.has_unchecked_keys;
         self.access.inner.end_statement();
         self.access.statement = StatementState::default();
         self.nesting.open.end();
