@@ -18,21 +18,21 @@ services:
   n1:
     <<: *node
     command: >-
-      quorate sql start --advertise-address=n1:5480 --zone=a --join=n1:5480,n2:5480,n3:5480 --locale=C.UTF-8 --insecure
+      quorate sql start --advertise-address=n1:5480 --zone=a --join=n1:5480,n2:5480,n3:5480 --insecure
       --data-dir=/var/lib/quorate --sql-address=0.0.0.0:5432 --peer-address=0.0.0.0:5480 --http-address=0.0.0.0:5481
     ports: ["127.0.0.1:5432:5432", "127.0.0.1:5481:5481"]
     volumes: ["n1:/var/lib/quorate"]
   n2:
     <<: *node
     command: >-
-      quorate sql start --advertise-address=n2:5480 --zone=b --join=n1:5480,n2:5480,n3:5480 --locale=C.UTF-8 --insecure
+      quorate sql start --advertise-address=n2:5480 --zone=b --join=n1:5480,n2:5480,n3:5480 --insecure
       --data-dir=/var/lib/quorate --sql-address=0.0.0.0:5432 --peer-address=0.0.0.0:5480 --http-address=0.0.0.0:5481
     ports: ["127.0.0.1:25432:5432", "127.0.0.1:25481:5481"]
     volumes: ["n2:/var/lib/quorate"]
   n3:
     <<: *node
     command: >-
-      quorate sql start --advertise-address=n3:5480 --zone=c --join=n1:5480,n2:5480,n3:5480 --locale=C.UTF-8 --insecure
+      quorate sql start --advertise-address=n3:5480 --zone=c --join=n1:5480,n2:5480,n3:5480 --insecure
       --data-dir=/var/lib/quorate --sql-address=0.0.0.0:5432 --peer-address=0.0.0.0:5480 --http-address=0.0.0.0:5481
     ports: ["127.0.0.1:35432:5432", "127.0.0.1:35481:5481"]
     volumes: ["n3:/var/lib/quorate"]

@@ -123,10 +123,11 @@ pub(crate) struct PortFlags {
     /// Serve no console at --http-address, so that this port accepts no logins or queries.
     #[arg(long)]
     pub(crate) no_console: bool,
-    /// Locale of a new cluster's databases, such as C.UTF-8 or en_US.UTF-8 [default: C]. Give all
-    /// founders the same. An existing cluster keeps its own.
+    /// Locale of a new cluster's databases, such as en_US.UTF-8 or C. Give all founders the same. An
+    /// existing cluster keeps its own.
     #[arg(long, value_name = "NAME", value_parser = parse_locale)]
-    pub(crate) locale: Option<String>,
+    #[arg(default_value = quorate_sql_session::FOUNDING_LOCALE)]
+    pub(crate) locale: String,
 }
 
 /// Reads the value of `--locale`.
@@ -142,7 +143,7 @@ pub fn parse_locale(name: &str) -> Result<String, String> {
 #[derive(Debug, Args)]
 pub(crate) struct UrlFlag {
     /// The cluster: a URL with one or more nodes, `dev`, or `env` for PGHOST and PGPORT [default:
-    /// QUORATE_SQL_URL, else at a terminal `env` or `dev`, else this machine].
+    /// QUORATE_SQL_URL, else `env`, else at a terminal `dev`, else this machine].
     #[arg(long)]
     pub(crate) url: Option<String>,
 }

@@ -320,7 +320,7 @@ impl ServingLayer for SqlPort {
             let system = System::new(open.node_settings.clone());
             let system = CloseOnDrop(Arc::new(system));
             let service = Service::start(node, Arc::<System>::clone(&system.0), open.limits);
-            self.flags.locale.iter().for_each(|name| service.choose_founding_locale(name));
+            service.choose_founding_locale(&self.flags.locale);
             let agent = Agent::start(service.store().clone(), self.flags.backup_key_file.clone());
             *self.backups() = Arc::downgrade(&agent);
             service.enable_backups(agent);

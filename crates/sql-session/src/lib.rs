@@ -38,7 +38,7 @@ pub use backups::{
 };
 pub use interrupt::{Cause, Interrupt, StreamGuard};
 pub use latencies::Latencies;
-pub use locale::{AsciiCase, check_locale, databases_with_ascii_case};
+pub use locale::{AsciiCase, FOUNDING_LOCALE, check_locale, databases_with_ascii_case};
 pub use logging::{LogLevel, LogLine, LogThrottle};
 pub use protocol::{
     Bind, Client, Format, Formats, FunctionCall, Named, Parse, Request, Response, Series, Status,

@@ -10,6 +10,9 @@ use quorate_sql_types::{Collation, Oid, Result};
 
 use crate::Service;
 
+/// The usual name for [`Service::choose_founding_locale`].
+pub const FOUNDING_LOCALE: &str = Locale::FOUNDING;
+
 /// Checks a name for [`Service::choose_founding_locale`].
 ///
 /// # Errors
@@ -32,8 +35,7 @@ impl Service {
 
     /// The locale that this catalog still waits for.
     pub(crate) fn pending_locale(&self, catalog: &Catalog) -> Option<&str> {
-        let name = self.founding_locale.get().filter(|_| is_untouched(catalog))?;
-        Locale::named(name).is_ok_and(|locale| locale != Locale::c()).then_some(name)
+        self.founding_locale.get().filter(|_| is_untouched(catalog)).map(String::as_str)
     }
 
     pub(crate) async fn apply_founding_locale(&self, name: &str) -> Result<()> {
@@ -46,7 +48,10 @@ impl Service {
         if !is_untouched(&catalog) {
             return Ok(());
         }
-        let first = Database { locale: Some(locale), ..Database::clone(first) };
+        let first = Database {
+            locale: (locale != Locale::c()).then_some(locale),
+            ..Database::clone(first)
+        };
         let default = (ClusterSetting::DefaultLocale.name().into(), name.into());
         transaction.put(Object::Database(first.into()));
         transaction.put(Object::Settings(Settings([default].into()).into()));

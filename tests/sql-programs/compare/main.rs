@@ -107,7 +107,7 @@ async fn main() -> ExitCode {
             Program::sql(&own.with_file_name("quorate-sql-tested"))
         }
     };
-    let mut cluster = Cluster::prepare(program, NODES, &[]);
+    let mut cluster = Cluster::prepare(program, NODES, &["--locale=C"]);
     (0..NODES).for_each(|index| cluster.start_node(index));
     let cluster = cluster.init().await;
     let postgres = Postgres::start(0, "--fsync=off --jit=off").await;

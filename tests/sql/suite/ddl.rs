@@ -91,7 +91,7 @@ async fn a_parent_does_not_look_for_its_children_in_an_unfinished_index() {
 
 #[tokio::test]
 async fn template1_manages_the_cluster_and_stays_empty() {
-    let cluster = start(1, &["--locale=C.UTF-8"]).await;
+    let cluster = start(1, &[]).await;
     let session = &mut open(&cluster, 0, "template1").await;
     let own = "SELECT datname || upper('é') FROM pg_stat_activity WHERE pid = pg_backend_pid()";
     assert_eq!(rows(session, own).await, ["template1É"]);

@@ -1,7 +1,7 @@
 //! The locales of databases. Logic files cover collations within one database.
 
 use quorate_sql_client::Connection;
-use sql_tests::cluster::rows;
+use sql_tests::cluster::{Cluster, rows};
 use sql_tests::programs::output;
 use testkit::process::run;
 
@@ -27,7 +27,8 @@ async fn behavior(session: &mut Connection) -> String {
 
 #[tokio::test]
 async fn each_database_follows_its_locale_also_after_a_restore() {
-    let (source, target) = tokio::join!(start(1, &[]), start(1, &["--locale=sv_SE.UTF-8"]));
+    let (source, target) =
+        tokio::join!(start(1, &["--locale=C"]), start(1, &["--locale=sv_SE.UTF-8"]));
     let databases = [
         ("plain", "", "Zoe, a c, ab, École: ok"),
         ("unicode", "LOCALE 'C.UTF-8'", "Zoe, a c, ab, École: 23505"),
@@ -71,8 +72,8 @@ async fn each_database_follows_its_locale_also_after_a_restore() {
 }
 
 #[tokio::test]
-async fn the_flag_gives_a_new_cluster_its_locale_and_its_default() {
-    let cluster = start(3, &["--locale=C.UTF-8"]).await;
+async fn a_new_cluster_knows_the_case_of_all_letters() {
+    let cluster = start(3, &[]).await;
     let (mut first, mut second) = tokio::join!(cluster.connect(1), cluster.connect(2));
     for session in [&mut first, &mut second] {
         assert_eq!(rows(session, "SELECT upper('é')").await, ["É"]);
@@ -88,4 +89,30 @@ async fn the_flag_gives_a_new_cluster_its_locale_and_its_default() {
     assert_eq!(code(refused), "22023");
     let ended = run(cluster.command(&["start", "--data-dir=unused", "--locale=German"])).await;
     assert!(ended.status == Some(2) && ended.stderr.contains("en_US.UTF-8"), "{}", ended.stderr);
+}
+
+#[tokio::test]
+async fn an_existing_cluster_keeps_its_locale() {
+    let mut cluster = Cluster::prepare(crate::program(), 1, &[]);
+    cluster.nodes[0].flags.push("--locale=C".into());
+    cluster.start_node(0);
+    let mut cluster = cluster.init().await;
+    cluster.connect(0).await;
+    cluster.nodes[0].kill();
+    cluster.nodes[0].flags.clear();
+    cluster.start_node(0);
+    cluster.until_ready().await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE DATABASE later").await;
+    assert_eq!(rows(session, LOCALES).await, ["later c C", "postgres c C"]);
+}
+
+#[tokio::test]
+async fn a_restore_brings_its_default_unless_the_target_has_chosen_one() {
+    let (source, target) = tokio::join!(start(1, &["--locale=sv_SE.UTF-8"]), start(1, &[]));
+    let directory = tempfile::tempdir().unwrap();
+    output(command(&source, &format!("backup {}", directory.path().display()))).await;
+    output(command(&target, &format!("restore {}", directory.path().display()))).await;
+    let restored = &mut target.connect(0).await;
+    assert_eq!(rows(restored, "SHOW quorate.default_locale").await, ["sv_SE.UTF-8"]);
 }

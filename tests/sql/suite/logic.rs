@@ -6,7 +6,8 @@ use sql_cases::files;
 use sql_cases::logic::{Mode, folder, run};
 
 async fn check(folder: &Path, nodes: usize) {
-    let cluster = crate::start(nodes, &[]).await;
+    // The answers were recorded with this locale.
+    let cluster = crate::start(nodes, &["--locale=C"]).await;
     let paths = files(folder);
     assert!(!paths.is_empty());
     let mut differences = Vec::new();

@@ -95,7 +95,7 @@ pub(crate) struct DevOptions {
     /// Also run a SQL database of three nodes, with PostgreSQL's protocol on the ports from 5432.
     #[arg(long)]
     sql: bool,
-    /// Locale of a new SQL database, such as C.UTF-8 [default: C].
+    /// Locale of a new SQL database, such as en_US.UTF-8 [default: C.UTF-8].
     #[arg(long, value_name = "NAME", requires = "sql")]
     #[cfg_attr(feature = "sql", arg(value_parser = quorate_sql_node::parse_locale))]
     locale: Option<String>,

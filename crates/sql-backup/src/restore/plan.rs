@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_range_placement::Roster;
-use quorate_sql_schema::{Catalog, Database, Object, Properties, Role, Schema, Settings, oids};
+use quorate_sql_schema::{
+    Catalog, Database, Locale, Object, Properties, Role, Schema, Settings, oids,
+};
 use quorate_sql_store::{Claim, ClusterSetting, check_rule_count};
 use quorate_sql_types::{Notice, Oid, SqlState};
 
@@ -182,7 +184,14 @@ impl Plan {
                 schedule.name()
             )));
         }
+        let locale = settings.0.get(Locale::SETTING).cloned();
         settings.0.extend(catalog.settings().0.clone());
+        // The founding stores this value even if nobody has chosen it.
+        if let (Some(own), Some(locale)) = (settings.0.get_mut(Locale::SETTING), locale)
+            && own == Locale::FOUNDING
+        {
+            *own = locale;
+        }
         self.objects.push(Object::Settings(settings.into()));
     }
 }

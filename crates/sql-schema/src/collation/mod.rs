@@ -58,6 +58,8 @@ pub struct Locale {
 impl Locale {
     /// The cluster's setting with the default for new databases.
     pub const SETTING: &str = "quorate.default_locale";
+    /// What a cluster is founded with, unless its operator chooses another.
+    pub const FOUNDING: &str = "C.UTF-8";
 
     /// The order of bytes, and the case of ASCII.
     pub fn c() -> Self {

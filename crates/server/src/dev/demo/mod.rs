@@ -75,17 +75,7 @@ impl From<DemoOptions> for DevOptions {
     fn from(options: DemoOptions) -> Self {
         let DemoOptions { data_dir, fresh, no_load, sql_port, playground_port } = options;
         let demo = Some(if no_load { Demo::Idle } else { Demo::WithLoad });
-        let locale = Some("C.UTF-8".to_owned());
-        Self {
-            data_dir,
-            fresh,
-            playground_port,
-            sql: true,
-            sql_port,
-            locale,
-            demo,
-            ..Self::default()
-        }
+        Self { data_dir, fresh, playground_port, sql: true, sql_port, demo, ..Self::default() }
     }
 }
 

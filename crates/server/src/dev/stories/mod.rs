@@ -274,7 +274,7 @@ impl Stage {
         let nodes = Database::start(sql::Settings {
             program: self.program.clone(),
             directory: self.directory.clone(),
-            locale: Some("C.UTF-8".to_owned()),
+            locale: None,
             first_port: 0,
             zones: database::ZONES,
             prints_news: false,
