@@ -20,6 +20,7 @@ mod index_inputs;
 mod large_objects;
 mod lock;
 mod named_oids;
+mod namesakes;
 mod object;
 mod operator_class;
 mod page;

@@ -3,14 +3,15 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::iter::repeat;
+use std::sync::OnceLock;
 
 use quorate_sql_types::{Notice, Oid, SqlState, Type, Value};
 
+use crate::namesakes::{Namesakes, nameable_objects};
 use crate::references::{names_objects, names_search_objects, renumbered_alias, renumbered_parts};
 use crate::{
-    Catalog, ColumnId, KeySource, ListBound, Object, PartitionBound, PartitionStrategy, RangeBound,
-    RangeLimit, Role, StoredSql, Table,
+    Address, Catalog, ColumnId, KeySource, ListBound, Object, PartitionBound, PartitionStrategy,
+    RangeBound, RangeLimit, StoredSql, Table, oids,
 };
 
 /// How the values that name objects change in a copy.
@@ -20,8 +21,11 @@ pub struct NamedOids {
     changes: BTreeMap<Oid, Oid>,
     /// Values of these aliases keep their numbers.
     kept: BTreeSet<Type>,
-    /// They name columns whose values may be wrong in the copy.
-    pub warnings: Vec<Notice>,
+    /// The numbers that cannot keep their meaning, each with the reason.
+    lost_objects: BTreeMap<Oid, String>,
+    lost_roles: BTreeMap<Oid, String>,
+    /// About the first value that has lost its meaning.
+    loss: OnceLock<String>,
 }
 
 impl NamedOids {
@@ -38,74 +42,129 @@ impl NamedOids {
                 _ => None,
             })
         };
-        let columns = || tables().flat_map(|table| repeat(table).zip(&table.columns));
-        let types =
-            columns().map(|(_, column)| column.ty).chain(tables().flat_map(types_of_bounds));
+        let columns = tables().flat_map(|table| &table.columns);
+        let types = columns.map(|column| column.ty).chain(tables().flat_map(types_of_bounds));
         let stored = BTreeSet::from_iter(types.flat_map(|ty| aliases_in(ty, source)));
+        let mut numbers = Self::default();
         if stored.is_empty() {
-            return Self::default();
+            return numbers;
         }
+        numbers.kept.extend(tables().flat_map(|table| needed_by_number(table, source)));
+        let copied = BTreeSet::from_iter(objects.iter().flat_map(Object::oids));
+        let changed = |old: Oid| Some((old, new_oid(old))).filter(|(old, new)| old != new);
         // A row can name any role, also if no descriptor does.
-        let former =
-            objects.iter().flat_map(Object::oids).chain(source.roles().map(|role| role.oid));
-        let changes = one_to_one(
-            former.map(|old| (old, new_oid(old))).filter(|(old, new)| old != new).collect(),
-        );
-        let mut kept =
-            BTreeSet::from_iter(tables().flat_map(|table| needed_by_number(table, source)));
-        if !objects.iter().any(|object| matches!(object, Object::Database(_))) {
-            // A single table usually returns beside the objects that its rows name. It brings only
-            // its text search objects, because its indexes need them.
-            kept.extend(stored.into_iter().filter(|alias| !names_search_objects(*alias)));
+        numbers.changes.extend(source.roles().filter_map(|role| changed(role.oid)));
+        if objects.iter().any(|object| matches!(object, Object::Database(_))) {
+            numbers.changes.extend(copied.iter().copied().filter_map(changed));
+            numbers.changes = one_to_one(numbers.changes);
+        } else if let Some(database) = tables().find_map(|table| source.database_with(table.oid)) {
+            let namesakes = Namesakes { source, target, database: new_oid(database) };
+            let copy_of = |old| copied.contains(&old).then(|| new_oid(old));
+            numbers.match_names(database, &namesakes, &copy_of);
         }
-        let column_with = |aliases: &BTreeSet<Type>| {
-            let (table, column) = columns()
-                .find(|(_, column)| !aliases_in(column.ty, source).is_disjoint(aliases))?;
-            Some(format!("{}.{}", table.name, column.name))
-        };
-        let mut messages = Vec::new();
-        if let Some(column) = column_with(&kept).filter(|_| !changes.is_empty()) {
-            messages.push(format!(
-                "the objects have new OIDs, but columns such as {column} still contain the former ones"
-            ));
+        if stored.contains(&Type::REGROLE) {
+            numbers.find_lost_roles(source, target, new_oid);
         }
-        let is_missing =
-            |role: &Role| target.role(new_oid(role.oid)).is_none_or(|own| own.name != role.name);
-        if let Some(column) = column_with(&[Type::REGROLE].into())
-            && let Some(role) = source.roles().find(|role| is_missing(role))
-        {
-            messages.push(format!(
-                "roles such as \"{}\" are missing, so values in columns such as {column} may name no role, or another",
-                role.name
-            ));
-        }
-        let warnings = messages.into_iter().map(|text| Notice::warning(SqlState::WARNING, text));
-        Self { changes, kept, warnings: warnings.collect() }
+        numbers
     }
 
-    /// Whether no value changes.
+    /// A single table arrives among other objects than it has left. As in a dump, its values follow
+    /// the names. So a copy beside the original names that original.
+    fn match_names(
+        &mut self,
+        database: Oid,
+        namesakes: &Namesakes<'_>,
+        copy_of: &dyn Fn(Oid) -> Option<Oid>,
+    ) {
+        let Namesakes { source, target, database: destination } = *namesakes;
+        let former = nameable_objects(source, database);
+        let present = nameable_objects(target, destination);
+        for &old in &former {
+            match namesakes.of(old).or_else(|| copy_of(old).filter(|new| present.contains(new))) {
+                Some(new) => self.changes.extend((old != new).then_some((old, new))),
+                None => {
+                    let reason = format!("{} is missing", describe(source, old));
+                    self.lost_objects.insert(old, reason);
+                }
+            }
+        }
+        for &number in present.difference(&former) {
+            self.lost_objects.insert(number, gains_meaning(target, number));
+        }
+    }
+
+    fn find_lost_roles(
+        &mut self,
+        source: &Catalog,
+        target: &Catalog,
+        new_oid: &dyn Fn(Oid) -> Oid,
+    ) {
+        for role in source.roles().filter(|role| role.oid >= oids::FIRST_FREE) {
+            if target.role(new_oid(role.oid)).is_none_or(|own| own.name != role.name) {
+                self.lost_roles.insert(role.oid, format!("role {} is missing", role.name));
+            }
+        }
+        for number in target.roles().map(|role| role.oid).filter(|oid| *oid >= oids::FIRST_FREE) {
+            if source.role(number).is_none() && !self.changes.contains_key(&number) {
+                self.lost_roles.insert(number, gains_meaning(target, number));
+            }
+        }
+    }
+
+    /// Whether every value keeps its number and its meaning.
     pub fn is_empty(&self) -> bool {
-        self.changes.is_empty()
+        self.changes.is_empty() && self.lost_objects.is_empty() && self.lost_roles.is_empty()
     }
 
-    /// Whether a value of this type, which belongs to this catalog, can change.
-    pub fn may_change(&self, ty: Type, catalog: &Catalog) -> bool {
-        !aliases_in(ty, catalog).is_subset(&self.kept)
+    /// Whether values of this type, which belongs to this catalog, can name objects.
+    pub fn concern(ty: Type, catalog: &Catalog) -> bool {
+        !aliases_in(ty, catalog).is_empty()
     }
 
-    /// Returns whether the value has changed.
-    pub fn renumber(&self, value: &mut Value, ty: Type) -> bool {
+    /// Returns whether this value of the table has changed.
+    pub fn renumber(&self, value: &mut Value, ty: Type, table: &str) -> bool {
         let has_changed = Cell::new(false);
-        let new_oid = &|old| self.changes.get(&old).copied().unwrap_or(old);
         if names_objects(ty) || ty.leaf().is_composite() {
             *value = renumbered_parts(value, ty, &|oid| oid, &|old, alias| {
-                let is_kept = self.kept.contains(&alias);
-                let new = if is_kept { old } else { renumbered_alias(old, alias, new_oid) };
+                let new = self.new_number(old, alias).unwrap_or_else(|reason| {
+                    self.loss.get_or_init(|| {
+                        format!(
+                            "a value of type {alias} in table \"{table}\" loses its meaning, \
+                             because {reason}"
+                        )
+                    });
+                    old
+                });
                 has_changed.set(has_changed.get() || new != old);
                 new
             });
         }
         has_changed.get()
+    }
+
+    /// The error says why no number has the former meaning.
+    fn new_number(&self, old: Oid, alias: Type) -> Result<Oid, &str> {
+        let lost = match alias {
+            Type::REGROLE => self.lost_roles.get(&old),
+            Type::REGTYPE => {
+                let definition = Type::try_from(old).ok().and_then(Type::definition);
+                definition.and_then(|oid| self.lost_objects.get(&oid))
+            }
+            _ => self.lost_objects.get(&old).filter(|_| names_objects(alias)),
+        };
+        let new = renumbered_alias(old, alias, &|old| *self.changes.get(&old).unwrap_or(&old));
+        match lost {
+            Some(reason) => Err(reason),
+            None if new != old && self.kept.contains(&alias) => Err(
+                "its object has a new OID, but a key, check or generated column may need the former",
+            ),
+            None => Ok(new),
+        }
+    }
+
+    /// A warning about the first renumbered value that now names another object, or none.
+    pub fn into_loss(self) -> Option<Notice> {
+        self.loss.into_inner().map(|text| Notice::warning(SqlState::WARNING, text))
     }
 
     /// Whether new OIDs could put a row outside its partition of this table. Only the rows can tell.
@@ -132,18 +191,29 @@ impl NamedOids {
             PartitionBound::Default | PartitionBound::Hash(_) => {}
             PartitionBound::List(ListBound { values }) => {
                 for (value, ty) in values.iter_mut().zip(types) {
-                    self.renumber(value, ty);
+                    self.renumber(value, ty, &table.name);
                 }
             }
             PartitionBound::Range(RangeBound { from, to }) => {
                 for (limit, ty) in from.iter_mut().chain(to).zip(types) {
                     if let RangeLimit::Value(value) = limit {
-                        self.renumber(value, ty);
+                        self.renumber(value, ty, &table.name);
                     }
                 }
             }
         }
     }
+}
+
+/// With its schema.
+fn describe(catalog: &Catalog, oid: Oid) -> String {
+    let database = catalog.database_with(oid).unwrap_or(0);
+    let path = catalog.search_path(database, oids::FIRST_ROLE, "", &[]);
+    catalog.describe(&path, Address::of(oid)).unwrap_or_default()
+}
+
+fn gains_meaning(target: &Catalog, number: Oid) -> String {
+    format!("{number} was the OID of a dropped object, and now names {}", describe(target, number))
 }
 
 /// A row can still have the OID of a dropped object, and in another cluster a restored object can get

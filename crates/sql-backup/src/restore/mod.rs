@@ -44,7 +44,7 @@ use self::plan::Plan;
 pub(crate) use self::run::RestoreRun;
 use self::staging::{Order, Staging};
 pub(crate) use self::worker::help;
-use crate::error::{Result, retry, retry_commit};
+use crate::error::{Result, refusal, retry, retry_commit};
 use crate::format::{Manifest, Series};
 use crate::job::Job;
 use crate::ledger::{Ledger, Phase};
@@ -262,7 +262,17 @@ async fn publish(
     plan.removed.into_iter().for_each(|oid| transaction.remove(oid));
     let originals = Originals { objects: &contents.objects, catalog: &contents.source };
     let new_oid = |old| plan.namesakes.new_oid(old, numbering);
-    warnings.extend(transaction.put_copies(plan.objects, originals, &new_oid).await?);
+    if let Some(loss) = transaction.put_copies(plan.objects, originals, &new_oid).await? {
+        return Err(refusal(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            format!("cannot restore {}: {}", contents.subject, loss.report.message),
+            "Create or restore what is missing. A whole database brings its objects along, and a \
+             restore into a new cluster keeps all OIDs.",
+        ));
+    }
+    if let Some(graft) = &contents.graft {
+        graft.name_derived_keys(&mut transaction, numbering).await?;
+    }
     rebuild_outdated_indexes(&mut transaction, warnings).await?;
     // That can take long, and meanwhile jobs must report to the ledger.
     let mut ledger = Ledger::lock(transaction.for_ledger()).await?;

@@ -66,7 +66,7 @@ pub struct RestoreFlags {
     /// Put that table into this existing database [default: the one that --database names].
     #[arg(long, value_name = "DATABASE", requires = "table")]
     pub(super) into: Option<String>,
-    /// Give that table, or else that database, another name.
+    /// Give that table, or else that database, another name. Such a table has no foreign keys to others.
     #[arg(long = "as", value_name = "NAME", requires = "database")]
     pub(super) new_name: Option<String>,
     /// Such as '2027-01-02 03:04:05+01', '20 minutes ago' or a position [default: the newest backup].

@@ -20,13 +20,13 @@ pub struct Originals<'a> {
 
 impl SqlTransaction {
     /// Stores renumbered descriptors, whose storages have been filled with the former rows.
-    /// The caller then rebuilds the outdated indexes. Returns warnings about values that keep former OIDs.
+    /// The caller then rebuilds the outdated indexes. Returns a warning if a value has lost its meaning.
     pub async fn put_copies(
         &mut self,
         objects: Vec<Object>,
         source: Originals<'_>,
         new_oid: &(dyn Fn(Oid) -> Oid + Sync),
-    ) -> Result<Vec<Notice>> {
+    ) -> Result<Option<Notice>> {
         let mut tables = Vec::new();
         for object in objects {
             if let Object::Table(table) = &object {
@@ -55,7 +55,7 @@ impl SqlTransaction {
                 Box::pin(self.renumber_table(table, &numbers)).await?;
             }
         }
-        Ok(numbers.warnings)
+        Ok(numbers.into_loss())
     }
 
     fn renumber_bound(&mut self, oid: Oid, numbers: &NamedOids) {
@@ -116,7 +116,7 @@ impl SqlTransaction {
         while let Some(rows) = self.next(&mut cursor).await? {
             for mut row in rows {
                 for (value, column) in row.iter_mut().zip(&leaf.columns) {
-                    numbers.renumber(value, column.ty);
+                    numbers.renumber(value, column.ty, &leaf.name);
                 }
                 let values = match program.key(&columns.root_row(row)) {
                     Ok(values) => values.expect("the key has no predicate"),
@@ -157,7 +157,7 @@ impl SqlTransaction {
         while let Some(mut rows) = self.next(&mut cursor).await? {
             for (value, column) in rows.iter_mut().flat_map(|row| row.iter_mut().zip(&old.columns))
             {
-                numbers.renumber(value, column.ty);
+                numbers.renumber(value, column.ty, &old.name);
             }
             self.insert(&partial, &rows).await?;
             yield_now().await;
@@ -170,7 +170,7 @@ impl SqlTransaction {
 
     async fn has_former_number(&mut self, table: &Arc<Table>, numbers: &NamedOids) -> Result<bool> {
         let may_change =
-            |position: &usize| numbers.may_change(table.columns[*position].ty, self.catalog());
+            |position: &usize| NamedOids::concern(table.columns[*position].ty, self.catalog());
         let positions = Vec::from_iter((0..table.columns.len()).filter(may_change));
         if positions.is_empty() || table.is_partitioned() {
             return Ok(false);
@@ -178,7 +178,7 @@ impl SqlTransaction {
         let mut cursor = self.scan(Scan::all(table, &positions))?;
         while let Some(mut rows) = self.next(&mut cursor).await? {
             let mut values = rows.iter_mut().flat_map(|row| row.iter_mut().zip(&table.columns));
-            if values.any(|(value, column)| numbers.renumber(value, column.ty)) {
+            if values.any(|(value, column)| numbers.renumber(value, column.ty, &table.name)) {
                 return Ok(true);
             }
             yield_now().await;

@@ -7,6 +7,7 @@ mod damage;
 mod interruptions;
 mod levels;
 mod manual;
+mod named_objects;
 mod schedule;
 mod table;
 mod targets;

@@ -43,7 +43,11 @@ async fn a_table_returns_beside_itself_in_its_place_and_in_another_database() {
     let restore = format!("restore {to} --database postgres --table sales.orders --at {at}");
     fails(&cluster, &restore, "relation \"orders\" already exists").await;
 
-    succeeds(&cluster, &format!("{restore} --as public.old"), "news is not restored").await;
+    let report =
+        succeeds(&cluster, &format!("{restore} --as public.old"), "news is not restored").await;
+    let add_key = report.split_once("leaves out this foreign key: ").unwrap().1.lines().next();
+    let drop_key = "ALTER TABLE sales.orders DROP CONSTRAINT orders_customer_fkey";
+    rows(session, &format!("{drop_key}; {}", add_key.unwrap())).await;
     let names = "SELECT relname FROM pg_class WHERE relname ~ '^(old|by_)' ORDER BY 1";
     assert_eq!(
         rows(session, names).await,
@@ -55,10 +59,9 @@ async fn a_table_returns_beside_itself_in_its_place_and_in_another_database() {
     assert_eq!(rows(session, "SET LOCAL ROLE clerk; SELECT id FROM old").await, ["1"]);
 
     rows(session, "DROP TABLE old, sales.orders").await;
-    let report = succeeds(&cluster, &restore, "restored table \"orders\"").await;
-    let add_key = report.split_once("key is not restored: ").unwrap().1.lines().next().unwrap();
+    succeeds(&cluster, &restore, "restored table \"orders\"").await;
     assert_eq!(rows(session, ROWS).await, EXPECTED);
-    rows(session, &format!("{add_key} DELETE FROM customers")).await;
+    rows(session, "DELETE FROM customers").await;
     assert_eq!(rows(session, ROWS).await, EXPECTED[1..]);
 
     rows(session, "CREATE DATABASE other").await;
@@ -76,7 +79,12 @@ async fn a_table_returns_beside_itself_in_its_place_and_in_another_database() {
         rows(other, &format!("DROP {name}")).await;
     }
     rows(other, "CREATE TYPE state AS ENUM ('new', 'paid')").await;
-    let report = succeeds(&cluster, &restore, "so none is restored").await;
+    fails(&cluster, &restore, "cannot restore constraint orders_customer_fkey").await;
+    fails(&cluster, &format!("{restore} --as orders"), "cannot restore policy known").await;
+    let customers =
+        "CREATE TABLE customers (id int PRIMARY KEY); GRANT SELECT ON customers TO clerk";
+    rows(other, customers).await;
+    let report = succeeds(&cluster, &restore, "returns as NOT VALID").await;
     assert!(report.contains("function public.stamp() is missing, and comes from"), "{report}");
     rows(session, "DROP TABLE sales.orders; DROP TYPE step, state").await;
     assert_eq!(rows(other, ROWS).await, EXPECTED);
@@ -84,6 +92,38 @@ async fn a_table_returns_beside_itself_in_its_place_and_in_another_database() {
         SELECT id, obj_description(tableoid, 'pg_class') FROM sales.orders WHERE twice(total) = 12";
     assert_eq!(rows(other, found).await, ["2|stays"]);
     assert_eq!(rows(other, "SET ROLE clerk; SELECT count(*) FROM sales.orders").await, ["0"]);
+}
+
+#[tokio::test]
+async fn foreign_keys_return_unvalidated_or_the_restore_fails() {
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
+    let schema = "CREATE TABLE users (id int PRIMARY KEY) PARTITION BY LIST (id);
+        CREATE TABLE early PARTITION OF users FOR VALUES IN (1);
+        CREATE TABLE late PARTITION OF users DEFAULT;
+        CREATE TABLE orders (buyer int REFERENCES users) PARTITION BY LIST (buyer);
+        CREATE TABLE rest PARTITION OF orders DEFAULT;
+        INSERT INTO users VALUES (1), (2); INSERT INTO orders VALUES (1), (2)";
+    rows(session, schema).await;
+    let keys = "SELECT conrelid::regclass, confrelid::regclass, conname, convalidated
+        FROM pg_constraint WHERE contype = 'f' ORDER BY conrelid::regclass::text, conname";
+    let former_keys = rows(session, keys).await;
+    rows(session, &format!("SELECT quorate.backup('{to}')")).await;
+    let changes = "DROP TABLE orders; DELETE FROM users WHERE id = 2;
+        ALTER TABLE users DROP CONSTRAINT users_pkey";
+    rows(session, changes).await;
+    let restore = format!("restore {to} --database postgres --table orders");
+    fails(&cluster, &restore, "has no unique key on the referenced columns").await;
+
+    rows(session, "ALTER TABLE users ADD UNIQUE (id)").await;
+    let report = succeeds(&cluster, &restore, "returns as NOT VALID").await;
+    let validate = report.split_once("run: ").unwrap().1.lines().next().unwrap();
+    for violation in ["INSERT INTO orders VALUES (7)", "DELETE FROM early", validate] {
+        assert_eq!(code(session.query(violation).await), "23503", "{violation}");
+    }
+    rows(session, &format!("DELETE FROM orders WHERE buyer = 2; {validate}")).await;
+    assert_eq!(rows(session, keys).await, former_keys);
+    crate::check::find_nothing(&cluster, 0).await;
 }
 
 #[tokio::test]
@@ -97,7 +137,8 @@ async fn partitions_return_with_their_table_or_alone_and_wrong_requests_are_refu
         CREATE TABLE rest PARTITION OF log DEFAULT; CREATE VIEW v AS TABLE log;
         INSERT INTO log (kind) VALUES (NULL), (NULL), (NULL)";
     rows(session, schema).await;
-    rows(session, "CREATE DATABASE unicode TEMPLATE template0 LOCALE 'C.UTF-8'").await;
+    let locale = "LOCALE_PROVIDER builtin BUILTIN_LOCALE 'PG_UNICODE_FAST'";
+    rows(session, &format!("CREATE DATABASE unicode TEMPLATE template0 {locale}")).await;
     rows(session, &format!("SELECT quorate.backup('{to}')")).await;
     let restore =
         |arguments: &str| format!("SELECT quorate.restore_table({arguments}, location => '{to}')");

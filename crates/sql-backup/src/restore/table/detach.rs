@@ -1,4 +1,4 @@
-//! Removes the parts of a table that cannot return with it, and reports each.
+//! Cuts a table loose from the objects that do not return with it, and reports each.
 
 use std::collections::BTreeSet;
 
@@ -10,9 +10,21 @@ use quorate_sql_types::{Notice, Oid, quote_identifier};
 use super::{describe, empty_path};
 use crate::words::{notice, warning};
 
-/// Other tables have changed since the backup, so no foreign key to or from them is known to hold.
-/// And a copy beside the original must not block or follow their deletions.
-pub(super) fn from_other_tables(source: &mut Catalog, root: Oid, notices: &mut Vec<Notice>) {
+/// What becomes of the table's foreign keys to other tables.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OuterKeys {
+    /// They return as NOT VALID, since those tables have changed after the backup.
+    Keep,
+    /// A copy beside the original must not block or follow the deletions in those tables.
+    Omit,
+}
+
+pub(super) fn from_other_tables(
+    source: &mut Catalog,
+    root: Oid,
+    outer_keys: OuterKeys,
+    notices: &mut Vec<Notice>,
+) {
     let (before, tree) = (source.clone(), BTreeSet::from_iter(source.partition_tree(root)));
     let tables = || tree.iter().filter_map(|oid| before.table(*oid));
     let keys = tables().flat_map(|table| &table.foreign_keys);
@@ -37,12 +49,11 @@ pub(super) fn from_other_tables(source: &mut Catalog, root: Oid, notices: &mut V
         }
         report_losses(&before, &table, &tree, notices);
         table.publication_entries.clear();
-        table.foreign_keys.retain(|key| inner_keys.contains(&key.oid));
+        for key in former.foreign_keys.iter().filter(|key| !inner_keys.contains(&key.oid)) {
+            loosen_key(&before, &mut table, key, outer_keys, notices);
+        }
         if let Some(partition) = &mut table.partition {
             partition.key_aliases.retain(|alias| inner_keys.contains(&alias.key));
-            for lost in former.foreign_keys.iter().filter(|key| !inner_keys.contains(&key.oid)) {
-                partition.inherited.retain(|tie| tie.oid() != Some(lost.oid));
-            }
         }
         // As with DETACH PARTITION, the identity stays with the former parent.
         for column in &mut table.columns {
@@ -52,6 +63,38 @@ pub(super) fn from_other_tables(source: &mut Catalog, root: Oid, notices: &mut V
             });
         }
         source.put(Object::Table(table.into()));
+    }
+}
+
+fn loosen_key(
+    source: &Catalog,
+    table: &mut Table,
+    key: &ForeignKey,
+    fate: OuterKeys,
+    notices: &mut Vec<Notice>,
+) {
+    let is_own = table.inheritance_of(key.oid).is_none();
+    if fate == OuterKeys::Omit {
+        if is_own && let Some(parent) = source.table(key.parent) {
+            let statement = definition(source, table, parent, key);
+            notices.push(notice(format!("--as leaves out this foreign key: {statement}")));
+        }
+        table.foreign_keys.retain(|own| own.oid != key.oid);
+        if let Some(partition) = &mut table.partition {
+            partition.inherited.retain(|tie| tie.oid() != Some(key.oid));
+        }
+        return;
+    }
+    for own in table.foreign_keys.iter_mut().filter(|own| own.oid == key.oid) {
+        own.is_valid = false;
+    }
+    if is_own && key.is_valid {
+        notices.push(notice(format!(
+            "a foreign key returns as NOT VALID. To check the restored rows, run: \
+             ALTER TABLE {} VALIDATE CONSTRAINT {};",
+            qualified_name(source, table),
+            quote_identifier(&key.name)
+        )));
     }
 }
 
@@ -71,16 +114,13 @@ fn remove_trigger(table: &mut Table, oid: Oid) {
     }
 }
 
+/// These belong to other objects, which the user has not asked for.
 fn report_losses(source: &Catalog, table: &Table, tree: &BTreeSet<Oid>, notices: &mut Vec<Notice>) {
-    let outgoing = table.foreign_keys.iter().map(|key| (table, key));
-    let incoming = source.references_to(table.oid).map(|(child, key)| (&**child, key));
-    for (child, key) in outgoing.chain(incoming) {
-        if !(tree.contains(&child.oid) && tree.contains(&key.parent))
-            && child.inheritance_of(key.oid).is_none()
-            && let Some(parent) = source.table(key.parent)
-        {
-            let statement = definition(source, child, parent, key);
-            notices.push(warning(format!("this foreign key is not restored: {statement}")));
+    for (child, key) in source.references_to(table.oid) {
+        if !tree.contains(&child.oid) && child.inheritance_of(key.oid).is_none() {
+            let statement = definition(source, child, table, key);
+            let message = format!("this foreign key of another table is not restored: {statement}");
+            notices.push(warning(message));
         }
     }
     let whole = Address::of(table.oid);
@@ -95,36 +135,14 @@ fn report_losses(source: &Catalog, table: &Table, tree: &BTreeSet<Oid>, notices:
     }
 }
 
-/// Removes a trigger or a policy that needs something which the database lacks.
-pub(super) fn remove_part(
-    source: &mut Catalog,
-    part: Address,
-    obstacle: &str,
-    notices: &mut Vec<Notice>,
-) {
-    let Some(table) = source.table(part.object).filter(|_| source.locate(part).is_some()) else {
-        return;
-    };
-    let (mut table, name) = (Table::clone(table), describe(source, part));
-    let mut message = format!("{name} is not restored, because {obstacle}");
-    if let Part::Trigger(oid) = part.part {
-        remove_trigger(&mut table, oid);
-    }
-    let place = table.policies.iter().position(|policy| Part::Policy(policy.oid) == part.part);
-    if place.is_some_and(|place| table.policies.remove(place).is_restrictive) {
-        table.policies.clear();
-        message += ". The other policies would permit more without it, so none is restored";
-    }
-    notices.push(warning(message));
-    source.put(Object::Table(table.into()));
+fn qualified_name(source: &Catalog, table: &Table) -> String {
+    let path = empty_path(source, table.oid);
+    source.relation(table.oid).map(|own| source.visible_name(&path, own)).unwrap_or_default()
 }
 
 /// The statement that adds the key, with the names of the backup.
 fn definition(source: &Catalog, child: &Table, parent: &Table, key: &ForeignKey) -> String {
-    let path = empty_path(source, child.oid);
-    let [child_name, parent_name] = [child, parent].map(|table| {
-        source.relation(table.oid).map(|own| source.visible_name(&path, own)).unwrap_or_default()
-    });
+    let [child_name, parent_name] = [child, parent].map(|table| qualified_name(source, table));
     let list = |table: &Table, ids: &[ColumnId]| {
         let names =
             ids.iter().map(|id| quote_identifier(&table.columns[table.position_of(*id)].name));

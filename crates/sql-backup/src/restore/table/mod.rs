@@ -1,7 +1,8 @@
 //! Fits one table of a backup into an existing database.
 //!
-//! 1. Cut the table and its partitions loose from other tables and from publications.
-//! 2. Find a namesake for each object that they need, or else bring that object along.
+//! 1. Cut the table and its partitions loose from a parent and from publications. A copy under a
+//!    chosen name also loses its foreign keys to other tables.
+//! 2. Find a namesake for each object that they need, or else bring that object along, or fail.
 //! 3. Choose names that are free.
 //!
 //! Rows are copied as they are. So a namesake must read and order their values in the same way.
@@ -10,6 +11,7 @@
 //! fails if a second plan finds others.
 
 mod detach;
+mod keys;
 mod names;
 mod needs;
 
@@ -17,14 +19,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_sql_schema::{
-    Address, Catalog, Database, Object, ObjectId, Relation, SearchPath, TableLock, Wait, oids,
+    Address, Catalog, Database, Object, ObjectId, Relation, SearchPath, Table, TableLock, Wait,
+    oids,
 };
 use quorate_sql_session::TableRequest;
 use quorate_sql_store::{Claim, SqlTransaction};
 use quorate_sql_types::{Notice, Oid, SqlState};
 
+use self::detach::OuterKeys;
 use self::names::{Placing, WrittenName};
 use self::needs::Needs;
+use super::numbering::Numbering;
 use crate::error::{Result, refusal};
 
 pub(super) struct Graft {
@@ -53,15 +58,13 @@ impl Graft {
         let placing = Placing::new(request.new_name.as_deref(), present, database)?;
         let (mut source, mut notices) = (backup.clone(), Vec::new());
         let tables = source.partition_tree(root);
-        detach::from_other_tables(&mut source, root, &mut notices);
+        let keys = if request.new_name.is_some() { OuterKeys::Omit } else { OuterKeys::Keep };
+        detach::from_other_tables(&mut source, root, keys, &mut notices);
         let mut own = BTreeSet::from_iter(tables.iter().copied());
         own.extend(tables.iter().flat_map(|table| owned_sequences(&source, *table)));
 
-        let detached = source.clone();
-        let mut needs = Needs::new(&detached, source_database, present, database, &own);
-        for (part, obstacle) in needs.resolve_all(&placing)? {
-            detach::remove_part(&mut source, part, &obstacle, &mut notices);
-        }
+        let mut needs = Needs::new(&source, source_database, present, database, &own);
+        needs.resolve_all(&placing)?;
         let found = needs.found;
         let (mut namesakes, mut objects) = (found.namesakes, Vec::new());
         notices.extend(found.notices);
@@ -76,6 +79,11 @@ impl Graft {
 
     /// Keeps the namesakes as they are, and the new names free, until the transaction ends.
     pub(super) async fn lock(&self, transaction: &mut SqlTransaction) -> Result {
+        let keys = self.tables().flat_map(|table| &table.foreign_keys);
+        let parents = keys.filter_map(|key| self.namesakes.get(&key.parent).copied());
+        for parent in BTreeSet::from_iter(parents) {
+            keys::lock_parent(transaction, parent).await?;
+        }
         let (mut claims, mut kept) = (Vec::new(), Vec::new());
         for &oid in self.namesakes.values() {
             if transaction.catalog().relation(oid).is_some() {
@@ -92,6 +100,26 @@ impl Graft {
             }
         }
         Ok(transaction.claim(&claims).await?)
+    }
+
+    /// Follows the storing of its objects.
+    pub(super) async fn name_derived_keys(
+        &self,
+        transaction: &mut SqlTransaction,
+        numbering: &Numbering,
+    ) -> Result {
+        for oid in Vec::from_iter(self.tables().map(|table| numbering.oid(table.oid))) {
+            if let Some(child) = transaction.catalog().table(oid).cloned() {
+                keys::add_aliases(transaction, &child).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.objects
+            .iter()
+            .filter_map(|it| if let Object::Table(table) = it { Some(table) } else { None })
     }
 
     fn present_parent(&self, object: &Object) -> Option<Oid> {

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_sql_schema::{
-    Address, Catalog, Column, Database, Domain, Object, ObjectId, Part, Routine, RoutineBody, oids,
+    Address, Catalog, Column, Database, Domain, ForeignKey, Index, Object, ObjectId, Part, Routine,
+    RoutineBody, Table, oids,
 };
 use quorate_sql_types::{CollationId, Notice, Oid, SqlState, Type};
 
@@ -50,8 +51,8 @@ impl<'a> Needs<'a> {
         Self { source, source_database, present, database, own, depth: 0, found }
     }
 
-    /// Returns the triggers and policies that must stay behind, each with its obstacle.
-    pub(super) fn resolve_all(&mut self, placing: &Placing) -> Result<BTreeMap<Address, String>> {
+    /// Fails unless every part of the table can return.
+    pub(super) fn resolve_all(&mut self, placing: &Placing) -> Result {
         let (source, mut by_part) = (self.source, BTreeMap::<_, Vec<_>>::new());
         for need in self.own.iter().flat_map(|oid| source.dependencies(*oid)) {
             let is_home =
@@ -60,24 +61,66 @@ impl<'a> Needs<'a> {
                 by_part.entry(need.dependent).or_default().push(need.needed);
             }
         }
-        let mut omitted = BTreeMap::new();
         for (part, needed) in by_part {
-            let is_optional = matches!(part.part, Part::Trigger(_) | Part::Policy(_));
-            let before = is_optional.then(|| self.found.clone());
-            let Err(obstacle) = needed.into_iter().try_for_each(|need| self.meet(need)) else {
-                continue;
+            let keys = source.table(part.object).into_iter().flat_map(|table| &table.foreign_keys);
+            let mut outer_keys = keys.filter(|key| !self.own.contains(&key.parent));
+            let (met, hint) = match outer_keys.find(|key| part.part == Part::Constraint(key.oid)) {
+                Some(key) => (
+                    self.meet_key(part.object, key),
+                    "Restore or create the referenced table first. With --as, which can also \
+                     repeat the table's name, it returns without foreign keys to other tables.",
+                ),
+                None => (
+                    needed.into_iter().try_for_each(|need| self.meet(need)),
+                    "Restore or create what is missing. If something differs, restore the table \
+                     with --into into a new database, and copy the rows from there.",
+                ),
             };
-            self.found = before.ok_or_else(|| {
-                refusal(
-                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                    format!("cannot restore {}, because {obstacle}", describe(source, part)),
-                    "Create what is missing. If something differs, restore the table with --into \
-                     into a new database, and copy the rows from there.",
-                )
+            met.map_err(|obstacle| {
+                let message =
+                    format!("cannot restore {}, because {obstacle}", describe(source, part));
+                refusal(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message, hint)
             })?;
-            omitted.insert(part, obstacle);
         }
-        Ok(omitted)
+        Ok(())
+    }
+
+    /// The referenced table must have the same columns, and any index that makes them a key.
+    fn meet_key(&mut self, child: Oid, key: &ForeignKey) -> Met {
+        let (source, present, whole) = (self.source, self.present, Address::of(key.parent));
+        key.parent_columns.iter().try_for_each(|id| self.meet(whole.with(Part::Column(*id))))?;
+        let new = self.found.namesakes.get(&key.parent).and_then(|oid| present.table(*oid));
+        let (Some(child), Some(old), Some(new)) =
+            (source.table(child), source.table(key.parent), new)
+        else {
+            return Err(self.missing(whole));
+        };
+        if new.materialized.is_some() || new.is_unlogged && !child.is_unlogged {
+            return Err(self.different(whole));
+        }
+        let compared = |table: &Table, index: &Index| {
+            let parts = index.columns.iter().map(|part| {
+                let id = part.position().map(|position| table.columns[position].id);
+                (
+                    id,
+                    (
+                        part.compared_type(table) == part.ty(table),
+                        part.key_collation.for_equality(),
+                    ),
+                )
+            });
+            BTreeMap::from_iter(parts)
+        };
+        let wanted = old.indexes.iter().find(|index| index.oid == key.index);
+        let wanted = wanted.map(|index| compared(old, index));
+        let found = new.indexes.iter().find(|index| {
+            index.is_key() && new.is_complete(index) && Some(compared(new, index)) == wanted
+        });
+        let found = found.ok_or_else(|| {
+            format!("{} has no unique key on the referenced columns", describe(source, whole))
+        })?;
+        self.found.namesakes.insert(key.index, found.oid);
+        Ok(())
     }
 
     fn meet(&mut self, need: Address) -> Met {
