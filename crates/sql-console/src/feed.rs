@@ -39,7 +39,7 @@ impl Wish {
             "BEGIN ISOLATION LEVEL READ COMMITTED; SET statement_timeout = 0; \
              SET transaction_timeout = 0; SET quorate.max_staleness = 0; \
              SELECT * FROM quorate.feed({tables}, after => {after}, filter => {filter}, \
-             initial => {}, progress => '1 s')",
+             initial => {}, progress => '1 s', placeholders => true)",
             self.initial
         );
         from_utf8(text.as_bytes()).map_or_else(Request::BadQuery, |it| Request::Query(it.into()))

@@ -83,6 +83,8 @@ pub enum Event {
     Message(Message),
     /// The transaction is complete.
     Commit(Timestamp),
+    /// A commit without other events has left this catalog. Only [`Detail::NetEffect`] reports that.
+    Redefinition(Arc<Catalog>),
     /// All transactions up to this position are complete.
     Progress(Timestamp),
 }

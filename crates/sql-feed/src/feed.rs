@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use futures_util::TryStreamExt as _;
 use futures_util::stream::{BoxStream, try_unfold};
 use quorate_range_placement::Timestamp;
-use quorate_sql_types::Result;
 use quorate_sql_types::work::yield_now;
+use quorate_sql_types::{Oid, Result};
 
 use crate::poll::Subscription;
 use crate::recent::{Alarm, Period};
@@ -18,7 +18,7 @@ use crate::service::Shared;
 use crate::table_rows::{Direction, TableRows};
 use crate::transaction::Transaction;
 use crate::window::{Interest, Logged, Section, Window};
-use crate::{Event, Feeds, Options, Start};
+use crate::{Detail, Event, Feeds, Options, Start};
 
 /// A step handles about one row.
 pub(crate) const STEPS_PER_YIELD: u64 = 256;
@@ -228,6 +228,8 @@ impl Reader {
         if !self.queue.is_empty() || !rows.is_empty() || self.joined.is_some() {
             self.queue.push_front(Event::Begin { at, catalog: Arc::clone(&self.schema.catalog) });
             self.transaction = Some(rows);
+        } else if !ddl.is_empty() && self.interest.detail == Detail::NetEffect {
+            self.queue.push_back(Event::Redefinition(Arc::clone(&self.schema.catalog)));
         }
         self.window = Some(window);
         Ok(())
@@ -244,8 +246,15 @@ impl Reader {
         let logged = truncations.iter().filter_map(|logged| schema.table_of(&logged.change.key));
         let logged = Vec::from_iter(logged.map(|followed| followed.table.oid));
         // A transaction logs its truncations only if it has rewritten no published table.
-        let emptied =
-            if logged.is_empty() { schema.emptied_by_row(&self.schema) } else { Vec::new() };
+        let elsewhere = regroupings.replaced_elsewhere(&schema.catalog);
+        let mut emptied = Vec::new();
+        if logged.is_empty() {
+            if self.interest.detail == Detail::EachChange {
+                emptied = maybe_rewritten(&self.shared, &self.schema, &schema, at).await?;
+                emptied.retain(|table| !elsewhere.contains(table));
+            }
+            emptied = schema.emptied_by_row(&self.schema, emptied);
+        }
         let removed = schema.removed_since(
             &self.schema,
             &emptied,
@@ -253,8 +262,7 @@ impl Reader {
             regroupings,
             self.interest.detail,
         );
-        let explained =
-            [&emptied[..], &logged, &regroupings.replaced_elsewhere(&schema.catalog)].concat();
+        let explained = [&emptied[..], &logged, &elsewhere].concat();
         self.queue.extend(schema.events_since(&self.schema, &explained));
         let truncated = self.queue.iter().filter_map(|event| match event {
             Event::Truncate(table) => Some(table),
@@ -286,4 +294,31 @@ impl Reader {
             self.queue.extend(has_moved.then_some(Event::Progress(position)));
         }
     }
+}
+
+/// The tables with a new storage that a slot must not truncate, since that would also remove a
+/// subscriber's rows from other sources. The others were truncated: ALTER TABLE refuses to rewrite them.
+async fn maybe_rewritten(
+    shared: &Shared,
+    before: &Schema,
+    after: &Schema,
+    commit: Timestamp,
+) -> Result<Vec<Oid>> {
+    let mut tables = Vec::new();
+    for old in after.replaced_since(before) {
+        if before.catalog.partial_publication(&old).is_some() {
+            continue;
+        }
+        if !before.catalog.identifies_published_rows(&old) {
+            let own = before.shown_as(old.oid);
+            if !own.tables.is_empty() {
+                let mut rows = TableRows::before(shared, own, commit, Direction::Delete).await?;
+                if rows.next(shared, Detail::EachChange).await?.is_some() {
+                    continue;
+                }
+            }
+        }
+        tables.push(old.oid);
+    }
+    Ok(tables)
 }

@@ -148,10 +148,24 @@ impl Schema {
         tables.chain(messages).chain([Topic::Catalog]).collect()
     }
 
-    /// The rewritten tables whose rows the feed deletes one by one. A truncation would also take a
-    /// subscriber's own rows, and would fail if another table references them.
-    pub(crate) fn emptied_by_row(&self, before: &Self) -> Vec<Oid> {
-        let (mut chosen, continued) = (Vec::new(), self.continued_since(before));
+    /// The former descriptors of the shown tables that a commit has rewritten or truncated.
+    pub(crate) fn replaced_since(&self, before: &Self) -> Vec<Arc<Table>> {
+        let continued = self.continued_since(before);
+        let replaced = self.shown().filter(|new| !continued.contains(&new.oid)).filter_map(|new| {
+            before.catalog.table(new.oid).filter(|old| old.storage != new.storage)
+        });
+        replaced.cloned().collect()
+    }
+
+    /// The tables whose rows count as those of this table.
+    pub(crate) fn shown_as(&self, table: Oid) -> Self {
+        self.only(|followed| followed.shown.oid == table)
+    }
+
+    /// The rewritten tables whose rows the feed deletes one by one, beginning with the `chosen` ones.
+    /// A copy cannot truncate a table that another references.
+    pub(crate) fn emptied_by_row(&self, before: &Self, mut chosen: Vec<Oid>) -> Vec<Oid> {
+        let continued = self.continued_since(before);
         // A chosen table is not truncated, so it can add its parents.
         loop {
             let is_truncated = |table: &Table| {

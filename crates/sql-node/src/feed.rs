@@ -45,6 +45,9 @@ pub struct FeedFlags {
     /// Also print the position every two seconds, so that you can resume a quiet feed.
     #[arg(long)]
     progress: bool,
+    /// Print a placeholder for a value that is too wide or is no valid jsonb, instead of failing.
+    #[arg(long)]
+    placeholders: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -147,8 +150,9 @@ impl Printer {
         let [tables, until, filter] =
             [tables, until.map(|it| it.to_string()), flags.filter.clone()]
                 .map(|text| text.as_deref().map_or("NULL".into(), quote_literal));
+        let placeholders = if flags.placeholders { ", placeholders => true" } else { "" };
         Ok(Self {
-            arguments: format!("{tables}, until => {until}, filter => {filter}"),
+            arguments: format!("{tables}, until => {until}, filter => {filter}{placeholders}"),
             prints_progress: flags.progress,
             after,
             needs_initial_rows: flags.initial,

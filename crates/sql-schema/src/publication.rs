@@ -213,6 +213,26 @@ impl Catalog {
         self.all_publications().any(|publication| publication.has_table(self, table))
     }
 
+    /// A publication whose subscribers could not follow a rewrite of this table. A slot sends that as
+    /// deletes and inserts, and cannot always tell it from a truncation. So inserts or deletes need all three.
+    pub fn partial_publication(&self, table: &Table) -> Option<&Arc<Publication>> {
+        self.all_publications().find(|publication| {
+            let needed = [Operation::Insert, Operation::Delete, Operation::Truncate];
+            let [inserts, deletes, truncations] =
+                needed.map(|operation| publication.operations.contains(&operation));
+            (inserts || deletes)
+                && !(inserts && deletes && truncations)
+                && publication.has_table(self, table)
+        })
+    }
+
+    /// Whether all subscribers can find this table's rows, if a slot deletes them.
+    pub fn identifies_published_rows(&self, table: &Table) -> bool {
+        let mut publications = self.all_publications().filter(|it| it.has_table(self, table));
+        publications
+            .all(|it| self.check_replicable(it.shown(self, table), Operation::Delete).is_ok())
+    }
+
     /// Refuses an update or deletion whose row a subscriber could not find.
     ///
     /// # Errors

@@ -6,9 +6,7 @@ use quorate_sql_bind::plan_validation;
 use quorate_sql_constraints::Formula;
 use quorate_sql_exec::{BufferPosition, Execution, RowBuffer};
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_schema::{
-    Check, ColumnId, KeySpan, Object, Operation, Row, Scan, Storage, Table, ValidFrom,
-};
+use quorate_sql_schema::{Check, ColumnId, KeySpan, Object, Row, Scan, Storage, Table, ValidFrom};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
@@ -42,11 +40,12 @@ impl Editor<'_, '_> {
         formulas: &[Formula],
         redefined: &[ColumnId],
     ) -> Result<()> {
-        self.check_republication()?;
+        self.check_published_operations()?;
         if self.statement.writer.is_rehearsal() {
             return self.renew_storage().await.map(|()| drop(self.save()));
         }
         self.statement.transaction().freeze(old.oid);
+        self.check_published_identity().await?;
         let mut computed = self.compute_ahead(old, formulas).await?;
         let formulas = if computed.is_some() { &[] } else { formulas };
         self.renew_storage().await?;
@@ -120,28 +119,53 @@ impl Editor<'_, '_> {
         Ok(Some(rows))
     }
 
-    /// A subscriber receives all rewritten rows as inserts. If it kept the old rows, it would have both.
-    fn check_republication(&self) -> Result<()> {
-        let catalog = self.statement.catalog();
-        let database = catalog.schema(self.table.schema).and_then(|schema| schema.database);
-        let mut publications = database.into_iter().flat_map(|oid| catalog.publications(oid));
-        let partial = publications.find(|publication| {
-            let has = |operation| publication.operations.contains(&operation);
-            publication.has_table(catalog, &self.table)
-                && has(Operation::Insert)
-                && !(has(Operation::Delete) && has(Operation::Truncate))
-        });
+    /// A slot deletes the old rows under the committed catalog, and inserts the new ones under this.
+    fn check_published_operations(&mut self) -> Result<()> {
+        let committed = Arc::clone(self.statement.transaction().committed_catalog());
+        let before = committed.table(self.table.oid);
+        let partial = (self.statement.catalog().partial_publication(&self.table))
+            .or_else(|| committed.partial_publication(before?));
         let Some(publication) = partial else { return Ok(()) };
         let message = format!(
-            "cannot rewrite table \"{}\", because publication \"{}\" omits deletes or truncations",
+            "cannot rewrite table \"{}\", because publication \"{}\" omits inserts, deletes or \
+             truncations",
             self.table.name, publication.name
         );
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-            .with_detail("Its subscribers would receive every row a second time.")
+            .with_detail("Its subscribers would lose every row, or receive it a second time.")
             .with_hint(
-                "Publish both until this change has committed. Or stop the table's writers, \
-                 and take it out of the publication until then.",
+                "Publish all three in an earlier transaction. Or stop the table's writers, and \
+                 take it out of the publication until this change has committed.",
             ))
+    }
+
+    /// Without an identity, only a truncation could remove the old rows from a subscriber. That would
+    /// also remove its rows from other sources.
+    async fn check_published_identity(&mut self) -> Result<()> {
+        let committed = Arc::clone(self.statement.transaction().committed_catalog());
+        let before = committed.table(self.table.oid);
+        let Some(before) = before.filter(|table| !committed.identifies_published_rows(table))
+        else {
+            return Ok(());
+        };
+        let mut cursor = self.statement.transaction().scan(Scan::all(before, &[]))?;
+        while let Some(rows) = self.statement.transaction().next(&mut cursor).await? {
+            if rows.is_empty() {
+                continue;
+            }
+            let message = format!(
+                "cannot rewrite table \"{}\", because it is published without a replica identity",
+                self.table.name
+            );
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_detail("Its subscribers could not find the rows that the rewrite replaces.")
+                .with_hint(
+                    "In an earlier transaction, choose a REPLICA IDENTITY whose columns are all \
+                     published, such as FULL. Or stop the table's writers, and take it out of the \
+                     publication until this change has committed.",
+                ));
+        }
+        Ok(())
     }
 
     /// Gives a secondary index new keys, and fills them.

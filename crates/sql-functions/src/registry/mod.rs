@@ -100,8 +100,8 @@ const OWN: &[&str] = &[
      table_name:25 problem:25 object_name:25 row_condition:25 detail:25 remedy:25",
     "quorate.current_position;;int8;fv!;0;0",
     "quorate.large_object_comment;oid;text;fs!;0;0",
-    "quorate.feed;text int8 int8 text bool interval;record;sv;6;0;\
-     tables after until filter initial progress;NULL NULL NULL NULL NULL NULL;\
+    "quorate.feed;text int8 int8 text bool interval bool;record;sv;7;0;\
+     tables after until filter initial progress placeholders;NULL NULL NULL NULL NULL NULL NULL;\
      position:20 operation:25 table_name:25 old:3802 new:3802",
 ];
 

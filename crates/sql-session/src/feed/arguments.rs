@@ -16,12 +16,20 @@ pub(super) struct Arguments<'a> {
     pub(super) filter: Option<Sourced<Expr>>,
     pub(super) is_initial: bool,
     pub(super) progress_ms: u64,
+    pub(super) unfit_values: UnfitValues,
+}
+
+/// What a feed does about a value that it cannot send as `jsonb`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum UnfitValues {
+    Fail,
+    Replace,
 }
 
 impl<'a> Arguments<'a> {
     /// NULL stands for the default.
     pub(super) fn parse(values: &'a [Value], syntax: StringSyntax) -> Result<Self> {
-        let [names, after, until, filter, initial, progress] =
+        let [names, after, until, filter, initial, progress, placeholders] =
             std::array::from_fn(|place| values.get(place).unwrap_or(&Value::Null));
         let (after, until) = (position(after)?, position(until)?);
         if until.is_some() && until < after {
@@ -37,7 +45,12 @@ impl<'a> Arguments<'a> {
         let filter = filter.as_str().map(|text| parse_filter(text, syntax));
         let filter = filter.transpose().map_err(in_filter)?;
         let is_initial = initial.as_bool() == Some(true);
-        Ok(Self { names: names.as_str(), after, until, filter, is_initial, progress_ms })
+        let unfit_values = match placeholders.as_bool() {
+            Some(true) => UnfitValues::Replace,
+            _ => UnfitValues::Fail,
+        };
+        let names = names.as_str();
+        Ok(Self { names, after, until, filter, is_initial, progress_ms, unfit_values })
     }
 }
 

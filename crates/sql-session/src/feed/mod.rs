@@ -56,7 +56,7 @@ struct FeedRows {
 
 impl Environment {
     pub(crate) async fn feed_rows(&self, arguments: &[Value]) -> Result<Box<dyn RowStream>> {
-        let Arguments { names, after, until, filter, is_initial, progress_ms } =
+        let Arguments { names, after, until, filter, is_initial, progress_ms, unfit_values } =
             Arguments::parse(arguments, self.settings.current.format.string_syntax)?;
         if until.is_none() {
             self.settings.require_present("follow a feed without an end")?;
@@ -87,7 +87,7 @@ impl Environment {
                     detail: quorate_sql_feed::Detail::NetEffect,
                 })
                 .await?,
-            style: Style::new(self, Arc::clone(&catalog), filter)?,
+            style: Style::new(self, Arc::clone(&catalog), filter, unfit_values)?,
             former_catalog: Arc::clone(&catalog),
             shapes: BTreeMap::new(),
             needs_commit_row: false,
@@ -152,7 +152,8 @@ impl FeedRows {
             }
             self.check_rights().await?;
             let Some(event) = self.unchecked.take() else { return Ok(None) };
-            self.is_between_transactions = matches!(event, Event::Commit(_) | Event::Progress(_));
+            self.is_between_transactions =
+                matches!(event, Event::Commit(_) | Event::Progress(_) | Event::Redefinition(_));
             if let Some(row) = self.row_of(event)? {
                 self.needs_commit_row = true;
                 return Ok(Some(row));
@@ -165,13 +166,15 @@ impl FeedRows {
             Event::Begin { at, catalog } => {
                 if !Arc::ptr_eq(&catalog, &self.style.catalog) {
                     self.shapes.clear();
-                    for table in self.tables.select(&catalog) {
-                        self.style.check_filter(table, &catalog)?;
-                    }
+                    self.style.check_filter(&self.tables, &catalog)?;
                 }
                 self.former_catalog = std::mem::replace(&mut self.style.catalog, catalog);
                 (self.at, self.needs_commit_row) = (at, self.start == Start::RowsAt(at));
                 return Ok(None);
+            }
+            // A feed that resumed at a later progress row could not notice the change.
+            Event::Redefinition(catalog) => {
+                return self.style.check_filter(&self.tables, &catalog).map(|()| None);
             }
             Event::UseCatalog(catalog) => {
                 self.shapes.clear();
@@ -248,6 +251,7 @@ impl FeedRows {
             Some(Event::Progress(at)) => self.guard.check_progress(*at, &self.tables)?,
             Some(
                 Event::UseCatalog(_)
+                | Event::Redefinition(_)
                 | Event::Drop(_)
                 | Event::Commit(_)
                 | Event::Message(_)

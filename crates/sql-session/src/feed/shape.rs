@@ -14,7 +14,7 @@ use quorate_sql_types::{
     quote_identifier, text,
 };
 
-use super::arguments::in_filter;
+use super::arguments::{Tables, UnfitValues, in_filter};
 use super::wide_rows::{Omitted, Room};
 use crate::environment::Environment;
 
@@ -29,6 +29,7 @@ pub(super) struct Style {
     pub(super) user: Oid,
     format: FormatSettings,
     filter: Option<Sourced<ast::Expr>>,
+    unfit_values: UnfitValues,
     to_jsonb: Function,
 }
 
@@ -75,17 +76,26 @@ impl Shape {
         }
         let mut types = Arc::clone(&self.types);
         for Omitted { position, stored_bytes } in room.fill(side, &mut row, &self.types, style)? {
+            if style.unfit_values == UnfitValues::Fail {
+                let message = format!("a value of {stored_bytes} bytes is too wide for a feed");
+                let error = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+                    .with_detail("The JSON of a change must fit into 1/27 of the node's --memory.");
+                return Err(self.about_unfit_value(error, position));
+            }
             let size = vec![Value::Int(stored_bytes as i64)];
             row[position] =
                 style.json(Value::named_record([OMITTED.to_owned()], [Type::INT8], size))?;
             Arc::make_mut(&mut types)[position] = Type::JSONB;
         }
-        // `json` accepts more than `jsonb`, such as \u0000. One such value must not block the feed.
+        // `json` accepts more than `jsonb`, such as \u0000.
         for (position, value) in row.iter_mut().enumerate() {
             let ty = types[position];
             if (ty.leaf() == Type::JSON || ty.leaf().is_composite())
-                && style.json(Value::record([ty], vec![value.clone()])).is_err()
+                && let Err(error) = style.json(Value::record([ty], vec![value.clone()]))
             {
+                if style.unfit_values == UnfitValues::Fail {
+                    return Err(self.about_unfit_value(error, position));
+                }
                 let mut source = Vec::new();
                 text::output(value, ty, style, &mut source)?;
                 *value = Value::text(String::from_utf8_lossy(&source));
@@ -93,6 +103,13 @@ impl Shape {
             }
         }
         style.json(Value::named_record(Arc::clone(&self.columns), types, row))
+    }
+
+    fn about_unfit_value(&self, error: SqlError, position: usize) -> SqlError {
+        let (column, table) = (&self.columns[position], self.name.as_str().unwrap_or_default());
+        error.with_context(format!("column \"{column}\" of table {table}")).with_hint(
+            "Resume with placeholders => true, or --placeholders, and read such values with SELECT.",
+        )
     }
 }
 
@@ -107,6 +124,7 @@ impl Style {
         environment: &Environment,
         catalog: Arc<Catalog>,
         filter: Option<Sourced<ast::Expr>>,
+        unfit_values: UnfitValues,
     ) -> Result<Self> {
         Ok(Self {
             catalog,
@@ -114,6 +132,7 @@ impl Style {
             user: environment.user(),
             format: environment.format.clone(),
             filter,
+            unfit_values,
             to_jsonb: resolve_function("to_jsonb", &[Type::RECORD])?.function,
         })
     }
@@ -140,7 +159,14 @@ impl Style {
 
     /// Fails if the filter could choose other rows of a table under the next catalog. No change of those
     /// rows would tell the reader.
-    pub(super) fn check_filter(&self, table: Oid, next: &Catalog) -> Result<()> {
+    pub(super) fn check_filter(&self, tables: &Tables, next: &Catalog) -> Result<()> {
+        if self.filter.is_none() {
+            return Ok(());
+        }
+        tables.select(next).into_iter().try_for_each(|table| self.check_filter_on(table, next))
+    }
+
+    fn check_filter_on(&self, table: Oid, next: &Catalog) -> Result<()> {
         let (Some(filter), Some(old), Some(new)) =
             (&self.filter, self.catalog.table(table), next.table(table))
         else {

@@ -1,7 +1,7 @@
 //! Chooses the values of a change that its row of the feed has room for.
 //!
 //! That row holds both versions as JSON, and is copied on its way to the client. A table's row can be far
-//! larger than that permits. It must not stop the feed, so its largest values give way to placeholders.
+//! larger than that permits. Then the feed fails, or placeholders stand for its largest values.
 
 use quorate_sql_feed::{Side, SpilledValues};
 use quorate_sql_resources::Share;

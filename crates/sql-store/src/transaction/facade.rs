@@ -302,6 +302,11 @@ impl SqlTransaction {
         self.log_writer().log_truncation(tables);
     }
 
+    /// The catalog without this transaction's changes. A slot deletes rewritten rows in its terms.
+    pub fn committed_catalog(&self) -> &Arc<Catalog> {
+        &self.draft.committed
+    }
+
     /// The catalog to keep for [`log_regroupings`](Self::log_regroupings), unless nothing is logged.
     pub fn catalog_before_regrouping(&self) -> Option<Arc<Catalog>> {
         let has_publications = self.catalog().all_publications().next().is_some();

@@ -1,10 +1,11 @@
 //! A stream leaves out a value that an update has kept, but only above 2 MiB.
 
-use sql_tests::cluster::{connect, rows};
+use sql_tests::cluster::{connect, rows, url};
+use testkit::process::run;
 
 use super::consumer::Consumer;
 use super::order::changes;
-use crate::start;
+use crate::{code, start};
 
 pub(super) const OMITTED_LENGTH: usize = 2_100_000;
 /// PostgreSQL must not compress the values into their rows.
@@ -76,7 +77,7 @@ async fn a_stream_marks_unchanged_large_values() {
 
 /// Each value fits into the node's memory, but a feed or a slot cannot hold the whole row several times.
 #[tokio::test]
-async fn a_wide_row_blocks_neither_a_feed_nor_a_slot() {
+async fn a_wide_row_blocks_neither_a_feed_with_placeholders_nor_a_slot() {
     const LENGTH: usize = 4_050_000;
     let cluster = start(1, &["--memory=128MiB"]).await;
     let session = &mut cluster.connect(0).await;
@@ -88,6 +89,14 @@ async fn a_wide_row_blocks_neither_a_feed_nor_a_slot() {
         rows(session, &format!("UPDATE t SET {column} = repeat('{column}', {LENGTH})")).await;
     }
     let whole = format!("SELECT * FROM quorate.feed('t', {position}, quorate.current_position())");
+    assert_eq!(code(session.query(&whole).await), "54000");
+    let (url, after) = (url(cluster.nodes[0].port), format!("--after={position}"));
+    let words = ["feed", "t", "--url", &url, &after, "--until=now", "--placeholders"];
+    let ended = run(cluster.command(&words[..6])).await;
+    assert!(ended.status == Some(1) && !ended.stdout.contains("omitted"), "{}", ended.stderr);
+    let ended = run(cluster.command(&words)).await;
+    assert!(ended.status == Some(0) && ended.stdout.contains("omitted"), "{}", ended.stderr);
+    let whole = whole.replace("())", "(), placeholders => true)");
     assert_eq!(rows(session, &whole).await.iter().filter(|row| row.len() > LENGTH).count(), 3);
     rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
     let position = rows(session, "SELECT quorate.current_position()").await.remove(0);
@@ -97,7 +106,8 @@ async fn a_wide_row_blocks_neither_a_feed_nor_a_slot() {
     let feed = |filter| {
         format!(
             "SELECT operation, new->'n', length(new->>'a'), new->'c', old->'a' FROM quorate.feed('t', \
-             {position}, quorate.current_position(), {filter}) WHERE table_name IS NOT NULL"
+             {position}, quorate.current_position(), {filter}, placeholders => true) \
+             WHERE table_name IS NOT NULL"
         )
     };
     let omitted = format!(r#"{{"quorate.omitted_bytes": {}}}"#, LENGTH + 5);
@@ -116,7 +126,7 @@ async fn a_wide_row_blocks_neither_a_feed_nor_a_slot() {
 }
 
 #[tokio::test]
-async fn a_value_that_grows_as_json_does_not_block_a_feed() {
+async fn a_value_that_grows_as_json_gets_a_placeholder() {
     let cluster = start(1, &["--memory=128MiB"]).await;
     let session = &mut cluster.connect(0).await;
     let long = "x".repeat(63);
@@ -139,7 +149,7 @@ async fn a_value_that_grows_as_json_does_not_block_a_feed() {
     }
     let feed = format!(
         "SELECT new::text LIKE '%omitted%' FROM quorate.feed('t', {position}, \
-         quorate.current_position()) WHERE table_name IS NOT NULL"
+         quorate.current_position(), placeholders => true) WHERE table_name IS NOT NULL"
     );
     assert_eq!(rows(session, &feed).await, ["t", "t", "t", "f", "f"]);
 }

@@ -5,4 +5,5 @@ mod large;
 mod messages;
 mod order;
 mod peers;
+mod rewrites;
 mod slots;
