@@ -1,5 +1,6 @@
 //! What a URL demands of TLS, and the handshake that meets it.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::BytesMut;
@@ -12,7 +13,8 @@ use quorate_net::tls::{
 use quorate_net::url::Url;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::{ClientError, PROTOCOL_NAME};
+use crate::login::Progress;
+use crate::{ClientError, PROTOCOL_NAME, server_name};
 
 /// The value of `sslrootcert` that stands for the system's authorities.
 const SYSTEM: &str = "system";
@@ -73,11 +75,20 @@ impl Encryption {
         }
     }
 
+    /// Whether a login may continue without TLS after it has failed with TLS. Unlike in libpq, a
+    /// server that fails the check against `sslrootcert` gets no second chance.
+    pub(crate) fn may_fall_back(&self) -> bool {
+        self.mode == Mode::Prefer
+            && self.authorities.is_none()
+            && self.binding != ChannelBinding::Require
+    }
+
     /// Asks the server for TLS, unless the URL disables it.
     pub(crate) async fn start(
         &self,
         host: &Url,
         mut socket: Socket,
+        progress: &mut Progress,
     ) -> Result<Stream, ClientError> {
         if self.mode == Mode::Disable {
             return Ok(Stream::Plain(socket));
@@ -86,7 +97,14 @@ impl Encryption {
         SslRequest::new().encode(&mut request)?;
         socket.write_all(&request).await?;
         match socket.read_u8().await? {
-            b'S' => Ok(self.client()?.connect(host.host(), socket).await?),
+            b'S' => {
+                let client = self.client()?;
+                *progress = Progress::Handshake;
+                let stream = client.connect(host.host(), socket).await?;
+                self.check_name(&stream, host.host())?;
+                *progress = Progress::Encrypted;
+                Ok(stream)
+            }
             b'N' if self.effective_mode() == Mode::Prefer => Ok(Stream::Plain(socket)),
             b'N' => Err(ClientError::NoTls),
             _ => Err(ClientError::Protocol),
@@ -97,12 +115,23 @@ impl Encryption {
         self.authorities.as_deref().filter(|path| *path != Path::new(SYSTEM))
     }
 
+    /// With the system's authorities, the handshake has compared the alternative names.
+    fn check_name(&self, stream: &Stream, host: &str) -> io::Result<()> {
+        let is_due = self.authority_file().is_some() && self.mode != Mode::VerifyAuthority;
+        if is_due && !server_name::is_certified(stream, host) {
+            return Err(io::Error::other(format!(
+                "its certificate is not valid for the name {host}"
+            )));
+        }
+        Ok(())
+    }
+
     fn client(&self) -> Result<TlsClient, TlsError> {
         let trusted_ca_file = self.authority_file().map(Path::to_owned);
         // As in libpq, a missing certificate leaves the decision to the server.
         let certificate = self.certificate.clone().filter(|path| path.exists());
         let key = certificate.as_ref().map(|own| self.key.as_ref().unwrap_or(own).clone());
-        if self.effective_mode() == Mode::VerifyAuthority {
+        if trusted_ca_file.is_some() {
             let options = TlsOptions {
                 trusted_ca_file,
                 cert_file: certificate,
@@ -111,7 +140,7 @@ impl Encryption {
             };
             return TlsClient::expecting(&options, ServerNames::Any);
         }
-        let takes_any = self.effective_mode() != Mode::VerifyFull && trusted_ca_file.is_none();
+        let takes_any = self.effective_mode() != Mode::VerifyFull;
         let options =
             ClientTlsOptions { trusted_ca_file, certificate: certificate.zip(key), takes_any };
         TlsClient::for_protocol(&options, PROTOCOL_NAME)

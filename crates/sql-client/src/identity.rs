@@ -3,7 +3,7 @@
 use pgwire::messages::startup::Startup;
 use quorate_net::url::Url;
 
-use crate::login::{connect, first_answer};
+use crate::login::{Progress, connect, first_answer};
 use crate::{Backend, ClientError, Connection, Frontend, Target};
 
 /// Other servers take it for a custom setting, and begin a login.
@@ -30,7 +30,7 @@ impl Identity {
     }
 
     async fn ask(host: Url, target: Target) -> Result<Option<Self>, ClientError> {
-        let stream = connect(&host, &target).await?;
+        let stream = connect(&host, &target, &mut Progress::Plain).await?;
         let (mut connection, mut startup) = (Connection::new(host, stream), Startup::new());
         startup.parameters = target.parameters;
         startup.parameters.insert(PARAMETER.into(), "on".into());

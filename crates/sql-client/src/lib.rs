@@ -6,11 +6,15 @@ mod encryption;
 mod error;
 mod identity;
 mod login;
+mod parameters;
+mod server_name;
 mod target;
+mod url;
 
 pub use connection::{Answer, Canceller, Connection, Row, fields_of};
 pub use error::{ClientError, Report};
 pub use identity::Identity;
+pub use parameters::{Class, PARAMETERS, Parameter};
 pub use pgwire::messages::{
     self, PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend,
 };

@@ -24,6 +24,17 @@ const HEAD_START: Duration = Duration::from_secs(2);
 const KEEPALIVE_S: u32 = 10;
 const NONCE_BYTES: usize = 18;
 const INVALID_PASSWORD: &str = "28P01";
+/// The server's rules do not admit this connection.
+const NOT_ADMITTED: &str = "28000";
+
+/// How far a login has come. That decides whether TLS can be the cause of its failure.
+#[derive(Clone, Copy)]
+pub(crate) enum Progress {
+    Plain,
+    Handshake,
+    Encrypted,
+    Authenticated,
+}
 
 impl Connection {
     /// Logs in at the first host that serves.
@@ -35,12 +46,38 @@ impl Connection {
             .await
     }
 
-    /// A few passwords have two preparations, and the server's verifier can have either.
+    /// Under `sslmode=prefer`, a second attempt goes without TLS. A wrong password causes none, so
+    /// that a typing mistake does not send the next exchange in plain text.
     async fn open_at(host: &Url, target: &Target) -> Result<Self, ClientError> {
+        let mut progress = Progress::Plain;
+        let error = match Self::try_passwords(host, target, &mut progress).await {
+            Err(error) if target.encryption.may_fall_back() => error,
+            decided => return decided,
+        };
+        match (progress, error.sqlstate()) {
+            (Progress::Handshake, _) | (Progress::Encrypted, Some(NOT_ADMITTED)) => {}
+            _ => return Err(error),
+        }
+        let mut plain = target.clone();
+        plain.encryption.mode = Mode::Disable;
+        match Self::try_passwords(host, &plain, &mut progress).await {
+            // That the server also refuses plain text would hide the cause.
+            Err(second) if second.sqlstate() == Some(NOT_ADMITTED) => Err(error),
+            Err(ClientError::Lost(_)) => Err(error),
+            decided => decided,
+        }
+    }
+
+    /// A few passwords have two preparations, and the server's verifier can have either.
+    async fn try_passwords(
+        host: &Url,
+        target: &Target,
+        progress: &mut Progress,
+    ) -> Result<Self, ClientError> {
         let passwords = target.password.as_deref().map(preparations).unwrap_or_default();
         let mut passwords = passwords.iter().map(|password| &**password);
         loop {
-            match Self::log_in(host, target, passwords.next()).await {
+            match Self::log_in(host, target, passwords.next(), progress).await {
                 Err(error) if error.sqlstate() == Some(INVALID_PASSWORD) && passwords.len() > 0 => {
                 }
                 decided => return decided,
@@ -52,8 +89,9 @@ impl Connection {
         host: &Url,
         target: &Target,
         password: Option<&str>,
+        progress: &mut Progress,
     ) -> Result<Self, ClientError> {
-        let stream = connect(host, target).await?;
+        let stream = connect(host, target, progress).await?;
         let (demand, mut hash) = (target.encryption.binding, server_hash(&stream));
         let mut connection = Self::new(host.clone(), stream);
         let mut startup = Startup::new();
@@ -88,7 +126,8 @@ impl Connection {
                 Backend::ReadyForQuery(_) => {
                     return Err(io::Error::other("it does not fit target_session_attrs").into());
                 }
-                Backend::Authentication(Authentication::Ok) | Backend::NoticeResponse(_) => {}
+                Backend::Authentication(Authentication::Ok) => *progress = Progress::Authenticated,
+                Backend::NoticeResponse(_) => {}
                 _ => return Err(ClientError::Protocol),
             }
         }
@@ -192,9 +231,13 @@ where
     }
 }
 
-pub(crate) async fn connect(host: &Url, target: &Target) -> Result<Stream, ClientError> {
+pub(crate) async fn connect(
+    host: &Url,
+    target: &Target,
+    progress: &mut Progress,
+) -> Result<Stream, ClientError> {
     let socket = Socket::connect(host).await?;
     socket.send_at_once()?;
     socket.probe_when_idle(KEEPALIVE_S)?;
-    target.encryption.start(host, socket).await
+    target.encryption.start(host, socket, progress).await
 }

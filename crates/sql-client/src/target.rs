@@ -1,40 +1,23 @@
-//! Connection URLs, as libpq reads them.
+//! Where and how to connect, as a URL and libpq's variables say.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::str::FromStr;
 use std::time::Duration;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_net::url::Url;
 
+use crate::Class;
 use crate::encryption::{ChannelBinding, Encryption, Mode};
+use crate::url::{self, Given};
 
+const HOST: &str = "127.0.0.1";
 const PORT: u16 = 5432;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
-/// libpq's variables that count here too, and their parameters.
-const VARIABLES: [(&str, &str); 6] = [
-    ("PGPASSWORD", "password"),
-    ("PGSSLMODE", "sslmode"),
-    ("PGSSLROOTCERT", "sslrootcert"),
-    ("PGSSLCERT", "sslcert"),
-    ("PGSSLKEY", "sslkey"),
-    ("PGCHANNELBINDING", "channel_binding"),
-];
-/// These only tune libpq's own machinery, and change no guarantee.
-const WITHOUT_EFFECT: [&str; 10] = [
-    "fallback_application_name",
-    "keepalives",
-    "keepalives_count",
-    "keepalives_idle",
-    "keepalives_interval",
-    "load_balance_hosts",
-    "sslcompression",
-    "sslnegotiation",
-    "sslsni",
-    "tcp_user_timeout",
-];
+/// The parameters of the startup message through which a user changes settings.
+const SETTINGS: [&str; 3] = ["options", "timezone", "datestyle"];
 const MODES: [(&str, Mode); 6] = [
     ("disable", Mode::Disable),
     ("allow", Mode::Prefer),
@@ -100,7 +83,7 @@ impl WantedSession {
     }
 }
 
-/// Why a URL is invalid. No message repeats a part that may hold the password.
+/// Why a URL or a variable is unusable. No message repeats a part that may hold the password.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TargetError {
     /// It has another form.
@@ -110,18 +93,26 @@ pub enum TargetError {
     )]
     Syntax,
     /// A list of hosts or ports is invalid.
-    #[error("expected host names or IP addresses (no Unix socket), with one port or one for each")]
+    #[error(
+        "the URL, or else PGHOST and PGPORT, must give host names or IP addresses (no Unix \
+         socket), with one port or one for each"
+    )]
     Hosts,
+    /// A host has both a name and an address.
+    #[error("hostaddr and PGHOSTADDR work only in place of a host: give only one of the two")]
+    Address,
     /// A parameter has an unknown value.
     #[error("{parameter} must be one of: {choices}")]
-    Value { parameter: String, choices: String },
-    /// A parameter is unknown.
-    #[error(
-        "the URL has an unsupported parameter. It may have host, port, user, password, dbname, \
-         sslmode, sslrootcert, sslcert, sslkey, channel_binding, target_session_attrs, \
-         application_name, options, connect_timeout, and those that tune libpq, such as keepalives"
-    )]
-    Parameter,
+    Value { parameter: &'static str, choices: String },
+    /// A timeout is not a number.
+    #[error("{0} must be a number of seconds")]
+    Seconds(&'static str),
+    /// This client cannot obey a parameter of libpq.
+    #[error("{0} is not supported: remove it for this command")]
+    Refused(&'static str),
+    /// libpq lacks the parameter too.
+    #[error("the URL has an unknown parameter: compare its spelling with libpq's")]
+    Unknown,
 }
 
 impl FromStr for Target {
@@ -133,18 +124,13 @@ impl FromStr for Target {
 }
 
 impl Target {
-    /// Reads a URL. Its password and its demands on TLS have their defaults in libpq's variables.
-    pub fn parse(url: &str, variable: fn(&str) -> Option<String>) -> Result<Self, TargetError> {
-        let (scheme, rest) = url.trim().split_once("://").ok_or(TargetError::Syntax)?;
-        if !["postgres", "postgresql"].contains(&scheme.to_ascii_lowercase().as_str()) {
-            return Err(TargetError::Syntax);
-        }
-        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-        let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));
-        let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
-        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+    /// Reads a URL. libpq's variables fill in what it leaves out.
+    pub fn parse(
+        url: &str,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, TargetError> {
         let mut target = Self {
-            hosts: hosts.split(',').map(host).collect::<Result<_, _>>()?,
+            hosts: Vec::new(),
             parameters: BTreeMap::from([("user".into(), "postgres".into())]),
             password: None,
             allows_older_logins: false,
@@ -152,28 +138,19 @@ impl Target {
             wanted: WantedSession::Any,
             timeout: CONNECT_TIMEOUT,
         };
-        for (name, parameter) in VARIABLES {
-            if let Some(value) = variable(name) {
-                target.set(parameter, value)?;
+        let (mut names, mut addresses, mut ports) = (String::new(), String::new(), String::new());
+        for given in url::read(url, variable)? {
+            match given.parameter.name() {
+                "host" => names = given.value,
+                "hostaddr" => addresses = given.value,
+                "port" => ports = given.value,
+                _ => target.apply(given)?,
             }
         }
-        let parts = [("user", user), ("password", password), ("dbname", database)];
-        for (name, value) in parts.into_iter().filter(|(_, value)| !value.is_empty()) {
-            target.set(name, decode(value)?)?;
+        if !names.is_empty() && !addresses.is_empty() && names != addresses {
+            return Err(TargetError::Address);
         }
-        let (mut names, mut ports) = (None, None);
-        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').ok_or(TargetError::Syntax)?;
-            match name {
-                "host" => names = Some(decode(value)?),
-                "port" => ports = Some(decode(value)?),
-                _ => target.set(name, decode(value)?)?,
-            }
-        }
-        if names.is_some() || ports.is_some() {
-            let names = names.unwrap_or_else(|| target.host_names());
-            target.set_hosts(&names, &ports.unwrap_or_else(|| target.ports()))?;
-        }
+        target.set_hosts(if names.is_empty() { &addresses } else { &names }, &ports)?;
         Ok(target)
     }
 
@@ -227,7 +204,7 @@ impl Target {
     }
 
     fn host_names(&self) -> String {
-        Vec::from_iter(self.hosts.iter().map(|url| url.host().replace(['[', ']'], ""))).join(",")
+        Vec::from_iter(self.hosts.iter().map(Url::host)).join(",")
     }
 
     fn ports(&self) -> String {
@@ -241,6 +218,11 @@ impl Target {
         }
     }
 
+    /// Lets a session begin with the defaults of its role and its database.
+    pub fn clear_settings(&mut self) {
+        self.parameters.retain(|name, _| !SETTINGS.contains(&name.as_str()));
+    }
+
     /// Replaces the hosts. Both are lists as in `PGHOST` and `PGPORT`, and may be empty.
     pub fn set_hosts(&mut self, hosts: &str, ports: &str) -> Result<(), TargetError> {
         let [hosts, ports] = [hosts, ports].map(|it| Vec::from_iter(it.split(',').map(str::trim)));
@@ -249,11 +231,8 @@ impl Target {
         }
         let pairs = hosts.iter().zip(ports.iter().cycle()).map(|(&name, &port)| {
             let port = if port.is_empty() { PORT } else { port.parse().ok()? };
-            match name {
-                _ if name.contains(['/', '@']) => None,
-                _ if name.contains(':') => host(&format!("[{name}]:{port}")).ok(),
-                _ => host(&format!("{name}:{port}")).ok(),
-            }
+            let name = if name.is_empty() { HOST } else { name };
+            (port != 0 && !name.contains(['/', '@', '[', ']'])).then(|| Url::new(name, port))
         });
         self.hosts = pairs.collect::<Option<_>>().ok_or(TargetError::Hosts)?;
         Ok(())
@@ -273,43 +252,65 @@ impl Target {
         self.parameters.get("database").map_or(self.user(), String::as_str)
     }
 
-    /// Sets a parameter of the URL, such as `dbname`.
-    pub fn set(&mut self, name: &str, value: String) -> Result<(), TargetError> {
-        match name {
+    /// Sets a parameter of the URL, such as `dbname`. [`Self::set_hosts`] sets hosts and ports.
+    pub fn set(&mut self, keyword: &str, value: String) -> Result<(), TargetError> {
+        self.apply(Given::by_keyword(keyword, value)?)
+    }
+
+    fn apply(&mut self, given: Given) -> Result<(), TargetError> {
+        match given.parameter.class {
+            Class::Obeyed => self.obey(given),
+            Class::Tunes => Ok(()),
+            Class::Refused { except: [] } => Err(TargetError::Refused(given.spelling)),
+            Class::Refused { except } => {
+                if except.iter().any(|value| value.eq_ignore_ascii_case(&given.value)) {
+                    return Ok(());
+                }
+                Err(TargetError::Value { parameter: given.spelling, choices: except.join(", ") })
+            }
+        }
+    }
+
+    fn obey(&mut self, Given { parameter, spelling, value }: Given) -> Result<(), TargetError> {
+        let mut send = |name: &str, value| drop(self.parameters.insert(name.into(), value));
+        match parameter.name() {
+            "dbname" => send("database", value),
+            name @ ("user" | "application_name" | "options") => send(name, value),
+            "PGTZ" | "PGDATESTYLE" if value.eq_ignore_ascii_case("default") => {}
+            "PGTZ" => send("timezone", value),
+            "PGDATESTYLE" => send("datestyle", value),
             "password" => self.password = Some(value),
             "sslrootcert" => self.encryption.authorities = Some(value.into()),
             "sslcert" => self.encryption.certificate = Some(value.into()),
             "sslkey" => self.encryption.key = Some(value.into()),
-            "sslmode" => self.encryption.mode = choose(name, &value, &MODES)?,
-            "ssl" => self.encryption.mode = choose(name, &value, &[("true", Mode::Require)])?,
-            "channel_binding" => self.encryption.binding = choose(name, &value, &BINDINGS)?,
-            "target_session_attrs" => self.wanted = choose(name, &value, &SESSIONS)?,
-            // Only the values that ask for what this client does anyway.
-            "gssencmode" => choose(name, &value, &[("disable", ()), ("prefer", ())])?,
-            "ssl_min_protocol_version" => choose(name, &value, &[("TLSv1.2", ())])?,
-            "client_encoding" => {
-                choose(name, &value.to_uppercase(), &[("UTF8", ()), ("UTF-8", ())])?;
+            "sslmode" => self.encryption.mode = choose(spelling, &value, &MODES)?,
+            "ssl" => self.encryption.mode = choose(spelling, &value, &[("true", Mode::Require)])?,
+            "requiressl" => {
+                let modes = [("1", Mode::Require), ("0", Mode::Prefer)];
+                self.encryption.mode = choose(spelling, &value, &modes)?;
             }
+            "channel_binding" => self.encryption.binding = choose(spelling, &value, &BINDINGS)?,
+            "target_session_attrs" => self.wanted = choose(spelling, &value, &SESSIONS)?,
             "connect_timeout" => {
-                let seconds = value.parse().map_err(|_| TargetError::Syntax)?;
+                let seconds = value.parse().or(Err(TargetError::Seconds(spelling)))?;
                 self.timeout =
                     if seconds == 0 { Duration::MAX } else { Duration::from_secs(seconds) };
             }
-            "dbname" => drop(self.parameters.insert("database".into(), value)),
-            "user" | "application_name" | "options" => {
-                self.parameters.insert(name.into(), value);
-            }
-            _ if WITHOUT_EFFECT.contains(&name) => {}
-            _ => return Err(TargetError::Parameter),
+            "hostaddr" => return Err(TargetError::Address),
+            _ => return Err(TargetError::Refused(spelling)),
         }
         Ok(())
     }
 }
 
-fn choose<T: Copy>(parameter: &str, value: &str, choices: &[(&str, T)]) -> Result<T, TargetError> {
+fn choose<T: Copy>(
+    parameter: &'static str,
+    value: &str,
+    choices: &[(&str, T)],
+) -> Result<T, TargetError> {
     let chosen = choices.iter().find(|(name, _)| *name == value);
     chosen.map(|(_, meaning)| *meaning).ok_or_else(|| TargetError::Value {
-        parameter: parameter.into(),
+        parameter,
         choices: Vec::from_iter(choices.iter().map(|(name, _)| *name)).join(", "),
     })
 }
@@ -318,21 +319,10 @@ fn name_of<T: PartialEq>(choices: &[(&str, T)], chosen: &T) -> Option<OsString> 
     choices.iter().find(|(_, meaning)| meaning == chosen).map(|(name, _)| name.into())
 }
 
-fn decode(encoded: &str) -> Result<String, TargetError> {
-    let text = percent_decode_str(encoded).decode_utf8().ok().filter(|it| !it.contains('\0'));
-    text.map(Into::into).ok_or(TargetError::Syntax)
-}
-
-fn host(text: &str) -> Result<Url, TargetError> {
-    let default = if text.is_empty() || text.starts_with(':') { "127.0.0.1" } else { "" };
-    let has_port = text.rsplit(']').next().is_some_and(|end| end.contains(':'));
-    let port = if has_port { String::new() } else { format!(":{PORT}") };
-    Url::parse(&format!("http://{default}{text}{port}")).map_err(|_| TargetError::Syntax)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::PARAMETERS;
 
     const URL: &str = "PostgreSQL://a%20b:p%2Fw@db1,[::1]:7,:8/shop?sslmode=verify-full";
 
@@ -356,8 +346,8 @@ mod tests {
             ("postgres://h?sslmode=required", "sslmode must be one of"),
             ("postgres://h?channel_binding=on", "channel_binding must be one of"),
             ("postgres://h?gssencmode=require", "gssencmode must be one of"),
-            ("postgres://h?ssl_mode=require", "the URL has an unsupported parameter"),
-            ("postgres://h?sslcrl=revoked.pem", "the URL has an unsupported parameter"),
+            ("postgres://h?ssl_mode=require", "the URL has an unknown parameter"),
+            ("postgres://h?sslcrl=revoked.pem", "sslcrl is not supported"),
             ("postgres://u:p/w@h", "expected a URL"),
         ] {
             assert!(url.parse::<Target>().err().unwrap().to_string().starts_with(error), "{url}");
@@ -370,6 +360,58 @@ mod tests {
         let mode = |url| Target::parse(url, variable).unwrap().encryption.mode;
         assert_eq!(mode("postgres://h"), Mode::VerifyFull);
         assert_eq!(mode("postgres://h?sslmode=disable"), Mode::Disable);
+    }
+
+    /// All that a connection depends on.
+    fn effect(url: &str, variables: &[(&str, &str)]) -> Result<String, TargetError> {
+        let variable = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.into());
+        let target = Target::parse(url, variable)?;
+        let Target { parameters, password, timeout, .. } = &target;
+        Ok(format!("{} {parameters:?} {password:?} {timeout:?}", target.url_without_password()))
+    }
+
+    #[test]
+    fn each_parameter_acts_as_its_class_says() {
+        let plain = effect("postgres://", &[]);
+        for parameter in PARAMETERS {
+            let value = match parameter.name() {
+                "ssl" => "true",
+                "sslmode" | "channel_binding" => "require",
+                "target_session_attrs" => "primary",
+                _ => "1",
+            };
+            for name in parameter.keyword.into_iter().chain(parameter.variable) {
+                let with = |value: &str| match parameter.keyword == Some(name) {
+                    true => effect(&format!("postgres://?{name}={value}"), &[]),
+                    false => effect("postgres://", &[(name, value)]),
+                };
+                match parameter.class {
+                    Class::Obeyed => assert!(with(value).is_ok() && with(value) != plain, "{name}"),
+                    Class::Tunes => assert_eq!(with(value), plain, "{name}"),
+                    Class::Refused { except } => {
+                        assert!(with(value).unwrap_err().to_string().starts_with(name), "{name}");
+                        assert!(except.iter().all(|value| with(value) == plain), "{name}");
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn variables_fill_in_only_what_a_url_leaves_out() {
+        let variables = [("PGHOST", "v"), ("PGPORT", "7"), ("PGUSER", "u"), ("PGDATABASE", "d")];
+        for (url, whole) in [
+            ("postgres://", "postgres://u@v:7/d"),
+            ("postgres://h", "postgres://u@h:7/d"),
+            ("postgres://me@:8/shop", "postgres://me@v:8/shop"),
+            ("postgres://a,b", "postgres://u@a:5432,b:5432/d"),
+        ] {
+            assert_eq!(effect(url, &variables).unwrap(), effect(whole, &[]).unwrap());
+        }
+        let unusable = [("PGHOST", "/run/postgresql"), ("PGGSSENCMODE", "require")];
+        assert!(effect("postgres://h?gssencmode=disable", &unusable).is_ok());
+        assert_eq!(effect("postgres://?gssencmode=disable", &unusable), Err(TargetError::Hosts));
+        assert_eq!(effect("postgres://h", &[("PGHOSTADDR", "::1")]), Err(TargetError::Address));
     }
 
     #[test]
