@@ -97,7 +97,7 @@ pub struct StartFlags {
 pub struct InitFlags {
     /// Time to wait for nodes that do not answer yet.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
-    pub(crate) wait: Duration,
+    pub wait: Duration,
     /// The nodes.
     #[command(flatten)]
     pub cluster: crate::ClusterFlags,

@@ -56,7 +56,7 @@ impl AdminCommand {
 #[derive(Debug, Args)]
 pub struct ClusterFlags {
     /// The cluster: a URL with one or more nodes, `dev`, or `env` for PGHOST and PGPORT [default:
-    /// QUORATE_SQL_URL, else at a terminal `env` or `dev`, else this machine].
+    /// QUORATE_SQL_URL, else `env`, else at a terminal `dev`, else this machine].
     #[arg(long, conflicts_with = "peer_address")]
     pub url: Option<String>,
     /// Peer address of any node, or several separated by commas [default: that of the URL's node,

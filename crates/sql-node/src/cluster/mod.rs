@@ -1,8 +1,8 @@
 //! Decides which cluster a command means.
 //!
-//! `docs/sql-operations/name-a-cluster.md` has the order of the sources. Without a terminal, a
-//! command keeps the default address, and warns if PostgreSQL's variables or `quorate dev` name
-//! another one. At a terminal, a client says so if those lead it away from the default.
+//! `docs/sql-operations/name-a-cluster.md` has the order of the sources. libpq's variables count
+//! with and without a terminal. A running `quorate dev` does not lead a script away from the
+//! default address.
 
 pub(crate) mod peers;
 
@@ -19,13 +19,8 @@ use crate::exit::{Failure, complain};
 const SQL_ADDRESS: &str = "127.0.0.1:5432";
 const URL_VARIABLE: &str = "QUORATE_SQL_URL";
 const SERVER_VARIABLES: [&str; 4] = ["PGHOST", "PGHOSTADDR", "PGPORT", "PGSERVICE"];
-const SESSION_VARIABLES: [(&str, &str); 5] = [
-    ("PGUSER", "user"),
-    ("PGDATABASE", "dbname"),
-    ("PGAPPNAME", "application_name"),
-    ("PGOPTIONS", "options"),
-    ("PGCONNECT_TIMEOUT", "connect_timeout"),
-];
+/// It leaves everything to libpq's variables and to the defaults.
+const EMPTY_URL: &str = "postgres://";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClusterError {
@@ -37,10 +32,6 @@ pub(crate) enum ClusterError {
     Peers(#[from] Box<ServingLayerError>),
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("PGHOST and PGPORT: {0}. Correct them, or pass --url")]
-    Hosts(TargetError),
-    #[error("cannot use {0}: unset it, or pass --url")]
-    Variable(&'static str),
     #[error("no `quorate dev --sql` or `quorate demo` runs: start one, or pass a URL")]
     NoDev,
     #[error("{0}, or pass --peer-address")]
@@ -53,8 +44,8 @@ pub(crate) enum ClusterError {
     )]
     Ambiguous,
     #[error(
-        "no cluster answers at {PEER_ADDRESS}. To change the cluster of {URL_VARIABLE} without a \
-         terminal, pass that URL as --url"
+        "no cluster answers at {PEER_ADDRESS}. To change the cluster of {URL_VARIABLE} or PGHOST \
+         without a terminal, pass its URL or `env` as --url"
     )]
     Unconfirmed,
 }
@@ -101,11 +92,12 @@ struct Surroundings {
     variable: fn(&str) -> Option<String>,
     dev: Option<Dev>,
     is_terminal: bool,
+    port: Port,
 }
 
 impl Choice {
     pub(crate) fn for_sql(flag: Option<&str>) -> Result<Self> {
-        let choice = Surroundings::real().choose(flag, Port::Sql)?;
+        let choice = Surroundings::real(Port::Sql).choose(flag)?;
         choice.warning.iter().for_each(complain);
         Ok(choice)
     }
@@ -122,104 +114,77 @@ impl Dev {
 }
 
 impl Surroundings {
-    fn real() -> Self {
+    fn real(port: Port) -> Self {
         let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
-        Self { variable, dev: Dev::running(), is_terminal }
-    }
-
-    fn get(&self, name: &str) -> Option<String> {
-        (self.variable)(name).filter(|value| !value.is_empty())
+        Self { variable, dev: Dev::running(), is_terminal, port }
     }
 
     fn names_server(&self) -> bool {
-        SERVER_VARIABLES.iter().any(|name| self.get(name).is_some())
+        let is_set = |name: &&str| (self.variable)(name).is_some_and(|value| !value.is_empty());
+        SERVER_VARIABLES.iter().any(is_set)
     }
 
-    fn choose(&self, flag: Option<&str>, port: Port) -> Result<Choice> {
+    fn choose(&self, flag: Option<&str>) -> Result<Choice> {
         match flag.or((self.variable)(URL_VARIABLE).as_deref()) {
             Some("dev") => self.dev(),
-            Some("env") => self.with_variables(self.local()?),
+            Some("env") => self.variables(),
             Some(url) if flag.is_some() => self.parse(url, Origin::Flag),
             Some(url) => self.parse(url, Origin::UrlVariable),
-            None if self.is_terminal => self.for_terminal(port),
-            None => self.for_script(port),
+            None => self.without_url(),
         }
     }
 
     fn parse(&self, url: &str, origin: Origin) -> Result<Choice> {
-        Ok(Choice { target: Target::parse(url, self.variable)?, origin, warning: None })
+        // A command that knows its peer address makes no use of libpq's variables.
+        let logs_in =
+            self.port == Port::Sql || !matches!(origin, Origin::Default | Origin::Dev { .. });
+        let target = Target::parse(url, |name| (self.variable)(name).filter(|_| logs_in))?;
+        Ok(Choice { target, origin, warning: None })
     }
 
-    fn local(&self) -> Result<Choice> {
-        self.parse(&format!("postgres://postgres@{SQL_ADDRESS}/postgres"), Origin::Default)
+    fn variables(&self) -> Result<Choice> {
+        let origin = if self.names_server() { Origin::PostgresVariables } else { Origin::Default };
+        self.parse(EMPTY_URL, origin)
     }
 
+    /// It gives only the hosts, so that the variables can choose the user and the database.
     fn dev(&self) -> Result<Choice> {
         let dev = self.dev.as_ref().ok_or(ClusterError::NoDev)?;
-        self.parse(&dev.url, Origin::Dev { peers: dev.peers.clone() })
+        let hosts = dev.url.parse::<Target>()?.addresses().join(",");
+        self.parse(&format!("{EMPTY_URL}{hosts}"), Origin::Dev { peers: dev.peers.clone() })
     }
 
-    fn with_variables(&self, mut choice: Choice) -> Result<Choice> {
-        if self.get("PGSERVICE").is_some() {
-            return Err(ClusterError::Variable("PGSERVICE"));
-        }
-        if self.names_server() {
-            let hosts = self.get("PGHOSTADDR").or_else(|| self.get("PGHOST")).unwrap_or_default();
-            let ports = self.get("PGPORT").unwrap_or_default();
-            choice.target.set_hosts(&hosts, &ports).map_err(ClusterError::Hosts)?;
-            choice.origin = Origin::PostgresVariables;
-        }
-        // As in libpq, the user's name is the default.
-        choice.target.parameters.remove("database");
-        for (name, parameter) in SESSION_VARIABLES {
-            if let Some(value) = self.get(name) {
-                choice.target.set(parameter, value).map_err(|_| ClusterError::Variable(name))?;
+    /// Variables are easily inherited, so a command does not leave the default in silence.
+    fn without_url(&self) -> Result<Choice> {
+        let dev = (self.dev.is_some() && !self.names_server()).then(|| self.dev()).transpose()?;
+        let mut choice = match dev {
+            Some(dev) if self.is_terminal || self.has_default_address(&dev) => dev,
+            Some(_) => {
+                let address = if self.port == Port::Sql { SQL_ADDRESS } else { PEER_ADDRESS };
+                let warning = format!(
+                    "warning: `quorate dev` runs on other ports, but without a terminal this \
+                     command uses {address}. To change that, pass `--url dev`"
+                );
+                return Ok(Choice { warning: Some(warning), ..self.variables()? });
             }
+            None => self.variables()?,
+        };
+        let (hosts, database) = (choice.target.addresses().join(","), choice.target.database());
+        let is_default = database == "postgres" && self.has_default_address(&choice);
+        if self.port == Port::Sql && !is_default {
+            choice.warning = Some(format!("using database {database} at {hosts}"));
         }
         Ok(choice)
     }
 
-    /// A script inherits its terminal, so a command does not leave the default in silence.
-    fn for_terminal(&self, port: Port) -> Result<Choice> {
-        let mut choice = self.with_variables(self.dev().or_else(|_| self.local())?)?;
-        let (hosts, database) = (choice.target.addresses(), choice.target.database());
-        let is_default = database == "postgres" && hosts.iter().any(|host| host == SQL_ADDRESS);
-        if port == Port::Sql && !is_default {
-            choice.warning = Some(format!("using database {database} at {}", hosts.join(",")));
-        }
-        Ok(choice)
-    }
-
-    /// A script uses the default address, whatever else is around.
-    fn for_script(&self, port: Port) -> Result<Choice> {
-        let has_default = |choice: &Choice| match (port, &choice.origin) {
+    fn has_default_address(&self, choice: &Choice) -> bool {
+        match (self.port, &choice.origin) {
             (Port::Peer, Origin::Dev { peers }) => {
                 peers.iter().any(|peer| peer.to_string() == PEER_ADDRESS)
             }
-            _ => choice
-                .target
-                .addresses()
-                .iter()
+            _ => (choice.target.addresses().iter())
                 .any(|host| host == SQL_ADDRESS || host == "localhost:5432"),
-        };
-        let mut choice = self.dev().ok().filter(has_default).map_or_else(|| self.local(), Ok)?;
-        let variables_agree = self.with_variables(self.local()?).is_ok_and(|choice| {
-            let session = [choice.target.user(), choice.target.database()];
-            has_default(&choice) && (port == Port::Peer || session == ["postgres"; 2])
-        });
-        let (other, word) = if !variables_agree {
-            ("PostgreSQL's variables name another server, database or user", "env")
-        } else if self.dev.is_some() && choice.origin == Origin::Default && !self.names_server() {
-            ("`quorate dev` runs on other ports", "dev")
-        } else {
-            return Ok(choice);
-        };
-        let address = if port == Port::Sql { SQL_ADDRESS } else { PEER_ADDRESS };
-        choice.warning = Some(format!(
-            "warning: {other}, but without a terminal this command uses {address}. To change that, \
-             pass `--url {word}`"
-        ));
-        Ok(choice)
+        }
     }
 }
 
@@ -257,33 +222,49 @@ mod tests {
         Some(Dev { url: format!("postgres://{hosts}"), peers: Vec::new() })
     }
 
+    fn script(variable: fn(&str) -> Option<String>, dev: Option<Dev>) -> Surroundings {
+        Surroundings { variable, dev, is_terminal: false, port: Port::Sql }
+    }
+
     #[track_caller]
     fn check(around: &Surroundings, addresses: &str, advice: Option<&str>) {
-        let choice = around.choose(None, Port::Sql).unwrap();
+        let choice = around.choose(None).unwrap();
         assert_eq!(choice.target.addresses().join(","), addresses);
         assert_eq!(choice.warning.as_ref().and_then(|text| text.rsplit('`').nth(1)), advice);
     }
 
     #[test]
-    fn a_script_keeps_its_target() {
-        let script = |variable, dev| Surroundings { variable, dev, is_terminal: false };
+    fn a_script_does_not_follow_dev() {
         check(&script(|_| None, None), SQL_ADDRESS, None);
-        check(&script(postgres, None), SQL_ADDRESS, Some("--url env"));
-        check(
-            &script(|name| (name == "PGHOST").then(|| "localhost".into()), None),
-            SQL_ADDRESS,
-            None,
-        );
         check(&script(|_| None, dev("d:1")), SQL_ADDRESS, Some("--url dev"));
         check(&script(|_| None, dev("d:1,:5432")), "d:1,127.0.0.1:5432", None);
     }
 
     #[test]
-    fn at_a_terminal_the_variables_come_before_dev() {
-        let terminal = |variable| Surroundings { variable, dev: dev("d:1"), is_terminal: true };
-        check(&terminal(postgres), "a:5432,[::1]:5432", None);
-        check(&terminal(|_| None), "d:1", None);
-        let warning = terminal(postgres).choose(None, Port::Sql).unwrap().warning;
-        assert_eq!(warning.unwrap(), "using database postgres at a:5432,[::1]:5432");
+    fn the_variables_come_before_dev_with_and_without_a_terminal() {
+        for is_terminal in [true, false] {
+            let around = Surroundings { is_terminal, ..script(postgres, dev("d:1")) };
+            check(&around, "a:5432,[::1]:5432", None);
+            let warning = around.choose(None).unwrap().warning;
+            assert_eq!(warning.unwrap(), "using database postgres at a:5432,[::1]:5432");
+        }
+        check(&Surroundings { is_terminal: true, ..script(|_| None, dev("d:1")) }, "d:1", None);
+    }
+
+    #[test]
+    fn the_variables_choose_the_database_on_each_cluster() {
+        let dev = dev("postgres@d:1/postgres");
+        let around = script(|name| (name == "PGDATABASE").then(|| "shop".into()), dev);
+        for flag in [None, Some("dev"), Some("env"), Some("postgres://h")] {
+            assert_eq!(around.choose(flag).unwrap().target.database(), "shop", "{flag:?}");
+        }
+    }
+
+    #[test]
+    fn a_command_without_a_login_minds_only_the_variables_that_name_a_server() {
+        let choose =
+            |variable| Surroundings { port: Port::Peer, ..script(variable, None) }.choose(None);
+        assert!(choose(|name| (name == "PGCLIENTENCODING").then(|| "LATIN1".into())).is_ok());
+        assert!(choose(|name| (name == "PGSERVICE").then(|| "live".into())).is_err());
     }
 }

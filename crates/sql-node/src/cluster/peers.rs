@@ -1,12 +1,16 @@
 //! Leads the commands for the peer port to the cluster that a URL names.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
-use quorate_range_node::{AdminCommand, ClusterFlags, InitFlags, PEER_ADDRESS, cluster_at};
+use quorate_range_node::{AdminCommand, ClusterFlags, InitFlags, cluster_at};
 use quorate_sql_client::{ClientError, Identity, Target};
+use tokio::time::{Instant, sleep};
 
 use super::{Choice, ClusterError, Origin, Port, Result, Surroundings};
 use crate::exit::{complain, finish};
+
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
@@ -29,7 +33,18 @@ enum Route {
 }
 
 pub(crate) fn init(mut flags: InitFlags) -> ExitCode {
-    let status = finish("init", aim(&mut flags.cluster, Purpose::Found));
+    let status = finish("init", async {
+        // A script starts the nodes, and does not wait for their ports.
+        let deadline = Instant::now() + flags.wait;
+        loop {
+            match aim(&mut flags.cluster, Purpose::Found).await {
+                Err(ClusterError::Silent(_)) if Instant::now() < deadline => {
+                    sleep(RETRY_PAUSE).await;
+                }
+                aimed => return aimed,
+            }
+        }
+    });
     if status == ExitCode::SUCCESS { quorate_range_node::init(&flags) } else { status }
 }
 
@@ -43,31 +58,32 @@ pub(crate) fn administer(mut command: AdminCommand) -> ExitCode {
 }
 
 async fn aim(flags: &mut ClusterFlags, purpose: Purpose) -> Result {
-    let around = Surroundings::real();
-    // A script may export the URL long before a node answers there.
-    let keeps_default = purpose == Purpose::Found && !around.is_terminal && flags.url.is_none();
-    if keeps_default || !flags.peer_address.is_empty() {
+    if !flags.peer_address.is_empty() {
         return Ok(());
     }
-    let choice = around.choose(flags.url.as_deref(), Port::Peer)?;
+    let around = Surroundings::real(Port::Peer);
+    let choice = around.choose(flags.url.as_deref())?;
     choice.warning.iter().for_each(complain);
     let is_implied = flags.url.is_none();
     let caller = match choice.origin {
         Origin::Default => return Ok(()),
         // `dev` founds its own cluster, so another one is meant.
         Origin::Dev { .. } if purpose == Purpose::Found && is_implied => return Ok(()),
-        Origin::UrlVariable if !around.is_terminal => Caller::Script,
+        _ if purpose == Purpose::Found => return follow(flags, choice).await,
+        Origin::UrlVariable | Origin::PostgresVariables if !around.is_terminal && is_implied => {
+            Caller::Script
+        }
         _ if around.is_terminal && purpose == Purpose::Change && is_implied => Caller::Terminal,
         _ => return follow(flags, choice).await,
     };
+    follow(flags, choice).await?;
+    let named = if flags.id.is_some() { flags.id.take() } else { cluster_at(flags).await };
+    let addresses = std::mem::take(&mut flags.peer_address);
     let local = cluster_at(flags).await;
-    let followed = follow(flags, choice).await;
-    if followed.is_ok() && flags.id.is_none() {
-        flags.id = cluster_at(flags).await;
+    if route(purpose, caller, local, named)? == Route::Named {
+        flags.peer_address = addresses;
     }
-    if route(purpose, caller, local, followed.map(|()| flags.id))? == Route::Default {
-        flags.peer_address.clear();
-    }
+    flags.id = named;
     Ok(())
 }
 
@@ -83,20 +99,14 @@ fn route(
     purpose: Purpose,
     caller: Caller,
     local: Option<u64>,
-    named: Result<Option<u64>>,
+    named: Option<u64>,
 ) -> Result<Route> {
-    match (named, purpose, caller) {
+    match (purpose, caller) {
         // The script's flags may not suffice for the advertised address.
-        (Ok(Some(id)), ..) if local == Some(id) => Ok(Route::Default),
-        (Ok(_), Purpose::Change, _) if local.is_some() => Err(ClusterError::Ambiguous),
-        (Ok(_), Purpose::Change, Caller::Script) => Err(ClusterError::Unconfirmed),
-        (Ok(_), ..) => Ok(Route::Named),
-        // A script runs `recover` just when hosts are down.
-        (Err(error), _, Caller::Script) => {
-            complain(format_args!("warning: using {PEER_ADDRESS} instead of the URL: {error}"));
-            Ok(Route::Default)
-        }
-        (Err(error), ..) => Err(error),
+        _ if named.is_some() && local == named => Ok(Route::Default),
+        (Purpose::Change, _) if local.is_some() => Err(ClusterError::Ambiguous),
+        (Purpose::Change, Caller::Script) => Err(ClusterError::Unconfirmed),
+        _ => Ok(Route::Named),
     }
 }
 
@@ -118,19 +128,11 @@ mod tests {
 
     #[test]
     fn surroundings_do_not_redirect_a_change() {
-        let change = |caller, local| route(Purpose::Change, caller, local, Ok(Some(1))).ok();
+        let change = |caller, local| route(Purpose::Change, caller, local, Some(1)).ok();
         assert_eq!(change(Caller::Script, Some(1)), Some(Route::Default));
         assert_eq!(change(Caller::Script, Some(2)), None);
         assert_eq!(change(Caller::Script, None), None);
         assert_eq!(change(Caller::Terminal, Some(2)), None);
         assert_eq!(change(Caller::Terminal, None), Some(Route::Named));
-    }
-
-    #[test]
-    fn a_script_keeps_the_default_if_its_url_fails() {
-        let failed = || Err(ClusterError::Client(ClientError::Protocol));
-        let script = |purpose| route(purpose, Caller::Script, Some(1), failed()).ok();
-        assert_eq!(script(Purpose::Examine), Some(Route::Default));
-        assert_eq!(script(Purpose::Change), Some(Route::Default));
     }
 }

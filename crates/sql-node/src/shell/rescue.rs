@@ -16,6 +16,7 @@ use quorate_sql_wire::RescueKey;
 
 use super::flags::ScriptFlags;
 use super::{Result, ShellError, converse};
+use crate::cluster::variable;
 use crate::exit::finish;
 
 const ADDRESS_FILE: &str = "sql-address";
@@ -45,8 +46,8 @@ pub(crate) fn publish_address(directory: &Path, address: &Address) {
 
 pub(crate) fn run(RescueFlags { data_dir, script }: &RescueFlags) -> ExitCode {
     finish("rescue", async {
-        let url = format!("postgres://postgres@{}/postgres", published_address(data_dir)?);
-        let mut target = Target::parse(&url, |_| None).map_err(ClientError::from)?;
+        let url = format!("postgres://postgres@{}", published_address(data_dir)?);
+        let mut target = Target::parse(&url, variable).map_err(ClientError::from)?;
         let key = RescueKey::create(data_dir).map_err(ShellError::of_file(data_dir))?;
         target.password = Some(key.secret.clone());
         target.parameters.insert(RescueKey::PARAMETER.into(), "on".into());

@@ -39,6 +39,53 @@ async fn every_command_takes_a_url_the_variables_or_dev() {
 }
 
 #[tokio::test]
+async fn a_script_obeys_or_refuses_the_variables_of_libpq() {
+    let cluster = start(1, &[]).await;
+    let (user, port) = (User::of(cluster.nodes[0].port), cluster.nodes[0].port.to_string());
+    user.output(&["-c", "CREATE DATABASE shop"], "").await;
+    let sql = "SELECT current_database(), '01/02/2030 23:30+00'::timestamptz::date, \
+        current_setting('app.mode')";
+    let variables = [
+        ("PGPORT", port.as_str()),
+        ("PGDATABASE", "shop"),
+        ("PGTZ", "Europe/Berlin"),
+        ("PGDATESTYLE", "ISO, DMY"),
+        ("PGOPTIONS", "-c app.mode=test"),
+    ];
+    for url in [&[][..], &["postgres://127.0.0.1"]] {
+        let script = || {
+            let mut script = user.command(&[&["shell", "-Atc", sql], url].concat());
+            script.envs(variables);
+            script
+        };
+        assert_eq!(run(script()).await.stdout, "shop|2030-02-02|test\n");
+        for name in ["PGSERVICE", "PGSSLCRL", "PGREQUIREAUTH", "PGCLIENTENCODING"] {
+            let mut refused = script();
+            refused.env(name, "other");
+            assert_fails(&run(refused).await, name);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_script_reaches_the_peer_port_of_its_variable_or_fails() {
+    let mut cluster = waiting(1, &[]);
+    let user = User::of(cluster.nodes[0].port);
+    let script = |name| {
+        let mut script = user.command(&[name]);
+        script.env("QUORATE_SQL_URL", &user.url);
+        run(script)
+    };
+    assert_has(&script("init").await.stdout, &["founded", &cluster.nodes[0].peer]);
+    cluster.nodes[0].kill();
+    for name in ["doctor", "recover"] {
+        let ended = script(name).await;
+        assert_fails(&ended, "or pass --peer-address");
+        assert!(!ended.stderr.contains(":5480"), "{}", ended.stderr);
+    }
+}
+
+#[tokio::test]
 #[ignore = "slow"]
 async fn a_url_suffices_without_a_quorum() {
     let mut cluster = waiting(3, &[]);
