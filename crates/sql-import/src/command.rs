@@ -24,6 +24,18 @@ use crate::{
 };
 
 const PASSWORD_VARIABLE: &str = "QUORATE_SOURCE_PASSWORD";
+/// The variables that choose a database or demand protection, each with its part of a URL.
+const DECISIVE_VARIABLES: [(&str, &str); 9] = [
+    ("PGHOST", "host"),
+    ("PGHOSTADDR", "hostaddr"),
+    ("PGPORT", "port"),
+    ("PGDATABASE", "database"),
+    ("PGUSER", "user"),
+    ("PGTARGETSESSIONATTRS", "target_session_attrs"),
+    ("PGSSLMODE", "sslmode"),
+    ("PGREQUIRESSL", "sslmode"),
+    ("PGCHANNELBINDING", "channel_binding"),
+];
 /// The pause between attempts doubles from the first to the second.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -48,10 +60,7 @@ pub async fn run(
     output: &dyn Fn(&str),
     interruption: impl Future<Output = &'static str>,
 ) -> Result<()> {
-    // libpq's variables belong to the cluster, as in all other commands.
-    let source = options.source.parse::<Target>();
-    let mut source = source.map_err(|error| Server::Source.failed(error.into()))?;
-    source.password = source.password.or_else(|| std::env::var(PASSWORD_VARIABLE).ok());
+    let mut source = source_of(&options.source, |name| std::env::var(name).ok())?;
     source.allows_older_logins = true;
     // The import itself makes both sides read-only at times.
     source.ignore_read_only_default();
@@ -101,6 +110,23 @@ pub async fn run(
         command.maybe_lift(&turn).await;
     }
     command.conclude(result)
+}
+
+/// libpq's variables belong to the cluster, as in all other commands. But psql would apply them to
+/// the source's URL too, so that URL must leave them no say in its server or its protection.
+fn source_of(url: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Target> {
+    let mut source = url.parse::<Target>().map_err(|error| Server::Source.failed(error.into()))?;
+    for (name, parameter) in DECISIVE_VARIABLES {
+        let completed = Target::parse(url, |asked| variable(asked).filter(|_| asked == name));
+        if !completed.is_ok_and(|it| it.url_without_password() == source.url_without_password()) {
+            return Err(ImportError::Refused(format!(
+                "{name} applies only to Quorate: unset it, or give the source's URL its own \
+                 {parameter}"
+            )));
+        }
+    }
+    source.password = source.password.or_else(|| variable(PASSWORD_VARIABLE));
+    Ok(source)
 }
 
 enum Outcome {
@@ -394,4 +420,23 @@ async fn leave_outdated_work(target: &mut Session, violation: ImportError) -> Re
 async fn can_amend(target: &mut Session) -> Result<bool> {
     let sql = "phase IN ('Comparison', 'Following') AND NOT is_amending FROM quorate_import.state";
     target.holds(sql).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_variable_of_the_cluster_cannot_seem_to_apply_to_the_source() {
+        for (name, value, open, closed) in [
+            ("PGHOST", "new", "postgres:///shop", "postgres://old/shop"),
+            ("PGPORT", "7", "postgres://old/shop", "postgres://old:5432/shop"),
+            ("PGDATABASE", "shop", "postgres://old", "postgres://old/other"),
+            ("PGSSLMODE", "require", "postgres://old", "postgres://old?sslmode=prefer"),
+        ] {
+            let variable = |asked: &str| (asked == name).then(|| value.to_owned());
+            assert!(source_of(open, variable).err().unwrap().to_string().starts_with(name));
+            assert!(source_of(closed, variable).is_ok(), "{closed}");
+        }
+    }
 }

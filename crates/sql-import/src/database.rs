@@ -1,6 +1,6 @@
-//! The database itself: its locale, owner, rights and settings.
+//! The database itself: its locale, owner and rights.
 
-use crate::quote::{identifier, list, literal};
+use crate::quote::{identifier, literal};
 use crate::side::Session;
 use crate::table::USER_SCHEMA;
 use crate::{Import, ImportError, Result};
@@ -129,64 +129,6 @@ pub(crate) async fn properties(
     Ok(revocations + &import.role_map.translate(&source.row::<3>(&sql).await?.join(";")))
 }
 
-/// A default for the sessions of the database.
-pub(crate) struct Setting {
-    /// Empty if it applies to all roles.
-    pub(crate) role: String,
-    pub(crate) name: String,
-    pub(crate) sql: String,
-    /// The statement that undoes `sql`.
-    pub(crate) reset: String,
-}
-
-/// Lists the stored settings that apply in the source. Each statement affects only the copy, so
-/// the cluster's other databases keep their behaviour. Later ones take precedence.
-pub(crate) async fn settings(
-    import: &Import<'_>,
-    source: &mut Session,
-    copy: &str,
-) -> Result<Vec<Setting>> {
-    let sql = format!(
-        "SELECT rolname, unnest(setconfig) FROM pg_db_role_setting \
-         LEFT JOIN pg_roles r ON r.oid = setrole WHERE setdatabase IN (0, {OWN_OID}) \
-         ORDER BY setdatabase, setrole"
-    );
-    let settings = source.rows(&sql).await?.into_iter().filter_map(|[role, assignment]| {
-        let (name, value) = assignment.split_once('=')?;
-        let role = import.role_map.name(&role);
-        let subject = match role.as_str() {
-            // The import uses this one itself.
-            "" if name == READ_ONLY => return None,
-            "" => format!("DATABASE {}", identifier(copy)),
-            role => format!("ROLE {} IN DATABASE {}", identifier(role), identifier(copy)),
-        };
-        let value = match name {
-            "search_path" | "temp_tablespaces" => names_as_literals(value),
-            "role" => literal(&import.role_map.name(value)),
-            _ => literal(value),
-        };
-        let sql = format!("ALTER {subject} SET {} = {value}", identifier(name));
-        let reset = format!("ALTER {subject} RESET {}", identifier(name));
-        Some(Setting { role, name: name.into(), sql, reset })
-    });
-    Ok(settings.collect())
-}
-
-/// SET would take a single literal for a single name.
-pub(crate) fn names_as_literals(names: &str) -> String {
-    let mut is_quoted = false;
-    let names = names.split(|letter| {
-        is_quoted ^= letter == '"';
-        letter == ',' && !is_quoted
-    });
-    list(names.map(str::trim).map(|name| {
-        match name.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
-            Some(quoted) => literal(&quoted.replace("\"\"", "\"")),
-            None => literal(&name.to_ascii_lowercase()),
-        }
-    }))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -195,13 +137,5 @@ mod tests {
     fn a_locale_keeps_its_language() {
         let locales = ["POSIX", "C.utf8", "de_DE@euro", "sr_RS.ISO-8859-2@latin"].map(in_utf8);
         assert_eq!(locales, ["C", "C.UTF-8", "de_DE.UTF-8", "sr_RS.UTF-8@latin"]);
-    }
-
-    #[test]
-    fn a_search_path_keeps_its_names() {
-        assert_eq!(
-            names_as_literals(r#""$user", App,"a,""'", """#),
-            r#"'$user', 'app', 'a,"''', ''"#
-        );
     }
 }

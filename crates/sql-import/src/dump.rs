@@ -7,6 +7,10 @@ use tokio::process::Command;
 use crate::side::APPLICATION;
 use crate::{Import, ImportError, Result};
 
+/// A dump omits the rights that are the default in its program's version, such as those on the
+/// schema `public`. So that version must have Quorate's defaults.
+const VERSION_MIN: u32 = 18;
+
 /// When an object is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
@@ -112,7 +116,22 @@ async fn run(import: &Import<'_>, selection: &[String]) -> Result<String> {
         import.source.open().await?;
         return Err(ImportError::Dump(String::from_utf8_lossy(&output.stderr).trim().into()));
     }
-    String::from_utf8(output.stdout).or(Err(ImportError::Dump("its output is not UTF-8".into())))
+    let dump = String::from_utf8(output.stdout);
+    let dump = dump.or(Err(ImportError::Dump("its output is not UTF-8".into())))?;
+    if version_of(&dump).is_none_or(|version| version < VERSION_MIN) {
+        return Err(ImportError::Refused(format!(
+            "{} is too old, so roles could get other rights: give --pg-dump the pg_dump of \
+             PostgreSQL {VERSION_MIN} or later",
+            program.display()
+        )));
+    }
+    Ok(dump)
+}
+
+/// The major version of the program, from the dump's heading.
+fn version_of(dump: &str) -> Option<u32> {
+    let (_, version) = dump.split_once("\n-- Dumped by pg_dump version ")?;
+    version.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok()
 }
 
 /// Divides a dump at the comments that name its objects. Drops the settings before the first, and

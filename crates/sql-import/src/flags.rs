@@ -25,7 +25,7 @@ pub struct ImportOptions {
     /// Accept that this role has more rights in Quorate than in PostgreSQL. Can be repeated.
     #[arg(long, value_name = "ROLE")]
     pub(crate) allow_stronger_role: Vec<String>,
-    /// The program that dumps the schema. It must be at least as new as the source.
+    /// The program that dumps the schema. It must be that of PostgreSQL 18 or later.
     #[arg(long, value_name = "FILE", default_value = "pg_dump")]
     pub(crate) pg_dump: PathBuf,
     /// Give up a switch that has stopped the writers for this long, and let them continue.

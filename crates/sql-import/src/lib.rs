@@ -69,6 +69,7 @@ mod role_map;
 mod roles;
 mod schema;
 mod sequences;
+mod settings;
 mod side;
 mod skips;
 mod slot;

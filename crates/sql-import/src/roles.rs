@@ -1,10 +1,10 @@
 //! Copies roles, with their memberships and settings.
 
-use std::collections::BTreeSet;
-
 use crate::quote::{identifier, literal};
+use crate::settings::{self, Settings};
 use crate::side::Session;
-use crate::{Import, ImportError, Result, database, gains, state};
+use crate::skips::Omission;
+use crate::{Import, ImportError, Result, gains, state};
 
 /// Version 16 has added two options, and a row for each grantor.
 const MEMBERSHIPS: &str = "SELECT g.rolname, u.rolname, 'ADMIN ' || bool_or(admin_option) \
@@ -83,20 +83,52 @@ pub(crate) async fn read(import: &Import<'_>, source: &mut Session) -> Result<Ve
 }
 
 /// All that [`copy`] takes from the source, to tell whether it has changed.
-pub(crate) async fn describe(import: &Import<'_>, source: &mut Session) -> Result<Vec<String>> {
-    let mut lines = Vec::from_iter(read(import, source).await?.iter().map(Role::definition));
-    lines.extend(source.rows::<3>(MEMBERSHIPS).await?.into_flattened());
-    let settings = database::settings(import, source, import.target.database()).await?;
-    lines.extend(settings.into_iter().map(|setting| setting.sql));
-    Ok(lines)
+#[derive(PartialEq, Eq)]
+pub(crate) struct Description {
+    roles: Vec<String>,
+    memberships: Vec<[String; 3]>,
+    settings: Settings,
 }
 
-/// Keeps a switch without `--skip` from creating the roles that the user has left out.
+pub(crate) async fn describe(import: &Import<'_>, source: &mut Session) -> Result<Description> {
+    Ok(Description {
+        roles: read(import, source).await?.iter().map(Role::definition).collect(),
+        memberships: source.rows(MEMBERSHIPS).await?,
+        settings: Settings::read(import).await?,
+    })
+}
+
+/// Keeps a switch without `--skip` from copying the roles and settings that the user has left out.
 pub(crate) async fn record_skipped(import: &Import<'_>, target: &mut Session) -> Result<()> {
-    for label in import.options.skip.iter().filter(|label| label.starts_with("ROLE ")) {
-        state::record_skipped(target, label).await?;
+    let kinds = ["ROLE ", "SETTING ", "PASSWORD "];
+    for label in &import.options.skip {
+        if kinds.iter().any(|kind| label.starts_with(kind)) {
+            state::record_skipped(target, label).await?;
+        }
     }
     Ok(())
+}
+
+/// Fails if the switch would lock out a copied role, because its password could not move.
+pub(crate) async fn check_passwords(
+    import: &Import<'_>,
+    source: &mut Session,
+    target: &mut Session,
+) -> Result<()> {
+    let sql = "SELECT name FROM quorate_import.roles JOIN pg_authid ON rolname = name \
+        WHERE rolpassword IS NULL AND rolcanlogin";
+    let (without, mut roles) = (target.column(sql).await?, read(import, source).await?);
+    roles.retain(|role| {
+        matches!(role.password, Password::Md5 | Password::Unreadable)
+            && without.contains(&role.name)
+    });
+    import.skips.require(
+        roles.iter().map(|role| Omission {
+            label: format!("PASSWORD {}", role.name),
+            reason: "it could not be copied. ALTER ROLE ... PASSWORD sets one in Quorate",
+        }),
+        "not switched: these roles would lose their logins",
+    )
 }
 
 /// Fails if the copy would widen anyone's rights. Returns the roles that must get no members.
@@ -134,9 +166,10 @@ pub(crate) async fn copy(
     let existing = target.column("SELECT rolname FROM pg_roles").await?;
     let mut own = target.column("SELECT name FROM quorate_import.roles").await?;
     let closed = check_gains(import, &own, source, target).await?;
-    for name in own.iter().filter(|name| roles.iter().all(|role| role.name != **name)) {
+    let is_dropped = |name: &&String| roles.iter().all(|role| role.name != **name);
+    for name in own.iter().filter(is_dropped).filter(|name| existing.contains(name)) {
         let sql = format!("ALTER ROLE {} NOLOGIN", identifier(name));
-        try_to(import, target, &format!("lock the dropped role {name}"), &sql).await?;
+        run(target, format!("lock the dropped role {name}"), &sql).await?;
     }
     for role in &roles {
         let name = &role.name;
@@ -155,37 +188,10 @@ pub(crate) async fn copy(
             }
             continue;
         };
-        let sql = format!("{sql}; {}", role.record());
-        target.query(&sql).await.map_err(|error| error.during(format!("copy ROLE {name}")))?;
+        run(target, format!("copy ROLE {name}"), &format!("{sql}; {}", role.record())).await?;
     }
     copy_memberships(import, &own, &closed, source, target).await?;
-    copy_settings(import, source, target).await
-}
-
-/// Also resets the copied settings that the source no longer has. The user's own ones stay.
-async fn copy_settings(
-    import: &Import<'_>,
-    source: &mut Session,
-    target: &mut Session,
-) -> Result<()> {
-    let settings = database::settings(import, source, import.target.database()).await?;
-    let resets = BTreeSet::from_iter(settings.iter().map(|setting| &setting.reset));
-    for reset in target.column("SELECT reset FROM quorate_import.settings").await? {
-        if !resets.contains(&reset) {
-            try_to(import, target, &format!("run {reset}"), &reset).await?;
-            let sql =
-                format!("DELETE FROM quorate_import.settings WHERE reset = {}", literal(&reset));
-            target.query(&sql).await?;
-        }
-    }
-    let rows = resets.iter().map(|reset| format!("({})", literal(reset)));
-    state::insert(target, "settings", rows, "ON CONFLICT DO NOTHING").await?;
-    for setting in &settings {
-        let subject = if setting.role.is_empty() { "the database" } else { &setting.role };
-        try_to(import, target, &format!("set {} for {subject}", setting.name), &setting.sql)
-            .await?;
-    }
-    Ok(())
+    settings::copy(import, target).await
 }
 
 /// Removes each copied password that the source has since dropped, or replaced with an MD5 hash.
@@ -217,30 +223,33 @@ async fn copy_memberships(
     for [group, member, _] in &mut wanted {
         (*group, *member) = (import.role_map.name(group), import.role_map.name(member));
     }
-    wanted.retain(|[group, _, _]| !closed.contains(group));
+    let is_skipped = |role: &String| import.skips.has(&format!("ROLE {role}"));
+    wanted.retain(|[group, member, _]| {
+        !closed.contains(group) && !is_skipped(group) && !is_skipped(member)
+    });
+    let existing = target.column("SELECT rolname FROM pg_roles").await?;
     for [group, member, _] in present.iter().filter(|row| !wanted.contains(row)) {
         if own.contains(group) || own.contains(member) {
             let sql = format!("REVOKE {} FROM {}", identifier(group), identifier(member));
-            try_to(import, target, &format!("revoke {group} from {member}"), &sql).await?;
+            run(target, format!("revoke {group} from {member}"), &sql).await?;
         }
     }
     for [group, member, options] in wanted.iter().filter(|row| !present.contains(row)) {
         if own.contains(group) || own.contains(member) {
             let sql =
                 format!("GRANT {} TO {} WITH {options}", identifier(group), identifier(member));
-            try_to(import, target, &format!("grant {group} to {member}"), &sql).await?;
+            match run(target, format!("grant {group} to {member}"), &sql).await {
+                // Quorate lacks some of PostgreSQL's predefined groups.
+                Err(error) if !existing.contains(group) => {
+                    return Err(error.in_step(&format!("ROLE {group}")));
+                }
+                granted => granted?,
+            }
         }
     }
     Ok(())
 }
 
-/// Only warns of a refusal, since Quorate lacks some of PostgreSQL's groups and settings.
-async fn try_to(import: &Import<'_>, target: &mut Session, task: &str, sql: &str) -> Result<()> {
-    match target.query(sql).await {
-        Err(error) if !error.is_passing() => {
-            import.report(format_args!("Warning: cannot {task}: {error}"));
-            Ok(())
-        }
-        result => result.map(drop),
-    }
+async fn run(target: &mut Session, task: String, sql: &str) -> Result<()> {
+    target.query(sql).await.map(drop).map_err(|error| error.during(task))
 }

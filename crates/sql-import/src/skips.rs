@@ -7,6 +7,13 @@ use crate::quote::{list, literal};
 use crate::table::LABEL;
 use crate::{Import, ImportError, Result, dump};
 
+/// Something that the import can only leave out.
+pub(crate) struct Omission {
+    /// Its name for `--skip`.
+    pub(crate) label: String,
+    pub(crate) reason: &'static str,
+}
+
 /// The labels of the skipped objects. `--skip` names the first, and their parts are added later.
 pub(crate) struct Skips(RefCell<BTreeSet<String>>);
 
@@ -20,6 +27,24 @@ impl Skips {
         let (labels, label) = (self.0.borrow(), dump::as_label(label));
         labels.contains(&label)
             || label.strip_prefix("COMMENT ").is_some_and(|object| labels.contains(object))
+    }
+
+    /// Fails with this problem, unless the user has named all omissions.
+    pub(crate) fn require(
+        &self,
+        omissions: impl IntoIterator<Item = Omission>,
+        problem: &str,
+    ) -> Result<()> {
+        let open = omissions.into_iter().filter(|omission| !self.has(&omission.label));
+        let lines = String::from_iter(
+            open.map(|Omission { label, reason }| format!("\n  {label}: {reason}")),
+        );
+        if lines.is_empty() {
+            return Ok(());
+        }
+        Err(ImportError::Refused(format!(
+            "{problem}{lines}\nTo accept that, add --skip with each name, as in --skip 'KIND name'"
+        )))
     }
 
     pub(crate) fn extend(&self, labels: impl IntoIterator<Item = String>) {

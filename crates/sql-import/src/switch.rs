@@ -63,6 +63,7 @@ impl Work<'_> {
     pub(crate) async fn compare_for_switch(&mut self, has_run: Duration) -> Result<()> {
         fence::check_rights(&mut self.source).await?;
         let tables = self.tables().await?;
+        self.check_omissions(&tables).await?;
         let age = has_run + Duration::from_secs(self.import.options.reuse_comparison.into());
         let mut equal = rewrites::compared_within(&mut self.target, age).await?;
         for suspect in self.suspects(&tables).await? {
@@ -70,6 +71,17 @@ impl Work<'_> {
         }
         let chosen = tables.iter().filter(|table| !equal.contains(&table.oid));
         self.compare(&tables, chosen.cloned().collect()).await
+    }
+
+    /// Spares the user a comparison before a refusal. The switch checks again.
+    async fn check_omissions(&mut self, tables: &[Table]) -> Result<()> {
+        let Self { import, source, target, .. } = self;
+        import.skips.extend(state::skipped(target).await?);
+        roles::check_passwords(import, source, target).await?;
+        if import.options.way_back {
+            way_back::members(import, source, target, tables).await?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn switch(
@@ -82,6 +94,7 @@ impl Work<'_> {
         let (import, tables) = (self.import, self.tables().await?);
         let copied_roles = roles::describe(import, &mut self.source).await?;
         roles::copy(import, &mut self.source, &mut self.target).await?;
+        roles::check_passwords(import, &mut self.source, &mut self.target).await?;
         let (follower, mut sequences) = (&mut self.follower(&tables).await?, Sequences::default());
         self.drain(follower).await?;
         self.copy_the_rest(follower, &tables, &mut sequences).await?;
@@ -101,6 +114,7 @@ impl Work<'_> {
             self.copy_the_rest(follower, &tables, &mut sequences).await?;
             if roles::describe(import, &mut self.source).await? != copied_roles {
                 roles::copy(import, &mut self.source, &mut self.target).await?;
+                roles::check_passwords(import, &mut self.source, &mut self.target).await?;
             }
             way_back::create_slot(import, &mut self.target).await?;
             self.open_copy(follower).await?;

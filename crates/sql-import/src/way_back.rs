@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::quote::{list, literal};
+use crate::settings::names_as_literals;
 use crate::side::Session;
+use crate::skips::Omission;
 use crate::table::{self, LABEL, NOT_OF_EXTENSION, Table, Tracking, USER_SCHEMA};
 use crate::{Import, ImportError, Result, compare};
 
@@ -16,6 +18,27 @@ const SLOT: &str =
 const FORCED_POLICIES: &str = "SELECT oid::regclass FROM pg_class \
     WHERE relrowsecurity AND relforcerowsecurity AND relkind = 'r' \
       AND current_setting('server_version_num')::int >= 160000 ORDER BY 1";
+
+/// The routines that a subscription can call, and that look up names when they run. A subscription
+/// has an empty search path. A trial would find only those that fail for today's rows. Each comes
+/// with one of the checks, indexes, generated columns or partition keys that need it.
+const ROUTINES_WITHOUT_PATH: &str = "WITH RECURSIVE uses (caller, class, id) AS ( \
+      SELECT pg_describe_object(classid, objid, objsubid), refclassid, refobjid FROM pg_depend \
+      WHERE refclassid IN ('pg_proc'::regclass, 'pg_operator'::regclass) \
+        AND (classid = 'pg_constraint'::regclass \
+          OR classid = 'pg_class'::regclass \
+            AND objid IN (SELECT oid FROM pg_class WHERE relkind IN ('r', 'p', 'i')) \
+          OR classid = 'pg_attrdef'::regclass AND objid IN (SELECT d.oid FROM pg_attrdef d \
+            JOIN pg_attribute ON attrelid = adrelid AND attnum = adnum WHERE attgenerated <> '')) \
+      UNION SELECT caller, refclassid, refobjid FROM uses \
+        JOIN pg_depend ON classid = class AND objid = id \
+      WHERE refclassid IN ('pg_proc'::regclass, 'pg_operator'::regclass)) \
+    SELECT p.oid::regprocedure, min(caller) FROM uses \
+      JOIN pg_proc p ON class = 'pg_proc'::regclass AND p.oid = id \
+      JOIN pg_language l ON l.oid = prolang \
+    WHERE lanname NOT IN ('c', 'internal') AND prosqlbody IS NULL AND p.oid >= 16384 \
+      AND NOT EXISTS (SELECT FROM unnest(proconfig) item WHERE item ^@ 'search_path=') \
+    GROUP BY p.oid ORDER BY p.oid";
 
 /// Why PostgreSQL could not apply a table's changes. One such change would stop those of all tables.
 pub(crate) async fn obstacle(source: &mut Session, table: &Table) -> Result<Option<&'static str>> {
@@ -48,7 +71,50 @@ pub(crate) async fn cautions(source: &mut Session) -> Result<Vec<String>> {
     });
     let triggers = "SELECT format('%s has the trigger %I, which would fire again: disable it in \
         PostgreSQL', tgrelid::regclass, tgname) FROM pg_trigger WHERE tgenabled IN ('A', 'R')";
-    Ok(forced.chain(source.column(triggers).await?).collect())
+    let routines =
+        source.rows(ROUTINES_WITHOUT_PATH).await?.into_iter().map(|[routine, caller]| {
+            format!("{caller} calls {routine}, which needs its own search path in a subscription")
+        });
+    Ok(forced.chain(source.column(triggers).await?).chain(routines).collect())
+}
+
+/// A table that takes part.
+pub(crate) struct Member<'a> {
+    table: &'a Table,
+    needs_whole_row: bool,
+}
+
+/// Fails if the way back would leave something out that the user has not named.
+pub(crate) async fn members<'a>(
+    import: &Import<'_>,
+    source: &mut Session,
+    target: &mut Session,
+    tables: &'a [Table],
+) -> Result<Vec<Member<'a>>> {
+    let (mut members, mut omissions) = (Vec::new(), Vec::new());
+    for table in tables {
+        let has_identity = format!(
+            "relreplident IN ('d', 'i') FROM pg_class WHERE oid = {}::regclass",
+            literal(&table.name)
+        );
+        let mut obstacle = obstacle(source, table).await?;
+        let needs_whole_row = table.key.is_empty() || !target.holds(&has_identity).await?;
+        if needs_whole_row && !table.generated.is_empty() {
+            obstacle.get_or_insert("it has generated columns, and its identity is the whole row");
+        }
+        let label = format!("WAY BACK {}", table.label);
+        match obstacle {
+            Some(reason) => omissions.push(Omission { label, reason }),
+            None if import.skips.has(&label) => {}
+            None => members.push(Member { table, needs_whole_row }),
+        }
+    }
+    if target.holds("EXISTS (SELECT FROM pg_largeobject_metadata)").await? {
+        let label = "WAY BACK LARGE OBJECTS".into();
+        omissions.push(Omission { label, reason: "a slot does not send them" });
+    }
+    import.skips.require(omissions, "not switched: PostgreSQL could not follow these changes")?;
+    Ok(members)
 }
 
 /// Runs before the pause. It first removes what an interrupted switch has left.
@@ -63,33 +129,20 @@ pub(crate) async fn publish(
     if !import.options.way_back {
         return Ok(());
     }
-    let mut members = Vec::new();
-    for table in tables {
-        let name = &table.name;
-        let has_identity = format!(
-            "relreplident IN ('d', 'i') FROM pg_class WHERE oid = {}::regclass",
-            literal(name)
-        );
-        let mut obstacle = obstacle(source, table).await?;
-        let needs_whole_row = table.key.is_empty() || !target.holds(&has_identity).await?;
-        if needs_whole_row && !table.generated.is_empty() {
-            obstacle.get_or_insert("it has generated columns, and its identity is the whole row");
-        }
-        if let Some(obstacle) = obstacle {
-            import.report(format_args!("Warning: the way back leaves out {name}: {obstacle}."));
-            continue;
-        }
+    let mut names = Vec::new();
+    for Member { table, needs_whole_row } in members(import, source, target, tables).await? {
+        let name = format!("ONLY {}", table.name);
         if needs_whole_row {
-            target.query(&format!("ALTER TABLE ONLY {name} REPLICA IDENTITY FULL")).await?;
+            target.query(&format!("ALTER TABLE {name} REPLICA IDENTITY FULL")).await?;
         }
-        members.push(format!("ONLY {name}"));
+        names.push(name);
     }
     for caution in cautions(source).await? {
         import.report(format_args!("Warning: for the way back, {caution}."));
     }
-    let clause = if members.is_empty() { "" } else { "FOR TABLE" };
+    let clause = if names.is_empty() { "" } else { "FOR TABLE" };
     target
-        .query(&format!("CREATE PUBLICATION {PUBLICATION} {clause} {}", list(members)))
+        .query(&format!("CREATE PUBLICATION {PUBLICATION} {clause} {}", list(names)))
         .await
         .map(drop)
 }
@@ -124,6 +177,11 @@ pub(crate) async fn report(
         if source.column(FORCED_POLICIES).await?.is_empty() { "" } else { ", run_as_owner = true" };
     import.report("For the way back, run this in PostgreSQL now, with the URL of the copy:");
     import.report("  SET default_transaction_read_only = off;");
+    let path = "SELECT reset_val FROM pg_settings WHERE name = 'search_path'";
+    let path = names_as_literals(&source.value::<String>(path).await?);
+    for [routine, _] in source.rows(ROUTINES_WITHOUT_PATH).await? {
+        import.report(format_args!("  ALTER FUNCTION {routine} SET search_path = {path};"));
+    }
     import.report(format_args!(
         "  CREATE SUBSCRIPTION {PUBLICATION} CONNECTION 'URL' PUBLICATION {PUBLICATION} \
          WITH (slot_name = {slot}, create_slot = false, copy_data = false{option});"

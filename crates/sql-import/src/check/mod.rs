@@ -96,7 +96,6 @@ async fn rehearse(
     rehearsal.try_roles().await?;
     let created = rehearsal.try_schema(entries).await?;
     rehearsal.try_settings().await?;
-    rehearsal.compare_defaults().await?;
     rehearsal.use_search_path().await?;
     rehearsal.try_bodies(&created).await?;
     for measured in tables {
@@ -110,7 +109,7 @@ async fn rehearse(
 async fn read_schema(import: &Import<'_>, findings: &mut Findings) -> Result<Vec<Entry>> {
     match dump::read(import).await {
         Err(ImportError::Dump(reason) | ImportError::Refused(reason)) => {
-            let advice = "Give --pg-dump a pg_dump that is at least as new as the source, and use \
+            let advice = "Give --pg-dump the pg_dump of PostgreSQL 18 or later, and use \
                 a role that can read all tables. Then check again: the schema was not tried.";
             findings.add(Verdict::Fails, "pg_dump cannot read the schema.", advice, reason);
             Ok(Vec::new())

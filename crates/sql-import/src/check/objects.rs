@@ -43,10 +43,13 @@ impl Rehearsal<'_> {
             JOIN pg_roles g ON g.oid = roleid JOIN pg_roles u ON u.oid = member \
             WHERE g.rolname ~ '^pg_' AND u.rolname !~ '^pg_' ORDER BY 1, 2";
         for [group, member] in self.source.rows(memberships).await? {
-            if !existing.contains(&group) {
+            let (label, member) = (format!("ROLE {group}"), self.import.role_map.name(&member));
+            let is_copied =
+                !existing.contains(&member) && !self.import.skips.has(&format!("ROLE {member}"));
+            if is_copied && !existing.contains(&group) && !self.import.skips.has(&label) {
                 let problem = "Quorate lacks these predefined groups.";
-                let advice = "Make sure that their members can do without them.";
-                self.findings.add(Verdict::Differs, problem, advice, format!("{group}: {member}"));
+                let advice = "If their members can do without them, add --skip 'ROLE name'.";
+                self.findings.add(Verdict::Fails, problem, advice, format!("{label}: {member}"));
             }
         }
         Ok(())

@@ -84,6 +84,21 @@ const REQUIREMENTS: &[Rule] = &[
         problem: "The database has large objects, and the user cannot read pg_largeobject.",
         advice: "Grant it pg_read_all_data. To leave them behind, add --skip 'LARGE OBJECTS'.",
     },
+    Rule {
+        verdict: Verdict::Fails,
+        subjects: "SELECT 'SUBSCRIPTION ' || subname FROM pg_subscription \
+            JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database()",
+        problem: "Quorate cannot subscribe.",
+        advice: "Add --skip 'SUBSCRIPTION name'. Disable each before the switch, and deliver its \
+            rows in another way.",
+    },
+    Rule {
+        verdict: Verdict::Fails,
+        subjects: "SELECT label FROM relations r JOIN pg_index ON indexrelid = r.oid \
+            WHERE relkind = 'i' AND NOT indisvalid",
+        problem: "Invalid indexes are not copied.",
+        advice: "Run REINDEX first, drop them, or add --skip 'INDEX name'.",
+    },
     // A value of money counts the smallest units of the reader's locale. This query tries that locale
     // on a literal, in a setting that lasts only as long as its transaction.
     Rule {
@@ -110,8 +125,8 @@ const DIFFERENCES: &[Rule] = &[
         verdict: Verdict::Differs,
         subjects: "SELECT name FROM getdatabaseencoding() name WHERE name <> 'UTF8'",
         problem: "The encoding becomes UTF8.",
-        advice: "Clients that expect the old one must set client_encoding. Lengths in bytes and \
-            hashes of text change, also in generated columns.",
+        advice: "Clients still get the old one by default. Lengths in bytes and hashes of text \
+            change, also in generated columns.",
     },
     Rule {
         verdict: Verdict::Differs,
@@ -140,24 +155,10 @@ const DIFFERENCES: &[Rule] = &[
     },
     Rule {
         verdict: Verdict::Differs,
-        subjects: "SELECT 'SUBSCRIPTION ' || subname FROM pg_subscription \
-            JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database()",
-        problem: "Quorate cannot subscribe.",
-        advice: "Disable the subscriptions before the switch, and deliver their rows in another way.",
-    },
-    Rule {
-        verdict: Verdict::Differs,
         subjects: "SELECT slot_name FROM pg_replication_slots \
             WHERE database = current_database() AND slot_name !~ '^quorate_import_'",
         problem: "Replication slots are not copied.",
         advice: "Create them in Quorate after the switch, before the application writes there.",
-    },
-    Rule {
-        verdict: Verdict::Differs,
-        subjects: "SELECT label FROM relations r JOIN pg_index ON indexrelid = r.oid \
-            WHERE relkind = 'i' AND NOT indisvalid",
-        problem: "Invalid indexes are not copied.",
-        advice: "Run REINDEX first, or drop them.",
     },
     Rule {
         verdict: Verdict::Differs,
@@ -273,8 +274,8 @@ pub(super) async fn check_way_back(
         subjects.extend(obstacle.map(|obstacle| format!("{} is left out: {obstacle}", table.name)));
     }
     for subject in subjects {
-        let advice =
-            "A primary key lets a logged table take part. Copy the others before you return.";
+        let advice = "A primary key lets a logged table take part. The switch asks for --skip for \
+            the others. Copy them before you return.";
         findings.add(Verdict::Note, "These tables limit --way-back.", advice, subject);
     }
     Ok(())

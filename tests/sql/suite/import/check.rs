@@ -27,7 +27,7 @@ async fn one_run_lists_all_obstacles_and_leaves_nothing() {
     let before = rows(cluster, names).await;
     let findings = [
         "ROLE reports: its hash is MD5",
-        "transform_null_equals of reports",
+        "SETTING transform_null_equals OF reports",
         "EXTENSION cube: ",
         "has large objects",
         "column area: circle",
@@ -64,7 +64,7 @@ async fn skipped_obstacles_do_not_count() {
 async fn missing_rights_and_settings_are_listed_together() {
     let guest = "CREATE USER guest; ALTER TABLE t ENABLE ROW LEVEL SECURITY";
     let mut shop = Move::prepare(&format!("{SMALL}; {guest}")).await;
-    shop.postgres.crash("--fsync=off --max-replication-slots=1 --timezone=Asia/Tokyo").await;
+    shop.postgres.crash("--fsync=off --max-replication-slots=1 --array-nulls=off").await;
     shop.import_as("guest");
     let requirements = [
         "wal_level = replica",
@@ -75,7 +75,8 @@ async fn missing_rights_and_settings_are_listed_together() {
         "cannot read a slot",
     ];
     shop.fails_with(&["--follow"], &requirements).await;
-    rows(&mut connect(shop.cluster.nodes[0].port).await, "CREATE DATABASE shop").await;
-    let others = ["pg_dump cannot read", "TimeZone = 'Asia/Tokyo'", "has another locale"];
+    let create = "CREATE DATABASE shop TEMPLATE template0 LOCALE 'C'";
+    rows(&mut connect(shop.cluster.nodes[0].port).await, create).await;
+    let others = ["pg_dump cannot read", "SETTING array_nulls", "has another locale"];
     shop.fails_with(&["--check"], &[&requirements[..], &others].concat()).await;
 }

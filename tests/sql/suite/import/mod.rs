@@ -8,9 +8,11 @@ mod endings;
 mod harm;
 mod interruptions;
 mod large_objects;
+mod libpq;
 mod migrations;
 mod refusals;
 mod rights;
+mod settings;
 mod way_back;
 
 use std::process::{Command, Stdio};
@@ -128,7 +130,11 @@ impl Move {
     }
 
     async fn switch(&self) {
-        self.expect(&["--switch", "--watch=0"], 0, "Switched").await;
+        self.switch_with(&[]).await;
+    }
+
+    async fn switch_with(&self, flags: &[&str]) {
+        self.expect(&[&["--switch", "--watch=0"], flags].concat(), 0, "Switched").await;
         self.assert_equal().await;
         self.assert_clean().await;
     }
@@ -244,5 +250,8 @@ async fn an_owner_with_an_md5_password_needs_no_superuser() {
     shop.import_as("boss:p%20w");
     shop.spawn(&["--follow"]).until("boss needs a new password").await.until("Following").await;
     rows(&mut shop.source().await, "INSERT INTO log VALUES (1); UPDATE log SET n = 2").await;
-    shop.switch().await;
+    shop.fails_with(&["--switch"], &["PASSWORD boss", "PASSWORD clerk", "PASSWORD mover"]).await;
+    let passwords = "ALTER USER boss PASSWORD 'new'; ALTER USER clerk PASSWORD 'new'";
+    rows(&mut shop.cluster.connect(0).await, passwords).await;
+    shop.switch_with(&["--skip=PASSWORD mover"]).await;
 }

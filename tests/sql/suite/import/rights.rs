@@ -1,6 +1,8 @@
 //! No user gets more in the copy than in the source.
 
 use std::collections::BTreeSet;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 
 use sql_tests::cluster::rows;
 
@@ -39,7 +41,8 @@ async fn old_passwords_and_skipped_roles_stay_behind() {
         SET password_encryption = md5; ALTER USER u_md5 PASSWORD 'b'";
     rows(&mut shop.source().await, changes).await;
     rows(&mut shop.cluster.connect(0).await, "ALTER USER u_set PASSWORD 'b'").await;
-    shop.switch().await;
+    shop.fails_with(&["--switch"], &["PASSWORD u_md5"]).await;
+    shop.switch_with(&["--skip=PASSWORD u_md5"]).await;
     let sql =
         "SELECT rolname FROM pg_authid WHERE rolname ~ '^u_' AND rolpassword <> '' ORDER BY 1";
     assert_eq!(rows(&mut shop.target().await, sql).await, ["u_kept", "u_set"]);
@@ -204,4 +207,34 @@ async fn a_routine_stays_closed_while_the_first_copy_postpones_its_rights() {
     drop(follower.until("need newer changes").await);
     let sql = "SELECT has_function_privilege('clerk', 'all_codes()', 'EXECUTE')";
     assert_eq!(rows(&mut shop.target().await, sql).await, ["f"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn an_old_pg_dump_is_refused() {
+    let (shop, directory) = (Move::prepare(SMALL).await, tempfile::tempdir().unwrap());
+    let path = directory.path().join("pg_dump");
+    let script =
+        "#!/bin/sh\npg_dump \"$@\" | sed 's/by pg_dump version .*/by pg_dump version 14.9/'";
+    std::fs::write(&path, script).unwrap();
+    std::fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
+    for action in ["--check", "--follow"] {
+        shop.fails_with(&[action, &format!("--pg-dump={}", path.display())], &["is too old"]).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_group_or_an_index_stays_behind_only_if_it_is_named() {
+    let schema = "GRANT pg_read_server_files TO clerk; CREATE UNIQUE INDEX half ON log (n); \
+        UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'half'::regclass";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    shop.fails_with(&["--check"], &["ROLE pg_read_server_files: clerk", "stop the import: 2"])
+        .await;
+    shop.fails_with(&["--follow"], &["INDEX public.half"]).await;
+    let mut flags = vec!["--follow", "--skip=INDEX public.half"];
+    shop.fails_with(&flags, &["--skip 'ROLE pg_read_server_files'"]).await;
+    flags.push("--skip=ROLE pg_read_server_files");
+    shop.spawn(&flags).until("Following").await;
+    shop.expect(&["--switch", "--watch=0"], 0, "Switched").await;
 }

@@ -55,8 +55,10 @@ async fn no_table_stops_the_way_back_and_the_comparison_names_what_it_has_missed
     let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
     shop.expect(&["--check"], 0, "public.events is left out: it has no key").await;
     drop(shop.following().await);
-    let printed = output(shop.command(&["--switch", "--way-back", "--watch=0"])).await;
-    assert!(printed.contains("leaves out public.events"), "{printed}");
+    shop.fails_with(&["--switch", "--way-back"], &["WAY BACK TABLE public.events: it has no key"])
+        .await;
+    let flags = ["--switch", "--way-back", "--watch=0", "--skip=WAY BACK TABLE public.events"];
+    let printed = output(shop.command(&flags)).await;
     let subscribe = printed.lines().find(|line| line.contains("CREATE SUBSCRIPTION")).unwrap();
     let source = &mut shop.source().await;
     rows(source, "SET default_transaction_read_only = off").await;
@@ -68,4 +70,32 @@ async fn no_table_stops_the_way_back_and_the_comparison_names_what_it_has_missed
     eventually("the way back", async || rows(source, "SELECT sum(n) FROM t").await == ["2"]).await;
     let missed = ["public.events differs", "TABLE public.later is missing"];
     assert!(!shop.fails_with(&["--compare-back"], &missed).await.contains("public.t "));
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn the_printed_statements_give_routines_their_search_path() {
+    let schema = "CREATE FUNCTION tidy(t text) RETURNS text IMMUTABLE RETURN lower(t); \
+        CREATE FUNCTION is_tidy(t text) RETURNS bool IMMUTABLE LANGUAGE plpgsql \
+          AS 'BEGIN RETURN t = tidy(t); END'; \
+        CREATE FUNCTION is_short(t text) RETURNS bool IMMUTABLE LANGUAGE plpgsql \
+          AS 'BEGIN RETURN length(tidy(t)) < 9; END'; \
+        CREATE FUNCTION is_word(t text) RETURNS bool IMMUTABLE RETURN is_short(t); \
+        CREATE FUNCTION twice(t text) RETURNS text IMMUTABLE LANGUAGE plpgsql \
+          AS 'BEGIN RETURN t || tidy(t); END'; \
+        CREATE DOMAIN word AS text CHECK (is_word(VALUE)); \
+        CREATE TABLE notes (a word PRIMARY KEY CHECK (is_tidy(a)), \
+          b text GENERATED ALWAYS AS (twice(a)) STORED)";
+    let shop = Move::prepare(schema).await;
+    shop.expect(&["--check"], 0, "on table public.notes calls public.is_tidy(text)").await;
+    drop(shop.following().await);
+    let printed = output(shop.command(&["--switch", "--way-back", "--watch=0"])).await;
+    let (_, statements) = printed.split_once("with the URL of the copy:\n").unwrap();
+    assert_eq!(statements.matches("ALTER FUNCTION").count(), 3, "{statements}");
+    let source = &mut shop.source().await;
+    for statement in statements.lines() {
+        rows(source, &statement.replace("URL", &shop_url(shop.cluster.nodes[0].port))).await;
+    }
+    rows(&mut shop.target().await, "INSERT INTO notes VALUES ('a')").await;
+    eventually("the way back", async || rows(source, "TABLE notes").await == ["a|aa"]).await;
 }

@@ -1,0 +1,76 @@
+//! The copy's sessions begin with the defaults that they had in the source.
+
+use sql_tests::cluster::{connect, rows};
+use sql_tests::programs::output;
+
+use super::{Move, SETTINGS, SMALL, log_in};
+
+const ANSWERS: &str = "SELECT '2030-01-01 23:30+00'::timestamptz::date, '01/02/2030'::date, \
+    interval '1 day', current_setting('transaction_isolation'), current_setting('lock_timeout'), \
+    current_setting('app.region'), current_setting('plpgsql.variable_conflict')";
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn the_servers_defaults_move_into_the_copy() {
+    let schema = "ALTER ROLE clerk SET DateStyle = SQL; \
+        CREATE MATERIALIZED VIEW days AS SELECT '2030-01-01 23:30+00'::timestamptz::date";
+    let mut shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    let admin = &mut shop.source().await;
+    rows(admin, "SET app.region = ''").await;
+    rows(admin, "ALTER SYSTEM SET app.region = north").await;
+    let defaults = "--timezone=Europe/Berlin --datestyle=ISO,DMY --lock-timeout=2min \
+        --default-transaction-isolation=serializable --plpgsql.variable-conflict=use_column \
+        --lc-time=C.UTF-8";
+    shop.postgres.crash(&format!("{SETTINGS} {defaults}")).await;
+    shop.import_as("postgres");
+    rows(&mut shop.source().await, "REFRESH MATERIALIZED VIEW days").await;
+    rows(&mut shop.cluster.connect(0).await, "ALTER ROLE ALL SET IntervalStyle = iso_8601").await;
+    shop.expect(&["--check"], 0, "The import can start").await;
+    drop(shop.following().await);
+
+    let [source, target] = [shop.postgres.port, shop.cluster.nodes[0].port];
+    rows(&mut shop.cluster.connect(0).await, "ALTER USER clerk PASSWORD 'p'").await;
+    let mut before = Vec::new();
+    for user in ["postgres", "clerk:p"] {
+        before.push((user, rows(&mut log_in(user, source).await.unwrap(), ANSWERS).await));
+    }
+    let mut switch = shop.command(&["--switch", "--watch=0"]);
+    switch.env("PGTZ", "America/Lima");
+    output(switch).await;
+    shop.assert_equal().await;
+    for (user, answers) in before {
+        assert_eq!(rows(&mut log_in(user, target).await.unwrap(), ANSWERS).await, answers);
+    }
+    assert_eq!(rows(&mut shop.cluster.connect(0).await, "SHOW TimeZone").await, ["UTC"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_setting_stays_behind_only_if_it_is_named() {
+    let schema =
+        "ALTER ROLE mover SET TimeZone = 'Asia/Tokyo'; ALTER ROLE clerk SET array_nulls = off";
+    let mut shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    let labels = ["SETTING timezone", "SETTING array_nulls OF clerk"];
+    shop.fails_with(&["--check"], &labels).await;
+    shop.fails_with(&["--follow"], &["hides the server's default", labels[0]]).await;
+    rows(&mut shop.source().await, "ALTER DATABASE shop SET TimeZone = 'Europe/Paris'").await;
+    shop.fails_with(&["--follow"], &[&format!("--skip '{}'", labels[1])]).await;
+    shop.spawn(&["--follow", "--skip", labels[1]]).until("Following").await;
+
+    shop.postgres.crash(&format!("{SETTINGS} --transform-null-equals=on")).await;
+    shop.fails_with(&["--switch"], &["--skip 'SETTING transform_null_equals'"]).await;
+    shop.switch_with(&["--skip=SETTING transform_null_equals"]).await;
+    assert_eq!(rows(&mut shop.target().await, "SHOW TimeZone").await, ["Europe/Paris"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn clients_keep_the_old_encoding() {
+    let mut shop = Move::prepare(SMALL).await;
+    let create = "CREATE DATABASE old TEMPLATE template0 ENCODING LATIN1";
+    rows(&mut connect(shop.postgres.port).await, create).await;
+    shop.source_url = shop.source_url.replace("/shop", "/old");
+    drop(shop.following().await);
+    let stored = "SELECT setconfig @> '{client_encoding=LATIN1}' FROM pg_db_role_setting";
+    assert_eq!(rows(&mut shop.target().await, stored).await, ["t"]);
+}
