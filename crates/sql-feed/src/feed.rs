@@ -304,12 +304,12 @@ async fn maybe_rewritten(
     after: &Schema,
     commit: Timestamp,
 ) -> Result<Vec<Oid>> {
-    let mut tables = Vec::new();
-    for old in after.replaced_since(before) {
-        if before.catalog.partial_publication(&old).is_some() {
+    let (mut tables, replaced) = (Vec::new(), after.replaced_since(before));
+    for old in &replaced {
+        if before.catalog.partial_publication(old).is_some() {
             continue;
         }
-        if !before.catalog.identifies_published_rows(&old) {
+        if !before.catalog.identifies_published_rows(old) {
             let own = before.shown_as(old.oid);
             if !own.tables.is_empty() {
                 let mut rows = TableRows::before(shared, own, commit, Direction::Delete).await?;
@@ -319,6 +319,16 @@ async fn maybe_rewritten(
             }
         }
         tables.push(old.oid);
+    }
+    // A table that references a truncated one was truncated with it.
+    let is_truncated = |oid, tables: &[Oid]| {
+        !tables.contains(&oid) && replaced.iter().any(|table| table.oid == oid)
+    };
+    while let Some(place) = tables.iter().position(|oid| {
+        let mut keys = before.catalog.table(*oid).into_iter().flat_map(|own| &own.foreign_keys);
+        keys.any(|key| is_truncated(key.parent, &tables))
+    }) {
+        tables.remove(place);
     }
     Ok(tables)
 }

@@ -214,13 +214,13 @@ impl Catalog {
     }
 
     /// A publication whose subscribers could not follow a rewrite of this table. A slot sends that as
-    /// deletes and inserts, and cannot always tell it from a truncation. So inserts or deletes need all three.
+    /// deletes and inserts, and cannot always tell it from a truncation. So each needs the other two.
     pub fn partial_publication(&self, table: &Table) -> Option<&Arc<Publication>> {
         self.all_publications().find(|publication| {
             let needed = [Operation::Insert, Operation::Delete, Operation::Truncate];
             let [inserts, deletes, truncations] =
                 needed.map(|operation| publication.operations.contains(&operation));
-            (inserts || deletes)
+            (inserts || deletes || truncations)
                 && !(inserts && deletes && truncations)
                 && publication.has_table(self, table)
         })
@@ -258,7 +258,7 @@ impl Catalog {
                     operation.name()
                 );
                 return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                    .with_hint("Add a primary key, or choose a REPLICA IDENTITY for the table."));
+                    .with_hint("Choose a REPLICA IDENTITY, such as FULL. After its commit, you can add a primary key."));
             }
             if let Some(missing) = identity.find(|it| sent.binary_search(it).is_err()) {
                 let detail = format!(

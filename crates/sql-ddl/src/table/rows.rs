@@ -131,7 +131,7 @@ impl Editor<'_, '_> {
              truncations",
             self.table.name, publication.name
         );
-        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        Err(SqlError::missing_feature(message)
             .with_detail("Its subscribers would lose every row, or receive it a second time.")
             .with_hint(
                 "Publish all three in an earlier transaction. Or stop the table's writers, and \

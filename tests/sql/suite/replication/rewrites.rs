@@ -38,6 +38,9 @@ const STEPS: &[(&str, Result<&str, &str>)] = &[
          ALTER TABLE bare ALTER a TYPE text",
         Err("0A000"),
     ),
+    // A truncation beside the rewrite would be lost.
+    ("ALTER PUBLICATION p SET (publish = 'truncate')", Ok("")),
+    ("ALTER TABLE bare ALTER a TYPE text", Err("0A000")),
 ];
 
 #[tokio::test]
