@@ -262,13 +262,17 @@ async fn publish(
     plan.removed.into_iter().for_each(|oid| transaction.remove(oid));
     let originals = Originals { objects: &contents.objects, catalog: &contents.source };
     let new_oid = |old| plan.namesakes.new_oid(old, numbering);
-    if let Some(loss) = transaction.put_copies(plan.objects, originals, &new_oid).await? {
-        return Err(refusal(
-            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            format!("cannot restore {}: {}", contents.subject, loss.report.message),
-            "Create or restore what is missing. A whole database brings its objects along, and a \
-             restore into a new cluster keeps all OIDs.",
-        ));
+    match transaction.put_copies(plan.objects, originals, &new_oid).await? {
+        // This restore is the last resort, so a refusal would lose everything.
+        Some(loss) if contents.is_cluster => warnings.push(loss),
+        Some(loss) => {
+            return Err(refusal(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                format!("cannot restore {}: {}", contents.subject, loss.report.message),
+                "Create or restore what is missing, or restore the whole backup into a new cluster.",
+            ));
+        }
+        None => {}
     }
     if let Some(graft) = &contents.graft {
         graft.name_derived_keys(&mut transaction, numbering).await?;

@@ -186,7 +186,7 @@ impl Plan {
         }
         let locale = settings.0.get(Locale::SETTING).cloned();
         settings.0.extend(catalog.settings().0.clone());
-        // The founding stores this value even if nobody has chosen it.
+        // The founding stores this value even if the operator has not chosen it.
         if let (Some(own), Some(locale)) = (settings.0.get_mut(Locale::SETTING), locale)
             && own == Locale::FOUNDING
         {
