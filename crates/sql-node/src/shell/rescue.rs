@@ -19,6 +19,7 @@ use super::{Result, ShellError, converse};
 use crate::cluster::variable;
 use crate::exit::finish;
 
+const SESSION_VARIABLES: [&str; 4] = ["PGDATABASE", "PGDATESTYLE", "PGOPTIONS", "PGTZ"];
 const ADDRESS_FILE: &str = "sql-address";
 
 /// The flags of `quorate sql rescue`.
@@ -47,7 +48,9 @@ pub(crate) fn publish_address(directory: &Path, address: &Address) {
 pub(crate) fn run(RescueFlags { data_dir, script }: &RescueFlags) -> ExitCode {
     finish("rescue", async {
         let url = format!("postgres://postgres@{}", published_address(data_dir)?);
-        let mut target = Target::parse(&url, variable).map_err(ClientError::from)?;
+        // The other variables say how to reach a remote cluster, and must not block this login.
+        let of_session = |name: &str| SESSION_VARIABLES.contains(&name).then(|| variable(name))?;
+        let mut target = Target::parse(&url, of_session).map_err(ClientError::from)?;
         let key = RescueKey::create(data_dir).map_err(ShellError::of_file(data_dir))?;
         target.password = Some(key.secret.clone());
         target.parameters.insert(RescueKey::PARAMETER.into(), "on".into());
