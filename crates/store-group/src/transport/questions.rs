@@ -16,8 +16,8 @@ use super::lease;
 /// The receiver of an answer fails if there will be none. It has no timeout; dropping it cancels the
 /// question.
 ///
-/// A queue holds up to `waiting_max` messages or questions. One that finds its queue full, or not yet
-/// open, is dropped. Each queue has one receiver, so a second call returns `None`.
+/// A queue holds up to `waiting_max` messages or questions. It drops what arrives while it is full, or not
+/// yet open. Each queue has one receiver, so a second call returns `None`.
 pub trait Questions {
     /// Sends a lease message to a peer. Returns whether there was a connection and room for it. It
     /// may still be lost.
