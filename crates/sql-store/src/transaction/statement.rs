@@ -60,7 +60,6 @@ impl SqlTransaction {
                 .iter()
                 .for_each(|used| self.draft.keep_partitions(&self.access.shared, used.oid));
             for used in relations {
-                self.check_seen_definition(used.oid)?;
                 let admitted = self
                     .access
                     .admit_snapshot(&mut self.draft, snapshot, used.oid, used.mode)
@@ -80,6 +79,10 @@ impl SqlTransaction {
         }
         if self.reads_history() {
             Box::pin(self.check_past_rights(relations)).await?;
+        }
+        // A retry would not help a user without the rights, so this follows their check.
+        if self.access.inner.isolation() != Isolation::ReadCommitted {
+            relations.iter().try_for_each(|used| self.check_seen_definition(used.oid))?;
         }
         if self.access.inner.should_flush() {
             Box::pin(self.access.inner.flush()).await.map_err(|error| self.explain(error))?;
