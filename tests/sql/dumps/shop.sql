@@ -141,7 +141,6 @@ CREATE TABLE outbox (id int NOT NULL UNIQUE, topic text, body jsonb);
 ALTER TABLE outbox REPLICA IDENTITY USING INDEX outbox_id_key;
 CREATE PUBLICATION mail FOR TABLE outbox (id, body) WHERE (topic = 'mail') WITH (publish = 'insert');
 CREATE PUBLICATION audit FOR TABLES IN SCHEMA "Audit Trail";
-CREATE PUBLICATION everything FOR ALL TABLES WITH (publish = 'truncate', publish_generated_columns = stored);
 COMMENT ON PUBLICATION mail IS 'For the mailer';
 
 CREATE DOMAIN percent AS numeric(4, 1) DEFAULT 0 CHECK (VALUE BETWEEN 0 AND 100);
@@ -283,3 +282,6 @@ COMMENT ON STATISTICS stock.flyer_codes IS 'For the archive';
 SELECT lo_from_bytea(900001, repeat('page', 1500)::bytea), lo_create(900002);
 COMMENT ON LARGE OBJECT 900001 IS 'a scan';
 GRANT SELECT ON LARGE OBJECT 900001 TO PUBLIC;
+
+-- It comes last, because Quorate refuses to rewrite a table whose publication has only truncations.
+CREATE PUBLICATION everything FOR ALL TABLES WITH (publish = 'truncate', publish_generated_columns = stored);
