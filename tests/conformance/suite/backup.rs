@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt as _;
 
 use testkit::cluster::Cluster;
 use testkit::origin::{restore, save};
-use testkit::process::{quorate, run, succeed};
+use testkit::process::{quorate, run, succeed, until};
 
 use crate::bad_input::QUICK;
 
@@ -28,10 +28,16 @@ async fn a_backup_becomes_a_new_cluster() {
 
     // A member that is added later gets the restored keys, too.
     let added = new.prepare_another();
-    let mut add = quorate();
-    add.args(["--endpoints", &new.client_address(0), "member", "add", "added"]);
-    add.args(["--peer-urls", &new.peer_url(added)]);
-    succeed(add).await;
+    until("m0 to be connected to both peers", async || {
+        let mut add = quorate();
+        add.args(["--endpoints", &new.client_address(0), "member", "add", "added"]);
+        add.args(["--peer-urls", &new.peer_url(added)]);
+        let ended = run(add).await;
+        let is_added = ended.status == Some(0);
+        assert!(is_added || ended.stderr.contains("unhealthy cluster"), "{}", ended.stderr);
+        is_added
+    })
+    .await;
     new.start_member(added);
     new.wait_until_caught_up(added).await;
     assert_eq!(new.everything(added, "key-").await.len(), 8);
