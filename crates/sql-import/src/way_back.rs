@@ -20,8 +20,8 @@ const FORCED_POLICIES: &str = "SELECT oid::regclass FROM pg_class \
       AND current_setting('server_version_num')::int >= 160000 ORDER BY 1";
 
 /// The routines that a subscription can call, and that look up names when they run. A subscription
-/// has an empty search path. A trial would find only those that fail for today's rows. Each comes
-/// with one of the checks, indexes, generated columns or partition keys that need it.
+/// has an empty search path. A trial would find only the routines that fail for today's rows.
+/// Each comes with one of the checks, indexes, generated columns or partition keys that need it.
 const ROUTINES_WITHOUT_PATH: &str = "WITH RECURSIVE uses (caller, class, id) AS ( \
       SELECT pg_describe_object(classid, objid, objsubid), refclassid, refobjid FROM pg_depend \
       WHERE refclassid IN ('pg_proc'::regclass, 'pg_operator'::regclass) \

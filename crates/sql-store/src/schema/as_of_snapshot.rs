@@ -7,7 +7,7 @@
 //!
 //! A transaction that has read these rows may build statements from them. So it gets 40001 if a name
 //! has since passed to another relation or column, or if a column's values now have other texts. So does
-//! one that imports a snapshot, as the workers of pg_dump do.
+//! a transaction that imports a snapshot, as the workers of pg_dump do.
 
 use std::sync::Arc;
 
