@@ -4,7 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use quorate_sql_client::Target;
+use quorate_sql_client::{PARAMETERS, Target};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::database::MAINTENANCE;
@@ -24,18 +24,8 @@ use crate::{
 };
 
 const PASSWORD_VARIABLE: &str = "QUORATE_SOURCE_PASSWORD";
-/// The variables that choose a database or demand protection, each with its part of a URL.
-const DECISIVE_VARIABLES: [(&str, &str); 9] = [
-    ("PGHOST", "host"),
-    ("PGHOSTADDR", "hostaddr"),
-    ("PGPORT", "port"),
-    ("PGDATABASE", "database"),
-    ("PGUSER", "user"),
-    ("PGTARGETSESSIONATTRS", "target_session_attrs"),
-    ("PGSSLMODE", "sslmode"),
-    ("PGREQUIRESSL", "sslmode"),
-    ("PGCHANNELBINDING", "channel_binding"),
-];
+/// The variables that prove who the cluster's user is. Without them, a login can only fail.
+const CREDENTIALS: [&str; 3] = ["PGPASSWORD", "PGSSLCERT", "PGSSLKEY"];
 /// The pause between attempts doubles from the first to the second.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -116,12 +106,14 @@ pub async fn run(
 /// the source's URL too, so that URL must leave them no say in its server or its protection.
 fn source_of(url: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Target> {
     let mut source = url.parse::<Target>().map_err(|error| Server::Source.failed(error.into()))?;
-    for (name, parameter) in DECISIVE_VARIABLES {
+    for parameter in PARAMETERS {
+        let (Some(name), Some(keyword)) = (parameter.variable, parameter.keyword) else { continue };
         let completed = Target::parse(url, |asked| variable(asked).filter(|_| asked == name));
-        if !completed.is_ok_and(|it| it.url_without_password() == source.url_without_password()) {
+        let is_idle = completed.is_ok_and(|it| it.variables() == source.variables());
+        if !is_idle && !CREDENTIALS.contains(&name) {
             return Err(ImportError::Refused(format!(
-                "{name} applies only to Quorate: unset it, or give the source's URL its own \
-                 {parameter}"
+                "{name} applies only to Quorate: move it into --url, or give the source's URL its \
+                 own {keyword}"
             )));
         }
     }
@@ -433,10 +425,15 @@ mod tests {
             ("PGPORT", "7", "postgres://old/shop", "postgres://old:5432/shop"),
             ("PGDATABASE", "shop", "postgres://old", "postgres://old/other"),
             ("PGSSLMODE", "require", "postgres://old", "postgres://old?sslmode=prefer"),
+            ("PGSSLROOTCERT", "new.pem", "postgres://old", "postgres://old?sslrootcert=old.pem"),
+            ("PGSSLROOTCERT", "a", "postgres://h?sslmode=require", "postgres://h?sslmode=disable"),
+            ("PGGSSENCMODE", "require", "postgres://old", "postgres://old?gssencmode=disable"),
         ] {
             let variable = |asked: &str| (asked == name).then(|| value.to_owned());
             assert!(source_of(open, variable).err().unwrap().to_string().starts_with(name));
             assert!(source_of(closed, variable).is_ok(), "{closed}");
         }
+        let credentials = |asked: &str| CREDENTIALS.contains(&asked).then(|| "secret".to_owned());
+        assert_eq!(source_of("postgres://old", credentials).unwrap().password, None);
     }
 }
