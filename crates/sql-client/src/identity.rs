@@ -3,7 +3,7 @@
 use pgwire::messages::startup::Startup;
 use quorate_net::url::Url;
 
-use crate::login::{Progress, connect, first_answer};
+use crate::login::{Progress, connect, fallback, first_answer};
 use crate::{Backend, ClientError, Connection, Frontend, Target};
 
 /// Other servers take it for a custom setting, and begin a login.
@@ -30,7 +30,14 @@ impl Identity {
     }
 
     async fn ask(host: Url, target: Target) -> Result<Option<Self>, ClientError> {
-        let stream = connect(&host, &target, &mut Progress::Plain).await?;
+        let mut progress = Progress::Plain;
+        let stream = match connect(&host, &target, &mut progress).await {
+            Ok(stream) => stream,
+            Err(error) => {
+                let plain = fallback(&target, progress, &error).ok_or(error)?;
+                connect(&host, &plain, &mut progress).await?
+            }
+        };
         let (mut connection, mut startup) = (Connection::new(host, stream), Startup::new());
         startup.parameters = target.parameters;
         startup.parameters.insert(PARAMETER.into(), "on".into());

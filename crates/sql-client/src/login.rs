@@ -46,20 +46,13 @@ impl Connection {
             .await
     }
 
-    /// Under `sslmode=prefer`, a second attempt goes without TLS. A wrong password causes none, so
-    /// that a typing mistake does not send the next exchange in plain text.
     async fn open_at(host: &Url, target: &Target) -> Result<Self, ClientError> {
         let mut progress = Progress::Plain;
         let error = match Self::try_passwords(host, target, &mut progress).await {
-            Err(error) if target.encryption.may_fall_back() => error,
-            decided => return decided,
+            Ok(connection) => return Ok(connection),
+            Err(error) => error,
         };
-        match (progress, error.sqlstate()) {
-            (Progress::Handshake, _) | (Progress::Encrypted, Some(NOT_ADMITTED)) => {}
-            _ => return Err(error),
-        }
-        let mut plain = target.clone();
-        plain.encryption.mode = Mode::Disable;
+        let Some(plain) = fallback(target, progress, &error) else { return Err(error) };
         match Self::try_passwords(host, &plain, &mut progress).await {
             // That the server also refuses plain text would hide the cause.
             Err(second) if second.sqlstate() == Some(NOT_ADMITTED) => Err(error),
@@ -163,6 +156,20 @@ impl Connection {
             message => Ok(message),
         }
     }
+}
+
+/// The target of a second attempt without TLS, which only `sslmode=prefer` allows. A wrong password
+/// causes no such attempt, so that a typing mistake does not send the next exchange in plain text.
+pub(crate) fn fallback(target: &Target, progress: Progress, error: &ClientError) -> Option<Target> {
+    let may_be_tls = matches!(
+        (progress, error.sqlstate()),
+        (Progress::Handshake, _) | (Progress::Encrypted, Some(NOT_ADMITTED))
+    );
+    (may_be_tls && target.encryption.may_fall_back()).then(|| {
+        let mut plain = target.clone();
+        plain.encryption.mode = Mode::Disable;
+        plain
+    })
 }
 
 /// `None` without TLS, or for a certificate whose signature has no hash.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ffi::{CStr, CString, c_char, c_int};
 
-use quorate_sql_client::{Class, Connection, PARAMETERS};
+use quorate_sql_client::{Class, Connection, Identity, PARAMETERS};
 use sql_tests::cluster::{connect, rows};
 use sql_tests::postgres::Postgres;
 use sql_tests::programs::{command, output};
@@ -133,6 +133,10 @@ async fn only_prefer_falls_back_from_tls() {
     server.serve("other", "basicConstraints=CA:FALSE", "host").await;
     server.expect("127.0.0.1", "", Some("f")).await;
     server.expect("127.0.0.1", "sslmode=require", None).await;
+    for (mode, is_answered) in [("prefer", true), ("require", false)] {
+        let url = format!("postgres://127.0.0.1:{}?sslmode={mode}", server.postgres.port);
+        assert_eq!(Identity::of(&url.parse().unwrap()).await.is_ok(), is_answered, "{mode}");
+    }
 }
 
 #[tokio::test]
