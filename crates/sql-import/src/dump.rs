@@ -101,7 +101,9 @@ async fn run(import: &Import<'_>, selection: &[String]) -> Result<String> {
     }
     let options = import.source.address.parameters.get("options").map_or("", String::as_str);
     command.envs(import.source.address.variables()).env("PGAPPNAME", APPLICATION);
-    command.env("PGOPTIONS", format!("{options} -c standard_conforming_strings=on"));
+    // The server writes parts of a dump, and the labels must not depend on its defaults.
+    let plain = "-c standard_conforming_strings=on -c quote_all_identifiers=off";
+    command.env("PGOPTIONS", format!("{options} {plain}"));
     import.has_given_way.set(false);
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
     let output = output.map_err(|error| {

@@ -21,12 +21,12 @@ const SETTINGS: &str = "SET statement_timeout = 0; SET lock_timeout = 0; \
     SET default_transaction_isolation = 'read committed'; SET search_path = pg_catalog; \
     SET standard_conforming_strings = on; SET DateStyle = 'ISO, MDY'; SET TimeZone = 'UTC'; \
     SET IntervalStyle = postgres; SET extra_float_digits = 3; SET bytea_output = hex; \
-    SET lc_monetary = 'C'; SET row_security = off; SET client_min_messages = warning";
+    SET lc_monetary = 'C'; SET row_security = off; SET client_min_messages = warning; \
+    SET quote_all_identifiers = off";
 /// Not every version has each of the timeouts. The probes free the slot and the locks of an import
 /// whose machine has died.
 const SOURCE_SETTINGS: &str = "SET synchronous_commit = local; SET jit = off; \
-    SET quote_all_identifiers = off; SET tcp_keepalives_idle = 15; \
-    SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3; \
+    SET tcp_keepalives_idle = 15; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3; \
     SELECT set_config(name, '0', false) FROM pg_settings \
     WHERE name IN ('transaction_timeout', 'idle_session_timeout')";
 /// A session that can lock tables ends if the import stands still, also in the middle of a COPY.
