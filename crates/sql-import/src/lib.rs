@@ -61,6 +61,7 @@ mod gains;
 mod grants;
 mod jobs;
 mod large_objects;
+mod omissions;
 mod phases;
 mod publication;
 mod quote;

@@ -98,9 +98,9 @@ pub(crate) async fn describe(import: &Import<'_>, source: &mut Session) -> Resul
     })
 }
 
-/// Keeps a switch without `--skip` from copying the roles and settings that the user has left out.
+/// Lets a switch without `--skip` leave out the parts of the server that the user has named.
 pub(crate) async fn record_skipped(import: &Import<'_>, target: &mut Session) -> Result<()> {
-    let kinds = ["ROLE ", "SETTING ", "PASSWORD "];
+    let kinds = ["ROLE ", "SETTING ", "PASSWORD ", "SLOT ", "TABLESPACE ", "CONFIGURATION "];
     for label in &import.options.skip {
         if kinds.iter().any(|kind| label.starts_with(kind)) {
             state::record_skipped(target, label).await?;

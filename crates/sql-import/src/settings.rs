@@ -58,6 +58,15 @@ const MEANINGFUL: &[&str] = &[
     "transform_null_equals",
     "xmloption",
 ];
+/// Whether the user can run [`CUSTOM_NAMES`].
+pub(crate) const READS_CONFIGURATION: &str = "has_table_privilege('pg_file_settings', 'SELECT') \
+    AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE') \
+    AND has_function_privilege('pg_read_file(text)', 'EXECUTE')";
+/// No view lists an application's own settings. They stand in the configuration files, or on the
+/// server's command line, as is usual in a container.
+const CUSTOM_NAMES: &str = r#"SELECT lower(name) FROM pg_file_settings WHERE name ~ '[.]'
+    UNION SELECT translate(lower(found[1]), '-', '_') FROM regexp_matches(
+      pg_read_file('postmaster.opts'), '"(?:--|-c)?([\w$-]+[.][\w$.-]+)=', 'g') found"#;
 /// Shows all that the locales of amounts, numbers and dates decide.
 const LOCALE_SAMPLE: &str = "SELECT concat(1234567.89::money, (-1.5)::money, \
     to_char(1234567.89, 'L9G999G999D99'), to_char(-1, 'S9'), to_char(1, 'S9'), \
@@ -228,12 +237,8 @@ async fn read_stored(import: &Import<'_>, source: &mut Session) -> Result<Vec<Se
 async fn read_configured(source: &mut Session) -> Result<Vec<[String; 2]>> {
     let mut names =
         format!("SELECT unnest(ARRAY[{}])", list(MEANINGFUL.iter().copied().map(literal)));
-    let reads_files = "has_table_privilege('pg_file_settings', 'SELECT') \
-        AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE')";
-    if source.holds(reads_files).await? {
-        // Only the files list an application's own settings.
-        names += " UNION SELECT lower(name) FROM pg_file_settings WHERE name ~ '[.]' \
-            AND lower(name) NOT IN (SELECT lower(name) FROM pg_settings)";
+    if source.holds(READS_CONFIGURATION).await? {
+        names += &format!(" UNION ({CUSTOM_NAMES} EXCEPT SELECT lower(name) FROM pg_settings)");
     }
     // pg_settings also lacks those of an extension that the session has not loaded.
     let sql = format!(

@@ -37,8 +37,8 @@ use crate::table::Table;
 use crate::turn::Turn;
 use crate::unpublished::{self, Fingerprints};
 use crate::{
-    Import, ImportError, Result, copy, fence, large_objects, rewrites, roles, schema, slot,
-    way_back,
+    Import, ImportError, Result, copy, fence, large_objects, omissions, rewrites, roles, schema,
+    slot, way_back,
 };
 
 /// The writers stop only after a round of catching up that was this short.
@@ -73,10 +73,13 @@ impl Work<'_> {
         self.compare(&tables, chosen.cloned().collect()).await
     }
 
-    /// Spares the user a comparison before a refusal. The switch checks again.
+    /// Spares the user a comparison before a refusal. The switch checks the passwords and the way
+    /// back again.
     async fn check_omissions(&mut self, tables: &[Table]) -> Result<()> {
         let Self { import, source, target, .. } = self;
         import.skips.extend(state::skipped(target).await?);
+        let problem = "not switched: these parts of the server do not move";
+        import.skips.require(omissions::find(source).await?, problem)?;
         roles::check_passwords(import, source, target).await?;
         if import.options.way_back {
             way_back::members(import, source, target, tables).await?;

@@ -5,8 +5,9 @@ use std::ops::RangeInclusive;
 use super::findings::{Findings, Refusal, Verdict};
 use super::unskipped;
 use crate::side::Session;
+use crate::skips::Omission;
 use crate::table::{NOT_OF_EXTENSION, Table, Tracking, USER_SCHEMA};
-use crate::{Import, ImportError, Result, slot, way_back};
+use crate::{Import, ImportError, Result, omissions, slot, way_back};
 
 const VERSIONS: RangeInclusive<u32> = 14..=18;
 
@@ -155,23 +156,10 @@ const DIFFERENCES: &[Rule] = &[
     },
     Rule {
         verdict: Verdict::Differs,
-        subjects: "SELECT slot_name FROM pg_replication_slots \
-            WHERE database = current_database() AND slot_name !~ '^quorate_import_'",
-        problem: "Replication slots are not copied.",
-        advice: "Create them in Quorate after the switch, before the application writes there.",
-    },
-    Rule {
-        verdict: Verdict::Differs,
         subjects: "SELECT 'max_prepared_transactions = ' || most \
             FROM current_setting('max_prepared_transactions') most WHERE most <> '0'",
         problem: "Quorate has no prepared transactions.",
         advice: "Make sure that the application does not use PREPARE TRANSACTION.",
-    },
-    Rule {
-        verdict: Verdict::Note,
-        subjects: "SELECT DISTINCT spcname FROM relations JOIN pg_tablespace t ON t.oid = reltablespace",
-        problem: "Tablespaces are left out. Their tables and indexes are copied.",
-        advice: "Remove TABLESPACE from future migrations.",
     },
     Rule {
         verdict: Verdict::Note,
@@ -222,6 +210,13 @@ pub(super) async fn check_requirements(
     findings: &mut Findings,
 ) -> Result<()> {
     apply(REQUIREMENTS, import, source, findings).await?;
+    for Omission { label, reason } in omissions::find(source).await? {
+        if !import.skips.has(&label) {
+            let advice = "To accept that, add --skip with each name, as in --skip 'KIND name'.";
+            let problem = "These parts of the server do not move.";
+            findings.add(Verdict::Fails, problem, advice, format!("{label}: {reason}"));
+        }
+    }
     // Managed services grant this right in their own ways, so only a login shows it.
     let refusal = match import.source.with("replication", "database").open().await {
         // A rule has reported the lack of senders.

@@ -248,7 +248,9 @@ async fn an_owner_with_an_md5_password_needs_no_superuser() {
     shop.import_as("boss");
     shop.expect(&["--follow"], 1, "set QUORATE_SOURCE_PASSWORD").await;
     shop.import_as("boss:p%20w");
-    shop.spawn(&["--follow"]).until("boss needs a new password").await.until("Following").await;
+    shop.fails_with(&["--follow"], &["CONFIGURATION FILES: the user cannot read them"]).await;
+    let follower = shop.spawn(&["--follow", "--skip=CONFIGURATION FILES"]);
+    follower.until("boss needs a new password").await.until("Following").await;
     rows(&mut shop.source().await, "INSERT INTO log VALUES (1); UPDATE log SET n = 2").await;
     shop.fails_with(&["--switch"], &["PASSWORD boss", "PASSWORD clerk", "PASSWORD mover"]).await;
     let passwords = "ALTER USER boss PASSWORD 'new'; ALTER USER clerk PASSWORD 'new'";

@@ -7,7 +7,8 @@ use super::{Move, SETTINGS, SMALL, log_in};
 
 const ANSWERS: &str = "SELECT '2030-01-01 23:30+00'::timestamptz::date, '01/02/2030'::date, \
     interval '1 day', current_setting('transaction_isolation'), current_setting('lock_timeout'), \
-    current_setting('app.region'), current_setting('plpgsql.variable_conflict')";
+    current_setting('app.region'), current_setting('app.price_list'), \
+    current_setting('plpgsql.variable_conflict')";
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
@@ -20,7 +21,7 @@ async fn the_servers_defaults_move_into_the_copy() {
     rows(admin, "ALTER SYSTEM SET app.region = north").await;
     let defaults = "--timezone=Europe/Berlin --datestyle=ISO,DMY --lock-timeout=2min \
         --default-transaction-isolation=serializable --plpgsql.variable-conflict=use_column \
-        --lc-time=C.UTF-8";
+        --lc-time=C.UTF-8 --app.price-list=net";
     shop.postgres.crash(&format!("{SETTINGS} {defaults}")).await;
     shop.import_as("postgres");
     rows(&mut shop.source().await, "REFRESH MATERIALIZED VIEW days").await;
@@ -85,4 +86,24 @@ async fn labels_do_not_depend_on_the_sources_quoting() {
     let flags = ["--follow", "--skip=SETTING quote_all_identifiers", "--skip", label];
     shop.spawn(&flags).until(&format!("skipping {label}")).await.until("Following").await;
     shop.expect(&["--switch", "--watch=0"], 0, "Switched").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_slot_or_a_tablespace_stays_behind_only_if_it_is_named() {
+    let shop = Move::prepare(SMALL).await;
+    let source = &mut shop.source().await;
+    rows(source, "SET allow_in_place_tablespaces = on").await;
+    rows(source, "CREATE TABLESPACE vault LOCATION ''").await;
+    rows(source, "ALTER TABLE t SET TABLESPACE vault").await;
+    rows(source, "SELECT pg_create_logical_replication_slot('search', 'pgoutput')").await;
+    for action in ["--check", "--follow"] {
+        shop.fails_with(&[action], &["SLOT search: ", "TABLESPACE vault: "]).await;
+    }
+    let flags = ["--follow", "--skip=SLOT search", "--skip=TABLESPACE vault"];
+    shop.spawn(&flags).until("Following").await;
+
+    rows(source, "SELECT pg_create_logical_replication_slot('later', 'pgoutput')").await;
+    shop.fails_with(&["--switch"], &["SLOT later: "]).await;
+    shop.expect(&["--switch", "--watch=0", "--skip=SLOT later"], 0, "Switched").await;
 }
