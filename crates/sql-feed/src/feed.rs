@@ -247,14 +247,12 @@ impl Reader {
         let logged = Vec::from_iter(logged.map(|followed| followed.table.oid));
         // A transaction logs its truncations only if it has rewritten no published table.
         let elsewhere = regroupings.replaced_elsewhere(&schema.catalog);
-        let mut emptied = Vec::new();
-        if logged.is_empty() {
-            if self.interest.detail == Detail::EachChange {
-                emptied = maybe_rewritten(&self.shared, &self.schema, &schema, at).await?;
-                emptied.retain(|table| !elsewhere.contains(table));
-            }
-            emptied = schema.emptied_by_row(&self.schema, emptied);
-        }
+        let mut emptied = match self.interest.detail {
+            _ if !logged.is_empty() => Vec::new(),
+            Detail::EachChange => maybe_rewritten(&self.shared, &self.schema, &schema, at).await?,
+            Detail::NetEffect => schema.emptied_by_row(&self.schema),
+        };
+        emptied.retain(|table| !elsewhere.contains(table));
         let removed = schema.removed_since(
             &self.schema,
             &emptied,
@@ -320,13 +318,13 @@ async fn maybe_rewritten(
         }
         tables.push(old.oid);
     }
-    // A table that references a truncated one was truncated with it.
+    // A table was truncated together with its parent, unless the commit has dropped that foreign key.
     let is_truncated = |oid, tables: &[Oid]| {
         !tables.contains(&oid) && replaced.iter().any(|table| table.oid == oid)
     };
     while let Some(place) = tables.iter().position(|oid| {
-        let mut keys = before.catalog.table(*oid).into_iter().flat_map(|own| &own.foreign_keys);
-        keys.any(|key| is_truncated(key.parent, &tables))
+        let [old, new] = [before, after].map(|schema| schema.parents_of(*oid));
+        old.intersection(&new).any(|parent| is_truncated(*parent, &tables))
     }) {
         tables.remove(place);
     }

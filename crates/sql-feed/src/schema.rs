@@ -162,10 +162,16 @@ impl Schema {
         self.only(|followed| followed.shown.oid == table)
     }
 
-    /// The rewritten tables whose rows the feed deletes one by one, beginning with the `chosen` ones.
-    /// A copy cannot truncate a table that another references.
-    pub(crate) fn emptied_by_row(&self, before: &Self, mut chosen: Vec<Oid>) -> Vec<Oid> {
-        let continued = self.continued_since(before);
+    /// The tables that the foreign keys of this table reference.
+    pub(crate) fn parents_of(&self, table: Oid) -> BTreeSet<Oid> {
+        let keys = self.catalog.table(table).into_iter().flat_map(|own| &own.foreign_keys);
+        keys.map(|key| key.parent).collect()
+    }
+
+    /// The rewritten tables whose rows a feed of net effects deletes one by one. A copy cannot truncate
+    /// a table that another references.
+    pub(crate) fn emptied_by_row(&self, before: &Self) -> Vec<Oid> {
+        let (continued, mut chosen) = (self.continued_since(before), Vec::<Oid>::new());
         // A chosen table is not truncated, so it can add its parents.
         loop {
             let is_truncated = |table: &Table| {

@@ -12,7 +12,11 @@ const SCHEMA: &str = "CREATE TABLE keyed (a int PRIMARY KEY); CREATE TABLE bare 
     CREATE TABLE part PARTITION OF parts DEFAULT;
     INSERT INTO keyed VALUES (1); INSERT INTO bare VALUES (2); INSERT INTO later VALUES (3);
     INSERT INTO parts VALUES (4, 5);
-    CREATE PUBLICATION p FOR TABLE keyed, bare, unused, parts WITH (publish_via_partition_root)";
+    CREATE TABLE parent (a int UNIQUE); CREATE TABLE child (a int PRIMARY KEY REFERENCES parent (a));
+    INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1);
+    CREATE TABLE other (a int PRIMARY KEY); CREATE PUBLICATION q FOR TABLE other;
+    CREATE PUBLICATION p FOR TABLE keyed, bare, unused, parts, parent, child
+        WITH (publish_via_partition_root)";
 
 /// Each transaction with its messages, or with the code of its refusal.
 const STEPS: &[(&str, Result<&str, &str>)] = &[
@@ -30,6 +34,19 @@ const STEPS: &[(&str, Result<&str, &str>)] = &[
     // A truncation beside a rewrite still arrives, also without an identity.
     ("ALTER TABLE keyed DROP CONSTRAINT keyed_pkey; TRUNCATE later", Ok("D K(2); T 1; I N(2)")),
     ("TRUNCATE unused", Ok("T 1")),
+    // A subscriber can truncate a parent only together with its child.
+    ("ALTER TABLE other ALTER a TYPE text; TRUNCATE parent, child", Ok("T 2")),
+    ("INSERT INTO parent VALUES (2); INSERT INTO child VALUES (2)", Ok("I N(2); I N(2)")),
+    (
+        "ALTER TABLE other ALTER a TYPE int USING 1; TRUNCATE parent, child; ALTER TABLE child ADD b int",
+        Ok("T 2"),
+    ),
+    ("INSERT INTO parent VALUES (3); INSERT INTO child VALUES (3)", Ok("I N(3); I N(3,null)")),
+    (
+        "ALTER TABLE child DROP CONSTRAINT child_a_fkey; TRUNCATE parent;
+         ALTER TABLE child ALTER a TYPE text",
+        Ok("D K(3,null); T 1; I N(3,null)"),
+    ),
     // Without the inserts, a subscriber would lose all rows.
     ("ALTER PUBLICATION p SET (publish = 'update, delete, truncate')", Ok("")),
     ("ALTER TABLE bare ALTER a TYPE text", Err("0A000")),
@@ -41,6 +58,12 @@ const STEPS: &[(&str, Result<&str, &str>)] = &[
     // A truncation beside the rewrite would be lost.
     ("ALTER PUBLICATION p SET (publish = 'truncate')", Ok("")),
     ("ALTER TABLE bare ALTER a TYPE text", Err("0A000")),
+    // Beside the rewrite of another table, deletes in its place would not be published.
+    ("ALTER TABLE other ALTER a TYPE text; TRUNCATE unused", Ok("T 1")),
+    (
+        "ALTER TABLE other ALTER a TYPE int USING 1; TRUNCATE unused; ALTER TABLE unused ADD b int",
+        Ok("T 1"),
+    ),
 ];
 
 #[tokio::test]
