@@ -271,7 +271,7 @@ impl Reader {
         }
         // The deletes go before all of that.
         if !removed.tables.is_empty() {
-            let former = Arc::clone(&self.schema.catalog);
+            let (former, removed) = (Arc::clone(&self.schema.catalog), removed.with_identities());
             let rows = TableRows::before(&self.shared, removed, at, Direction::Delete).await?;
             self.queue.push_front(Event::UseCatalog(Arc::clone(&schema.catalog)));
             let then = std::mem::replace(&mut self.queue, [Event::UseCatalog(former)].into());
@@ -310,7 +310,9 @@ async fn maybe_rewritten(
         if !before.catalog.identifies_published_rows(old) {
             let own = before.shown_as(old.oid);
             if !own.tables.is_empty() {
-                let mut rows = TableRows::before(shared, own, commit, Direction::Delete).await?;
+                // Like ALTER TABLE, this sees the transaction's own deletes in the former storage.
+                let next = Timestamp(commit.0 + 1);
+                let mut rows = TableRows::before(shared, own, next, Direction::Delete).await?;
                 if rows.next(shared, Detail::EachChange).await?.is_some() {
                     continue;
                 }

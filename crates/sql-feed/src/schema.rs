@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_sql_schema::{Catalog, Column, ColumnMap, Row, StorageId, Table};
+use quorate_sql_schema::{Catalog, Column, ColumnMap, ReplicaIdentity, Row, StorageId, Table};
 use quorate_sql_store::MESSAGES;
 use quorate_sql_store::history::{RowDecoder, storage_of};
 use quorate_sql_types::Oid;
@@ -122,6 +122,17 @@ impl Schema {
             emptied.contains(&former.shown.oid)
                 || continued.contains(&former.shown.oid) && lost_rows
         })
+    }
+
+    /// Gives REPLICA IDENTITY FULL to the tables whose deletes a subscriber could not apply otherwise.
+    /// A transaction can choose an identity, delete all rows, and then rewrite the table.
+    pub(crate) fn with_identities(mut self) -> Self {
+        for followed in self.tables.values_mut() {
+            if !self.catalog.identifies_published_rows(&followed.shown) {
+                Arc::make_mut(&mut followed.shown).replica_identity = ReplicaIdentity::Full;
+            }
+        }
+        self
     }
 
     /// The existing tables that ATTACH or DETACH has brought. A slot does not report their rows.

@@ -15,7 +15,8 @@ const SCHEMA: &str = "CREATE TABLE keyed (a int PRIMARY KEY); CREATE TABLE bare 
     CREATE TABLE parent (a int UNIQUE); CREATE TABLE child (a int PRIMARY KEY REFERENCES parent (a));
     INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1);
     CREATE TABLE other (a int PRIMARY KEY); CREATE PUBLICATION q FOR TABLE other;
-    CREATE PUBLICATION p FOR TABLE keyed, bare, unused, parts, parent, child
+    CREATE TABLE doubles (a int); INSERT INTO doubles VALUES (8), (8);
+    CREATE PUBLICATION p FOR TABLE keyed, bare, unused, parts, parent, child, doubles
         WITH (publish_via_partition_root)";
 
 /// Each transaction with its messages, or with the code of its refusal.
@@ -31,6 +32,12 @@ const STEPS: &[(&str, Result<&str, &str>)] = &[
     ("ALTER PUBLICATION p DROP TABLE bare; ALTER TABLE bare ALTER a TYPE text", Err("55000")),
     ("ALTER TABLE bare REPLICA IDENTITY FULL", Ok("")),
     ("ALTER TABLE bare ADD PRIMARY KEY (a)", Ok("D O(2); I N(2)")),
+    // If the transaction has itself deleted all rows, the deletes have whole rows.
+    (
+        "ALTER TABLE doubles REPLICA IDENTITY FULL; DELETE FROM doubles;
+         ALTER TABLE doubles ADD PRIMARY KEY (a); INSERT INTO doubles VALUES (8)",
+        Ok("D O(8); D O(8); I N(8)"),
+    ),
     // A truncation beside a rewrite still arrives, also without an identity.
     ("ALTER TABLE keyed DROP CONSTRAINT keyed_pkey; TRUNCATE later", Ok("D K(2); T 1; I N(2)")),
     ("TRUNCATE unused", Ok("T 1")),
