@@ -90,7 +90,10 @@ pub async fn execute(ddl: &Ddl, context: Context<'_>) -> Result<String> {
     Box::pin(rehearsal::begin_with_early_locks(&mut statement, ddl)).await?;
 
     // The checks after the statement compare with this state. DROP OWNED is among the statements on access.
-    let may_regroup = matches!(ddl, Ddl::AlterRelation(_) | Ddl::Drop(_) | Ddl::Access(_));
+    let may_regroup = matches!(
+        ddl,
+        Ddl::AlterRelation(_) | Ddl::AlterPublication(..) | Ddl::Drop(_) | Ddl::Access(_)
+    );
     let catalog_before =
         statement.transaction().catalog_before_regrouping().filter(|_| may_regroup);
     let sizes_before = limits::sizes_before(&statement.writer, ddl);

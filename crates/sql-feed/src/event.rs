@@ -57,7 +57,7 @@ pub enum Event {
         catalog: Arc<Catalog>,
     },
     /// The following events have this catalog. Most rewrites first return to the former catalog, and
-    /// delete each row. A change from before an ATTACH, DETACH or DROP can have its own too.
+    /// delete each row. A change from before a statement such as DETACH or DROP can have its own too.
     UseCatalog(Arc<Catalog>),
     /// The name or the columns of a table have changed.
     Alter {

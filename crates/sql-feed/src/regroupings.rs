@@ -1,4 +1,5 @@
-//! Decides how a slot shows the changes that precede an ATTACH, DETACH or DROP in their transaction.
+//! Decides how a slot shows the changes that precede a *regrouping* in their transaction: a statement
+//! that gives their table another parent, or takes it out of a publication.
 //!
 //! A change belongs to the first regrouping of its table that follows it. Without one, the schema of
 //! the commit applies.
@@ -117,9 +118,11 @@ impl Regroupings {
         self.steps.values().flatten()
     }
 
-    /// Whether a table from before the commit was rewritten ahead of its first regrouping.
+    /// Whether a table from before the commit was rewritten ahead of its first regrouping, while the
+    /// slot had it.
     pub(crate) fn follow_rewrite_of(&self, old: &Table) -> bool {
-        self.steps.get(&old.oid).is_some_and(|steps| !steps[0].has_storage(old.storage))
+        let first = self.steps.get(&old.oid).map(|steps| &steps[0]);
+        first.is_some_and(|step| step.place.is_some() && !step.has_storage(old.storage))
     }
 
     /// The tables that had got their last storage when they reached their last place.

@@ -114,13 +114,17 @@ impl Schema {
         before.only(|former| {
             let is_replaced =
                 |old: &Table| self.catalog.table(old.oid).map(|new| new.storage != old.storage);
+            // The slot sends the rewritten rows as inserts, although their table has left afterwards.
+            let left_rewritten =
+                !self.shows_alike(former) && regroupings.follow_rewrite_of(&former.table);
             let lost_rows = is_replaced(&former.table) == Some(true)
                 && !truncated.contains(&former.table.oid)
                 && (detail == Detail::NetEffect || self.shows_alike(former))
-                || !self.shows_alike(former) && regroupings.follow_rewrite_of(&former.table)
+                || left_rewritten
                 || detail == Detail::NetEffect && self.shows_elsewhere(former);
             emptied.contains(&former.shown.oid)
                 || continued.contains(&former.shown.oid) && lost_rows
+                || left_rewritten && self.followed(former.shown.oid).is_none_or(Followed::is_hidden)
         })
     }
 

@@ -60,7 +60,7 @@ pub enum LogEntry {
         /// For [`logged_definition`](crate::history::logged_definition).
         descriptor: Bytes,
     },
-    /// ATTACH, DETACH or DROP has changed the ancestors of a table.
+    /// A table has got other ancestors, or has left a publication.
     Regrouping {
         /// Its place in the transaction.
         ordinal: u64,

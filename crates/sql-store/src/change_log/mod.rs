@@ -10,7 +10,7 @@
 //! | an update or deletion of a committed version | its ordinal |
 //! | an update or deletion of the transaction's own version | its ordinal, and that version |
 //! | a truncation | its ordinal, and the storage that it has replaced |
-//! | ATTACH, DETACH or DROP of a changed partition | a [`Regrouping`], among the messages |
+//! | a changed table gets another parent, or leaves a publication | a [`Regrouping`], among the messages |
 //!
 //! The new values of a change are then the old ones of the row's next change, or else the committed
 //! ones. For example, `INSERT (1); DELETE` commits no row, and logs one entry with the version `(1)`.

@@ -1,11 +1,12 @@
-//! Logs where a table stood before ATTACH, DETACH or DROP, if the transaction has already changed it.
+//! Logs where a changed table stood before it gets another parent, or leaves a publication.
 //!
 //! The catalog of the commit cannot tell which publications had those changes. The entries are ordinary
 //! writes, so a rollback to a savepoint removes them together with their statement.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use quorate_sql_schema::{Catalog, Object, ObjectId, StorageId, Table};
+use quorate_sql_schema::{Catalog, Object, ObjectId, Relation, StorageId, Table};
 use quorate_sql_types::{Oid, work};
 
 use super::writer::write;
@@ -34,6 +35,28 @@ fn changed_definitions(catalog: &Catalog, table: &Table, changed: &BTreeSet<Oid>
     found
 }
 
+/// The tables that may have left a publication between two catalogs.
+fn leaving_candidates(before: &Catalog, after: &Catalog, changed: &BTreeSet<Oid>) -> Vec<Oid> {
+    fn differs<T>(old: &Arc<T>, new: Option<&Arc<T>>) -> bool {
+        new.is_none_or(|new| !Arc::ptr_eq(old, new))
+    }
+    if before.all_publications().any(|old| differs(old, after.publication(old.oid))) {
+        return before.all_relations().map(Relation::oid).collect();
+    }
+    let tables = changed.iter().filter_map(|oid| before.table(*oid));
+    let altered = tables.filter(|old| differs(*old, after.table(old.oid)));
+    altered.flat_map(|old| before.partition_tree(old.oid)).collect()
+}
+
+/// As by DROP TABLE, SET UNLOGGED, SET SCHEMA or ALTER PUBLICATION.
+fn leaves_publication(old: &Table, before: &Catalog, after: &Catalog) -> bool {
+    let mut former = before.all_publications().filter(|own| own.has_table(before, old));
+    former.any(|publication| {
+        let both = after.publication(publication.oid).zip(after.table(old.oid));
+        !both.is_some_and(|(publication, new)| publication.has_table(after, new))
+    })
+}
+
 impl LogWriter<'_> {
     pub(crate) async fn log_regroupings(
         &mut self,
@@ -45,10 +68,14 @@ impl LogWriter<'_> {
         let changed = BTreeSet::from_iter(self.draft.objects_changed_after(0));
         let parent = |catalog: &Catalog, oid| catalog.table(oid).and_then(|table| table.parent());
         let moved = changed.iter().filter(|oid| parent(before, **oid) != parent(after, **oid));
-        let regrouped = BTreeSet::from_iter(moved.flat_map(|oid| before.partition_tree(*oid)));
+        let mut regrouped = BTreeSet::from_iter(moved.flat_map(|oid| before.partition_tree(*oid)));
         let has_changed = |table: &Table| {
             written.contains_key(&table.storage) || draft.has_created(table.storage)
         };
+        regrouped.extend(leaving_candidates(before, after, &changed).into_iter().filter(|oid| {
+            let old = before.table(*oid);
+            old.is_some_and(|old| has_changed(old) && leaves_publication(old, before, after))
+        }));
         for oid in regrouped {
             let (Some(old), new) = (before.table(oid), after.table(oid)) else { continue };
             if (has_changed(old) || new.is_some_and(|new| has_changed(new)))

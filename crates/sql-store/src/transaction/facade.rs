@@ -313,7 +313,7 @@ impl SqlTransaction {
         has_publications.then(|| Arc::clone(&self.draft.catalog))
     }
 
-    /// Follows a statement that may have attached, detached or dropped partitions.
+    /// Follows a statement that may have moved partitions, or taken tables out of publications.
     pub async fn log_regroupings(&mut self, before: &Catalog) -> Result<()> {
         let mut writer =
             LogWriter::new(&mut self.change_log, &mut self.access, &self.draft, &self.bulk);

@@ -1,6 +1,7 @@
 //! Logical replication.
 
 pub(crate) mod consumer;
+mod departures;
 mod large;
 mod messages;
 mod order;

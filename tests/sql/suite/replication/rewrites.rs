@@ -54,6 +54,11 @@ const STEPS: &[(&str, Result<&str, &str>)] = &[
          ALTER TABLE child ALTER a TYPE text",
         Ok("D K(3,null); T 1; I N(3,null)"),
     ),
+    // Without the deletes, a subscriber would keep both forms of the row.
+    (
+        "ALTER TABLE child ALTER a TYPE int USING 4; DROP TABLE child",
+        Ok("D K(3,null); I N(4,null)"),
+    ),
     // Without the inserts, a subscriber would lose all rows.
     ("ALTER PUBLICATION p SET (publish = 'update, delete, truncate')", Ok("")),
     ("ALTER TABLE bare ALTER a TYPE text", Err("0A000")),
