@@ -83,8 +83,13 @@ pub enum Event {
     Message(Message),
     /// The transaction is complete.
     Commit(Timestamp),
-    /// A commit without other events has left this catalog. Only [`Detail::NetEffect`] reports that.
-    Redefinition(Arc<Catalog>),
+    /// A commit without other events has changed the catalog.
+    Redefinition {
+        /// Its commit timestamp.
+        at: Timestamp,
+        /// The catalog just after it.
+        catalog: Arc<Catalog>,
+    },
     /// All transactions up to this position are complete.
     Progress(Timestamp),
 }

@@ -228,8 +228,9 @@ impl Reader {
         if !self.queue.is_empty() || !rows.is_empty() || self.joined.is_some() {
             self.queue.push_front(Event::Begin { at, catalog: Arc::clone(&self.schema.catalog) });
             self.transaction = Some(rows);
-        } else if !ddl.is_empty() && self.interest.detail == Detail::NetEffect {
-            self.queue.push_back(Event::Redefinition(Arc::clone(&self.schema.catalog)));
+        } else if !ddl.is_empty() {
+            let catalog = Arc::clone(&self.schema.catalog);
+            self.queue.push_back(Event::Redefinition { at, catalog });
         }
         self.window = Some(window);
         Ok(())

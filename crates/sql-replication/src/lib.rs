@@ -13,7 +13,7 @@ mod spool;
 pub use command::{Command, SnapshotUse};
 pub use options::{OutputOptions, PLUGIN, check_plugin};
 pub use position::restart_position;
-pub use selection::Selection;
+pub use selection::{RequestedPublication, Selection};
 pub use sender::{Output, Sender, SenderSettings};
 
 #[cfg(test)]

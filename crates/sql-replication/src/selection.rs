@@ -2,19 +2,29 @@
 
 use std::collections::BTreeSet;
 
+use quorate_range_placement::Timestamp;
 use quorate_sql_bind::{Purpose, Scope, compile_expression};
 use quorate_sql_plan::expr::{Evaluator, Expr};
 use quorate_sql_schema::{Catalog, Operation, Publication, SearchPath, Table};
-use quorate_sql_store::PlainFormat;
+use quorate_sql_store::{Lsn, PlainFormat};
 use quorate_sql_types::{FormatSettings, Oid, Result, SqlError, SqlState, Value};
 
-/// The publications of a stream. A missing one has no tables.
+/// The publications of a stream. Before its creation, a publication has no tables.
 #[derive(Clone, Debug)]
 pub struct Selection {
     pub database: Oid,
-    pub names: Vec<String>,
+    pub requested: Vec<RequestedPublication>,
     /// Whether the stream also has the logical messages of that database.
     pub has_messages: bool,
+}
+
+/// A publication that the consumer has named.
+#[derive(Clone, Debug)]
+pub struct RequestedPublication {
+    pub name: String,
+    /// The publication with that name at the stream's start. It stands in wherever the name is missing,
+    /// so that a rename loses no changes.
+    pub oid: Oid,
 }
 
 /// What a stream has of one table.
@@ -37,11 +47,30 @@ impl Selection {
         BTreeSet::from_iter(tables.map(|it| it.oid)).into_iter().collect()
     }
 
+    /// Checks a commit, given the catalogs around it.
+    ///
+    /// # Errors
+    /// 42704 if it has dropped one of the publications. The slot would otherwise move past changes that
+    /// the consumer still expects.
+    pub fn check_commit(&self, at: Timestamp, before: &Catalog, after: &Catalog) -> Result<()> {
+        let is_dropped = |own: &&RequestedPublication| {
+            own.is_in(before, self.database) && !own.is_in(after, self.database)
+        };
+        let Some(dropped) = self.requested.iter().find(is_dropped) else { return Ok(()) };
+        let (name, position) = (&dropped.name, Lsn::after(at));
+        let message = format!("publication \"{name}\" does not exist from position {position} on");
+        Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+            .with_detail("The stream would leave out the later changes of its tables.")
+            .with_hint(format!(
+                "Stream without this publication. Or create it again, move the slot to {position} with \
+                 pg_replication_slot_advance, and copy the tables again."
+            )))
+    }
+
     fn publications<'a>(&self, catalog: &'a Catalog) -> impl Iterator<Item = &'a Publication> {
-        catalog
-            .publications(self.database)
-            .map(|it| &**it)
-            .filter(|it| self.names.contains(&it.name))
+        catalog.publications(self.database).map(|it| &**it).filter(move |publication| {
+            self.requested.iter().any(|own| own.means(publication, catalog))
+        })
     }
 
     pub(crate) fn choice(&self, catalog: &Catalog, table: &Table) -> Result<Choice> {
@@ -60,6 +89,18 @@ impl Selection {
             choice.rules.push(Rule { operations: it.operations.clone(), filter });
         }
         Ok(choice)
+    }
+}
+
+impl RequestedPublication {
+    fn means(&self, publication: &Publication, catalog: &Catalog) -> bool {
+        publication.name == self.name
+            || publication.oid == self.oid
+                && catalog.publications(publication.database).all(|other| other.name != self.name)
+    }
+
+    fn is_in(&self, catalog: &Catalog, database: Oid) -> bool {
+        catalog.publications(database).any(|publication| self.means(publication, catalog))
     }
 }
 

@@ -128,7 +128,7 @@ impl Sender {
                     self.framing = Framing::Bare;
                 }
             }
-            Event::Drop(_) | Event::Alter { .. } | Event::Redefinition(_) => {}
+            Event::Drop(_) | Event::Alter { .. } | Event::Redefinition { .. } => {}
             Event::Commit(at) => match self.encoder.end()? {
                 0 => self.report.sent = Lsn::after(at),
                 remaining_changes => {

@@ -8,13 +8,14 @@ use quorate_sql_schema::{Catalog, Column, Object, Operation, Publication, Table,
 use quorate_sql_types::Type;
 
 use super::*;
+use crate::RequestedPublication;
 
 fn sender(requested: u64) -> Sender {
     let budget = Budget { sessions_max: 1, share_bytes: 4 << 20, common_bytes: 0, files_max: 0 };
     Sender::new(SenderSettings {
         selection: Selection {
             database: oids::FIRST_DATABASE,
-            names: vec!["p".into()],
+            requested: vec![RequestedPublication { name: "p".into(), oid: 0 }],
             has_messages: false,
         },
         is_binary: false,

@@ -153,7 +153,7 @@ impl FeedRows {
             self.check_rights().await?;
             let Some(event) = self.unchecked.take() else { return Ok(None) };
             self.is_between_transactions =
-                matches!(event, Event::Commit(_) | Event::Progress(_) | Event::Redefinition(_));
+                matches!(event, Event::Commit(_) | Event::Progress(_) | Event::Redefinition { .. });
             if let Some(row) = self.row_of(event)? {
                 self.needs_commit_row = true;
                 return Ok(Some(row));
@@ -173,7 +173,7 @@ impl FeedRows {
                 return Ok(None);
             }
             // A feed that resumed at a later progress row could not notice the change.
-            Event::Redefinition(catalog) => {
+            Event::Redefinition { catalog, .. } => {
                 return self.style.check_filter(&self.tables, &catalog).map(|()| None);
             }
             Event::UseCatalog(catalog) => {
@@ -251,7 +251,7 @@ impl FeedRows {
             Some(Event::Progress(at)) => self.guard.check_progress(*at, &self.tables)?,
             Some(
                 Event::UseCatalog(_)
-                | Event::Redefinition(_)
+                | Event::Redefinition { .. }
                 | Event::Drop(_)
                 | Event::Commit(_)
                 | Event::Message(_)

@@ -9,7 +9,9 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Either, select};
 use quorate_sql_feed::{Detail, Event, Feed, Options, Start};
-use quorate_sql_replication::{Output, OutputOptions, Selection, Sender, SenderSettings};
+use quorate_sql_replication::{
+    Output, OutputOptions, RequestedPublication, Selection, Sender, SenderSettings,
+};
 use quorate_sql_schema::Catalog;
 use quorate_sql_store::{Lsn, SlotUse};
 use quorate_sql_types::work::yield_now;
@@ -31,6 +33,9 @@ struct Stream {
     slot: SlotUse,
     feed: Feed,
     sender: Sender,
+    selection: Selection,
+    /// The catalog after the last commit that the feed has reported.
+    reached: Arc<Catalog>,
     user: Oid,
     /// Decides whether the user may see all rows. Each tick renews it.
     present: Arc<Catalog>,
@@ -105,14 +110,13 @@ impl Stream {
         options: OutputOptions,
     ) -> Result<Self> {
         // A misspelt name would otherwise move the slot past all changes.
-        let selection = Selection {
-            database: environment.path.database,
-            names: options.publications,
-            has_messages: options.has_messages,
-        };
-        for name in &selection.names {
-            environment.catalog.publication_named(selection.database, name)?;
+        let (database, mut publications) = (environment.path.database, Vec::new());
+        for name in options.publications {
+            let oid = environment.catalog.publication_named(database, &name)?.oid;
+            publications.push(RequestedPublication { name, oid });
         }
+        let selection =
+            Selection { database, requested: publications, has_messages: options.has_messages };
         let current = environment.slots.current_position().await?;
         if requested > current {
             return Err(SqlError::invalid_parameter(format!(
@@ -130,15 +134,19 @@ impl Stream {
             timeout_ms: environment.settings.current.timeouts.silent_consumer,
             share: environment.share.clone(),
         });
+        let (feeds, start) = (environment.service.feeds(), sender.report().sent.timestamp());
+        let followed = selection.clone();
         let options = Options {
-            start: Start::After(sender.report().sent.timestamp()),
+            start: Start::After(start),
             until: None,
             detail: Detail::EachChange,
             progress_ms: PROGRESS_MS,
-            tables: Box::new(move |catalog| selection.tables(catalog)),
+            tables: Box::new(move |catalog| followed.tables(catalog)),
         };
         Ok(Self {
-            feed: environment.service.feeds().open(options).await?,
+            feed: feeds.open(options).await?,
+            reached: feeds.catalog_at(start).await?,
+            selection,
             slot,
             sender,
             user: environment.user(),
@@ -186,8 +194,14 @@ impl Stream {
     async fn next_event(&mut self) -> Result<Event> {
         let event = self.feed.next().await?.expect("the feed has no end");
         match &event {
-            Event::Begin { catalog, .. } if catalog.version() > self.present.version() => {
-                self.present = Arc::clone(catalog);
+            Event::Begin { at, catalog } | Event::Redefinition { at, catalog }
+                if !Arc::ptr_eq(catalog, &self.reached) =>
+            {
+                self.selection.check_commit(*at, &self.reached, catalog)?;
+                self.reached = Arc::clone(catalog);
+                if catalog.version() > self.present.version() {
+                    self.present = Arc::clone(catalog);
+                }
             }
             Event::Row { table, .. } => {
                 let versions = self.present.table(table.oid).into_iter().chain([table]);

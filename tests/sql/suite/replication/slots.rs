@@ -3,6 +3,7 @@
 use sql_tests::cluster::{eventually, rows};
 
 use super::consumer::Consumer;
+use super::order::changes;
 use crate::{code, start};
 
 const SCHEMA: &str = "CREATE TABLE t (a int PRIMARY KEY); CREATE PUBLICATION p FOR ALL TABLES";
@@ -148,4 +149,53 @@ async fn the_stream_begins_where_the_snapshot_ends() {
     rows(own, "COMMIT").await;
     consumer.start("p").await.unwrap();
     assert_eq!(consumer.transaction().await[1..], ["I N(2)"]);
+}
+
+#[tokio::test]
+async fn a_stream_follows_its_publication_through_a_rename() {
+    let cluster = start(1, &[]).await;
+    let (session, mut consumer) =
+        (&mut cluster.connect(0).await, Consumer::connect(cluster.nodes[0].port).await);
+    rows(session, SCHEMA).await;
+    rows(session, CREATE).await;
+    consumer.start("p").await.unwrap();
+    rows(session, "ALTER PUBLICATION p RENAME TO q").await;
+    rows(session, "INSERT INTO t VALUES (1)").await;
+    assert_eq!(changes(&mut consumer).await, ["I N(1)"]);
+    consumer.stop().await;
+
+    rows(session, "INSERT INTO t VALUES (2)").await;
+    rows(session, "ALTER PUBLICATION q RENAME TO r").await;
+    rows(session, "INSERT INTO t VALUES (3)").await;
+    consumer.start("r").await.unwrap();
+    assert_eq!(changes(&mut consumer).await, ["I N(2)"]);
+    assert_eq!(changes(&mut consumer).await, ["I N(3)"]);
+}
+
+#[tokio::test]
+async fn a_dropped_publication_holds_its_slot_until_the_user_moves_it() {
+    let cluster = start(1, &[]).await;
+    let (session, mut consumer) =
+        (&mut cluster.connect(0).await, Consumer::connect(cluster.nodes[0].port).await);
+    let publish = "CREATE PUBLICATION p FOR ALL TABLES";
+    rows(session, SCHEMA).await;
+    rows(session, CREATE).await;
+    consumer.start("p").await.unwrap();
+    // One transaction leaves no gap.
+    rows(session, &format!("DROP PUBLICATION p; {publish}")).await;
+    rows(session, "INSERT INTO t VALUES (1)").await;
+    assert_eq!(changes(&mut consumer).await, ["I N(1)"]);
+
+    for sql in
+        ["DROP PUBLICATION p", "INSERT INTO t VALUES (2)", publish, "INSERT INTO t VALUES (3)"]
+    {
+        rows(session, sql).await;
+    }
+    assert_eq!(code(consumer.connection.answer().await), "42704");
+    consumer.start("p").await.unwrap();
+    let error = consumer.connection.answer().await.err().unwrap().to_string();
+    let position = error.split(' ').skip_while(|word| *word != "position").nth(1).unwrap();
+    rows(session, &format!("SELECT pg_replication_slot_advance('s', '{position}')")).await;
+    consumer.start("p").await.unwrap();
+    assert_eq!(changes(&mut consumer).await, ["I N(3)"]);
 }
