@@ -6,7 +6,7 @@ use quorate_range_placement::Timestamp;
 use quorate_sql_schema::{Catalog, Message, Row, Table};
 use quorate_sql_types::Oid;
 
-use crate::SpilledValues;
+use crate::{SpilledValues, TypeChange};
 
 /// Lists the followed tables under a catalog. The result must depend on nothing else. An OID that
 /// names no table there is ignored. The rows of a partition count as those of its topmost listed ancestor.
@@ -59,10 +59,12 @@ pub enum Event {
     /// The following events have this catalog. Most rewrites first return to the former catalog, and
     /// delete each row. A change from before a statement such as DETACH or DROP can have its own too.
     UseCatalog(Arc<Catalog>),
-    /// The name or the columns of a table have changed.
+    /// The name or the columns of a table have changed, or the types of its columns.
     Alter {
         old: Arc<Table>,
         new: Arc<Table>,
+        /// In the columns that it keeps.
+        type_changes: Vec<TypeChange>,
     },
     /// A table has lost all rows. After a rewrite, they return as inserts.
     Truncate(Arc<Table>),

@@ -45,6 +45,7 @@ mod sorter;
 mod spilled;
 mod table_rows;
 mod transaction;
+mod type_changes;
 mod window;
 
 pub use event::{Detail, Event, Options, Selector, Start};
@@ -52,3 +53,4 @@ pub use feed::Feed;
 pub use notify::{Listener, Notifier, NotifierStats};
 pub use service::{FeedStats, Feeds};
 pub use spilled::{Side, SpilledValues};
+pub use type_changes::TypeChange;

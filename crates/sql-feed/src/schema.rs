@@ -10,7 +10,7 @@ use quorate_sql_types::Oid;
 
 use crate::recent::{Part, Topic};
 use crate::regroupings::Regroupings;
-use crate::{Detail, Event, Selector};
+use crate::{Detail, Event, Selector, TypeChange};
 
 pub(crate) struct Schema {
     pub(crate) catalog: Arc<Catalog>,
@@ -219,8 +219,16 @@ impl Schema {
         let (mut truncated, continued) = (Vec::new(), self.continued_since(before));
         for new in self.shown() {
             let Some(old) = before.catalog.table(new.oid) else { continue };
-            if before.name_of(old) != self.name_of(new) || !have_equal_columns(old, new) {
-                events.push(Event::Alter { old: Arc::clone(old), new: Arc::clone(new) });
+            let kept =
+                old.columns.iter().filter(|it| it.ty.definition().is_some() && stays(it, new));
+            let type_changes =
+                TypeChange::within(kept.map(|it| it.ty), &before.catalog, &self.catalog);
+            if before.name_of(old) != self.name_of(new)
+                || !have_equal_columns(old, new)
+                || !type_changes.is_empty()
+            {
+                let (old, new) = (Arc::clone(old), Arc::clone(new));
+                events.push(Event::Alter { old, new, type_changes });
             }
             if old.storage != new.storage
                 && !continued.contains(&new.oid)
@@ -240,10 +248,14 @@ impl Schema {
 
 /// Whether columns change, but the replica identity still finds the rows of a copy.
 fn changes_other_columns(old: &Table, new: &Table) -> bool {
-    let stays = |old: &Column| new.columns.iter().any(|it| it.id == old.id && it.ty == old.ty);
     let mut columns = old.columns.iter().enumerate();
     !have_equal_columns(old, new)
-        && columns.all(|(position, column)| !old.identifies_by(position) || stays(column))
+        && columns.all(|(position, column)| !old.identifies_by(position) || stays(column, new))
+}
+
+/// Whether a later descriptor has this column with the same type.
+fn stays(old: &Column, new: &Table) -> bool {
+    new.columns.iter().any(|column| column.id == old.id && column.ty == old.ty)
 }
 
 fn have_equal_columns(old: &Table, new: &Table) -> bool {

@@ -164,17 +164,12 @@ impl FeedRows {
     fn row_of(&mut self, event: Event) -> Result<Option<Value>> {
         Ok(Some(match event {
             Event::Begin { at, catalog } => {
-                if !Arc::ptr_eq(&catalog, &self.style.catalog) {
-                    self.shapes.clear();
-                    self.style.check_filter(&self.tables, &catalog)?;
-                }
-                self.former_catalog = std::mem::replace(&mut self.style.catalog, catalog);
+                self.enter_commit(catalog)?;
                 (self.at, self.needs_commit_row) = (at, self.start == Start::RowsAt(at));
                 return Ok(None);
             }
-            // A feed that resumed at a later progress row could not notice the change.
             Event::Redefinition { catalog, .. } => {
-                return self.style.check_filter(&self.tables, &catalog).map(|()| None);
+                return self.enter_commit(catalog).map(|()| None);
             }
             Event::UseCatalog(catalog) => {
                 self.shapes.clear();
@@ -184,10 +179,11 @@ impl FeedRows {
             Event::Row { table, old, new, spilled } => {
                 return self.change(&table, old, new, spilled.as_deref());
             }
-            Event::Alter { old, new } => {
+            Event::Alter { old, new, type_changes } => {
                 let (style, name) = (&self.style, self.name_of(&new));
-                let old = style.describe(&old, &self.former_catalog)?;
-                record(self.at, "alter", [name, old, style.describe(&new, &style.catalog)?])
+                let old = style.describe(&old, &self.former_catalog, &[])?;
+                let new = style.describe(&new, &style.catalog, &type_changes)?;
+                record(self.at, "alter", [name, old, new])
             }
             Event::Truncate(table) => {
                 record(self.at, "truncate", [self.name_of(&table), Value::Null, Value::Null])
@@ -208,6 +204,15 @@ impl FeedRows {
             Event::Commit(at) => record(at, "commit", Default::default()),
             Event::Progress(at) => record(at, "progress", Default::default()),
         }))
+    }
+
+    fn enter_commit(&mut self, catalog: Arc<Catalog>) -> Result<()> {
+        if !Arc::ptr_eq(&catalog, &self.style.catalog) {
+            self.shapes.clear();
+            self.style.check_filter(&self.tables, &catalog)?;
+        }
+        self.former_catalog = std::mem::replace(&mut self.style.catalog, catalog);
+        Ok(())
     }
 
     /// A row that enters the filter is an insert, and a row that leaves it is a delete.

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use quorate_sql_bind::{Purpose, Scope, WholeRow, compile_expression, describe_expression};
 use quorate_sql_catalog::Viewer;
-use quorate_sql_feed::Side;
+use quorate_sql_feed::{Side, TypeChange};
 use quorate_sql_functions::{CatalogFunction, Function, FunctionContext, resolve_function};
 use quorate_sql_parser::{Sourced, ast};
 use quorate_sql_plan::expr::{Evaluator, Expr};
 use quorate_sql_schema::{Catalog, Column, Row, SearchPath, Table};
 use quorate_sql_types::{
-    FormatContext, FormatSettings, Oid, Result, SqlError, SqlState, Type, UserTypes, Value,
+    FormatContext, FormatSettings, Oid, Result, SqlError, SqlState, Type, Typmod, UserTypes, Value,
     quote_identifier, text,
 };
 
@@ -137,12 +137,16 @@ impl Style {
         })
     }
 
-    /// The name and the columns of a table in that catalog, as JSON.
-    pub(super) fn describe(&self, table: &Table, catalog: &Arc<Catalog>) -> Result<Value> {
+    /// The name and the columns of a table in that catalog, as JSON. Any changes of types come along.
+    pub(super) fn describe(
+        &self,
+        table: &Table,
+        catalog: &Arc<Catalog>,
+        type_changes: &[TypeChange],
+    ) -> Result<Value> {
         let mut style = Self { catalog: Arc::clone(catalog), ..self.clone() };
         let describe = |Column { id, name, ty, typmod, missing, .. }: &Column| {
-            let of_type = [Value::Oid(ty.oid()), Value::Int(typmod.0.into())];
-            let type_name = style.view().function(CatalogFunction::FormatType, &of_type)?;
+            let type_name = style.type_name(ty.oid(), *typmod)?;
             Ok(Value::named_record(
                 ["id", "name", "type", "fill"].map(String::from),
                 [Type::INT2, Type::TEXT, Type::TEXT, *ty],
@@ -150,11 +154,30 @@ impl Style {
             ))
         };
         let columns = table.columns.iter().map(describe).collect::<Result<_>>()?;
-        style.json(Value::named_record(
-            ["name", "columns"].map(String::from),
-            [Type::TEXT, Type::RECORD_ARRAY],
-            vec![qualified_name(table, catalog), Value::array(columns)],
+        let mut names = vec!["name".to_owned(), "columns".to_owned()];
+        let mut types = vec![Type::TEXT, Type::RECORD_ARRAY];
+        let mut values = vec![qualified_name(table, catalog), Value::array(columns)];
+        if !type_changes.is_empty() {
+            let changes = type_changes.iter().map(|change| style.describe_change(change));
+            names.push("type_changes".to_owned());
+            types.push(Type::RECORD_ARRAY);
+            values.push(Value::array(changes.collect::<Result<_>>()?));
+        }
+        style.json(Value::named_record(names, types, values))
+    }
+
+    fn describe_change(&self, TypeChange { type_oid, old, new }: &TypeChange) -> Result<Value> {
+        let [old, new] = [old, new].map(|name| name.as_ref().map_or(Value::Null, Value::text));
+        Ok(Value::named_record(
+            ["type", "old", "new"].map(String::from),
+            [Type::TEXT; 3],
+            vec![self.type_name(*type_oid, Typmod::NONE)?, old, new],
         ))
+    }
+
+    fn type_name(&self, oid: Oid, typmod: Typmod) -> Result<Value> {
+        let arguments = [Value::Oid(oid), Value::Int(typmod.0.into())];
+        self.view().function(CatalogFunction::FormatType, &arguments)
     }
 
     /// Fails if the filter could choose other rows of a table under the next catalog. No change of those
@@ -176,26 +199,11 @@ impl Style {
         let described =
             describe_expression(filter, old, Purpose::FeedFilter, WholeRow::Frozen, &self.scope());
         let used = described.map(|description| description.columns).unwrap_or_default();
-        let keeps_labels = |oid| match (self.catalog.enum_type(oid), next.enum_type(oid)) {
-            (Some(old), Some(new)) => old.labels.iter().all(|label| new.labels.contains(label)),
-            _ => true,
-        };
-        let keeps_fields = |oid| {
-            let [old, new] = [&*self.catalog, next].map(|catalog| {
-                let columns = catalog.relation(oid).map_or(&[][..], |relation| relation.columns());
-                Vec::from_iter(columns.iter().map(|column| (column.id, &column.name)))
-            });
-            old == new
-        };
         let has_changed = |column: &&Column| {
             !new.columns
                 .iter()
                 .any(|candidate| candidate.id == column.id && candidate.name == column.name)
-                || !self
-                    .catalog
-                    .definitions_within(column.ty)
-                    .into_iter()
-                    .all(|oid| keeps_labels(oid) && keeps_fields(oid))
+                || !TypeChange::within([column.ty], &self.catalog, next).is_empty()
         };
         let Some(column) =
             old.columns.iter().filter(|column| used.contains(&column.id)).find(has_changed)
