@@ -22,6 +22,8 @@ pub struct Context<'a> {
     pub search_path: &'a [String],
     /// Whether the setting `row_security` is off.
     pub refuses_policies: bool,
+    /// The setting `quorate.allow_unmatched_oids`.
+    pub allows_unmatched_oids: bool,
     /// The name of the session's temporary schema, which need not exist yet.
     pub temporary_schema: &'a str,
     /// For the query of CREATE TABLE AS.

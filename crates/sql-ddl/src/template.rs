@@ -71,8 +71,15 @@ pub(crate) async fn copy_database(
         work::yield_now().await;
     }
     let originals = Originals { objects: &original.objects, catalog: &original.catalog };
-    let warnings = statement.transaction().put_copies(copies, originals, &new_oid).await?;
-    statement.notices.extend(warnings);
+    let unmatched = statement.transaction().put_copies(copies, originals, &new_oid).await?;
+    if !statement.inputs.allows_unmatched_oids
+        && let Some(error) = unmatched.refusal("copy the template")
+    {
+        return Err(error.with_hint(
+            "Run SET quorate.allow_unmatched_oids = on first, and update these values in the copy.",
+        ));
+    }
+    statement.notices.extend(unmatched.warnings());
     Ok(())
 }
 

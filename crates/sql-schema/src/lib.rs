@@ -64,7 +64,7 @@ pub use lock::{
     AdvisoryCall, AdvisoryKey, AdvisoryLock, ColumnUse, RelationUse, RowLock, TableLock, Tenure,
     Wait,
 };
-pub use named_oids::NamedOids;
+pub use named_oids::{NamedOids, UnmatchedOids};
 pub use object::{
     Database, Extension, Object, ObjectId, Sampling, Schema, Settings, Statistics, oids,
 };

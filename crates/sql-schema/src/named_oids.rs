@@ -3,9 +3,9 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::OnceLock;
+use std::sync::Mutex;
 
-use quorate_sql_types::{Notice, Oid, SqlState, Type, Value};
+use quorate_sql_types::{Notice, Oid, SqlError, SqlState, Type, Value, work};
 
 use crate::namesakes::{Namesakes, nameable_objects};
 use crate::references::{names_objects, names_search_objects, renumbered_alias, renumbered_parts};
@@ -24,8 +24,30 @@ pub struct NamedOids {
     /// The numbers that cannot keep their meaning, each with the reason.
     lost_objects: BTreeMap<Oid, String>,
     lost_roles: BTreeMap<Oid, String>,
-    /// About the first value that has lost its meaning.
-    loss: OnceLock<String>,
+    /// For each table, about its first value that has lost its meaning.
+    losses: Mutex<BTreeMap<Oid, String>>,
+}
+
+/// The places in a copy where a value no longer names its object. Each has one clause.
+#[derive(Default)]
+pub struct UnmatchedOids(pub Vec<String>);
+
+impl UnmatchedOids {
+    /// The error if there are any, and the user has not allowed them. `action` follows "cannot".
+    pub fn refusal(&self, action: &str) -> Option<SqlError> {
+        let (first, others) = self.0.split_first()?;
+        let message = format!("cannot {action}: {first}");
+        let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+        if others.is_empty() {
+            return Some(error);
+        }
+        Some(error.with_detail(format!("Likewise, {}.", others.join("; "))))
+    }
+
+    /// For a user who has allowed them.
+    pub fn warnings(&self) -> impl Iterator<Item = Notice> {
+        self.0.iter().map(|clause| Notice::warning(SqlState::WARNING, clause.clone()))
+    }
 }
 
 impl NamedOids {
@@ -122,15 +144,16 @@ impl NamedOids {
     }
 
     /// Returns whether this value of the table has changed.
-    pub fn renumber(&self, value: &mut Value, ty: Type, table: &str) -> bool {
+    pub fn renumber(&self, value: &mut Value, ty: Type, table: &Table) -> bool {
         let has_changed = Cell::new(false);
         if names_objects(ty) || ty.leaf().is_composite() {
             *value = renumbered_parts(value, ty, &|oid| oid, &|old, alias| {
                 let new = self.new_number(old, alias).unwrap_or_else(|reason| {
-                    self.loss.get_or_init(|| {
+                    work::lock(&self.losses).entry(table.oid).or_insert_with(|| {
                         format!(
-                            "a value of type {alias} in table \"{table}\" loses its meaning, \
-                             because {reason}"
+                            "a value of type {alias} in table \"{}\" loses its meaning, because \
+                             {reason}",
+                            table.name
                         )
                     });
                     old
@@ -162,9 +185,9 @@ impl NamedOids {
         }
     }
 
-    /// A warning about the first renumbered value that now names another object, or none.
-    pub fn into_loss(self) -> Option<Notice> {
-        self.loss.into_inner().map(|text| Notice::warning(SqlState::WARNING, text))
+    /// The tables in which a renumbered value now names another object, or none.
+    pub fn unmatched(&self) -> UnmatchedOids {
+        UnmatchedOids(work::lock(&self.losses).values().cloned().collect())
     }
 
     /// Whether new OIDs could put a row outside its partition of this table. Only the rows can tell.
@@ -183,7 +206,7 @@ impl NamedOids {
 
     /// Only the parent knows the types of a partition's bound.
     pub fn renumber_bound(&self, table: &mut Table, catalog: &Catalog) {
-        let Some(partition) = &mut table.partition else { return };
+        let Some(mut partition) = table.partition.clone() else { return };
         let Some(parent) = catalog.table(partition.parent) else { return };
         let Some(key) = &parent.partition_key else { return };
         let types = key.columns.iter().map(|part| part.ty(parent)).cycle();
@@ -191,17 +214,18 @@ impl NamedOids {
             PartitionBound::Default | PartitionBound::Hash(_) => {}
             PartitionBound::List(ListBound { values }) => {
                 for (value, ty) in values.iter_mut().zip(types) {
-                    self.renumber(value, ty, &table.name);
+                    self.renumber(value, ty, table);
                 }
             }
             PartitionBound::Range(RangeBound { from, to }) => {
                 for (limit, ty) in from.iter_mut().chain(to).zip(types) {
                     if let RangeLimit::Value(value) = limit {
-                        self.renumber(value, ty, &table.name);
+                        self.renumber(value, ty, table);
                     }
                 }
             }
         }
+        table.partition = Some(partition);
     }
 }
 

@@ -80,6 +80,8 @@ pub struct RestoreRequest {
     pub keeps_placement: bool,
     /// Whether it only checks and verifies.
     pub is_dry_run: bool,
+    /// Whether it only warns if a value of a type such as `regclass` no longer names its object.
+    pub allows_unmatched_oids: bool,
     /// Only this table of the database.
     pub table: Option<TableRequest>,
 }
@@ -271,6 +273,7 @@ impl Environment {
             series: text_at(arguments, 4),
             keeps_placement: arguments.get(5) != Some(&Value::Bool(false)),
             is_dry_run: arguments.get(6) == Some(&Value::Bool(true)),
+            allows_unmatched_oids: arguments.get(7) == Some(&Value::Bool(true)),
             table: None,
         };
         self.run_restore(request).await
@@ -291,6 +294,7 @@ impl Environment {
             series: text_at(arguments, 6),
             keeps_placement: arguments.get(7) != Some(&Value::Bool(false)),
             is_dry_run: arguments.get(8) == Some(&Value::Bool(true)),
+            allows_unmatched_oids: arguments.get(9) == Some(&Value::Bool(true)),
         };
         self.run_restore(request).await
     }

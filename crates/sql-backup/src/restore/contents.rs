@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_sql_schema::{Catalog, Object, Properties, Role, StorageId, Table};
+use quorate_sql_schema::{Catalog, Object, Properties, Role, StorageId, Table, UnmatchedOids};
 use quorate_sql_session::RestoreRequest;
-use quorate_sql_types::{NAME_BYTES_MAX, Oid, SqlState};
+use quorate_sql_types::{NAME_BYTES_MAX, Notice, Oid, SqlState};
 
 use super::placement;
 use super::table::Graft;
@@ -15,6 +15,7 @@ pub(super) struct Contents {
     /// For messages.
     pub(super) subject: String,
     pub(super) is_cluster: bool,
+    allows_unmatched_oids: bool,
     pub(super) objects: Vec<Object>,
     /// For one database: the settings that roles have in it.
     pub(super) role_settings: Vec<Properties>,
@@ -56,6 +57,7 @@ impl Contents {
         let mut contents = Self {
             subject,
             is_cluster,
+            allows_unmatched_oids: request.allows_unmatched_oids,
             objects,
             role_settings,
             oids,
@@ -88,6 +90,18 @@ impl Contents {
                 self.objects.push(Object::Role(bare.into()));
             }
         }
+    }
+
+    /// Returns their warnings, if the user has allowed such values.
+    pub(super) fn admit(&self, unmatched: &UnmatchedOids) -> Result<Vec<Notice>> {
+        let action = format!("restore {}", self.subject);
+        let Some(error) = unmatched.refusal(&action).filter(|_| !self.allows_unmatched_oids) else {
+            return Ok(unmatched.warnings().collect());
+        };
+        let hint = "Repeat the command with --allow-unmatched-oids, and update these values afterwards. \
+                    Or first create what is missing. A restore of the whole backup into a cluster \
+                    that has never had an object keeps all OIDs.";
+        Err(error.with_hint(hint).into())
     }
 
     pub(super) fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {

@@ -6,7 +6,8 @@
 //! 4. Commit all descriptors, and remove the run, in one transaction.
 //!
 //! If the command fails or is canceled, the storages get marks for erasure. If its node or the
-//! cluster fails, the run stays for a while, and the next command can continue it.
+//! cluster fails, the run stays for a while, and the next command can continue it. It also stays if
+//! step 4 finds values that no longer name their objects.
 
 mod contents;
 mod load;
@@ -44,7 +45,7 @@ use self::plan::Plan;
 pub(crate) use self::run::RestoreRun;
 use self::staging::{Order, Staging};
 pub(crate) use self::worker::help;
-use crate::error::{Result, refusal, retry, retry_commit};
+use crate::error::{Result, retry, retry_commit};
 use crate::format::{Manifest, Series};
 use crate::job::Job;
 use crate::ledger::{Ledger, Phase};
@@ -262,18 +263,9 @@ async fn publish(
     plan.removed.into_iter().for_each(|oid| transaction.remove(oid));
     let originals = Originals { objects: &contents.objects, catalog: &contents.source };
     let new_oid = |old| plan.namesakes.new_oid(old, numbering);
-    match transaction.put_copies(plan.objects, originals, &new_oid).await? {
-        // This restore is the last resort, so a refusal would lose everything.
-        Some(loss) if contents.is_cluster => warnings.push(loss),
-        Some(loss) => {
-            return Err(refusal(
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                format!("cannot restore {}: {}", contents.subject, loss.report.message),
-                "Create or restore what is missing, or restore the whole backup into a new cluster.",
-            ));
-        }
-        None => {}
-    }
+    let unmatched = transaction.put_copies(plan.objects, originals, &new_oid).await?;
+    // The rows may have taken hours to load, so the user's next command continues with them.
+    warnings.extend(contents.admit(&unmatched).inspect_err(|_| job.suspend())?);
     if let Some(graft) = &contents.graft {
         graft.name_derived_keys(&mut transaction, numbering).await?;
     }

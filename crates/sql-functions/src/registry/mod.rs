@@ -89,11 +89,12 @@ const SYNTAX: &[&str] = &[
 /// The functions of the schema `quorate`. The session runs them.
 const OWN: &[&str] = &[
     "quorate.backup;text bool;int8;fv;2;0;location incremental;NULL true",
-    "quorate.restore;text text text text text bool bool;int8;fv;7;0;\
-     location database new_name at series placement dry_run;NULL NULL NULL NULL NULL true false",
-    "quorate.restore_table;text text text text text text text bool bool;int8;fv;7;0;\
-     database table_name new_name into_database at location series placement dry_run;\
-     NULL NULL NULL NULL NULL true false",
+    "quorate.restore;text text text text text bool bool bool;int8;fv;8;0;\
+     location database new_name at series placement dry_run allow_unmatched_oids;\
+     NULL NULL NULL NULL NULL true false false",
+    "quorate.restore_table;text text text text text text text bool bool bool;int8;fv;8;0;\
+     database table_name new_name into_database at location series placement dry_run \
+     allow_unmatched_oids;NULL NULL NULL NULL NULL true false false",
     "quorate.await_backup;;int8;fv!;0;0",
     "quorate.cancel_backup;;bool;fv!;0;0",
     "quorate.check_table;regclass;record;sv!;0;0;relation;;\

@@ -78,6 +78,9 @@ pub struct RestoreFlags {
     /// Leave out the rules for replicas and zones.
     #[arg(long)]
     pub(super) no_placement: bool,
+    /// Only warn if a value of a type such as regclass would name another object, or none.
+    #[arg(long)]
+    pub(super) allow_unmatched_oids: bool,
     /// Only verify the backups, and check that they fit this cluster.
     #[arg(long)]
     pub(super) dry_run: bool,

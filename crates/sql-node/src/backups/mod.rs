@@ -108,7 +108,12 @@ pub(crate) fn restore(flags: &RestoreFlags) -> ExitCode {
             None => ("restore", vec![from, database, new_name, at, series]),
         };
         let texts = Vec::from_iter(texts.into_iter().map(literal)).join(", ");
-        let function = format!("{name}({texts}, {}, {})", !flags.no_placement, flags.dry_run);
+        let mut arguments = format!("{texts}, {}, {}", !flags.no_placement, flags.dry_run);
+        // During an upgrade, the node may lack this parameter.
+        if flags.allow_unmatched_oids {
+            arguments += ", allow_unmatched_oids => true";
+        }
+        let function = format!("{name}({arguments})");
         call(&flags.cluster, "restore", &function).await
     })
 }

@@ -259,6 +259,7 @@ impl Runner<'_> {
             statistics_target: values.planning.statistics_target,
             definition_bytes_max: self.environment.service.limits.definition_bytes,
             refuses_policies: values.refuses_policies,
+            allows_unmatched_oids: values.allows_unmatched_oids,
             salt,
             notices,
             profile,

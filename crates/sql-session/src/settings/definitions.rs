@@ -13,6 +13,7 @@ use super::units::{BYTES, MEMORY, SECONDS, TIME, Units, real_with_unit, with_uni
 
 pub(crate) const SERVER_VERSION: &str = concat!("18.0 (Quorate ", quorate_version::version!(), ")");
 
+pub(crate) const ALLOW_UNMATCHED_OIDS: &str = "quorate.allow_unmatched_oids";
 pub(crate) const COPY_SKIPS_CHECKS: &str = "quorate.copy_skips_checks";
 pub(crate) const MAX_STALENESS: &str = "quorate.max_staleness";
 pub(crate) const REPLICATION_ROLE: &str = "session_replication_role";
@@ -192,6 +193,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("plpgsql.extra_warnings", "none", Text, "The likely mistakes that cause a warning."),
         setting("plpgsql.print_strict_params", "off", Bool, "Whether errors of INTO STRICT show the parameters."),
         setting("plpgsql.variable_conflict", "error", Choice(&["error", "use_variable", "use_column"]), "The meaning of a name that is both a variable and a column."),
+        setting(ALLOW_UNMATCHED_OIDS, "off", Bool, "Lets the copy of a template have values such as regclass that no longer name their objects."),
         cluster(ClusterSetting::BackupFullInterval, "The time between two scheduled full backups."),
         cluster(ClusterSetting::BackupHold, "The time after a backup for which old versions stay for the next one."),
         cluster(ClusterSetting::BackupInterval, "The time between two scheduled backups."),

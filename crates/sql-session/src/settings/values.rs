@@ -11,7 +11,8 @@ use quorate_sql_types::{
 
 use super::Identity;
 use super::definitions::{
-    COPY_SKIPS_CHECKS, Definition, MAX_STALENESS, READ_AT, REPLICATION_ROLE, on_off,
+    ALLOW_UNMATCHED_OIDS, COPY_SKIPS_CHECKS, Definition, MAX_STALENESS, READ_AT, REPLICATION_ROLE,
+    on_off,
 };
 use super::origin::{Entry, Origin};
 use super::planning::{PlanCacheMode, Planning, decides_rules, rules_with};
@@ -39,6 +40,7 @@ pub(crate) struct Values {
     pub(crate) least_notice: Option<Severity>,
     pub(crate) is_replica: bool,
     pub(crate) copy_skips_checks: bool,
+    pub(crate) allows_unmatched_oids: bool,
     pub(crate) refuses_policies: bool,
     staleness_ms: Option<u64>,
     read_at: Option<Timestamp>,
@@ -129,6 +131,7 @@ impl Values {
             least_notice: Some(Severity::Notice),
             is_replica: false,
             copy_skips_checks: false,
+            allows_unmatched_oids: false,
             refuses_policies: false,
             staleness_ms: None,
             read_at: None,
@@ -207,6 +210,7 @@ impl Values {
             "wal_sender_timeout" => self.timeouts.silent_consumer = timeout(),
             "client_min_messages" => self.least_notice = severity_named(&text),
             REPLICATION_ROLE => self.is_replica = text == "replica",
+            ALLOW_UNMATCHED_OIDS => self.allows_unmatched_oids = text == "on",
             COPY_SKIPS_CHECKS => self.copy_skips_checks = text == "on",
             "row_security" => self.refuses_policies = text == "off",
             "work_mem" => self.work_bytes = (definition.number(&text)? as usize) << 10,

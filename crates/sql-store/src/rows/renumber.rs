@@ -4,9 +4,11 @@
 
 use std::sync::Arc;
 
-use quorate_sql_schema::{Catalog, ColumnMap, Index, NamedOids, Object, Scan, Storage, Table};
+use quorate_sql_schema::{
+    Catalog, ColumnMap, Index, NamedOids, Object, Scan, Storage, Table, UnmatchedOids,
+};
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Notice, Oid, Result, SqlError, SqlState};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::{SqlTransaction, is_about_row};
 
@@ -20,13 +22,13 @@ pub struct Originals<'a> {
 
 impl SqlTransaction {
     /// Stores renumbered descriptors, whose storages have been filled with the former rows.
-    /// The caller then rebuilds the outdated indexes. Returns a warning if a value has lost its meaning.
+    /// The caller then rebuilds the outdated indexes. Returns the values that have lost their meaning.
     pub async fn put_copies(
         &mut self,
         objects: Vec<Object>,
         source: Originals<'_>,
         new_oid: &(dyn Fn(Oid) -> Oid + Sync),
-    ) -> Result<Option<Notice>> {
+    ) -> Result<UnmatchedOids> {
         let mut tables = Vec::new();
         for object in objects {
             if let Object::Table(table) = &object {
@@ -55,7 +57,7 @@ impl SqlTransaction {
                 Box::pin(self.renumber_table(table, &numbers)).await?;
             }
         }
-        Ok(numbers.into_loss())
+        Ok(numbers.unmatched())
     }
 
     fn renumber_bound(&mut self, oid: Oid, numbers: &NamedOids) {
@@ -116,7 +118,7 @@ impl SqlTransaction {
         while let Some(rows) = self.next(&mut cursor).await? {
             for mut row in rows {
                 for (value, column) in row.iter_mut().zip(&leaf.columns) {
-                    numbers.renumber(value, column.ty, &leaf.name);
+                    numbers.renumber(value, column.ty, leaf);
                 }
                 let values = match program.key(&columns.root_row(row)) {
                     Ok(values) => values.expect("the key has no predicate"),
@@ -157,7 +159,7 @@ impl SqlTransaction {
         while let Some(mut rows) = self.next(&mut cursor).await? {
             for (value, column) in rows.iter_mut().flat_map(|row| row.iter_mut().zip(&old.columns))
             {
-                numbers.renumber(value, column.ty, &old.name);
+                numbers.renumber(value, column.ty, &old);
             }
             self.insert(&partial, &rows).await?;
             yield_now().await;
@@ -178,7 +180,7 @@ impl SqlTransaction {
         let mut cursor = self.scan(Scan::all(table, &positions))?;
         while let Some(mut rows) = self.next(&mut cursor).await? {
             let mut values = rows.iter_mut().flat_map(|row| row.iter_mut().zip(&table.columns));
-            if values.any(|(value, column)| numbers.renumber(value, column.ty, &table.name)) {
+            if values.any(|(value, column)| numbers.renumber(value, column.ty, table)) {
                 return Ok(true);
             }
             yield_now().await;

@@ -1,4 +1,5 @@
-//! A restored value of a type such as `regclass` names what it named before, or the restore fails.
+//! A restored value of a type such as `regclass` names what it named before. Otherwise the restore
+//! fails, unless the user has allowed that.
 
 use sql_tests::cluster::rows;
 
@@ -58,20 +59,46 @@ async fn the_oid_of_a_dropped_table_names_no_other() {
     fails(&target, &restore, "now names table public.invoices").await;
 }
 
+/// Its values must keep their numbers, since these choose the partition.
+const HASHED: &str = "CREATE TABLE hashed (target regclass) PARTITION BY HASH (target);
+    CREATE TABLE bucket PARTITION OF hashed FOR VALUES WITH (MODULUS 1, REMAINDER 0);
+    INSERT INTO hashed VALUES ('pg_class'), ('hashed')";
+
 #[tokio::test]
 async fn a_database_returns_only_if_its_values_can_follow_their_objects() {
     let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
     let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
-    let schema = "CREATE TABLE hashed (target regclass) PARTITION BY HASH (target);
-        CREATE TABLE bucket PARTITION OF hashed FOR VALUES WITH (MODULUS 1, REMAINDER 0);
-        INSERT INTO hashed VALUES ('pg_class'), ('hashed')";
-    rows(session, schema).await;
+    rows(session, HASHED).await;
     succeeds(&cluster, &format!("backup {to}"), "").await;
-    let restore = format!("restore {to} --database postgres --as copy");
-    fails(&cluster, &restore, "in table \"bucket\" loses its meaning").await;
+    let restore = |name| format!("restore {to} --database postgres --as {name}");
+    let loss = "in table \"bucket\" loses its meaning";
+    fails(&cluster, &restore("copy"), loss).await;
+    succeeds(&cluster, &restore("lossy --allow-unmatched-oids"), loss).await;
 
     rows(session, "DELETE FROM hashed WHERE target = 'hashed'::regclass").await;
     succeeds(&cluster, &format!("backup {to}"), "").await;
-    assert!(!succeeds(&cluster, &restore, "restored").await.contains("WARNING"));
+    assert!(!succeeds(&cluster, &restore("copy"), "restored").await.contains("WARNING"));
     assert_eq!(rows(&mut open(&cluster, 0, "copy").await, "TABLE hashed").await, ["pg_class"]);
+}
+
+#[tokio::test]
+async fn a_refused_cluster_returns_with_consent_and_loads_no_row_twice() {
+    let (source, target) = tokio::join!(start(1, &[]), start(1, &[]));
+    let directory = tempfile::tempdir().unwrap();
+    let (to, theirs) = (directory.path().display(), &mut source.connect(0).await);
+    rows(theirs, &format!("{HASHED}; CREATE TABLE plain AS SELECT 'hashed'::regclass")).await;
+    succeeds(&source, &format!("backup {to}"), "").await;
+    // The cluster is empty, but has used the source's OIDs.
+    rows(&mut target.connect(0).await, "CREATE TABLE tried (); DROP TABLE tried").await;
+
+    let refusal = fails(&target, &format!("restore {to}"), "--allow-unmatched-oids").await;
+    let again = format!("restore {to} --allow-unmatched-oids");
+    let report = succeeds(&target, &again, "continued an interrupted restore").await;
+    for table in ["bucket", "plain"] {
+        let loss = format!("in table \"{table}\" loses its meaning");
+        assert!(refusal.contains(&loss) && report.contains(&loss), "{refusal}\n{report}");
+    }
+    let numbers = "SELECT target::oid FROM hashed ORDER BY 1";
+    assert_eq!(rows(&mut target.connect(0).await, numbers).await, rows(theirs, numbers).await);
+    crate::check::find_nothing(&target, 0).await;
 }
