@@ -65,6 +65,7 @@ pub use lock::{
     Wait,
 };
 pub use named_oids::{NamedOids, UnmatchedOids};
+pub use namesakes::Namesakes;
 pub use object::{
     Database, Extension, Object, ObjectId, Sampling, Schema, Settings, Statistics, oids,
 };

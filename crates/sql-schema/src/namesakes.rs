@@ -6,16 +6,17 @@ use quorate_sql_types::{Oid, Type};
 
 use crate::{Catalog, Class, Header, Object, Relation};
 
-pub(crate) struct Namesakes<'a> {
-    pub(crate) source: &'a Catalog,
-    pub(crate) target: &'a Catalog,
+/// A search for the objects of `source` in `target`.
+pub struct Namesakes<'a> {
+    pub source: &'a Catalog,
+    pub target: &'a Catalog,
     /// The database of `target` in which it searches.
-    pub(crate) database: Oid,
+    pub database: Oid,
 }
 
 impl Namesakes<'_> {
     /// The object of the same kind with the same name, in the schema with the same name.
-    pub(crate) fn of(&self, oid: Oid) -> Option<Oid> {
+    pub fn of(&self, oid: Oid) -> Option<Oid> {
         let (Header { class, name, parent, .. }, target) = (self.source.header(oid)?, self.target);
         if class == Class::Schema {
             return Some(target.schema_named(self.database, name)?.oid);

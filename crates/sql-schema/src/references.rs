@@ -12,6 +12,8 @@ mod search;
 mod statistics;
 mod user_type;
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::mem::take;
 use std::sync::Arc;
 
@@ -57,6 +59,17 @@ impl Object {
         let mut walk = Walk { skips_constants: true, ..Walk::new(&|oid| oid) };
         walk.object(&mut self.clone());
         walk.references.iter().filter_map(Reference::object).collect()
+    }
+
+    /// The OIDs that only its constants name. Those within arrays and rows are no dependencies.
+    pub fn constant_oids(&self) -> BTreeSet<Oid> {
+        let oids = RefCell::new(self.oids());
+        let remove = |oid: Oid| {
+            oids.borrow_mut().remove(&oid);
+            oid
+        };
+        Walk { skips_constants: true, ..Walk::new(&remove) }.object(&mut self.clone());
+        oids.into_inner()
     }
 
     /// Walks a copy, so that reading and renumbering share all their code.

@@ -97,7 +97,10 @@ impl Plan {
             ));
         }
         let mut plan = Self::default();
-        plan.warnings.extend(contents.graft.iter().flat_map(|graft| graft.notices.clone()));
+        if let Some(graft) = &contents.graft {
+            plan.warnings.extend(graft.notices.iter().cloned());
+            plan.warnings.extend(contents.admit(&graft.unmatched)?);
+        }
         let namesakes = plan.match_names(contents, catalog)?;
         let new_oid = |old| namesakes.new_oid(old, numbering);
         for mut object in contents.objects.iter().cloned() {

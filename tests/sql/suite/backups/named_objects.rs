@@ -102,3 +102,24 @@ async fn a_refused_cluster_returns_with_consent_and_loads_no_row_twice() {
     assert_eq!(rows(&mut target.connect(0).await, numbers).await, rows(theirs, numbers).await);
     crate::check::find_nothing(&target, 0).await;
 }
+
+#[tokio::test]
+async fn the_arrays_in_the_constants_of_a_table_follow_the_names() {
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
+    let schema = "CREATE TABLE orders (); CREATE TYPE mood AS ENUM ('ok');
+        CREATE TABLE jobs (targets regclass[] DEFAULT '{orders, pg_class}', types regtype[] DEFAULT '{mood}')";
+    rows(session, schema).await;
+    succeeds(&cluster, &format!("backup {to}"), "").await;
+    rows(session, "DROP TABLE orders").await;
+    let restore = |name| format!("restore {to} --database postgres --table jobs --as {name}");
+    let loss =
+        "a constant in table public.jobs loses its meaning, because table public.orders is missing";
+    fails(&cluster, &restore("copy --dry-run"), loss).await;
+    succeeds(&cluster, &restore("lossy --allow-unmatched-oids"), loss).await;
+
+    rows(session, "CREATE TABLE orders ()").await;
+    succeeds(&cluster, &restore("copy"), "restored").await;
+    let defaults = rows(session, "INSERT INTO copy DEFAULT VALUES RETURNING *").await;
+    assert_eq!(defaults, ["{orders,pg_class}|{mood}"]);
+}

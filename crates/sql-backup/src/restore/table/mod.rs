@@ -10,6 +10,7 @@
 //! Loaded rows contain the OIDs of the namesakes. So the final commit locks the namesakes, and
 //! fails if a second plan finds others.
 
+mod constants;
 mod detach;
 mod keys;
 mod names;
@@ -19,8 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_sql_schema::{
-    Address, Catalog, Database, Object, ObjectId, Relation, SearchPath, Table, TableLock, Wait,
-    oids,
+    Address, Catalog, Database, Namesakes, Object, ObjectId, Relation, SearchPath, Table,
+    TableLock, UnmatchedOids, Wait, oids,
 };
 use quorate_sql_session::TableRequest;
 use quorate_sql_store::{Claim, SqlTransaction};
@@ -42,6 +43,8 @@ pub(super) struct Graft {
     pub(super) objects: Vec<Object>,
     /// The present OID of each needed object that the database already has.
     pub(super) namesakes: BTreeMap<Oid, Oid>,
+    /// The constants whose objects the database lacks.
+    pub(super) unmatched: UnmatchedOids,
     pub(super) notices: Vec<Notice>,
 }
 
@@ -72,9 +75,21 @@ impl Graft {
             objects.extend(described(&source, *oid, &own));
         }
         let name = placing.apply(&mut objects, root, &own, &mut namesakes, present)?;
+        let search = Namesakes { source: backup, target: present, database: database.oid };
+        let unmatched =
+            constants::match_by_name(&objects, source_database, &search, &mut namesakes);
         let subject = format!("table \"{name}\" in database \"{}\"", database.name);
         let (source, request) = (backup.clone(), request.clone());
-        Ok(Self { source, source_database, request, subject, objects, namesakes, notices })
+        Ok(Self {
+            source,
+            source_database,
+            request,
+            subject,
+            objects,
+            namesakes,
+            unmatched,
+            notices,
+        })
     }
 
     /// Keeps the namesakes as they are, and the new names free, until the transaction ends.
