@@ -70,3 +70,24 @@ async fn a_rescue_needs_the_secret_of_a_protected_file() {
         assert_eq!(rescue(user, secret).await, expected, "{mode:o} {user} {secret}");
     }
 }
+
+#[tokio::test]
+async fn a_rescue_takes_only_the_variables_of_a_session() {
+    let cluster = start(1, &[]).await;
+    rows(&mut cluster.connect(0).await, "CREATE DATABASE shop").await;
+    let directory = cluster.nodes[0].data_directory();
+    let query = "SELECT concat_ws(' in ', user, current_database(), current_setting('TimeZone'))";
+    let mut command =
+        cluster.command(&["rescue", "--data-dir", directory.to_str().unwrap(), "-c", query]);
+    // Each of these would stop another command's login to this node.
+    command.envs([
+        ("PGSERVICE", "production"),
+        ("PGSSLMODE", "require"),
+        ("PGCHANNELBINDING", "require"),
+        ("PGUSER", "app"),
+    ]);
+    command.envs([("PGDATABASE", "shop"), ("PGTZ", "Asia/Tokyo")]);
+    let ended = process::run(command).await;
+    assert_eq!(ended.status, Some(0), "{}", ended.stderr);
+    assert!(ended.stdout.contains("postgres in shop in Asia/Tokyo"), "{}", ended.stdout);
+}
