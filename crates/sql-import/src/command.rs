@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_sql_client::{PARAMETERS, Target};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::compare::rights;
 use crate::database::MAINTENANCE;
 use crate::definitions::{Definitions, Drift};
 use crate::flags::Action;
@@ -296,6 +297,8 @@ impl Command<'_> {
             _ => {
                 let tables = work.tables().await?;
                 self.guarded(work.compare(&tables, tables.clone())).await?;
+                let Work { import, source, target, .. } = work;
+                self.guarded(rights::check_objects(import, source, target)).await?;
             }
         }
         Ok(Outcome::Done)

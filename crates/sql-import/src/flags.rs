@@ -51,7 +51,7 @@ struct ActionFlags {
     /// Copy the database, and then apply its changes until the switch. Repeat it to resume.
     #[arg(long)]
     follow: bool,
-    /// Compare all rows of both sides, while PostgreSQL serves.
+    /// Compare all rows and grants of both sides, while PostgreSQL serves.
     #[arg(long)]
     compare: bool,
     /// After a switch: compare all tables and rows, before you return to PostgreSQL.

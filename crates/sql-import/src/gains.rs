@@ -3,7 +3,8 @@
 //!
 //! If such a role passes no rights on, the import only warns, and leaves out its own user's
 //! membership in that role. It also warns of a role that can log in only in Quorate, and of a role
-//! in Quorate that is a member of one of the source's roles.
+//! in Quorate that is a member of one of the source's roles. The switch then refuses these roles
+//! too, unless the user names them. The early check remains because the copy has rows long before.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,6 @@
 //! Copies roles, with their memberships and settings.
 
+use crate::compare::rights::{self, ROLE_LABEL};
 use crate::quote::{identifier, literal};
 use crate::settings::{self, Settings};
 use crate::side::Session;
@@ -7,7 +8,7 @@ use crate::skips::Omission;
 use crate::{Import, ImportError, Result, gains, state};
 
 /// Version 16 has added two options, and a row for each grantor.
-const MEMBERSHIPS: &str = "SELECT g.rolname, u.rolname, 'ADMIN ' || bool_or(admin_option) \
+pub(crate) const MEMBERSHIPS: &str = "SELECT g.rolname, u.rolname, 'ADMIN ' || bool_or(admin_option) \
       || ', INHERIT ' || bool_or(coalesce((to_jsonb(m)->>'inherit_option')::bool, u.rolinherit)) \
       || ', SET ' || bool_or(coalesce((to_jsonb(m)->>'set_option')::bool, true)) \
     FROM pg_auth_members m JOIN pg_roles g ON g.oid = roleid JOIN pg_roles u ON u.oid = member \
@@ -98,9 +99,28 @@ pub(crate) async fn describe(import: &Import<'_>, source: &mut Session) -> Resul
     })
 }
 
+/// Copies the roles for the switch, and fails if that leaves out anything that the user has not
+/// named. Returns what it has copied.
+pub(crate) async fn hand_over(
+    import: &Import<'_>,
+    source: &mut Session,
+    target: &mut Session,
+) -> Result<Description> {
+    let copied = describe(import, source).await?;
+    copy(import, source, target).await?;
+    check_passwords(import, source, target).await?;
+    let compared = rights::check_roles(import, source, target).await;
+    if matches!(compared, Err(ImportError::Refused(_))) && describe(import, source).await? != copied
+    {
+        return Err(ImportError::Disturbed("roles have changed during their comparison".into()));
+    }
+    compared.map(|()| copied)
+}
+
 /// Lets a switch without `--skip` leave out the parts of the server that the user has named.
 pub(crate) async fn record_skipped(import: &Import<'_>, target: &mut Session) -> Result<()> {
-    let kinds = ["ROLE ", "SETTING ", "PASSWORD ", "SLOT ", "TABLESPACE ", "CONFIGURATION "];
+    let kinds =
+        ["ROLE ", "SETTING ", "PASSWORD ", "SLOT ", "TABLESPACE ", "CONFIGURATION ", ROLE_LABEL];
     for label in &import.options.skip {
         if kinds.iter().any(|kind| label.starts_with(kind)) {
             state::record_skipped(target, label).await?;

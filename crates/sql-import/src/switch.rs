@@ -1,7 +1,8 @@
 //! Makes the copy the database that accepts writes. One commit in the copy decides it.
 //!
-//! 1. Amend the schema, and compare all rows. Update roles, sequences, materialized views and
-//!    changed large objects. Catch up until a round takes at most a second.
+//! 1. Amend the schema, and compare all grants and rows. Update and compare the roles. Update
+//!    sequences, materialized views and changed large objects. Catch up until a round takes at
+//!    most a second.
 //! 2. Raise the *fence*: make the source read-only by default, and end its sessions. A writing
 //!    transaction gets a second to finish. A superuser also sets the connection limit to 0; any
 //!    other user revokes CONNECT from the others.
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::compare::rights;
 use crate::database::READ_ONLY;
 use crate::definitions::{Definitions, Drift};
 use crate::follow::Follower;
@@ -64,6 +66,7 @@ impl Work<'_> {
         fence::check_rights(&mut self.source).await?;
         let tables = self.tables().await?;
         self.check_omissions(&tables).await?;
+        rights::check_objects(self.import, &mut self.source, &mut self.target).await?;
         let age = has_run + Duration::from_secs(self.import.options.reuse_comparison.into());
         let mut equal = rewrites::compared_within(&mut self.target, age).await?;
         for suspect in self.suspects(&tables).await? {
@@ -95,9 +98,7 @@ impl Work<'_> {
     ) -> Result<()> {
         // All that takes long comes before the pause.
         let (import, tables) = (self.import, self.tables().await?);
-        let copied_roles = roles::describe(import, &mut self.source).await?;
-        roles::copy(import, &mut self.source, &mut self.target).await?;
-        roles::check_passwords(import, &mut self.source, &mut self.target).await?;
+        let copied_roles = roles::hand_over(import, &mut self.source, &mut self.target).await?;
         let (follower, mut sequences) = (&mut self.follower(&tables).await?, Sequences::default());
         self.drain(follower).await?;
         self.copy_the_rest(follower, &tables, &mut sequences).await?;
@@ -116,8 +117,7 @@ impl Work<'_> {
             self.drain(follower).await?;
             self.copy_the_rest(follower, &tables, &mut sequences).await?;
             if roles::describe(import, &mut self.source).await? != copied_roles {
-                roles::copy(import, &mut self.source, &mut self.target).await?;
-                roles::check_passwords(import, &mut self.source, &mut self.target).await?;
+                roles::hand_over(import, &mut self.source, &mut self.target).await?;
             }
             way_back::create_slot(import, &mut self.target).await?;
             self.open_copy(follower).await?;

@@ -33,7 +33,8 @@ pub(super) async fn check_requirements(
             let problem = "These roles have more rights in Quorate, and would pass them on.";
             findings.add(Verdict::Fails, problem, gains::ADVICE, gain.to_string());
         } else {
-            let advice = "Do not let the application log in as one of them.";
+            let advice = "Do not let the application log in as one of them. The switch needs \
+                --allow-stronger-role NAME for each.";
             let problem = "These roles have more rights in Quorate.";
             findings.add(Verdict::Differs, problem, advice, gain.to_string());
         }

@@ -1,10 +1,11 @@
-//! Compares all rows of both sides.
+//! Compares all rows of both sides. [`rights`] compares what roles may do.
 //!
 //! Neither server sorts, so their collations do not matter. The first pass adds up the hashes of a
 //! table's rows in buckets. If a bucket differs, another pass finds its keys.
 
 mod reader;
 pub(crate) mod reprint;
+pub(crate) mod rights;
 mod tally;
 
 use std::cell::RefCell;

@@ -9,6 +9,8 @@ use sql_tests::cluster::rows;
 use super::interruptions::until_blocked;
 use super::{Move, SMALL};
 
+pub(super) const GRANTS: &str = include_str!("grants.sql");
+
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
 async fn policies_guard_an_unfinished_copy_and_views_get_their_settings() {
@@ -237,4 +239,56 @@ async fn a_group_or_an_index_stays_behind_only_if_it_is_named() {
     flags.push("--skip=ROLE pg_read_server_files");
     shop.spawn(&flags).until("Following").await;
     shop.expect(&["--switch", "--watch=0"], 0, "Switched").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn other_grants_stop_the_switch_unless_they_are_named() {
+    let shop = Move::prepare(&format!("{SMALL}; {GRANTS}")).await;
+    drop(shop.following().await);
+    shop.expect(&["--compare"], 0, "rows are equal").await;
+    let target = &mut shop.target().await;
+    rows(target, "SET default_transaction_read_only = off").await;
+    let damage = r#"GRANT SELECT ON t TO PUBLIC; ALTER TABLE log OWNER TO staff;
+        REVOKE GRANT OPTION FOR UPDATE (name) ON "Back office".wages FROM staff;
+        REVOKE ALL ON FUNCTION "Back office".raise FROM staff; GRANT CREATE ON DATABASE shop TO staff;
+        ALTER DEFAULT PRIVILEGES FOR ROLE keeper REVOKE SELECT ON TABLES FROM staff"#;
+    rows(target, damage).await;
+    let differences = [
+        "ACL TABLE public.t: PUBLIC gains SELECT",
+        "ACL TABLE public.log: postgres loses DELETE",
+        "ACL TYPE public.log: postgres loses USAGE",
+        "ACL COLUMN Back office.wages.name: staff loses UPDATE WITH GRANT OPTION",
+        "ACL FUNCTION Back office.raise(amount integer, OUT higher integer): staff loses EXECUTE",
+        "ACL DATABASE: staff gains CREATE",
+        "DEFAULT ACL DEFAULT PRIVILEGES FOR TABLES: ",
+    ];
+    for action in ["--compare", "--switch"] {
+        shop.fails_with(&[action], &differences).await;
+    }
+    let mut flags = vec!["--switch", "--watch=0"];
+    flags.extend(differences.iter().flat_map(|line| ["--skip", line.split_once(':').unwrap().0]));
+    shop.expect(&flags, 0, "Switched").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn other_attributes_and_groups_stop_the_switch_unless_they_are_named() {
+    let schema = "CREATE ROLE staff; CREATE ROLE old CREATEDB IN ROLE staff; CREATE ROLE boss; \
+        GRANT SET ON PARAMETER session_replication_role TO clerk";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    let roles = "CREATE ROLE staff; CREATE ROLE old; CREATE ROLE boss BYPASSRLS; \
+        CREATE ROLE stranger IN ROLE staff; CREATE ROLE unrelated CREATEDB IN ROLE stranger";
+    rows(&mut shop.cluster.connect(0).await, roles).await;
+    drop(shop.following().await);
+    let differences = [
+        "RIGHTS OF boss: boss gains BYPASSRLS",
+        "RIGHTS OF clerk: clerk loses SET on the setting session_replication_role",
+        "RIGHTS OF old: old loses CREATEDB, old loses membership in staff",
+        "RIGHTS OF stranger: stranger gains membership in staff",
+    ];
+    shop.fails_with(&["--switch"], &differences).await;
+    let correction = "GRANT staff TO old; ALTER ROLE old CREATEDB; REVOKE staff FROM stranger";
+    rows(&mut shop.cluster.connect(0).await, correction).await;
+    shop.switch_with(&["--allow-stronger-role=boss", "--skip=RIGHTS OF clerk"]).await;
 }

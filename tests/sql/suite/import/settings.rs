@@ -80,11 +80,13 @@ async fn clients_keep_the_old_encoding() {
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
 async fn labels_do_not_depend_on_the_sources_quoting() {
     let schema = "ALTER DATABASE shop SET quote_all_identifiers = on; \
-        CREATE FUNCTION peek(id int) RETURNS int RETURN id; REVOKE ALL ON FUNCTION peek FROM PUBLIC";
+        CREATE FUNCTION peek(id int) RETURNS int RETURN id; GRANT ALL ON FUNCTION peek TO clerk";
     let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
     let label = "ACL FUNCTION public.peek(id integer)";
     let flags = ["--follow", "--skip=SETTING quote_all_identifiers", "--skip", label];
-    shop.spawn(&flags).until(&format!("skipping {label}")).await.until("Following").await;
+    shop.spawn(&flags).until("Following").await;
+    let grants = "SELECT count(proacl) FROM pg_proc WHERE proname = 'peek'";
+    assert_eq!(rows(&mut shop.target().await, grants).await, ["0"]);
     shop.expect(&["--switch", "--watch=0"], 0, "Switched").await;
 }
 
