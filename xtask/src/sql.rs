@@ -1,6 +1,6 @@
 //! The suites and measurements of SQL that need other projects' programs.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 
 use crate::program::{self, Profile};
 use crate::run::{self, cargo_command, run_command};
@@ -42,7 +42,17 @@ pub(crate) fn outage_of_s3() -> Result<()> {
 
 /// Runs the tests of `quorate sql import` whose names start with this.
 pub(crate) fn import(prefix: &str) -> Result<()> {
-    ignored_tests(Profile::Debug, &format!("import::{prefix}"), &[])
+    ignored_tests(Profile::Debug, &format!("import::{prefix} --skip import::older::"), &[])
+}
+
+/// Imports from older versions of PostgreSQL.
+pub(crate) fn import_from_older() -> Result<()> {
+    for tool in ["postgresql-14", "postgresql-16"] {
+        let programs = tools::install(tool)?.pop().with_context(|| format!("{tool} is missing"))?;
+        let variables = [("QUORATE_POSTGRES_PROGRAMS", &*programs.to_string_lossy())];
+        ignored_tests(Profile::Debug, "import::older::", &variables)?;
+    }
+    Ok(())
 }
 
 /// Upgrades nodes of the last release one by one, and takes them back.

@@ -15,16 +15,20 @@ static DIRECTORIES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 
 /// Makes these tools of `.ci/install` available to every later command.
 pub(crate) fn require(tools: &[&str]) -> Result<()> {
-    let _lock = lock_cache("tools")?;
     for tool in tools {
-        let mut install = command("bash", &[".ci/install"]);
-        let ended = install.arg(cache()?).arg(tool).stderr(Stdio::inherit()).output()?;
-        ensure!(ended.status.success(), "cannot install {tool}");
-        let printed = String::from_utf8(ended.stdout)?;
-        let mut directories = DIRECTORIES.lock().unwrap_or_else(PoisonError::into_inner);
-        directories.extend(printed.lines().map(PathBuf::from));
+        let installed = install(tool)?;
+        DIRECTORIES.lock().unwrap_or_else(PoisonError::into_inner).extend(installed);
     }
     Ok(())
+}
+
+/// Installs a tool, but leaves it out of `PATH`. Returns the directories of its programs.
+pub(crate) fn install(tool: &str) -> Result<Vec<PathBuf>> {
+    let _lock = lock_cache("tools")?;
+    let mut install = command("bash", &[".ci/install"]);
+    let ended = install.arg(cache()?).arg(tool).stderr(Stdio::inherit()).output()?;
+    ensure!(ended.status.success(), "cannot install {tool}");
+    Ok(String::from_utf8(ended.stdout)?.lines().map(PathBuf::from).collect())
 }
 
 /// `PATH`, with the required tools in front.

@@ -38,7 +38,8 @@
 //!
 //! `cargo xtask sql-import` runs `tests/sql/suite/import` against a real PostgreSQL, by default
 //! without a superuser. Those tests also end the import at each step, by a kill, a hang-up and a
-//! lost network, and then either continue or abandon it.
+//! lost network, and then either continue or abandon it. `cargo xtask sql-import-older` moves one
+//! database from PostgreSQL 14 and 16.
 
 #![forbid(unsafe_code)]
 

@@ -258,6 +258,7 @@ pub(super) const SQL: Group = Group {
         ),
         plain("sql-replication", "replicate to PostgreSQL 18, and to Debezium", sql::replication),
         plain("sql-import", "import from a running PostgreSQL 18, with kills", || sql::import("")),
+        plain("sql-import-older", "import from PostgreSQL 14 and 16", sql::import_from_older),
         plain("sql-dumps", "move a database from PostgreSQL 18 to Quorate, and back", sql::dumps),
         plain("sql-upgrade", "upgrade nodes of the last release under load", sql::upgrade),
         plain(

@@ -71,6 +71,7 @@ pub(super) const STEPS: &[Step] = steps![
     full(&[Sql], "sql-upgrade", sql::upgrade),
     full(&[Sql], "sql-dumps", sql::dumps),
     full(&[Sql], "more-sql-import", || sql::import("")),
+    full(&[Sql], "sql-import-older", sql::import_from_older),
     full(&[Sql], "sql-replication", sql::replication),
     full(&[Sql], "sql-recordings", sql::recordings),
     full(&[Sql], "more-sql-compare", || {

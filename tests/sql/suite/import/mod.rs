@@ -10,6 +10,7 @@ mod interruptions;
 mod large_objects;
 mod libpq;
 mod migrations;
+mod older;
 mod refusals;
 mod rights;
 mod settings;
