@@ -88,7 +88,8 @@ pub(crate) async fn refresh_views(import: &Import<'_>, source: &mut Session) -> 
     // The rows can depend on these settings, so they must be the database's: neither the
     // import's, nor those of a variable such as PGTZ.
     const DEFAULTS: &str = "RESET TimeZone; RESET DateStyle; RESET IntervalStyle; \
-        RESET extra_float_digits; RESET bytea_output; RESET search_path; RESET row_security";
+        RESET extra_float_digits; RESET bytea_output; RESET search_path; RESET row_security; \
+        RESET lc_monetary";
     // An older session lacks the defaults that the import has copied since.
     let mut side = import.target.clone();
     side.address.clear_settings();
