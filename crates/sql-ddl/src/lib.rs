@@ -75,6 +75,7 @@ mod view;
 
 pub use context::{Context, Profile};
 use quorate_sql_parser::ddl::Ddl;
+use quorate_sql_schema::Pending;
 use quorate_sql_types::Result;
 
 use crate::parts::Statement;
@@ -83,7 +84,12 @@ use crate::parts::Statement;
 ///
 /// # Errors
 /// PostgreSQL's. The caller must then roll back, as after a dropped future.
-pub async fn execute(ddl: &Ddl, context: Context<'_>) -> Result<String> {
+pub fn execute<'a>(ddl: &'a Ddl, context: Context<'a>) -> Pending<'a, String> {
+    // With its own type, this future is too deep for the compiler's proof that a session is `Send`.
+    Box::pin(run(ddl, context))
+}
+
+async fn run(ddl: &Ddl, context: Context<'_>) -> Result<String> {
     let mut statement = Statement::new(context);
     dispatch::check_transaction_block(ddl, &statement.inputs)?;
     database::check_template_stays_empty(statement.lookup(), ddl)?;
