@@ -12,6 +12,7 @@ use quorate_sql_types::Result;
 
 use crate::assign::bind_assignments;
 use crate::cursor::current_row;
+use crate::index::routine_keys;
 use crate::insert::bind_insert;
 use crate::lookup::Lookup;
 use crate::merge::bind_merge;
@@ -94,6 +95,7 @@ pub(crate) fn bare_change(
         action,
         generated: Vec::new(),
         checks: Vec::new(),
+        routine_keys: Vec::new(),
         view_checks: Vec::new(),
         policy_checks: Vec::new(),
         returning: None,
@@ -142,6 +144,7 @@ pub(crate) fn constrain_new_row<'a>(
     change: &mut Change,
 ) -> Result<()> {
     let new = change.new;
+    change.routine_keys = routine_keys(binder.lookup.catalog(), table);
     for check in &table.checks {
         if check.is_unenforced || binder.guard_cache.skips_checks() {
             change.checks.push(Expr::truth(true));

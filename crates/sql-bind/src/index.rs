@@ -6,7 +6,7 @@ use quorate_sql_parser::ast::{self, Arbiter};
 use quorate_sql_plan::expr::{Expr, Op, Vars};
 use quorate_sql_plan::tree::{ComputedIndex, Definition, Kind, Node, Scan};
 use quorate_sql_plan::{FormatSet, Plan};
-use quorate_sql_schema::{Index, IndexKind, KeySource, Privileges, Table};
+use quorate_sql_schema::{Catalog, Index, IndexKind, KeySource, Privileges, Table};
 use quorate_sql_types::{Result, SqlError};
 
 use crate::index_inputs::SessionInfluence;
@@ -55,6 +55,26 @@ fn agrees_with(
     plan.formats = plan.formats | influence.formats;
     !influence.finds_other_functions
         && influence.formats.changed_in(format.settings()) == FormatSet::NONE
+}
+
+/// The places of the unique and exclusion keys that a session's settings could change.
+pub(crate) fn routine_keys(catalog: &Catalog, table: &Table) -> Vec<usize> {
+    let places = 0..table.indexes.len();
+    places.filter(|&place| is_routine_key(catalog, &table.indexes[place])).collect()
+}
+
+/// Whether an index is a unique or exclusion key that calls a routine.
+pub fn is_routine_key(catalog: &Catalog, index: &Index) -> bool {
+    (index.kind != IndexKind::Plain || index.is_exclusion())
+        && index.is_computed()
+        && catalog.index_calls_routine(index)
+}
+
+/// The settings on which the results of an index's routines can depend.
+pub fn formats_of_routines(catalog: &Catalog, table: &Table, index: &Index) -> FormatSet {
+    let database = catalog.database_with(table.schema).unwrap_or_default();
+    let path = catalog.search_path(database, table.owner, "", &[]);
+    SessionInfluence::on(catalog, table, index, &path).formats
 }
 
 fn computed_indexes<'a>(

@@ -165,6 +165,7 @@ pub use collation::resolve_collation;
 pub use copy::{CopyFrom, has_default, plan_copy_from};
 pub use cursor::plan_cursor;
 pub use domain::{Reach, compile_domain_check, compile_guards};
+pub use index::{formats_of_routines, is_routine_key};
 pub use index_inputs::{index_inputs, printable_search_objects};
 pub use key_action::{ChildChange, plan_key_action};
 pub use partition::compile_bounds;

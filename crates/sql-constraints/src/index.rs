@@ -1,14 +1,16 @@
 //! Computes the keys of an index that has expressions or a predicate.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
-use quorate_sql_bind::{Purpose, Style, print_index_key};
+use quorate_sql_bind::{Purpose, Style, formats_of_routines, is_routine_key, print_index_key};
+use quorate_sql_plan::FormatSet;
 use quorate_sql_plan::expr::{Evaluator, Expr, Var};
 use quorate_sql_routines::Detached;
-use quorate_sql_schema::{Catalog, Index, KeySource, Row, Table};
+use quorate_sql_schema::{Catalog, Index, KeySource, Row, Scan, Storage, Table};
 use quorate_sql_store::IndexProgram;
-use quorate_sql_types::{FormatSettings, Result, Value, work};
+use quorate_sql_types::{FormatSettings, Oid, Result, SqlError, Value, work};
 
+use crate::Enforcer;
 use crate::expressions::{bind, compile};
 
 /// Further threads that use one index at the same moment compile its routines again.
@@ -28,6 +30,10 @@ struct Runtimes {
     table: Table,
     index: Index,
     idle: Mutex<Vec<Detached>>,
+    /// The settings on which the routines can depend.
+    formats: OnceLock<FormatSet>,
+    /// Idle runtimes that have the formats of sessions, oldest first.
+    idle_of_sessions: Mutex<Vec<Detached>>,
 }
 
 /// The compiler for [`Services`](quorate_sql_store::Services).
@@ -53,6 +59,8 @@ pub fn compile_index(
         table: table.clone(),
         index: index.clone(),
         idle: Mutex::default(),
+        formats: OnceLock::new(),
+        idle_of_sessions: Mutex::default(),
     });
     Ok(Arc::new(CompiledIndex { parts, predicate, label: labels.join(", "), runtimes }))
 }
@@ -70,7 +78,7 @@ impl CompiledIndex {
 
 impl IndexProgram for CompiledIndex {
     fn key(&self, row: &[Value]) -> Result<Option<Row>> {
-        let Some(Runtimes { catalog, table, index, idle }) = &self.runtimes else {
+        let Some(Runtimes { catalog, table, index, idle, .. }) = &self.runtimes else {
             // Every session must derive the same key, whatever its settings.
             let mut settings = FormatSettings::default();
             let mut evaluator = Evaluator::new(row, &[], &mut settings);
@@ -86,6 +94,32 @@ impl IndexProgram for CompiledIndex {
         Ok(key)
     }
 
+    fn check_under(&self, row: &[Value], settings: &FormatSettings) -> Result<()> {
+        let Some(Runtimes { catalog, table, index, formats, idle_of_sessions, .. }) =
+            &self.runtimes
+        else {
+            return Ok(());
+        };
+        let formats = formats.get_or_init(|| formats_of_routines(catalog, table, index));
+        let changed = formats.changed_in(settings);
+        if changed == FormatSet::NONE {
+            return Ok(());
+        }
+        let known =
+            work::lock(idle_of_sessions).extract_if(.., |own| own.has_formats(settings)).next();
+        let mut runtime = known
+            .unwrap_or_else(|| Detached::for_index(catalog, table, index).with_formats(settings));
+        let of_session = self.key_by(|expr| runtime.value(expr, row))?;
+        if runtime.is_small() {
+            let mut idle = work::lock(idle_of_sessions);
+            if idle.len() == IDLE_RUNTIMES_MAX {
+                idle.remove(0);
+            }
+            idle.push(runtime);
+        }
+        if of_session == self.key(row)? { Ok(()) } else { Err(other_key(index, changed)) }
+    }
+
     /// A body can name any routine or type, so each change of a definition counts.
     fn holds_in(&self, catalog: &Catalog) -> bool {
         let version = catalog.definitions_version();
@@ -94,5 +128,50 @@ impl IndexProgram for CompiledIndex {
 
     fn label(&self) -> &str {
         &self.label
+    }
+}
+
+fn other_key(index: &Index, changed: FormatSet) -> SqlError {
+    let (name, settings) = (&index.name, Vec::from_iter(changed.names()));
+    let clauses = Vec::from_iter(settings.iter().map(|name| format!("SET {name} FROM CURRENT")));
+    SqlError::missing_feature(format!(
+        "the key of a row in index \"{name}\" depends on this session's {}",
+        settings.join(" or ")
+    ))
+    .with_detail(
+        "The index runs its functions with the default settings, so it could miss a conflict.",
+    )
+    .with_hint(format!(
+        "Fix the settings of the index's function: ALTER FUNCTION name {}.",
+        clauses.join(" ")
+    ))
+}
+
+impl Enforcer<'_> {
+    /// Checks the rows that a new index has found, like the rows that the session writes later.
+    ///
+    /// # Errors
+    /// 0A000 if the session's settings would give a row another unique or exclusion key.
+    pub async fn check_routine_key(&mut self, table: Oid, index: Oid) -> Result<()> {
+        let catalog = Arc::clone(self.transaction.catalog());
+        let Some(table) = catalog.table(table).filter(|table| !table.is_partitioned()) else {
+            return Ok(());
+        };
+        let is_sought = |own: &Index| own.oid == index && is_routine_key(&catalog, own);
+        let Some(place) = table.indexes.iter().position(is_sought) else { return Ok(()) };
+        let (index, settings) = (&table.indexes[place], self.host.settings().clone());
+        if formats_of_routines(&catalog, table, index).changed_in(&settings) == FormatSet::NONE {
+            return Ok(());
+        }
+        let is_input = |position: &usize| index.uses(table, *position);
+        let columns = Vec::from_iter((0..table.columns.len()).filter(is_input));
+        let mut cursor = self.transaction.scan(Scan::all(table, &columns))?;
+        while let Some(rows) = self.transaction.next(&mut cursor).await? {
+            for row in rows {
+                self.transaction.check_key_under(table, place, &row, &settings)?;
+            }
+            work::yield_now().await;
+        }
+        Ok(())
     }
 }

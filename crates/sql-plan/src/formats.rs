@@ -23,17 +23,25 @@ impl FormatSet {
     /// `standard_conforming_strings`
     pub const STRING_SYNTAX: Self = Self(32);
 
+    const NAMES: [(&str, Self); 6] = [
+        ("timezone", Self::TIME_ZONE),
+        ("datestyle", Self::DATE_STYLE),
+        ("intervalstyle", Self::INTERVAL_STYLE),
+        ("bytea_output", Self::BYTEA_OUTPUT),
+        ("extra_float_digits", Self::FLOAT_DIGITS),
+        (StringSyntax::SETTING, Self::STRING_SYNTAX),
+    ];
+
     /// The setting with this name, if it is one of them.
     pub fn named(name: &str) -> Self {
-        match &*name.to_ascii_lowercase() {
-            "timezone" => Self::TIME_ZONE,
-            "datestyle" => Self::DATE_STYLE,
-            "intervalstyle" => Self::INTERVAL_STYLE,
-            "bytea_output" => Self::BYTEA_OUTPUT,
-            "extra_float_digits" => Self::FLOAT_DIGITS,
-            StringSyntax::SETTING => Self::STRING_SYNTAX,
-            _ => Self::NONE,
-        }
+        let found = Self::NAMES.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+        found.map_or(Self::NONE, |(_, setting)| setting)
+    }
+
+    /// The names of the settings in this set.
+    pub fn names(self) -> impl Iterator<Item = &'static str> {
+        let own = Self::NAMES.into_iter().filter(move |(_, setting)| self & *setting != Self::NONE);
+        own.map(|(name, _)| name)
     }
 
     /// The settings of this set that differ from their defaults.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use quorate_sql_types::inverted::Search;
 use quorate_sql_types::key::Order;
 use quorate_sql_types::vector::Metric;
-use quorate_sql_types::{LargeRef, Oid, Result, SqlError, Value};
+use quorate_sql_types::{FormatSettings, LargeRef, Oid, Result, SqlError, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -152,6 +152,17 @@ pub trait Storage: Any + Send {
     /// The catalog that has those descriptors.
     fn definitions(&self) -> Option<&Catalog> {
         None
+    }
+
+    /// Fails with 0A000 if these settings would give the row another key in the index at this place.
+    fn check_key_under(
+        &self,
+        _table: &Arc<Table>,
+        _place: usize,
+        _row: &[Value],
+        _settings: &FormatSettings,
+    ) -> Result<()> {
+        Ok(())
     }
 
     /// Writes the batch, in its order.

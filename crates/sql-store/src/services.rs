@@ -33,6 +33,9 @@ pub trait IndexProgram: Send + Sync {
     /// One value for each part of the key, or `None` if the predicate excludes the row.
     fn key(&self, row: &[Value]) -> Result<Option<Row>>;
 
+    /// Fails with 0A000 if its routines would give the row another key under a session's settings.
+    fn check_under(&self, row: &[Value], settings: &FormatSettings) -> Result<()>;
+
     /// False if a routine that it calls may differ in this catalog.
     fn holds_in(&self, catalog: &Catalog) -> bool;
 

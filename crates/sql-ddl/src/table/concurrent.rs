@@ -50,6 +50,11 @@ pub(crate) async fn create_index_concurrently(
 
     let _task = statement.transaction().report_task(Task::CreateIndexConcurrently(oid), table);
     fill_or_remove(statement, table, oid).await?;
+    if let Err(error) = Box::pin(statement.enforcer().check_routine_key(table, oid)).await {
+        // If this fails too, the store tries later.
+        let _ = drop_unready_indexes(statement, table).await;
+        return Err(error);
+    }
     let ready = table_with_index_state(statement.lookup(), table, oid, IndexState::Ready)?;
     statement.writer.put(ready);
     Ok(())

@@ -16,7 +16,7 @@ use super::classes::{check_dimensions, method_of, set_class};
 use super::column::derived_collation;
 use super::exclusion::{check_method, exclusion_operator, without_schema};
 use super::partition::index::copy_index_to_partitions;
-use super::{Editor, reparse_stored};
+use super::{Contents, Editor, reparse_stored};
 use crate::collation::{name_of_collation, use_collation};
 use crate::names::{column_list, generate_relation_name, reserve_relation_name};
 use crate::parameters::{Holder, check_graph_size, parameters_of, storage_options};
@@ -109,8 +109,13 @@ impl Editor<'_, '_> {
     }
 
     pub(super) async fn add_secondary(&mut self, index: Index) -> Result<()> {
+        let oid = index.oid;
         self.table.indexes.push(index);
-        self.build_index(self.table.indexes.len() - 1).await
+        self.build_index(self.table.indexes.len() - 1).await?;
+        if self.contents == Contents::Empty || self.statement.writer.is_rehearsal() {
+            return Ok(());
+        }
+        Box::pin(self.statement.enforcer().check_routine_key(self.table.oid, oid)).await
     }
 
     /// Checks a definition, and reserves its name. The result still needs a storage.

@@ -221,7 +221,11 @@ impl<'a> Writer<'a> {
         let change = self.change;
         let mut row = run.values(values).await?;
         self.early_ids.apply(values, &mut row);
-        if !change.generated.is_empty() || !change.triggers.is_empty() || change.has_partitions() {
+        if !change.generated.is_empty()
+            || !change.triggers.is_empty()
+            || !change.routine_keys.is_empty()
+            || change.has_partitions()
+        {
             run.state.row.load(change.new, row.into_iter().chain([true.into()]));
             return Box::pin(self.admit(PolicyMoment::Inserted, run)).await;
         }
@@ -256,6 +260,7 @@ impl<'a> Writer<'a> {
         if !is_as_routed && !routing::fits(change, stored, run).await? {
             return Err(routing::outside_bounds(stored, run));
         }
+        constraint::check_routine_keys(stored, &row, run)?;
         Ok(Some(row))
     }
 
@@ -292,6 +297,9 @@ impl<'a> Writer<'a> {
         let (old, new) =
             (stored.partitioning.columns.leaf_row(old), run.state.row.stored(stored, change.new));
         constraint::check(stored, &new, run).await?;
+        if !stored.routine_keys.is_empty() {
+            Box::pin(constraint::check_changed_routine_keys(stored, &old, &new, run)).await?;
+        }
         Ok(Some(RowWrite::Update(RowChange { old, new })))
     }
 

@@ -1,4 +1,4 @@
-//! NOT NULL, CHECK, and the check options of views.
+//! NOT NULL, CHECK, the check options of views, and the keys that routines compute.
 
 use quorate_sql_plan::tree::{Change, ViewCheck};
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value, text};
@@ -30,6 +30,49 @@ pub(super) async fn check(change: &Change, row: &[Value], run: &mut Run<'_>) -> 
         }
     }
     Ok(())
+}
+
+/// An index runs its routines with the default settings. If the session would get another key, the
+/// constraint would admit rows that the session takes for duplicates.
+#[inline]
+pub(super) fn check_routine_keys(change: &Change, row: &[Value], run: &Run<'_>) -> Result<()> {
+    change.routine_keys.iter().try_for_each(|&place| check_key(change, place, row, run))
+}
+
+/// The same for an update. It may keep a key that another session has written.
+pub(super) async fn check_changed_routine_keys(
+    change: &Change,
+    old: &[Value],
+    new: &[Value],
+    run: &mut Run<'_>,
+) -> Result<()> {
+    let Some(table) = change.table() else { return Ok(()) };
+    let is_kept = |position: usize| match (&old[position], &new[position]) {
+        (_, Value::Unread(_)) => true,
+        (Value::Unread(_), _) => false,
+        (before, after) => before == after,
+    };
+    for &place in &change.routine_keys {
+        let is_input = |position: &usize| table.indexes[place].uses(table, *position);
+        let inputs = Vec::from_iter((0..table.columns.len()).filter(is_input));
+        if inputs.iter().all(|&position| is_kept(position)) {
+            continue;
+        }
+        let mut row = new.to_vec();
+        for position in inputs {
+            if let Some(reference) = new[position].as_unread() {
+                let handle = run.state.row.get(change.old.last());
+                row[position] = run.storage.read_large(handle, reference).await?;
+            }
+        }
+        check_key(change, place, &row, run)?;
+    }
+    Ok(())
+}
+
+fn check_key(change: &Change, place: usize, row: &[Value], run: &Run<'_>) -> Result<()> {
+    let table = change.table().expect("only a table has keys");
+    run.storage.check_key_under(table, place, row, run.host.settings())
 }
 
 /// The change's new variables must hold the row.

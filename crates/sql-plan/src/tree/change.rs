@@ -56,6 +56,9 @@ pub struct Change {
     pub generated: Vec<Definition>,
     /// One condition on the new row for each CHECK of the table.
     pub checks: Vec<Expr>,
+    /// The places of the unique and exclusion keys that call routines. The session's settings must not
+    /// change such a key of the new row.
+    pub routine_keys: Vec<usize>,
     /// The views in which the new row must appear.
     pub view_checks: Vec<ViewCheck>,
     /// Row security, in the order of testing.

@@ -19,7 +19,7 @@ use quorate_sql_exec::{Context, SequenceValues, evaluate};
 use quorate_sql_plan::expr::Expr;
 use quorate_sql_resources::{Account, Budget, FilesInMemory, Share};
 use quorate_sql_schema::{Catalog, Index, Object, Pending, Routine, Table, oids};
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value, stack, work};
+use quorate_sql_types::{FormatSettings, Oid, Result, SqlError, SqlState, Value, stack, work};
 
 use self::settings::Settings;
 use self::storage::NoStorage;
@@ -97,6 +97,30 @@ impl Detached {
             detached.followed = Some(objects.into_keys().collect());
         }
         detached
+    }
+
+    /// Replaces the default formats by those of a session. Call it before the first value.
+    #[must_use]
+    pub fn with_formats(mut self, formats: &FormatSettings) -> Self {
+        let own = &mut self.known_settings[0].format;
+        *own = FormatSettings {
+            client_encoding: own.client_encoding,
+            now: own.now,
+            is_for_index: true,
+            ..formats.clone()
+        };
+        self
+    }
+
+    /// Whether its routines start with these formats.
+    pub fn has_formats(&self, formats: &FormatSettings) -> bool {
+        let own = &self.known_settings[0].format;
+        own.time_zone.name() == formats.time_zone.name()
+            && own.date_style == formats.date_style
+            && own.interval_style == formats.interval_style
+            && own.extra_float_digits == formats.extra_float_digits
+            && own.bytea_output == formats.bytea_output
+            && own.string_syntax == formats.string_syntax
     }
 
     /// The value of an expression on a row. Only a checkpoint can end an endless loop.

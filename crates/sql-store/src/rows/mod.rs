@@ -51,7 +51,7 @@ use quorate_sql_schema::{
     Message, Operation, Pending, PredictedCall, Privileges, Row, RowLock, RowPage, RowWrite, Scan,
     Storage, Table, TableLock, Trigger, TriggerEvent,
 };
-use quorate_sql_types::{LargeRef, Oid, Result, SqlError, Value};
+use quorate_sql_types::{FormatSettings, LargeRef, Oid, Result, SqlError, Value};
 pub(crate) use reader::PushedReader;
 #[cfg(test)]
 pub(crate) use reader::Recipe;
@@ -189,6 +189,17 @@ impl Storage for SqlTransaction {
 
     fn definitions(&self) -> Option<&Catalog> {
         Some(self.catalog())
+    }
+
+    fn check_key_under(
+        &self,
+        table: &Arc<Table>,
+        place: usize,
+        row: &[Value],
+        settings: &FormatSettings,
+    ) -> Result<()> {
+        let programs = &self.access.shared.programs;
+        programs.program(self.catalog(), table, &table.indexes[place])?.check_under(row, settings)
     }
 
     fn flush(&mut self) -> Pending<'_, ()> {
