@@ -6,7 +6,7 @@ use quorate_sql_types::{Result, Type};
 
 use crate::domain::without_domain;
 use crate::extract::copy_expr;
-use crate::operator::pairs;
+use crate::operator::{pairs, without_catalog};
 use crate::{Binder, unsupported};
 
 fn is_row(expr: &Expr) -> bool {
@@ -15,7 +15,7 @@ fn is_row(expr: &Expr) -> bool {
 
 impl Binder<'_> {
     pub(crate) fn prefix(&mut self, operator: &str, operand: &ast::Expr) -> Result<Expr> {
-        let operator = self.lookup.operator_symbol(operator)?;
+        let operator = without_catalog(self.lookup.operator_symbol(operator)?);
         let operand = self.expr(operand)?;
         let resolved = self.lookup.resolver().operator(operator, None, operand.ty)?;
         self.typer().apply(&resolved, vec![operand])

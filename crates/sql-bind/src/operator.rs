@@ -5,7 +5,7 @@ use quorate_sql_parser::QualifiedName;
 use quorate_sql_parser::ast::Quantifier;
 use quorate_sql_plan::expr::{Expr, Op};
 use quorate_sql_plan::too_complex;
-use quorate_sql_schema::Extension;
+use quorate_sql_schema::{Extension, oids};
 use quorate_sql_types::{Result, Type};
 
 use crate::coerce::{array_of, check_database};
@@ -18,6 +18,13 @@ use crate::{error, unsupported};
 
 /// Each field of `(a, b) < (c, d)` adds two levels to the expression. An index has no more columns.
 const ORDERED_FIELDS_MAX: usize = 32;
+/// An operator keeps this schema until it is resolved, because it excludes those of extensions.
+const CATALOG_PREFIX: &str = "pg_catalog.";
+
+/// The symbol of an operator from [`Lookup::operator_symbol`].
+pub(crate) fn without_catalog(operator: &str) -> &str {
+    operator.strip_prefix(CATALOG_PREFIX).unwrap_or(operator)
+}
 
 impl Typer<'_, '_> {
     pub(crate) fn operator(&mut self, left: Expr, operator: &str, right: Expr) -> Result<Expr> {
@@ -29,7 +36,7 @@ impl Typer<'_, '_> {
         let resolved = self.lookup.resolve_infix(left.ty, operator, right.ty)?;
         let mut bound = self.apply(&resolved, vec![left, right])?;
         // Such rows need no look at the types of their fields, so indexes and hashes can serve.
-        if let Some(comparison) = Comparison::from_symbol(operator).filter(|_| are_alike) {
+        if are_alike && let Some(comparison) = Comparison::from_symbol(without_catalog(operator)) {
             bound.op = Op::Compare(comparison);
         }
         if resolved.function.takes_columns() { self.guarded_row(bound) } else { Ok(bound) }
@@ -39,9 +46,10 @@ impl Typer<'_, '_> {
     pub(crate) fn compare_rows(
         &mut self,
         left: Vec<Expr>,
-        operator: &str,
+        written: &str,
         right: Vec<Expr>,
     ) -> Result<Expr> {
+        let operator = without_catalog(written);
         let mut tests = Vec::with_capacity(left.len());
         // The `<>` of points belongs to no order, so PostgreSQL cannot extend it to rows.
         if left.len() > 1
@@ -51,7 +59,7 @@ impl Typer<'_, '_> {
             return Err(unsupported("comparing rows that contain a point", 0));
         }
         for (left, right) in pairs(left, right)? {
-            let test = self.operator(left, operator, right)?;
+            let test = self.operator(left, written, right)?;
             tests.push(self.require(test, Type::BOOL, "a row comparison")?);
         }
         let term = self.printer.get_mut().map(|out| out.rows(operator, &tests));
@@ -122,7 +130,8 @@ impl Lookup<'_> {
     }
 
     /// An extension's operators compete only where it is installed. A stored text keeps its choice.
-    fn resolve_infix(&mut self, left: Type, operator: &str, right: Type) -> Result<Resolved> {
+    fn resolve_infix(&mut self, left: Type, written: &str, right: Type) -> Result<Resolved> {
+        let operator = without_catalog(written);
         let is_offered = |name: &str| {
             [left, right].iter().any(|ty| ty.leaf().extension() == Some(name))
                 || match self.stored() {
@@ -133,15 +142,29 @@ impl Lookup<'_> {
         let resolved = self
             .resolver()
             .operator_among(operator, Some(left), right, &|own| is_offered(own.name))?;
-        if let Some(extension) = resolved.function.entry().extension()
-            && let Some(sql) = self.recorded()
-        {
+        let Some(extension) = resolved.function.entry().extension() else { return Ok(resolved) };
+        let is_in_catalog = |name: &str| {
+            self.extensions().iter().any(|own| own.name == name && own.schema == oids::PG_CATALOG)
+        };
+        // Stored texts have always ignored that schema, so a new one cannot rely on it.
+        if written != operator && self.stored().is_none() && !is_in_catalog(extension.name) {
+            let built_in = self
+                .resolver()
+                .operator_among(operator, Some(left), right, &|own| is_in_catalog(own.name))?;
+            if self.is_recording() {
+                let what = format!("OPERATOR({written}) on {} in a definition", extension.name);
+                return Err(unsupported(what, 0).with_hint("Cast the operands to text."));
+            }
+            return Ok(built_in);
+        }
+        if let Some(sql) = self.recorded() {
             add_once(&mut sql.extensions, extension.name.into());
         }
         Ok(resolved)
     }
 
     /// Removes the schema from `OPERATOR(schema.symbol)`, if an extension there has that operator.
+    /// `pg_catalog` stays.
     pub(crate) fn operator_symbol<'t>(&mut self, written: &'t str) -> Result<&'t str> {
         let Some((mut schema, symbol)) = written.rsplit_once('.') else { return Ok(written) };
         if let Some((database, rest)) = schema.rsplit_once('.')
@@ -158,13 +181,16 @@ impl Lookup<'_> {
             }
             schema = rest;
         }
+        if schema == "pg_catalog" {
+            return Ok(&written[written.len() - CATALOG_PREFIX.len() - symbol.len()..]);
+        }
         let has_it = |own: &Extension| {
             self.schema_name(own.schema) == schema
                 && extensions_with(symbol).any(|known| known.name == own.name)
         };
         // A stored text may be older than the schema's name.
         let exists = self.stored().is_some() || self.extensions().iter().any(has_it);
-        Ok(if exists || schema == "pg_catalog" { symbol } else { written })
+        Ok(if exists { symbol } else { written })
     }
 }
 

@@ -9,6 +9,7 @@ use quorate_sql_types::{Result, Type, work};
 use crate::coerce::array_of;
 use crate::extract::Extractor;
 use crate::names::Clause;
+use crate::operator::without_catalog;
 use crate::{Binder, Column, Rows, error};
 
 /// A subquery whose rows are compared with a row of the outer query.
@@ -141,7 +142,7 @@ impl<'a> Binder<'a> {
             types.into_iter().enumerate().map(field).collect(),
         )?;
         let mut bound = Expr::new(Op::Let, vec![record, test], Type::BOOL);
-        self.printer.show(|out| out.row_subquery(operator, &mut bound));
+        self.printer.show(|out| out.row_subquery(without_catalog(operator), &mut bound));
         Ok(bound)
     }
 

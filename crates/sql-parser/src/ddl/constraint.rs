@@ -98,7 +98,9 @@ fn exclusion(tokens: &mut Tokens<'_>) -> Result<Rule> {
     let columns = tokens.parenthesized_list(|tokens| {
         let column = key_column(tokens)?;
         tokens.expect("with")?;
-        Ok(KeyColumn { exclusion: Some(tokens.operator()?.into()), ..column })
+        let written = tokens.operator()?;
+        let operator = written.strip_prefix("pg_catalog.").unwrap_or(&written);
+        Ok(KeyColumn { exclusion: Some(operator.into()), ..column })
     })?;
     let (included, parameters) = (included(tokens)?, index_parameters(tokens)?);
     let predicate = tokens.after("where", |tokens| {

@@ -135,7 +135,7 @@ impl Tokens<'_> {
             if self.peek_label() {
                 name = format!("{schema}.{}.", self.identifier()?);
                 self.expect(".")?;
-            } else if schema != "pg_catalog" {
+            } else {
                 name = schema + ".";
             }
         }
