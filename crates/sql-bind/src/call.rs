@@ -1,6 +1,8 @@
 //! Calls of functions.
 
-use quorate_sql_functions::{CallShape, FunctionKind, Home, extensions_with, home_of};
+use quorate_sql_functions::{
+    CallShape, FunctionKind, Home, SessionFunction, extensions_with, home_of,
+};
 use quorate_sql_parser::ast;
 use quorate_sql_plan::expr::{Aggregator, Expr, Op};
 use quorate_sql_schema::{Extension, RoutineKind};
@@ -10,7 +12,7 @@ use crate::built_in::define_result;
 use crate::lookup::Lookup;
 use crate::names::{Clause, Names};
 use crate::record::Field;
-use crate::{Binder, Scope, error};
+use crate::{Binder, Scope, error, unsupported};
 
 pub(crate) fn misplaced_set(construct: &str) -> SqlError {
     error!(FEATURE_NOT_SUPPORTED, 0, "set-returning functions are not allowed in {construct}")
@@ -58,9 +60,32 @@ pub(crate) fn check_no_aggregate_clause(call: &ast::Call) -> Result<()> {
     Err(error!(WRONG_OBJECT_TYPE, 0, "{clause} is only for aggregates, and {name} is not one"))
 }
 
+/// The inner call of `pg_snapshot_xmin(pg_current_snapshot())`.
+fn snapshot_in_bound(call: &ast::Call) -> Option<&ast::Call> {
+    let [ast::Expr { kind: ast::ExprKind::Call(inner), .. }] = &call.arguments[..] else {
+        return None;
+    };
+    let asks_for_bound = matches!(&*call.name.name, "pg_snapshot_xmin" | "txid_snapshot_xmin")
+        && matches!(&*inner.name.name, "pg_current_snapshot" | "txid_current_snapshot");
+    (asks_for_bound && inner.arguments.is_empty()).then_some(inner)
+}
+
+/// Only the lower bound of a snapshot is known. A client that parsed the rest would take committed
+/// transactions for open ones.
+fn whole_snapshot(function: &str) -> SqlError {
+    unsupported(format_args!("the whole result of {function}()"), 0).with_hint(
+        "Only its lower bound is known. Write pg_snapshot_xmin(pg_current_snapshot()), or \
+         txid_snapshot_xmin(txid_current_snapshot()).",
+    )
+}
+
 impl Binder<'_> {
     /// `fields` is the call's column definition list, which may be empty.
     pub(crate) fn call(&mut self, call: &ast::Call, fields: Vec<Field>) -> Result<Expr> {
+        if let Some(snapshot) = snapshot_in_bound(call).filter(|_| !self.printer.is_active()) {
+            let snapshot = self.call_with(snapshot, Vec::new(), Vec::new())?;
+            return self.call_with(call, vec![snapshot], fields);
+        }
         let mut args = self.exprs(&call.arguments)?;
         if self.text.variables.get().is_none()
             && call.argument_names.is_empty()
@@ -72,7 +97,14 @@ impl Binder<'_> {
         for item in call.order_by.iter().filter(|_| call.within_group) {
             args.push(self.expr(&item.expr)?);
         }
-        self.call_with(call, args, fields)
+        let bound = self.call_with(call, args, fields)?;
+        if matches!(bound.op, Op::Call(function)
+            if function.session_function() == Some(SessionFunction::CurrentSnapshot))
+            && !self.printer.is_active()
+        {
+            self.lookup.refuse_unless_stored(whole_snapshot(&call.name.name))?;
+        }
+        Ok(bound)
     }
 
     pub(crate) fn call_with(
