@@ -12,6 +12,7 @@ use crate::call::{is_own, types_of};
 use crate::coerce::fit;
 use crate::collation::finish_call;
 use crate::error;
+use crate::extract::copy_expr;
 use crate::json::json_fits;
 use crate::lookup::Lookup;
 use crate::names::{Clause, Names};
@@ -107,6 +108,16 @@ impl Typer<'_, '_> {
             self.lookup.note_level(resolved.function.since_level());
             return self.lookup.collation_for(args.remove(0));
         }
+        if args
+            .first()
+            .is_some_and(|arg| matches!(arg.ty.base(), Type::INT2VECTOR | Type::OIDVECTOR))
+            && let Some(if_empty) = shape_of_empty_vector(resolved.function.name())
+            && !self.printer.is_active()
+            && !self.lookup.keeps_former_meaning()
+        {
+            let call = self.apply(&resolved, args)?;
+            return self.vector_shape(call, if_empty);
+        }
         let mut call = self.apply(&resolved, args)?;
         if resolved.function.role() == Some(Role::Comment)
             && !self.printer.is_active()
@@ -123,6 +134,32 @@ impl Typer<'_, '_> {
         }
         Ok(call)
     }
+
+    /// Adds the case of an empty vector to a call such as `array_length(vector, 1)`.
+    fn vector_shape(&mut self, mut call: Expr, if_empty: Value) -> Result<Expr> {
+        let (ty, operand) = (call.ty, call.args[0].as_operand());
+        let vector = std::mem::replace(&mut call.args[0], operand.clone());
+        let integer = |number| Expr::constant(Value::Int(number), Type::INT4);
+        let count = self.function("cardinality", vec![operand])?;
+        let mut tests = vec![self.operator(count, "=", integer(0))?];
+        if let Some(dimension) = call.args.get(1) {
+            let dimension = copy_expr(self.plan, self.budget, dimension)?;
+            tests.push(self.operator(dimension, "=", integer(1))?);
+        }
+        let arms = vec![Expr::connect(Op::And, tests), Expr::constant(if_empty, ty), call];
+        Ok(Expr::new(Op::Let, vec![vector, Expr::new(Op::Case, arms, ty)], ty))
+    }
+}
+
+/// Unlike an empty array, an empty `int2vector` or `oidvector` has one dimension. Only its type tells that.
+fn shape_of_empty_vector(function: &str) -> Option<Value> {
+    Some(match function {
+        "array_length" | "array_lower" => Value::Int(0),
+        "array_upper" => Value::Int(-1),
+        "array_ndims" => Value::Int(1),
+        "array_dims" => "[0:-1]".into(),
+        _ => return None,
+    })
 }
 
 /// Tells a function such as `json_to_record` which fields to return.

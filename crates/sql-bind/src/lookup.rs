@@ -13,6 +13,9 @@ use crate::stored::{Recording, add_once, names_of, parts_of};
 use crate::variables::RoutineVariables;
 use crate::{Scope, at, error};
 
+/// See [`Lookup::keeps_former_meaning`].
+const CORRECTED_LEVEL: u32 = 4;
+
 pub(crate) struct Found<'a> {
     pub(crate) relation: &'a Relation,
     /// Present in a stored text.
@@ -238,10 +241,19 @@ impl<'a> Lookup<'a> {
         self.recording().map(|recording| &mut recording.sql)
     }
 
-    /// For a construct to which 0.3.0 gave another type. A stored text keeps that type, because
-    /// columns have it. Nothing tells old texts from new ones, so new ones keep it too.
-    pub(crate) fn keeps_former_type(&self, variables: &RoutineVariables<'_>) -> bool {
-        (self.is_recording() || self.stored().is_some()) && variables.get().is_none()
+    /// For a construct that 0.5.0 bound differently. A text of that time keeps its meaning, because
+    /// columns and keys rely on it. A new text gets the level that tells it apart.
+    pub(crate) fn keeps_former_meaning(&mut self) -> bool {
+        let is_former = self.stored().is_some_and(|sql| sql.function_level < Some(CORRECTED_LEVEL));
+        if !is_former {
+            self.note_level(CORRECTED_LEVEL);
+        }
+        is_former
+    }
+
+    /// The same for a construct to which 0.3.0 gave another type. Routines never had that type.
+    pub(crate) fn keeps_former_type(&mut self, variables: &RoutineVariables<'_>) -> bool {
+        variables.get().is_none() && self.keeps_former_meaning()
     }
 
     /// Notes a function, a type or syntax that the catalog may store only from this format level on.

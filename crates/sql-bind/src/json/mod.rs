@@ -171,13 +171,13 @@ fn constructor_returning<'e>(
     plan: &mut Plan,
     variables: &RoutineVariables<'_>,
     output: Option<&JsonOutput>,
-    mut values: impl Iterator<Item = (&'e Expr, JsonFormat)>,
+    values: impl Iterator<Item = (&'e Expr, JsonFormat)>,
 ) -> Result<Returning> {
     let Some(output) = output else {
-        let has_jsonb = values.any(|(value, format)| {
-            value.ty.base() == Type::JSONB
-                && (format == JsonFormat::Absent || !lookup.keeps_former_type(variables))
-        });
+        let formats = values.filter(|(value, _)| value.ty.base() == Type::JSONB).map(|it| it.1);
+        let formats = Vec::from_iter(formats);
+        let has_jsonb = formats.contains(&JsonFormat::Absent)
+            || (!formats.is_empty() && !lookup.keeps_former_type(variables));
         return Ok(Returning::plain(if has_jsonb { Type::JSONB } else { Type::JSON }));
     };
     json_returning(lookup, plan, output)

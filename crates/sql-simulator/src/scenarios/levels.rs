@@ -82,6 +82,37 @@ fn a_stored_text_records_the_level_of_its_functions_and_types() {
 }
 
 #[test]
+fn a_text_of_level_3_keeps_its_meaning() {
+    play(
+        |_| {},
+        |scene| {
+            scene.query(
+                'a',
+                "CREATE VIEW v AS SELECT concat_ws(' ', \
+                   pg_typeof(JSON_ARRAY('1'::jsonb FORMAT JSON)), \
+                   pg_typeof(ARRAY(SELECT '1'::int2vector)), array_length(''::int2vector, 1))",
+            );
+            let answer = |scene: &mut Scene<'_>| scene.query('a', "TABLE v").rows[0][0].clone();
+            assert_eq!(answer(scene).as_deref(), Some("jsonb int2vector[] 0"));
+            let store = store(scene);
+            let mut former = view(&store, "v");
+            assert_eq!(former.query.function_level, Some(4));
+            former.query.function_level = Some(3);
+            scene.call(async move {
+                let mut transaction = store.begin(Isolation::ReadCommitted, oids::FIRST_ROLE);
+                transaction.begin_ddl().await.unwrap();
+                transaction.put(Object::View(former.into()));
+                transaction.end_statement().await.unwrap();
+                transaction.commit().await.unwrap();
+            });
+            // That change took no lock on the view. DDL makes the session's node load it.
+            scene.query('a', "CREATE TABLE t ()");
+            assert_eq!(answer(scene).as_deref(), Some("json smallint[]"));
+        },
+    );
+}
+
+#[test]
 fn a_commit_refuses_a_text_of_a_later_level() {
     play(
         |_| {},
