@@ -4,6 +4,7 @@
 mod definitions;
 mod fixed;
 mod functions;
+mod guarded_functions;
 mod hash_partition;
 mod inquiries;
 mod names;

@@ -4,6 +4,7 @@ use quorate_sql_functions::Subject;
 use quorate_sql_schema::{Acl, AclItem, ColumnId, Privileges, Relation, Rights, Securable, oids};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
+use crate::guarded_functions::may_call;
 use crate::pg::routines::listed_function;
 use crate::{Objects, SqlText, UserAccess, Viewer};
 
@@ -105,9 +106,10 @@ impl UserAccess<'_> {
         }
         let all_if = |has_all| if has_all { kind.all() } else { Privileges::NONE };
         if kind == Securable::Function && self.objects().routine(object).is_none() {
-            // Every role may call the built-in functions.
-            let held = Held { kind, granted: kind.all(), grantable: all_if(rights.is_superuser()) };
-            return Ok((rights.is_superuser() || listed_function(object).is_some()).then_some(held));
+            let (function, is_superuser) = (listed_function(object), rights.is_superuser());
+            let granted = all_if(function.is_none_or(|own| may_call(rights, own.name)));
+            let held = Held { kind, granted, grantable: all_if(is_superuser) };
+            return Ok((is_superuser || function.is_some()).then_some(held));
         }
         if let (Securable::Type, Ok(ty)) = (kind, Type::try_from(object)) {
             let built_in =
