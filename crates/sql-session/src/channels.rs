@@ -22,6 +22,8 @@ pub(crate) struct Channels {
     names: Vec<Arc<str>>,
     /// Present while there are channels, or a commit is adding some.
     pub(crate) listener: Option<Listener>,
+    /// Why a notification could not be sent. The session ends with it, and sends no later one.
+    pub(crate) loss: Option<SqlError>,
     /// The commands of the open transaction.
     pending: Vec<Command>,
     pending_memory: Reservation,

@@ -9,7 +9,7 @@ use pgwire::messages::extendedquery::{
 };
 use pgwire::messages::response::{EmptyQueryResponse, ReadyForQuery, TransactionStatus};
 use quorate_sql_session::{CHANGED_RESULT_TYPE, Formats, Response, ResultColumn, Status};
-use quorate_sql_types::{Encoding, Result, SqlError, SqlState};
+use quorate_sql_types::{Encoding, SqlError, SqlState};
 
 /// Errors quote their input, which can be very long.
 const FIELD_BYTES_MAX: usize = 8 << 10;
@@ -82,12 +82,7 @@ impl Output {
             }
             Response::Notification(notification) => {
                 let sender = notification.process_id;
-                // An error would answer no request, and a payload with gaps would be wrong data.
-                if let Err(error) =
-                    self.notification(sender, &notification.channel, &notification.payload)
-                {
-                    self.report(NOTICE, "WARNING", &error);
-                }
+                self.notification(sender, &notification.channel, &notification.payload);
             }
             Response::Error(error) => self.error(error),
             Response::Setting { name, value } => {
@@ -126,10 +121,10 @@ impl Output {
         self.frame(letter, &[&body, &[0]]);
     }
 
-    fn notification(&mut self, sender: i32, channel: &str, payload: &str) -> Result<()> {
-        let (channel, payload) = (self.encoding.encode(channel)?, self.encoding.encode(payload)?);
+    /// The session has checked that the encoding can spell the texts.
+    fn notification(&mut self, sender: i32, channel: &str, payload: &str) {
+        let [channel, payload] = [channel, payload].map(|text| self.encoding.encode_lossy(text));
         self.frame(b'A', &[&sender.to_be_bytes(), &channel, &[0], &payload, &[0]]);
-        Ok(())
     }
 
     /// The session has checked that the encoding can spell the names.

@@ -174,6 +174,20 @@ async fn notifications_reach_idle_sessions_of_their_database_on_any_node() {
 }
 
 #[tokio::test]
+async fn a_listener_ends_at_a_notification_that_its_encoding_cannot_spell() {
+    let cluster = start(1, &[]).await;
+    let (listener, sender) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
+    rows(listener, "SET client_encoding = latin1; LISTEN jobs").await;
+    rows(sender, "NOTIFY jobs, 'before'; NOTIFY jobs, '€'; NOTIFY jobs, 'after'").await;
+    assert_eq!(next_line(listener).await, "before");
+    let Backend::ErrorResponse(error) = listener.receive().await.unwrap() else {
+        panic!("the listener has missed a notification");
+    };
+    assert!(error.fields.contains(&(b'S', "FATAL".into())), "{error:?}");
+    assert!(error.fields.contains(&(b'C', "22P05".into())), "{error:?}");
+}
+
+#[tokio::test]
 async fn a_reader_rebuilds_the_bank_through_splits_and_a_kill() {
     follow_the_bank(Faults::Quick).await;
 }
