@@ -82,6 +82,11 @@ impl Environment {
         stage
     }
 
+    /// An error concerns the portal's statement, which only its Execute logs.
+    pub(crate) fn log_opening(&mut self, name: &str) {
+        self.log.subject = self.portals.get(name).and_then(|portal| self.subject_of_portal(portal));
+    }
+
     fn log_execution(&mut self, name: &str) {
         let portal = self.portals.get(name);
         let source = portal.and_then(Portal::bound_source).cloned();

@@ -50,8 +50,16 @@ impl Runner<'_> {
     }
 
     /// Fixes what a query sees, but reads nothing yet. A routine's change runs at once.
-    pub(crate) async fn open_query(&mut self, invocation: Invocation<'_>) -> Result<Box<Rows>> {
+    pub(crate) fn open_query(
+        &mut self,
+        invocation: Invocation<'_>,
+    ) -> impl Future<Output = Result<Box<Rows>>> {
         invocation.source.plan_for_cursor();
+        self.open_rows(invocation)
+    }
+
+    /// The same with the plan of an ordinary run.
+    pub(super) async fn open_rows(&mut self, invocation: Invocation<'_>) -> Result<Box<Rows>> {
         let plan = self.begin_query(invocation, Extent::Part).await?;
         self.admit_plan(&plan)?;
         if !plan.returns_rows {

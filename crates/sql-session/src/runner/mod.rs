@@ -15,6 +15,7 @@ mod explain;
 mod function_call;
 mod leaf_locks;
 mod lone;
+mod opening;
 mod plan_locks;
 mod portal;
 mod portals;

@@ -11,6 +11,7 @@ use quorate_sql_types::{Result, SqlError, SqlState, Timestamp, Type, Typmod, Val
 
 use super::Runner;
 use super::cursor::Kept;
+use super::opening::Opening;
 use super::plan_locks::{CheckedPlan, Step};
 use super::prepared::Loaded;
 use super::query::check_columns;
@@ -51,6 +52,7 @@ pub(crate) enum State {
         catalog: Option<Arc<Catalog>>,
         /// Its plan, if it runs at once.
         checked: Option<CheckedPlan>,
+        opening: Opening,
     },
     Started(Box<Rows>),
     /// A move has failed. The cursor can only be closed.
@@ -68,7 +70,12 @@ enum Execute {
 
 impl Portal {
     pub(crate) fn running_plan(&self) -> Option<&Arc<Plan>> {
-        if let State::Started(rows) = &self.state { rows.running_plan() } else { None }
+        match &self.state {
+            State::Started(rows) | State::Bound { opening: Opening::Done(rows), .. } => {
+                rows.running_plan()
+            }
+            _ => None,
+        }
     }
 
     /// Its statement, until that runs.
@@ -159,7 +166,7 @@ impl Runner<'_> {
 
     pub(crate) async fn bind(&mut self, mut bind: Bind) -> Result<()> {
         let portal = self.bound_portal(&mut bind, Execute::Later).await?;
-        self.environment.portals.insert(bind.portal, portal);
+        self.environment.portals.insert_bound(bind.portal, portal);
         Ok(())
     }
 
@@ -213,7 +220,7 @@ impl Runner<'_> {
             decoded => decoded?,
         };
         let catalog = has_user_type.then(|| Arc::clone(&self.environment.catalog));
-        let mut checked = None;
+        let (mut checked, mut opening) = (None, Opening::AtExecute);
         if let Some(source) = statement.source.as_ref().filter(|_| execute == Execute::AtOnce)
             && matches!(*source.statement, Statement::Query(_))
         {
@@ -224,13 +231,15 @@ impl Runner<'_> {
                 ..Invocation::new(source, Place::Alone)
             };
             checked = self.check_prepared(&statement, Step::BindAndRun(&invocation)).await?;
-        } else {
-            self.check_prepared(&statement, Step::Bind).await?;
+        } else if let Some(CheckedPlan { plan, .. }) =
+            self.check_prepared(&statement, Step::Bind).await?
+        {
+            opening = Opening::of(&statement, &plan);
         }
         let source_bytes = statement.source.as_ref().map_or(0, |source| source.derived_bytes());
         let bytes = source_bytes + row_size(&parameters);
         let text = prepared.text.as_ref().filter(|_| !bind.portal.is_empty()).cloned();
-        let state = State::Bound { statement, parameters, catalog, checked };
+        let state = State::Bound { statement, parameters, catalog, checked, opening };
         let formats = std::mem::take(&mut bind.result_formats);
         let mut portal = self.new_portal(&bind.portal, formats, state, bytes)?;
         portal.text = text;
@@ -272,7 +281,7 @@ impl Runner<'_> {
     }
 
     /// A plan that was made for this run lives as long as the portal.
-    fn charge_plan(&mut self, portal: &mut Portal) -> Result<()> {
+    pub(super) fn charge_plan(&mut self, portal: &mut Portal) -> Result<()> {
         let plan_bytes = std::mem::take(&mut self.environment.step.plan_memory).bytes();
         let share = &self.environment.share;
         if plan_bytes > 0 {
@@ -302,8 +311,9 @@ impl Runner<'_> {
                 statement: Loaded { prepared, source: Some(source) },
                 parameters,
                 catalog,
+                opening,
                 ..
-            } = &portal.state
+            } = &mut portal.state
             else {
                 return Ok(());
             };
@@ -323,7 +333,9 @@ impl Runner<'_> {
                 rows_max: 1,
                 ..Invocation::new(source, Place::WithinText)
             };
-            if let Outcome::Rows(mut rows) = self.run_without_client(invocation).await? {
+            if let Some(rows) = opening.take_rows() {
+                portal.state = State::Started(rows);
+            } else if let Outcome::Rows(mut rows) = self.run_without_client(invocation).await? {
                 check_columns(columns, rows.columns())?;
                 self.pause(&mut rows);
                 portal.state = State::Started(rows);
@@ -361,7 +373,7 @@ impl Runner<'_> {
         client: &mut dyn Client,
     ) -> Result<()> {
         let known = self.environment.portals.get(&name);
-        if !known.is_some_and(|portal| matches!(portal.state, State::Bound { .. })) {
+        if !known.is_some_and(Portal::starts_at_execute) {
             self.admit(None)?;
         }
         if known.is_some_and(|portal| portal.position.can_scroll()) {
@@ -397,6 +409,7 @@ impl Runner<'_> {
                 ref parameters,
                 ref catalog,
                 ref checked,
+                ref mut opening,
             } => {
                 let columns = prepared.columns().unwrap_or_default();
                 let invocation = Invocation {
@@ -409,7 +422,10 @@ impl Runner<'_> {
                     ..Invocation::new(source, place)
                 };
                 measured = Some((Arc::clone(source), self.report_start(source)));
-                let outcome = self.run(invocation, client).await?;
+                let outcome = match opening.take_rows() {
+                    Some(rows) => Outcome::Rows(rows),
+                    None => self.run(invocation, client).await?,
+                };
                 if let (Outcome::Rows(rows), None) = (&outcome, source.query()) {
                     check_columns(columns, rows.columns())?;
                 }
@@ -417,11 +433,10 @@ impl Runner<'_> {
             }
         };
         let tag = match outcome {
+            // These end the portal's transaction or savepoint, even if a block continues.
+            Outcome::Done(tag) if matches!(&*tag, "COMMIT" | "ROLLBACK") => Some(tag),
             Outcome::Done(tag) => {
-                // These end the portal's transaction or savepoint, even if a block continues.
-                if !matches!(&*tag, "COMMIT" | "ROLLBACK") {
-                    self.keep_finished(name, portal);
-                }
+                self.keep_finished(name, portal);
                 Some(tag)
             }
             Outcome::Rows(mut rows) => {

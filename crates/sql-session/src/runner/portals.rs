@@ -18,6 +18,8 @@ pub(crate) struct Portals {
     opened: u64,
     /// The cursors for which it has chosen a name.
     cursors_named: u64,
+    /// False if no portal [is due](Portal::is_due) to be opened. It spares each request a search.
+    may_have_due: bool,
 }
 
 /// A moment in the order in which portals were opened.
@@ -75,6 +77,24 @@ impl Portals {
     /// Replaces any portal of this name.
     pub(super) fn insert(&mut self, name: String, portal: Portal) -> &mut Portal {
         self.by_name.entry(name).insert_entry(portal).into_mut()
+    }
+
+    /// The same after Bind.
+    pub(super) fn insert_bound(&mut self, name: String, portal: Portal) {
+        self.may_have_due |= portal.is_due();
+        self.insert(name, portal);
+    }
+
+    #[inline]
+    pub(crate) fn may_have_due(&self) -> bool {
+        self.may_have_due
+    }
+
+    /// The name of a portal that is due to be opened, other than the spared one.
+    pub(super) fn first_due(&mut self, spared: Option<&str>) -> Option<String> {
+        let mut due = self.by_name.iter().filter(|(_, portal)| portal.is_due()).peekable();
+        self.may_have_due = due.peek().is_some();
+        due.find(|(name, _)| Some(name.as_str()) != spared).map(|(name, _)| name.clone())
     }
 
     pub(super) fn insert_unless_taken(&mut self, name: String, portal: Portal) {

@@ -9,6 +9,7 @@ use quorate_sql_parser::Parsed;
 use quorate_sql_replication::Command;
 use quorate_sql_resources::Reservation;
 use quorate_sql_routines::locate_in_statement;
+use quorate_sql_schema::Pending;
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState};
 
@@ -26,6 +27,8 @@ enum Step<'a> {
     /// A statement of a simple query.
     Statement(&'a Arc<PlanSource>, Place),
     Request(Request),
+    /// Takes the snapshot of the bound portal with this name.
+    Open(String),
 }
 
 impl Session {
@@ -52,7 +55,12 @@ impl Session {
             request,
             Request::Query(_) | Request::BadQuery(_) | Request::FunctionCall(_) | Request::Sync
         );
+        let mut opened = Ok(());
+        if self.environment.portals.may_have_due() {
+            opened = self.open_portals_before(&request, client).await;
+        }
         let result = match request {
+            _ if opened.is_err() => opened,
             Request::Query(text) => self.simple_query(text.into(), client).await,
             // The log has a duration for each message.
             Request::Series(series) if self.environment.settings.current.logging.needs_times() => {
@@ -74,6 +82,19 @@ impl Session {
             self.share_encoding(client);
         }
         Ok(())
+    }
+
+    fn open_portals_before<'a>(
+        &'a mut self,
+        request: &'a Request,
+        client: &'a mut dyn Client,
+    ) -> Pending<'a, ()> {
+        Box::pin(async move {
+            while let Some(name) = self.runner().portal_due_before(request) {
+                self.guarded(Step::Open(name), client).await?;
+            }
+            Ok(())
+        })
     }
 
     async fn one_by_one(&mut self, series: Series, client: &mut dyn Client) -> Result<()> {
@@ -215,6 +236,10 @@ impl Session {
                 Some(Stage::Query)
             }
             Step::Request(request) => self.environment.log_request(request),
+            Step::Open(name) => {
+                self.environment.log_opening(name);
+                None
+            }
         }
     }
 
@@ -249,6 +274,7 @@ impl Session {
             Step::Statement(source, place) => {
                 return self.runner().answer(source, place, client).await;
             }
+            Step::Open(name) => return Box::pin(self.runner().open_bound(name)).await,
             Step::Request(request) => request,
         };
         match request {
