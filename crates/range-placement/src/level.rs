@@ -21,8 +21,10 @@ impl FormatLevel {
     pub const TWO: Self = Self(2);
     /// Adds definitions that name newer functions and extensions.
     pub const THREE: Self = Self(3);
+    /// Adds the numbers of rows' writers, and the cluster's rules of time zones.
+    pub const FOUR: Self = Self(4);
     /// The highest that this program knows.
-    pub const LATEST: Self = Self::THREE;
+    pub const LATEST: Self = Self::FOUR;
 
     /// The level with this number, which may belong to a later program.
     pub const fn numbered(number: u8) -> Self {

@@ -1,7 +1,7 @@
 //! `tableoid`, `ctid`, `xmin` and `xmax`, for the uses in which they act as in PostgreSQL.
 //!
-//! A stored row has a revision, and does not know its transaction. So `xmin` can only tell whether
-//! one row has changed, and `xmax` only whether an upsert has updated.
+//! A stored row does not know the ID of its transaction. So `xmin` can only tell whether a row has
+//! changed (`sql-store/src/xmin.rs`), and `xmax` only whether an upsert has updated.
 
 use quorate_sql_functions::CallShape;
 use quorate_sql_parser::ast::{self, ExprKind, QualifiedName};
@@ -109,6 +109,9 @@ pub(crate) fn bind_system_column<'a>(
     }
     binder.plan.reads_system_columns |=
         value.any(&|part| matches!(part.op, Op::System(_) | Op::LeafOid(_)));
+    if name == "xmin" && matches!(value.op, Op::System(_)) {
+        binder.plan.xmin_tables.push(oid);
+    }
     binder.printer.show(|out| out.attach(&mut value, Term::Name(range, name.into())));
     Ok(Some(Column::new(name.to_owned(), value)))
 }
@@ -154,6 +157,9 @@ fn version_value(
             Some(entry.if_present(xid(lookup.catalog().version().committed as u32)))
         }
         "ctid" => Some(Expr::system_column(SystemColumn::Ctid, entry.handles.own?)),
+        "xmin" if entry.table_oid.and_then(|oid| lookup.catalog().xmin_tracking(oid)).is_some() => {
+            Some(Expr::system_column(SystemColumn::TrackedXmin, entry.handles.own?))
+        }
         "xmin" => Some(Expr::system_column(SystemColumn::Xmin, entry.handles.own?)),
         "xmax" if printer.is_active() => Some(xid(0)),
         "xmax" => {

@@ -6,8 +6,9 @@ use quorate_sql_plan::{Plan, Subquery, SubqueryKind};
 use quorate_sql_schema::SystemColumn;
 use quorate_sql_types::{Category, Result, SqlError, Type};
 
-/// Follows two kinds of values through the variables of a plan. An `xmin` here is the revision of a
-/// row, so comparing it with the ID of a transaction would give a wrong answer without an error.
+/// Follows two kinds of values through the variables of a plan. An `xmin` here comes from a counter
+/// of its own, so comparing it with the ID of a transaction would give a wrong answer without an error.
+/// Any bound can be such an ID. And the rows from before the first use of `xmin` have no order.
 #[derive(Default)]
 pub(crate) struct TransactionIds {
     /// The variables that hold an `xmin`.
@@ -108,7 +109,7 @@ fn uncast(expr: &Expr) -> &Expr {
 }
 
 fn is_xmin(expr: &Expr) -> bool {
-    uncast(expr).op == Op::System(SystemColumn::Xmin)
+    matches!(uncast(expr).op, Op::System(SystemColumn::Xmin | SystemColumn::TrackedXmin))
 }
 
 fn not_a_transaction() -> SqlError {

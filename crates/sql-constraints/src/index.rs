@@ -3,12 +3,13 @@
 use std::sync::{Arc, Mutex, OnceLock};
 
 use quorate_sql_bind::{Purpose, Style, formats_of_routines, is_routine_key, print_index_key};
+use quorate_sql_functions::Role;
 use quorate_sql_plan::FormatSet;
-use quorate_sql_plan::expr::{Evaluator, Expr, Var};
+use quorate_sql_plan::expr::{Evaluator, Expr, Op, Var};
 use quorate_sql_routines::Detached;
 use quorate_sql_schema::{Catalog, Index, KeySource, Row, Scan, Storage, Table};
 use quorate_sql_store::IndexProgram;
-use quorate_sql_types::{FormatSettings, Oid, Result, SqlError, Value, work};
+use quorate_sql_types::{Category, FormatSettings, Oid, Result, SqlError, Value, work};
 
 use crate::Enforcer;
 use crate::expressions::{bind, compile};
@@ -124,6 +125,19 @@ impl IndexProgram for CompiledIndex {
     fn holds_in(&self, catalog: &Catalog) -> bool {
         let version = catalog.definitions_version();
         self.runtimes.as_ref().is_none_or(|own| own.catalog.definitions_version() == version)
+    }
+
+    fn takes_zone(&self, is_wanted: &dyn Fn(&str) -> bool) -> bool {
+        let may_name_zone = |expr: &Expr| {
+            expr.ty.category() == Category::String
+                && expr.as_constant().is_none_or(|value| value.as_str().is_none_or(is_wanted))
+        };
+        self.parts.iter().chain(&self.predicate).any(|whole| {
+            whole.any(&|part| {
+                matches!(part.op, Op::Call(function) if function.role() == Some(Role::NamesZone))
+                    && part.args.iter().any(may_name_zone)
+            })
+        })
     }
 
     fn label(&self) -> &str {

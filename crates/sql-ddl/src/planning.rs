@@ -88,6 +88,12 @@ async fn lock_plan(
     plan: &Plan,
     planned: CatalogVersion,
 ) -> Result<Begun> {
+    if !plan.xmin_tables.is_empty() {
+        let tracking = transaction.track_xmin(&plan.xmin_tables, &plan.relations);
+        if Box::pin(tracking).await? == Begun::PlanAgain {
+            return Ok(Begun::PlanAgain);
+        }
+    }
     let mut begun = transaction
         .begin_statement(&plan.relations, planned, Extent::Part, PlanLocks::Needed)
         .await?;

@@ -19,6 +19,7 @@ mod rules;
 mod serving;
 mod shell;
 mod table;
+mod zones;
 
 use std::process::ExitCode;
 use std::sync::Arc;

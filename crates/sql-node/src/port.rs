@@ -329,6 +329,7 @@ impl ServingLayer for SqlPort {
             }
             *self.serving() = Some(Serving::on_this_runtime(&service));
             tokio::spawn(quorate_sql_console::record(service.store().clone()));
+            tokio::spawn(crate::zones::adopt_bundled_zones(service.store().clone()));
             if open.refuses_first_user {
                 tokio::spawn(warn_if_locked_out(Arc::clone(&service)));
             }

@@ -63,6 +63,8 @@ pub struct Plan {
     pub reads_catalog: bool,
     /// Whether it reads `ctid`, `xmin` or `xmax` of a stored row.
     pub reads_system_columns: bool,
+    /// The tables whose `xmin` it reads.
+    pub xmin_tables: Vec<Oid>,
     /// Whether it reads a feed, so that any time may pass between two rows.
     pub has_feed: bool,
     /// False if the meaning of a literal depends on the time or on settings.

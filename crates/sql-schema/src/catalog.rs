@@ -20,7 +20,7 @@ use crate::{
 };
 use crate::{
     Enum, Partitions, Privileges, Properties, Publication, Securable, StorageId, Table,
-    VirtualTable, oids,
+    VirtualTable, XminTracking, ZoneVersion, oids,
 };
 
 /// On one node, catalogs with equal versions are equal.
@@ -57,6 +57,8 @@ pub struct Catalog {
     pub(crate) layouts: Layouts,
     pub(crate) statistics: MapS<StorageId, Statistics>,
     settings: Arc<Settings>,
+    tracked: MapS<Oid, XminTracking>,
+    zone_version: Arc<ZoneVersion>,
     pub(crate) directory: Directory,
     pub(crate) sizes: Sizes,
     /// All copies share it.
@@ -416,6 +418,26 @@ impl Catalog {
         &self.settings
     }
 
+    /// That of this very table.
+    pub fn xmin_tracking(&self, table: Oid) -> Option<XminTracking> {
+        self.tracked.get(&table).copied()
+    }
+
+    pub fn tracks_any_xmin(&self) -> bool {
+        self.tracked.len() > 0
+    }
+
+    /// Whether the table's writers must store their number.
+    pub fn needs_writer_number(&self, table: &Table) -> bool {
+        let is_tracked = |table: &Table| self.xmin_tracking(table.oid).is_some();
+        self.tracks_any_xmin()
+            && (is_tracked(table) || self.ancestors(table).any(|parent| is_tracked(parent)))
+    }
+
+    pub fn zone_version(&self) -> &ZoneVersion {
+        &self.zone_version
+    }
+
     /// A stored object.
     pub fn object(&self, id: ObjectId) -> Option<Object> {
         let oid = match id {
@@ -427,6 +449,10 @@ impl Catalog {
                 return self.properties.get(&oid).cloned().map(Object::Properties);
             }
             ObjectId::Settings => return Some(Object::Settings(self.settings.clone())),
+            ObjectId::XminTracking(table) => {
+                return self.xmin_tracking(table).map(Object::XminTracking);
+            }
+            ObjectId::ZoneVersion => return Some(Object::ZoneVersion(self.zone_version.clone())),
         };
         match self.relation(oid) {
             Some(relation) => relation.is_stored().then(|| relation.clone().into_object())?,
@@ -488,6 +514,10 @@ impl Catalog {
                 self.statistics.insert_cow(statistics.storage, statistics);
             }
             Object::Settings(settings) => self.settings = settings,
+            Object::XminTracking(tracking) => {
+                self.tracked.insert_cow(tracking.table, tracking);
+            }
+            Object::ZoneVersion(version) => self.zone_version = version,
         }
     }
 
@@ -517,6 +547,8 @@ impl Catalog {
             ObjectId::Statistics(storage) => drop(self.statistics.remove_cow(&storage)),
             ObjectId::Properties(oid) => drop(self.properties.remove_cow(&oid)),
             ObjectId::Settings => self.settings = Arc::default(),
+            ObjectId::XminTracking(table) => drop(self.tracked.remove_cow(&table)),
+            ObjectId::ZoneVersion => self.zone_version = Arc::default(),
         }
     }
 

@@ -55,7 +55,8 @@ macro_rules! headers {
                     Self::Schema(schema) => schema.header(),
                     Self::Publication(publication) => publication.header(),
                     Self::Role(_) | Self::Statistics(_) | Self::Settings(_) => return None,
-                    Self::Properties(_) => return None,
+                    Self::Properties(_) | Self::XminTracking(_) => return None,
+                    Self::ZoneVersion(_) => return None,
                 })
             }
 
@@ -87,7 +88,7 @@ macro_rules! headers {
                         (None, name, owner)
                     }
                     Self::Role(_) | Self::Statistics(_) | Self::Settings(_) => return None,
-                    Self::Properties(_) | Self::Cast(_) => return None,
+                    Self::Properties(_) | Self::XminTracking(_) | Self::ZoneVersion(_) | Self::Cast(_) => return None,
                 };
                 Some(HeaderMut { schema, name, owner })
             }

@@ -100,6 +100,8 @@ impl IndexInputs {
             | Object::Settings(_)
             | Object::Properties(_)
             | Object::Publication(_)
+            | Object::XminTracking(_)
+            | Object::ZoneVersion(_)
             | Object::StatisticsObject(_) => false,
         }
     }

@@ -71,6 +71,18 @@ pub enum Object {
     /// A function, a procedure or an aggregate.
     Routine(Arc<Routine>),
     Cast(Arc<UserCast>),
+    XminTracking(XminTracking),
+    ZoneVersion(Arc<crate::ZoneVersion>),
+}
+
+/// Makes the writers of a table and of its partitions store their number, which is the rows' `xmin`.
+///
+/// It is stored beside the table's descriptor, so that a query can add it without blocking anyone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct XminTracking {
+    pub table: Oid,
+    /// The timestamp of its commit, which the reader of the descriptor fills in. 0 before that.
+    pub since: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -81,6 +93,9 @@ pub enum ObjectId {
     Settings,
     /// The properties of the object with this OID.
     Properties(Oid),
+    /// That of the table with this OID.
+    XminTracking(Oid),
+    ZoneVersion,
 }
 
 impl Object {
@@ -107,6 +122,8 @@ impl Object {
             Self::Properties(it) => return ObjectId::Properties(it.object),
             Self::Statistics(statistics) => return ObjectId::Statistics(statistics.storage),
             Self::Settings(_) => return ObjectId::Settings,
+            Self::XminTracking(tracking) => return ObjectId::XminTracking(tracking.table),
+            Self::ZoneVersion(_) => return ObjectId::ZoneVersion,
         })
     }
 

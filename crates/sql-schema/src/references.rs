@@ -278,6 +278,8 @@ impl<'a> Walk<'a> {
             }
             Object::Properties(properties) => self.properties(Arc::make_mut(properties)),
             Object::Settings(_) | Object::Statistics(_) => {}
+            // No copy has these, so they keep their numbers.
+            Object::XminTracking(_) | Object::ZoneVersion(_) => self.needs_level(4),
         }
     }
 

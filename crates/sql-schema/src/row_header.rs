@@ -3,10 +3,13 @@
 //! ```text
 //! 1   varint(2 * epoch + has moved)   varint(number)
 //! 2   varint(2 * epoch + has moved)   varint(number)   varint(revision)
-//! 3   varint(length)   references to large values   a header of format 1 or 2
+//! 3   varint(length)   references to large values   a header of format 1, 2 or 4
+//! 4   varint(2 * epoch + has moved)   varint(number)   varint(revision)   varint(writer)
 //! ```
 //!
 //! A handle continues with the varint of a timestamp, and the row's key.
+
+use std::num::NonZeroU32;
 
 use quorate_sql_types::key::{self, Order};
 use quorate_sql_types::{Result, SqlError, Type, Value, codec};
@@ -16,10 +19,11 @@ use crate::StorageId;
 const PLAIN_FORMAT: u8 = 1;
 const UPDATED_FORMAT: u8 = 2;
 const LARGE_FORMAT: u8 = 3;
+const WRITER_FORMAT: u8 = 4;
 /// Lower transaction IDs have special meanings in PostgreSQL.
 const FIRST_XID: u64 = 3;
 /// Many applications keep an `xmin` in a signed integer.
-const XID_COUNT: u64 = (1 << 31) - FIRST_XID;
+const SCATTERED_END: u64 = 1 << 31;
 /// An update adds a number of this many bits to the revision.
 const STEP_BITS: u32 = 24;
 const SCATTER: u64 = 0x9E37_79B9_7F4A_7C15;
@@ -42,15 +46,19 @@ pub struct RowHeader {
     pub has_moved: bool,
     /// Grows with each update. It is 0 in entries, and in rows that format level 1 has left.
     pub revision: u64,
+    /// The number of the transaction that wrote this version, if that transaction drew a number.
+    pub writer: Option<NonZeroU32>,
 }
 
 impl RowHeader {
+    /// The lowest number of a writer. The values below it leave room for every step of a revision.
+    pub const FIRST_WRITER: u32 = 2 << STEP_BITS;
     /// The first byte of a row that has large values, and of its handle once it is locked.
     pub const WITH_REFERENCES: u8 = LARGE_FORMAT;
 
     /// For a new row, or an entry.
     pub fn new(id: RowId) -> Self {
-        Self { id, has_moved: false, revision: 0 }
+        Self { id, has_moved: false, revision: 0, writer: None }
     }
 
     /// Fails if the bytes are damaged, or come from a newer release.
@@ -62,14 +70,18 @@ impl RowHeader {
     #[inline]
     pub fn take(input: &mut &[u8]) -> Result<Self> {
         let format = match input.split_off_first().copied() {
-            Some(format @ (PLAIN_FORMAT | UPDATED_FORMAT)) => format,
+            Some(format @ (PLAIN_FORMAT | UPDATED_FORMAT | WRITER_FORMAT)) => format,
             Some(LARGE_FORMAT) => pass_references(input)?,
             other => return Err(unknown_format(other.unwrap_or(0))),
         };
         let first = codec::take_varint(input)?;
         let id = RowId { epoch: first >> 1, number: codec::take_varint(input)? };
-        let revision = if format == UPDATED_FORMAT { codec::take_varint(input)? } else { 0 };
-        Ok(Self { id, has_moved: first & 1 == 1, revision })
+        let (revision, writer) = match format {
+            PLAIN_FORMAT => (0, None),
+            UPDATED_FORMAT => (codec::take_varint(input)?, None),
+            _ => (codec::take_varint(input)?, Some(take_writer(input)?)),
+        };
+        Ok(Self { id, has_moved: first & 1 == 1, revision, writer })
     }
 
     /// The bytes after the header. It is cheaper than [`Self::take`].
@@ -78,6 +90,7 @@ impl RowHeader {
         let varints = match stored.first() {
             Some(&PLAIN_FORMAT) => 2,
             Some(&UPDATED_FORMAT) => 3,
+            Some(&WRITER_FORMAT) => 4,
             _ => return Self::take(&mut stored).map(|_| stored),
         };
         let mut last_bytes = stored.iter().enumerate().skip(1).filter(|(_, byte)| **byte < 0x80);
@@ -88,13 +101,27 @@ impl RowHeader {
     /// Its bytes, with room for a small row.
     pub fn begin(self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(128);
-        bytes.push(if self.revision > 0 { UPDATED_FORMAT } else { PLAIN_FORMAT });
+        let format = match self.writer {
+            Some(_) => WRITER_FORMAT,
+            None if self.revision > 0 => UPDATED_FORMAT,
+            None => PLAIN_FORMAT,
+        };
+        bytes.push(format);
         codec::put_varint(&mut bytes, self.id.epoch << 1 | u64::from(self.has_moved));
         codec::put_varint(&mut bytes, self.id.number);
-        if self.revision > 0 {
+        if format != PLAIN_FORMAT {
             codec::put_varint(&mut bytes, self.revision);
         }
+        if let Some(writer) = self.writer {
+            codec::put_varint(&mut bytes, writer.get().into());
+        }
         bytes
+    }
+
+    /// The same version, as the transaction with this number writes it.
+    #[must_use]
+    pub fn by(self, writer: Option<NonZeroU32>) -> Self {
+        Self { writer, ..self }
     }
 
     /// The header after an update by the transaction with this seed.
@@ -105,14 +132,17 @@ impl RowHeader {
     pub fn revised(self, seed: u64) -> Self {
         let mixed = (seed ^ self.revision.rotate_left(32)).wrapping_mul(SCATTER);
         let step = (mixed ^ (mixed >> 32)).wrapping_mul(SCATTER) >> (u64::BITS - STEP_BITS);
-        Self { revision: self.revision.wrapping_add(1 + step), ..self }
+        Self { revision: self.revision.wrapping_add(1 + step), writer: None, ..self }
     }
 
-    /// Each row starts at a scattered number, so that a row which replaces a deleted one does not
+    /// Without a writer, the value follows the revision, and lies below `end`.
+    ///
+    /// Each row then starts at a scattered number, so that a row which replaces a deleted one does not
     /// repeat its values. Clients keep the result, so this formula must not change.
-    fn xmin(self) -> u32 {
+    fn xmin(self, end: u64) -> u32 {
         let start = (self.id.epoch.rotate_left(40) ^ self.id.number).wrapping_mul(SCATTER) >> 33;
-        (FIRST_XID + start.wrapping_add(self.revision) % XID_COUNT) as u32
+        let scattered = FIRST_XID + start.wrapping_add(self.revision) % (end - FIRST_XID);
+        self.writer.map_or(scattered as u32, NonZeroU32::get)
     }
 
     /// The ID comes first, so that the rows of one node sort in the order of their insertion.
@@ -126,12 +156,17 @@ impl RowHeader {
     }
 }
 
+fn take_writer(input: &mut &[u8]) -> Result<NonZeroU32> {
+    let number = u32::try_from(codec::take_varint(input)?).ok();
+    number.and_then(NonZeroU32::new).ok_or_else(|| SqlError::corrupt("record"))
+}
+
 /// Returns the format of the header that follows them.
 #[cold]
 fn pass_references(input: &mut &[u8]) -> Result<u8> {
     let length = codec::take_varint(input)? as usize;
     match input.split_off(..length).and_then(|_| input.split_off_first()).copied() {
-        Some(format @ (PLAIN_FORMAT | UPDATED_FORMAT)) => Ok(format),
+        Some(format @ (PLAIN_FORMAT | UPDATED_FORMAT | WRITER_FORMAT)) => Ok(format),
         _ => Err(SqlError::corrupt("record")),
     }
 }
@@ -142,7 +177,7 @@ fn unknown_format(format: u8) -> SqlError {
         return SqlError::corrupt("record");
     }
     SqlError::unsupported(format_args!("data of format {format}"))
-        .with_detail(format!("This release reads formats up to {LARGE_FORMAT}."))
+        .with_detail(format!("This release reads formats up to {WRITER_FORMAT}."))
 }
 
 /// The key in a `ctid`. A client can send any bytes, so it may lie outside the table.
@@ -171,6 +206,8 @@ pub enum SystemColumn {
     Ctid,
     /// Changes with each update of the row.
     Xmin,
+    /// The same in a table with [`XminTracking`](crate::XminTracking). It also rises with each writer.
+    TrackedXmin,
 }
 
 impl SystemColumn {
@@ -180,14 +217,14 @@ impl SystemColumn {
     pub fn name(self) -> &'static str {
         match self {
             Self::Ctid => "ctid",
-            Self::Xmin => "xmin",
+            Self::Xmin | Self::TrackedXmin => "xmin",
         }
     }
 
     pub fn ty(self) -> Type {
         match self {
             Self::Ctid => Type::TID,
-            Self::Xmin => Type::XID,
+            Self::Xmin | Self::TrackedXmin => Type::XID,
         }
     }
 
@@ -202,7 +239,8 @@ impl SystemColumn {
         let _read_at = codec::take_varint(&mut rest)?;
         Ok(match self {
             Self::Ctid => header.ctid(rest).into(),
-            Self::Xmin => Value::Oid(header.xmin()),
+            Self::Xmin => Value::Oid(header.xmin(SCATTERED_END)),
+            Self::TrackedXmin => Value::Oid(header.xmin(RowHeader::FIRST_WRITER.into())),
         })
     }
 }

@@ -128,8 +128,8 @@ pub trait Storage: Any + Send {
     fn hold(&mut self, table: &Arc<Table>, write: RowWrite) -> Result<bool>;
 
     /// The handle that the batch's last row will have after its insert or update.
-    fn held_handle(&mut self) -> Result<Value> {
-        Ok(Value::Null)
+    fn held_handle(&mut self) -> Pending<'_, Value> {
+        Box::pin(async { Ok(Value::Null) })
     }
 
     /// Follows a [`RowWrite::MoveOut`] from `source`, for the foreign keys that reference `root`. Both

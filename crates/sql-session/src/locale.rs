@@ -55,6 +55,7 @@ impl Service {
         let default = (ClusterSetting::DefaultLocale.name().into(), name.into());
         transaction.put(Object::Database(first.into()));
         transaction.put(Object::Settings(Settings([default].into()).into()));
+        transaction.adopt_bundled_zones().await?;
         transaction.end_statement().await?;
         transaction.commit().await
     }

@@ -36,6 +36,8 @@ mod transaction_ids;
 pub mod transfer;
 mod upkeep;
 mod verify;
+mod xmin;
+mod zones;
 
 pub use change_log::{LogEntry, LoggedChange, LoggedTruncation, MESSAGES, Regrouping};
 pub use check::{CheckRequest, CheckStep, Finding, Findings, Problem, StorageCheck};
@@ -70,6 +72,7 @@ pub use slots::{
 pub use statistics::{DEFAULT_STATISTICS_TARGET, Edition, OwnRows, StatisticsView};
 pub use store::Store;
 pub use transaction::{Begun, Extent, PlanLocks, Savepoint, SqlTransaction, Suspended};
+pub use zones::{ZoneAdoption, is_refusal_of_zones};
 
 #[cfg(test)]
 #[global_allocator]

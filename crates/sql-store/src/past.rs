@@ -216,7 +216,8 @@ impl Shared {
             _ if version == present.version().committed => Arc::clone(&present),
             Some(last) if version == last.catalog.version().committed => last.catalog,
             _ => {
-                let past = self.load_version(transaction, &head, &present).await?;
+                let mut past = self.load_version(transaction, &head, &present).await?;
+                crate::zones::hide_indexes_of_other_zones(&mut past, &present);
                 Arc::new(self.with_roles(past, &present))
             }
         };

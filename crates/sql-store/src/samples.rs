@@ -8,6 +8,7 @@ use crate::rows::{ChangeRecipe, Ranking, Recipe};
 use crate::schema::Head;
 use crate::sequences::counter::Counter;
 use crate::statistics::StoredSample;
+use crate::zones::StoredZones;
 use crate::{Claim, LoggedChange, Notification, Regrouping, Slot};
 
 #[test]
@@ -20,6 +21,7 @@ fn stored_and_sent_types_match_their_samples() {
     samples.add::<Head>();
     samples.add::<Claim<'_>>();
     samples.add::<Counter>();
+    samples.add::<StoredZones>();
     samples.add::<Place>();
     samples.add::<Slot>();
     samples.add::<Notification>();

@@ -39,6 +39,10 @@ pub trait IndexProgram: Send + Sync {
     /// False if a routine that it calls may differ in this catalog.
     fn holds_in(&self, catalog: &Catalog) -> bool;
 
+    /// Whether a built-in function can take the name of a time zone from the row, or takes a constant
+    /// that passes the test.
+    fn takes_zone(&self, is_wanted: &dyn Fn(&str) -> bool) -> bool;
+
     /// The parts of the key, for messages.
     fn label(&self) -> &str;
 }

@@ -76,9 +76,11 @@ pub fn moved_value(
         *row_number = number.max(*row_number);
         return Ok(value);
     }
-    *row_number = Header::of(&value)?.id.number.max(*row_number);
+    let header = Header::of(&value)?;
+    *row_number = header.id.number.max(*row_number);
     match conversion {
         Some(convert) => convert_values(&value, convert),
+        None if header.writer.is_some() => convert_values(&value, &Value::clone),
         None => Ok(value),
     }
 }

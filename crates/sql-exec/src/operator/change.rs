@@ -339,7 +339,8 @@ impl<'a> Writer<'a> {
         let Some(table) = self.stored().table() else { return Ok(false) };
         let is_full = run.storage.hold(table, write)?;
         if run.plan.reads_system_columns && operation != Operation::Delete {
-            run.state.row.set(self.change.new.last(), run.storage.held_handle()?);
+            let handle = run.storage.held_handle().await?;
+            run.state.row.set(self.change.new.last(), handle);
         }
         self.held = Some(batch);
         if self.leaf.is_some() {

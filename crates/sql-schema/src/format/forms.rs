@@ -190,6 +190,15 @@ structs! {
         #[serde(skip)]
         4 sampling: Option<Sampling> [message, optional],
     }
+    XminTracking {
+        1 table: u32 [uint32],
+        2 since: u64 [uint64],
+    }
+    ZoneVersion {
+        1 release: String [string],
+        2 checksum: Option<u32> [uint32, optional],
+        3 former_checksums: Vec<u32> [uint32, repeated],
+    }
     Sampling {
         1 stamp: u64 [uint64],
         2 shape: u32 [uint32],
@@ -501,6 +510,10 @@ enums! {
         40 StatisticsObject(content: StatisticsObject) [message],
         #[serde(skip)]
         70 RangeType(content: RangeType) [message],
+        #[serde(skip)]
+        100 XminTracking(content: XminTracking) [message],
+        #[serde(skip)]
+        101 ZoneVersion(content: ZoneVersion) [message],
     }
     Part in part {
         1 Whole [message],

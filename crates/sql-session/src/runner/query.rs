@@ -153,6 +153,13 @@ impl Runner<'_> {
             if plan.bounds_open_transactions {
                 Box::pin(self.storage().prepare_id_bound()).await?;
             }
+            if !plan.xmin_tables.is_empty() {
+                let tracking = self.storage().track_xmin(&plan.xmin_tables, &plan.relations);
+                if Box::pin(tracking).await? == Begun::PlanAgain {
+                    self.refresh();
+                    continue;
+                }
+            }
             match self.storage().begin_statement(&plan.relations, version, extent, locks).await? {
                 Begun::Ready => {
                     if !plan.leaf_uses.is_empty()

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use quorate_sql_catalog::Viewer;
 use quorate_sql_parser::ddl::Ddl;
 use quorate_sql_store::Store;
-use quorate_sql_types::{Result, SqlError};
+use quorate_sql_types::{Result, SqlError, TimeZone};
 
 use super::{Context, Definition, Kind, MAX_STALENESS, Modes, Origin, READ_AT, Settings, Values};
 use crate::identity::{names_a_role, qualified_value};
@@ -83,6 +83,10 @@ impl Values {
                 // This refuses the settings that only the cluster has.
                 let _ = values.set(name, text, origin);
             }
+        }
+        // The cluster may have adopted new rules for it.
+        if let Ok(zone) = TimeZone::parse(values.format.time_zone.name()) {
+            values.format.time_zone = zone;
         }
         values
     }

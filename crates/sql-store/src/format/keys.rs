@@ -6,6 +6,7 @@
 //! 0x03 claim                   never has a row; DDL locks it
 //! 0x04 storage                 dropped data that awaits erasure
 //! 0x05                         the counter of OIDs
+//! 0x05 0x01                    the counter of writers, for `xmin`
 //! 0x06 database key            the queue of an advisory lock
 //! 0x07 epoch number            notifications of one transaction
 //! 0x08 name                    a replication slot
@@ -13,6 +14,7 @@
 //! 0x09 kind …                  the state of the running backup
 //! 0x0a object ID               the owner or the grants with which an object was dropped
 //! 0x0b storage                 the sample of a table
+//! 0x0c                         the cluster's rules of time zones
 //! 0x10 storage                 the counter of a sequence
 //! 0x10 storage columns         a row, or an entry of a unique index
 //! 0x10 storage columns row     any other entry, which ends with the columns of its row's key
@@ -60,6 +62,7 @@ const SLOT: u8 = 0x08;
 const LEDGER: u8 = 0x09;
 const LAST_RIGHTS: u8 = 0x0a;
 const SAMPLE: u8 = 0x0b;
+const ZONES: u8 = 0x0c;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 pub(crate) const AFTER_COLUMNS: u8 = 0xff;
 /// These follow `AFTER_COLUMNS`. No row ID begins with them.
@@ -73,9 +76,15 @@ const PREFIX_BYTES: usize = 5;
 
 /// The counter of OIDs and storages. It lies in the catalog, so that TRUNCATE works on a full disk.
 pub(crate) const OID_COUNTER: StorageId = StorageId(0);
+/// The counter of [writers](crate::xmin). It lies in the catalog too, so no backup has it.
+pub(crate) const WRITER_COUNTER: StorageId = StorageId(2);
 
 pub(crate) fn head() -> Bytes {
     Bytes::from_static(&[HEAD])
+}
+
+pub(crate) fn zones() -> Bytes {
+    Bytes::from_static(&[ZONES])
 }
 
 pub(crate) fn ledger() -> Bytes {
@@ -169,7 +178,11 @@ fn followed_by(key: &[u8], byte: u8) -> Vec<u8> {
 }
 
 pub(crate) fn counter(storage: StorageId) -> Bytes {
-    if storage == OID_COUNTER { Bytes::from_static(&[OIDS]) } else { prefix(storage).into() }
+    match storage {
+        OID_COUNTER => Bytes::from_static(&[OIDS]),
+        WRITER_COUNTER => Bytes::from_static(&[OIDS, 1]),
+        _ => prefix(storage).into(),
+    }
 }
 
 pub(crate) fn all_data() -> Span {

@@ -24,7 +24,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
 
 /// Checks the format, and returns the bytes after it.
 #[inline]
-pub(super) fn body(bytes: &[u8]) -> Result<&[u8]> {
+pub(crate) fn body(bytes: &[u8]) -> Result<&[u8]> {
     match bytes {
         [FORMAT, body @ ..] => Ok(body),
         [format, ..] if *format > FORMAT => Err(newer_format(*format, FORMAT)),

@@ -40,11 +40,12 @@ pub(crate) fn encode_entry(table: &Table, index: &Index, id: RowId, row: &[Value
     bytes.into_boxed_slice().into()
 }
 
-/// Replaces each value of a row or an entry, except the large ones.
+/// Replaces each value of a row or an entry, except the large ones. The copy has no writer, whose
+/// number may come from the counter of another cluster.
 pub(crate) fn convert_values(stored: &[u8], convert: &dyn Fn(&Value) -> Value) -> Result<Bytes> {
     let mut input = stored;
     let references = large::take_references(&mut input)?;
-    let mut bytes = Header::take(&mut input)?.begin();
+    let mut bytes = Header::take(&mut input)?.by(None).begin();
     while !input.is_empty() {
         codec::encode(&convert(&codec::decode(&mut input)?), &mut bytes);
     }

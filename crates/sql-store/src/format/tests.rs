@@ -19,7 +19,8 @@ use crate::slots::{Lsn, Owner, Slot, SlotLoss, SlotOptions, SlotProgress};
 use crate::transfer::moved_value;
 use crate::{Claim, Position};
 
-const HEADER: Header = Header { id: RowId { epoch: 3, number: 300 }, has_moved: true, revision: 0 };
+const HEADER: Header =
+    Header { id: RowId { epoch: 3, number: 300 }, has_moved: true, revision: 0, writer: None };
 
 fn index(kind: IndexKind, position: usize, order: Order) -> Index {
     Index {
@@ -397,8 +398,8 @@ fn every_variant_of_a_descriptor_survives_both_encodings() {
 fn a_tagged_descriptor_may_lack_fields_but_not_have_a_later_level() {
     let only_a_name = descriptor::decode(b"\x02\x12\x03\x12\x01r").unwrap();
     assert!(matches!(only_a_name, Object::Role(role) if role.name == "r" && !role.is_superuser));
-    let later = descriptor::decode(b"\x04\x12\x03\x12\x01r").unwrap_err();
-    assert_eq!(later.message, "data of format 4 is not supported");
+    let later = descriptor::decode(b"\x05\x12\x03\x12\x01r").unwrap_err();
+    assert_eq!(later.message, "data of format 5 is not supported");
     for damaged in [&b""[..], b"\0", b"\x02", b"\x02\xfa\x07\0", b"\x02\x12\x03\x12"] {
         assert_eq!(descriptor::decode(damaged).unwrap_err().code.to_string(), "XX001");
     }
@@ -412,8 +413,8 @@ fn fuzz_descriptors() {
 
 #[test]
 fn a_newer_format_is_refused_by_its_number() {
-    for error in [record::decode::<Head>(&[4]).unwrap_err(), Header::of(&[4, 0, 0]).unwrap_err()] {
-        assert_eq!(error.message, "data of format 4 is not supported");
+    for error in [record::decode::<Head>(&[5]).unwrap_err(), Header::of(&[5, 0, 0]).unwrap_err()] {
+        assert_eq!(error.message, "data of format 5 is not supported");
     }
 }
 
@@ -427,6 +428,19 @@ fn an_updated_row_has_a_revision_that_a_restore_keeps() {
 
     let stored = encode_row(&table(), header, &[Value::Int(1), "c".into()]);
     assert_eq!(moved_value(b"k", stored.clone(), None, &mut 0).unwrap(), stored);
+}
+
+#[test]
+fn a_row_can_have_a_writer_that_a_restore_removes() {
+    let header = HEADER.by(Header::FIRST_WRITER.try_into().ok());
+    assert_eq!(header.begin(), [4, 7, 0xac, 2, 0, 0x80, 0x80, 0x80, 0x10]);
+    assert_eq!(Header::of(&header.begin()).unwrap(), header);
+    assert_eq!(Header::skip(&[header.begin(), vec![9]].concat()).unwrap(), [9]);
+    assert_eq!(header.revised(7).writer, None);
+
+    let [stored, restored] =
+        [header, HEADER].map(|header| encode_row(&table(), header, &[Value::Int(1), "c".into()]));
+    assert_eq!(moved_value(b"k", stored, None, &mut 0).unwrap(), restored);
 }
 
 #[test]

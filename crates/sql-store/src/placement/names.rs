@@ -85,7 +85,8 @@ impl<'a> KeyNames<'a> {
         let oid = match id.filter(|_| is_single_key(span) && self.catalog.is_loaded())? {
             ObjectId::Oid(oid) | ObjectId::Properties(oid) => oid,
             ObjectId::Settings => return Some("the settings".to_owned()),
-            ObjectId::Statistics(_) => return None,
+            ObjectId::ZoneVersion => return Some("the version of the time zones".to_owned()),
+            ObjectId::Statistics(_) | ObjectId::XminTracking(_) => return None,
         };
         let name = match self.catalog.relation(oid) {
             Some(relation) => Some(format!("{} {}", relation.noun(), self.full_name(relation))),

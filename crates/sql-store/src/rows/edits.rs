@@ -1,5 +1,7 @@
 //! Derives the writes of keys from the changes of rows.
 
+use std::num::NonZeroU32;
+
 use bytes::Bytes;
 use quorate_range_txn::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_sql_resources::{Reservation, Share, row_size};
@@ -25,6 +27,8 @@ pub(super) struct Edits<'a> {
     pub(super) freed: Vec<Bytes>,
     /// The events of the last row for exclusion constraints, each with the constraint's OID.
     pub(super) exclusive: Vec<(Oid, Row)>,
+    /// The transaction's number, for the rows' `xmin`.
+    pub(super) writer: Option<NonZeroU32>,
     share: Share,
     memory: Reservation,
 }
@@ -54,7 +58,7 @@ pub(super) enum Need<'a> {
 impl<'a> Edits<'a> {
     pub(super) fn new(table: &'a Table, indexers: &'a [Indexer<'a>], share: &Share) -> Self {
         let (list, freed, exclusive, memory) = Default::default();
-        Self { table, indexers, list, freed, exclusive, share: share.clone(), memory }
+        Self { table, indexers, list, freed, exclusive, writer: None, share: share.clone(), memory }
     }
 
     /// Takes the next of the rows, unless it is time to write.
@@ -67,7 +71,7 @@ impl<'a> Edits<'a> {
     /// Returns the key of the row.
     pub(super) fn insert(&mut self, id: RowId, row: &[Value], naming: Naming<'_>) -> Result<Bytes> {
         let key = keys::row(self.table, id, row);
-        let stored = self.encode(Header::new(id), row, Vec::new(), naming)?;
+        let stored = self.encode(Header::new(id).by(self.writer), row, Vec::new(), naming)?;
         self.put_row(key.clone(), stored, self.row_vacancy(row))?;
         self.index(id, row, &key).map(|()| key)
     }
@@ -110,7 +114,7 @@ impl<'a> Edits<'a> {
     ) -> Result<Bytes> {
         let table = self.table;
         let handle = Handle::of_row(table, old)?;
-        let mut header = handle.header.revised(revision_seed);
+        let mut header = handle.header.revised(revision_seed).by(self.writer);
         let old_key = handle.key;
         let differs = |index: &Index| !index.has_same_key(old, new);
         let mut key = old_key.clone();

@@ -91,7 +91,10 @@ impl SqlTransaction {
         Ok(held.count() >= HELD_ROWS_MAX || held.memory.is_full_batch(&self.access.share))
     }
 
-    pub(super) fn handle_of_last_held(&mut self) -> Result<Value> {
+    pub(super) async fn handle_of_last_held(&mut self) -> Result<Value> {
+        if self.held.target.as_ref().is_some_and(|(table, _)| self.lacks_writer_number(table)) {
+            Box::pin(self.draw_writer_number()).await?;
+        }
         while self.held.drawn_ids.len() < self.held.rows.len() {
             let id = self.access.new_row_id();
             self.held.drawn_ids.push(id);
@@ -104,7 +107,7 @@ impl SqlTransaction {
             }
             None => (Header::new(drawn_ids[rows.len() - 1]), &rows[rows.len() - 1]),
         };
-        let key = keys::row(table, header.id, row);
+        let (key, header) = (keys::row(table, header.id, row), header.by(self.writer_number));
         Ok(Handle { header, key, read_at: Timestamp::default() }.to_value())
     }
 

@@ -14,6 +14,7 @@
 //! `range-txn` explains why the commit is safe across a failover.
 
 use std::mem;
+use std::num::NonZeroU32;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -83,6 +84,9 @@ pub(crate) struct ChangeRecipe {
     update: Option<UpdateRecipe>,
     /// After a long wait, the header of the awaited row. A row that replaces it is no match.
     awaited: Option<Vec<u8>>,
+    /// The new row's `xmin`. It follows the other fields only if present, so from format level 4 on.
+    #[serde(skip)]
+    writer: Option<NonZeroU32>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -99,9 +103,25 @@ struct Computed {
 }
 
 impl ChangeRecipe {
+    fn encode(&self) -> Bytes {
+        match self.writer {
+            Some(writer) => record::encode(&(self, writer)),
+            None => record::encode(self),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        match postcard::take_from_bytes(record::body(bytes).ok()?).ok()? {
+            (recipe, []) => Some(recipe),
+            (recipe, rest) => {
+                Some(Self { writer: Some(postcard::from_bytes(rest).ok()?), ..recipe })
+            }
+        }
+    }
+
     /// Follows an encoded recipe at a range.
     pub(crate) fn rewrite(evaluator: Evaluator, recipe: &[u8], stored: &[u8]) -> Option<Rewritten> {
-        let recipe = record::decode::<Self>(recipe).ok()?;
+        let recipe = Self::decode(recipe)?;
         let mut steps_left = BRIEF_STEPS_MAX;
         Some(work::within_steps(&mut steps_left, || recipe.run(evaluator, stored))??.rewritten)
     }
@@ -141,7 +161,8 @@ impl ChangeRecipe {
         {
             return None;
         }
-        let value = self.projection.write(header.revised(update.revision_seed), &new);
+        let header = header.revised(update.revision_seed).by(self.writer);
+        let value = self.projection.write(header, &new);
         // The ordinary path takes values out of a larger row.
         if value.len() > large::INLINE_BYTES_MAX {
             return None;
@@ -199,6 +220,7 @@ impl SqlTransaction {
     }
 
     /// For a statement that [may change alone](Self::may_change_alone). `None` if it is too large.
+    /// An update must not [lack its number](Self::lacks_writer_number).
     pub fn prepare_change<'a>(&self, statement: LoneStatement<'a>) -> Option<LoneChange<'a>> {
         let LoneStatement { table, operation, key, assigned, assign, review, returns_row } =
             statement;
@@ -216,9 +238,9 @@ impl SqlTransaction {
             review: review.map(Bytes::from),
             update,
             awaited: None,
+            writer: self.writer_number,
         };
-        let program =
-            Some(record::encode(&recipe)).filter(|code| code.len() <= PROGRAM_BYTES_MAX)?;
+        let program = Some(recipe.encode()).filter(|code| code.len() <= PROGRAM_BYTES_MAX)?;
         let key = primary_key(table, &key).ok()??;
         let request = txn::LoneChange { key, mode, program, returns_old: returns_row };
         Some(LoneChange { table, recipe, request })
@@ -290,7 +312,7 @@ impl SqlTransaction {
         };
         if let (Some(seen), None) = (seen, &change.recipe.awaited) {
             change.recipe.awaited = Some(Header::of(&seen.value)?.begin());
-            change.request.program = record::encode(&change.recipe);
+            change.request.program = change.recipe.encode();
         }
         waited.map_err(|error| self.explain(error))
     }

@@ -169,8 +169,8 @@ impl Storage for SqlTransaction {
         self.hold_row(table, write)
     }
 
-    fn held_handle(&mut self) -> Result<Value> {
-        self.handle_of_last_held()
+    fn held_handle(&mut self) -> Pending<'_, Value> {
+        Box::pin(self.handle_of_last_held())
     }
 
     fn note_move(

@@ -45,6 +45,7 @@ impl SqlTransaction {
         {
             self.draft.note_copied_indexes(&self.access.shared, source.catalog, original, new_oid);
         }
+        Box::pin(self.follow_own_zones(&tables, source.catalog)).await?;
         let numbers = NamedOids::new(source.objects, source.catalog, self.catalog(), new_oid);
         if !numbers.is_empty() {
             tables.iter().for_each(|table| self.renumber_bound(*table, &numbers));
@@ -96,7 +97,7 @@ impl SqlTransaction {
     }
 
     /// Whether the parent of `child` sends all renumbered rows of `leaf` to that child.
-    async fn has_only_rows_of(
+    pub(crate) async fn has_only_rows_of(
         &mut self,
         leaf: &Arc<Table>,
         child: &Table,

@@ -57,6 +57,9 @@ impl SqlTransaction {
         mut drawn_ids: &[RowId],
         triggers: Vec<RowTrigger>,
     ) -> Attempt {
+        if self.lacks_writer_number(table) {
+            Box::pin(self.draw_writer_number()).await?;
+        }
         self.written.entry(table.storage).or_default().note_inserts(rows.len());
         // A rewrite only copies the rows.
         if !self.access.statement.is_ddl || table.valid_from != ValidFrom::Commit {
@@ -73,6 +76,7 @@ impl SqlTransaction {
         };
         while !rows.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.access.share);
+            edits.writer = self.writer_number;
             let admitted = rows;
             while let Some(row) = edits.admit(&mut rows) {
                 let id = drawn_ids
@@ -125,6 +129,9 @@ impl SqlTransaction {
         triggers: Vec<RowTrigger>,
     ) -> Attempt {
         self.catalog().check_replicable(table, Operation::Update)?;
+        if self.lacks_writer_number(table) {
+            Box::pin(self.draw_writer_number()).await?;
+        }
         self.nesting.outdate(
             &self.draft.catalog,
             &self.access.share,
@@ -139,6 +146,7 @@ impl SqlTransaction {
         let seed = self.access.revision_seed();
         while !changes.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.access.share);
+            edits.writer = self.writer_number;
             while let Some(mut change) = edits.admit(&mut changes) {
                 let prepared;
                 if !references_of(table, &change.old)?.is_empty() {

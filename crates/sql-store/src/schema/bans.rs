@@ -67,7 +67,13 @@ impl BanScope {
             match (*id, after) {
                 // They change no result.
                 (ObjectId::Statistics(_), _) => {}
-                (ObjectId::Settings, _) => scope.is_everything = true,
+                (ObjectId::Settings | ObjectId::ZoneVersion, _) => scope.is_everything = true,
+                (ObjectId::XminTracking(oid), _) => {
+                    catalog
+                        .table(oid)
+                        .into_iter()
+                        .for_each(|table| scope.add_table(catalog, table));
+                }
                 // Only its own session can use it.
                 (ObjectId::Oid(oid) | ObjectId::Properties(oid), _)
                     if catalog.is_temporary(oid) => {}

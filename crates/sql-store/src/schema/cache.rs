@@ -73,7 +73,7 @@ impl Shared {
             let _loading = self.loading.lock().await;
             if is_behind() {
                 let catalog = Box::pin(self.load(&self.catalog())).await?;
-                Box::pin(self.install(catalog)).await;
+                Box::pin(self.install(catalog)).await?;
             }
         }
         Ok(())
@@ -91,22 +91,25 @@ impl Shared {
                 catalog.put(decode_object(descriptor, delta.committed_at)?);
             }
             catalog.set_version(CatalogVersion { committed: delta.version, private: 0 });
-            Box::pin(self.install(catalog)).await;
+            Box::pin(self.install(catalog)).await?;
         }
         drop(loading);
         self.reach(delta.version).await
     }
 
     /// The caller holds the lock for loading.
-    async fn install(&self, catalog: Catalog) {
+    async fn install(&self, catalog: Catalog) -> Attempt {
         self.node.set_range_bytes_max(ClusterSetting::RangeMaxBytes.stored_number(&catalog));
         self.preload_samples(&catalog).await;
+        let has_other_zones = self.install_zones(&catalog).await?;
         let state = &mut *self.state();
         state.samples.follow(&state.catalog, &catalog);
-        if state.catalog.settings() != catalog.settings() {
+        if has_other_zones || state.catalog.settings() != catalog.settings() {
             self.settings_version.fetch_add(1, Ordering::Release);
         }
+        self.has_tracking.store(catalog.tracks_any_xmin(), Ordering::Release);
         state.catalog = Arc::new(catalog);
+        Ok(())
     }
 
     async fn load(&self, cached: &Catalog) -> Attempt<Catalog> {
@@ -166,6 +169,9 @@ pub(crate) fn decode_object(value: &[u8], version: Option<Timestamp>) -> Result<
                 *valid_from = ValidFrom::Timestamp(version.0);
             }
         }
+    }
+    if let (Object::XminTracking(tracking), Some(version)) = (&mut object, version) {
+        tracking.since = version.0;
     }
     Ok(object)
 }

@@ -27,7 +27,7 @@ use crate::errors::Attempt;
 use crate::format::{descriptor, keys, record};
 use crate::locks::CATALOG;
 use crate::placement::{changes_ruled_relation, check_rule_count};
-use crate::{SqlTransaction, level};
+use crate::{SqlTransaction, level, zones};
 
 /// Something that only DDL locks. Queries never wait for it.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -106,6 +106,9 @@ impl SqlTransaction {
         self.draft.change(ObjectId::Oid(oid), None, &self.access.shared);
         if self.catalog().properties(oid).object == oid {
             self.draft.change(ObjectId::Properties(oid), None, &self.access.shared);
+        }
+        if self.catalog().xmin_tracking(oid).is_some() {
+            self.draft.change(ObjectId::XminTracking(oid), None, &self.access.shared);
         }
     }
 
@@ -198,7 +201,8 @@ impl SqlTransaction {
     async fn check_merged_catalog(&mut self, head: &Head, changes: &Changes) -> Attempt {
         let changes_rules = changes_ruled_relation(self.catalog(), changes);
         let concerns_indexes = self.draft.own.inputs.need_check_at_commit();
-        if changes_rules || concerns_indexes {
+        let concerns_zones = zones::may_depend_on_zones(changes);
+        if changes_rules || concerns_indexes || concerns_zones {
             self.access.shared.reach(head.version).await?;
             self.catch_up()?;
         }
@@ -207,6 +211,9 @@ impl SqlTransaction {
         }
         if concerns_indexes {
             self.draft.refuse_outdated_indexes(&self.access.shared)?;
+        }
+        if concerns_zones {
+            self.refuse_keys_of_other_zones(changes)?;
         }
         Ok(())
     }

@@ -57,6 +57,8 @@ pub(super) struct Differences {
     pub(super) inputs: InputChanges,
     /// Present once the transaction has read `pg_catalog` above READ COMMITTED.
     pub(super) snapshot: Option<SnapshotCatalog>,
+    /// The committed catalog before the transaction has computed any key for a new storage.
+    zone_basis: Option<Arc<Catalog>>,
 }
 
 on_demand!(Differences);
@@ -89,7 +91,17 @@ impl Draft {
     }
 
     pub(crate) fn note_created(&mut self, storages: impl IntoIterator<Item = StorageId>) {
+        self.set_zone_basis();
         self.own.make().created.extend(storages);
+    }
+
+    /// Only the first call counts.
+    pub(crate) fn set_zone_basis(&mut self) {
+        self.own.make().zone_basis.get_or_insert_with(|| Arc::clone(&self.committed));
+    }
+
+    pub(crate) fn zone_basis(&self) -> Option<&Catalog> {
+        self.own.zone_basis.as_deref()
     }
 
     /// A new index lacks the rows for which a function has failed.

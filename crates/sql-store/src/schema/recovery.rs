@@ -15,8 +15,9 @@
 use std::collections::BTreeSet;
 
 use quorate_range_cluster::Node;
+use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Direction, Epoch, Pass, ScanOptions, Snapshot, Transaction};
-use quorate_sql_schema::{Catalog, ColumnId, Object, ObjectId, StorageId, Table, oids};
+use quorate_sql_schema::{Catalog, ColumnId, Object, ObjectId, Table, oids};
 use quorate_sql_types::work::yield_now;
 
 use super::orphans::homes_for_orphans;
@@ -24,6 +25,7 @@ use super::{Changes, Head};
 use crate::errors::Attempt;
 use crate::format::{descriptor, keys, record, row};
 use crate::sequences::{first_undrawn_oid, raise_oid_counter};
+use crate::xmin::leap_writer_counter;
 
 /// More than the joins between two recoveries. Each row stores an epoch, so it should stay short.
 const EPOCH_LEAP: u64 = 1 << 24;
@@ -59,16 +61,18 @@ pub(super) async fn repair_catalog(
     let last = reader.scan(keys::all_data(), last).await?;
     storages.extend(last.iter().filter_map(|row| Some(keys::split(&row.key)?.0)));
     let named = objects.iter().filter_map(|object| match object.id() {
-        ObjectId::Oid(oid) | ObjectId::Properties(oid) | ObjectId::Statistics(StorageId(oid)) => {
-            Some(oid)
-        }
-        ObjectId::Settings => None,
+        ObjectId::Oid(oid) | ObjectId::Properties(oid) | ObjectId::XminTracking(oid) => Some(oid),
+        ObjectId::Statistics(storage) => Some(storage.0),
+        ObjectId::Settings | ObjectId::ZoneVersion => None,
     });
     let highest = named.chain(storages.last().map(|storage| storage.0)).max().unwrap_or(0);
     // The catalog may have lost the leaps of earlier recoveries too.
     let leap = OID_LEAP.saturating_mul(recovered - head.recovered);
     let free_oid = highest.max(first_undrawn_oid(transaction).await?).saturating_add(leap);
     raise_oid_counter(transaction, free_oid.saturating_add(1)).await?;
+    if node.format_level() >= FormatLevel::FOUR {
+        leap_writer_counter(transaction, recovered - head.recovered).await?;
+    }
 
     // Step 3: create what an operator needs to log in, and to reach the surviving objects.
     let mut changes = missing_first_objects(&objects);

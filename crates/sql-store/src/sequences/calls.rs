@@ -227,7 +227,7 @@ impl SqlTransaction {
     }
 
     /// Returns fewer values at the end of the series.
-    async fn draw(
+    pub(crate) async fn draw(
         &mut self,
         storage: StorageId,
         series: Series,

@@ -15,10 +15,10 @@ pub struct Position {
 /// How one value follows another.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Series {
-    pub(super) increment: i64,
-    pub(super) min: i64,
-    pub(super) max: i64,
-    pub(super) cycles: bool,
+    pub(crate) increment: i64,
+    pub(crate) min: i64,
+    pub(crate) max: i64,
+    pub(crate) cycles: bool,
 }
 
 impl Series {

@@ -16,7 +16,7 @@
 mod facade;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use quorate_range_cluster::Node;
@@ -62,6 +62,7 @@ impl Store {
             services,
             on_nudge: OnceLock::new(),
             settings_version: AtomicU64::new(0),
+            has_tracking: AtomicBool::new(false),
             built_in,
             loading: futures_util::lock::Mutex::default(),
             last_number: AtomicU64::new(0),
@@ -99,7 +100,7 @@ impl Store {
         self.shared.catalog()
     }
 
-    /// Rises when the cached catalog gets other results of ALTER SYSTEM. It takes no lock.
+    /// Rises when the cached catalog gets other results of ALTER SYSTEM, or other time zones. It takes no lock.
     pub fn settings_version(&self) -> u64 {
         self.shared.settings_version.load(Ordering::Acquire)
     }
@@ -136,6 +137,8 @@ pub(crate) struct Shared {
     pub(crate) services: Services,
     pub(crate) on_nudge: OnceLock<NudgeHandler>,
     pub(crate) settings_version: AtomicU64,
+    /// Whether the cached catalog tracks the `xmin` of any table. Writers ask this without a lock.
+    pub(crate) has_tracking: AtomicBool,
     pub(crate) built_in: Arc<Catalog>,
     /// One task at a time loads the catalog.
     pub(crate) loading: futures_util::lock::Mutex<()>,

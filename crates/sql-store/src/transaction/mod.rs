@@ -22,6 +22,7 @@ mod facade;
 mod statement;
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -76,6 +77,8 @@ pub struct SqlTransaction {
     pub(crate) held: HeldRows,
     pub(crate) verified: Verified,
     pub(crate) written: BTreeMap<StorageId, Written>,
+    /// The [`xmin`](crate::xmin) of its rows, once it has written a table that tracks that.
+    pub(crate) writer_number: Option<NonZeroU32>,
 
     // Each of the following parts is a null pointer or an empty list until its feature is used.
     pub(crate) advisory: AdvisoryLocks,
@@ -187,6 +190,7 @@ impl SqlTransaction {
             held: HeldRows::default(),
             verified: Verified::default(),
             written: BTreeMap::new(),
+            writer_number: None,
             advisory: AdvisoryLocks::default(),
             shared_locks: None,
             bulk: OnDemand::default(),
@@ -298,6 +302,8 @@ impl SqlTransaction {
         self.nesting.restore(savepoint.nesting);
         self.scheduler().restore_deferrals(&savepoint.deferrals);
         self.written.clone_from(&savepoint.written);
+        // The client may have kept the `xmin` of an undone row.
+        self.writer_number = None;
         self.draft.truncate(savepoint.change_count, &self.access.shared);
         self.verified.note_unlocked_reads(
             &self.access.inner,

@@ -7,6 +7,7 @@ pub(crate) mod parse_interval;
 pub(crate) mod print;
 mod unit;
 mod zone;
+pub mod zone_rules;
 
 use serde::{Deserialize, Serialize};
 

@@ -1,11 +1,11 @@
-//! Time zones. The rules are built into the program, so that all nodes agree.
+//! Time zones. No rules come from the machine, so that [all nodes agree](super::zone_rules).
 
 use std::fmt;
 use std::sync::Arc;
 
-use jiff::tz::{self, TimeZoneDatabase};
+use jiff::tz;
 
-use super::{CYCLE_DAYS, DAY, SECOND, parse_interval, print};
+use super::{CYCLE_DAYS, DAY, SECOND, parse_interval, print, zone_rules};
 use crate::settings::invalid_setting;
 use crate::text::{is_digits, split_sign};
 use crate::{IntervalStyle, Result, SqlError, Timestamp, Typmod};
@@ -14,6 +14,8 @@ use crate::{IntervalStyle, Result, SqlError, Timestamp, Typmod};
 const POSIX_HOURS_MAX: i32 = 167;
 /// Rules repeat for ever, but bring no new abbreviations.
 const TRANSITIONS_MAX: usize = 400;
+/// Each line has an abbreviation, and its usual offset or zone.
+pub(super) const ABBREVIATIONS: &str = include_str!("abbreviations.txt");
 
 /// A time zone. All offsets are seconds east of Greenwich.
 #[derive(Clone, Debug)]
@@ -100,12 +102,12 @@ impl TimeZone {
             }
             return Some(Self(Rules::Abbreviation { name: name.into(), zone: zone.clone() }));
         }
-        let mut usual = include_str!("abbreviations.txt").lines();
+        let mut usual = ABBREVIATIONS.lines();
         let target = usual.find_map(|line| line.strip_prefix(&name)?.strip_prefix(' '))?;
         if let Ok(offset) = target.parse() {
             return Some(Self::fixed(offset));
         }
-        let zone = TimeZoneDatabase::bundled().get(target).ok()?;
+        let zone = zone_rules::find(target)?;
         Some(Self(Rules::Abbreviation { name: name.into(), zone }))
     }
 
@@ -113,7 +115,7 @@ impl TimeZone {
         if text.eq_ignore_ascii_case("utc") {
             return Some(Self::UTC);
         }
-        if let Ok(zone) = TimeZoneDatabase::bundled().get(text) {
+        if let Some(zone) = zone_rules::find(text) {
             return Some(Self(Rules::Changing { name: zone.iana_name()?.into(), zone }));
         }
         let name: Arc<str> = text.to_ascii_uppercase().into();
@@ -160,10 +162,7 @@ impl TimeZone {
 
     /// The zones that have a name in IANA's database.
     pub fn all() -> Vec<Self> {
-        TimeZoneDatabase::bundled()
-            .available()
-            .filter_map(|name| Self::named(name.as_str()))
-            .collect()
+        zone_rules::names().iter().filter_map(|name| Self::named(name)).collect()
     }
 
     /// Whether daylight saving time applies at an instant.

@@ -76,10 +76,10 @@ async fn a_released_database_with_own_secrets_upgrades() {
         sql(db, FILL).await;
         db.assert_refuses("image=new,sql.holdFormatLevel=2", "must be 0, or at least 3").await;
         db.roll("image=new").await;
-        until_answer(db, LEVELS, "3,3").await;
+        until_answer(db, LEVELS, "3,4").await;
         db.roll("image=released").await;
         db.roll("image=new,sql.holdFormatLevel=0").await;
-        until_answer(db, LEVELS, "3,3").await;
+        until_answer(db, LEVELS, "4,4").await;
         assert_eq!(sql(db, SUM).await, "5050");
     })
     .await;

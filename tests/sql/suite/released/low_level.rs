@@ -24,7 +24,7 @@ pub(crate) async fn check_waits(node: &Node, step: &str) {
 async fn nodes_that_0_5_held_at_level_2_rise_and_go_on() {
     let mut cluster = unpack_nodes(OF_0_5, "held");
     start_nodes(&mut cluster).await;
-    assert!(cluster.log(0).contains("now requires format level 3"));
+    assert!(cluster.log(0).contains("now requires format level 4"));
     for node in &cluster.nodes {
         until_risen(node).await;
     }

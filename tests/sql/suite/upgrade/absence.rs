@@ -32,6 +32,7 @@ async fn an_absent_node_returns_with_the_released_program_and_is_replaced() {
 async fn snapshots_splits_and_merges_work_between_releases() {
     for [founder, joiner] in [[released(), program()], [program(), released()]] {
         let mut cluster = Cluster::prepare(joiner, 1, &[]);
+        cluster.nodes[0].flags.push(HOLD.into());
         replace_program(&mut cluster, 0, founder).await;
         let mut cluster = cluster.init().await;
         set(&cluster, "check_interval", "1s").await;
@@ -53,7 +54,7 @@ async fn snapshots_splits_and_merges_work_between_releases() {
 #[tokio::test]
 #[ignore = "needs the released program: cargo xtask sql-upgrade"]
 async fn a_second_cluster_of_the_old_program_is_noticed() {
-    let mut cluster = crate::start(2, &[]).await;
+    let mut cluster = crate::start(2, &[HOLD]).await;
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     start_old_program_alone(&mut cluster.nodes[0]);
     cluster.until_ready().await;

@@ -30,7 +30,7 @@ async fn an_upgraded_node_votes_but_serves_no_sql_until_the_hold_ends() {
     cluster.nodes[1].until_page("/readyz", 503, "remove --hold-format-level").await;
     cluster.nodes[0].flags.clear();
     restart(&mut cluster, 0, released()).await;
-    until_risen(&cluster.nodes[1]).await;
+    until_level(&cluster.nodes[1], RELEASED_LEVEL).await;
     assert_eq!(rows(&mut cluster.connect(1).await, "SELECT count(*) FROM t").await, ["900"]);
     check_replicas_agree(&cluster).await;
 }

@@ -1,5 +1,5 @@
 //! Upgrades from the last release, node by node, and back. `QUORATE_RELEASED` names its program, and
-//! `QUORATE_RELEASED_LEVEL` its format level. This build has the same level, so only a held cluster rises.
+//! `QUORATE_RELEASED_LEVEL` its format level.
 
 mod absence;
 mod backups;
@@ -7,6 +7,8 @@ mod copies;
 mod damage;
 mod held;
 mod rolling;
+mod xmin;
+mod zones;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,7 +21,10 @@ use testkit::process::run;
 use crate::program;
 
 /// The highest format level that this build knows.
-const LEVEL: u64 = 3;
+const LEVEL: u64 = 4;
+const RELEASED_LEVEL: u64 = 3;
+/// Keeps the way back to the released program open.
+const HOLD: &str = "--hold-format-level=3";
 /// Release 0.5.0 serves with this flag, and this build refuses it.
 const LOW_HOLD: &str = "--hold-format-level=2";
 const FILL: &str = "CREATE TABLE t (id int PRIMARY KEY, note text); \
@@ -28,7 +33,7 @@ const FILL: &str = "CREATE TABLE t (id int PRIMARY KEY, note text); \
 fn released() -> Program {
     let path = std::env::var("QUORATE_RELEASED").expect("QUORATE_RELEASED names a program");
     let level = std::env::var("QUORATE_RELEASED_LEVEL").ok().and_then(|text| text.parse().ok());
-    assert_eq!(level, Some(LEVEL), "a new level needs tests of its hold and its rise");
+    assert_eq!(level, Some(RELEASED_LEVEL), "a new level needs tests of its hold and its rise");
     Program { prefix: &["sql"], ..Program::sql(Path::new(&path)) }
 }
 
@@ -80,8 +85,12 @@ async fn restart(cluster: &mut Cluster, index: usize, program: Program) {
 }
 
 pub(crate) async fn until_risen(node: &Node) {
-    eventually("the latest format level", async || {
-        node.metric("format_level").await == LEVEL
+    until_level(node, LEVEL).await;
+}
+
+async fn until_level(node: &Node, level: u64) {
+    eventually(&format!("format level {level}"), async || {
+        node.metric("format_level").await == level
             && node.metric("format_level_pending_replicas").await == 0
     })
     .await;
@@ -125,7 +134,7 @@ async fn a_new_cluster_starts_at_the_latest_level_and_refuses_a_lower_hold() {
     cluster.nodes[0].flags = vec![format!("--hold-format-level={LEVEL}")];
     let mut cluster = found(cluster).await;
     let levels = "SELECT format_level, known_level, required_level, holds_level FROM quorate.nodes";
-    assert_eq!(query(&cluster, levels).await, ["3|3|3|f"]);
+    assert_eq!(query(&cluster, levels).await, ["4|4|4|f"]);
     cluster.nodes[0].kill();
     cluster.nodes[0].flags = vec![LOW_HOLD.into()];
     check_low_hold_is_refused(&mut cluster.nodes[0]).await;

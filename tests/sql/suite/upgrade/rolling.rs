@@ -135,6 +135,7 @@ async fn three_busy_nodes_are_upgraded_one_by_one_and_go_back() {
     let directory = tempfile::tempdir().unwrap();
     let backups = directory.path().to_str().unwrap();
     let mut bench = Bench::prepare(released_cluster(3).await, backups).await;
+    bench.cluster.nodes[0].flags.push(HOLD.into());
     for index in 0..3 {
         bench.restart(index, program()).await;
     }
@@ -155,11 +156,11 @@ async fn rise_with_a_kill(cluster: &mut Cluster) {
     check_low_hold_is_refused(&mut cluster.nodes[0]).await;
     cluster.nodes[0].flags.clear();
     cluster.start_node(0);
-    cluster.nodes[0].until_logged(&format!("now requires format level {LEVEL}")).await;
+    cluster.nodes[0].until_logged(&format!("now requires format level {RELEASED_LEVEL}")).await;
     cluster.nodes[0].kill();
     restart(cluster, 0, program()).await;
     for node in &cluster.nodes {
-        until_risen(node).await;
+        until_level(node, RELEASED_LEVEL).await;
     }
 }
 
@@ -173,6 +174,7 @@ async fn three_busy_nodes_rise_with_the_upgrade_of_the_node_that_holds_them() {
     for index in 1..3 {
         bench.restart(index, program()).await;
     }
+    bench.under_load(0, async |cluster| until_risen(&cluster.nodes[0]).await).await;
     bench.finish().await;
     bench.check_restore(crate::start(1, &[]).await, backups).await;
 }

@@ -1,0 +1,180 @@
+//! Makes `xmin` rise with its writer, in the tables whose `xmin` is read.
+//!
+//! A sync job keeps the highest `xmin` that it has seen, and later takes the rows with a higher one. It
+//! needs the guarantee that PostgreSQL gives:
+//!
+//! **If a transaction begins to write after a read has ended, its rows have a higher `xmin` than all
+//! rows of that read.**
+//!
+//! Timestamps have that order, but too many bits. So a writer draws a number from a
+//! [counter](crate::sequences::counter) of the cluster, and stores it in its rows. That is a round
+//! trip, because another node may just have shown a higher number. Most tables need not pay it:
+//!
+//! 1. The first statement that reads a table's `xmin` adds `XminTracking` to the catalog, in a
+//!    transaction of its own, and then plans again. All nodes see that commit at once.
+//! 2. From then on, the table's writers store their number.
+//! 3. A row without a number shows a value below all numbers. That value still follows the row's
+//!    revision, because an update without a number can commit after step 1.
+//!
+//! Below format level 4, no table is tracked, and `xmin` is the scattered value of release 0.5.0.
+
+use std::num::NonZeroU32;
+use std::sync::atomic::Ordering;
+
+use quorate_range_placement::{FormatLevel, Timestamp};
+use quorate_range_txn::{Isolation, LockMode, Transaction};
+use quorate_sql_schema::{Object, RelationUse, RowHeader, Table, XminTracking, oids};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+
+use crate::errors::{Attempt, Fault, not_serializable};
+use crate::format::keys::{self, WRITER_COUNTER};
+use crate::format::record;
+use crate::sequences::{Series, counter};
+use crate::{Begun, Position, SqlTransaction};
+
+/// Like PostgreSQL's transaction IDs, the numbers wrap around.
+const WRITERS: Series = Series {
+    increment: 1,
+    min: RowHeader::FIRST_WRITER as i64,
+    max: u32::MAX as i64,
+    cycles: true,
+};
+
+/// More than the numbers that a forced recovery can make the counter forget.
+const RECOVERY_LEAP: i64 = 1 << 24;
+
+/// Rows can outlive the reservation of their numbers in such a recovery.
+pub(crate) async fn leap_writer_counter(transaction: &mut Transaction, recoveries: u32) -> Attempt {
+    let row = transaction.get(keys::counter(WRITER_COUNTER)).await?;
+    let stored = row.map(|row| record::decode::<counter::Counter>(&row.value)).transpose()?;
+    let used = stored.map_or(0, |counter| counter.limit.value - WRITERS.min);
+    let leapt = (used + RECOVERY_LEAP * i64::from(recoveries)) % (WRITERS.max - WRITERS.min);
+    let position = Position { value: WRITERS.min + leapt, is_called: true };
+    counter::write(transaction, WRITER_COUNTER, position).await
+}
+
+impl SqlTransaction {
+    /// Comes before a statement with these relations that reads the `xmin` of these tables.
+    ///
+    /// # Errors
+    /// 40001 if the transaction's snapshot misses a write that has no number. 55000 in a read of a time
+    /// before the tracking.
+    pub async fn track_xmin(&mut self, tables: &[Oid], relations: &[RelationUse]) -> Result<Begun> {
+        // The statement's start reports a missing right.
+        if self.access.format_level() < FormatLevel::FOUR
+            || self.check_own_catalog(relations).is_err()
+            || (self.reads_past() && self.check_present_rights(relations).is_err())
+        {
+            return Ok(Begun::Ready);
+        }
+        let mut untracked = Vec::new();
+        for &table in tables {
+            match self.catalog().xmin_tracking(table) {
+                Some(tracking) => {
+                    let check = self.refuse_unnumbered_writes(tracking).await;
+                    check.map_err(|fault| self.explain(fault))?;
+                }
+                None => untracked.push(table),
+            }
+        }
+        if untracked.is_empty() {
+            return Ok(Begun::Ready);
+        }
+        self.draft.refuse_rehearsal()?;
+        let (own, committed): (Vec<Oid>, Vec<Oid>) =
+            untracked.into_iter().partition(|table| self.draft.has_created_object(*table));
+        for table in own {
+            self.put(Object::XminTracking(XminTracking { table, since: 0 }));
+        }
+        if !committed.is_empty() {
+            Box::pin(self.commit_tracking(&committed)).await?;
+            if self.reads_past() {
+                let message = "xmin is not available for a time before its first use in this table";
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_hint("Read a later time. This statement counts as the first use."));
+            }
+            self.confirm_catalog().await?;
+        }
+        Ok(Begun::PlanAgain)
+    }
+
+    /// It takes no table lock, so it cannot wait for the caller's own transaction.
+    async fn commit_tracking(&mut self, tables: &[Oid]) -> Result<()> {
+        let (shared, share) = (self.access.shared.clone(), &self.access.share);
+        let mut side = Self::new(shared, share, Isolation::ReadCommitted, oids::FIRST_ROLE);
+        side.begin_ddl().await?;
+        for &table in tables {
+            let catalog = side.catalog();
+            if catalog.table(table).is_some() && catalog.xmin_tracking(table).is_none() {
+                side.put(Object::XminTracking(XminTracking { table, since: 0 }));
+            }
+        }
+        side.end_statement().await?;
+        side.commit().await.map_err(|error| match error.code {
+            // The client's own statement has not run.
+            SqlState::STATEMENT_COMPLETION_UNKNOWN => {
+                not_serializable("a failure in the cluster", error.message.clone())
+            }
+            _ => error,
+        })
+    }
+
+    /// A row that was written between the snapshot and the tracking has no number. A sync job would
+    /// neither see it now, nor take it for new later.
+    async fn refuse_unnumbered_writes(&self, tracking: XminTracking) -> Attempt {
+        let since = Timestamp(tracking.since);
+        let Some(snapshot) = self.access.inner.current_snapshot().filter(|at| *at < since) else {
+            return Ok(());
+        };
+        let leaves = self.catalog().leaves(tracking.table).into_iter();
+        let mut spans = Vec::from_iter(leaves.map(|leaf| keys::all_rows(leaf)));
+        spans.sort();
+        let mut changes = self.access.shared.node.transactions().changes(spans, snapshot, since);
+        if Box::pin(changes.next_page()).await?.is_some() {
+            let detail =
+                "The table has changed between the snapshot and the first use of its xmin.";
+            return Err(not_serializable("concurrent update", detail.into()).into());
+        }
+        Ok(())
+    }
+
+    /// Whether the transaction must [draw its number](Self::draw_writer_number) before it writes a row
+    /// of this table.
+    #[inline]
+    pub fn lacks_writer_number(&self, table: &Table) -> bool {
+        // A statement can have begun before the tracking, and write its first row only now.
+        let shared = &self.access.shared;
+        let is_tracked_by_now = || {
+            shared.has_tracking.load(Ordering::Acquire)
+                && shared.catalog().needs_writer_number(table)
+        };
+        self.writer_number.is_none()
+            && (self.catalog().needs_writer_number(table) || is_tracked_by_now())
+    }
+
+    /// All later rows of the transaction get this number, until it rolls back to a savepoint.
+    pub async fn draw_writer_number(&mut self) -> Result<()> {
+        let drawn = async {
+            match self.draw(WRITER_COUNTER, WRITERS, 1).await {
+                Err(Fault::MissingCounter(_)) => {
+                    self.create_writer_counter().await?;
+                    self.draw(WRITER_COUNTER, WRITERS, 1).await
+                }
+                drawn => drawn,
+            }
+        };
+        let numbers = drawn.await.map_err(|fault| self.explain(fault))?;
+        let number = numbers.first().and_then(|number| NonZeroU32::new((*number).try_into().ok()?));
+        self.writer_number = Some(number.ok_or_else(|| SqlError::corrupt("counter"))?);
+        Ok(())
+    }
+
+    async fn create_writer_counter(&self) -> Attempt {
+        let mut side = self.access.shared.side_transaction();
+        if side.lock_for_write(keys::counter(WRITER_COUNTER), LockMode::Update).await?.is_none() {
+            let first = Position { value: WRITERS.min, is_called: false };
+            counter::write(&mut side, WRITER_COUNTER, first).await?;
+        }
+        side.commit().await.map(drop).map_err(Fault::of_side_commit)
+    }
+}

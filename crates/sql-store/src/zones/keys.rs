@@ -1,0 +1,97 @@
+//! Finds the keys of a table that new rules of time zones can change. It errs towards yes.
+
+use quorate_sql_schema::{Catalog, Column, Index, Object, Routine, RoutineBody, Table};
+use quorate_sql_types::{Oid, Type};
+
+use super::files::ChangedZones;
+use crate::Services;
+
+/// A text that makes a zone from a name has one of these words. Dynamic SQL can spell any of them.
+const ZONE_WORDS: [&str; 9] = [
+    "zone",
+    "timestamptz",
+    "timetz",
+    "tstz",
+    "to_timestamp",
+    "date_trunc",
+    "date_add",
+    "date_subtract",
+    "execute",
+];
+
+pub(super) struct AffectedKeys {
+    pub(super) indexes: Vec<Oid>,
+    pub(super) has_partition_key: bool,
+}
+
+impl AffectedKeys {
+    /// `None` if there are none.
+    pub(super) fn of(
+        table: &Table,
+        changed: &ChangedZones,
+        catalog: &Catalog,
+        services: &Services,
+    ) -> Option<Self> {
+        let is_affected = |index: &Index| {
+            let calls_affected_routine = || {
+                let inputs = (services.index_inputs)(catalog, table, index);
+                inputs.objects.values().any(may_use_zone)
+            };
+            let takes_changed_zone = || {
+                let program = (services.compiler)(catalog, table, index).ok();
+                program.is_none_or(|program| program.takes_zone(&|name| changed.may_include(name)))
+            };
+            index.stored_sql().next().is_some()
+                && ((catalog.index_calls_routine(index) && calls_affected_routine())
+                    || takes_changed_zone())
+        };
+        // Only the partitions have entries.
+        let indexes = table.indexes.iter().filter(|it| !table.is_partitioned() && is_affected(it));
+        let indexes = Vec::from_iter(indexes.map(|index| index.oid));
+        let has_partition_key = table.partition_key.as_ref().is_some_and(|key| {
+            let (columns, reads) = (key.columns.clone(), key.reads.clone());
+            is_affected(&Index { columns, reads, ..Index::default() })
+        });
+        (has_partition_key || !indexes.is_empty()).then_some(Self { indexes, has_partition_key })
+    }
+}
+
+/// Whether an index or the partition key has an expression or a predicate.
+pub(super) fn has_computed_keys(table: &Table) -> bool {
+    let of_partitions = table.partition_key.iter().flat_map(|key| key.stored_sql());
+    table.indexes.iter().flat_map(Index::stored_sql).chain(of_partitions).next().is_some()
+}
+
+fn has_zone_word(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    ZONE_WORDS.iter().any(|word| text.contains(word))
+}
+
+/// The text of such a value can name a zone.
+fn has_zone(ty: Type) -> bool {
+    matches!(ty.leaf(), Type::TIMESTAMPTZ | Type::TIMETZ | Type::TSTZRANGE)
+}
+
+fn may_use_zone(input: &Object) -> bool {
+    let any_has_zone = |columns: &[Column]| columns.iter().any(|column| has_zone(column.ty));
+    match input {
+        Object::Routine(routine) => routine_may_use_zone(routine),
+        Object::Domain(domain) => has_zone(domain.base),
+        Object::RangeType(range) => has_zone(range.subtype),
+        Object::Composite(composite) => any_has_zone(&composite.columns),
+        Object::Table(table) => any_has_zone(&table.columns),
+        Object::View(view) => any_has_zone(&view.columns),
+        _ => false,
+    }
+}
+
+fn routine_may_use_zone(routine: &Routine) -> bool {
+    let has_zone_word_in_body = match &routine.body {
+        RoutineBody::PlPgSql(text) | RoutineBody::Sql(text) => has_zone_word(text),
+        body => body.stored_sql().iter().any(|sql| has_zone_word(&sql.text)),
+    };
+    let mut types = routine.parameters.iter().map(|parameter| parameter.ty).chain([routine.result]);
+    has_zone_word_in_body
+        || routine.settings.iter().any(|setting| has_zone_word(&setting.name))
+        || types.any(has_zone)
+}
