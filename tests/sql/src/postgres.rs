@@ -1,5 +1,7 @@
-//! A real PostgreSQL 18 on loopback, from the programs in `PATH`.
+//! A real PostgreSQL 18 on loopback, from the programs in `PATH`. `QUORATE_POSTGRES_PROGRAMS` names
+//! the directory of another version.
 
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use quorate_sql_client::Connection;
@@ -76,7 +78,13 @@ impl Postgres {
     }
 
     fn command(&self, line: &str) -> Command {
-        self.home.adopt(command(line))
+        let Some(programs) = std::env::var_os("QUORATE_POSTGRES_PROGRAMS") else {
+            return self.home.adopt(command(line));
+        };
+        let usual = command(line);
+        let mut other = Command::new(Path::new(&programs).join(usual.get_program()));
+        other.args(usual.get_args()).stdin(Stdio::null());
+        self.home.adopt(other)
     }
 }
 
