@@ -164,9 +164,13 @@ impl Files {
 /// Connects, and sends a byte in both directions. With TLS 1.3, the client learns the server's
 /// verdict only then.
 async fn handshake(server: &TlsOptions, client: &TlsOptions) -> [Result<(), String>; 2] {
+    handshake_with(server, TlsClient::open(client).unwrap()).await
+}
+
+async fn handshake_with(server: &TlsOptions, client: TlsClient) -> [Result<(), String>; 2] {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let (server, client) = (TlsServer::open(server).unwrap(), TlsClient::open(client).unwrap());
+    let server = TlsServer::open(server).unwrap();
     let serving = async {
         let (stream, _) = listener.accept().await?;
         exchange(server.accept(stream.into()).await?).await
@@ -248,6 +252,26 @@ async fn a_server_certificate_of_version_1_is_refused_with_the_command_that_repl
     let error = connected.unwrap_err();
     for part in ["CN=old", "version 1", "no subjectAltName", "openssl x509 -req -extfile"] {
         assert!(error.contains(part), "{error} lacks {part}");
+    }
+}
+
+#[tokio::test]
+async fn a_server_certificate_of_version_1_serves_a_client_that_expects_no_name() {
+    let (files, client_files) = (Files::new(), Files::new());
+    let (authority, other) = (Made::self_signed("authority", &[]), Made::self_signed("other", &[]));
+    let client = client_files.options(&authority.sign("new", &[], false), "", &authority);
+    let always = ["700101000000Z", "491231235959Z"];
+    for (old, is_valid) in [
+        (authority.sign_version_1("old", always), true),
+        (authority.sign_version_1("old", ["700101000000Z", "200101000000Z"]), false),
+        (other.sign_version_1("old", always), false),
+    ] {
+        let server = files.options(&old, "", &authority);
+        for options in for_each_version(&client) {
+            let client = TlsClient::expecting(&options, ServerNames::Any).unwrap();
+            let [_, connected] = handshake_with(&server, client).await;
+            assert_eq!(connected.is_ok(), is_valid, "{connected:?}");
+        }
     }
 }
 

@@ -36,6 +36,15 @@ struct NoHosts {
     version: u8,
 }
 
+/// Refuses a server's certificate that cannot have alternative names.
+pub(super) fn require_hosts(certificate: &CertificateDer<'_>) -> Result<(), Error> {
+    let Some(old) = Certificate::parse(certificate).filter(|parsed| parsed.version < 3) else {
+        return Ok(());
+    };
+    let common_name = old.common_name().map(|name| String::from_utf8_lossy(name).into_owned());
+    Err(Error::Other(OtherError(Arc::new(NoHosts { common_name, version: old.version }))))
+}
+
 /// Verifies certificates of an unusual form.
 #[derive(Debug)]
 pub(super) struct UnusualVerifier {
@@ -64,12 +73,6 @@ impl UnusualVerifier {
             || parsed.is_authority() && ParsedCertificate::try_from(certificate).is_ok();
         if !is_unusual {
             return Err(error);
-        }
-        if parsed.version < 3 && usage == Usage::Server {
-            let common_name =
-                parsed.common_name().map(|name| String::from_utf8_lossy(name).into_owned());
-            let error = NoHosts { common_name, version: parsed.version };
-            return Err(Error::Other(OtherError(Arc::new(error))));
         }
         let (first, last) = parsed.validity().ok_or(CertificateError::BadEncoding)?;
         if now < first {

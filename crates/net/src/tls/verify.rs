@@ -20,7 +20,7 @@ use x509_parser::num_bigint::BigUint;
 
 use super::certificate::{Certificate, Usage};
 use super::options::TlsOptions;
-use super::unusual::{UnusualVerifier, verify_tls12, verify_tls13};
+use super::unusual::{UnusualVerifier, require_hosts, verify_tls12, verify_tls13};
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
 /// The names of which a valid certificate must have one. An empty list allows all.
@@ -199,14 +199,16 @@ impl ServerVerifier {
         certificate: &CertificateDer<'_>,
         host: &ServerName<'_>,
     ) -> Result<(), Error> {
-        let parsed = ParsedCertificate::try_from(certificate)?;
+        let is_for = |name: &ServerName<'_>| {
+            require_hosts(certificate)?;
+            verify_server_name(&ParsedCertificate::try_from(certificate)?, name)
+        };
         let has = |name: &str| {
-            let name = ServerName::try_from(name).map_err(|_| CertificateError::NotValidForName)?;
-            verify_server_name(&parsed, &name)
+            is_for(&ServerName::try_from(name).map_err(|_| CertificateError::NotValidForName)?)
         };
         match &self.names {
-            ServerNames::Host => verify_server_name(&parsed, host),
-            ServerNames::HostOr(name) => verify_server_name(&parsed, host).or_else(|_| has(name)),
+            ServerNames::Host => is_for(host),
+            ServerNames::HostOr(name) => is_for(host).or_else(|_| has(name)),
             ServerNames::Only(name) => has(name),
             ServerNames::Any => Ok(()),
         }
