@@ -261,7 +261,7 @@ async fn normalize(source: &mut Session, setting: &mut Setting) -> Result<()> {
             let sql = format!("SET LOCAL DateStyle TO DEFAULT; {}", assign(&setting.value));
             setting.value = source.value(&sql).await?;
         }
-        // Quorate has only the locale C, which many others equal.
+        // Many locales equal C. Quorate has no other, except en_US for amounts.
         "lc_monetary" | "lc_numeric" | "lc_time" if setting.value != "C" => {
             let [own, plain] =
                 [&*setting.value, "C"].map(|it| format!("{}; {LOCALE_SAMPLE}", assign(it)));

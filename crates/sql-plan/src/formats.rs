@@ -2,7 +2,7 @@
 
 use std::ops::{BitAnd, BitOr, Sub};
 
-use quorate_sql_types::{FormatSettings, StringSyntax};
+use quorate_sql_types::{FormatSettings, MonetaryLocale, StringSyntax};
 
 /// Other names for the zone in which an index computes its keys.
 const UTC_NAMES: [&str; 4] = ["UTC", "Etc/UTC", "GMT", "Etc/GMT"];
@@ -22,14 +22,17 @@ impl FormatSet {
     pub const FLOAT_DIGITS: Self = Self(16);
     /// `standard_conforming_strings`
     pub const STRING_SYNTAX: Self = Self(32);
+    /// `lc_monetary`
+    pub const MONETARY_LOCALE: Self = Self(64);
 
-    const NAMES: [(&str, Self); 6] = [
+    const NAMES: [(&str, Self); 7] = [
         ("timezone", Self::TIME_ZONE),
         ("datestyle", Self::DATE_STYLE),
         ("intervalstyle", Self::INTERVAL_STYLE),
         ("bytea_output", Self::BYTEA_OUTPUT),
         ("extra_float_digits", Self::FLOAT_DIGITS),
         (StringSyntax::SETTING, Self::STRING_SYNTAX),
+        (MonetaryLocale::SETTING, Self::MONETARY_LOCALE),
     ];
 
     /// The setting with this name, if it is one of them.
@@ -59,6 +62,7 @@ impl FormatSet {
             (Self::INTERVAL_STYLE, settings.interval_style != default.interval_style),
             (Self::BYTEA_OUTPUT, settings.bytea_output != default.bytea_output),
             (Self::STRING_SYNTAX, settings.string_syntax != default.string_syntax),
+            (Self::MONETARY_LOCALE, settings.monetary_locale != default.monetary_locale),
             // All positive values print alike.
             (Self::FLOAT_DIGITS, settings.extra_float_digits <= 0),
         ];

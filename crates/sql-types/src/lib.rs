@@ -55,7 +55,7 @@ pub use json::Jsonb;
 pub use numeric::{Numeric, Spread};
 pub use range::{Cut, Range};
 pub use settings::{ByteaOutput, DateFormat, DateOrder, DateStyle, IntervalStyle};
-pub use settings::{FormatContext, FormatSettings, OtherSettings, StringSyntax};
+pub use settings::{FormatContext, FormatSettings, MonetaryLocale, OtherSettings, StringSyntax};
 pub use state::SqlState;
 pub use type_names::name_types;
 pub use types::{Category, DRAWN_OIDS_END, Oid, Type, TypeKind};

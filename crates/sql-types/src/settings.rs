@@ -64,12 +64,45 @@ pub struct FormatSettings {
     pub extra_float_digits: i32,
     pub bytea_output: ByteaOutput,
     pub string_syntax: StringSyntax,
+    pub monetary_locale: MonetaryLocale,
     /// `client_encoding`. Text forms are always UTF-8, but binary forms follow it.
     pub client_encoding: Encoding,
     /// The start of the transaction, in UTC.
     pub now: Timestamp,
     /// Whether they serve a function in an index, which belongs to no transaction.
     pub is_for_index: bool,
+}
+
+/// The values of `lc_monetary`. Both print `money` alike.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MonetaryLocale {
+    C,
+    /// `en_US`, the default of PostgreSQL's container image.
+    UnitedStates,
+}
+
+impl MonetaryLocale {
+    pub const SETTING: &str = "lc_monetary";
+
+    /// Reads the value of SET. The encoding in a locale's name changes no amount.
+    ///
+    /// # Errors
+    /// 0A000 for any other locale.
+    pub fn parse(text: &str) -> Result<Self> {
+        match text.split_once('.').map_or(text, |(language, _encoding)| language) {
+            "C" | "POSIX" => Ok(Self::C),
+            "en_US" => Ok(Self::UnitedStates),
+            _ => Err(SqlError::unsupported(format_args!("{} = \"{text}\"", Self::SETTING))),
+        }
+    }
+
+    /// What the pattern L of `to_char` prints.
+    pub fn currency_symbol(self) -> char {
+        match self {
+            Self::C => ' ',
+            Self::UnitedStates => '$',
+        }
+    }
 }
 
 /// What a backslash means in a string constant without a prefix.
@@ -119,6 +152,7 @@ impl Default for FormatSettings {
             extra_float_digits: 1,
             bytea_output: ByteaOutput::Hex,
             string_syntax: StringSyntax::Standard,
+            monetary_locale: MonetaryLocale::C,
             client_encoding: Encoding::Utf8,
             now: Timestamp(0),
             is_for_index: false,

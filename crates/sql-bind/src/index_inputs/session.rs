@@ -117,6 +117,9 @@ impl Findings {
         if builds_statements || subtracts_times || self.has_values_of(Category::Timespan) {
             formats = formats | FormatSet::INTERVAL_STYLE;
         }
+        if builds_statements || words.contains("to_char") {
+            formats = formats | FormatSet::MONETARY_LOCALE;
+        }
         if builds_statements || self.bodies.has_backslash {
             formats = formats | FormatSet::STRING_SYNTAX;
         }

@@ -173,11 +173,14 @@ fn rounded(value: &Value, decimals: usize) -> Result<String> {
 pub(super) fn to_char(call: &mut Call<'_>) -> Result<Value> {
     let (value, template) = (call.value(0)?, Template::new(call.text(1)?)?);
     let (whole, decimals) = template.size();
+    let currency = call.context.settings().monetary_locale.currency_symbol();
     Ok(Value::from(match (template.notation, template.shift) {
-        (Notation::Decimal, None) => write_decimal(value, &template)?,
-        (Notation::Decimal, Some(places)) => write_decimal(&shifted(value, places)?, &template)?,
+        (Notation::Decimal, None) => write_decimal(value, &template, currency)?,
+        (Notation::Decimal, Some(places)) => {
+            write_decimal(&shifted(value, places)?, &template, currency)?
+        }
         (Notation::Scientific, _) => scientific(value, whole, decimals)?,
-        (Notation::Roman, _) => write_roman(value, &template)?,
+        (Notation::Roman, _) => write_roman(value, &template, currency)?,
     }))
 }
 
@@ -190,18 +193,19 @@ fn shifted(value: &Value, places: i32) -> Result<Value> {
     })
 }
 
-fn write_roman(value: &Value, template: &Template) -> Result<String> {
+fn write_roman(value: &Value, template: &Template, currency: char) -> Result<String> {
     let numeral = roman(rounded(value, 0)?.parse().ok());
     let width = if template.compact { 0 } else { ROMAN_WIDTH };
     let pieces = template.items.iter().map(|item| match *item {
         Item::Field(Field { pattern: "RN", case, .. }) => case.apply(&format!("{numeral:>width$}")),
+        Item::Field(Field { pattern: "L", .. }) => currency.into(),
         Item::Field(_) => String::new(),
         Item::Literal(c) | Item::Quoted(c) => c.into(),
     });
     Ok(pieces.collect())
 }
 
-fn write_decimal(value: &Value, template: &Template) -> Result<String> {
+fn write_decimal(value: &Value, template: &Template, currency: char) -> Result<String> {
     let decimals = decimals(value, template.size().1)?;
     let number = rounded(value, decimals)?;
     let (negative, cells) =
@@ -248,7 +252,7 @@ fn write_decimal(value: &Value, template: &Template) -> Result<String> {
             "MI" | "SG" if negative => out.push('-'),
             "PL" | "SG" if !negative => out.push('+'),
             "," | "G" | "MI" | "PL" => out.push_str(blank),
-            "L" => out.push(' '),
+            "L" => out.push(currency),
             "TH" if negative
                 || template.places.contains('.')
                 || cells.first() == Some(&Cell::Shown('#')) => {}

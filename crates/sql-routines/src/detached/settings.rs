@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use quorate_sql_schema::{Catalog, RoutineSetting, SearchPath, Table};
 use quorate_sql_types::{
-    ByteaOutput, DateStyle, FormatSettings, IntervalStyle, Oid, Result, SqlError, StringSyntax,
-    TimeZone, split_identifiers,
+    ByteaOutput, DateStyle, FormatSettings, IntervalStyle, MonetaryLocale, Oid, Result, SqlError,
+    StringSyntax, TimeZone, split_identifiers,
 };
 
 /// What the interpreter itself reads.
@@ -58,6 +58,7 @@ impl Settings {
                 "timezone" => format.time_zone = TimeZone::parse(&value)?,
                 "intervalstyle" => format.interval_style = IntervalStyle::parse(&value)?,
                 "bytea_output" => format.bytea_output = ByteaOutput::parse(&value)?,
+                MonetaryLocale::SETTING => format.monetary_locale = MonetaryLocale::parse(&value)?,
                 StringSyntax::SETTING => format.string_syntax = StringSyntax::of_setting(&value),
                 "extra_float_digits" => {
                     format.extra_float_digits = value.trim().parse().map_err(|_| invalid())?;

@@ -171,7 +171,7 @@ pub(crate) static DEFINITIONS: &[Definition] = {
         setting("jit", "off", Bool, NO_EFFECT),
         setting("join_collapse_limit", "8", POSITIVE, "At 1, tables are joined in the order of the statement."),
         setting("lc_messages", "C", OnlyDefault, "The language of messages."),
-        setting("lc_monetary", "C", OnlyDefault, "The locale of amounts."),
+        setting("lc_monetary", "C", Text, "The locale of amounts."),
         setting("lc_numeric", "C", OnlyDefault, "The locale of numbers."),
         setting("lc_time", "C", OnlyDefault, "The locale of dates."),
         setting("lock_timeout", "0", TIMEOUT, "Fails a statement that waits for a lock."),

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use quorate_range_placement::Timestamp;
 use quorate_sql_store::{Isolation, ReadMode};
 use quorate_sql_types::{
-    ByteaOutput, DateStyle, Encoding, FormatSettings, IntervalStyle, Result, Severity, SqlError,
-    SqlState, StringSyntax, TimeZone, split_identifiers,
+    ByteaOutput, DateStyle, Encoding, FormatSettings, IntervalStyle, MonetaryLocale, Result,
+    Severity, SqlError, SqlState, StringSyntax, TimeZone, split_identifiers,
 };
 
 use super::Identity;
@@ -264,6 +264,10 @@ impl Values {
             "bytea_output" => {
                 format.bytea_output = ByteaOutput::parse(text)?;
                 format.bytea_output.to_string()
+            }
+            MonetaryLocale::SETTING => {
+                format.monetary_locale = MonetaryLocale::parse(text)?;
+                text.into()
             }
             "client_encoding" => {
                 format.client_encoding = Encoding::parse(text)?;
