@@ -29,7 +29,7 @@ const ATTRIBUTES: &str = "SELECT rolname, word FROM pg_roles, LATERAL (VALUES \
 const PARAMETERS: &str = "SELECT rolname, privilege_type || ' on the setting ' || parname \
     FROM pg_parameter_acl, aclexplode(paracl) LEFT JOIN pg_roles r ON r.oid = grantee \
     WHERE rolsuper IS NOT TRUE";
-/// The groups of a superuser without members change nobody's rights.
+/// The groups of a superuser without members change no role's rights.
 const LONE_SUPERUSERS: &str = "SELECT rolname FROM pg_roles \
     WHERE rolsuper AND oid NOT IN (SELECT roleid FROM pg_auth_members)";
 

@@ -6,16 +6,11 @@
 
 use quorate_sql_parser::Statement;
 use quorate_sql_plan::Plan;
-use quorate_sql_types::Result;
 
-use super::Runner;
 use super::portal::{Portal, State};
 use super::prepared::Loaded;
-use super::query::{changes_rows, check_columns};
+use super::query::changes_rows;
 use super::rows::Rows;
-use super::statement::{Invocation, Place};
-use crate::service::count;
-use crate::{Request, Status};
 
 /// When a bound statement gets its snapshot.
 pub(crate) enum Opening {
@@ -53,50 +48,5 @@ impl Portal {
 
     pub(super) fn starts_at_execute(&self) -> bool {
         matches!(self.state, State::Bound { opening: Opening::AtExecute | Opening::Due, .. })
-    }
-}
-
-impl Runner<'_> {
-    /// The name of a portal that must open before this request.
-    pub(crate) fn portal_due_before(&mut self, request: &Request) -> Option<String> {
-        let spared = match request {
-            _ if self.environment.status == Status::Failed => return None,
-            Request::Execute { portal, .. } => Some(portal.as_str()),
-            // These close the unnamed portal.
-            Request::Query(_) | Request::Series(_) => Some(""),
-            Request::FunctionCall(_) => None,
-            Request::Sync if !self.is_in_implicit_transaction() => None,
-            _ => return None,
-        };
-        self.environment.portals.first_due(spared)
-    }
-
-    pub(crate) async fn open_bound(&mut self, name: String) -> Result<()> {
-        let mut portal = self.take_portal(&name)?;
-        if let State::Bound {
-            statement: Loaded { prepared, source: Some(source) },
-            parameters,
-            catalog,
-            opening,
-            ..
-        } = &mut portal.state
-        {
-            count(&self.environment.service.counters.statements);
-            // No later statement is its whole transaction.
-            self.enter_transaction().statements += 1;
-            let invocation = Invocation {
-                prepared: Some(prepared),
-                parameters,
-                parameters_catalog: catalog.as_deref(),
-                ..Invocation::new(source, Place::WithinText)
-            };
-            let mut rows = self.open_rows(invocation).await?;
-            check_columns(prepared.columns().unwrap_or_default(), rows.columns())?;
-            self.pause(&mut rows);
-            *opening = Opening::Done(rows);
-        }
-        self.charge_plan(&mut portal)?;
-        self.environment.portals.insert(name, portal);
-        Ok(())
     }
 }

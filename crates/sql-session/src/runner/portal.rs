@@ -22,7 +22,8 @@ use super::statement::{Invocation, Outcome, Place};
 use super::statements::reserve_for;
 use crate::cache::PlanSource;
 use crate::output::send_columns;
-use crate::{Bind, Client, Format, Formats, Response, Series};
+use crate::service::count;
+use crate::{Bind, Client, Format, Formats, Request, Response, Series, Status};
 
 /// About what the operators of a paused statement hold in parts that are too small for a charge.
 const PORTAL_BYTES: usize = 8 << 10;
@@ -464,5 +465,48 @@ impl Runner<'_> {
         self.environment.outbox.send(client);
         client.send(tag.as_deref().map_or(Response::Suspended, Response::Complete));
         deferred_error.map_or(Ok(()), Err)
+    }
+
+    /// The name of a portal that must open before this request.
+    pub(crate) fn portal_due_before(&mut self, request: &Request) -> Option<String> {
+        let spared = match request {
+            _ if self.environment.status == Status::Failed => return None,
+            Request::Execute { portal, .. } => Some(portal.as_str()),
+            // These close the unnamed portal.
+            Request::Query(_) | Request::Series(_) => Some(""),
+            Request::FunctionCall(_) => None,
+            Request::Sync if !self.is_in_implicit_transaction() => None,
+            _ => return None,
+        };
+        self.environment.portals.first_due(spared)
+    }
+
+    pub(crate) async fn open_bound(&mut self, name: String) -> Result<()> {
+        let mut portal = self.take_portal(&name)?;
+        if let State::Bound {
+            statement: Loaded { prepared, source: Some(source) },
+            parameters,
+            catalog,
+            opening,
+            ..
+        } = &mut portal.state
+        {
+            count(&self.environment.service.counters.statements);
+            // No later statement is its whole transaction.
+            self.enter_transaction().statements += 1;
+            let invocation = Invocation {
+                prepared: Some(prepared),
+                parameters,
+                parameters_catalog: catalog.as_deref(),
+                ..Invocation::new(source, Place::WithinText)
+            };
+            let mut rows = self.open_rows(invocation).await?;
+            check_columns(prepared.columns().unwrap_or_default(), rows.columns())?;
+            self.pause(&mut rows);
+            *opening = Opening::Done(rows);
+        }
+        self.charge_plan(&mut portal)?;
+        self.environment.portals.insert(name, portal);
+        Ok(())
     }
 }
