@@ -246,8 +246,8 @@ impl Tokens<'_> {
             let expr = tokens.expression()?;
             let descending = match tokens.after("using", Self::operator)?.as_deref() {
                 None => tokens.eat_any(&["asc", "desc"]) == Some("desc"),
-                Some("<") => false,
-                Some(">") => true,
+                Some("<" | "pg_catalog.<") => false,
+                Some(">" | "pg_catalog.>") => true,
                 Some(other) => {
                     return Err(tokens.unsupported(format_args!("ORDER BY USING {other}")));
                 }
