@@ -68,7 +68,9 @@ impl Regroupings {
                 LogEntry::Regrouping { regrouping, .. } => {
                     let catalog = std::mem::replace(&mut catalog, Arc::clone(before));
                     let place = FormerPlace::new(catalog, &regrouping, selector).map(|former| {
-                        if after.shows_alike(&former.followed) {
+                        if after.shows_alike(&former.followed)
+                            && former.keeps_publications(&after.catalog)
+                        {
                             return Place::AT_COMMIT;
                         }
                         all.places.insert(Place(ordinal), former);
@@ -142,6 +144,15 @@ impl Step {
 }
 
 impl FormerPlace {
+    /// Whether the table is still in all its publications, whose row filters can differ.
+    fn keeps_publications(&self, after: &Catalog) -> bool {
+        let (before, old) = (&self.catalog, &self.followed.table);
+        before.all_publications().filter(|own| own.has_table(before, old)).all(|former| {
+            let both = after.publication(former.oid).zip(after.table(old.oid));
+            both.is_some_and(|(publication, new)| publication.has_table(after, new))
+        })
+    }
+
     fn new(catalog: Arc<Catalog>, regrouping: &Regrouping, selector: &Selector) -> Option<Self> {
         let selected = BTreeSet::from_iter(selector(&catalog));
         let table = catalog.table(regrouping.table)?;

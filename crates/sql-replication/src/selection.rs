@@ -62,8 +62,8 @@ impl Selection {
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
             .with_detail("The stream would leave out the later changes of its tables.")
             .with_hint(format!(
-                "Stream without this publication. Or create it again, move the slot to {position} with \
-                 pg_replication_slot_advance, and copy the tables again."
+                "Stream without this publication. Or create it again, and move the slot to {position} \
+                 with pg_replication_slot_advance. Copy the tables again that have changed in between."
             )))
     }
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use quorate_range_placement::FormatLevel;
 use quorate_sql_schema::{Catalog, Object, ObjectId, Relation, StorageId, Table};
 use quorate_sql_types::{Oid, work};
 
@@ -72,10 +73,17 @@ impl LogWriter<'_> {
         let has_changed = |table: &Table| {
             written.contains_key(&table.storage) || draft.has_created(table.storage)
         };
-        regrouped.extend(leaving_candidates(before, after, &changed).into_iter().filter(|oid| {
-            let old = before.table(*oid);
-            old.is_some_and(|old| has_changed(old) && leaves_publication(old, before, after))
-        }));
+        // Release 0.5.0 would send the rows of a rewritten table that leaves as inserts alone.
+        if self.access.format_level() >= FormatLevel::FOUR {
+            regrouped.extend(leaving_candidates(before, after, &changed).into_iter().filter(
+                |oid| {
+                    let old = before.table(*oid);
+                    old.is_some_and(|old| {
+                        has_changed(old) && leaves_publication(old, before, after)
+                    })
+                },
+            ));
+        }
         for oid in regrouped {
             let (Some(old), new) = (before.table(oid), after.table(oid)) else { continue };
             if (has_changed(old) || new.is_some_and(|new| has_changed(new)))

@@ -58,3 +58,19 @@ async fn a_table_that_leaves_keeps_its_earlier_changes() {
     let cluster = start(1, &[]).await;
     check_departures(cluster.nodes[0].port).await;
 }
+
+#[tokio::test]
+async fn a_table_that_leaves_one_of_two_publications_keeps_that_filter() {
+    let cluster = start(1, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    let mut consumer = Consumer::connect(cluster.nodes[0].port).await;
+    let schema = "CREATE TABLE t (a int PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t WHERE (a < 3); \
+        CREATE PUBLICATION q FOR TABLE t WHERE (a = 3)";
+    rows(session, schema).await;
+    rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
+    let leave =
+        "INSERT INTO t VALUES (1); ALTER PUBLICATION p DROP TABLE t; INSERT INTO t VALUES (2), (3)";
+    rows(session, leave).await;
+    consumer.start("p,q").await.unwrap();
+    assert_eq!(changes(&mut consumer).await, ["I N(1)", "I N(3)"]);
+}
