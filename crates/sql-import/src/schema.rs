@@ -5,6 +5,12 @@ use crate::quote::{identifier, literal};
 use crate::side::Session;
 use crate::{Import, Result, jobs, state};
 
+/// A unique key on a function refuses the rows whose key depends on the session's time zone. That must
+/// show now, and not at the application's first writes.
+const DATABASE_ZONE: &str = "SELECT set_config('TimeZone', split_part(setting, '=', 2), true) \
+    FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting \
+    WHERE datname = current_database() AND setrole = 0 AND setting ILIKE 'timezone=%'";
+
 /// Runs the remaining steps of a stage. Each deletes itself in its own transaction.
 pub(crate) async fn create(import: &Import<'_>, target: &mut Session, stage: Stage) -> Result<()> {
     let sql = format!(
@@ -42,6 +48,7 @@ async fn run(
     } else {
         if stage != Stage::Tables {
             import.report(format_args!("  {label}"));
+            target.query(DATABASE_ZONE).await?;
         }
         target.query(sql).await.map_err(|error| error.in_step(label))?;
     }

@@ -109,3 +109,14 @@ async fn a_slot_or_a_tablespace_stays_behind_only_if_it_is_named() {
     shop.fails_with(&["--switch"], &["SLOT later: "]).await;
     shop.expect(&["--switch", "--watch=0", "--skip=SLOT later"], 0, "Switched").await;
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_unique_key_that_depends_on_the_time_zone_stops_the_import() {
+    let schema = "ALTER DATABASE shop SET timezone = 'Asia/Tokyo'; SET timezone = 'Asia/Tokyo'; \
+        CREATE TABLE visits (at timestamptz PRIMARY KEY); INSERT INTO visits VALUES ('2030-01-01 08:00'); \
+        CREATE FUNCTION day_of(timestamptz) RETURNS date IMMUTABLE RETURN $1::date; \
+        CREATE UNIQUE INDEX daily ON visits (day_of(at))";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    shop.fails_with(&["--follow"], &["daily", "depends on this session's timezone"]).await;
+}
