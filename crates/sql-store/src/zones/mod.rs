@@ -28,7 +28,7 @@ use std::sync::Arc;
 use quorate_range_placement::FormatLevel;
 use quorate_range_txn::Isolation;
 use quorate_sql_schema::{
-    Catalog, NamedOids, Object, ObjectId, TableLock, Wait, ZoneVersion, oids,
+    Catalog, Index, NamedOids, Object, ObjectId, Relation, TableLock, Wait, ZoneVersion, oids,
 };
 use quorate_sql_types::datetime::zone_rules;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
@@ -41,7 +41,7 @@ use crate::errors::{Attempt, not_serializable};
 use crate::format::{self, record};
 use crate::schema::Changes;
 use crate::store::Shared;
-use crate::{Claim, SqlTransaction, Store};
+use crate::{Claim, SkippedRows, SqlTransaction, Store};
 
 /// Milliseconds for which an adoption waits for a table. Queries queue behind it meanwhile.
 const LOCK_WAIT_MS: u64 = 1000;
@@ -205,8 +205,19 @@ impl SqlTransaction {
                 self.check_partitions(table).await?;
             }
             for index in affected.indexes {
-                self.rebuild_outdated_index(index).await?;
-                rebuilt.extend(self.catalog().relation(index).map(|own| own.name().to_owned()));
+                let Some(Relation::Index(table, place)) = self.catalog().relation(index) else {
+                    continue;
+                };
+                let Index { name, is_readable, .. } = table.indexes[*place].clone();
+                let skipped = self.rebuild_outdated_index(index).await?;
+                if let Some(SkippedRows { error, .. }) = skipped.filter(|_| is_readable) {
+                    let message = format!(
+                        "index \"{name}\" fails for a row under the new rules of time zones: {}",
+                        error.message
+                    );
+                    return Err(SqlError::new(SqlState::CHECK_VIOLATION, message));
+                }
+                rebuilt.push(name);
             }
         }
         Ok(rebuilt)
