@@ -17,7 +17,9 @@ use std::collections::BTreeSet;
 use std::mem::take;
 use std::sync::Arc;
 
-use quorate_sql_types::{BASE_LEVEL, CollationId, EnumValue, Oid, Record, Type, Value};
+use quorate_sql_types::{
+    BASE_LEVEL, CollationId, EnumValue, MonetaryLocale, Oid, Record, Type, Value,
+};
 
 use crate::DependencyKind::{self, Automatic, Internal, Normal};
 use crate::{Acl, AclItem, Address, Binding, Check, CollationBinding, Column, ColumnId, Composite};
@@ -212,6 +214,15 @@ impl<'a> Walk<'a> {
 
     fn needs_level(&mut self, level: u32) {
         self.level = self.level.max(level);
+    }
+
+    /// Release 0.5.0 would ignore another monetary locale, also in the function of an index.
+    fn setting(&mut self, name: &str, value: &str) {
+        if name == MonetaryLocale::SETTING
+            && MonetaryLocale::parse(value).is_ok_and(|locale| locale != MonetaryLocale::C)
+        {
+            self.needs_level(4);
+        }
     }
 
     fn needs_type(&mut self, ty: &mut Type) {
@@ -561,8 +572,9 @@ impl<'a> Walk<'a> {
         let Properties { object, acl, column_acls, comments, default_acls, settings } = properties;
         self.renumber([object]);
         acl.iter_mut().chain(column_acls.values_mut()).for_each(|acl| self.acl(acl));
-        for SessionDefault { database, name: _, value: _ } in settings {
+        for SessionDefault { database, name, value } in settings {
             self.renumber(database);
+            self.setting(name, value);
         }
         for DefaultAcl { oid, creator, acl, kind: _ } in default_acls {
             self.renumber([oid, creator]);

@@ -117,7 +117,11 @@ impl Findings {
         if builds_statements || subtracts_times || self.has_values_of(Category::Timespan) {
             formats = formats | FormatSet::INTERVAL_STYLE;
         }
-        if builds_statements || words.contains("to_char") {
+        // Many functions print only dates, and all sessions of a database can have such a locale.
+        let is_amount = |template: &String| template.contains('l') && template.contains(['9', '0']);
+        let has_amounts =
+            || self.has_values_of(Category::Numeric) || self.texts.strings.iter().any(is_amount);
+        if builds_statements || (words.contains("to_char") && has_amounts()) {
             formats = formats | FormatSet::MONETARY_LOCALE;
         }
         if builds_statements || self.bodies.has_backslash {

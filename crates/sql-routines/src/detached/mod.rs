@@ -121,6 +121,7 @@ impl Detached {
             && own.extra_float_digits == formats.extra_float_digits
             && own.bytea_output == formats.bytea_output
             && own.string_syntax == formats.string_syntax
+            && own.monetary_locale == formats.monetary_locale
     }
 
     /// The value of an expression on a row. Only a checkpoint can end an endless loop.

@@ -9,12 +9,13 @@ impl Walk<'_> {
     pub(super) fn routine(&mut self, routine: &mut Routine) {
         #[rustfmt::skip]
         let Routine {
-            oid, schema, owner, parameters, result, body, settings: _,
+            oid, schema, owner, parameters, result, body, settings,
             name: _, kind: _, returns_set: _, volatility: _, is_strict: _, is_security_definer: _,
             is_leakproof: _, parallel: _, cost: _, rows: _,
         } = routine;
         self.header(oid, schema, owner);
         self.needs_type(result);
+        settings.iter().for_each(|setting| self.setting(&setting.name, &setting.value));
         for RoutineParameter { ty, default, name: _, mode: _ } in parameters {
             self.needs_type(ty);
             default.iter_mut().for_each(|sql| self.sql(sql));
