@@ -445,11 +445,9 @@ impl Runner<'_> {
                 let tag = (sent < rows_max && !rows.is_feed_drained()).then(|| rows.tag(sent));
                 portal.position.pass(sent);
                 portal.state = State::Started(rows);
-                let commits = place == Place::Alone && self.is_in_implicit_transaction();
-                let is_closing = name.is_empty() && tag.is_some() && commits;
+                let is_closing = name.is_empty() && tag.is_some() && self.commits_at(place);
                 if self.environment.block.is_some() && !is_closing {
-                    self.charge_plan(&mut portal)?;
-                    self.environment.portals.insert(name, portal);
+                    self.keep_open(name, portal)?;
                 }
                 tag
             }
@@ -505,6 +503,14 @@ impl Runner<'_> {
             self.pause(&mut rows);
             *opening = Opening::Done(rows);
         }
+        self.keep_open(name, portal)
+    }
+
+    fn commits_at(&self, place: Place) -> bool {
+        place == Place::Alone && self.is_in_implicit_transaction()
+    }
+
+    fn keep_open(&mut self, name: String, mut portal: Portal) -> Result<()> {
         self.charge_plan(&mut portal)?;
         self.environment.portals.insert(name, portal);
         Ok(())

@@ -179,18 +179,7 @@ impl Values {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let Some(definition) = Definition::find(name) else {
-            let name = name.to_ascii_lowercase();
-            if !name.contains('.') || name.starts_with("quorate.") {
-                return Err(unrecognized(&name));
-            }
-            if !name.split('.').all(is_plain_identifier) {
-                let message = format!("invalid configuration parameter name \"{name}\"");
-                return Err(SqlError::new(SqlState::INVALID_NAME, message).with_detail(
-                    "Each part of the name must be an identifier that needs no quotes.",
-                ));
-            }
-            self.texts.insert(name, Entry::new(text, origin));
-            return Ok(());
+            return self.set_custom(name.to_ascii_lowercase(), Entry::new(text, origin));
         };
         let text = definition.normalize(text)?;
         let text = self.set_format(definition, &text)?.unwrap_or(text);
@@ -242,6 +231,20 @@ impl Values {
             }
         }
         self.texts.insert(definition.name.into(), Entry::new(text, origin));
+        Ok(())
+    }
+
+    /// For a setting of the application, such as `app.region`.
+    fn set_custom(&mut self, name: String, entry: Entry) -> Result<()> {
+        if !name.contains('.') || name.starts_with("quorate.") {
+            return Err(unrecognized(&name));
+        }
+        if !name.split('.').all(is_plain_identifier) {
+            let message = format!("invalid configuration parameter name \"{name}\"");
+            return Err(SqlError::new(SqlState::INVALID_NAME, message)
+                .with_detail("Each part of the name must be an identifier that needs no quotes."));
+        }
+        self.texts.insert(name, entry);
         Ok(())
     }
 
