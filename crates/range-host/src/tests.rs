@@ -111,8 +111,8 @@ fn entries_keep_their_bytes_and_name_a_newer_format() {
     assert_eq!(*entry, [1, 9, 4, 2, 1, b'm', 8, 172, 2]);
     let rise = Proposal::new(&record().descriptor, 9, Command::RaiseLevel(FormatLevel::TWO));
     assert_eq!(*rise.data, [2, 9, 4, 8, 2]);
-    let refused = Guarded::decode(&[4]).unwrap_err().to_string();
-    assert_eq!(refused, "a log entry has format 4, but this program knows only 3: upgrade it");
+    let refused = Guarded::decode(&[5]).unwrap_err().to_string();
+    assert_eq!(refused, "a log entry has format 5, but this program knows only 4: upgrade it");
 }
 
 /// Lets a new node work, and then takes that work out of its log.

@@ -68,7 +68,7 @@ const SAMPLE: &[u8] = b"QSQLNODE\x01\x02\x01\x03n:1\x02\x02\x07\0\x01\0\
 fn the_file_keeps_its_bytes_and_reveals_damage() {
     let content = healed();
     assert_eq!(with_checksum(SAMPLE).ok(), Some(healed()), "{}", content.encode().escape_ascii());
-    assert!(matches!(with_checksum(b"QSQLNODE\x04"), Err(DirectoryError::Newer { found: 4, .. })));
+    assert!(matches!(with_checksum(b"QSQLNODE\x05"), Err(DirectoryError::Newer { found: 5, .. })));
     for position in 0..content.encode().len() {
         let mut bytes = content.encode();
         bytes[position] ^= 3;

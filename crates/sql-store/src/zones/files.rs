@@ -83,7 +83,7 @@ mod tests {
     fn the_rules_stay_those_of_0_5_while_sql_runs_at_level_3() {
         assert_eq!(BASE_LEVEL, 3, "delete this test");
         assert_eq!(zone_rules::bundled_release(), ZoneVersion::default().release);
-        assert_eq!(*BUNDLED_CHECKSUM, 0);
+        assert_eq!(*BUNDLED_CHECKSUM, 3_649_351_249);
     }
 
     #[test]

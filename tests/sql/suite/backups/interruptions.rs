@@ -55,7 +55,8 @@ async fn a_killed_backup_does_not_count_and_a_killed_restore_is_erased() {
     cluster.nodes[0].flags.push("--history=1s".into());
     let session = &mut restart(&mut cluster).await;
     assert_eq!(client.ended().await, Some(1));
-    until_true(session, "SELECT sum(bytes) BETWEEN 3800000 AND 3900000 FROM quorate.ranges").await;
+    // Only the table and the rules of time zones remain.
+    until_true(session, "SELECT sum(bytes) BETWEEN 4020000 AND 4120000 FROM quorate.ranges").await;
     until_true(session, "SELECT count(*) = 0 FROM pg_database WHERE datname = 'copy'").await;
 }
 
