@@ -157,10 +157,13 @@ fn version_value(
             Some(entry.if_present(xid(lookup.catalog().version().committed as u32)))
         }
         "ctid" => Some(Expr::system_column(SystemColumn::Ctid, entry.handles.own?)),
-        "xmin" if entry.table_oid.and_then(|oid| lookup.catalog().xmin_tracking(oid)).is_some() => {
-            Some(Expr::system_column(SystemColumn::TrackedXmin, entry.handles.own?))
+        "xmin" => {
+            let column = match lookup.catalog().xmin_tracking(entry.table_oid?) {
+                Some(tracking) => SystemColumn::TrackedXmin { block_start: tracking.block_start },
+                None => SystemColumn::Xmin,
+            };
+            Some(Expr::system_column(column, entry.handles.own?))
         }
-        "xmin" => Some(Expr::system_column(SystemColumn::Xmin, entry.handles.own?)),
         "xmax" if printer.is_active() => Some(xid(0)),
         "xmax" => {
             let is_new = Expr::var(entry.handles.replaced?, Type::BYTEA).test(Op::IsNull);

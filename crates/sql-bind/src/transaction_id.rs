@@ -109,11 +109,11 @@ fn uncast(expr: &Expr) -> &Expr {
 }
 
 fn is_xmin(expr: &Expr) -> bool {
-    matches!(uncast(expr).op, Op::System(SystemColumn::Xmin | SystemColumn::TrackedXmin))
+    matches!(uncast(expr).op, Op::System(SystemColumn::Xmin | SystemColumn::TrackedXmin { .. }))
 }
 
 fn not_a_transaction() -> SqlError {
     SqlError::unsupported("xmin as a transaction ID")
-        .with_detail("It can only be compared with an earlier xmin of the same row.")
-        .with_hint("To find changed rows, use a feed or a replication slot.")
+        .with_detail("A statement can only test whether it equals an earlier xmin of the same row.")
+        .with_hint("To find changed rows, compare the values in the client, or use a feed.")
 }

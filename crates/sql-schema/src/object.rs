@@ -83,6 +83,13 @@ pub struct XminTracking {
     pub table: Oid,
     /// The timestamp of its commit, which the reader of the descriptor fills in. 0 before that.
     pub since: u64,
+    /// The first of the numbers that stand for all earlier writers.
+    pub block_start: u32,
+}
+
+impl XminTracking {
+    /// The count of those numbers. A power of two.
+    pub const BLOCK: u32 = 4096;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

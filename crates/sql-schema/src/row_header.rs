@@ -14,7 +14,7 @@ use std::num::NonZeroU32;
 use quorate_sql_types::key::{self, Order};
 use quorate_sql_types::{Result, SqlError, Type, Value, codec};
 
-use crate::StorageId;
+use crate::{StorageId, XminTracking};
 
 const PLAIN_FORMAT: u8 = 1;
 const UPDATED_FORMAT: u8 = 2;
@@ -23,7 +23,7 @@ const WRITER_FORMAT: u8 = 4;
 /// Lower transaction IDs have special meanings in PostgreSQL.
 const FIRST_XID: u64 = 3;
 /// Many applications keep an `xmin` in a signed integer.
-const SCATTERED_END: u64 = 1 << 31;
+const XID_COUNT: u64 = (1 << 31) - FIRST_XID;
 /// An update adds a number of this many bits to the revision.
 const STEP_BITS: u32 = 24;
 const SCATTER: u64 = 0x9E37_79B9_7F4A_7C15;
@@ -51,8 +51,6 @@ pub struct RowHeader {
 }
 
 impl RowHeader {
-    /// The lowest number of a writer. The values below it leave room for every step of a revision.
-    pub const FIRST_WRITER: u32 = 2 << STEP_BITS;
     /// The first byte of a row that has large values, and of its handle once it is locked.
     pub const WITH_REFERENCES: u8 = LARGE_FORMAT;
 
@@ -127,21 +125,22 @@ impl RowHeader {
     /// The header after an update by the transaction with this seed.
     ///
     /// A client can keep an `xmin` whose transaction rolls back. With equal steps, the next update
-    /// would get that value again, and the client's optimistic lock would miss the update.
+    /// would get that value again, and the client's optimistic lock would miss the update. The
+    /// step is odd, so that it also changes the value within a [block](XminTracking::BLOCK).
     #[must_use]
     pub fn revised(self, seed: u64) -> Self {
         let mixed = (seed ^ self.revision.rotate_left(32)).wrapping_mul(SCATTER);
         let step = (mixed ^ (mixed >> 32)).wrapping_mul(SCATTER) >> (u64::BITS - STEP_BITS);
-        Self { revision: self.revision.wrapping_add(1 + step), writer: None, ..self }
+        Self { revision: self.revision.wrapping_add(step | 1), writer: None, ..self }
     }
 
-    /// Without a writer, the value follows the revision, and lies below `end`.
+    /// Without a writer, the value follows the revision, and is one of `count` from `first` on.
     ///
     /// Each row then starts at a scattered number, so that a row which replaces a deleted one does not
     /// repeat its values. Clients keep the result, so this formula must not change.
-    fn xmin(self, end: u64) -> u32 {
+    fn xmin(self, first: u64, count: u64) -> u32 {
         let start = (self.id.epoch.rotate_left(40) ^ self.id.number).wrapping_mul(SCATTER) >> 33;
-        let scattered = FIRST_XID + start.wrapping_add(self.revision) % (end - FIRST_XID);
+        let scattered = first + start.wrapping_add(self.revision) % count;
         self.writer.map_or(scattered as u32, NonZeroU32::get)
     }
 
@@ -206,8 +205,8 @@ pub enum SystemColumn {
     Ctid,
     /// Changes with each update of the row.
     Xmin,
-    /// The same in a table with [`XminTracking`](crate::XminTracking). It also rises with each writer.
-    TrackedXmin,
+    /// The same in a table with [`XminTracking`]. It also rises with each writer.
+    TrackedXmin { block_start: u32 },
 }
 
 impl SystemColumn {
@@ -217,14 +216,14 @@ impl SystemColumn {
     pub fn name(self) -> &'static str {
         match self {
             Self::Ctid => "ctid",
-            Self::Xmin | Self::TrackedXmin => "xmin",
+            Self::Xmin | Self::TrackedXmin { .. } => "xmin",
         }
     }
 
     pub fn ty(self) -> Type {
         match self {
             Self::Ctid => Type::TID,
-            Self::Xmin | Self::TrackedXmin => Type::XID,
+            Self::Xmin | Self::TrackedXmin { .. } => Type::XID,
         }
     }
 
@@ -239,8 +238,10 @@ impl SystemColumn {
         let _read_at = codec::take_varint(&mut rest)?;
         Ok(match self {
             Self::Ctid => header.ctid(rest).into(),
-            Self::Xmin => Value::Oid(header.xmin(SCATTERED_END)),
-            Self::TrackedXmin => Value::Oid(header.xmin(RowHeader::FIRST_WRITER.into())),
+            Self::Xmin => Value::Oid(header.xmin(FIRST_XID, XID_COUNT)),
+            Self::TrackedXmin { block_start } => {
+                Value::Oid(header.xmin(block_start.into(), XminTracking::BLOCK.into()))
+            }
         })
     }
 }

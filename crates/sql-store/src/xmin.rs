@@ -13,17 +13,19 @@
 //! 1. The first statement that reads a table's `xmin` adds `XminTracking` to the catalog, in a
 //!    transaction of its own, and then plans again. All nodes see that commit at once.
 //! 2. From then on, the table's writers store their number.
-//! 3. A row without a number shows a value below all numbers. That value still follows the row's
-//!    revision, because an update without a number can commit after step 1.
+//! 3. Step 1 has also drawn a *block* of numbers. A row without a number shows one of those, as if it
+//!    had been written then. So a job finds the rows of a new table that replaces another. The value
+//!    follows the row's revision, because an update without a number can commit after step 1.
 //!
 //! Below format level 4, no table is tracked, and `xmin` is the scattered value of release 0.5.0.
 
 use std::num::NonZeroU32;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use quorate_range_placement::{FormatLevel, Timestamp};
 use quorate_range_txn::{Isolation, LockMode, Transaction};
-use quorate_sql_schema::{Object, RelationUse, RowHeader, Table, XminTracking, oids};
+use quorate_sql_schema::{Object, ObjectId, RelationUse, Table, XminTracking, oids};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 use crate::errors::{Attempt, Fault, not_serializable};
@@ -32,13 +34,11 @@ use crate::format::record;
 use crate::sequences::{Series, counter};
 use crate::{Begun, Position, SqlTransaction};
 
-/// Like PostgreSQL's transaction IDs, the numbers wrap around.
-const WRITERS: Series = Series {
-    increment: 1,
-    min: RowHeader::FIRST_WRITER as i64,
-    max: u32::MAX as i64,
-    cycles: true,
-};
+/// Lower transaction IDs have special meanings in PostgreSQL.
+const FIRST_WRITER: i64 = 3;
+/// Like those IDs, the numbers wrap around.
+const WRITERS: Series =
+    Series { increment: 1, min: FIRST_WRITER, max: u32::MAX as i64, cycles: true };
 
 /// More than the numbers that a forced recovery can make the counter forget.
 const RECOVERY_LEAP: i64 = 1 << 24;
@@ -84,7 +84,7 @@ impl SqlTransaction {
         let (own, committed): (Vec<Oid>, Vec<Oid>) =
             untracked.into_iter().partition(|table| self.draft.has_created_object(*table));
         for table in own {
-            self.put(Object::XminTracking(XminTracking { table, since: 0 }));
+            self.put_tracking(table).await?;
         }
         if !committed.is_empty() {
             Box::pin(self.commit_tracking(&committed)).await?;
@@ -98,6 +98,31 @@ impl SqlTransaction {
         Ok(Begun::PlanAgain)
     }
 
+    async fn put_tracking(&mut self, table: Oid) -> Result<()> {
+        let first = self.draw_writer_numbers(XminTracking::BLOCK).await?.get();
+        let block_start = first.min(u32::MAX - XminTracking::BLOCK);
+        self.put(Object::XminTracking(XminTracking { table, since: 0, block_start }));
+        Ok(())
+    }
+
+    /// Comes before a table gets this descriptor. If it becomes a partition, it can bring new rows
+    /// without a number. Its parents then need a later block, which their next reader draws.
+    pub(crate) fn untrack_new_parents(&mut self, table: &Table) {
+        let catalog = Arc::clone(self.catalog());
+        let may_have_rows = |leaf: &&Arc<Table>| {
+            !self.draft.has_created_object(leaf.oid) || self.written.contains_key(&leaf.storage)
+        };
+        if catalog.tracks_any_xmin()
+            && catalog.table(table.oid).is_some_and(|old| old.parent() != table.parent())
+            && catalog.leaves(table.oid).iter().any(may_have_rows)
+        {
+            let tracked = catalog.ancestors(table).filter_map(|it| catalog.xmin_tracking(it.oid));
+            for parent in tracked {
+                self.draft.change(ObjectId::XminTracking(parent.table), None, &self.access.shared);
+            }
+        }
+    }
+
     /// It takes no table lock, so it cannot wait for the caller's own transaction.
     async fn commit_tracking(&mut self, tables: &[Oid]) -> Result<()> {
         let (shared, share) = (self.access.shared.clone(), &self.access.share);
@@ -106,7 +131,7 @@ impl SqlTransaction {
         for &table in tables {
             let catalog = side.catalog();
             if catalog.table(table).is_some() && catalog.xmin_tracking(table).is_none() {
-                side.put(Object::XminTracking(XminTracking { table, since: 0 }));
+                side.put_tracking(table).await?;
             }
         }
         side.end_statement().await?;
@@ -154,19 +179,24 @@ impl SqlTransaction {
 
     /// All later rows of the transaction get this number, until it rolls back to a savepoint.
     pub async fn draw_writer_number(&mut self) -> Result<()> {
+        self.writer_number = Some(self.draw_writer_numbers(1).await?);
+        Ok(())
+    }
+
+    /// Returns the first.
+    async fn draw_writer_numbers(&mut self, count: u32) -> Result<NonZeroU32> {
         let drawn = async {
-            match self.draw(WRITER_COUNTER, WRITERS, 1).await {
+            match self.draw(WRITER_COUNTER, WRITERS, count as usize).await {
                 Err(Fault::MissingCounter(_)) => {
                     self.create_writer_counter().await?;
-                    self.draw(WRITER_COUNTER, WRITERS, 1).await
+                    self.draw(WRITER_COUNTER, WRITERS, count as usize).await
                 }
                 drawn => drawn,
             }
         };
         let numbers = drawn.await.map_err(|fault| self.explain(fault))?;
         let number = numbers.first().and_then(|number| NonZeroU32::new((*number).try_into().ok()?));
-        self.writer_number = Some(number.ok_or_else(|| SqlError::corrupt("counter"))?);
-        Ok(())
+        number.ok_or_else(|| SqlError::corrupt("counter"))
     }
 
     async fn create_writer_counter(&self) -> Attempt {

@@ -193,6 +193,7 @@ structs! {
     XminTracking {
         1 table: u32 [uint32],
         2 since: u64 [uint64],
+        3 block_start: u32 [uint32],
     }
     ZoneVersion {
         1 release: String [string],

@@ -432,7 +432,7 @@ fn an_updated_row_has_a_revision_that_a_restore_keeps() {
 
 #[test]
 fn a_row_can_have_a_writer_that_a_restore_removes() {
-    let header = HEADER.by(Header::FIRST_WRITER.try_into().ok());
+    let header = HEADER.by(std::num::NonZeroU32::new(1 << 25));
     assert_eq!(header.begin(), [4, 7, 0xac, 2, 0, 0x80, 0x80, 0x80, 0x10]);
     assert_eq!(Header::of(&header.begin()).unwrap(), header);
     assert_eq!(Header::skip(&[header.begin(), vec![9]].concat()).unwrap(), [9]);

@@ -90,6 +90,9 @@ impl SqlTransaction {
     ///
     /// A new object gets its default privileges, and a new owner the grants of the former one.
     pub fn put(&mut self, object: Object) {
+        if let Object::Table(table) = &object {
+            self.untrack_new_parents(table);
+        }
         let oid = if let ObjectId::Oid(oid) = object.id() { Some(oid) } else { None };
         let former_owner =
             oid.and_then(|oid| self.catalog().header(oid)).map(|header| header.owner);
