@@ -165,8 +165,17 @@ impl Connection {
     }
 
     pub(crate) async fn welcome(&mut self, profile: Profile) -> io::Result<()> {
-        let (level, release) = (profile.level(), profile.release.clone());
-        let postscript = profile.postscript.clone();
+        self.welcome_at(profile.level(), profile).await
+    }
+
+    /// Every supported release can read this answer. A node surveys its peer before it knocks, and only
+    /// the knock tells an older node that a recovery has given it up.
+    pub(crate) async fn answer_survey(&mut self, profile: Profile) -> io::Result<()> {
+        self.welcome_at(profile.level().min(KNOWN_LEVEL_MIN), profile).await
+    }
+
+    async fn welcome_at(&mut self, level: FormatLevel, profile: Profile) -> io::Result<()> {
+        let (release, postscript) = (profile.release.clone(), profile.postscript.clone());
         self.send_encoded(&encode_at(level, &(Welcome { profile, release }, postscript))).await
     }
 

@@ -116,7 +116,11 @@ async fn answer(shared: &Shared, visitor: Visitor) -> Result<(Request, Connectio
     if caller.is_some_and(|from| is_older_outsider(&own, from)) {
         own = own.for_outsiders();
     }
-    connection.welcome(own).await.map_err(HelloError::Io)?;
+    let sent = match request {
+        Request::Survey => connection.answer_survey(own).await,
+        _ => connection.welcome(own).await,
+    };
+    sent.map_err(HelloError::Io)?;
     verdict?;
     Ok((request, connection))
 }
