@@ -76,8 +76,10 @@ fn without_built_in_comments(listing: &str) -> String {
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-dumps"]
 async fn a_database_returns_to_postgresql_unchanged() {
-    let (postgres, cluster) = (Postgres::start(0, "--fsync=off").await, start(3, &[]).await);
-    let directory = &tempfile::tempdir().unwrap();
+    // PostgreSQL has this locale too.
+    let cluster = start(3, &["--locale=C"]).await;
+    let (postgres, directory) =
+        (Postgres::start(0, "--fsync=off").await, &tempfile::tempdir().unwrap());
     let [theirs, ours] =
         [postgres.port, cluster.nodes[1].port].map(|port| Clients { port, directory });
     theirs.psql("postgres", ROLES).await;

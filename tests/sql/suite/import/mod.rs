@@ -147,7 +147,9 @@ impl Move {
             THEN 'last_value, is_called' ELSE '*' END, oid::regclass) \
             FROM pg_class WHERE oid >= 16384 AND relkind IN ('r', 'm', 'S')";
         let catalogs = [
-            "SELECT tgrelid::regclass, tgname, tgenabled FROM pg_trigger WHERE NOT tgisinternal",
+            // PostgreSQL 14 calls the copies of a trigger on partitions internal.
+            "SELECT tgrelid::regclass, tgname, tgenabled FROM pg_trigger \
+                WHERE NOT tgisinternal OR tgconstraint = 0",
             "SELECT indexdef FROM pg_indexes WHERE schemaname = 'public'",
             "SELECT nspname FROM pg_namespace WHERE nspname ~ 'import'",
             "SELECT rolpassword FROM pg_authid WHERE rolname = 'app'",
