@@ -6,7 +6,9 @@ use quorate_sql_bind::plan_validation;
 use quorate_sql_constraints::Formula;
 use quorate_sql_exec::{BufferPosition, Execution, RowBuffer};
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_schema::{Check, ColumnId, KeySpan, Object, Row, Scan, Storage, Table, ValidFrom};
+use quorate_sql_schema::{
+    Catalog, Check, ColumnId, KeySpan, Object, Row, Scan, Storage, Table, ValidFrom,
+};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
@@ -119,10 +121,18 @@ impl Editor<'_, '_> {
         Ok(Some(rows))
     }
 
+    /// The committed table, unless the transaction has dropped all its publications, as `pg_restore
+    /// --clean` does. Their streams then end at the commit, which refuses to continue them.
+    fn streamed_form<'c>(&self, committed: &'c Catalog) -> Option<&'c Arc<Table>> {
+        let table = committed.table(self.table.oid)?;
+        let mut former = committed.all_publications().filter(|own| own.has_table(committed, table));
+        former.any(|own| self.statement.catalog().publication(own.oid).is_some()).then_some(table)
+    }
+
     /// A slot deletes the old rows under the committed catalog, and inserts the new ones under this.
     fn check_published_operations(&mut self) -> Result<()> {
         let committed = Arc::clone(self.statement.transaction().committed_catalog());
-        let before = committed.table(self.table.oid);
+        let before = self.streamed_form(&committed);
         let partial = (self.statement.catalog().partial_publication(&self.table))
             .or_else(|| committed.partial_publication(before?));
         let Some(publication) = partial else { return Ok(()) };
@@ -143,7 +153,7 @@ impl Editor<'_, '_> {
     /// also remove its rows from other sources.
     async fn check_published_identity(&mut self) -> Result<()> {
         let committed = Arc::clone(self.statement.transaction().committed_catalog());
-        let before = committed.table(self.table.oid);
+        let before = self.streamed_form(&committed);
         let Some(before) = before.filter(|table| !committed.identifies_published_rows(table))
         else {
             return Ok(());

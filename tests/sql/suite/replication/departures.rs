@@ -74,3 +74,14 @@ async fn a_table_that_leaves_one_of_two_publications_keeps_that_filter() {
     consumer.start("p,q").await.unwrap();
     assert_eq!(changes(&mut consumer).await, ["I N(1)", "I N(3)"]);
 }
+
+#[tokio::test]
+async fn a_rewrite_may_follow_the_drop_of_a_partial_publication_but_not_its_replacement() {
+    let cluster = start(1, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    let publish = "CREATE PUBLICATION p FOR TABLE t WITH (publish = 'insert')";
+    rows(session, &format!("CREATE TABLE t AS SELECT 1 AS a; {publish}")).await;
+    let rewrite = "DROP PUBLICATION p; ALTER TABLE t ADD PRIMARY KEY (a)";
+    assert_eq!(crate::code(session.query(&format!("{rewrite}; {publish}")).await), "0A000");
+    rows(session, rewrite).await;
+}
