@@ -1,6 +1,7 @@
 //! The handshake on the peer port. After TLS, the caller sends a [`Request`] and receives a
 //! [`Welcome`]. Each is one frame, after the bytes `QSQL`, the format level that its reader must
-//! know, and the version of the core's frames. So an older program never links to a newer cluster.
+//! know, and the version of the core's frames. So an older program never links to a newer cluster. It
+//! can still [survey](Connection::answer_survey) one.
 //!
 //! A cluster at a low level would still admit a node of a release before 0.5.0, which this program
 //! does not work with. Such a node's answer shows a known level below 3, and its call has no

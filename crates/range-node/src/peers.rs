@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::address::{Address, AddressError};
-use crate::admin;
+use crate::admin::{self, Order};
 use crate::copies::admission;
 use crate::copies::claims::{Claims, MOVED_MAX, Rejection};
 use crate::driver::Event;
@@ -117,7 +117,9 @@ async fn answer(shared: &Shared, visitor: Visitor) -> Result<(Request, Connectio
         own = own.for_outsiders();
     }
     let sent = match request {
-        Request::Survey => connection.answer_survey(own).await,
+        Request::Survey | Request::Order { order: Order::Describe, .. } => {
+            connection.answer_survey(own).await
+        }
         _ => connection.welcome(own).await,
     };
     sent.map_err(HelloError::Io)?;
