@@ -129,6 +129,8 @@ async fn an_import_of_the_released_format_can_only_be_abandoned() {
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
 async fn the_clusters_own_database_is_writable_after_an_abandoned_import() {
     let mut shop = Move::prepare("").await;
+    // The database `postgres` of the source has this locale.
+    shop.cluster = crate::start(1, &["--locale=C"]).await;
     let server = &mut connect(shop.postgres.port).await;
     rows(server, SMALL).await;
     shop.source_url = shop.source_url.replace("/shop", "/postgres");
