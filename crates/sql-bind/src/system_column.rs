@@ -6,7 +6,7 @@
 use quorate_sql_functions::CallShape;
 use quorate_sql_parser::ast::{self, ExprKind, QualifiedName};
 use quorate_sql_plan::expr::{Expr, Op, Var};
-use quorate_sql_schema::{Privileges, Relation, RoutineKind, SystemColumn};
+use quorate_sql_schema::{Catalog, Privileges, Relation, RoutineKind, SystemColumn};
 use quorate_sql_types::{Oid, Result, SqlError, Type, Value};
 
 use crate::layout::Term;
@@ -110,7 +110,7 @@ pub(crate) fn bind_system_column<'a>(
     binder.plan.reads_system_columns |=
         value.any(&|part| matches!(part.op, Op::System(_) | Op::LeafOid(_)));
     if name == "xmin" && matches!(value.op, Op::System(_)) {
-        binder.plan.xmin_tables.push(oid);
+        binder.plan.xmin_tables.push(root_of(binder.lookup.catalog(), oid));
     }
     binder.printer.show(|out| out.attach(&mut value, Term::Name(range, name.into())));
     Ok(Some(Column::new(name.to_owned(), value)))
@@ -158,7 +158,10 @@ fn version_value(
         }
         "ctid" => Some(Expr::system_column(SystemColumn::Ctid, entry.handles.own?)),
         "xmin" => {
-            let column = match lookup.catalog().xmin_tracking(entry.table_oid?) {
+            let column = match lookup
+                .catalog()
+                .xmin_tracking(root_of(lookup.catalog(), entry.table_oid?))
+            {
                 Some(tracking) => SystemColumn::TrackedXmin { block_start: tracking.block_start },
                 None => SystemColumn::Xmin,
             };
@@ -172,6 +175,12 @@ fn version_value(
         }
         _ => None,
     }
+}
+
+/// A row has the same `xmin` in its partition and in all parents.
+fn root_of(catalog: &Catalog, table: Oid) -> Oid {
+    let root = catalog.table(table).and_then(|table| catalog.ancestors(table).last());
+    root.map_or(table, |root| root.oid)
 }
 
 fn refusal(name: &str, position: u32) -> SqlError {

@@ -57,7 +57,7 @@ pub struct Catalog {
     pub(crate) layouts: Layouts,
     pub(crate) statistics: MapS<StorageId, Statistics>,
     settings: Arc<Settings>,
-    tracked: MapS<Oid, XminTracking>,
+    pub(crate) tracked: MapS<Oid, XminTracking>,
     zone_version: Arc<ZoneVersion>,
     pub(crate) directory: Directory,
     pub(crate) sizes: Sizes,
@@ -416,22 +416,6 @@ impl Catalog {
 
     pub fn settings(&self) -> &Settings {
         &self.settings
-    }
-
-    /// That of this very table.
-    pub fn xmin_tracking(&self, table: Oid) -> Option<XminTracking> {
-        self.tracked.get(&table).copied()
-    }
-
-    pub fn tracks_any_xmin(&self) -> bool {
-        self.tracked.len() > 0
-    }
-
-    /// Whether the table's writers must store their number.
-    pub fn needs_writer_number(&self, table: &Table) -> bool {
-        let is_tracked = |table: &Table| self.xmin_tracking(table.oid).is_some();
-        self.tracks_any_xmin()
-            && (is_tracked(table) || self.ancestors(table).any(|parent| is_tracked(parent)))
     }
 
     pub fn zone_version(&self) -> &ZoneVersion {

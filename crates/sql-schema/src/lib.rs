@@ -44,6 +44,7 @@ mod term_sample;
 mod trigger;
 mod tuning;
 mod user_type;
+mod xmin_tracking;
 mod zone_version;
 
 pub use access::{Acl, AclItem, Membership, Privileges, Rights, Role, Securable, ignores_grants};
@@ -68,8 +69,7 @@ pub use lock::{
 pub use named_oids::{NamedOids, UnmatchedOids};
 pub use namesakes::Namesakes;
 pub use object::{
-    Database, Extension, Object, ObjectId, Sampling, Schema, Settings, Statistics, XminTracking,
-    oids,
+    Database, Extension, Object, ObjectId, Sampling, Schema, Settings, Statistics, oids,
 };
 pub use operator_class::{DeclaredMethod, OperatorClass};
 pub use page::RowPage;
@@ -111,4 +111,5 @@ pub use term_sample::{ListedTerm, TermSample};
 pub use trigger::{Enabled, Transition, Trigger, TriggerConstraint, TriggerLevel, TriggerTiming};
 pub use tuning::{ColumnStorage, ColumnTuning, Compression, StatisticsObject};
 pub use user_type::{Enum, RangeType};
+pub use xmin_tracking::XminTracking;
 pub use zone_version::ZoneVersion;

@@ -71,25 +71,8 @@ pub enum Object {
     /// A function, a procedure or an aggregate.
     Routine(Arc<Routine>),
     Cast(Arc<UserCast>),
-    XminTracking(XminTracking),
+    XminTracking(crate::XminTracking),
     ZoneVersion(Arc<crate::ZoneVersion>),
-}
-
-/// Makes the writers of a table and of its partitions store their number, which is the rows' `xmin`.
-///
-/// It is stored beside the table's descriptor, so that a query can add it without blocking anyone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct XminTracking {
-    pub table: Oid,
-    /// The timestamp of its commit, which the reader of the descriptor fills in. 0 before that.
-    pub since: u64,
-    /// The first of the numbers that stand for all earlier writers.
-    pub block_start: u32,
-}
-
-impl XminTracking {
-    /// The count of those numbers. A power of two.
-    pub const BLOCK: u32 = 4096;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

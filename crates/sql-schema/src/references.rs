@@ -17,9 +17,7 @@ use std::collections::BTreeSet;
 use std::mem::take;
 use std::sync::Arc;
 
-use quorate_sql_types::{
-    BASE_LEVEL, CollationId, EnumValue, MonetaryLocale, Oid, Record, Type, Value,
-};
+use quorate_sql_types::{BASE_LEVEL, CollationId, EnumValue, Oid, Record, Type, Value};
 
 use crate::DependencyKind::{self, Automatic, Internal, Normal};
 use crate::{Acl, AclItem, Address, Binding, Check, CollationBinding, Column, ColumnId, Composite};
@@ -214,15 +212,6 @@ impl<'a> Walk<'a> {
 
     fn needs_level(&mut self, level: u32) {
         self.level = self.level.max(level);
-    }
-
-    /// Release 0.5.0 would ignore another monetary locale, also in the function of an index.
-    fn setting(&mut self, name: &str, value: &str) {
-        if name == MonetaryLocale::SETTING
-            && MonetaryLocale::parse(value).is_ok_and(|locale| locale != MonetaryLocale::C)
-        {
-            self.needs_level(4);
-        }
     }
 
     fn needs_type(&mut self, ty: &mut Type) {

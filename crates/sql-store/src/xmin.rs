@@ -12,7 +12,7 @@
 //!
 //! 1. The first statement that reads a table's `xmin` adds `XminTracking` to the catalog, in a
 //!    transaction of its own, and then plans again. All nodes see that commit at once.
-//! 2. From then on, the table's writers store their number.
+//! 2. From then on, the table's writers store their number. Partitions are tracked by their root.
 //! 3. Step 1 has also drawn a *block* of numbers. A row without a number shows one of those, as if it
 //!    had been written then. So a job finds the rows of a new table that replaces another. The value
 //!    follows the row's revision, because an update without a number can commit after step 1.
@@ -32,7 +32,7 @@ use crate::errors::{Attempt, Fault, not_serializable};
 use crate::format::keys::{self, WRITER_COUNTER};
 use crate::format::record;
 use crate::sequences::{Series, counter};
-use crate::{Begun, Position, SqlTransaction};
+use crate::{Begun, Claim, Position, SqlTransaction};
 
 /// Lower transaction IDs have special meanings in PostgreSQL.
 const FIRST_WRITER: i64 = 3;
@@ -81,8 +81,12 @@ impl SqlTransaction {
             return Ok(Begun::Ready);
         }
         self.draft.refuse_rehearsal()?;
-        let (own, committed): (Vec<Oid>, Vec<Oid>) =
-            untracked.into_iter().partition(|table| self.draft.has_created_object(*table));
+        // No other transaction sees a new table, or that this one has ended a tracking.
+        let is_own = |table: &Oid| {
+            self.draft.has_created_object(*table)
+                || self.draft.committed.xmin_tracking(*table).is_some()
+        };
+        let (own, committed): (Vec<Oid>, Vec<Oid>) = untracked.into_iter().partition(is_own);
         for table in own {
             self.put_tracking(table).await?;
         }
@@ -128,6 +132,8 @@ impl SqlTransaction {
         let (shared, share) = (self.access.shared.clone(), &self.access.share);
         let mut side = Self::new(shared, share, Isolation::ReadCommitted, oids::FIRST_ROLE);
         side.begin_ddl().await?;
+        // A second block would change the values that the first reader has seen.
+        side.claim(&[Claim::NameIn(oids::PG_CATALOG, "xmin")]).await?;
         for &table in tables {
             let catalog = side.catalog();
             if catalog.table(table).is_some() && catalog.xmin_tracking(table).is_none() {
@@ -145,19 +151,21 @@ impl SqlTransaction {
     }
 
     /// A row that was written between the snapshot and the tracking has no number. A sync job would
-    /// neither see it now, nor take it for new later.
+    /// neither see it now, nor take it for new later. The same holds in the other tracked tables, whose
+    /// rows of that time have numbers below the block.
     async fn refuse_unnumbered_writes(&self, tracking: XminTracking) -> Attempt {
         let since = Timestamp(tracking.since);
         let Some(snapshot) = self.access.inner.current_snapshot().filter(|at| *at < since) else {
             return Ok(());
         };
-        let leaves = self.catalog().leaves(tracking.table).into_iter();
+        let leaves = self.catalog().tracked_tables().flat_map(|table| self.catalog().leaves(table));
         let mut spans = Vec::from_iter(leaves.map(|leaf| keys::all_rows(leaf)));
         spans.sort();
+        spans.dedup();
         let mut changes = self.access.shared.node.transactions().changes(spans, snapshot, since);
         if Box::pin(changes.next_page()).await?.is_some() {
             let detail =
-                "The table has changed between the snapshot and the first use of its xmin.";
+                "Rows have changed between the snapshot and the first use of a table's xmin.";
             return Err(not_serializable("concurrent update", detail.into()).into());
         }
         Ok(())

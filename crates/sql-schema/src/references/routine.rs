@@ -1,11 +1,22 @@
 //! The part of the walk that covers routines, casts and triggers.
 
+use quorate_sql_types::MonetaryLocale;
+
 use super::Walk;
 use crate::DependencyKind::{Automatic, Normal};
 use crate::{Address, Part, Routine, RoutineBody, RoutineParameter, Trigger, TriggerConstraint};
 use crate::{AggregateSteps, UserAggregate, UserCast};
 
 impl Walk<'_> {
+    /// Release 0.5.0 would ignore another monetary locale, also in the function of an index.
+    pub(super) fn setting(&mut self, name: &str, value: &str) {
+        if name == MonetaryLocale::SETTING
+            && MonetaryLocale::parse(value).is_ok_and(|locale| locale != MonetaryLocale::C)
+        {
+            self.needs_level(4);
+        }
+    }
+
     pub(super) fn routine(&mut self, routine: &mut Routine) {
         #[rustfmt::skip]
         let Routine {
