@@ -174,6 +174,23 @@ async fn notifications_reach_idle_sessions_of_their_database_on_any_node() {
 }
 
 #[tokio::test]
+async fn a_feed_does_not_resume_in_a_database_that_has_taken_the_name() {
+    let cluster = start(1, &[]).await;
+    let admin = &mut cluster.connect(0).await;
+    rows(admin, "CREATE DATABASE shop").await;
+    rows(admin, "CREATE DATABASE restored").await;
+    let position = rows(admin, "SELECT quorate.current_position()").await.remove(0);
+    rows(admin, "ALTER DATABASE shop RENAME TO damaged").await;
+    rows(admin, "ALTER DATABASE restored RENAME TO shop").await;
+
+    let feed = format!("SELECT FROM quorate.feed(after => {position}, until => {position})");
+    assert_eq!(code(crate::backups::open(&cluster, 0, "shop").await.query(&feed).await), "72000");
+    rows(&mut crate::backups::open(&cluster, 0, "damaged").await, &feed).await;
+    let anew = feed.replace("feed(", "feed(initial => true, ");
+    rows(&mut crate::backups::open(&cluster, 0, "shop").await, &anew).await;
+}
+
+#[tokio::test]
 async fn a_listener_ends_at_a_notification_that_its_encoding_cannot_spell() {
     let cluster = start(1, &[]).await;
     let (listener, sender) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);

@@ -1,9 +1,11 @@
 //! Checks the arguments of `quorate.feed`, and finds its tables.
 
+use std::sync::Arc;
+
 use quorate_range_placement::Timestamp;
 use quorate_sql_catalog::Viewer;
 use quorate_sql_parser::{Expr, Sourced, parse_expression, with_standard_strings};
-use quorate_sql_schema::{Catalog, Relation};
+use quorate_sql_schema::{Catalog, Database, Relation};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, StringSyntax, Type, Value};
 
 const PROGRESS_MS: u64 = 10_000;
@@ -72,6 +74,18 @@ fn parse_filter(text: &str, syntax: StringSyntax) -> Result<Sourced<Expr>> {
 pub(super) fn in_filter(mut error: SqlError) -> SqlError {
     error.position = None;
     error.with_context("the filter of the feed")
+}
+
+/// If another database had the name at the feed's start, the caller's copy has that database's rows.
+pub(super) fn refuse_namesake(database: Oid, at_start: &Catalog, current: &Catalog) -> Result<()> {
+    let namesake = current.database(database).and_then(|own| at_start.database_named(&own.name));
+    let Some(Database { name, .. }) = namesake.map(Arc::as_ref).filter(|it| it.oid != database)
+    else {
+        return Ok(());
+    };
+    let message = format!("database \"{name}\" was replaced after this position");
+    Err(SqlError::new(SqlState::SNAPSHOT_TOO_OLD, message)
+        .with_hint("Discard your copy, and start again with initial => true."))
 }
 
 #[derive(Clone)]

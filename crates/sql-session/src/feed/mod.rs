@@ -18,7 +18,7 @@ use quorate_sql_schema::{Catalog, Pending, Row, Table};
 use quorate_sql_store::Isolation;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
-use self::arguments::{Arguments, Tables};
+use self::arguments::{Arguments, Tables, refuse_namesake};
 use self::guard::Guard;
 use self::shape::{Shape, Style};
 use self::wide_rows::Room;
@@ -73,6 +73,9 @@ impl Environment {
             None => feeds.current_position().await?.min(until.unwrap_or(Timestamp::MAX)),
         };
         let (catalog, current) = (feeds.catalog_at(at).await?, store.confirmed_catalog().await?);
+        if after.is_some() && !is_initial {
+            refuse_namesake(self.view().path.database, &catalog, &current)?;
+        }
         let tables = Tables::resolve(names, self.view(), &catalog, &current)?;
         let start = if is_initial { Start::RowsAt(at) } else { Start::After(at) };
         let selected = tables.clone();
