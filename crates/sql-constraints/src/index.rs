@@ -66,6 +66,21 @@ pub fn compile_index(
     Ok(Arc::new(CompiledIndex { parts, predicate, label: labels.join(", "), runtimes }))
 }
 
+/// The generator for [`Services`](quorate_sql_store::Services). A virtual column calls no routine.
+pub fn compile_virtual_columns(
+    catalog: &Catalog,
+    table: &Table,
+    positions: &[usize],
+) -> Result<Arc<dyn IndexProgram>> {
+    let parts = positions.iter().map(|position| {
+        let column = &table.columns[*position];
+        let generation = column.generation.as_ref().expect("the column is virtual");
+        compile(catalog, table, &generation.expression, Purpose::Generated(column))
+    });
+    let parts = parts.collect::<Result<_>>()?;
+    Ok(Arc::new(CompiledIndex { parts, predicate: None, label: String::new(), runtimes: None }))
+}
+
 impl CompiledIndex {
     fn key_by(&self, mut value: impl FnMut(&Expr) -> Result<Value>) -> Result<Option<Row>> {
         if let Some(predicate) = &self.predicate

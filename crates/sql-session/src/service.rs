@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, Either, join, select};
 use quorate_range_cluster::Node;
 use quorate_range_placement::RangeId;
-use quorate_sql_constraints::compile_index;
+use quorate_sql_constraints::{compile_index, compile_virtual_columns};
 use quorate_sql_exec::load_program;
 use quorate_sql_feed::{Feeds, Notifier};
 use quorate_sql_parser::{Parsed, parse_within};
@@ -126,10 +126,15 @@ impl Service {
         tables.extend(views::descriptors());
         tables.extend(crate::backups::descriptors());
         let account = Account::new(limits.budget, platform.temporary_storage());
-        let (evaluator, compiler, share) = (load_program, compile_index, account.open_share());
-        let (index_inputs, sample_bytes) = (quorate_sql_bind::index_inputs, limits.cache_bytes);
-        let services =
-            Services { evaluator, compiler, index_inputs, partition_for, share, sample_bytes };
+        let services = Services {
+            evaluator: load_program,
+            compiler: compile_index,
+            generator: compile_virtual_columns,
+            index_inputs: quorate_sql_bind::index_inputs,
+            partition_for,
+            share: account.open_share(),
+            sample_bytes: limits.cache_bytes,
+        };
         let store = Store::start(node, tables, services);
         let service = Arc::new(Self {
             feeds: Feeds::new(store.clone(), account.open_share()),

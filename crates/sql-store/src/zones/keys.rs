@@ -1,10 +1,12 @@
-//! Finds the keys of a table that new rules of time zones can change. It errs towards yes.
+//! Finds the keys and virtual columns of a table that new rules of time zones can change. It errs towards yes.
+
+use std::sync::Arc;
 
 use quorate_sql_schema::{Catalog, Column, Index, Object, Routine, RoutineBody, Table};
-use quorate_sql_types::{Oid, Type};
+use quorate_sql_types::{Oid, Result, Type};
 
 use super::files::ChangedZones;
-use crate::Services;
+use crate::{IndexProgram, Services};
 
 /// A text that makes a zone from a name has one of these words. Dynamic SQL can spell any of them.
 const ZONE_WORDS: [&str; 9] = [
@@ -22,6 +24,8 @@ const ZONE_WORDS: [&str; 9] = [
 pub(super) struct AffectedKeys {
     pub(super) indexes: Vec<Oid>,
     pub(super) has_partition_key: bool,
+    /// Their positions.
+    pub(super) virtual_columns: Vec<usize>,
 }
 
 impl AffectedKeys {
@@ -32,18 +36,17 @@ impl AffectedKeys {
         catalog: &Catalog,
         services: &Services,
     ) -> Option<Self> {
+        let takes_changed_zone = |program: Result<Arc<dyn IndexProgram>>| {
+            program.ok().is_none_or(|program| program.takes_zone(&|name| changed.may_include(name)))
+        };
         let is_affected = |index: &Index| {
             let calls_affected_routine = || {
                 let inputs = (services.index_inputs)(catalog, table, index);
                 inputs.objects.values().any(may_use_zone)
             };
-            let takes_changed_zone = || {
-                let program = (services.compiler)(catalog, table, index).ok();
-                program.is_none_or(|program| program.takes_zone(&|name| changed.may_include(name)))
-            };
             index.stored_sql().next().is_some()
                 && ((catalog.index_calls_routine(index) && calls_affected_routine())
-                    || takes_changed_zone())
+                    || takes_changed_zone((services.compiler)(catalog, table, index)))
         };
         // Only the partitions have entries.
         let indexes = table.indexes.iter().filter(|it| !table.is_partitioned() && is_affected(it));
@@ -52,7 +55,13 @@ impl AffectedKeys {
             let (columns, reads) = (key.columns.clone(), key.reads.clone());
             is_affected(&Index { columns, reads, ..Index::default() })
         });
-        (has_partition_key || !indexes.is_empty()).then_some(Self { indexes, has_partition_key })
+        let virtual_columns = Vec::from_iter((0..table.columns.len()).filter(|&position| {
+            !table.is_partitioned()
+                && is_virtual(&table.columns[position])
+                && takes_changed_zone((services.generator)(catalog, table, &[position]))
+        }));
+        let has_any = has_partition_key || !indexes.is_empty() || !virtual_columns.is_empty();
+        has_any.then_some(Self { indexes, has_partition_key, virtual_columns })
     }
 }
 
@@ -60,6 +69,10 @@ impl AffectedKeys {
 pub(super) fn has_computed_keys(table: &Table) -> bool {
     let of_partitions = table.partition_key.iter().flat_map(|key| key.stored_sql());
     table.indexes.iter().flat_map(Index::stored_sql).chain(of_partitions).next().is_some()
+}
+
+pub(super) fn is_virtual(column: &Column) -> bool {
+    column.generation.as_ref().is_some_and(|generation| generation.is_virtual)
 }
 
 fn has_zone_word(text: &str) -> bool {

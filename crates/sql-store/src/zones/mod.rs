@@ -8,8 +8,8 @@
 //! the cluster, in one transaction:
 //!
 //! 1. It locks the tables with keys that the changed zones can affect.
-//! 2. It rebuilds their indexes with the new rules, and checks that no row belongs to another partition.
-//!    All other work on this node still uses the old rules.
+//! 2. It computes their indexes and virtual columns with the new rules, and checks that no row belongs
+//!    to another partition. All other work on this node still uses the old rules.
 //! 3. It stores the new rules with their version. Each node installs them together with that catalog,
 //!    and so before it uses one of those tables again.
 //!
@@ -35,7 +35,7 @@ use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
 pub(crate) use files::StoredZones;
 use files::{BUNDLED_CHECKSUM, ChangedZones};
-use keys::{AffectedKeys, has_computed_keys};
+use keys::{AffectedKeys, has_computed_keys, is_virtual};
 
 use crate::errors::{Attempt, not_serializable};
 use crate::format::{self, record};
@@ -204,6 +204,10 @@ impl SqlTransaction {
             if affected.has_partition_key {
                 self.check_partitions(table).await?;
             }
+            if !affected.virtual_columns.is_empty() {
+                let table = Arc::clone(self.catalog().table(table).expect("it is affected"));
+                self.renew_virtual_columns(&table, &affected.virtual_columns).await?;
+            }
             for index in affected.indexes {
                 let Some(Relation::Index(table, place)) = self.catalog().relation(index) else {
                     continue;
@@ -266,7 +270,7 @@ impl SqlTransaction {
 /// Whether the commit of these changes must [compare the rules](SqlTransaction::refuse_keys_of_other_zones).
 pub(crate) fn may_depend_on_zones(changes: &Changes) -> bool {
     changes.values().flatten().any(|object| match object {
-        Object::Table(table) => has_computed_keys(table),
+        Object::Table(table) => has_computed_keys(table) || table.columns.iter().any(is_virtual),
         other => matches!(other, Object::ZoneVersion(_)),
     })
 }

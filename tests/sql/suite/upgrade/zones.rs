@@ -10,7 +10,8 @@ const RULE: &[u8] = b"\nNZST-12NZDT,M9.5.0,M4.1.0/3\n";
 const NEW_RULE: &[u8] = b"\nNZST-12NZDT,M09.5.0,M12.1.0\n";
 
 /// The new rules move the first booking from the 11th to the 10th.
-const SCHEMA: &str = "CREATE TABLE bookings (id int PRIMARY KEY, at timestamptz, zone text); \
+const SCHEMA: &str = "CREATE TABLE bookings (id int PRIMARY KEY, at timestamptz, zone text, \
+        shown date GENERATED ALWAYS AS (at AT TIME ZONE zone)); \
     CREATE FUNCTION day(timestamptz) RETURNS date IMMUTABLE LANGUAGE plpgsql \
         SET timezone = 'NZ' AS 'BEGIN RETURN $1; END'; \
     CREATE UNIQUE INDEX one_a_day ON bookings (((at AT TIME ZONE 'Pacific/Auckland')::date)); \
@@ -40,9 +41,11 @@ async fn check_day(cluster: &Cluster, day: &str) {
     for index in 0..cluster.nodes.len() {
         let session = &mut cluster.connect(index).await;
         assert_eq!(rows(session, BY_INDEX).await, [format!("1|{day}")]);
+        let shown = rows(session, "SELECT shown FROM bookings WHERE id = 1").await;
+        assert_eq!(shown, [day]);
         let same_day = format!("INSERT INTO bookings VALUES (9, '{day} 02:00+00', 'UTC')");
         assert_eq!(code(session.query(&same_day).await), "23505");
-        rows(session, "WITH old AS (DELETE FROM bookings WHERE id = 1 RETURNING *) INSERT INTO bookings TABLE old").await;
+        rows(session, "WITH old AS (DELETE FROM bookings WHERE id = 1 RETURNING *) INSERT INTO bookings (id, at, zone) SELECT id, at, zone FROM old").await;
         crate::check::find_nothing(cluster, index).await;
     }
 }
@@ -84,6 +87,8 @@ async fn indexes_and_all_nodes_follow_new_rules_together() {
     let restore = format!("restore {backups} --database postgres --as restored");
     crate::backups::succeeds(&cluster, &restore, "").await;
     crate::check::find_nothing(&cluster, 2).await;
+    let restored = &mut crate::backups::open(&cluster, 2, "restored").await;
+    assert_eq!(rows(restored, "SELECT shown FROM bookings").await, ["2040-01-10"]);
 }
 
 #[tokio::test]
