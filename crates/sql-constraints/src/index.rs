@@ -54,31 +54,43 @@ pub fn compile_index(
     let predicate =
         index.predicate.as_ref().map(|sql| compile(catalog, table, sql, Purpose::IndexPredicate));
     let predicate = predicate.transpose()?;
-    let needs_catalog = |expr: &Expr| expr.calls_routine() || expr.reads_search_objects();
-    let runtimes = parts.iter().chain(&predicate).any(needs_catalog).then(|| Runtimes {
-        catalog: Arc::new(catalog.clone()),
-        table: table.clone(),
-        index: index.clone(),
-        idle: Mutex::default(),
-        formats: OnceLock::new(),
-        idle_of_sessions: Mutex::default(),
-    });
+    let runtimes = Runtimes::of(parts.iter().chain(&predicate), catalog, table, index);
     Ok(Arc::new(CompiledIndex { parts, predicate, label: labels.join(", "), runtimes }))
 }
 
-/// The generator for [`Services`](quorate_sql_store::Services). A virtual column calls no routine.
-pub fn compile_virtual_columns(
+/// The generator for [`Services`](quorate_sql_store::Services).
+pub fn compile_generated(
     catalog: &Catalog,
     table: &Table,
-    positions: &[usize],
+    position: usize,
 ) -> Result<Arc<dyn IndexProgram>> {
-    let parts = positions.iter().map(|position| {
-        let column = &table.columns[*position];
-        let generation = column.generation.as_ref().expect("the column is virtual");
-        compile(catalog, table, &generation.expression, Purpose::Generated(column))
-    });
-    let parts = parts.collect::<Result<_>>()?;
-    Ok(Arc::new(CompiledIndex { parts, predicate: None, label: String::new(), runtimes: None }))
+    let column = &table.columns[position];
+    let sql = &column.generation.as_ref().expect("the column is generated").expression;
+    let parts = vec![compile(catalog, table, sql, Purpose::Generated(column))?];
+    // A runtime asks its index only which objects the texts name.
+    let as_index = Index { predicate: Some(sql.clone()), ..Index::default() };
+    let runtimes = Runtimes::of(&parts, catalog, table, &as_index);
+    Ok(Arc::new(CompiledIndex { parts, predicate: None, label: column.name.clone(), runtimes }))
+}
+
+impl Runtimes {
+    /// `None` if the expressions need no catalog.
+    fn of<'a>(
+        expressions: impl IntoIterator<Item = &'a Expr>,
+        catalog: &Catalog,
+        table: &Table,
+        index: &Index,
+    ) -> Option<Self> {
+        let needs_catalog = |expr: &Expr| expr.calls_routine() || expr.reads_search_objects();
+        expressions.into_iter().any(needs_catalog).then(|| Self {
+            catalog: Arc::new(catalog.clone()),
+            table: table.clone(),
+            index: index.clone(),
+            idle: Mutex::default(),
+            formats: OnceLock::new(),
+            idle_of_sessions: Mutex::default(),
+        })
+    }
 }
 
 impl CompiledIndex {

@@ -19,7 +19,7 @@ mod triggers;
 pub use conversion::can_reference;
 pub use enforcer::Enforcer;
 pub use expressions::Formula;
-pub use index::{compile_index, compile_virtual_columns};
+pub use index::{compile_generated, compile_index};
 pub use names::find_constraints;
 pub use role_guard::{InSession, RoleGuard};
 pub use table_check::{CheckScope, TableCheck};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, Either, join, select};
 use quorate_range_cluster::Node;
 use quorate_range_placement::RangeId;
-use quorate_sql_constraints::{compile_index, compile_virtual_columns};
+use quorate_sql_constraints::{compile_generated, compile_index};
 use quorate_sql_exec::load_program;
 use quorate_sql_feed::{Feeds, Notifier};
 use quorate_sql_parser::{Parsed, parse_within};
@@ -129,7 +129,7 @@ impl Service {
         let services = Services {
             evaluator: load_program,
             compiler: compile_index,
-            generator: compile_virtual_columns,
+            generator: compile_generated,
             index_inputs: quorate_sql_bind::index_inputs,
             partition_for,
             share: account.open_share(),

@@ -16,7 +16,7 @@ pub struct Services {
     pub evaluator: Evaluator,
     /// Compiles the expressions and the predicate of an index.
     pub compiler: Compiler,
-    /// Compiles the virtual columns at these positions, as the parts of one key.
+    /// Compiles the generated column at this position, as a key of one part.
     pub generator: Generator,
     /// Finds the definitions that the routines of an index can reach.
     pub index_inputs: fn(&Catalog, &Table, &Index) -> IndexInputs,
@@ -29,7 +29,7 @@ pub struct Services {
 }
 
 pub(crate) type Compiler = fn(&Catalog, &Table, &Index) -> Result<Arc<dyn IndexProgram>>;
-type Generator = fn(&Catalog, &Table, &[usize]) -> Result<Arc<dyn IndexProgram>>;
+type Generator = fn(&Catalog, &Table, usize) -> Result<Arc<dyn IndexProgram>>;
 
 /// Computes the keys of an index. The result depends only on the row.
 pub trait IndexProgram: Send + Sync {

@@ -125,6 +125,9 @@ impl SqlTransaction {
         assert!(held.rows.is_empty() || held.updates.is_empty(), "a batch has one kind of change");
         assert!(held.drawn_ids.len() <= held.rows.len(), "each drawn ID belongs to a row");
         self.nesting.check_is_writable(table)?;
+        if *operation != Operation::Insert {
+            self.catalog().check_replicable(table, *operation)?;
+        }
         let is_replica = std::mem::replace(&mut self.modes.is_replica, held.is_replica);
         let written = match operation {
             Operation::Insert => {

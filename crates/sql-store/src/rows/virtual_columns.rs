@@ -1,57 +1,73 @@
-//! Computes virtual columns again. Rows store their values, which new rules of time zones can change.
+//! Computes a virtual column again. Rows store its values, which new rules of time zones can change.
 
 use std::sync::Arc;
 
-use quorate_sql_schema::{Locked, Locking, Row, RowChange, RowLock, Scan, Storage, Table};
+use quorate_sql_schema::{Locked, Locking, Operation, RowChange, RowLock, Scan, Storage, Table};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState, Value};
 
 use crate::{SqlTransaction, is_about_row};
 
 impl SqlTransaction {
-    /// Updates the rows in which a column at these positions is outdated. No other transaction may
-    /// write the table.
-    pub(crate) async fn renew_virtual_columns(
+    /// Updates the rows in which the column at this position is outdated. No other transaction may write
+    /// the table. The caller must then rebuild the indexes that follow the whole row.
+    pub(crate) async fn renew_virtual_column(
         &mut self,
-        table: &Arc<Table>,
-        positions: &[usize],
+        table: &Table,
+        position: usize,
     ) -> Result<()> {
-        let program = (self.access.shared.services.generator)(self.catalog(), table, positions)?;
-        let all = Vec::from_iter(0..table.columns.len());
-        let mut cursor = self.scan(Scan { with_handles: true, ..Scan::all(table, &all) })?;
+        let program = (self.access.shared.services.generator)(self.catalog(), table, position)?;
+        let inputs = table.columns[position].generation.iter().flat_map(|it| &it.columns);
+        let inputs = Vec::from_iter(inputs);
+        let is_read = |at: &usize| *at == position || inputs.contains(&&table.columns[*at].id);
+        let columns = Vec::from_iter((0..table.columns.len()).filter(is_read));
+        let mut partial = table.clone();
+        partial.indexes.retain(|index| !index.follows_whole_row(table));
+        let partial = Arc::new(partial);
+
+        // The scan must see the rows that this statement has written so far.
+        self.access.inner.begin_statement().map_err(|error| self.explain(error))?;
+        let mut cursor = self.scan(Scan { with_handles: true, ..Scan::all(&partial, &columns) })?;
         while let Some(rows) = self.next(&mut cursor).await? {
-            let (mut handles, mut computed) = (Vec::new(), Vec::new());
+            let (mut handles, mut values) = (Vec::new(), Vec::new());
             for mut row in rows {
-                let values = program.key(&row).map_err(|error| as_refusal(error, table))?;
-                let values = values.expect("a column has no predicate");
-                if positions.iter().zip(&values).any(|(at, value)| !row[*at].is_identical(value)) {
+                let key = program.key(&row).map_err(|error| as_refusal(error, table, position))?;
+                let value = key.and_then(|mut key| key.pop()).expect("the key has one part");
+                if !row[position].is_identical(&value) {
                     handles.extend(row.pop());
-                    computed.push(values);
+                    values.push(value);
                 }
             }
-            self.set_columns(table, positions, &handles, computed).await?;
+            self.set_column(&partial, position, &handles, values).await?;
             yield_now().await;
         }
         Ok(())
     }
 
-    /// Each handle has one row of values.
-    async fn set_columns(
+    /// Each handle has one value.
+    async fn set_column(
         &mut self,
         table: &Arc<Table>,
-        positions: &[usize],
+        position: usize,
         mut handles: &[Value],
-        values: Vec<Row>,
+        values: Vec<Value>,
     ) -> Result<()> {
         let mut values = values.into_iter();
         while !handles.is_empty() {
+            // A slot sends the rows of a restored table as inserts, which need no replica identity.
+            if self.draft.committed.table(table.oid).is_some() {
+                let check = self.catalog().check_replicable(table, Operation::Update);
+                check.map_err(|error| as_refusal(error, table, position))?;
+            }
             let locked = self.lock(table, handles, Locking::Write(RowLock::Update)).await?;
             handles = &handles[locked.len()..];
             let mut changes = Vec::new();
-            for (outcome, values) in locked.into_iter().zip(values.by_ref()) {
-                let Locked::Row { row: old, .. } = outcome else { continue };
+            for (outcome, value) in locked.into_iter().zip(values.by_ref()) {
+                let Locked::Row { row: old, .. } = outcome else {
+                    return Err(SqlError::internal("a row of a locked table has vanished"));
+                };
                 let mut new = old.clone();
-                positions.iter().zip(values).for_each(|(at, value)| new[*at] = value);
+                new[position] = value;
                 changes.push(RowChange { old, new });
             }
             let written = self.update_rows(table, &changes, Vec::new()).await;
@@ -61,13 +77,13 @@ impl SqlTransaction {
     }
 }
 
-fn as_refusal(error: SqlError, table: &Table) -> SqlError {
+fn as_refusal(error: SqlError, table: &Table, position: usize) -> SqlError {
     if !is_about_row(&error) {
         return error;
     }
     let message = format!(
-        "a virtual column of \"{}\" fails for a row under the new rules of time zones: {}",
-        table.name, error.message
+        "virtual column \"{}\" of \"{}\" cannot follow the new rules of time zones: {}",
+        table.columns[position].name, table.name, error.message
     );
     SqlError::new(SqlState::CHECK_VIOLATION, message)
 }

@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_txn::{Existing, Isolation, LikelyLocks, LockMode, Purpose};
-use quorate_sql_schema::{Operation, Row, RowChange, Table, TriggerTiming, ValidFrom};
+use quorate_sql_schema::{Row, RowChange, Table, TriggerTiming, ValidFrom};
 
 use super::edits::{Edit, Edits, Need};
 use super::lock::ascending;
@@ -128,7 +128,6 @@ impl SqlTransaction {
         mut changes: &[RowChange],
         triggers: Vec<RowTrigger>,
     ) -> Attempt {
-        self.catalog().check_replicable(table, Operation::Update)?;
         if self.lacks_writer_number(table) {
             Box::pin(self.draw_writer_number()).await?;
         }
@@ -172,7 +171,6 @@ impl SqlTransaction {
         removal: Removal,
         triggers: Vec<RowTrigger>,
     ) -> Attempt {
-        self.catalog().check_replicable(table, Operation::Delete)?;
         self.nesting.outdate(&self.draft.catalog, &self.access.share, table, &rows.iter())?;
         self.log_writer().log_changes(table, rows.iter()).await?;
         self.written.entry(table.storage).or_default().note_deletes(rows.len());

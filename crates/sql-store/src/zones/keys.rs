@@ -48,18 +48,21 @@ impl AffectedKeys {
                 && ((catalog.index_calls_routine(index) && calls_affected_routine())
                     || takes_changed_zone((services.compiler)(catalog, table, index)))
         };
-        // Only the partitions have entries.
-        let indexes = table.indexes.iter().filter(|it| !table.is_partitioned() && is_affected(it));
+        // Only the partitions have rows and entries.
+        let virtual_columns = Vec::from_iter((0..table.columns.len()).filter(|&position| {
+            !table.is_partitioned()
+                && is_virtual(&table.columns[position])
+                && takes_changed_zone((services.generator)(catalog, table, position))
+        }));
+        let indexes = table.indexes.iter().filter(|index| {
+            let has_virtual_column = !virtual_columns.is_empty() && index.follows_whole_row(table);
+            !table.is_partitioned() && (has_virtual_column || is_affected(index))
+        });
         let indexes = Vec::from_iter(indexes.map(|index| index.oid));
         let has_partition_key = table.partition_key.as_ref().is_some_and(|key| {
             let (columns, reads) = (key.columns.clone(), key.reads.clone());
             is_affected(&Index { columns, reads, ..Index::default() })
         });
-        let virtual_columns = Vec::from_iter((0..table.columns.len()).filter(|&position| {
-            !table.is_partitioned()
-                && is_virtual(&table.columns[position])
-                && takes_changed_zone((services.generator)(catalog, table, &[position]))
-        }));
         let has_any = has_partition_key || !indexes.is_empty() || !virtual_columns.is_empty();
         has_any.then_some(Self { indexes, has_partition_key, virtual_columns })
     }

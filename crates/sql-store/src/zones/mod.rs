@@ -204,9 +204,9 @@ impl SqlTransaction {
             if affected.has_partition_key {
                 self.check_partitions(table).await?;
             }
-            if !affected.virtual_columns.is_empty() {
+            for position in affected.virtual_columns {
                 let table = Arc::clone(self.catalog().table(table).expect("it is affected"));
-                self.renew_virtual_columns(&table, &affected.virtual_columns).await?;
+                self.renew_virtual_column(&table, position).await?;
             }
             for index in affected.indexes {
                 let Some(Relation::Index(table, place)) = self.catalog().relation(index) else {
@@ -260,7 +260,7 @@ impl SqlTransaction {
         if !basis.zone_version().agrees_with(committed.zone_version())
             || (changes.contains_key(&ObjectId::ZoneVersion) && has_missed_keys())
         {
-            let detail = "An index was built while the cluster adopted new rules of time zones.";
+            let detail = "An index or a virtual column was computed while the cluster adopted new rules of time zones.";
             return Err(not_serializable("concurrent DDL", detail.into()));
         }
         Ok(())

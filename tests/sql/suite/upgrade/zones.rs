@@ -92,6 +92,36 @@ async fn indexes_and_all_nodes_follow_new_rules_together() {
 }
 
 #[tokio::test]
+async fn a_virtual_column_follows_beside_routines_and_publications() {
+    let directory = tempfile::tempdir().unwrap();
+    let later = program_with_new_rule(directory.path());
+    let mut cluster = crate::start(1, &[]).await;
+    let schema = "CREATE FUNCTION ok(date) RETURNS bool IMMUTABLE RETURN true; \
+        CREATE DOMAIN day AS date CHECK (ok(VALUE)); \
+        CREATE TABLE t (at timestamptz, v date GENERATED ALWAYS AS ((at AT TIME ZONE 'NZ')::day)); \
+        CREATE FUNCTION f(t) RETURNS date IMMUTABLE RETURN $1.v; \
+        ALTER TABLE t ADD EXCLUDE USING gist (daterange(f(t), f(t) + 1) WITH &&); \
+        INSERT INTO t VALUES ('2040-01-10 11:30+00'); CREATE PUBLICATION p FOR TABLE t";
+    query(&cluster, schema).await;
+    let backups = directory.path().join("backups").display().to_string();
+    query(&cluster, &format!("SELECT quorate.backup('{backups}')")).await;
+    restart(&mut cluster, 0, later.clone()).await;
+    cluster.nodes[0].until_logged("needs a replica identity").await;
+    assert_eq!(query(&cluster, "SELECT v FROM t").await, ["2040-01-11"]);
+
+    query(&cluster, "DROP PUBLICATION p").await;
+    restart(&mut cluster, 0, later).await;
+    cluster.nodes[0].until_logged(ADOPTED).await;
+    assert_eq!(query(&cluster, "SELECT v FROM t").await, ["2040-01-10"]);
+
+    let restore = format!("restore {backups} --database postgres --as restored");
+    crate::backups::succeeds(&cluster, &restore, "").await;
+    let restored = &mut crate::backups::open(&cluster, 0, "restored").await;
+    assert_eq!(rows(restored, "SELECT v FROM t").await, ["2040-01-10"]);
+    crate::check::find_nothing(&cluster, 0).await;
+}
+
+#[tokio::test]
 async fn a_row_that_would_leave_its_partition_keeps_the_old_rules() {
     let directory = tempfile::tempdir().unwrap();
     let later = program_with_new_rule(directory.path());
