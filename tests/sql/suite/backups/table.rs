@@ -59,7 +59,8 @@ async fn a_table_returns_beside_itself_in_its_place_and_in_another_database() {
     assert_eq!(rows(session, "SET LOCAL ROLE clerk; SELECT id FROM old").await, ["1"]);
 
     rows(session, "DROP TABLE old, sales.orders").await;
-    succeeds(&cluster, &restore, "restored table \"orders\"").await;
+    succeeds(&cluster, &format!("{restore} --skip publications"), "restored table \"orders\"")
+        .await;
     assert_eq!(rows(session, ROWS).await, EXPECTED);
     rows(session, "DELETE FROM customers").await;
     assert_eq!(rows(session, ROWS).await, EXPECTED[1..]);
@@ -92,6 +93,42 @@ async fn a_table_returns_beside_itself_in_its_place_and_in_another_database() {
         SELECT id, obj_description(tableoid, 'pg_class') FROM sales.orders WHERE twice(total) = 12";
     assert_eq!(rows(other, found).await, ["2|stays"]);
     assert_eq!(rows(other, "SET ROLE clerk; SELECT count(*) FROM sales.orders").await, ["0"]);
+}
+
+#[tokio::test]
+async fn the_user_must_name_what_a_table_does_not_get_back() {
+    let (cluster, directory) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let (to, session) = (directory.path().display(), &mut cluster.connect(0).await);
+    let schema =
+        "CREATE DOMAIN file AS oid; CREATE TABLE orders (id int PRIMARY KEY, scans file[]);
+        CREATE TABLE lines (id int PRIMARY KEY REFERENCES orders);
+        CREATE PUBLICATION news FOR TABLE orders;
+        CREATE SCHEMA sales; CREATE TABLE sales.leads (id int PRIMARY KEY);
+        CREATE PUBLICATION sales FOR TABLES IN SCHEMA sales";
+    rows(session, schema).await;
+    rows(session, "INSERT INTO orders VALUES (1, ARRAY[lo_from_bytea(0, 'scan')])").await;
+    rows(session, &format!("SELECT quorate.backup('{to}')")).await;
+    rows(session, "DROP TABLE orders CASCADE; ALTER TABLE lines RENAME TO items").await;
+    let restore = |rest: &str| format!("restore {to} --database postgres --table {rest}");
+    let all = "--skip incoming-keys,publications,large-objects";
+    for flags in ["--dry-run", "--as orders", "--skip publications --skip large-objects"] {
+        fails(&cluster, &restore(&format!("orders {flags}")), all).await;
+    }
+    fails(&cluster, &restore("orders --as copy"), "add --skip large-objects.").await;
+    let misspelt = format!(
+        "SELECT quorate.restore_table('postgres', 'orders', location => '{to}', skip => 'keys')"
+    );
+    assert_eq!(code(session.query(&misspelt).await), "22023");
+    let key = "ALTER TABLE public.lines ADD CONSTRAINT lines_id_fkey";
+    succeeds(&cluster, &restore(&format!("orders {all}")), key).await;
+
+    // A missing table or publication loses nothing.
+    rows(session, "DROP TABLE items, orders, sales.leads; DROP PUBLICATION news").await;
+    succeeds(&cluster, &restore("orders --skip large-objects --dry-run"), "can restore").await;
+    let leads = restore("sales.leads --dry-run");
+    succeeds(&cluster, &leads, "the large objects of the database are not restored").await;
+    rows(session, "DROP SCHEMA sales").await;
+    fails(&cluster, &leads, "add --skip publications.").await;
 }
 
 #[tokio::test]

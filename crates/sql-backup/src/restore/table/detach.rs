@@ -1,4 +1,4 @@
-//! Cuts a table loose from the objects that do not return with it, and reports each.
+//! Cuts a table loose from the objects that do not return with it.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use quorate_sql_schema::{
 use quorate_sql_types::{Notice, Oid, quote_identifier};
 
 use super::{describe, empty_path};
-use crate::words::{notice, warning};
+use crate::words::notice;
 
 /// What becomes of the table's foreign keys to other tables.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub(super) fn from_other_tables(
                 }));
             }
         }
-        report_losses(&before, &table, &tree, notices);
+        report_users(&before, &table, notices);
         table.publication_entries.clear();
         for key in former.foreign_keys.iter().filter(|key| !inner_keys.contains(&key.oid)) {
             loosen_key(&before, &mut table, key, outer_keys, notices);
@@ -114,34 +114,29 @@ fn remove_trigger(table: &mut Table, oid: Oid) {
     }
 }
 
-/// These belong to other objects, which the user has not asked for.
-fn report_losses(source: &Catalog, table: &Table, tree: &BTreeSet<Oid>, notices: &mut Vec<Notice>) {
-    for (child, key) in source.references_to(table.oid) {
-        if !tree.contains(&child.oid) && child.inheritance_of(key.oid).is_none() {
-            let statement = definition(source, child, table, key);
-            let message = format!("this foreign key of another table is not restored: {statement}");
-            notices.push(warning(message));
-        }
-    }
-    let whole = Address::of(table.oid);
-    let entries =
-        table.publication_entries.iter().map(|entry| whole.with(Part::PublicationEntry(entry.oid)));
+/// These are objects of their own, which the user has not asked for.
+fn report_users(source: &Catalog, table: &Table, notices: &mut Vec<Notice>) {
     let users = source.user_oids(table.oid).filter(|user| {
         matches!(source.member(*user), Some(Object::StatisticsObject(_)))
             || source.relation(*user).and_then(Relation::query).is_some()
     });
-    for lost in entries.chain(users.map(Address::of)) {
+    for lost in users.map(Address::of) {
         notices.push(notice(format!("{} is not restored", describe(source, lost))));
     }
 }
 
-fn qualified_name(source: &Catalog, table: &Table) -> String {
+pub(super) fn qualified_name(source: &Catalog, table: &Table) -> String {
     let path = empty_path(source, table.oid);
     source.relation(table.oid).map(|own| source.visible_name(&path, own)).unwrap_or_default()
 }
 
 /// The statement that adds the key, with the names of the backup.
-fn definition(source: &Catalog, child: &Table, parent: &Table, key: &ForeignKey) -> String {
+pub(super) fn definition(
+    source: &Catalog,
+    child: &Table,
+    parent: &Table,
+    key: &ForeignKey,
+) -> String {
     let [child_name, parent_name] = [child, parent].map(|table| qualified_name(source, table));
     let list = |table: &Table, ids: &[ColumnId]| {
         let names =

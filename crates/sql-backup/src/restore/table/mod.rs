@@ -4,6 +4,7 @@
 //!    chosen name also loses its foreign keys to other tables.
 //! 2. Find a namesake for each object that they need, or else bring that object along, or fail.
 //! 3. Choose names that are free.
+//! 4. Fail if the database would lose something that the user has not named.
 //!
 //! Rows are copied as they are. So a namesake must read and order their values in the same way.
 //!
@@ -15,6 +16,7 @@ mod detach;
 mod keys;
 mod names;
 mod needs;
+mod omissions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,6 +32,7 @@ use quorate_sql_types::{Notice, Oid, SqlState};
 use self::detach::OuterKeys;
 use self::names::{Placing, WrittenName};
 use self::needs::Needs;
+use self::omissions::{Kind, Omissions, Standing};
 use super::numbering::Numbering;
 use crate::error::{Result, refusal};
 
@@ -56,6 +59,7 @@ impl Graft {
         request: &TableRequest,
         present: &Catalog,
     ) -> Result<Self> {
+        let skipped = Kind::parse_list(request.skip.as_deref().unwrap_or_default())?;
         let root = find_table(backup, source_database, &request.name)?;
         let database = destination(backup, source_database, request, present)?;
         let placing = Placing::new(request.new_name.as_deref(), present, database)?;
@@ -78,6 +82,12 @@ impl Graft {
         let search = Namesakes { source: backup, target: present, database: database.oid };
         let unmatched =
             constants::match_by_name(&objects, source_database, &search, &mut namesakes);
+        let former = backup.table(root).expect("the table was found in it");
+        let has_its_name = name == former.name
+            && placing.schema.is_none_or(|schema| Some(schema) == search.of(former.schema));
+        let standing = if has_its_name { Standing::Successor } else { Standing::Copy };
+        let omissions = Omissions::find(&search, source_database, former, standing);
+        notices.extend(omissions.admit(&skipped)?);
         let subject = format!("table \"{name}\" in database \"{}\"", database.name);
         let (source, request) = (backup.clone(), request.clone());
         Ok(Self {
