@@ -191,6 +191,21 @@ async fn the_full_backup_is_restored(release: Release) {
     assert_eq!(rows(&mut open_shop(&cluster.nodes[0]).await, orders).await, ["6000|t"]);
 }
 
+/// Format level 1 did not record wrong clocks.
+#[tokio::test]
+async fn a_time_in_a_backup_of_level_1_is_refused_with_its_position() {
+    let cluster = start(1, &[]).await;
+    let (directory, position) = (cluster.nodes[0].directory(), OF_0_3.full_backup);
+    OF_0_3.unpack("backups", directory);
+    let restore = format!(
+        "select quorate.restore('{}/backups', at => to_timestamp(({position} >> 18) / 1000.0)::text)",
+        directory.display()
+    );
+    let refusal = cluster.connect(0).await.query(&restore).await;
+    assert!(refusal.as_ref().is_err_and(|error| error.to_string().contains(position)));
+    assert_eq!(code(refusal), "55000");
+}
+
 macro_rules! test_release {
     ($module:ident, $release:ident) => {
         mod $module {

@@ -61,15 +61,16 @@ pub(crate) async fn restore(job: &Job, request: &RestoreRequest) -> Result<Compl
     let is_in_use = plan::first_used_database(&catalog).is_some();
     let own = is_in_use.then(|| Series::written_by(store.node()));
     let series = listing.series(request.series.as_deref(), own)?;
-    let (source, mut notices) =
-        (SeriesBackups { repository, listing: &listing, series }, Vec::new());
+    let source = SeriesBackups { repository, listing: &listing, series };
     let wanted = match request.at {
-        Some(moment) => Some(source.position(job, moment, &mut notices).await?),
+        Some(moment) => Some(source.position(job, moment).await?),
         None => None,
     };
-    let last = listing.covering(series, wanted)?;
-    let at = wanted.map_or(last.at, |at| at.max(last.chain).min(last.at));
+    let last = listing.covering(series, wanted.map(|it| it.position))?;
+    let at = wanted.map_or(last.at, |it| it.position.max(last.chain).min(last.at));
     let chain = repository.chain(&listing, last).await?;
+    // Missing and damaged backups come first, since no position would help with them.
+    wanted.map_or(Ok(()), |it| it.refuse_guess(at))?;
     let mut objects = read_objects(repository, &chain, at).await?;
     let recovered = store.node().roster().recovered;
     refuse_during_recovery(&store.node().roster(), recovered)?;
@@ -80,17 +81,16 @@ pub(crate) async fn restore(job: &Job, request: &RestoreRequest) -> Result<Compl
     for object in plan.objects {
         store.require_level_for(&object).await?;
     }
-    let mut warnings = plan.warnings;
+    let mut notices = plan.warnings;
 
     let pace = if is_in_use { Pace::Gentle } else { Pace::Full };
     let order = Order { job, contents: &contents, chain: &chain, last, at, pace };
     if request.is_dry_run {
         verify(&order, &listing, None).await?;
     } else {
-        warnings = Box::pin(carry_out(&order, &listing)).await?;
+        notices = Box::pin(carry_out(&order, &listing)).await?;
         tracing::info!(backup = %last, at = time(at), "restored {}", contents.subject);
     }
-    notices.append(&mut warnings);
     if let Some(later) = listing.backups(series).rfind(|it| request.at.is_none() && it.at > at) {
         notices.push(warning(format!(
             "the later backup of {} is unfinished, and was not used",
