@@ -140,3 +140,27 @@ async fn a_row_that_would_leave_its_partition_keeps_the_old_rules() {
     let inserted = "INSERT INTO t VALUES ('2040-01-10 11:30+00') RETURNING tableoid::regclass";
     assert_eq!(query(&cluster, inserted).await, ["rest"]);
 }
+
+#[tokio::test]
+async fn a_backup_whose_rows_do_not_fit_the_new_rules_is_refused_with_the_remedy() {
+    let directory = tempfile::tempdir().unwrap();
+    let (later, backups) = (program_with_new_rule(directory.path()), directory.path().join("b"));
+    let mut cluster = crate::start(1, &[]).await;
+    let schema = "CREATE TABLE keyed (at timestamptz); \
+        CREATE UNIQUE INDEX ON keyed (((at AT TIME ZONE 'NZ')::date)); \
+        INSERT INTO keyed VALUES ('2040-01-10 11:30+00'), ('2040-01-10 01:00+00'); \
+        CREATE TABLE parted (at timestamptz) PARTITION BY LIST (((at AT TIME ZONE 'NZ')::date)); \
+        CREATE TABLE eleventh PARTITION OF parted FOR VALUES IN ('2040-01-11'); \
+        INSERT INTO parted VALUES ('2040-01-10 11:30+00')";
+    query(&cluster, schema).await;
+    query(&cluster, &format!("SELECT quorate.backup('{}')", backups.display())).await;
+    query(&cluster, "DROP TABLE keyed, parted").await;
+    restart(&mut cluster, 0, later).await;
+    cluster.nodes[0].until_logged(ADOPTED).await;
+    for table in ["keyed", "parted"] {
+        let restore = format!("restore {} --database postgres --table {table}", backups.display());
+        let ended = run(crate::backups::command(&cluster, &restore)).await;
+        let has_remedy = ended.stderr.contains("new cluster of a release with those rules");
+        assert!(ended.status == Some(1) && has_remedy, "{}", ended.stderr);
+    }
+}
