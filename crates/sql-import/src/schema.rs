@@ -5,12 +5,6 @@ use crate::quote::{identifier, literal};
 use crate::side::Session;
 use crate::{Import, Result, jobs, state};
 
-/// A unique key on a function refuses the rows whose key depends on the session's time zone. That must
-/// show now, and not at the application's first writes.
-const DATABASE_ZONE: &str = "SELECT set_config('TimeZone', split_part(setting, '=', 2), true) \
-    FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting \
-    WHERE datname = current_database() AND setrole = 0 AND setting ILIKE 'timezone=%'";
-
 /// Runs the remaining steps of a stage. Each deletes itself in its own transaction.
 pub(crate) async fn create(import: &Import<'_>, target: &mut Session, stage: Stage) -> Result<()> {
     let sql = format!(
@@ -48,7 +42,10 @@ async fn run(
     } else {
         if stage != Stage::Tables {
             import.report(format_args!("  {label}"));
-            target.query(DATABASE_ZONE).await?;
+            // A unique key on a function refuses the rows whose key depends on the session's time
+            // zone. That must show now, and not at the application's first writes.
+            let zone = target.database_zone().await?;
+            target.query(&format!("SET LOCAL TimeZone = {zone}")).await?;
         }
         target.query(sql).await.map_err(|error| error.in_step(label))?;
     }

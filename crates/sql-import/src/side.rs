@@ -38,6 +38,11 @@ const SENDER_LIMITS: &str = "SELECT set_config(name, '1min', false) FROM pg_sett
 const TARGET_SETTINGS: &str = "SET transaction_timeout = 0; SET idle_session_timeout = 0; \
     SET quorate.max_staleness = 0; SET check_function_bodies = off";
 
+/// The time zone that the application's sessions get, unless they have their own.
+const DATABASE_ZONE: &str = "SELECT coalesce((SELECT split_part(setting, '=', 2) \
+    FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting \
+    WHERE datname = current_database() AND setrole = 0 AND setting ILIKE 'timezone=%'), 'UTC')";
+
 /// One of the two servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Server {
@@ -94,7 +99,7 @@ impl Side {
     pub(crate) async fn open(&self) -> Result<Session> {
         let Self { server, address } = self.with("application_name", APPLICATION);
         let connection = Connection::open(&address).await.map_err(|error| server.failed(error))?;
-        let mut session = Session { server, connection };
+        let mut session = Session { server, connection, own_zone: None };
         let own = match server {
             Server::Target => TARGET_SETTINGS.into(),
             Server::Source if address.parameters.contains_key("replication") => {
@@ -107,10 +112,15 @@ impl Side {
     }
 
     /// Opens a session whose writes fire no ordinary trigger and no foreign key. It has the
-    /// database's search path, which the routines in indexes may rely on.
+    /// database's search path and time zone, on which indexes, generated columns and partition keys
+    /// may rely. Both servers print times with their offsets, so the zone changes no input.
     pub(crate) async fn open_writer(&self) -> Result<Session> {
         let mut session = self.open().await?;
-        session.query("SET session_replication_role = replica; RESET search_path").await?;
+        let zone = format!("SET TimeZone = {}", session.database_zone().await?);
+        session
+            .query(&format!("SET session_replication_role = replica; RESET search_path; {zone}"))
+            .await?;
+        session.own_zone = Some(zone);
         session.skip_checks().await?;
         Ok(session)
     }
@@ -119,6 +129,8 @@ impl Side {
 pub(crate) struct Session {
     server: Server,
     connection: Connection,
+    /// The statement that sets its time zone. `None` for UTC.
+    own_zone: Option<String>,
 }
 
 impl Session {
@@ -131,6 +143,11 @@ impl Session {
     /// settings or on other tables, so it may fail now.
     pub(crate) async fn skip_checks(&mut self) -> Result<()> {
         self.query("SET quorate.copy_skips_checks = on").await.map(drop)
+    }
+
+    /// The default of the copy, as a literal.
+    pub(crate) async fn database_zone(&mut self) -> Result<String> {
+        Ok(literal(&self.value::<String>(DATABASE_ZONE).await?))
     }
 
     /// Runs DDL in the source. Its event triggers may rely on the database's search path.
@@ -190,6 +207,12 @@ impl Session {
     pub(crate) async fn change(&mut self, sql: &str) -> Result<u64> {
         self.start(sql)?;
         self.count().await
+    }
+
+    /// The same for statements that print times as the source's stream does.
+    pub(crate) async fn change_in_utc(&mut self, sql: &str) -> Result<u64> {
+        let Some(zone) = &self.own_zone else { return self.change(sql).await };
+        self.change(&format!("SET TimeZone = 'UTC'; {sql}; {zone}")).await
     }
 
     /// Begins a transaction that reads an exported snapshot.

@@ -98,11 +98,8 @@ async fn rehearse(
     rehearsal.try_settings().await?;
     rehearsal.use_search_path().await?;
     rehearsal.try_bodies(&created).await?;
-    for measured in tables {
-        if created.iter().any(|entry| entry.label == measured.table.label) {
-            rehearsal.try_rows(measured).await?;
-        }
-    }
+    let exists = |it: &&Measured| created.iter().any(|entry| entry.label == it.table.label);
+    rehearsal.try_tables(&Vec::from_iter(tables.iter().filter(exists))).await?;
     rehearsal.target.query("ROLLBACK").await.map(drop)
 }
 

@@ -1,6 +1,10 @@
 //! Rehearses the copy of some rows. Only rows meet the limits, and run index expressions.
 //!
-//! It tries the first 20 rows of each table, its longest row, and the longest key of each B-tree.
+//! It tries the first 20 rows of each table, its longest row, and the longest key of each B-tree. A
+//! generated column or a computed key may depend on the time zone for only some hours of a day. So such
+//! a table also gets a larger sample from all its parts.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -8,14 +12,60 @@ use super::findings::{Refusal, Verdict};
 use super::rehearsal::{Rehearsal, UNDO};
 use super::sizes::{Extreme, Measured};
 use crate::Result;
+use crate::compare::{GENERATED_ADVICE, reprint};
 use crate::quote::{identifier, list, literal};
 use crate::table::Table;
 
 const SAMPLE_ROWS: u32 = 20;
 const SAMPLE_ROW_BYTES_MAX: u32 = 256 << 10;
+const SPREAD_ROWS: u32 = 1000;
+const SPREAD_ROW_BYTES_MAX: u32 = 16 << 10;
+/// The tables with a unique, exclusion or partition key that has an expression or a predicate.
+const COMPUTED_KEYS: &str = "SELECT indrelid FROM pg_index \
+      WHERE (indisunique OR indisexclusion) AND (indexprs IS NOT NULL OR indpred IS NOT NULL) \
+    UNION SELECT relid::oid FROM pg_partitioned_table, pg_partition_tree(partrelid) \
+      WHERE partexprs IS NOT NULL";
+
+/// What the trials of one table share.
+struct Trial<'t> {
+    table: &'t Table,
+    /// As a literal.
+    zone: &'t str,
+    /// The generated columns whose equal values have equal texts on both sides.
+    generated: Vec<&'t String>,
+    /// Those of them that have got other values.
+    unequal: BTreeSet<&'t String>,
+}
 
 impl Rehearsal<'_> {
-    pub(super) async fn try_rows(&mut self, measured: &Measured) -> Result<()> {
+    pub(super) async fn try_tables(&mut self, tables: &[&Measured]) -> Result<()> {
+        let zone = &self.target.database_zone().await?;
+        let unstable = reprint::unstable_columns(self.source).await?;
+        let with_computed_keys = BTreeSet::from_iter(self.source.column(COMPUTED_KEYS).await?);
+        for measured in tables {
+            let table = &measured.table;
+            let is_stable = |name: &&String| {
+                unstable.get(&table.oid).into_iter().flatten().all(|own| own.name != **name)
+            };
+            let generated = table.generated.iter().filter(is_stable).collect();
+            let trial = &mut Trial { table, zone, generated, unequal: BTreeSet::new() };
+            let is_accepted = self.try_rows(measured, trial).await?;
+            let computes =
+                !table.generated.is_empty() || with_computed_keys.contains(&table.oid.to_string());
+            if is_accepted && computes && measured.rows > SAMPLE_ROWS.into() {
+                self.try_spread(measured, trial).await?;
+            }
+            for column in &trial.unequal {
+                let problem = "These generated columns get other values in Quorate.";
+                let subject = format!("{}, column {column}", table.label);
+                self.findings.add(Verdict::Fails, problem, GENERATED_ADVICE, subject);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether Quorate has accepted all of them.
+    async fn try_rows(&mut self, measured: &Measured, trial: &mut Trial<'_>) -> Result<bool> {
         let Measured { table, row_length, .. } = measured;
         let (mut tried, mut reported) = (Vec::new(), Vec::new());
         // The keys come first: they are the likelier reason if a row is the longest in both ways.
@@ -25,7 +75,7 @@ impl Rehearsal<'_> {
             }
             tried.push(condition);
             let row = format!("ONLY {} WHERE {condition}", table.name);
-            if let Some(refusal) = self.try_copy(table, &row).await? {
+            if let Some(refusal) = self.try_copy(trial, &row).await? {
                 let rows = format!("the longest {part} ({bytes} bytes, where {condition})");
                 self.refuse_rows(table, &rows, &refusal);
                 reported.push(refusal.sqlstate().to_owned());
@@ -36,10 +86,24 @@ impl Rehearsal<'_> {
              WHERE {row_length} <= {SAMPLE_ROW_BYTES_MAX}",
             table.name
         );
-        if let Some(refusal) = self.try_copy(table, &sample).await?
+        if let Some(refusal) = self.try_copy(trial, &sample).await?
             && !reported.iter().any(|sqlstate| sqlstate == refusal.sqlstate())
         {
             self.refuse_rows(table, "one of the first rows", &refusal);
+            return Ok(false);
+        }
+        Ok(reported.is_empty())
+    }
+
+    async fn try_spread(&mut self, measured: &Measured, trial: &mut Trial<'_>) -> Result<()> {
+        let Measured { table, row_length, rows, .. } = measured;
+        let sample = format!(
+            "ONLY {} TABLESAMPLE BERNOULLI (least(100, 100.0 * {SPREAD_ROWS} / {rows})) \
+             REPEATABLE (0) WHERE {row_length} <= {SPREAD_ROW_BYTES_MAX} LIMIT {SPREAD_ROWS}",
+            table.name
+        );
+        if let Some(refusal) = self.try_copy(trial, &sample).await? {
+            self.refuse_rows(table, "one of a sample of rows", &refusal);
         }
         Ok(())
     }
@@ -62,25 +126,54 @@ impl Rehearsal<'_> {
     }
 
     /// Copies the rows of a FROM clause, and removes them again.
-    async fn try_copy(&mut self, table: &Table, from: &str) -> Result<Option<Refusal>> {
-        let columns = list(table.columns.iter().map(|column| &column.name));
+    async fn try_copy(&mut self, trial: &mut Trial<'_>, from: &str) -> Result<Option<Refusal>> {
+        let table = trial.table;
+        let written = table.columns.iter().map(|column| &column.name);
+        let columns = list(written.chain(trial.generated.iter().copied()));
         self.source.start(&format!("COPY (SELECT {columns} FROM {from}) TO STDOUT"))?;
-        let mut lines = Vec::new();
+        let (mut lines, mut balances) = (Vec::new(), Balances::default());
         while let Some(line) = self.source.next_data().await? {
-            lines.push(line);
+            let fields = fields_of(&line);
+            let (written, generated) = fields.split_at(table.columns.len().min(fields.len()));
+            balances.add(generated, 1);
+            let mut line = written.join(&b'\t');
+            line.push(b'\n');
+            lines.push(line.into());
         }
         if lines.is_empty() {
             return Ok(None);
         }
         self.target.query("SAVEPOINT attempt").await?;
         self.remove_later_objects(table).await?;
+        self.target.query(&format!("SET LOCAL TimeZone = {}", trial.zone)).await?;
         let refusal = Refusal::of(self.write(table, lines).await)?;
         if refusal.is_some() {
             // Reads the end of the failed statement.
             self.target.next_data().await?;
+        } else if !trial.generated.is_empty() {
+            self.compare_generated(trial, balances).await?;
         }
         self.target.query(UNDO).await?;
         Ok(refusal)
+    }
+
+    /// `balances` has the source's values.
+    async fn compare_generated(
+        &mut self,
+        trial: &mut Trial<'_>,
+        mut balances: Balances,
+    ) -> Result<()> {
+        self.target.query("SET LOCAL TimeZone = 'UTC'").await?;
+        let (columns, table) = (list(trial.generated.iter().copied()), &trial.table.name);
+        self.target.start(&format!("COPY (SELECT {columns} FROM ONLY {table}) TO STDOUT"))?;
+        while let Some(line) = self.target.next_data().await? {
+            balances.add(&fields_of(&line), -1);
+        }
+        let uneven = balances.0.into_iter().filter(|(_, balance)| *balance != 0);
+        trial
+            .unequal
+            .extend(uneven.filter_map(|(value, _)| trial.generated.get(value.place).copied()));
+        Ok(())
     }
 
     /// The import adds triggers, foreign keys and NOT VALID checks after the rows.
@@ -107,4 +200,28 @@ impl Rehearsal<'_> {
         }
         self.target.end_copy().await
     }
+}
+
+/// For each generated value, how many more rows have it in the source than in the copy.
+#[derive(Default)]
+struct Balances(BTreeMap<Generated, i64>);
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Generated {
+    /// That of its column in [`Trial::generated`].
+    place: usize,
+    text: Vec<u8>,
+}
+
+impl Balances {
+    fn add(&mut self, fields: &[&[u8]], weight: i64) {
+        for (place, text) in fields.iter().enumerate() {
+            *self.0.entry(Generated { place, text: text.to_vec() }).or_default() += weight;
+        }
+    }
+}
+
+/// Divides a line of COPY, which escapes the tabs within values.
+fn fields_of(line: &[u8]) -> Vec<&[u8]> {
+    line.strip_suffix(b"\n").unwrap_or(line).split(|byte| *byte == b'\t').collect()
 }

@@ -14,8 +14,15 @@ use std::fmt;
 use self::reader::{Reader, Sessions};
 use self::reprint::UnstableColumn;
 use self::tally::{Buckets, Counts, Mismatch};
+use crate::quote::list;
 use crate::table::Table;
 use crate::{Import, Result, jobs};
+
+/// Why a generated column can have other values in the copy, and the remedy.
+pub(crate) const GENERATED_ADVICE: &str = "Quorate computes them again, in UTF-8, with the database's \
+    time zone and the default formats. In PostgreSQL, fix the settings of their functions, as with \
+    ALTER FUNCTION ... SET timezone, and renew the values with UPDATE ... SET column = DEFAULT. Or keep \
+    the values with ALTER COLUMN ... DROP EXPRESSION.";
 
 #[derive(Debug, Default)]
 pub(crate) struct Comparison {
@@ -36,6 +43,8 @@ pub(crate) struct Difference {
     /// A lower bound of the keys that differ.
     keys_min: usize,
     examples: Vec<Mismatch>,
+    /// The generated columns, if all other columns are equal.
+    blamed: Vec<String>,
 }
 
 impl fmt::Display for Difference {
@@ -46,9 +55,13 @@ impl fmt::Display for Difference {
             write!(f, "\n  ({key}) = {example}")?;
         }
         match self.keys_min.saturating_sub(self.examples.len()) {
-            0 => Ok(()),
-            more => write!(f, "\n  and at least {more} more"),
+            0 => {}
+            more => write!(f, "\n  and at least {more} more")?,
         }
+        if self.blamed.is_empty() {
+            return Ok(());
+        }
+        write!(f, "\n  Only generated columns differ ({}). {GENERATED_ADVICE}", list(&self.blamed))
     }
 }
 
@@ -104,7 +117,26 @@ async fn compare_table(
             rows: buckets.rows,
             keys_min: buckets.unequal().count(),
             examples: reader.read(sessions, buckets.suspects()).await?.mismatches(),
+            blamed: blame_generated(sessions, table, unstable).await?,
         });
     }
     Ok(comparison)
+}
+
+/// Returns the generated columns, if the table is equal without them.
+async fn blame_generated(
+    sessions: &mut Sessions,
+    table: &Table,
+    unstable: &[UnstableColumn],
+) -> Result<Vec<String>> {
+    if table.generated.is_empty() {
+        return Ok(Vec::new());
+    }
+    let written = Table { generated: Vec::new(), ..table.clone() };
+    let mut reader = Reader::new(&written);
+    if !unstable.is_empty() {
+        reader.reprint(unstable);
+    }
+    let is_equal = reader.read(sessions, Buckets::default()).await?.unequal().next().is_none();
+    Ok(if is_equal { table.generated.clone() } else { Vec::new() })
 }

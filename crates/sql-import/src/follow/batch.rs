@@ -194,7 +194,13 @@ impl<'a> Batch<'a> {
 
     async fn run_deletions(&self, target: &mut Session, rows: &[(Identity, u64)]) -> Result<()> {
         for rows in chunks(rows, ROWS_PER_DELETE, |(identity, _)| identity.bytes()) {
-            let found = target.change(&statements::delete(self.table, rows)).await?;
+            let sql = statements::delete(self.table, rows);
+            // Without a key, the hash of its text finds a row.
+            let found = if self.table.key.is_empty() {
+                target.change_in_utc(&sql).await?
+            } else {
+                target.change(&sql).await?
+            };
             self.expect(rows.iter().map(|(_, count)| count).sum(), found)?;
         }
         Ok(())

@@ -9,8 +9,8 @@
 //! - COPY skips the checks of tables and domains, under the setting `quorate.copy_skips_checks`.
 //! - The session has the replication role `replica`, so triggers and cascades do not run. Triggers
 //!   with ENABLE ALWAYS or REPLICA are ordinary triggers until the switch.
-//! - Quorate computes generated columns. Each partition is published and written as a table of its
-//!   own.
+//! - Quorate computes generated columns, in the database's time zone. Each partition is published
+//!   and written as a table of its own.
 //! - An update can omit a large value. If UPDATE cannot express that change, or the key changes,
 //!   the import reads the value from the copy.
 //! - A table without a key, or with a deferrable or generated key, has REPLICA IDENTITY FULL during

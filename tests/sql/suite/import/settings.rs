@@ -118,5 +118,38 @@ async fn a_unique_key_that_depends_on_the_time_zone_stops_the_import() {
         CREATE FUNCTION day_of(timestamptz) RETURNS date IMMUTABLE RETURN $1::date; \
         CREATE UNIQUE INDEX daily ON visits (day_of(at))";
     let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
-    shop.fails_with(&["--follow"], &["daily", "depends on this session's timezone"]).await;
+    for action in ["--check", "--follow"] {
+        shop.fails_with(&[action], &["daily", "depends on this session's timezone"]).await;
+    }
+}
+
+/// In Tokyo, only the later visits are on another day than in UTC.
+const VISITS: &str = "CREATE FUNCTION day_of(timestamptz) RETURNS date IMMUTABLE RETURN $1::date; \
+    CREATE TABLE visits (at timestamptz, day date GENERATED ALWAYS AS (day_of(at)) STORED); \
+    SET timezone = 'Asia/Tokyo'; INSERT INTO visits \
+      SELECT timestamptz '2030-01-01 00:00+00' + n * interval '10 min' FROM generate_series(1, 120) n";
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn generated_columns_and_partitions_get_the_time_zone_of_the_database() {
+    let schema = "ALTER DATABASE shop SET timezone = 'Asia/Tokyo'; \
+        CREATE TABLE shifts (at timestamptz) PARTITION BY LIST (day_of(at)); \
+        CREATE TABLE opening PARTITION OF shifts FOR VALUES IN ('2030-01-01'); \
+        INSERT INTO shifts VALUES ('2030-01-01 08:00')";
+    let shop = Move::prepare(&format!("{VISITS}; {schema}")).await;
+    shop.expect(&["--check"], 0, "The import can start").await;
+    let _follower = shop.following().await;
+    // Without a key, the follower finds these rows by their text.
+    let changes = "DELETE FROM visits WHERE at < '2030-01-01 01:00+00'; \
+        UPDATE visits SET at = at + '1 hour'";
+    rows(&mut shop.source().await, changes).await;
+    shop.switch().await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_generated_column_from_another_time_zone_is_named() {
+    let shop = Move::prepare(&format!("ALTER DATABASE shop SET timezone = 'UTC'; {VISITS}")).await;
+    shop.fails_with(&["--check"], &["TABLE public.visits, column \"day\"", "SET timezone"]).await;
+    shop.fails_with(&["--follow"], &["Only generated columns differ (\"day\")"]).await;
 }
