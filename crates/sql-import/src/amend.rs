@@ -1,4 +1,5 @@
-//! Follows the DDL that leaves the copied rows valid: new objects, indexes, rights and dropped tables.
+//! Follows the DDL that leaves the copied rows valid: new objects, indexes, rights, comments and dropped
+//! tables.
 //!
 //! The difference between the stored dump and a new one becomes steps. They commit together with the
 //! new dump, so the next command completes an interrupted amendment.
@@ -20,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::definitions::{DATABASE_ACCESS, Definitions, Drift};
 use crate::dump::{self, Entry, Stage};
 use crate::phases::{self, Work};
+use crate::quote::literal;
 use crate::table::Table;
 use crate::{Result, copy, database, grants, roles, schema, state};
 
@@ -93,7 +95,12 @@ fn plan(old: &[Entry], new: &[Entry]) -> Vec<Entry> {
     // The dump has all rights of a new object, so it must not get default ones in the copy.
     let is_default = |entry: &&Entry| entry.label.starts_with("DEFAULT ACL ");
     let mut steps = vec![early_step("DEFAULT ACL", grants::undo(old.iter().filter(is_default)))];
+    let new_labels = BTreeSet::from_iter(new.iter().map(|entry| &entry.label));
+    let removed = old.iter().filter(|entry| !new_labels.contains(&entry.label));
+    steps.extend(removed.filter_map(drop_comment));
+    let mut drops_index = false;
     for index in old.iter().filter(is_gone).filter(|entry| entry.is_index()) {
+        drops_index = true;
         // The index of a partition goes with its parent.
         if !old_labels.contains(&*index.label.replacen("INDEX", "INDEX ATTACH", 1)) {
             steps.extend(drop_index(index));
@@ -101,7 +108,9 @@ fn plan(old: &[Entry], new: &[Entry]) -> Vec<Entry> {
     }
     // ATTACH PARTITION would create the keys and indexes that the partition does not have yet.
     let (mut attachments, mut later) = (Vec::new(), Vec::new());
-    for entry in new.iter().filter(is_new) {
+    // An index that is built again loses its comment, even if both dumps have the same.
+    let may_be_lost = |entry: &Entry| drops_index && entry.label.starts_with("COMMENT INDEX ");
+    for entry in new.iter().filter(|entry| is_new(entry) || may_be_lost(entry)) {
         let is = |kind| entry.label.starts_with(kind);
         let is_replaceable = entry.is_index() || is("COMMENT ");
         if is("ACL ") || is_default(&entry) || old_labels.contains(&*entry.label) && !is_replaceable
@@ -162,6 +171,35 @@ fn drop_index(index: &Entry) -> Option<Entry> {
     Some(early_step(&format!("DROP {}", index.label), sql))
 }
 
+/// The comment may have gone together with its table or index, which the copy then lacks too.
+fn drop_comment(entry: &Entry) -> Option<Entry> {
+    let words = entry.label.starts_with("COMMENT ").then(|| dump::words(&entry.sql))?;
+    let subject = words[..words.iter().position(|word| *word == "IS")?].join(" ");
+    let block = format!(
+        "BEGIN {subject} IS NULL; EXCEPTION WHEN undefined_table OR undefined_column \
+         OR undefined_object THEN NULL; END"
+    );
+    Some(early_step(&format!("DROP {}", entry.label), format!("DO {}", literal(&block))))
+}
+
 fn early_step(label: &str, sql: String) -> Entry {
     Entry { label: label.into(), sql, stage: Stage::Tables }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_comment_that_the_new_dump_lacks_is_removed() {
+        let comment = |text| {
+            early_step("COMMENT TABLE s.t", format!("COMMENT ON TABLE s.\"a IS\" IS {text};"))
+        };
+        let [removal] = &plan(&[comment("'it IS old'")], &[])[..] else { panic!("no removal") };
+        assert!(removal.sql.contains("BEGIN COMMENT ON TABLE s.\"a IS\" IS NULL;"), "{removal:?}");
+        let [change] = &plan(&[comment("'old'")], &[comment("'new'")])[..] else {
+            panic!("no change")
+        };
+        assert!(change.sql.ends_with("IS 'new';"), "{change:?}");
+    }
 }

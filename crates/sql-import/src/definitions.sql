@@ -61,7 +61,10 @@ WITH schemas AS (
         UNION ALL SELECT oid, lanacl FROM pg_language UNION ALL SELECT oid, nspacl FROM pg_namespace
     ) built_in (oid, acl) WHERE oid < 16384 AND acl IS NOT NULL
     UNION ALL SELECT 'the comments on objects', d::text FROM pg_description d
-        WHERE objoid >= 16384 AND classoid NOT IN ('pg_publication'::regclass, 'pg_largeobject'::regclass)
+        WHERE CASE classoid WHEN 'pg_largeobject'::regclass THEN false
+            WHEN 'pg_publication'::regclass THEN objoid IN (SELECT oid FROM publications)
+            WHEN 'pg_namespace'::regclass THEN objoid IN (SELECT oid FROM schemas)
+            ELSE objoid >= 16384 END
     UNION ALL SELECT 'the publication ' || pubname, p::text FROM publications p
     -- Version 14 lacks this catalog, so only its dependencies can be read.
     UNION ALL SELECT format('the publishing of the schema %I in %I', nspname, pubname), ''
@@ -80,7 +83,8 @@ WITH schemas AS (
     UNION ALL SELECT 'the search configuration ' || mapcfg::regconfig, m::text
         FROM pg_ts_config_map m WHERE mapcfg >= 16384
     UNION ALL SELECT 'the rights on future objects', a::text FROM pg_default_acl a
-    UNION ALL SELECT 'the rights on the database', ROW(datdba::regrole, datconnlimit, a)::text
+    UNION ALL SELECT 'the rights on the database', ROW(datdba::regrole, datconnlimit, a,
+        shobj_description(oid, 'pg_database'))::text
         FROM pg_database, unnest(coalesce(datacl, acldefault('d', datdba))) a
         WHERE datname = current_database()
 )

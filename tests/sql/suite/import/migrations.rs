@@ -86,6 +86,25 @@ async fn small_changes_of_comments_indexes_and_limits_arrive() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn removed_comments_go_and_that_of_a_rebuilt_index_stays() {
+    let schema = "COMMENT ON TABLE t IS 'a'; COMMENT ON COLUMN t.n IS 'b'; \
+        COMMENT ON COLUMN log.n IS 'c'; COMMENT ON DATABASE shop IS 'd'; \
+        CREATE INDEX by_n ON t (n); COMMENT ON INDEX by_n IS 'kept'";
+    let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
+    drop(shop.following().await);
+    let migration = "COMMENT ON TABLE t IS NULL; COMMENT ON COLUMN t.n IS NULL; DROP TABLE log; \
+        COMMENT ON DATABASE shop IS NULL; \
+        DROP INDEX by_n; CREATE INDEX by_n ON t (n DESC); COMMENT ON INDEX by_n IS 'kept'";
+    rows(&mut shop.source().await, migration).await;
+    shop.switch().await;
+    let comments = "SELECT concat(obj_description('t'::regclass), col_description('t'::regclass, 2), \
+        obj_description('by_n'::regclass), shobj_description(oid, 'pg_database')) \
+        FROM pg_database WHERE datname = 'shop'";
+    assert_eq!(rows(&mut shop.target().await, comments).await, ["kept"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
 async fn a_trigger_of_an_interrupted_amendment_does_not_fire() {
     let shop = Move::prepare(SMALL).await;
     drop(shop.following().await);
