@@ -82,6 +82,7 @@ mod turn;
 mod unpublished;
 mod waits;
 mod way_back;
+mod way_back_checks;
 
 use std::cell::Cell;
 use std::fmt::Display;

@@ -89,16 +89,7 @@ pub(crate) async fn refresh_views(import: &Import<'_>, source: &mut Session) -> 
             JOIN pg_depend ON classid = 'pg_rewrite'::regclass AND objid = r.oid \
               AND refclassid = 'pg_class'::regclass) \
         SELECT reader::regclass FROM reads GROUP BY reader ORDER BY count(*), reader";
-    // The rows can depend on these settings, so they must be the database's: neither the
-    // import's, nor those of a variable such as PGTZ.
-    const DEFAULTS: &str = "RESET TimeZone; RESET DateStyle; RESET IntervalStyle; \
-        RESET extra_float_digits; RESET bytea_output; RESET search_path; RESET row_security; \
-        RESET lc_monetary";
-    // An older session lacks the defaults that the import has copied since.
-    let mut side = import.target.clone();
-    side.address.clear_settings();
-    let mut target = side.open().await?;
-    target.query(DEFAULTS).await?;
+    let mut target = import.target.open_with_defaults().await?;
     for view in source.column(VIEWS).await? {
         let label = format!("MATERIALIZED VIEW DATA {view}");
         let exists = target.holds(&format!("to_regclass({}) IS NOT NULL", literal(&view))).await?;

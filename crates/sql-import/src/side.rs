@@ -111,6 +111,19 @@ impl Side {
         Ok(session)
     }
 
+    /// Opens a session whose answers follow the database's settings: neither the import's, nor those
+    /// of a variable such as PGTZ. An older session lacks the defaults that the import has copied since.
+    pub(crate) async fn open_with_defaults(&self) -> Result<Session> {
+        const DEFAULTS: &str = "RESET TimeZone; RESET DateStyle; RESET IntervalStyle; \
+            RESET extra_float_digits; RESET bytea_output; RESET search_path; RESET row_security; \
+            RESET lc_monetary";
+        let mut side = self.clone();
+        side.address.clear_settings();
+        let mut session = side.open().await?;
+        session.query(DEFAULTS).await?;
+        Ok(session)
+    }
+
     /// Opens a session whose writes fire no ordinary trigger and no foreign key. It has the
     /// database's search path and time zone, on which indexes, generated columns and partition keys
     /// may rely. Both servers print times with their offsets, so the zone changes no input.

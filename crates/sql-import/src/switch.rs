@@ -40,7 +40,7 @@ use crate::turn::Turn;
 use crate::unpublished::{self, Fingerprints};
 use crate::{
     Import, ImportError, Result, copy, fence, large_objects, omissions, rewrites, roles, schema,
-    slot, way_back,
+    slot, way_back, way_back_checks,
 };
 
 /// The writers stop only after a round of catching up that was this short.
@@ -85,7 +85,8 @@ impl Work<'_> {
         import.skips.require(omissions::find(source).await?, problem)?;
         roles::check_passwords(import, source, target).await?;
         if import.options.way_back {
-            way_back::members(import, source, target, tables).await?;
+            let members = way_back::members(import, source, target, tables).await?;
+            way_back_checks::try_all(import, source, members.iter().map(|it| it.table)).await?;
         }
         Ok(())
     }

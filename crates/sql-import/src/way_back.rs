@@ -80,7 +80,7 @@ pub(crate) async fn cautions(source: &mut Session) -> Result<Vec<String>> {
 
 /// A table that takes part.
 pub(crate) struct Member<'a> {
-    table: &'a Table,
+    pub(crate) table: &'a Table,
     needs_whole_row: bool,
 }
 
@@ -177,8 +177,7 @@ pub(crate) async fn report(
         if source.column(FORCED_POLICIES).await?.is_empty() { "" } else { ", run_as_owner = true" };
     import.report("For the way back, run this in PostgreSQL now, with the URL of the copy:");
     import.report("  SET default_transaction_read_only = off;");
-    let path = "SELECT reset_val FROM pg_settings WHERE name = 'search_path'";
-    let path = names_as_literals(&source.value::<String>(path).await?);
+    let path = search_path(source).await?;
     for [routine, _] in source.rows(ROUTINES_WITHOUT_PATH).await? {
         import.report(format_args!("  ALTER FUNCTION {routine} SET search_path = {path};"));
     }
@@ -187,6 +186,12 @@ pub(crate) async fn report(
          WITH (slot_name = {slot}, create_slot = false, copy_data = false{option});"
     ));
     Ok(())
+}
+
+/// The default of the source, as SET takes it.
+pub(crate) async fn search_path(source: &mut Session) -> Result<String> {
+    let path = "SELECT reset_val FROM pg_settings WHERE name = 'search_path'";
+    Ok(names_as_literals(&source.value::<String>(path).await?))
 }
 
 /// `--compare-back`: compares all tables as they are now, even if the way back leaves them out.

@@ -99,3 +99,37 @@ async fn the_printed_statements_give_routines_their_search_path() {
     rows(&mut shop.target().await, "INSERT INTO notes VALUES ('a')").await;
     eventually("the way back", async || rows(source, "TABLE notes").await == ["a|aa"]).await;
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn the_switch_tries_the_checks_with_the_settings_of_a_subscription() {
+    // Only the application's sessions have this search path and this time zone.
+    let schema = "ALTER DATABASE shop SET timezone = 'UTC'; CREATE SCHEMA app; \
+        SET search_path = public, app; SET timezone = 'Asia/Tokyo'; \
+        CREATE FUNCTION app.tidy(t text) RETURNS text RETURN lower(t); \
+        CREATE FUNCTION is_tidy(t text) RETURNS bool LANGUAGE plpgsql \
+          AS 'BEGIN RETURN t = tidy(t); END'; \
+        CREATE FUNCTION is_short(t text) RETURNS bool RETURN length(t) < 9; \
+        CREATE FUNCTION is_word(t text) RETURNS bool LANGUAGE plpgsql \
+          AS 'BEGIN RETURN is_short(t); END'; \
+        CREATE DOMAIN tag AS text CHECK (is_tidy(VALUE)); \
+        CREATE TABLE notes (id int PRIMARY KEY, a text CONSTRAINT tidy CHECK (is_tidy(a)), b tag); \
+        CREATE TABLE shifts (at timestamptz PRIMARY KEY, day date CONSTRAINT dated CHECK (day = at::date)); \
+        CREATE TABLE harmless (a text PRIMARY KEY CHECK (is_word(a))); \
+        INSERT INTO notes VALUES (1, 'a', 'b'); INSERT INTO harmless VALUES ('a'); \
+        INSERT INTO shifts VALUES ('2030-01-01 08:00', '2030-01-01'); \
+        ALTER TABLE harmless ADD CHECK (a <> 'a') NOT VALID";
+    let shop = Move::prepare(schema).await;
+    drop(shop.following().await);
+    let problems = [
+        "WAY BACK CHECKS OF TABLE public.notes: tidy fails",
+        "WAY BACK CHECKS OF TABLE public.notes: the domain public.tag fails",
+        "WAY BACK CHECKS OF TABLE public.shifts: dated refuses a row",
+    ];
+    let output = shop.fails_with(&["--switch", "--way-back"], &problems).await;
+    assert!(!output.contains("harmless"), "{output}");
+    let skips =
+        ["notes", "shifts"].map(|name| format!("--skip=WAY BACK CHECKS OF TABLE public.{name}"));
+    shop.expect(&["--switch", "--way-back", "--watch=0", &skips[0], &skips[1]], 0, "Switched")
+        .await;
+}
