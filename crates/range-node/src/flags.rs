@@ -192,6 +192,15 @@ impl StartFlags {
         self.security.peer_tls(self.founders()?.iter().chain([&self.peer_address]))
     }
 
+    /// As [`Security::dialer`], for a node.
+    pub(crate) fn dialer(&self, addresses: &[Address]) -> Result<Dialer, NodeError> {
+        let mut dialer = self.security.dialer(addresses)?;
+        if matches!(dialer.protection, Protection::Loopback) {
+            dialer.protection = Protection::OwnUser;
+        }
+        Ok(dialer)
+    }
+
     pub(crate) fn client_tls(&self, address: &Address) -> Result<Option<TlsOptions>, NodeError> {
         if self.cert_file.is_none() {
             self.security.permit_plain(address, "--cert-file and --key-file")?;

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use quorate_net::socket::Socket;
+use quorate_net::socket::owner::{self, Stranger};
 use quorate_net::tls::{self, Stream, TlsClient};
 use quorate_range_cluster::PROTOCOL_VERSION;
 use quorate_range_placement::{FormatLevel, Release};
@@ -31,6 +32,9 @@ use crate::frame;
 const MAGIC: &[u8] = b"QSQL";
 /// The highest that this program reads.
 const VERSIONS: [u8; 2] = [FormatLevel::LATEST.number(), PROTOCOL_VERSION];
+/// Replaces the versions in the answer to another user's call. No release has them, so 0.5.0 too
+/// concludes that a node runs there.
+const REFUSED_USER: [u8; 2] = [0, 0];
 /// The level that the oldest supported peer, release 0.5.0, knows.
 const KNOWN_LEVEL_MIN: FormatLevel = FormatLevel::THREE;
 /// Holds the largest roster.
@@ -118,6 +122,13 @@ pub(crate) enum HelloError {
     OneSidedTls,
     #[error("addresses other than loopback need --peer-cert-file, or --insecure")]
     Unprotected,
+    #[error("{0}: run all nodes as one user, or start them with --peer-cert-file or --insecure")]
+    Stranger(Stranger),
+    #[error(
+        "that node admits only its own user and root: run this as that user, or start the nodes \
+         with --peer-cert-file or --insecure"
+    )]
+    RefusedUser,
     #[error("that address belongs to the cluster from which this one was separated")]
     Barred,
     #[error(
@@ -134,6 +145,19 @@ pub(crate) enum HelloError {
     Unsupported,
 }
 
+impl From<Stranger> for HelloError {
+    fn from(stranger: Stranger) -> Self {
+        match stranger {
+            Stranger::Absent => closed().into(),
+            stranger => Self::Stranger(stranger),
+        }
+    }
+}
+
+fn closed() -> io::Error {
+    io::Error::new(io::ErrorKind::UnexpectedEof, CLOSED)
+}
+
 impl HelloError {
     /// Whether the other side may just be down, and not set up wrongly.
     pub(crate) fn is_absence(&self) -> bool {
@@ -143,6 +167,8 @@ impl HelloError {
             Self::Foreign
             | Self::OneSidedTls
             | Self::Unprotected
+            | Self::Stranger(_)
+            | Self::RefusedUser
             | Self::Version(_)
             | Self::Older
             | Self::Unsupported => false,
@@ -183,6 +209,16 @@ impl Connection {
     pub(crate) async fn send_encoded(&mut self, message: &[u8]) -> io::Result<()> {
         self.stream.write_all(message).await?;
         self.stream.flush().await
+    }
+
+    /// Refuses a caller that is neither this process's user nor root.
+    pub(crate) async fn check_user(&mut self) -> Result<(), HelloError> {
+        let Err(stranger) = owner::check(self.stream.socket()) else { return Ok(()) };
+        // Closing with an unread call would reset the connection, and could lose the answer.
+        if self.read_more().await.is_ok() {
+            let _ = self.send_encoded(&[MAGIC, &REFUSED_USER].concat()).await;
+        }
+        Err(stranger.into())
     }
 
     pub(crate) async fn receive_call(&mut self) -> Result<Call, HelloError> {
@@ -226,6 +262,7 @@ impl Connection {
         match preamble {
             [TLS_ALERT | tls::HANDSHAKE_RECORD, ..] => return Err(HelloError::OneSidedTls),
             _ if !preamble.starts_with(MAGIC) => return Err(HelloError::Foreign),
+            _ if preamble.ends_with(&REFUSED_USER) => return Err(HelloError::RefusedUser),
             [.., level, PROTOCOL_VERSION] if FormatLevel::known(level).is_some() => {}
             [.., level, frames] => return Err(HelloError::Version([level, frames])),
         }
@@ -239,7 +276,7 @@ impl Connection {
 
     async fn read_more(&mut self) -> io::Result<()> {
         match self.stream.read_buf(&mut self.received).await? {
-            0 => Err(io::Error::new(io::ErrorKind::UnexpectedEof, CLOSED)),
+            0 => Err(closed()),
             _ => Ok(()),
         }
     }
@@ -277,8 +314,10 @@ pub(crate) struct Dialer {
 
 pub(crate) enum Protection {
     Tls(TlsClient),
-    /// Without protection, and only within this machine.
+    /// A command without certificates: only within this machine. Root may call any user's node.
     Loopback,
+    /// A node without certificates: only within this machine, and only with its own user and root.
+    OwnUser,
     /// Without protection.
     Insecure,
 }
@@ -305,13 +344,19 @@ impl Dialer {
         if self.barred.contains(address) {
             return Err(HelloError::Barred);
         }
-        if matches!(self.protection, Protection::Loopback) && !address.is_loopback() {
+        let is_local = matches!(self.protection, Protection::Loopback | Protection::OwnUser);
+        if is_local && !address.is_loopback() {
             return Err(HelloError::Unprotected);
         }
         let exchange = async {
             let socket = Socket::connect(address.url()).await?;
             let mut connection = Connection::new(match &self.protection {
                 Protection::Tls(tls) => tls.connect(address.url().host(), socket).await?,
+                // Any user can take the port of a node that is down.
+                Protection::OwnUser => {
+                    owner::check_server(&socket).await?;
+                    Stream::Plain(socket)
+                }
                 Protection::Loopback | Protection::Insecure => Stream::Plain(socket),
             });
             connection.send_encoded(&request.encode()).await?;
@@ -341,7 +386,8 @@ mod tests {
 
     #[tokio::test]
     async fn other_versions_and_protocols_are_named() {
-        let cases: [(&[u8], _); 4] = [
+        let cases: [(&[u8], _); 5] = [
+            (b"QSQL\0\0", "only its own user and root"),
             (b"QSQL\x09\x01", "version 9.1"),
             (b"QSQL\x01\x09", "version 1.9"),
             (b"HTTP/1.1 400", "does not speak the protocol"),

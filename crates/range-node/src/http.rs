@@ -13,7 +13,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
-use quorate_net::socket;
+use quorate_net::socket::{self, owner};
 use quorate_net::tls::Stream;
 use quorate_process::keep_alive::{self, RequestBody};
 use quorate_range_cluster::{Node, Status};
@@ -40,6 +40,8 @@ pub struct HttpRequest {
     pub from: socket::Address,
     /// Whether the connection has TLS.
     pub is_encrypted: bool,
+    /// Whether the node's own user or root has connected from loopback.
+    pub is_own_user: bool,
 }
 
 /// A body that may be streamed.
@@ -52,10 +54,12 @@ pub(crate) async fn serve(shared: Arc<Shared>, visitor: Visitor) {
     let from = visitor.from.clone();
     let Ok(Ok(stream)) = timeout(TLS_TIMEOUT, visitor.into_stream()).await else { return };
     let is_encrypted = !matches!(stream, Stream::Plain(_));
+    let is_local = matches!(from, socket::Address::Tcp(it) if it.ip().to_canonical().is_loopback());
+    let is_own_user = is_local && owner::check(stream.socket()).is_ok();
     let service = service_fn(|request| {
         let (request, remainder) = keep_alive::watch(request);
         let request = request.map(RequestBody::boxed);
-        let request = HttpRequest { request, from: from.clone(), is_encrypted };
+        let request = HttpRequest { request, from: from.clone(), is_encrypted, is_own_user };
         let responding = respond(Arc::clone(&shared), request);
         async move {
             let response = responding.await;

@@ -22,7 +22,7 @@ use crate::copies::admission;
 use crate::copies::claims::{Claims, MOVED_MAX, Rejection};
 use crate::driver::Event;
 use crate::founding::{Profile, other_clusters};
-use crate::hello::{self, Call, Connection, HelloError, Request};
+use crate::hello::{self, Call, Connection, HelloError, Protection, Request};
 use crate::joining::Recall;
 use crate::link::{Closed, Link};
 use crate::node_file::member_with;
@@ -94,6 +94,9 @@ pub(crate) async fn welcome(shared: Arc<Shared>, visitor: Visitor) {
 
 async fn answer(shared: &Shared, visitor: Visitor) -> Result<(Request, Connection), LinkError> {
     let mut connection = Connection::new(visitor.into_stream().await.map_err(HelloError::Io)?);
+    if matches!(shared.dialer.protection, Protection::OwnUser) {
+        connection.check_user().await?;
+    }
     let request = match connection.receive_call().await {
         Ok(Call::Request(request)) => request,
         Ok(Call::Unsupported(from)) => return Err(turn_away(shared, &from, connection).await),

@@ -42,7 +42,7 @@ pub(crate) async fn run(
     let founders = flags.founders()?;
     let peer_tls = flags.peer_tls()?;
     let http_tls = flags.client_tls(&flags.http_address)?;
-    let mut dialer = flags.security.dialer(&founders)?;
+    let mut dialer = flags.dialer(&founders)?;
     let directory = Directory::lock(Arc::new(RealDisk), &flags.data_dir)?;
     let separation = Separation::read(&directory)?;
     let log_cluster = separation.as_ref().map(|separation| separation.log_cluster);

@@ -83,7 +83,7 @@ mod tests {
     }
 
     fn plain(address: &str) -> Peer {
-        Peer { address: address.parse().unwrap(), is_encrypted: false }
+        Peer { address: address.parse().unwrap(), is_encrypted: false, is_own_user: false }
     }
 
     #[test]

@@ -91,6 +91,8 @@ pub struct Peer {
     /// The browser, or its proxy.
     pub address: SocketAddr,
     pub is_encrypted: bool,
+    /// Whether the node's own user or root has connected from loopback.
+    pub is_own_user: bool,
 }
 
 /// The console of one node. Its logins last while the node closes and opens its data.

@@ -11,7 +11,7 @@ use hyper::header::AUTHORIZATION;
 use quorate_sql_schema::{Catalog, Privileges};
 use quorate_sql_session::{Password, Service};
 use quorate_sql_types::{Oid, SqlError, SqlState, truncate_name};
-use quorate_sql_wire::{Attempt, Authenticator, Method};
+use quorate_sql_wire::{Attempt, Authenticator, Method, Waiver};
 use ring::digest::{Digest, SHA256, digest};
 use serde::Deserialize;
 use tokio::sync::{Semaphore, watch};
@@ -119,7 +119,10 @@ impl Logins {
                     credentials.password.is_empty()
                         && Permit::new(rules, peer, Method::Trust).opens_any(user, &catalog).await
                 }
-                None => self.authenticator.trusts(user, &password),
+                None => match self.authenticator.waiver(user, &password) {
+                    Some(Waiver::OwnUser) if !peer.is_own_user => return Err(Refusal::OtherUser),
+                    waiver => waiver.is_some(),
+                },
             };
         let proof = if is_trusted { Method::Trust } else { Method::Password };
         let permit = rules.map(|rules| Permit::new(rules, peer, proof));

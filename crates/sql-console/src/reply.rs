@@ -36,6 +36,11 @@ pub(crate) enum Refusal {
     NoCatalog,
     #[error("the user or the password is wrong")]
     Password,
+    #[error(
+        "postgres has no password, so only the node's own user and root may log in: set a password \
+         with ALTER USER, or start the node with --password-file"
+    )]
+    OtherUser,
     #[error("this role is not permitted to log in, or to connect to any database")]
     NoLogin,
     #[error("no pg_hba.conf entry admits this user to the console from host \"{0}\"")]
@@ -65,7 +70,7 @@ impl Refusal {
             Self::NoRoute => StatusCode::NOT_FOUND,
             Self::Body { .. } | Self::Invalid(_) => StatusCode::BAD_REQUEST,
             Self::Starting | Self::NoCatalog => StatusCode::SERVICE_UNAVAILABLE,
-            Self::Password | Self::NoLogin | Self::Rule(_) | Self::LoggedOut => {
+            Self::Password | Self::OtherUser | Self::NoLogin | Self::Rule(_) | Self::LoggedOut => {
                 StatusCode::UNAUTHORIZED
             }
             Self::Throttled

@@ -140,7 +140,8 @@ impl SqlPort {
             first_user: match &self.flags.password_file {
                 Some(path) => FirstUser::Password(read_password(path)?),
                 None if is_guarded => FirstUser::Refused,
-                None => FirstUser::Trusted,
+                None if node_settings.is_insecure() => FirstUser::Trusted,
+                None => FirstUser::OwnUser,
             },
             connections_max,
             // The least value holds the largest row in hexadecimal.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use pgwire::messages::startup::{Authentication, SASLInitialResponse};
+use quorate_net::socket::owner::{self, Stranger};
 use quorate_net::tls::Stream;
 use quorate_sql_schema::Catalog;
 use quorate_sql_scram::{
@@ -29,17 +30,28 @@ const NONCE_BYTES: usize = 18;
 pub enum FirstUser {
     /// Without a password.
     Trusted,
+    /// Without a password, but only if this process's user or root runs the client.
+    OwnUser,
     /// With this password.
     Password(String),
     /// Not at all.
     Refused,
 }
 
+/// The clients that need no password for a role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Waiver {
+    /// All that reach the port.
+    Everyone,
+    /// The programs of this process's user, and of root.
+    OwnUser,
+}
+
 /// Decides what each user must prove.
 pub struct Authenticator {
     rules: Option<Arc<RuleFile>>,
     data_directory: Option<PathBuf>,
-    trusts_first_user: bool,
+    first_waiver: Option<Waiver>,
     /// One for each preparation of its password, because drivers differ in that.
     first_verifiers: Vec<Verifier>,
     /// Derives a lasting salt from a name, so that an unknown user looks like a known one.
@@ -53,7 +65,11 @@ impl Authenticator {
         let mut authenticator = Self {
             rules: rules.clone(),
             data_directory: data_directory.clone(),
-            trusts_first_user: matches!(first_user, FirstUser::Trusted),
+            first_waiver: match first_user {
+                FirstUser::Trusted => Some(Waiver::Everyone),
+                FirstUser::OwnUser => Some(Waiver::OwnUser),
+                FirstUser::Password(_) | FirstUser::Refused => None,
+            },
             first_verifiers: Vec::new(),
             failures: FailedLogins::default(),
             salt_key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
@@ -107,8 +123,14 @@ impl Authenticator {
                     .await?
             }
             None if is_named => only(Method::Certificate),
-            None if self.trusts(user, password) => only(Method::Trust),
-            None => only(Method::Password),
+            None => match self.waiver(user, password) {
+                Some(Waiver::Everyone) => only(Method::Trust),
+                Some(Waiver::OwnUser) => {
+                    owner::check(connection.stream.socket()).map_err(|it| not_own_user(&it))?;
+                    only(Method::Trust)
+                }
+                None => only(Method::Password),
+            },
         };
         if demand.certificate != CertificateCheck::None && !has_certificate(&connection.stream) {
             return Err(unauthorized("connection requires a valid client certificate"));
@@ -126,9 +148,9 @@ impl Authenticator {
         })
     }
 
-    /// Whether a client of a SQL port without rules needs no password for this user.
-    pub fn trusts(&self, user: &str, password: &Password) -> bool {
-        self.trusts_first_user && user == FIRST_USER && *password == Password::None
+    /// Which clients of a SQL port without rules need no password for this user.
+    pub fn waiver(&self, user: &str, password: &Password) -> Option<Waiver> {
+        self.first_waiver.filter(|_| user == FIRST_USER && *password == Password::None)
     }
 
     /// Checks a password that has arrived as text. That takes milliseconds, also for an unknown user.
@@ -156,6 +178,14 @@ impl Authenticator {
 
 fn has_certificate(stream: &Stream) -> bool {
     matches!(stream, Stream::Tls(tls) if tls.get_ref().1.peer_certificates().is_some_and(|chain| !chain.is_empty()))
+}
+
+/// No password could succeed, so the client gets the remedy instead of a prompt.
+fn not_own_user(stranger: &Stranger) -> SqlError {
+    unauthorized(format!(
+        "postgres has no password, so only the node's own user and root may log in, but {stranger}"
+    ))
+    .with_hint("Set a password with ALTER USER, or start the node with --password-file.")
 }
 
 fn failure(method: Method, user: &str) -> SqlError {

@@ -14,7 +14,7 @@ mod rules;
 mod server;
 mod startup;
 
-pub use authentication::{Authenticator, FirstUser};
+pub use authentication::{Authenticator, FirstUser, Waiver};
 pub use failed_logins::{Attempt, FailedLogins};
 use quorate_sql_types::{SqlError, SqlState};
 pub use rescue::RescueKey;

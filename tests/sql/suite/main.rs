@@ -14,6 +14,8 @@ mod import;
 mod interruptions;
 #[cfg(target_os = "linux")]
 mod kubernetes;
+#[cfg(target_os = "linux")]
+mod local_users;
 mod locales;
 mod logging;
 mod logic;

@@ -68,7 +68,9 @@ async fn log_in(user: &str, port: u16) -> Result<Connection, ClientError> {
 
 impl Move {
     async fn prepare(schema: &str) -> Self {
-        let (postgres, cluster) = tokio::join!(Postgres::start(0, SETTINGS), start(1, &[]));
+        // On the way back PostgreSQL logs in, and it may run as another user.
+        let (postgres, cluster) =
+            tokio::join!(Postgres::start(0, SETTINGS), start(1, &["--insecure"]));
         let create = "CREATE DATABASE shop TEMPLATE template0 LOCALE 'C.UTF-8'";
         rows(&mut connect(postgres.port).await, create).await;
         rows(&mut open_shop(postgres.port).await, &format!("{MOVER}; {CLERK}; {schema}")).await;

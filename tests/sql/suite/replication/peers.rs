@@ -90,7 +90,8 @@ async fn a_subscriber_ends_with_equal_tables() {
 
 async fn subscribe(options: &str) {
     let postgres = Postgres::start(0, "--fsync=off --wal-retrieve-retry-interval=500").await;
-    let mut cluster = start(3, &[]).await;
+    // The subscriber may run as another user.
+    let mut cluster = start(3, &["--insecure"]).await;
     let (ours, theirs) = (&mut cluster.connect(2).await, &mut connect(postgres.port).await);
     rows(theirs, SCHEMA).await;
     rows(ours, &format!("{SCHEMA}; {PUBLISHER}")).await;

@@ -111,6 +111,8 @@ fn start(database: &Database, position: usize, log: &Path) -> io::Result<Child> 
         command.arg(format!("--{kind}-address={}", address(port)));
     }
     command.args(database.settings.locale.iter().map(|name| format!("--locale={name}")));
+    // Such a system cannot tell this user from others, and the nodes would refuse each other.
+    command.args((!quorate_net::socket::owner::IS_SUPPORTED).then_some("--insecure"));
     command.args((!zone.is_empty()).then(|| format!("--zone={zone}")));
     command.arg("--data-dir").arg(log.with_extension(""));
     command.stderr(File::options().create(true).append(true).open(log)?).spawn()

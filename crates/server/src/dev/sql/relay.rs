@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::tcp::WriteHalf;
+use quorate_net::socket::{Socket, owner};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -48,7 +48,12 @@ pub(super) async fn serve(database: Arc<Database>, node: usize, listener: TcpLis
     }
 }
 
-async fn relay(database: Arc<Database>, node: usize, mut caller: TcpStream) -> io::Result<()> {
+async fn relay(database: Arc<Database>, node: usize, caller: TcpStream) -> io::Result<()> {
+    // The nodes see only this process, so it checks the users of both ends for them.
+    let mut caller = Socket::from(caller);
+    if owner::IS_SUPPORTED {
+        owner::check(&caller).map_err(io::Error::other)?;
+    }
     let mut greeting = Vec::with_capacity(CHUNK_BYTES);
     caller.read_buf(&mut greeting).await?;
     let link = database.read(|model| sender_of(&greeting, model)).map(|from| Link(from, node));
@@ -56,14 +61,18 @@ async fn relay(database: Arc<Database>, node: usize, mut caller: TcpStream) -> i
         return tokio::io::copy(&mut caller, &mut tokio::io::sink()).await.map(drop);
     }
     let inner = database.read(|model| address(model.nodes[node].ports.inner));
-    let mut called = TcpStream::connect(inner).await?;
-    caller.set_nodelay(true)?;
-    called.set_nodelay(true)?;
+    let mut called = Socket::from(TcpStream::connect(inner).await?);
+    if owner::IS_SUPPORTED {
+        owner::check_server(&called).await.map_err(io::Error::other)?;
+    }
+    caller.send_at_once()?;
+    called.send_at_once()?;
     let Some(link) = link else {
         called.write_all(&greeting).await?;
         return tokio::io::copy_bidirectional(&mut caller, &mut called).await.map(drop);
     };
-    let ((from_caller, to_caller), (from_called, to_called)) = (caller.split(), called.split());
+    let (from_caller, to_caller) = tokio::io::split(caller);
+    let (from_called, to_called) = tokio::io::split(called);
     tokio::select! {
         biased;
         // Delayed messages die with their node, as in a power cut.
@@ -90,7 +99,7 @@ async fn pass(
     database: &Database,
     link: Link,
     mut from: impl AsyncRead + Unpin,
-    mut to: WriteHalf<'_>,
+    mut to: impl AsyncWrite + Unpin,
 ) -> io::Result<()> {
     let (chunks, mut on_their_way) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS_MAX);
     let read = async move {
