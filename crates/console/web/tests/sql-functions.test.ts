@@ -20,6 +20,13 @@ test("an export has no formula", () => {
   );
 });
 
+test("an export has no formula where a spreadsheet splits at other characters", () => {
+  assert.equal(
+    csv([["a;=1+1", 'a; "@b', "a\t-1", "a\r\n+1;;=2", "a;b-c"]]),
+    `\ufeff"a;'=1+1","a;' ""@b","a\t'-1","a\r\n'+1;;'=2","a;b-c"\r\n`,
+  );
+});
+
 test("a tree keeps the text of its members", () => {
   assert.deepEqual(membersOf(String.raw` {"2": 1.10, "1": [{"a": 1}, 2], "1": "\",}"}`), [
     { name: '"2"', value: "1.10" },

@@ -6,6 +6,8 @@ type Cells = (string | null)[][];
 
 const NUMBER = /^-\d+(\.\d+)?(e[-+]?\d+)?$/;
 const FORMULA = /^(\s*[=+\-@＝＋－＠]|[\t\r\n])/;
+/** A spreadsheet that splits at semicolons or tabs misses our quotes, and begins a cell there. */
+const INNER_FORMULA = /[;\t\r\n](?=(?:[^\S\t\r\n]|")*[=+\-@＝＋－＠])/g;
 const FORMATS = "http://schemas.openxmlformats.org";
 const RELATIONS = `${FORMATS}/officeDocument/2006/relationships`;
 const SHEETS = `${FORMATS}/spreadsheetml/2006/main`;
@@ -14,10 +16,14 @@ const TYPE = "application/vnd.openxmlformats-";
 /** NULL is an empty field without quotes. The byte order mark makes Excel read UTF-8. */
 export function csv(rows: Cells): string {
   const field = (value: string | null) =>
-    value === null
-      ? ""
-      : `"${FORMULA.test(value) && !NUMBER.test(value) ? "'" : ""}${value.replaceAll('"', '""')}"`;
+    value === null ? "" : `"${defused(value).replaceAll('"', '""')}"`;
   return `\ufeff${rows.map((row) => `${row.map(field).join(",")}\r\n`).join("")}`;
+}
+
+/** An apostrophe makes a cell text. */
+function defused(value: string): string {
+  const prefix = FORMULA.test(value) && !NUMBER.test(value) ? "'" : "";
+  return prefix + value.replace(INNER_FORMULA, (separator) => `${separator}'`);
 }
 
 /** Every cell has the type text, so leading zeros, long numbers and dates stay as they are. */
