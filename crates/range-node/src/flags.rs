@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, value_parser};
 use quorate_net::tls::{TlsClient, TlsOptions, TlsSide};
+use quorate_process::browser::Sites;
 use quorate_process::limits::{cgroup_memory, read_text};
 use quorate_process::units::{parse_duration, parse_size};
 use quorate_range_placement::{FormatLevel, Release};
@@ -39,6 +40,9 @@ pub struct StartFlags {
     /// Address on which to serve the console, health and metrics.
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:5481", value_parser = local_address)]
     pub(crate) http_address: Address,
+    /// Other web sites whose pages may use --http-address, each as SCHEME://HOST, separated by commas.
+    #[arg(long, value_name = "ORIGIN", value_delimiter = ',')]
+    cors: Vec<String>,
     /// Addresses of any nodes of a running cluster, or of all founding nodes, separated by commas.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub(crate) join: Vec<Address>,
@@ -208,6 +212,10 @@ impl StartFlags {
         }
         let (cert_file, key_file) = (self.cert_file.clone(), self.key_file.clone());
         Ok(Some(TlsOptions { cert_file, key_file, ..TlsOptions::new(TlsSide::Client) }))
+    }
+
+    pub(crate) fn sites(&self) -> Sites {
+        Sites { origins: self.cors.clone(), hosts: Vec::new(), setting: Some("--cors") }
     }
 
     pub(crate) fn release(&self, required: FormatLevel) -> Release {

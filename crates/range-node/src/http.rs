@@ -8,13 +8,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::{BoxBody, UnsyncBoxBody};
-use hyper::header::{ALLOW, CONTENT_TYPE};
+use hyper::header::{ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, CONTENT_TYPE};
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use quorate_net::socket::{self, owner};
 use quorate_net::tls::Stream;
+use quorate_process::browser::Names;
 use quorate_process::keep_alive::{self, RequestBody};
 use quorate_range_cluster::{Node, Status};
 use quorate_range_placement::NodeState;
@@ -56,11 +57,15 @@ pub(crate) async fn serve(shared: Arc<Shared>, visitor: Visitor) {
     let is_encrypted = !matches!(stream, Stream::Plain(_));
     let is_local = matches!(from, socket::Address::Tcp(it) if it.ip().to_canonical().is_loopback());
     let is_own_user = is_local && owner::check(stream.socket()).is_ok();
+    let names = match stream.socket().local_address() {
+        Some(socket::Address::Tcp(local)) if !is_encrypted => Names::of_plain(local.ip()),
+        _ => Names::Any,
+    };
     let service = service_fn(|request| {
         let (request, remainder) = keep_alive::watch(request);
         let request = request.map(RequestBody::boxed);
         let request = HttpRequest { request, from: from.clone(), is_encrypted, is_own_user };
-        let responding = respond(Arc::clone(&shared), request);
+        let responding = respond(Arc::clone(&shared), request, names);
         async move {
             let response = responding.await;
             Ok::<_, !>(match remainder {
@@ -75,7 +80,11 @@ pub(crate) async fn serve(shared: Arc<Shared>, visitor: Visitor) {
     let _ = server.serve_connection(TokioIo::new(stream), service).await;
 }
 
-async fn respond(shared: Arc<Shared>, asked: HttpRequest) -> HttpResponse {
+async fn respond(shared: Arc<Shared>, asked: HttpRequest, names: Names) -> HttpResponse {
+    let sites = shared.flags.sites();
+    if let Err(refusal) = sites.check(&asked.request, names) {
+        return refusal.response().map(whole);
+    }
     let render: fn(&Shared, &State) -> HttpResponse = match asked.request.uri().path() {
         "/livez" => |_, _| json_page(StatusCode::OK, &json!({ "live": true })),
         "/readyz" => |shared, state| verdict(shared, state, Question::Readiness),
@@ -96,7 +105,11 @@ async fn respond(shared: Arc<Shared>, asked: HttpRequest) -> HttpResponse {
     }
     let state = shared.state().clone();
     // A page about many ranges would delay the core.
-    in_pool(move || render(&shared, &state)).await
+    let mut response = in_pool(move || render(&shared, &state)).await;
+    if let Some(origin) = sites.allowed_origin(asked.request.headers()) {
+        response.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    }
+    response
 }
 
 fn verdict(shared: &Shared, state: &State, question: Question) -> HttpResponse {
@@ -111,8 +124,11 @@ fn json_page(code: StatusCode, body: &Value) -> HttpResponse {
 
 fn page(code: StatusCode, kind: &'static str, body: String) -> HttpResponse {
     let head = Response::builder().status(code).header(CONTENT_TYPE, kind);
-    let body = body.map_err(|never| match never {}).boxed_unsync();
-    head.header(ALLOW, "GET, HEAD").body(body).expect("the headers are valid")
+    head.header(ALLOW, "GET, HEAD").body(whole(body)).expect("the headers are valid")
+}
+
+fn whole(body: String) -> HttpBody {
+    body.map_err(|never| match never {}).boxed_unsync()
 }
 
 /// Asks no other node, so it works without a quorum.

@@ -12,6 +12,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_net::tls::ProtocolServer;
+use quorate_process::browser::Sites;
 use quorate_range_cluster::Node;
 use quorate_range_placement::{FormatLevel, LevelTooLow, Span};
 use quorate_range_txn::Task;
@@ -167,6 +168,11 @@ impl NodeSettings {
     /// The files that the whole process may have open.
     pub fn open_files_max(&self) -> usize {
         crate::service::open_files_max()
+    }
+
+    /// The web sites of `--cors`.
+    pub fn sites(&self) -> Sites {
+        self.0.sites()
     }
 
     /// Whether `--insecure` is set.

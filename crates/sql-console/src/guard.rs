@@ -1,14 +1,12 @@
-//! Keeps other web sites from using the console through a visitor's browser.
+//! What the console demands beyond its port's [rule for browsers](quorate_process::browser).
 //!
-//! A site can send requests to any address, but it cannot add a header to them without our consent. It
-//! can also point its own name at the node, and so become the same origin. Such a request has that
-//! name as its host, and fails with TLS.
-
-use std::net::IpAddr;
+//! Even a listed site cannot call the console, because it cannot add a header to its requests without
+//! our consent. A login without a password needs a host that no site can point at the node.
 
 use hyper::header::{HOST, ORIGIN};
 use hyper::http::request::Parts;
 use hyper::http::uri::Authority;
+use quorate_process::browser::{Sites, is_fixed};
 
 use crate::Peer;
 use crate::reply::Refusal;
@@ -34,15 +32,19 @@ pub(crate) enum Trust {
     NeedsPassword,
 }
 
-pub(crate) fn check_host(head: &Parts, peer: Peer, exposure: Exposure) -> Result<Trust, Refusal> {
+pub(crate) fn check_host(
+    head: &Parts,
+    peer: Peer,
+    exposure: Exposure,
+    sites: &Sites,
+) -> Result<Trust, Refusal> {
     let authority = authority(head).ok_or(Refusal::Host)?;
     let host = authority.host();
-    let is_fixed = host.eq_ignore_ascii_case("localhost")
-        || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+    let is_fixed = is_fixed(host);
     let is_local = peer.address.ip().to_canonical().is_loopback();
     if !peer.is_encrypted && exposure == Exposure::Guarded {
         is_local.then_some(()).ok_or(Refusal::Plaintext)?;
-        is_fixed.then_some(()).ok_or(Refusal::Host)?;
+        (is_fixed || sites.lists_host(host)).then_some(()).ok_or(Refusal::Host)?;
     }
     // The HTTP port is often open for metrics, while the SQL port relies on loopback.
     let is_direct = !PROXY_HEADERS.iter().any(|name| head.headers.contains_key(*name));
@@ -90,11 +92,13 @@ mod tests {
     fn only_a_client_of_the_sql_port_may_omit_the_password() {
         let (local, remote) = (plain("[::ffff:127.0.0.1]:1"), plain("192.0.2.1:1"));
         let secure = Peer { is_encrypted: true, ..remote };
+        let sites = &Sites { origins: vec!["https://proxy.example".into()], ..Sites::default() };
         for (host, peer, exposure, expected) in [
             ("127.0.0.1:5481", local, Guarded, Some(AsSqlPort)),
             ("[::1]:5481", local, Guarded, Some(AsSqlPort)),
             ("LocalHost", local, Guarded, Some(AsSqlPort)),
             ("localhost.example", local, Guarded, None),
+            ("proxy.example", local, Guarded, Some(NeedsPassword)),
             ("", local, Open, None),
             ("localhost", remote, Guarded, None),
             ("localhost", secure, Guarded, Some(NeedsPassword)),
@@ -103,11 +107,11 @@ mod tests {
             ("localhost", remote, Open, Some(AsSqlPort)),
             ("db.example", local, Open, Some(NeedsPassword)),
         ] {
-            let trust = check_host(&head(&[("host", host)]), peer, exposure).ok();
+            let trust = check_host(&head(&[("host", host)]), peer, exposure, sites).ok();
             assert_eq!(trust, expected, "{host} {peer:?} {exposure:?}");
         }
         let proxied = head(&[("host", "localhost"), ("x-forwarded-for", "192.0.2.1")]);
-        assert_eq!(check_host(&proxied, local, Guarded).unwrap(), NeedsPassword);
+        assert_eq!(check_host(&proxied, local, Guarded, sites).unwrap(), NeedsPassword);
     }
 
     #[test]

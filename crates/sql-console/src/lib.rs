@@ -59,6 +59,7 @@ use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Bytes;
 use hyper::{Method, Request};
+use quorate_process::browser::Sites;
 use quorate_sql_session::Service;
 use quorate_sql_wire::Authenticator;
 use serde::de::DeserializeOwned;
@@ -98,6 +99,7 @@ pub struct Peer {
 /// The console of one node. Its logins last while the node closes and opens its data.
 pub struct Console {
     exposure: Exposure,
+    sites: Sites,
     logins: Logins,
     catalogs: Arc<Catalogs>,
     /// Only the open streams hold them.
@@ -112,9 +114,15 @@ pub struct Console {
 
 impl Console {
     /// A console that checks passwords as the SQL port does. `history` is the flag `--history`.
-    pub fn new(authenticator: Arc<Authenticator>, exposure: Exposure, history: Duration) -> Self {
+    pub fn new(
+        authenticator: Arc<Authenticator>,
+        exposure: Exposure,
+        sites: Sites,
+        history: Duration,
+    ) -> Self {
         Self {
             exposure,
+            sites,
             logins: Logins::new(authenticator),
             catalogs: Arc::default(),
             samples: Mutex::default(),
@@ -157,7 +165,7 @@ impl Console {
         service: Option<Arc<Service>>,
     ) -> Result<Reply, Refusal> {
         let (head, body) = request.into_parts();
-        let trust = guard::check_host(&head, peer, self.exposure)?;
+        let trust = guard::check_host(&head, peer, self.exposure, &self.sites)?;
         let Some(call) = head.uri.path().strip_prefix("/console/api/") else {
             let is_read = matches!(head.method, Method::GET | Method::HEAD);
             return reply::file(head.uri.path()).filter(|_| is_read).ok_or(Refusal::NoRoute);

@@ -18,7 +18,9 @@ pub type Reply = Response<BoxStream<'static, Bytes>>;
 /// Why the console did not serve a request.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error("without TLS, open the console by an IP address or as localhost")]
+    #[error(
+        "without TLS, open the console by an IP address or as localhost, or add its origin to --cors"
+    )]
     Host,
     #[error("the console requires TLS")]
     Plaintext,

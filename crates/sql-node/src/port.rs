@@ -161,6 +161,7 @@ impl SqlPort {
             console: Arc::new(Console::new(
                 server.authenticator(),
                 exposure,
+                node_settings.sites(),
                 node_settings.history(),
             )),
             server,

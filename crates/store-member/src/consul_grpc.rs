@@ -1,6 +1,6 @@
 //! Serves the ports of Consul's API for gRPC, at which Envoy gets its configuration.
 
-use std::future::pending;
+use std::future::{pending, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use quorate_consul::{Consul, GrpcListener};
 use quorate_net::threads::Spawner;
+use quorate_process::browser::{Names, Sites};
 
 use super::connections::{ClientConnection, ConnectionLimit, PingIntervals, Port, Security};
 
@@ -37,7 +38,12 @@ pub(super) async fn serve(
 
 async fn serve_connection(consul: Arc<Consul>, connection: ClientConnection) {
     let service = service_fn(move |request: Request<Incoming>| {
-        Arc::clone(&consul).answer_grpc(request.map(Body::new)).map(Ok::<_, !>).boxed()
+        // A browser reaches this port only with TLS, and no page has a use for it.
+        match Sites::default().check(&request, Names::Any) {
+            Ok(()) => Arc::clone(&consul).answer_grpc(request.map(Body::new)).boxed(),
+            Err(refusal) => ready(refusal.response().map(Body::from)).boxed(),
+        }
+        .map(Ok::<_, !>)
     });
     let mut http2 = Builder::new(TokioExecutor::new());
     http2

@@ -3,6 +3,7 @@
 mod authentication;
 mod authority;
 mod backups;
+mod browsers;
 mod clients;
 pub mod config;
 pub mod connections;

@@ -78,7 +78,7 @@ async fn errors_have_etcds_texts_and_the_status_that_goes_with_them() {
     assert_eq!((answer.status, object(&answer)["code"].clone()), (501, 12.into()));
     let answer = ask(&address, "OPTIONS", "/v3/kv/range", &[], "").await;
     assert_eq!(answer.status, 200);
-    assert_eq!(answer.header("access-control-allow-origin"), Some("*"));
+    assert_eq!(answer.header("access-control-allow-origin"), None);
     let large = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "AAAA".repeat(600_000));
     let answer = post(&address, "/v3/kv/put", &large).await;
     assert_eq!(object(&answer)["message"], "etcdserver: request is too large");

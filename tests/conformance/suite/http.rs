@@ -119,7 +119,27 @@ async fn unknown_hosts_and_origins_are_rejected() {
     let allowed = "access-control-allow-origin";
     assert_eq!(answer.header(allowed), Some("http://good.example"));
     let answer = ask(&address, "GET", "/health", &from("http://evil.example"), "").await;
-    assert_eq!((answer.status, answer.header(allowed)), (200, None));
+    assert_eq!((answer.status, answer.header(allowed)), (403, None));
+}
+
+#[tokio::test]
+async fn by_default_no_port_serves_a_foreign_page() {
+    let metrics = format!("127.0.0.1:{}", free_port());
+    let cluster = one_member(&[format!("--listen-metrics-urls=http://{metrics}")]).await;
+    let address = cluster.client_address(0);
+    let rebound = [("Host", "site.example"), ("User-Agent", "Mozilla/5.0")];
+    for port in [&address, &metrics] {
+        let refused = ask(port, "GET", "/health", &[("Origin", "https://site.example")], "").await;
+        assert!(refused.status == 403 && refused.body.contains("--cors"), "{refused:?}");
+        assert_eq!(ask(port, "GET", "/health", &rebound, "").await.status, 421);
+        assert_eq!(ask(port, "GET", "/health", &rebound[..1], "").await.status, 200);
+    }
+    let put = async |headers: &[(&str, &str)]| {
+        ask(&address, "POST", "/v3/kv/put", headers, r#"{"key":"YQ=="}"#).await.status
+    };
+    assert_eq!(put(&[("Origin", "null")]).await, 403);
+    assert_eq!(put(&[rebound[0], rebound[1], ("Content-Type", "application/grpc")]).await, 421);
+    assert_eq!(put(&[("Origin", &format!("http://{address}"))]).await, 200);
 }
 
 /// Clients that send half a request, or nothing, must not delay others. Their connections end after

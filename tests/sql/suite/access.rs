@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_sql_client::{ClientError, Connection};
 use sql_tests::cluster::{Cluster, rows};
 use tempfile::TempDir;
+use testkit::http_client::ask;
 use testkit::process::{self, until};
 
 use crate::{code, start, waiting};
@@ -220,5 +221,23 @@ async fn a_node_refuses_an_unprotected_port() {
         );
         let ended = process::run(command).await;
         assert!(ended.status == Some(1) && ended.stderr.contains(expected), "{}", ended.stderr);
+    }
+}
+
+#[tokio::test]
+async fn the_http_port_serves_only_the_pages_of_listed_sites() {
+    let cluster = waiting(1, &["--cors=https://good.example"]);
+    let node = &cluster.nodes[0];
+    node.until_page("/livez", 200, "").await;
+    let browser = ("User-Agent", "Mozilla/5.0");
+    for (path, header, status, allowed) in [
+        ("/livez", ("Origin", "https://good.example"), 200, Some("https://good.example")),
+        ("/livez", ("Origin", "https://bad.example"), 403, None),
+        ("/livez", ("Host", "bad.example"), 421, None),
+        ("/console", ("Host", "good.example"), 200, None),
+    ] {
+        let answer = ask(&node.http, "GET", path, &[browser, header], "").await;
+        let found = (answer.status, answer.header("access-control-allow-origin"));
+        assert_eq!(found, (status, allowed), "{path} {header:?}");
     }
 }

@@ -34,7 +34,7 @@ use prost_reflect::MethodDescriptor;
 use tonic::{Code, Status};
 
 use self::routes::Route;
-pub(crate) use self::websocket::is_upgrade;
+use self::websocket::is_upgrade;
 use crate::etcd::{CountedServices, to_status};
 use call::call;
 use stream::answer_lines;

@@ -20,7 +20,7 @@ const BEARER: &str = "Bearer";
 const READ_BUFFER_BYTES: usize = 4 << 10;
 
 /// Whether the request asks for a WebSocket.
-pub(crate) fn is_upgrade(headers: &HeaderMap) -> bool {
+pub(super) fn is_upgrade(headers: &HeaderMap) -> bool {
     headers.get(header::UPGRADE).is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
 }
 

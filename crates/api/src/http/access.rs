@@ -1,6 +1,5 @@
-//! Protects the HTTP pages from web pages of other sites, which could reach a member through the
-//! browser of a visitor: through a host name that points to the member (DNS rebinding), or
-//! directly.
+//! Applies `--host-whitelist` to every client, and lets the pages of `--cors` read the answers. The
+//! port has already refused [foreign pages](quorate_process::browser).
 
 use std::sync::Arc;
 
@@ -8,33 +7,23 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, Version, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use quorate_process::browser::Sites;
 
 use super::plain_text;
-use crate::gateway::is_upgrade;
 
 const ANY: &str = "*";
 const METHODS: &str = "POST, GET, OPTIONS, PUT, DELETE";
 const HEADERS: &str = "accept, content-type, authorization";
 
-/// The allowed hosts and origins.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Access {
-    /// Allowed `Host` headers of plaintext requests: `--host-whitelist`. `*` or an empty list
-    /// allows any.
-    pub hosts: Vec<String>,
-    /// Allowed origins: `--cors`. `*` allows any.
-    pub origins: Vec<String>,
-}
-
-impl Default for Access {
-    fn default() -> Self {
-        Self { hosts: vec![ANY.to_owned()], origins: vec![ANY.to_owned()] }
-    }
-}
+/// The lists of `--host-whitelist` and `--cors`.
+#[derive(Clone, Debug, Default)]
+pub struct Access(pub Arc<Sites>);
 
 impl Access {
+    /// `*` or an empty list allows any host.
     fn allows_host(&self, host: &str) -> bool {
-        self.hosts.is_empty() || self.hosts.iter().any(|known| known == ANY || known == host)
+        let hosts = &self.0.hosts;
+        hosts.is_empty() || hosts.iter().any(|known| known == ANY || known == host)
     }
 
     /// Checks only the host of a plaintext request, for a port with other pages than etcd's.
@@ -47,14 +36,6 @@ impl Access {
             Ok(host) => (!self.allows_host(&host)).then(|| misdirected(&host)),
             Err(why) => Some(plain_text(StatusCode::BAD_REQUEST, why)),
         }
-    }
-
-    /// The allowed origin for the response.
-    fn origin<'a>(&self, asked: Option<&'a str>) -> Option<&'a str> {
-        if self.origins.is_empty() || self.origins.iter().any(|known| known == ANY) {
-            return Some(ANY);
-        }
-        asked.filter(|asked| self.origins.iter().any(|known| known == asked))
     }
 }
 
@@ -74,14 +55,9 @@ pub(super) async fn check(
     if !secure && !access.allows_host(&host) {
         return misdirected(&host);
     }
-    let asked = request.headers().get(header::ORIGIN).and_then(|value| value.to_str().ok());
-    let origin = access.origin(asked).and_then(|origin| HeaderValue::from_str(origin).ok());
+    let origin = access.0.allowed_origin(request.headers());
     let mut response = match *request.method() {
         Method::OPTIONS => StatusCode::OK.into_response(),
-        // Browsers do not apply CORS to WebSockets.
-        _ if asked.is_some() && origin.is_none() && is_upgrade(request.headers()) => {
-            plain_text(StatusCode::FORBIDDEN, "the origin of this WebSocket is not in --cors")
-        }
         _ if request.uri().path().contains("//") => without_empty_segments(request.uri()),
         _ => next.run(request).await,
     };
@@ -148,15 +124,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_and_origins_are_those_of_the_lists() {
-        let any = Access::default();
-        assert!(any.allows_host("anything"));
-        assert_eq!(any.origin(None), Some("*"));
-        let some = Access { hosts: vec!["a".to_owned()], origins: vec!["http://b".to_owned()] };
+    fn hosts_are_those_of_the_list() {
+        assert!(Access::default().allows_host("anything"));
+        let some = Access(Arc::new(Sites { hosts: vec!["a".to_owned()], ..Sites::default() }));
         assert!(some.allows_host("a") && !some.allows_host("b"));
-        assert_eq!(some.origin(Some("http://b")), Some("http://b"));
-        assert_eq!(some.origin(Some("http://c")), None);
-        assert_eq!(some.origin(None), None);
     }
 
     #[test]

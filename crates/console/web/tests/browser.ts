@@ -12,7 +12,10 @@ export const WIDE = { width: 1280, height: 860 };
 export const PHONE = { width: 360, height: 740 };
 const TAB_PRESSES_MAX = 60;
 
-/** Starts the browser in `CHROMIUM`, or the first one on the path. */
+/**
+ * Starts the browser in `CHROMIUM`, or the first one on the path. Names below `example` lead to
+ * loopback.
+ */
 export function launch(): Promise<Browser> {
   const folders = (process.env.PATH ?? "").split(delimiter);
   const names = ["chromium", "chromium-browser", "google-chrome"];
@@ -24,7 +27,7 @@ export function launch(): Promise<Browser> {
   const args = [
     "--disable-gpu",
     "--disable-quic",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    "--host-resolver-rules=MAP *.example 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
   ];
   return chromium.launch({ executablePath, args });
 }

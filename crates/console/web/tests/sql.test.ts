@@ -55,7 +55,8 @@ async function call(path: string, body: unknown, more: Record<string, string> = 
     text += part;
     if (text.endsWith("\n")) break;
   }
-  return { status: response.statusCode, ...JSON.parse(text) };
+  const isJson = !response.headers["content-type"]?.startsWith("text/plain");
+  return { status: response.statusCode, ...(isJson && JSON.parse(text)) };
 }
 
 async function tokenOf(user: string, password: string) {

@@ -6,11 +6,12 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use quorate_console::{json_lines, playground_files};
+use quorate_process::browser::{Names, Sites};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -67,7 +68,14 @@ pub(super) async fn serve(
         .route_layer(from_fn_with_state(link, check_token))
         .with_state(Arc::new(Playground { database, cluster, stage, places }));
     // It handles its errors itself, and never returns.
-    let _ = axum::serve(listener, playground_files().merge(api)).await;
+    let _ = axum::serve(listener, playground_files().merge(api).layer(from_fn(check_site))).await;
+}
+
+async fn check_site(request: Request, next: Next) -> Response {
+    match Sites::default().check(&request, Names::Own) {
+        Ok(()) => next.run(request).await,
+        Err(refusal) => refusal.response().into_response(),
+    }
 }
 
 async fn check_token(State(link): State<PlaygroundLink>, request: Request, next: Next) -> Response {

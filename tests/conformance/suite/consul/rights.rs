@@ -479,6 +479,23 @@ async fn the_host_whitelist_holds_on_consuls_port() {
     let client = &agents.clients[0];
     let foreign = [("Host", "other.example"), ("Origin", "http://other.example")];
     assert_eq!(ask(&client.address, "PUT", "/v1/kv/a", &foreign, "x").await.status, 421);
-    let own = ask(&client.address, "GET", "/v1/kv/a", &foreign[1..], "").await;
+    assert_eq!(ask(&client.address, "PUT", "/v1/kv/a", &foreign[..1], "x").await.status, 421);
+    let own = ask(&client.address, "GET", "/v1/kv/a", &[], "").await;
     assert_eq!((own.status, own.header("access-control-allow-origin")), (404, None));
+}
+
+#[tokio::test]
+async fn only_the_site_of_the_response_headers_may_use_consuls_port() {
+    let settings =
+        r#"http_config { response_headers { "Access-Control-Allow-Origin" = "http://good" } }"#;
+    let agents = Agents::start(1, &[], settings).await;
+    let put = async |origin| {
+        ask(&agents.clients[0].address, "PUT", "/v1/kv/a", &[("Origin", origin)], "x").await
+    };
+    let refused = put("http://bad").await;
+    assert!(refused.status == 403 && refused.body.contains("response_headers"), "{refused:?}");
+    assert_eq!(agents.clients[0].status("GET", "kv/a", "").await, 404);
+    let served = put("http://good").await;
+    let allowed = served.header("access-control-allow-origin");
+    assert_eq!((served.status, allowed), (200, Some("http://good")));
 }
