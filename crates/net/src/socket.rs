@@ -3,6 +3,7 @@
 
 mod connection;
 mod guests;
+pub mod owner;
 mod unix;
 
 use std::fmt::{self, Display, Formatter};

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod allocator;
+pub mod browser;
 pub mod directories;
 pub mod doctor;
 pub mod duration;

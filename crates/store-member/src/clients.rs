@@ -27,12 +27,13 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use tonic::codegen::Service as _;
-use tonic::codegen::http::{Request, Response, header};
+use tonic::codegen::http::{Request, Response, Version, header};
 use tonic::service::Routes;
 
 use super::connections::{
     ClientConnection, ConnectionInfo, ConnectionLimit, PingIntervals, Port, Security,
 };
+use crate::browsers::{BrowserGuard, listed_sites};
 use crate::config::{ConnectionOptions, ServerConfig};
 use crate::{Run, console};
 
@@ -113,7 +114,7 @@ impl ClientServices {
         let http = &config.http;
         let gateway = http.gateway.then(|| gateway::pages(services.clone(), message_bytes_max));
         let pages = gateway.unwrap_or_default().merge(console);
-        let access = Access { hosts: http.host_whitelist.clone(), origins: http.cors.clone() };
+        let access = Access(listed_sites(config));
         Self { services, site, consul: None, access, pages, spawner: (*spawner).clone() }
     }
 
@@ -136,6 +137,7 @@ impl ClientServices {
             pages,
             consul: self.consul.clone().filter(|_| traffic == Traffic::Consul),
             hosts: (!secure && traffic == Traffic::Consul).then(|| Arc::new(self.access.clone())),
+            browsers: BrowserGuard::new(Arc::clone(&self.access.0), security),
             visitor: None,
         }
     }
@@ -150,6 +152,7 @@ struct Front {
     consul: Option<Arc<Consul>>,
     /// The hosts that Consul's API serves without TLS. The pages check their own.
     hosts: Option<Arc<Access>>,
+    browsers: BrowserGuard,
     /// The current connection, for the limits of Consul's API.
     visitor: Option<Visitor>,
 }
@@ -161,9 +164,14 @@ impl Front {
         (served_at, name): &ConnectionInfo,
     ) -> Response<Body> {
         let content = request.headers().get(header::CONTENT_TYPE);
-        if let Some(services) = &self.services
-            && content.is_some_and(|content| content.as_bytes().starts_with(GRPC))
+        let is_grpc = content.is_some_and(|content| content.as_bytes().starts_with(GRPC));
+        // Browsers use HTTP/2 only with TLS, and need our consent for this content type.
+        if !(is_grpc && request.version() == Version::HTTP_2)
+            && let Some(refusal) = self.browsers.refuse(&request, served_at, self.consul.as_deref())
         {
+            return refusal;
+        }
+        if is_grpc && let Some(services) = &self.services {
             return services.serve(request, served_at, name).await;
         }
         if let Some(consul) = &self.consul {
@@ -283,10 +291,17 @@ pub(super) async fn serve_consul(
     config: ServerConfig,
     stopping: watch::Receiver<bool>,
 ) {
-    let access = Access { hosts: config.http.host_whitelist, origins: config.http.cors };
+    let access = Access(listed_sites(&config));
+    let browsers = BrowserGuard::new(Arc::clone(&access.0), &port.security);
     let hosts = port.security.plain.then(|| Arc::new(access));
-    let front =
-        Front { services: None, pages: consul_pages(), consul: Some(consul), hosts, visitor: None };
+    let front = Front {
+        services: None,
+        pages: consul_pages(),
+        consul: Some(consul),
+        hosts,
+        browsers,
+        visitor: None,
+    };
     serve_port(front, &Spawner::default(), port, limit, config.connections, stopping).await;
 }
 

@@ -38,6 +38,12 @@ impl Consul {
         response
     }
 
+    /// The site whose pages `http_config.response_headers` allows, or `*`.
+    pub fn allowed_origin(&self) -> Option<String> {
+        let headers = self.settings().http_config.headers().ok()?;
+        Some(headers.get("access-control-allow-origin")?.to_str().ok()?.to_owned())
+    }
+
     /// For requests that did not arrive at this agent's ports, whose rules do not apply to them.
     pub(crate) async fn answer_without_filters(
         self: Arc<Self>,
