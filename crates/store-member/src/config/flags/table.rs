@@ -176,7 +176,7 @@ const FLAGS: &[Flag] = &[
     duration("grpc-keepalive-timeout", "20s", "time to wait for the ping's answer"),
     duration("grpc-keepalive-min-time", "5s", "minimum interval between a client's own pings"),
     text("host-whitelist", "*", "host names accepted in requests over plain HTTP"),
-    text("cors", "*", "origins accepted in cross-origin HTTP requests"),
+    text("cors", "", "other web sites whose pages may use the HTTP ports, or * for all"),
     text("cert-file", "", "server certificate"),
     text("key-file", "", "private key of the server certificate"),
     text(
