@@ -95,6 +95,8 @@ pub struct TableRequest {
     pub new_name: Option<String>,
     /// The database that receives it. By default the one with its database's name.
     pub into: Option<String>,
+    /// The kinds of things that may stay behind, between commas.
+    pub skip: Option<String>,
 }
 
 /// The result of a backup or restore.
@@ -284,6 +286,7 @@ impl Environment {
             name: text_at(arguments, 1).unwrap_or_default(),
             new_name: text_at(arguments, 2),
             into: text_at(arguments, 3),
+            skip: text_at(arguments, 10),
         };
         let request = RestoreRequest {
             database: text_at(arguments, 0),

@@ -92,9 +92,9 @@ const OWN: &[&str] = &[
     "quorate.restore;text text text text text bool bool bool;int8;fv;8;0;\
      location database new_name at series placement dry_run allow_unmatched_oids;\
      NULL NULL NULL NULL NULL true false false",
-    "quorate.restore_table;text text text text text text text bool bool bool;int8;fv;8;0;\
+    "quorate.restore_table;text text text text text text text bool bool bool text;int8;fv;9;0;\
      database table_name new_name into_database at location series placement dry_run \
-     allow_unmatched_oids;NULL NULL NULL NULL NULL true false false",
+     allow_unmatched_oids skip;NULL NULL NULL NULL NULL true false false NULL",
     "quorate.await_backup;;int8;fv!;0;0",
     "quorate.cancel_backup;;bool;fv!;0;0",
     "quorate.check_table;regclass;record;sv!;0;0;relation;;\

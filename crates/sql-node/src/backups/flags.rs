@@ -81,6 +81,9 @@ pub struct RestoreFlags {
     /// Only warn if a value of a type such as regclass would name another object, or none.
     #[arg(long)]
     pub(super) allow_unmatched_oids: bool,
+    /// Restore that table without these: incoming-keys, publications, large-objects.
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', requires = "table")]
+    pub(super) skip: Vec<String>,
     /// Only verify the backups, and check that they fit this cluster.
     #[arg(long)]
     pub(super) dry_run: bool,

@@ -109,9 +109,12 @@ pub(crate) fn restore(flags: &RestoreFlags) -> ExitCode {
         };
         let texts = Vec::from_iter(texts.into_iter().map(literal)).join(", ");
         let mut arguments = format!("{texts}, {}, {}", !flags.no_placement, flags.dry_run);
-        // During an upgrade, the node may lack this parameter.
+        // During an upgrade, the node may lack these parameters.
         if flags.allow_unmatched_oids {
             arguments += ", allow_unmatched_oids => true";
+        }
+        if !flags.skip.is_empty() {
+            arguments += &format!(", skip => {}", quote_literal(&flags.skip.join(",")));
         }
         let function = format!("{name}({arguments})");
         call(&flags.cluster, "restore", &function).await
