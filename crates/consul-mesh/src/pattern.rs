@@ -1,7 +1,7 @@
-//! Accepts only regular expressions that Envoy can compile. It rejects all routes of a service for
-//! one invalid expression.
+//! Accepts only regular expressions that Envoy can compile.
 //!
-//! Our own engine checks the syntax. This module refuses what that engine has beyond RE2.
+//! Our own engine checks the syntax. This module refuses what that engine has beyond RE2. Envoy runs
+//! RE2 on bytes (Latin-1), so a letter outside ASCII is several letters there.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -16,7 +16,11 @@ const ESCAPES: &str = "dDsSwWtnrfvx";
 /// Likewise, but only outside a class.
 const ASSERTIONS: &str = "bBAz";
 
-pub(crate) fn check(pattern: &str) -> Result<(), String> {
+const BYTES_ONLY: &str = "Envoy matches bytes: use no code above \\xFF, and put a letter outside ASCII \
+                          into parentheses, not into a class or before a repetition";
+
+/// The error says what to change.
+pub fn check(pattern: &str) -> Result<(), String> {
     if pattern.len() > BYTES_MAX || pattern.contains(char::is_control) {
         return Err(format!("use at most {BYTES_MAX} bytes of printable text"));
     }
@@ -45,6 +49,10 @@ impl Scanner<'_> {
                 '*' | '+' | '?' | '{' => {
                     return Err("put a repetition into parentheses to repeat it");
                 }
+                _ if letter.is_ascii() => 1,
+                _ if self.rest.peek().is_some_and(|&next| "*+?{".contains(next)) => {
+                    return Err(BYTES_ONLY);
+                }
                 _ => 1,
             };
             highest = highest.max(self.repetition()?.saturating_mul(inner));
@@ -66,14 +74,22 @@ impl Scanner<'_> {
 
     fn class(&mut self) -> Result<(), &'static str> {
         self.rest.next_if_eq(&'^');
+        // Our engine takes these signs literally at the start, where RE2 reads a range.
+        let start = Vec::from_iter(self.rest.clone().take(3));
+        if matches!(start[..], [']' | '-', '-', end] if end != ']') {
+            return Err("put a backslash before a ] or - that begins a range");
+        }
         self.rest.next_if_eq(&']');
         while let Some(letter) = self.rest.next() {
             match letter {
                 ']' => break,
                 '\\' => self.escape()?,
                 // A name such as `[:alpha:]`.
-                '[' => while self.rest.next().is_some_and(|next| next != ']') {},
-                _ => {}
+                '[' if self.rest.peek() == Some(&':') => {
+                    while self.rest.next().is_some_and(|next| next != ']') {}
+                }
+                _ if letter.is_ascii() => {}
+                _ => return Err(BYTES_ONLY),
             }
         }
         Ok(())
@@ -82,8 +98,8 @@ impl Scanner<'_> {
     fn escape(&mut self) -> Result<(), &'static str> {
         match self.rest.next() {
             Some('x') if self.rest.next_if_eq(&'{').is_some() => {
-                while self.rest.next().is_some_and(|next| next != '}') {}
-                Ok(())
+                let code = String::from_iter(self.rest.by_ref().take_while(|&next| next != '}'));
+                u8::from_str_radix(&code, 16).map(drop).map_err(|_| BYTES_ONLY)
             }
             Some(letter) if ESCAPES.contains(letter) => Ok(()),
             Some(letter) if letter.is_ascii_punctuation() && !"<>".contains(letter) => Ok(()),
