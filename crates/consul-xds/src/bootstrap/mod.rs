@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use quorate_consul_catalog::definitions::envoy_json::Tracing;
 use quorate_consul_catalog::definitions::proxy::ProxyService;
+use quorate_consul_catalog::definitions::proxy_config::{self, ProxyConfig};
 use serde_json::{Value, json};
 
 pub use self::telemetry::Telemetry;
@@ -19,6 +20,8 @@ const TOKEN_HEADER: &str = "x-consul-token";
 const TOKEN_SECRET: &str = "token";
 /// Envoy's default of 100 is too low for the expression that denies a caller.
 const PATTERN_INSTRUCTIONS_MAX: u32 = 1 << 20;
+/// Of all clients of a gateway. A higher `max_inbound_connections` raises it.
+const GATEWAY_CONNECTIONS_MAX: u32 = 50_000;
 
 /// What Envoy needs before it has reached its agent.
 pub struct Bootstrap<'a> {
@@ -133,7 +136,22 @@ impl Bootstrap<'_> {
         if let Some(tracing) = &self.tracing.of_bootstrap {
             bootstrap["tracing"] = tracing.clone();
         }
+        if self.service.gateway_kind().is_some() {
+            bootstrap["overload_manager"]["resource_monitors"] = json!([self.connection_limit()]);
+            bootstrap["admin"]["ignore_global_conn_limit"] = true.into();
+        }
         bootstrap
+    }
+
+    fn connection_limit(&self) -> Value {
+        let config = proxy_config::decode::<ProxyConfig>(&self.service.proxy.config).ok();
+        let given = config.and_then(|config| config.max_inbound_connections.given());
+        let limit = given.unwrap_or_default().max(GATEWAY_CONNECTIONS_MAX);
+        extension(
+            "envoy.resource_monitors.global_downstream_max_connections",
+            "extensions.resource_monitors.downstream_connections.v3.DownstreamConnectionsConfig",
+            json!({ "max_active_downstream_connections": limit }),
+        )
     }
 
     fn token_in(&self, place: TokenPlace) -> Option<&str> {

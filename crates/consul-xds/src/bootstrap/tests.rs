@@ -46,3 +46,25 @@ fn an_invalid_url_is_reported_without_the_value_of_its_variable() {
     let refusal = refusal.err().unwrap().to_string();
     assert!(refusal.contains("envoy_statsd_url") && !refusal.contains("secret"), "{refusal}");
 }
+
+#[test]
+fn a_gateway_limits_its_connections() {
+    for (given, limit) in [(0, 50_000), (10, 50_000), (70_000, 70_000)] {
+        let proxy = json!({"Config": {"max_inbound_connections": given}});
+        let service =
+            ProxyService::runnable(json!({"Kind": "ingress-gateway", "Proxy": proxy})).unwrap();
+        let bootstrap = Bootstrap {
+            service: &service,
+            agent: Place::Socket { path: "grpc.sock".to_owned(), mode: 0 },
+            tls: None,
+            token: "",
+            token_place: TokenPlace::Secret,
+            tracing: Tracing::of(&service.proxy.config).unwrap(),
+            admin: "127.0.0.1:19000".parse().unwrap(),
+            admin_log: None,
+            telemetry: Telemetry::of(&service, &|_| None).unwrap(),
+        };
+        let monitor = &bootstrap.to_json()["overload_manager"]["resource_monitors"][0];
+        assert_eq!(monitor["typed_config"]["max_active_downstream_connections"], limit);
+    }
+}

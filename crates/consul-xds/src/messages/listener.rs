@@ -12,9 +12,15 @@ messages! {
         2 address: Option<Address> = [message],
         3 filter_chains: Vec<FilterChain> = [message, repeated],
         9 listener_filters: Vec<ListenerFilter> = [message, repeated],
+        13 socket_options: Vec<SocketOption> = [message, repeated],
         16 traffic_direction: i32 = [int32],
         20 connection_balance_config: Option<ConnectionBalanceConfig> = [message],
         29 enable_reuse_port: Option<bool> = [message],
+    }
+    SocketOption {
+        2 level: i64 = [int64],
+        3 name: i64 = [int64],
+        4 int_value: i64 = [int64],
     }
     ConnectionBalanceConfig {
         1 exact_balance: Option<Empty> = [message],

@@ -58,7 +58,8 @@ pub(super) fn add(
         for host in hosts(settings) {
             let (place, balance) =
                 (SocketAddr::new(host, port).into(), settings.envoy.balance_inbound_connections);
-            listeners.push(listeners::outbound("ingress", &place, balance, chain.clone()));
+            let listener = listeners::outbound("ingress_listener", &place, balance, chain.clone());
+            listeners.push(listeners::probing(listener));
         }
     }
     let clusters = callees.values().flat_map(|callee| callee.clusters(&settings.gateway_calls));

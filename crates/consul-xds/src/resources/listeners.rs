@@ -4,10 +4,19 @@ use crate::messages::Packed;
 use crate::messages::common::Empty;
 use crate::messages::listener::{
     ConnectionBalanceConfig, DIRECTION_INBOUND, DIRECTION_OUTBOUND, Filter, FilterChain, Listener,
-    TcpProxy,
+    SocketOption, TcpProxy,
 };
 use crate::settings::Balance;
 use crate::state::Place;
+
+/// Linux's `SO_KEEPALIVE`, `TCP_KEEPIDLE`, `TCP_KEEPINTVL` and `TCP_KEEPCNT`: after a silent minute,
+/// six probes within another. Earlier Envoys lack the field `tcp_keepalive`, and would ignore it.
+const KEEPALIVE: [SocketOption; 4] = [
+    SocketOption { level: 1, name: 9, int_value: 1 },
+    SocketOption { level: 6, name: 4, int_value: 60 },
+    SocketOption { level: 6, name: 5, int_value: 10 },
+    SocketOption { level: 6, name: 6, int_value: 6 },
+];
 
 /// For calls to the proxy's own services.
 pub(super) fn inbound(
@@ -42,6 +51,14 @@ pub(super) fn outbound(
 /// and without TLS no caller would notice.
 pub(super) fn exclusive(listener: Listener) -> Listener {
     Listener { enable_reuse_port: Some(false), ..listener }
+}
+
+/// Closes the connection of a client that has vanished, which frees its requests. A timeout would also
+/// end the silent requests of other clients.
+///
+/// Envoy cannot change the options of an [`exclusive`] listener: change its name with them.
+pub(super) fn probing(listener: Listener) -> Listener {
+    Listener { socket_options: KEEPALIVE.into(), ..listener }
 }
 
 pub(super) fn plain_chain(filter: Filter) -> FilterChain {

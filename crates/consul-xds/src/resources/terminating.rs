@@ -135,5 +135,5 @@ fn listeners(mut chains: Vec<FilterChain>, settings: &Settings) -> Vec<Listener>
         listener_filters: vec![inspector.clone()],
         ..listeners::inbound("terminating", &address.into(), balance, chains.clone())
     };
-    addresses.map(listener).collect()
+    addresses.map(listener).map(listeners::probing).collect()
 }

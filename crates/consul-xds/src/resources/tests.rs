@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::fixtures::{self, assert_golden};
-use crate::{Instance, Pool, Reach, Sidecar, Terminated, TerminatedSubset, Terminating};
+use crate::{Ingress, Instance, Pool, Reach, Sidecar, Terminated, TerminatedSubset, Terminating};
 
 fn pool(weights: &[u32]) -> Pool {
     let instance = |(&weight, port)| Instance {
@@ -174,4 +174,24 @@ fn a_removed_subset_has_the_routes_of_the_default_subset() {
     };
     assert_eq!(json!(hosts("inbound/web/v1")), json!(hosts("inbound/web/v2")));
     assert!(hosts("inbound/db/v1")[0].routes.is_empty());
+}
+
+#[test]
+fn gateways_probe_silent_clients() {
+    let entry = json!({"Listeners": [{"Port": 2, "Services": [{"Name": "db"}]}]});
+    let chain = Arc::new(Chain::direct("db", Protocol::Tcp));
+    let ingress = Ingress {
+        leaf: fixtures::leaf(),
+        entry: Arc::new(serde_json::from_value(entry).unwrap()),
+        upstreams: vec![Some(Reach { chain, pools: vec![None] })],
+    };
+    for (kind, role) in [
+        ("ingress-gateway", Role::Ingress(ingress)),
+        ("terminating-gateway", Role::Terminating(Terminating::default())),
+    ] {
+        let service = ProxyService::runnable(json!({"Kind": kind, "Port": 1})).unwrap();
+        let resources = translate_role(&service, role);
+        let listener = json!(resources.kinds[&Kind::Listener].values().next());
+        assert_eq!(listener["socket_options"][0], json!({"level": 1, "name": 9, "int_value": 1}));
+    }
 }
