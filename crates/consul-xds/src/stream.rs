@@ -16,7 +16,7 @@ use tonic::{Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use crate::messages::discovery::{DiscoveryRequest, DiscoveryResponse};
-use crate::resources::{Kind, Resources};
+use crate::resources::Resources;
 use crate::session::{Rejection, Session};
 
 const METHOD: &str =
@@ -25,16 +25,21 @@ const METHOD: &str =
 const REQUEST_BYTES_MAX: usize = 512 << 10;
 /// A stream must name its proxy within this time.
 const FIRST_REQUEST_WAIT_MAX: Duration = Duration::from_secs(10);
-/// Envoy rejects a listener whose port is taken, and tries again only when it gets it again.
-const LISTEN_PAUSE: Duration = Duration::from_secs(5);
+/// Envoy tries a rejected resource again only when it gets it again. The first pause is short, since
+/// a listener can wait for the port of a listener that the same response has removed.
+const REPEAT_PAUSE_MIN: Duration = Duration::from_millis(100);
+/// The pause doubles up to this.
+const REPEAT_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The agent's side of a stream.
 pub trait ResourceSource: Send + Sync {
     /// Keeps `resources` current for a proxy. Ends only with the reason to close the stream.
+    /// `rejections` says what Envoy rejects at present, and why.
     fn follow(
         &self,
         proxy_id: String,
         resources: watch::Sender<Resources>,
+        rejections: watch::Receiver<Option<String>>,
     ) -> BoxFuture<'static, Refusal>;
 }
 
@@ -89,7 +94,9 @@ struct Stream {
     session: Session,
     resources: watch::Receiver<Resources>,
     following: BoxFuture<'static, Refusal>,
-    repeat_listeners_at: Option<Instant>,
+    rejections: watch::Sender<Option<String>>,
+    repeat_at: Option<Instant>,
+    repeat_pause: Duration,
 }
 
 impl Stream {
@@ -103,14 +110,17 @@ impl Stream {
         let mut first = first.map_err(|_| unnamed())??.ok_or_else(unnamed)?;
         let proxy_id = first.node.take().filter(|node| !node.id.is_empty()).ok_or_else(unnamed)?.id;
         let (sender, resources) = watch::channel(Resources::default());
-        let following = source.follow(proxy_id.clone(), sender);
+        let rejections = watch::Sender::new(None);
+        let following = source.follow(proxy_id.clone(), sender, rejections.subscribe());
         let mut stream = Self {
             proxy_id,
             requests,
             session: Session::default(),
             resources,
             following,
-            repeat_listeners_at: None,
+            rejections,
+            repeat_at: None,
+            repeat_pause: REPEAT_PAUSE_MIN,
         };
         stream.receive(first)?;
         Ok(stream)
@@ -122,15 +132,16 @@ impl Stream {
             if let Some(response) = self.session.respond(&self.resources.borrow_and_update()) {
                 return Ok(Some(response));
             }
-            let repeat_at = self.repeat_listeners_at;
+            let repeat_at = self.repeat_at;
             tokio::select! {
                 // A flood of requests must not put off the loss of rights.
                 biased;
                 refusal = &mut self.following => return Err(status_of(refusal)),
                 Ok(()) = self.resources.changed() => {}
                 () = sleep_until(repeat_at.unwrap_or_else(Instant::now)), if repeat_at.is_some() => {
-                    self.repeat_listeners_at = None;
-                    self.session.repeat(Kind::Listener);
+                    self.repeat_pause = REPEAT_PAUSE_MAX.min(self.repeat_pause * 2);
+                    self.repeat_at = Some(Instant::now() + self.repeat_pause);
+                    self.session.repeat_rejected();
                 }
                 request = self.requests.message() => match request? {
                     Some(request) => self.receive(request)?,
@@ -146,9 +157,6 @@ impl Stream {
         match self.session.receive(request) {
             Ok(None) => {}
             Ok(Some(Rejection { kind, reason })) => {
-                if kind == Kind::Listener {
-                    self.repeat_listeners_at = Some(Instant::now() + LISTEN_PAUSE);
-                }
                 tracing::warn!(
                     proxy = self.proxy_id,
                     ?kind,
@@ -157,6 +165,15 @@ impl Stream {
                 );
             }
             Err(violation) => return Err(Status::invalid_argument(violation.to_string())),
+        }
+        let summary = self.session.summary_of_rejections();
+        if summary.is_some() {
+            self.repeat_at.get_or_insert(Instant::now() + self.repeat_pause);
+        } else {
+            (self.repeat_at, self.repeat_pause) = (None, REPEAT_PAUSE_MIN);
+        }
+        if *self.rejections.borrow() != summary {
+            self.rejections.send_replace(summary);
         }
         Ok(())
     }

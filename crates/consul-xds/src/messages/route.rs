@@ -18,6 +18,10 @@ messages! {
     Route {
         1 r#match: Option<RouteMatch> = [message],
         2 route: Option<RouteAction> = [message],
+        7 direct_response: Option<DirectResponseAction> = [message],
+    }
+    DirectResponseAction {
+        1 status: u32 = [uint32],
     }
     RouteMatch {
         1 prefix: String = [string],

@@ -37,6 +37,7 @@ impl<'a> Ports<'a> {
                 cluster: cluster_name(exposed),
                 ..routes::limited(Duration::ZERO, Duration::ZERO)
             }),
+            ..Route::default()
         };
         for (&port, paths) in &self.0 {
             let name = guards::of_exposed_port(port);

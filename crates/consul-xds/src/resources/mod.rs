@@ -6,6 +6,7 @@
 mod clusters;
 mod complement;
 mod exposed;
+mod fallback;
 mod guards;
 mod http;
 mod inbound;
@@ -22,6 +23,7 @@ mod tls;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use self::fallback::fallback;
 use self::guards::Closing;
 pub(crate) use self::guards::is_guard;
 use crate::messages::cluster::{Cluster, ClusterLoadAssignment};

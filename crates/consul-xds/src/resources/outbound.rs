@@ -137,6 +137,7 @@ impl<'a> Callee<'a> {
             route: Some(
                 self.action(branch.next, branch.route.destination.as_ref().unwrap_or(&usual)),
             ),
+            ..Route::default()
         });
         own.chain([routes::for_any_path(self.action(chain.otherwise, &usual))]).collect()
     }

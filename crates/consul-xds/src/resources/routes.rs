@@ -21,7 +21,11 @@ pub(super) fn for_any_host(name: &str, routes: Vec<Route>) -> RouteConfiguration
 }
 
 pub(super) fn for_any_path(action: RouteAction) -> Route {
-    Route { r#match: Some(matching(&HttpMatch::default())), route: Some(action) }
+    Route {
+        r#match: Some(matching(&HttpMatch::default())),
+        route: Some(action),
+        ..Route::default()
+    }
 }
 
 /// Zero is no limit. Envoy's default would end each request after 15 seconds.

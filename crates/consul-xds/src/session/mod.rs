@@ -7,7 +7,11 @@
 //! No request should fail because of the order of updates. So a cluster arrives before the listeners
 //! and routes that name it, and leaves after them. A new stream does not know the clusters of the
 //! earlier stream. If one of them has left in between, its requests fail until the routes follow.
+//!
+//! A rejection lasts until Envoy accepts the resource. Meanwhile the resource travels alone, since
+//! Envoy skips the rest of a response, and Envoy gets its fallback if it has one.
 
+mod rejections;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
 
+use self::rejections::Rejections;
 use crate::messages::Any;
 use crate::messages::discovery::{DiscoveryRequest, DiscoveryResponse};
 use crate::resources::{Kind, Named, Resources, is_guard};
@@ -24,6 +29,8 @@ use crate::resources::{Kind, Named, Resources, is_guard};
 const NAMES_MAX: usize = 4096;
 /// The part of Envoy's reason for a rejection that is logged.
 const REASON_CHARACTERS_MAX: usize = 1024;
+/// The rejections that a summary names.
+const SUMMARY_LINES_MAX: usize = 4;
 
 /// A request that ends its stream.
 #[derive(Debug, Error, PartialEq, Eq)]
@@ -46,10 +53,18 @@ pub(crate) struct Rejection {
 #[derive(Default)]
 struct Subscription {
     names: BTreeSet<String>,
-    /// What Envoy has received. Rejected resources count too, until [`Session::repeat`].
+    /// What Envoy has received. Rejected resources count too, until [`Session::repeat_rejected`].
     sent: Option<Named>,
-    /// The nonce of the response that Envoy has not answered yet.
-    unanswered: Option<String>,
+    /// Whether all clusters or listeners are due, even if they have not changed.
+    is_repeated: bool,
+    unanswered: Option<Unanswered>,
+    rejections: Rejections,
+}
+
+/// The response that Envoy has not answered yet.
+struct Unanswered {
+    nonce: String,
+    resources: Named,
 }
 
 #[derive(Default)]
@@ -62,6 +77,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    /// Returns a rejection unless it repeats an earlier one.
     pub(crate) fn receive(
         &mut self,
         request: DiscoveryRequest,
@@ -80,18 +96,25 @@ impl Session {
             sent.retain(|name, _| subscription.names.contains(name));
         }
         // A request with another nonce has crossed our response, or continues an earlier stream.
-        if subscription.unanswered.take_if(|nonce| *nonce == request.response_nonce).is_none() {
-            return Ok(None);
-        }
-        Ok(request.error_detail.map(|error| Rejection {
-            kind,
-            reason: error.message.chars().take(REASON_CHARACTERS_MAX).collect(),
-        }))
+        let answered = subscription.unanswered.take_if(|it| it.nonce == request.response_nonce);
+        let error = request.error_detail.map(|error| reason(&error.message));
+        let rejection = answered.and_then(|it| subscription.settle(kind, &it.resources, error));
+        subscription.rejections.keep_only(&subscription.names);
+        Ok(rejection)
     }
 
-    /// Makes the resources of a kind due, even if they have not changed.
-    pub(crate) fn repeat(&mut self, kind: Kind) {
-        self.subscriptions.entry(kind).and_modify(|subscription| subscription.sent = None);
+    /// What Envoy rejects at present, and why.
+    pub(crate) fn summary_of_rejections(&self) -> Option<String> {
+        let lines = self.subscriptions.iter().flat_map(|(&kind, it)| it.rejections.lines(kind));
+        Some(Vec::from_iter(lines.take(SUMMARY_LINES_MAX)).join("\n")).filter(|all| !all.is_empty())
+    }
+
+    /// Makes the rejected resources due again, except for a kind whose answer is still to come.
+    pub(crate) fn repeat_rejected(&mut self) {
+        for subscription in self.subscriptions.values_mut().filter(|it| it.unanswered.is_none()) {
+            subscription.is_repeated = subscription.rejections.has_all();
+            subscription.rejections.retry(subscription.sent.as_mut().unwrap_or(&mut Named::new()));
+        }
     }
 
     /// The next response, if any is due. Call it until it returns `None`.
@@ -108,14 +131,14 @@ impl Session {
         if kind.is_requested_by_name() {
             subscription.sent.get_or_insert_default().extend(due.clone());
         } else {
-            subscription.sent = Some(due.clone());
+            (subscription.sent, subscription.is_repeated) = (Some(due.clone()), false);
         }
         self.responses += 1;
         let nonce = self.responses.to_string();
-        subscription.unanswered = Some(nonce.clone());
+        subscription.unanswered = Some(Unanswered { nonce: nonce.clone(), resources: due.clone() });
         // Envoy uses a changed cluster or listener only once it has received its parts again.
         for part in kind.parts() {
-            self.repeat(*part);
+            self.subscriptions.entry(*part).and_modify(|subscription| subscription.sent = None);
         }
         self.note_cluster_parts(resources);
         Some(DiscoveryResponse {
@@ -150,6 +173,8 @@ impl Session {
             move |name| {
                 let earlier = || self.cluster_parts.get(&kind)?.get(name).map(Cow::Borrowed);
                 let resource = resources.named(kind, name).or_else(earlier)?;
+                let fallback = subscription?.rejections.fallback_of(name, &resource);
+                let resource = fallback.map_or(resource, Cow::Borrowed);
                 let is_sent = sent.and_then(|sent| sent.get(name)) == Some(&*resource);
                 (!is_sent).then(|| (name.clone(), resource.into_owned()))
             },
@@ -175,7 +200,10 @@ impl Session {
             }
             // Secrets wait for no other kind, because they carry intentions.
             Kind::Endpoints | Kind::Secret => {
-                Some(Named::from_iter(self.changed(kind, resources))).filter(|due| !due.is_empty())
+                let (mut alone, together): (Named, Named) = self
+                    .changed(kind, resources)
+                    .partition(|(name, _)| subscription.is_risky(name));
+                if together.is_empty() { Some([alone.pop_first()?].into()) } else { Some(together) }
             }
             // So do some routes. Each travels alone, because Envoy skips the rest of a response
             // after an invalid route.
@@ -200,8 +228,35 @@ impl Session {
 }
 
 impl Subscription {
+    /// Notes Envoy's answer to a response.
+    fn settle(&mut self, kind: Kind, response: &Named, error: Option<String>) -> Option<Rejection> {
+        let Some(reason) = error else {
+            self.rejections.note_acceptance(response);
+            return None;
+        };
+        if kind.is_requested_by_name()
+            && response.len() > 1
+            && let Some(sent) = &mut self.sent
+        {
+            // Envoy may have skipped valid ones, such as intentions.
+            sent.retain(|name, _| !response.contains_key(name));
+        }
+        self.rejections
+            .note_rejection(kind, response, &reason)
+            .then_some(Rejection { kind, reason })
+    }
+
+    /// Whether Envoy may well reject this resource.
+    fn is_risky(&self, name: &str) -> bool {
+        self.rejections.has(name)
+    }
+
     /// All resources, if any differs. Envoy deletes what such a response lacks.
     fn unless_sent(&self, current: &Named) -> Option<Named> {
-        (self.sent.as_ref() != Some(current)).then(|| current.clone())
+        (self.is_repeated || self.sent.as_ref() != Some(current)).then(|| current.clone())
     }
+}
+
+fn reason(message: &str) -> String {
+    message.chars().take(REASON_CHARACTERS_MAX).collect()
 }

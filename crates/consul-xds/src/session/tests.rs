@@ -44,6 +44,20 @@ impl Story {
         assert_eq!(self.session.receive(self.request(kind, names)), Ok(None));
     }
 
+    /// Returns whether the session reports it.
+    fn reject(&mut self, kind: Kind, names: &str) -> bool {
+        self.reject_with(self.request(kind, names))
+    }
+
+    fn reject_with(&mut self, request: DiscoveryRequest) -> bool {
+        let error_detail = Some(ErrorDetail { message: "no".to_owned() });
+        self.session.receive(DiscoveryRequest { error_detail, ..request }).unwrap().is_some()
+    }
+
+    fn summary(&self) -> String {
+        self.session.summary_of_rejections().unwrap_or_default()
+    }
+
     fn answer_all(&mut self) {
         for (kind, names) in Kind::ALL.into_iter().zip(["", "e", "s", ""]) {
             self.answer(kind, names);
@@ -151,6 +165,69 @@ fn a_rejection_is_reported_once_and_only_a_change_is_sent() {
     assert_eq!(story.sent(), "");
     story.set(Endpoints, "e3");
     assert_eq!(story.sent(), "e3");
+}
+
+#[test]
+fn a_rejection_of_any_kind_lasts_and_is_repeated_until_envoy_accepts() {
+    for (kind, text, names, summary) in [
+        (Cluster, "c2", "", "Cluster: no"),
+        (Endpoints, "e2", "e", "Endpoints e: no"),
+        (Secret, "s2", "s", "Secret s: no"),
+        (Listener, "l2", "", "Listener: no"),
+        (Route, "r2", "r", "Route r: no"),
+    ] {
+        let mut story = Story::settled();
+        story.set(kind, text);
+        story.answer(kind, names);
+        for is_first in [true, false] {
+            assert!(story.sent().starts_with(text), "{kind:?}");
+            assert_eq!(story.reject(kind, names), is_first);
+            assert_eq!(story.sent(), "");
+            story.session.repeat_rejected();
+            assert_eq!(story.summary(), summary);
+        }
+        assert!(story.sent().starts_with(text), "{kind:?}");
+        story.answer(kind, names);
+        story.session.repeat_rejected();
+        assert_eq!([story.summary(), story.sent()], ["", ""]);
+    }
+}
+
+#[test]
+fn a_rejected_resource_keeps_no_other_from_envoy() {
+    let mut story = Story::settled();
+    story.set(Secret, "s2");
+    story.set(Secret, "t1");
+    story.answer(Secret, "st");
+    assert_eq!(story.sent(), "s2t1");
+    story.reject(Secret, "st");
+    assert_eq!(story.sent(), "s2");
+    story.reject(Secret, "st");
+    assert_eq!(story.sent(), "t1");
+    story.answer(Secret, "st");
+    assert_eq!([story.sent(), story.summary()], ["", "Secret s: no"]);
+    story.answer(Secret, "t");
+    assert_eq!(story.summary(), "", "Envoy no longer asks for it");
+}
+
+#[test]
+fn envoy_has_the_fallback_while_it_rejects_a_route() {
+    let mut story = Story::settled();
+    story.resources.add(Route, "inbound", Any { type_url: String::new(), value: "i1".into() });
+    let request = |story: &Story| DiscoveryRequest {
+        resource_names: vec!["inbound".to_owned()],
+        ..story.request(Route, "")
+    };
+    story.session.receive(request(&story)).unwrap();
+    for _ in 0..2 {
+        assert_eq!(story.sent(), "i1");
+        story.reject_with(request(&story));
+        assert!(story.sent().contains("inbound"));
+        story.session.repeat_rejected();
+        story.session.receive(request(&story)).unwrap();
+        assert_eq!([story.sent(), story.summary()], ["", "Route inbound: no"]);
+        story.session.repeat_rejected();
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod gateways;
 mod pools;
 mod ports;
 mod proxy;
+mod rejections;
 mod sidecar;
 mod sources;
 mod streams;
@@ -54,10 +55,11 @@ impl ResourceSource for Subscriber {
         &self,
         proxy_id: String,
         resources: watch::Sender<Resources>,
+        rejections: watch::Receiver<Option<String>>,
     ) -> BoxFuture<'static, Refusal> {
         let subscriber = self.clone();
         Box::pin(async move {
-            let Err(refusal) = proxy::follow(&subscriber, &proxy_id, &resources).await;
+            let Err(refusal) = proxy::follow(&subscriber, &proxy_id, &resources, rejections).await;
             // Envoy keeps its configuration when a stream ends. That is right in an outage. But an
             // Envoy with a deleted token would miss every later denial.
             if is_lasting(&refusal) {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use quorate_consul_catalog::definitions::proxy::is_rejection_check;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_mesh::gateways::is_dns_name;
 use quorate_consul_mesh::resolver::Subset;
@@ -157,6 +158,8 @@ struct Weights {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Check {
+    #[serde(default, rename = "CheckID")]
+    id: String,
     status: String,
 }
 
@@ -177,7 +180,9 @@ impl Entry {
     }
 
     fn weight(&self, usable: Usable) -> u32 {
-        let has = |status: &str| self.checks.iter().any(|check| check.status == status);
+        let has = |status: &str| {
+            self.checks.iter().any(|it| it.status == status && !is_rejection_check(&it.id, status))
+        };
         if (usable != Usable::All && has("critical"))
             || (usable == Usable::Passing && has("warning"))
         {
@@ -211,6 +216,13 @@ mod tests {
         assert_eq!(entries.each_ref().map(|entry| entry.weight(Usable::NotCritical)), [5, 2, 0]);
         assert_eq!(entries.each_ref().map(|entry| entry.weight(Usable::Passing)), [5, 0, 0]);
         assert_eq!(entries[2].weight(Usable::All), 5);
+    }
+
+    #[test]
+    fn a_rejection_by_envoy_costs_an_instance_no_calls() {
+        let mut entry = entry("", "warning");
+        entry.checks[1].id = "_envoy:web".to_owned();
+        assert_eq!([Usable::NotCritical, Usable::Passing].map(|it| entry.weight(it)), [5, 5]);
     }
 
     #[test]

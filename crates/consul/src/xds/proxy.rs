@@ -1,5 +1,6 @@
 //! Follows all that one proxy depends on, for as long as its token has the right.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,10 +13,10 @@ use quorate_consul_xds::{ProxyState, Resources, Role, Settings};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::Subscriber;
 use super::gateways::{IngressFeeds, TerminatingFeeds};
 use super::sidecar::SidecarFeeds;
 use super::sources::Sources;
+use super::{Subscriber, rejections};
 use crate::following::{Followed, Known};
 use crate::local_service::LocalService;
 use crate::shares::Holder;
@@ -36,6 +37,7 @@ pub(super) async fn follow(
     subscriber: &Subscriber,
     id: &str,
     resources: &watch::Sender<Resources>,
+    rejections: watch::Receiver<Option<String>>,
 ) -> Result<!, Refusal> {
     let Subscriber { consul, token } = subscriber;
     // Otherwise each invented token would get a share of the feeds, for the proxy's defaults.
@@ -43,6 +45,8 @@ pub(super) async fn follow(
     let mut registration = LocalService::follow(consul, id, token);
     let mut current = admitted(subscriber, &mut registration).await?;
     let _permit = consul.xds_streams.admit(Holder::token(token), Instant::now())?;
+    // Only a stream with the right to the proxy may change its health.
+    let mut showing = pin!(rejections::show(&consul.agent, id, rejections));
     loop {
         // A changed registration starts over. That is cheap, since the agent keeps its feeds.
         let next_registration = async {
@@ -61,6 +65,7 @@ pub(super) async fn follow(
         current = tokio::select! {
             next = next_registration => next?,
             ended = publishing => return ended,
+            never = &mut showing => never,
         };
     }
 }

@@ -42,6 +42,7 @@ pub fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
     }
     findings.extend(following(cluster));
     findings.extend(http_as_tcp(cluster));
+    findings.extend(rejecting_proxies(cluster));
     findings.extend(backups::examine(cluster));
     findings.extend(versions(cluster));
     findings.extend(builds(cluster));
@@ -142,6 +143,18 @@ fn http_as_tcp(cluster: &ClusterFacts) -> Option<Finding> {
         "run `quorate consul connect http` to list them. Once all agents are upgraded, add -enable \
          (docs/consul/mesh-http.md)",
     ))
+}
+
+fn rejecting_proxies(cluster: &ClusterFacts) -> Option<Finding> {
+    let pages = cluster.members.iter().filter_map(|member| member.page.as_ref());
+    let count = pages.filter_map(|page| page.number("quorate_mesh_rejecting_proxies")).max()?;
+    (count > 0).then(|| {
+        Finding::warning(
+            format!("Envoy rejects a part of its configuration in {count} of the mesh's proxies"),
+            "read the reasons in the checks `_envoy:…` at `/v1/health/state/warning` of Consul's API \
+             (docs/consul/mesh-envoy.md)",
+        )
+    })
 }
 
 fn progress(member: &MemberFacts, cluster: &ClusterFacts) -> Option<Finding> {

@@ -136,6 +136,15 @@ fn a_disk_is_nearly_full_if_little_is_free_in_part_and_in_bytes() {
 }
 
 #[test]
+fn a_rejection_by_envoy_is_reported() {
+    assert_eq!(with_metrics("quorate_mesh_rejecting_proxies 0"), [""; 0]);
+    assert_eq!(
+        with_metrics("quorate_mesh_rejecting_proxies 2"),
+        ["Envoy rejects a part of its configuration in 2 of the mesh's proxies"]
+    );
+}
+
+#[test]
 fn only_an_enforced_quota_is_reported() {
     let sizes = "quorate_quota_used_bytes 900\netcd_server_quota_backend_bytes 1000";
     let found = |warns| with_metrics(&format!("{sizes}\nquorate_quota_nearly_full {warns}"));

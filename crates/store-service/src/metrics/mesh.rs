@@ -12,16 +12,24 @@ const NAMES_MAX: usize = 64;
 #[derive(Debug)]
 pub struct MeshMetrics {
     http_as_tcp: Family<Labels, Gauge>,
+    rejecting_proxies: Gauge,
 }
 
 impl MeshMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let help = "Services that name an HTTP protocol, while the mesh carries it as TCP. \
                     The empty name counts all that are not listed";
-        let metrics =
-            Self { http_as_tcp: register(registry, "quorate_mesh_http_as_tcp_services", help) };
+        let http_as_tcp = register(registry, "quorate_mesh_http_as_tcp_services", help);
+        let help = "Proxies of the cluster whose Envoy keeps rejecting a part of its configuration";
+        let rejecting_proxies = register(registry, "quorate_mesh_rejecting_proxies", help);
+        let metrics = Self { http_as_tcp, rejecting_proxies };
         metrics.set_http_as_tcp(0, [].into_iter());
         metrics
+    }
+
+    /// Sets the number of proxies whose Envoy rejects a part of its configuration.
+    pub fn set_rejecting_proxies(&self, count: usize) {
+        self.rejecting_proxies.set(number(count as u64));
     }
 
     /// The page of metrics needs no login, so `public_names` must have only what any client may read.

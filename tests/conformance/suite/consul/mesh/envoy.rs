@@ -247,8 +247,13 @@ async fn the_listener_of_an_upstream_is_not_shared() {
     db.start_proxy(&agent, Envoy);
     agent.until_logged("Address already in use").await;
     assert_eq!(socket.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    let check = format!("/_envoy:{}-sidecar-proxy/Status", db.proxy.name());
+    agent.client.until("agent/checks", &check, "warning").await;
+    agent.client.until("health/state/warning", "/0/ServiceName", "db-sidecar-proxy").await;
     drop(app);
     until_answered(port, db.application.port).await;
+    let has_ended = async || agent.client.get("health/state/warning").await == json!([]);
+    until("the end of the warning", has_ended).await;
 }
 
 #[tokio::test]
