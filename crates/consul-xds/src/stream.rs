@@ -30,6 +30,8 @@ const FIRST_REQUEST_WAIT_MAX: Duration = Duration::from_secs(10);
 const REPEAT_PAUSE_MIN: Duration = Duration::from_millis(100);
 /// The pause doubles up to this.
 const REPEAT_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// How often Envoy reads its files, in case they were overwritten in place.
+const FILES_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The agent's side of a stream.
 pub trait ResourceSource: Send + Sync {
@@ -97,6 +99,7 @@ struct Stream {
     rejections: watch::Sender<Option<String>>,
     repeat_at: Option<Instant>,
     repeat_pause: Duration,
+    renew_files_at: Instant,
 }
 
 impl Stream {
@@ -121,6 +124,7 @@ impl Stream {
             rejections,
             repeat_at: None,
             repeat_pause: REPEAT_PAUSE_MIN,
+            renew_files_at: Instant::now() + FILES_INTERVAL,
         };
         stream.receive(first)?;
         Ok(stream)
@@ -142,6 +146,10 @@ impl Stream {
                     self.repeat_pause = REPEAT_PAUSE_MAX.min(self.repeat_pause * 2);
                     self.repeat_at = Some(Instant::now() + self.repeat_pause);
                     self.session.repeat_rejected();
+                }
+                () = sleep_until(self.renew_files_at), if self.session.has_files() => {
+                    self.renew_files_at = Instant::now() + FILES_INTERVAL;
+                    self.session.renew_files();
                 }
                 request = self.requests.message() => match request? {
                     Some(request) => self.receive(request)?,

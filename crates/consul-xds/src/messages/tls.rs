@@ -21,11 +21,14 @@ messages! {
     }
     CommonTlsContext {
         1 tls_params: Option<TlsParameters> = [message],
-        2 tls_certificates: Vec<TlsCertificate> = [message, repeated],
-        3 validation_context: Option<CertificateValidationContext> = [message],
         4 alpn_protocols: Vec<String> = [string, repeated],
         6 tls_certificate_sds_secret_configs: Vec<SdsSecretConfig> = [message, repeated],
         7 validation_context_sds_secret_config: Option<SdsSecretConfig> = [message],
+        8 combined_validation_context: Option<CombinedCertificateValidationContext> = [message],
+    }
+    CombinedCertificateValidationContext {
+        1 default_validation_context: Option<CertificateValidationContext> = [message],
+        2 validation_context_sds_secret_config: Option<SdsSecretConfig> = [message],
     }
     TlsParameters {
         1 tls_minimum_protocol_version: i32 = [int32],

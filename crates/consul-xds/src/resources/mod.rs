@@ -7,6 +7,7 @@ mod clusters;
 mod complement;
 mod exposed;
 mod fallback;
+pub(crate) mod files;
 mod guards;
 mod http;
 mod inbound;
@@ -112,6 +113,9 @@ impl Resources {
     pub(crate) fn named(&self, kind: Kind, name: &str) -> Option<Cow<'_, Any>> {
         match self.of(kind).and_then(|all| all.get(name)) {
             Some(resource) => Some(Cow::Borrowed(resource)),
+            None if files::is_secret(kind, name) && self.closing.is_some() => {
+                files::secret(name, 0).map(Cow::Owned)
+            }
             None => self.closing.as_ref()?.resource(kind, name).map(Cow::Owned),
         }
     }

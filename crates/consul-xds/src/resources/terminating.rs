@@ -69,8 +69,8 @@ fn doors<'a>(state: &ProxyState<'_>, role: &'a Terminating) -> BTreeMap<String, 
     for service in &role.services {
         let (name, config) = (&service.link.name, service.defaults.proxy_config());
         let protocol = Protocol::of_config(&config).filter(|_| service.defaults.carries_http);
-        // If Envoy cannot read a file, it keeps the earlier cluster of that name. That cluster must
-        // not be one without TLS.
+        // While Envoy waits for the secrets of a cluster, it uses the earlier cluster of that name.
+        // That cluster must not be one without TLS.
         let protection = if service.link.ca_file.is_empty() { "" } else { "tls~" };
         for TerminatedSubset { name: subset, pool } in &service.subsets {
             let label = if subset.is_empty() { name.clone() } else { format!("{subset}.{name}") };

@@ -195,3 +195,43 @@ fn gateways_probe_silent_clients() {
         assert_eq!(listener["socket_options"][0], json!({"level": 1, "name": 9, "int_value": 1}));
     }
 }
+
+/// The resources of a terminating gateway with one service, and the TLS of its cluster.
+fn terminated(link: Value, hosts: &[&str]) -> (Resources, Value) {
+    let instance = |host: &&str| Instance {
+        place: crate::Place::Port { host: (*host).to_owned(), port: 443 },
+        weight: 1,
+    };
+    let pool = Pool { service: "bank".to_owned(), instances: hosts.iter().map(instance).collect() };
+    let bank = Terminated {
+        link: LinkedService { name: "bank".to_owned(), ..serde_json::from_value(link).unwrap() },
+        leaf: Some(fixtures::leaf()),
+        callers: Arc::new(Callers::uniform(Action::Allow)),
+        defaults: Arc::default(),
+        default_subset: String::new(),
+        subsets: vec![TerminatedSubset { name: String::new(), pool: Some(Arc::new(pool)) }],
+    };
+    let service =
+        ProxyService::runnable(json!({"Kind": "terminating-gateway", "Port": 1})).unwrap();
+    let role = Role::Terminating(Terminating { services: vec![bank], awaited: Vec::new() });
+    let resources = translate_role(&service, role);
+    let mut cluster = json!(resources.kinds[&Kind::Cluster].values().next());
+    remove_unset(&mut cluster);
+    (resources, cluster["transport_socket"]["typed_config"].take())
+}
+
+#[test]
+fn the_files_of_a_gateway_are_secrets() {
+    let link = json!({"CAFile": "ca", "CertFile": "/tls//cert", "KeyFile": "/tls/./key"});
+    let (resources, tls) = terminated(link, &["10.0.0.1"]);
+    let secret = |source: &Value| {
+        json!(*resources.named(Kind::Secret, source["name"].as_str().unwrap()).unwrap())
+    };
+    let context = &tls["common_tls_context"];
+    let own = &secret(&context["tls_certificate_sds_secret_configs"][0])["tls_certificate"];
+    assert_eq!(own["certificate_chain"]["filename"], "/tls/cert");
+    assert_eq!(own["private_key"]["filename"], "/tls/key");
+    let roots =
+        secret(&context["combined_validation_context"]["validation_context_sds_secret_config"]);
+    assert_eq!(roots["validation_context"]["trusted_ca"]["filename"], "./ca");
+}

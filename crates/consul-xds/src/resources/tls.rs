@@ -8,13 +8,13 @@ use quorate_consul_authority::Leaf;
 use quorate_consul_mesh::gateways::{LinkedService, is_dns_name};
 use quorate_consul_mesh::{Action, Callers, Protocol};
 
-use super::{complement, guards};
+use super::{complement, files, guards};
 use crate::messages::Packed;
 use crate::messages::common::{ConfigSource, DataSource, TransportSocket};
 use crate::messages::tls::{
-    CertificateValidationContext, CommonTlsContext, DownstreamTlsContext, SAN_DNS, SAN_URI,
-    SdsSecretConfig, Secret, StringMatcher, SubjectAltNameMatcher, TLS_1_2, TLS_1_3,
-    TlsCertificate, TlsParameters, UpstreamTlsContext,
+    CertificateValidationContext, CombinedCertificateValidationContext, CommonTlsContext,
+    DownstreamTlsContext, SAN_DNS, SAN_URI, SdsSecretConfig, Secret, StringMatcher,
+    SubjectAltNameMatcher, TLS_1_2, TLS_1_3, TlsCertificate, TlsParameters, UpstreamTlsContext,
 };
 use crate::state::ProxyState;
 
@@ -58,22 +58,23 @@ pub(super) fn from_outside(protocol: Protocol) -> TransportSocket {
 
 /// For the instances behind a terminating gateway; `None` without TLS.
 pub(super) fn to_outside(link: &LinkedService, protocol: Protocol) -> Option<TransportSocket> {
-    let file = |name: &String| {
-        (!name.is_empty()).then(|| DataSource { filename: name.clone(), ..DataSource::default() })
-    };
-    let own = file(&link.cert_file).map(|chain| TlsCertificate {
-        certificate_chain: Some(chain),
-        private_key: file(&link.key_file),
-    });
+    if link.ca_file.is_empty() {
+        return None;
+    }
+    let own = (!link.cert_file.is_empty())
+        .then(|| secret(&files::certificate(&link.cert_file, &link.key_file)));
     let name = (!link.sni.is_empty()).then(|| SubjectAltNameMatcher {
         san_type: SAN_DNS,
         matcher: Some(StringMatcher::exactly(link.sni.clone())),
     });
     let context = CommonTlsContext {
-        tls_certificates: Vec::from_iter(own),
-        validation_context: Some(CertificateValidationContext {
-            trusted_ca: Some(file(&link.ca_file)?),
-            match_typed_subject_alt_names: Vec::from_iter(name),
+        tls_certificate_sds_secret_configs: Vec::from_iter(own),
+        combined_validation_context: Some(CombinedCertificateValidationContext {
+            default_validation_context: Some(CertificateValidationContext {
+                trusted_ca: None,
+                match_typed_subject_alt_names: Vec::from_iter(name),
+            }),
+            validation_context_sds_secret_config: Some(secret(&files::authorities(&link.ca_file))),
         }),
         alpn_protocols: offers(protocol).into_iter().take(1).collect(),
         ..versions()

@@ -11,6 +11,7 @@
 //! A rejection lasts until Envoy accepts the resource. Meanwhile the resource travels alone, since
 //! Envoy skips the rest of a response, and Envoy gets its fallback if it has one.
 
+mod readings;
 mod rejections;
 #[cfg(test)]
 mod tests;
@@ -20,10 +21,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
 
+use self::readings::Reading;
 use self::rejections::Rejections;
 use crate::messages::Any;
 use crate::messages::discovery::{DiscoveryRequest, DiscoveryResponse};
-use crate::resources::{Kind, Named, Resources, is_guard};
+use crate::resources::{Kind, Named, Resources, files, is_guard};
 
 /// Resources of one kind that a stream may ask for by name.
 const NAMES_MAX: usize = 4096;
@@ -59,6 +61,8 @@ struct Subscription {
     is_repeated: bool,
     unanswered: Option<Unanswered>,
     rejections: Rejections,
+    /// For the requested secrets in files, once they have been sent.
+    readings: BTreeMap<String, Reading>,
 }
 
 /// The response that Envoy has not answered yet.
@@ -100,6 +104,7 @@ impl Session {
         let error = request.error_detail.map(|error| reason(&error.message));
         let rejection = answered.and_then(|it| subscription.settle(kind, &it.resources, error));
         subscription.rejections.keep_only(&subscription.names);
+        subscription.readings.retain(|name, _| subscription.names.contains(name));
         Ok(rejection)
     }
 
@@ -114,6 +119,19 @@ impl Session {
         for subscription in self.subscriptions.values_mut().filter(|it| it.unanswered.is_none()) {
             subscription.is_repeated = subscription.rejections.has_all();
             subscription.rejections.retry(subscription.sent.as_mut().unwrap_or(&mut Named::new()));
+        }
+    }
+
+    pub(crate) fn has_files(&self) -> bool {
+        self.subscriptions.get(&Kind::Secret).is_some_and(|secrets| !secrets.readings.is_empty())
+    }
+
+    /// Makes Envoy read the files of all secrets again.
+    pub(crate) fn renew_files(&mut self) {
+        let Some(secrets) = self.subscriptions.get_mut(&Kind::Secret) else { return };
+        secrets.readings.values_mut().for_each(Reading::renew);
+        if let Some(sent) = &mut secrets.sent {
+            sent.retain(|name, _| !secrets.readings.contains_key(name));
         }
     }
 
@@ -136,6 +154,7 @@ impl Session {
         self.responses += 1;
         let nonce = self.responses.to_string();
         subscription.unanswered = Some(Unanswered { nonce: nonce.clone(), resources: due.clone() });
+        let resources_sent = subscription.spelled(kind, due);
         // Envoy uses a changed cluster or listener only once it has received its parts again.
         for part in kind.parts() {
             self.subscriptions.entry(*part).and_modify(|subscription| subscription.sent = None);
@@ -143,7 +162,7 @@ impl Session {
         self.note_cluster_parts(resources);
         Some(DiscoveryResponse {
             version_info: nonce.clone(),
-            resources: due.into_values().collect(),
+            resources: resources_sent,
             type_url: kind.type_url().to_owned(),
             nonce,
         })
@@ -202,7 +221,7 @@ impl Session {
             Kind::Endpoints | Kind::Secret => {
                 let (mut alone, together): (Named, Named) = self
                     .changed(kind, resources)
-                    .partition(|(name, _)| subscription.is_risky(name));
+                    .partition(|(name, _)| subscription.is_risky(kind, name));
                 if together.is_empty() { Some([alone.pop_first()?].into()) } else { Some(together) }
             }
             // So do some routes. Each travels alone, because Envoy skips the rest of a response
@@ -230,6 +249,10 @@ impl Session {
 impl Subscription {
     /// Notes Envoy's answer to a response.
     fn settle(&mut self, kind: Kind, response: &Named, error: Option<String>) -> Option<Rejection> {
+        for name in response.keys() {
+            let Some(reading) = self.readings.get_mut(name) else { continue };
+            if error.is_some() { reading.renew() } else { reading.note_acceptance() }
+        }
         let Some(reason) = error else {
             self.rejections.note_acceptance(response);
             return None;
@@ -247,8 +270,19 @@ impl Subscription {
     }
 
     /// Whether Envoy may well reject this resource.
-    fn is_risky(&self, name: &str) -> bool {
-        self.rejections.has(name)
+    fn is_risky(&self, kind: Kind, name: &str) -> bool {
+        self.rejections.has(name) || files::is_secret(kind, name)
+    }
+
+    /// The resources of a response, with the paths that make Envoy read its files if that is due.
+    fn spelled(&mut self, kind: Kind, due: Named) -> Vec<Any> {
+        let spelled = due.into_iter().map(|(name, resource)| {
+            if !files::is_secret(kind, &name) {
+                return resource;
+            }
+            self.readings.entry(name.clone()).or_default().next(&name).unwrap_or(resource)
+        });
+        spelled.collect()
     }
 
     /// All resources, if any differs. Envoy deletes what such a response lacks.
@@ -258,5 +292,5 @@ impl Subscription {
 }
 
 fn reason(message: &str) -> String {
-    message.chars().take(REASON_CHARACTERS_MAX).collect()
+    files::with_plain_paths(message.chars().take(REASON_CHARACTERS_MAX).collect())
 }

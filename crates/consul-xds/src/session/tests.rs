@@ -231,6 +231,33 @@ fn envoy_has_the_fallback_while_it_rejects_a_route() {
 }
 
 #[test]
+fn envoy_reads_its_files_again_after_a_rejection_and_at_each_renewal() {
+    let mut story = Story::settled();
+    story.resources = Resources::refusing_all("");
+    let request = |story: &Story| DiscoveryRequest {
+        resource_names: vec!["callers".to_owned(), "files:/ca".to_owned()],
+        ..story.request(Secret, "")
+    };
+    story.session.receive(request(&story)).unwrap();
+    let intentions = story.sent();
+    assert!(intentions.contains("callers") && !intentions.contains("files"), "{intentions}");
+    story.session.receive(request(&story)).unwrap();
+    for (detours, is_accepted) in [(0, true), (1, false), (2, false), (1, true), (0, true)] {
+        let sent = story.sent();
+        assert!(sent.ends_with("/ca") && sent.matches("/.").count() == detours, "{sent}");
+        if is_accepted {
+            story.session.receive(request(&story)).unwrap();
+            assert_eq!([story.sent(), story.summary()], ["", ""]);
+            story.session.renew_files();
+        } else {
+            story.reject_with(request(&story));
+            story.session.repeat_rejected();
+        }
+    }
+    assert_eq!(reason("Invalid path: /././a, ././b"), "Invalid path: /a, ./b");
+}
+
+#[test]
 fn a_part_is_sent_whenever_envoy_begins_to_name_it() {
     let mut story = Story::settled();
     story.set(Endpoints, "f1");

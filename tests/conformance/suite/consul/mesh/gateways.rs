@@ -268,14 +268,26 @@ async fn a_terminating_gateway_verifies_its_instances() {
         ),
     );
     let (_app, port) = caller(&agent, "app", "bank").await;
-    for (name, expected) in [("server.dc1.consul", r#"["dc1"]"#), ("other.example", "503")] {
+    let (path, answer) = ("/v1/catalog/datacenters", r#"["dc1"]"#);
+    let link = async |name: &str, ca: &Path| {
         let link = json!({
             "Name": "bank", "CAFile": ca, "CertFile": file("dc1-cli-consul-0"),
             "KeyFile": file("dc1-cli-consul-0-key"), "SNI": name,
         });
         agent.client.put("config", terminating(&json!([link]))).await;
-        until_outcome(port, "/v1/catalog/datacenters", expected).await;
+    };
+    for (name, expected) in [("server.dc1.consul", answer), ("other.example", "503")] {
+        link(name, &ca).await;
+        until_outcome(port, path, expected).await;
     }
+
+    let late = agent.path("late/ca.pem");
+    link("", &late).await;
+    agent.until_logged("late/ca.pem").await;
+    assert_eq!(outcome(port, path).await, "503");
+    std::fs::create_dir(agent.path("late")).unwrap();
+    std::fs::copy(&ca, late).unwrap();
+    until_outcome(port, path, answer).await;
 }
 
 #[tokio::test]

@@ -1,0 +1,61 @@
+//! Secrets in files on Envoy's host. Envoy reads the files of a cluster once, but reads those of a
+//! secret again whenever a file is renamed into their directory.
+//!
+//! Envoy needs an inotify instance for each such secret, so all clusters with the same files share one.
+//! Its name contains the paths, which lets us answer for a cluster that has left the resources.
+
+use std::path::{Path, PathBuf};
+
+use super::Kind;
+use crate::messages::common::DataSource;
+use crate::messages::tls::{CertificateValidationContext, Secret, TlsCertificate};
+use crate::messages::{Any, Packed as _};
+
+const PREFIX: &str = "files:";
+/// No [`plain`] path contains it.
+const SEPARATOR: &str = "//";
+
+/// The name of the secret with these CA certificates.
+pub(super) fn authorities(ca_file: &str) -> String {
+    format!("{PREFIX}{}", plain(ca_file))
+}
+
+/// The name of the secret with this certificate and key.
+pub(super) fn certificate(cert_file: &str, key_file: &str) -> String {
+    format!("{PREFIX}{}{SEPARATOR}{}", plain(cert_file), plain(key_file))
+}
+
+/// The shortest spelling that has a directory, which Envoy needs to watch a file.
+pub(crate) fn plain(file: &str) -> String {
+    Path::new(".").join(file).components().collect::<PathBuf>().display().to_string()
+}
+
+pub(crate) fn is_secret(kind: Kind, name: &str) -> bool {
+    kind == Kind::Secret && name.starts_with(PREFIX)
+}
+
+/// The secret of a name. Each `spelling` gives other paths for the same files.
+pub(crate) fn secret(name: &str, spelling: usize) -> Option<Any> {
+    let file = |path: &str| {
+        let detour = if path.starts_with('/') { "/." } else { "./" }.repeat(spelling);
+        Some(DataSource { filename: detour + path, ..DataSource::default() })
+    };
+    let (paths, mut secret) = (name.strip_prefix(PREFIX)?, Secret::default());
+    name.clone_into(&mut secret.name);
+    if let Some((chain, key)) = paths.split_once(SEPARATOR) {
+        secret.tls_certificate =
+            Some(TlsCertificate { certificate_chain: file(chain), private_key: file(key) });
+    } else {
+        secret.validation_context =
+            Some(CertificateValidationContext { trusted_ca: file(paths), ..Default::default() });
+    }
+    Some(secret.pack())
+}
+
+/// Undoes the spellings of paths in a message of Envoy.
+pub(crate) fn with_plain_paths(mut text: String) -> String {
+    while text.contains("/./") {
+        text = text.replace("/./", "/");
+    }
+    text
+}
