@@ -64,5 +64,6 @@ messages! {
     }
     Endpoint {
         1 address: Option<Address> = [message],
+        3 hostname: String = [string],
     }
 }

@@ -6,6 +6,7 @@ pub(crate) const TLS_1_2: i32 = 3;
 pub(crate) const TLS_1_3: i32 = 4;
 pub(crate) const SAN_DNS: i32 = 2;
 pub(crate) const SAN_URI: i32 = 3;
+pub(crate) const SAN_IP_ADDRESS: i32 = 4;
 
 messages! {
     DownstreamTlsContext {
@@ -18,6 +19,8 @@ messages! {
         1 common_tls_context: Option<CommonTlsContext> = [message],
         2 sni: String = [string],
         4 max_session_keys: Option<u32> = [message],
+        6 auto_host_sni: Option<bool> = [bool, optional],
+        7 auto_sni_san_validation: Option<bool> = [bool, optional],
     }
     CommonTlsContext {
         1 tls_params: Option<TlsParameters> = [message],

@@ -171,5 +171,11 @@ fn assignment(name: &str, lb_endpoints: Vec<LbEndpoint>) -> ClusterLoadAssignmen
 }
 
 fn endpoint(place: Place, load_balancing_weight: Option<u32>) -> LbEndpoint {
-    LbEndpoint { endpoint: Some(Endpoint { address: Some(place.into()) }), load_balancing_weight }
+    // Envoy would send the final dot in TLS, which forbids it.
+    let hostname = match &place {
+        Place::Port { host, .. } => host.strip_suffix('.').unwrap_or_default().to_owned(),
+        Place::Socket { .. } => String::new(),
+    };
+    let endpoint = Endpoint { address: Some(place.into()), hostname };
+    LbEndpoint { endpoint: Some(endpoint), load_balancing_weight }
 }

@@ -106,7 +106,7 @@ impl Door<'_> {
     fn cluster(&self, pool: &Pool, settings: &Settings) -> Cluster {
         let Entrance { cluster: name, protocol, .. } = &self.entrance;
         let mut cluster = Cluster {
-            transport_socket: tls::to_outside(&self.service.link, *protocol),
+            transport_socket: tls::to_outside(&self.service.link, *protocol, pool),
             ..clusters::discovered(name, *protocol, &settings.gateway_calls, Duration::ZERO)
         };
         if let Some(limit) = settings.config.max_inbound_connections.given()

@@ -235,3 +235,21 @@ fn the_files_of_a_gateway_are_secrets() {
         secret(&context["combined_validation_context"]["validation_context_sds_secret_config"]);
     assert_eq!(roots["validation_context"]["trusted_ca"]["filename"], "./ca");
 }
+
+#[test]
+fn a_gateway_verifies_the_name_of_its_instance() {
+    let name = |san_type, name| json!({"san_type": san_type, "matcher": {"exact": name}});
+    for (sni, hosts, names, by_host) in [
+        ("a.example", &["b.example"][..], vec![name(2, "a.example")], None),
+        ("", &["B.example."], vec![name(2, "b.example")], Some(true)),
+        ("", &["::1", "::1", "b.example"], vec![name(4, "::1"), name(2, "b.example")], None),
+        ("", &[], vec![name(2, "no-instance.invalid")], None),
+    ] {
+        let (_, tls) = terminated(json!({"CAFile": "ca", "SNI": sni}), hosts);
+        let context = &tls["common_tls_context"]["combined_validation_context"];
+        let accepted = &context["default_validation_context"]["match_typed_subject_alt_names"];
+        assert_eq!(*accepted, json!(names));
+        assert_eq!(tls["auto_host_sni"].as_bool(), by_host);
+        assert_eq!(tls["auto_sni_san_validation"].as_bool(), by_host);
+    }
+}

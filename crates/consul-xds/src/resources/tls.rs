@@ -4,6 +4,8 @@
 //! would not do: it decides when the caller's first byte arrives, so a denied caller that stays
 //! silent can read all that the application sends.
 
+use std::collections::BTreeSet;
+
 use quorate_consul_authority::Leaf;
 use quorate_consul_mesh::gateways::{LinkedService, is_dns_name};
 use quorate_consul_mesh::{Action, Callers, Protocol};
@@ -13,10 +15,10 @@ use crate::messages::Packed;
 use crate::messages::common::{ConfigSource, DataSource, TransportSocket};
 use crate::messages::tls::{
     CertificateValidationContext, CombinedCertificateValidationContext, CommonTlsContext,
-    DownstreamTlsContext, SAN_DNS, SAN_URI, SdsSecretConfig, Secret, StringMatcher,
+    DownstreamTlsContext, SAN_DNS, SAN_IP_ADDRESS, SAN_URI, SdsSecretConfig, Secret, StringMatcher,
     SubjectAltNameMatcher, TLS_1_2, TLS_1_3, TlsCertificate, TlsParameters, UpstreamTlsContext,
 };
-use crate::state::ProxyState;
+use crate::state::{Place, Pool, ProxyState};
 
 /// The name of a secret. Each target of an upstream has another, with the name of its cluster.
 pub(super) const OWN_CERTIFICATE: &str = "leaf";
@@ -40,6 +42,7 @@ pub(super) fn outbound(cluster: &str, server_name: &str) -> TransportSocket {
         // A service can have any name, but servers refuse a handshake with an invalid one.
         sni: if is_dns_name(server_name) { server_name.to_owned() } else { String::new() },
         max_session_keys: Some(0),
+        ..UpstreamTlsContext::default()
     })
 }
 
@@ -57,34 +60,62 @@ pub(super) fn from_outside(protocol: Protocol) -> TransportSocket {
 }
 
 /// For the instances behind a terminating gateway; `None` without TLS.
-pub(super) fn to_outside(link: &LinkedService, protocol: Protocol) -> Option<TransportSocket> {
+pub(super) fn to_outside(
+    link: &LinkedService,
+    protocol: Protocol,
+    pool: &Pool,
+) -> Option<TransportSocket> {
     if link.ca_file.is_empty() {
         return None;
     }
     let own = (!link.cert_file.is_empty())
         .then(|| secret(&files::certificate(&link.cert_file, &link.key_file)));
-    let name = (!link.sni.is_empty()).then(|| SubjectAltNameMatcher {
-        san_type: SAN_DNS,
-        matcher: Some(StringMatcher::exactly(link.sni.clone())),
-    });
     let context = CommonTlsContext {
         tls_certificate_sds_secret_configs: Vec::from_iter(own),
         combined_validation_context: Some(CombinedCertificateValidationContext {
             default_validation_context: Some(CertificateValidationContext {
                 trusted_ca: None,
-                match_typed_subject_alt_names: Vec::from_iter(name),
+                match_typed_subject_alt_names: names_of_instances(link, pool),
             }),
             validation_context_sds_secret_config: Some(secret(&files::authorities(&link.ca_file))),
         }),
         alpn_protocols: offers(protocol).into_iter().take(1).collect(),
         ..versions()
     };
-    let sni = link.sni.clone();
+    // Envoy then asks each instance for its own name, and accepts no other. It cannot do that for an
+    // IP address.
+    let by_host = link.sni.is_empty()
+        && !pool.instances.is_empty()
+        && pool.instances.iter().all(|instance| instance.place.needs_dns());
     Some(transport(&UpstreamTlsContext {
         common_tls_context: Some(context),
-        sni,
+        sni: link.sni.clone(),
         max_session_keys: None,
+        auto_host_sni: by_host.then_some(true),
+        auto_sni_san_validation: by_host.then_some(true),
     }))
+}
+
+/// The certificate of an instance must have one of these. Never empty, which would accept any name.
+fn names_of_instances(link: &LinkedService, pool: &Pool) -> Vec<SubjectAltNameMatcher> {
+    const NO_INSTANCE: &str = "no-instance.invalid";
+    let matcher = |san_type, name: &str| SubjectAltNameMatcher {
+        san_type,
+        matcher: Some(StringMatcher::exactly(name.to_owned())),
+    };
+    if !link.sni.is_empty() {
+        return vec![matcher(SAN_DNS, &link.sni)];
+    }
+    let (mut names, mut seen) = (Vec::new(), BTreeSet::new());
+    for instance in &pool.instances {
+        if let Place::Port { host, .. } = &instance.place
+            && seen.insert(host)
+        {
+            let san_type = if instance.place.needs_dns() { SAN_DNS } else { SAN_IP_ADDRESS };
+            names.push(matcher(san_type, &host.trim_end_matches('.').to_ascii_lowercase()));
+        }
+    }
+    if names.is_empty() { vec![matcher(SAN_DNS, NO_INSTANCE)] } else { names }
 }
 
 /// The names for ALPN, the preferred one first.
