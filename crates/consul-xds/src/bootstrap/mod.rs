@@ -5,6 +5,7 @@ mod telemetry;
 mod tests;
 
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 
 use quorate_consul_catalog::definitions::envoy_json::Tracing;
 use quorate_consul_catalog::definitions::proxy::ProxyService;
@@ -12,12 +13,16 @@ use quorate_consul_catalog::definitions::proxy_config::{self, ProxyConfig};
 use serde_json::{Value, json};
 
 pub use self::telemetry::Telemetry;
+use crate::messages::Packed as _;
 use crate::messages::json::extension;
+use crate::messages::tls::Secret;
+use crate::resources::files;
 use crate::state::Place;
 
 const AGENT_CLUSTER: &str = "local_agent";
 const TOKEN_HEADER: &str = "x-consul-token";
 const TOKEN_SECRET: &str = "token";
+const CLIENT_SECRET: &str = "agent_client";
 /// Envoy's default of 100 is too low for the expression that denies a caller.
 const PATTERN_INSTRUCTIONS_MAX: u32 = 1 << 20;
 /// Of all clients of a gateway. A higher `max_inbound_connections` raises it.
@@ -69,14 +74,37 @@ pub struct AgentTls {
     pub authorities: String,
     /// A name or IP address that the agent's certificate must have.
     pub server_name: Option<String>,
-    /// For an agent with `verify_incoming`.
-    pub client: Option<ClientCertificate>,
+    /// For an agent with `verify_incoming`: the file that has [`ClientCertificate::to_json`].
+    pub client_secret_file: Option<String>,
 }
 
 /// Files that Envoy reads.
 pub struct ClientCertificate {
     pub cert_file: String,
     pub key_file: String,
+}
+
+impl ClientCertificate {
+    /// A `DiscoveryResponse` with its secret. Envoy watches the files only of a secret that is not
+    /// in the bootstrap, and this one cannot come from the agent.
+    pub fn to_json(&self) -> Value {
+        let (cert, key) = (files::plain(&self.cert_file), files::plain(&self.key_file));
+        let mut certificate = json!({
+            "certificate_chain": { "filename": cert },
+            "private_key": { "filename": key },
+        });
+        // By default, Envoy notices only renames. It can watch just one directory for writes.
+        let directory = Path::new(&cert).parent();
+        if directory == Path::new(&key).parent() {
+            certificate["watched_directory"] = json!({ "path": directory, "watch_modify": true });
+        }
+        let secret = json!({
+            "@type": Secret::TYPE_URL,
+            "name": CLIENT_SECRET,
+            "tls_certificate": certificate,
+        });
+        json!({ "resources": [secret] })
+    }
 }
 
 impl Bootstrap<'_> {
@@ -203,15 +231,16 @@ impl AgentTls {
             Ok(address) => json!({ "san_type": "IP_ADDRESS", "matcher": { "exact": address } }),
             Err(_) => json!({ "san_type": "DNS", "matcher": { "exact": name } }),
         });
-        let own = self.client.as_ref().map(|files| {
-            json!({
-                "certificate_chain": { "filename": files.cert_file },
-                "private_key": { "filename": files.key_file },
-            })
+        let own = self.client_secret_file.as_ref().map(|file| {
+            let source = json!({
+                "path_config_source": { "path": files::plain(file) },
+                "resource_api_version": "V3",
+            });
+            json!({ "name": CLIENT_SECRET, "sds_config": source })
         });
         let context = json!({ "common_tls_context": {
             "tls_params": { "tls_maximum_protocol_version": "TLSv1_3" },
-            "tls_certificates": own.as_slice(),
+            "tls_certificate_sds_secret_configs": own.as_slice(),
             "validation_context": {
                 "trusted_ca": { "inline_string": self.authorities },
                 "match_typed_subject_alt_names": names.as_slice(),

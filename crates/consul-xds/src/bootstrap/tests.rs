@@ -18,10 +18,7 @@ fn every_setting_reaches_the_bootstrap() {
         tls: Some(AgentTls {
             authorities: "AUTHORITIES".to_owned(),
             server_name: Some("agent.example".to_owned()),
-            client: Some(ClientCertificate {
-                cert_file: "cert.pem".to_owned(),
-                key_file: "key.pem".to_owned(),
-            }),
+            client_secret_file: Some("client.json".to_owned()),
         }),
         token: "TOKEN",
         token_place: TokenPlace::Secret,
@@ -67,4 +64,20 @@ fn a_gateway_limits_its_connections() {
         let monitor = &bootstrap.to_json()["overload_manager"]["resource_monitors"][0];
         assert_eq!(monitor["typed_config"]["max_active_downstream_connections"], limit);
     }
+}
+
+#[test]
+fn envoy_watches_the_files_of_its_client_certificate() {
+    let secret = |key_file: &str| {
+        let files =
+            ClientCertificate { cert_file: "cert.pem".to_owned(), key_file: key_file.to_owned() };
+        files.to_json()["resources"][0]["tls_certificate"].take()
+    };
+    let expected = json!({
+        "certificate_chain": {"filename": "./cert.pem"},
+        "private_key": {"filename": "./key.pem"},
+        "watched_directory": {"path": ".", "watch_modify": true},
+    });
+    assert_eq!(secret("key.pem"), expected);
+    assert!(secret("/private/key.pem")["watched_directory"].is_null());
 }

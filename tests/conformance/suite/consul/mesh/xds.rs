@@ -394,6 +394,10 @@ async fn the_command_runs_envoy_or_names_its_problem() {
         ("-grpc-addr unix://a -grpc-ca-file settings.hcl", "no certificate"),
         ("-grpc-ca-file settings.hcl", "no port for gRPC with TLS"),
         ("-envoy-ready-bind-port 1", "Set both"),
+        (
+            "-bootstrap -grpc-addr unix://a -grpc-ca-file a -grpc-client-cert a -grpc-client-key b",
+            "set -grpc-client-secret-file",
+        ),
         ("-admin-bind 19000", "-admin-bind 19000"),
         ("--", "Cannot run ./envoy"),
     ] {
