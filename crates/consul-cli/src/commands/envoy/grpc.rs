@@ -8,6 +8,7 @@ use quorate_consul_xds::{AgentTls, ClientCertificate, Place};
 use quorate_net::url::Url;
 use serde::Deserialize;
 
+use super::launch;
 use crate::frame::{Agent, Context as _, Failure, Line, output};
 
 const USUAL_PORT: i32 = 8502;
@@ -111,9 +112,10 @@ pub(super) fn tls(line: &Line, url: &Url) -> Result<Option<AgentTls>, Failure> {
     let path = path.ok_or_else(|| {
         Failure::new("Envoy must verify the agent's certificate: set -grpc-ca-file or -ca-file")
     })?;
-    let client = match [line.value("grpc-client-cert"), line.value("grpc-client-key")] {
+    let client_secret_file = match [line.value("grpc-client-cert"), line.value("grpc-client-key")] {
         [Some(cert), Some(key)] => {
-            Some(ClientCertificate { cert_file: cert.to_owned(), key_file: key.to_owned() })
+            let files = ClientCertificate { cert_file: cert.to_owned(), key_file: key.to_owned() };
+            Some(secret_file(line, &files)?)
         }
         [None, None] => None,
         _ => {
@@ -126,8 +128,24 @@ pub(super) fn tls(line: &Line, url: &Url) -> Result<Option<AgentTls>, Failure> {
     Ok(Some(AgentTls {
         authorities: certificates(Path::new(path)).context(format_args!("Error reading {path}"))?,
         server_name: line.value("tls-server-name").or(host).map(str::to_owned),
-        client,
+        client_secret_file,
     }))
+}
+
+/// Writes the file that makes Envoy follow renewals of its certificate, and returns its path.
+fn secret_file(line: &Line, files: &ClientCertificate) -> Result<String, Failure> {
+    let text = files.to_json().to_string();
+    match line.value("grpc-client-secret-file") {
+        Some(path) => {
+            std::fs::write(path, text).context(format_args!("Error writing {path}"))?;
+            Ok(path.to_owned())
+        }
+        None if line.is_on("bootstrap") => Err(Failure::new(
+            "Envoy needs a second file to follow renewals of -grpc-client-cert: set \
+             -grpc-client-secret-file to a path that this command can write, and Envoy can read",
+        )),
+        None => launch::inherited(&text).context("Error writing a temporary file for Envoy"),
+    }
 }
 
 /// The certificates in a file or directory, in PEM. Keys beside them must not reach the bootstrap.

@@ -1,7 +1,7 @@
 //! Replaces this process with Envoy.
 
 use std::io::{self, Seek as _, Write as _};
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsRawFd as _, IntoRawFd as _};
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
@@ -25,17 +25,22 @@ pub(super) fn version(program: &str) -> Option<String> {
     Some(text.split_once("version: ")?.1.split('/').nth(1)?.to_owned())
 }
 
-/// The bootstrap contains the token. So Envoy inherits it as an open file that has no name.
-pub(super) fn exec(program: &str, bootstrap: &str, arguments: &[String]) -> io::Result<!> {
+/// Leaves a file without a name open for Envoy, and returns the path under which Envoy finds it.
+pub(super) fn inherited(text: &str) -> io::Result<String> {
     let mut file = tempfile::tempfile()?;
-    file.write_all(bootstrap.as_bytes())?;
+    file.write_all(text.as_bytes())?;
     file.rewind()?;
     // SAFETY: `file` keeps the descriptor open, and this call only clears its flag close-on-exec.
     if unsafe { libc::fcntl(file.as_raw_fd(), libc::F_SETFD, 0) } != 0 {
         return Err(io::Error::last_os_error());
     }
+    Ok(format!("/dev/fd/{}", file.into_raw_fd()))
+}
+
+/// The bootstrap contains the token, so its file has no name.
+pub(super) fn exec(program: &str, bootstrap: &str, arguments: &[String]) -> io::Result<!> {
     let mut envoy = Command::new(program);
-    envoy.arg("--config-path").arg(format!("/dev/fd/{}", file.as_raw_fd()));
+    envoy.arg("--config-path").arg(inherited(bootstrap)?);
     // Otherwise a second Envoy on this host would collide with the first.
     let is_decided =
         |argument: &String| HOT_RESTART_ARGUMENTS.iter().any(|name| argument.starts_with(name));

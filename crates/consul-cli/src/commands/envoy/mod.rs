@@ -45,6 +45,7 @@ const FLAGS: &[Flag] = &[
         .variable("CONSUL_GRPC_CAPATH"),
     Flag::value("grpc-client-cert", "FILE", "certificate that Envoy presents at that port"),
     Flag::value("grpc-client-key", "FILE", "key of that certificate"),
+    Flag::value("grpc-client-secret-file", "FILE", "write their paths here, for Envoy to watch"),
     Flag::switch("no-central-config", "do not ask the agent for ports and settings of metrics"),
     Flag::value("envoy-ready-bind-address", "IP", "serve /ready at this address"),
     Flag::value("envoy-ready-bind-port", "PORT", "serve /ready at this port"),
