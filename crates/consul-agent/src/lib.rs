@@ -10,7 +10,7 @@ mod sidecars;
 
 pub use agent::{
     Agent, Catalog, CheckState, Contents, Enrolled, Holdings, Options, Proposed, Reader, Reported,
-    Space, Subject, load, removed, synchronize,
+    ShownRejection, Space, Subject, load, removed, synchronize,
 };
 pub use inheritance::inherit;
 pub use sidecars::SidecarSettings;

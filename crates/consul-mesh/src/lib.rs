@@ -17,7 +17,7 @@ pub mod gateways;
 pub mod http_mode;
 mod import;
 pub mod intentions;
-mod pattern;
+pub mod pattern;
 mod protocol;
 pub mod resolver;
 pub mod router;

@@ -6,6 +6,7 @@ mod checks;
 mod file;
 mod holdings;
 mod plan;
+mod rejections;
 mod synchronization;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +36,8 @@ pub use file::load;
 use holdings::Difference;
 pub use holdings::{Holdings, Subject};
 pub use plan::{Contents, Space};
+use rejections::Rejections;
+pub use rejections::ShownRejection;
 pub use synchronization::{Catalog, Enrolled, removed, synchronize};
 
 /// How long a request waits for the catalog to follow the agent.
@@ -61,6 +64,7 @@ pub struct Agent {
     options: Options,
     detours: watch::Sender<Detours>,
     reader: OnceLock<Reader>,
+    rejections: Rejections,
 }
 
 /// The settings for all checks.
@@ -105,6 +109,7 @@ impl Agent {
             options,
             detours: watch::Sender::default(),
             reader: OnceLock::new(),
+            rejections: Rejections::default(),
         }
     }
 
@@ -142,14 +147,14 @@ impl Agent {
     /// All services, and all checks with their current results.
     pub fn contents(&self) -> Contents {
         let checks = self.running().values().map(RunningCheck::latest).collect();
-        Contents { registrations: self.registrations(), checks }
+        self.rejections.added_to(Contents { registrations: self.registrations(), checks })
     }
 
     /// The contents of these services; the empty ID stands for the node.
     fn contents_of<'a>(&self, owners: impl IntoIterator<Item = &'a str>) -> Contents {
         let (part, running) = (self.holdings.borrow().of_owners(owners), self.running());
         let checks = part.checks.keys().filter_map(|id| Some(running.get(id)?.latest())).collect();
-        Contents { registrations: Arc::new(Holdings::new(&part)), checks }
+        self.rejections.added_to(Contents { registrations: Arc::new(Holdings::new(&part)), checks })
     }
 
     fn note_change(&self, owners: impl IntoIterator<Item = String>) {

@@ -5,6 +5,7 @@ mod entries;
 mod http_as_tcp;
 mod moves;
 mod own_node;
+mod rejections;
 mod servers;
 mod watches;
 
@@ -87,6 +88,7 @@ impl Consul {
             authority::keep_up(self),
             entries::run(self),
             http_as_tcp::run(self),
+            rejections::run(self),
             self.expire_tokens(),
             self.record_last_seen(),
             with_links
