@@ -15,7 +15,9 @@ use crate::formats::hcl::{self, SyntaxError};
 
 /// Checks a client's rules. Returns the text to store, unless their own has Consul's meaning.
 pub(crate) fn plain_form(text: &str) -> Result<Option<String>, RuleError> {
-    if let Err(error @ SyntaxError::TooLarge(_)) = hcl::check_size(text) {
+    if let Err(error @ (SyntaxError::TooLarge(_) | SyntaxError::LineEnd { .. })) =
+        hcl::check_from_client(text)
+    {
         return Err(error.into());
     }
     let as_written = parse_rules(text).map(BTreeSet::from_iter);
@@ -193,6 +195,13 @@ mod tests {
         ] {
             assert!(plain_form(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_comment_hides_a_rule_only_in_a_stored_policy() {
+        let text = "key \"a\" { policy = \"deny\" }\r# b\rkey \"b\" { policy = \"write\" }\r";
+        assert!(plain_form(text).unwrap_err().to_string().contains("LF or CRLF"));
+        assert_eq!(stored_rules(text), [Rule::exact(Resource::Key, "a", Level::Deny)]);
     }
 
     #[test]

@@ -93,7 +93,7 @@ fn mesh_level(value: &Value) -> Option<Level> {
 /// Parses stored rules, as every release does. `plain_form` rewrites other forms before they are stored.
 pub(crate) fn parse_rules(text: &str) -> Result<Vec<Rule>, RuleError> {
     let mut rules = Vec::new();
-    for (word, value) in &hcl::parse(text)? {
+    for (word, value) in &hcl::parse_stored(text)? {
         let (kind, is_prefix) =
             word.strip_suffix("_prefix").map_or((word.as_str(), false), |kind| (kind, true));
         let resource = match (kind, is_prefix) {

@@ -11,6 +11,8 @@ use super::json;
 const DEPTH_MAX: usize = 32;
 /// Names, strings and items of lists in the text of a client. A rule has four.
 pub(crate) const PARTS_MAX: usize = 65_536;
+/// Editors begin a new line at these, but HCL only at LF.
+const OTHER_LINE_ENDS: [char; 4] = ['\r', '\u{85}', '\u{2028}', '\u{2029}'];
 
 /// Why a text is neither HCL nor JSON.
 #[derive(Debug, Error)]
@@ -27,6 +29,12 @@ pub enum SyntaxError {
     /// It has more names, strings and items than this.
     #[error("it has more than {0} parts: split it")]
     TooLarge(usize),
+    /// A comment or here document would swallow what an editor shows as further lines.
+    #[error("line {line} has a line end that HCL ignores: save the text with LF or CRLF")]
+    LineEnd {
+        /// Counted from 1.
+        line: usize,
+    },
 }
 
 /// A policy reaches the parser as text, in a request or from the registry, and no decoder has removed
@@ -37,12 +45,17 @@ pub(crate) fn without_marks(text: &str) -> &str {
 
 /// Parses HCL or JSON. A label of a block becomes a nested object, and a repeated name a list.
 pub fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
-    parse_within(text, usize::MAX, Repetition::Listed)
+    parse_within(text, usize::MAX, Repetition::Listed)?.whole()
+}
+
+/// As [`parse`], but a comment may hide further lines: a stored policy must keep its meaning.
+pub(crate) fn parse_stored(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    Ok(parse_within(text, usize::MAX, Repetition::Listed)?.items)
 }
 
 /// As [`parse`], but a later text, number or switch replaces an earlier one of the same name.
 pub fn parse_settings(text: &str) -> Result<Map<String, Value>, SyntaxError> {
-    parse_within(text, usize::MAX, Repetition::Replaced)
+    parse_within(text, usize::MAX, Repetition::Replaced)?.whole()
 }
 
 /// Parses HCL or JSON, and keeps the order and repetitions of names: each block becomes a list of
@@ -57,6 +70,7 @@ pub(crate) fn parse_in_order(text: &str) -> Option<Value> {
         parts_max: PARTS_MAX,
         repetition: Repetition::Ordered,
         assignment,
+        hiding: None,
     };
     let items = if is_json { parser.block(1) } else { parser.ordered_items(0) };
     items.ok().filter(|_| parser.rest.trim().is_empty())
@@ -70,31 +84,46 @@ enum Repetition {
     Ordered,
 }
 
-/// Refuses a text that takes too much memory to parse. Files and stored texts have no such limit.
-pub fn check_size(text: &str) -> Result<(), SyntaxError> {
-    parse_within(text, PARTS_MAX, Repetition::Listed).map(drop)
+/// As [`parse`], and refuses a text that takes too much memory. Files and stored texts have no such
+/// limit.
+pub(crate) fn check_from_client(text: &str) -> Result<(), SyntaxError> {
+    parse_within(text, PARTS_MAX, Repetition::Listed)?.whole().map(drop)
+}
+
+struct Document {
+    items: Map<String, Value>,
+    /// The first line that hides text behind one of the [`OTHER_LINE_ENDS`].
+    hiding_line: Option<usize>,
+}
+
+impl Document {
+    fn whole(self) -> Result<Map<String, Value>, SyntaxError> {
+        self.hiding_line.map_or(Ok(self.items), |line| Err(SyntaxError::LineEnd { line }))
+    }
 }
 
 fn parse_within(
     text: &str,
     parts_max: usize,
     repetition: Repetition,
-) -> Result<Map<String, Value>, SyntaxError> {
+) -> Result<Document, SyntaxError> {
     let text = without_marks(text);
     if text.trim_start().starts_with('{') {
         if json::count_values(text.as_bytes()) > parts_max {
             return Err(SyntaxError::TooLarge(parts_max));
         }
-        return Ok(serde_json::from_str(text)?);
+        return Ok(Document { items: serde_json::from_str(text)?, hiding_line: None });
     }
-    let mut parser = Parser { rest: text, parts: 0, parts_max, repetition, assignment: "=" };
-    parser.items(0).map_err(|expected| {
-        if parser.parts > parts_max {
-            return SyntaxError::TooLarge(parts_max);
-        }
-        let line = text[..text.len() - parser.rest.len()].matches('\n').count() + 1;
-        SyntaxError::Hcl { line, expected }
-    })
+    let mut parser =
+        Parser { rest: text, parts: 0, parts_max, repetition, assignment: "=", hiding: None };
+    let line_of = |rest: &str| text[..text.len() - rest.len()].matches('\n').count() + 1;
+    let (items, hiding_line) = (parser.items(0), parser.hiding.map(line_of));
+    match (items, hiding_line) {
+        (Ok(items), _) => Ok(Document { items, hiding_line }),
+        _ if parser.parts > parts_max => Err(SyntaxError::TooLarge(parts_max)),
+        (_, Some(line)) => Err(SyntaxError::LineEnd { line }),
+        (Err(expected), None) => Err(SyntaxError::Hcl { line: line_of(parser.rest), expected }),
+    }
 }
 
 /// The error is what the parser expected.
@@ -107,6 +136,8 @@ struct Parser<'a> {
     repetition: Repetition,
     /// Stands between a name and its value.
     assignment: &'static str,
+    /// The rest of the text, from the first comment or here document that hides further lines.
+    hiding: Option<&'a str>,
 }
 
 impl<'a> Parser<'a> {
@@ -120,7 +151,11 @@ impl<'a> Parser<'a> {
         loop {
             self.rest = self.rest.trim_start();
             if self.rest.starts_with('#') || self.rest.starts_with("//") {
-                self.rest = self.rest.split_once('\n').map_or("", |(_, rest)| rest);
+                let (comment, rest) = self.rest.split_once('\n').unwrap_or((self.rest, ""));
+                if comment.trim_end().contains(OTHER_LINE_ENDS) {
+                    self.hiding.get_or_insert(self.rest);
+                }
+                self.rest = rest;
             } else if let Some((_, rest)) =
                 self.rest.strip_prefix("/*").and_then(|it| it.split_once("*/"))
             {
@@ -231,6 +266,10 @@ impl<'a> Parser<'a> {
             (marker.starts_with('-'), marker.trim_start_matches('-').trim());
         let lines = body.split_inclusive('\n').take_while(|line| line.trim() != marker);
         let (text, rest) = body.split_at(lines.map(str::len).sum());
+        let mut shown = text.lines().flat_map(|line| line.trim_end().split(OTHER_LINE_ENDS));
+        if shown.any(|line| line.trim() == marker) {
+            self.hiding.get_or_insert(self.rest);
+        }
         let indentation = &rest[..rest.len() - rest.trim_start().len()];
         self.rest = rest.trim_start().strip_prefix(marker)?;
         // With `<<-`, the lines lose the indentation of the end, if all have it.
@@ -337,6 +376,22 @@ mod tests {
             json!({"key": key, "ports": {"http": 1}, "tags": ["a", "\u{e7}"], "body": "line\n"});
         assert_eq!(Value::Object(parse(text).unwrap()), expected);
         assert_eq!(Value::Object(parse(&expected.to_string()).unwrap()), expected);
+    }
+
+    #[test]
+    fn other_line_ends_are_read_or_refused() {
+        let lines = |end: &str, first: &str| [first, "acl {", "on = true", "}", ""].join(end);
+        let expected = json!({"acl": {"on": true}});
+        for text in [lines("\r\n", "# a"), lines("\r\r\n", "// a"), lines("\r", "/* a */")] {
+            assert_eq!(Value::Object(parse(&text).unwrap()), expected, "{text:?}");
+        }
+        let document = "a = <<END\nb\nEND\racl { on = true }\nc = <<END\nEND\n".to_owned();
+        let commented = OTHER_LINE_ENDS.map(|end| lines(&end.to_string(), "# a"));
+        for text in commented.into_iter().chain([lines("\r", "// a"), document]) {
+            for parsed in [parse(&text), parse_settings(&text)] {
+                assert!(matches!(parsed, Err(SyntaxError::LineEnd { line: 1 })), "{text:?}");
+            }
+        }
     }
 
     #[test]
