@@ -46,7 +46,10 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Remove a failed node",
         operands: "NODE",
         details: "",
-        flags: &[&[Flag::switch("prune", "no effect: the node is always removed entirely")], HTTP],
+        flags: &[
+            &[Flag::switch("prune", "no effect: the node is always removed entirely").tunes()],
+            HTTP,
+        ],
         run: force_leave,
     },
 ];

@@ -147,3 +147,34 @@ pub fn run(program: &'static Program, words: &[String]) -> u8 {
 pub fn overview() -> String {
     MENU.overview()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::frame::flag::Class;
+
+    fn sources(directory: &Path) -> String {
+        let paths = directory.read_dir().unwrap().map(|entry| entry.unwrap().path());
+        let read = |path: &Path| std::fs::read_to_string(path).unwrap();
+        paths.map(|path| if path.is_dir() { sources(&path) } else { read(&path) }).collect()
+    }
+
+    /// A flag that no command reads must be marked as tuning or refused.
+    #[test]
+    fn each_obeyed_flag_is_read() {
+        let all = sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+        let mut code = String::from_iter(all.split_whitespace());
+        for declaration in ["Flag::value(\"", "Flag::switch(\""] {
+            code = code.replace(declaration, "");
+        }
+        for flag in MENU.commands().flat_map(|command| command.flags.concat()) {
+            // These names are put together where they are read.
+            let name = flag.name.trim_start_matches("append-").trim_start_matches("replace-");
+            let is_composed = name.ends_with("-identities") || name.starts_with("templated-policy");
+            let is_read = is_composed || code.contains(&format!("\"{name}\""));
+            assert!(is_read || flag.class != Class::Obeyed, "-{} has no class", flag.name);
+        }
+    }
+}

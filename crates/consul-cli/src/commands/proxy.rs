@@ -31,7 +31,7 @@ const FLAGS: &[Flag] = &[
     Flag::value("threads", "N", "threads for connections; half of the cores by default, up to 8"),
     Flag::value("log-level", "LEVEL", "trace, debug, info, warn or error").default("info"),
     Flag::switch("log-json", "log in JSON"),
-    Flag::value("pprof-addr", "ADDRESS", "has no effect: pprof profiles Go programs"),
+    Flag::value("pprof-addr", "ADDRESS", "has no effect: pprof profiles Go programs").tunes(),
 ];
 
 pub(super) const COMMANDS: &[Command] = &[Command {

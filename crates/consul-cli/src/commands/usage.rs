@@ -16,7 +16,7 @@ pub(super) const COMMANDS: &[Command] = &[Command {
         &[
             Flag::switch("billable", "omit the counts of the mesh"),
             Flag::switch("connect", "print only the counts of the mesh"),
-            Flag::switch("all-datacenters", "no effect: a cluster is one datacenter"),
+            Flag::switch("all-datacenters", "no effect: a cluster is one datacenter").tunes(),
         ],
         HTTP,
         SERVER,

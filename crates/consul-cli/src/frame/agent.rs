@@ -26,8 +26,8 @@ pub const HTTP: &[Flag] = &[
     Flag::value("client-key", "FILE", "key of that certificate").variable("CONSUL_CLIENT_KEY"),
     Flag::value("tls-server-name", "NAME", "name in the agent's certificate, if not its host")
         .variable("CONSUL_TLS_SERVER_NAME"),
-    Flag::value("namespace", "NAME", "only `default` exists"),
-    Flag::value("partition", "NAME", "only `default` exists"),
+    Flag::value("namespace", "NAME", "only `default` exists").variable("CONSUL_NAMESPACE"),
+    Flag::value("partition", "NAME", "only `default` exists").variable("CONSUL_PARTITION"),
 ];
 
 /// The flags of the commands that the servers answer.
@@ -35,6 +35,12 @@ pub const SERVER: &[Flag] = &[
     Flag::value("datacenter", "NAME", "fail unless the agent is in this datacenter"),
     Flag::switch("stale", "let any server answer a read, even without a leader"),
 ];
+
+/// A value that is not understood must not leave TLS off.
+fn switch(name: &str) -> Result<Option<bool>, Failure> {
+    let refuse = || Failure::new(format_args!("{name} must be true or false"));
+    variable(name).map(|value| parse_bool(&value).ok_or_else(refuse)).transpose()
+}
 
 impl Line {
     /// Reads the flags of [`HTTP`], and the variables without a flag.
@@ -48,15 +54,25 @@ impl Line {
 
     fn options_without_token(&self) -> Result<Options, Failure> {
         for flag in ["namespace", "partition"] {
-            if self.value(flag).is_some() {
+            if self.is_given(flag) && self.value(flag).is_some() {
                 self.choice(flag, &["default"])?;
+            } else if self.value(flag).is_some_and(|name| name != "default") {
+                let name = flag.to_ascii_uppercase();
+                let problem = format!("only the {flag} `default` exists: unset CONSUL_{name}");
+                return Err(Failure::new(problem));
             }
         }
-        let switch = |name| variable(name).and_then(|value| parse_bool(&value));
         let path = |flag| self.value(flag).map(PathBuf::from);
+        if path("client-cert").is_some() != path("client-key").is_some() {
+            return Err(Failure::new("Set both -client-cert and -client-key, or neither"));
+        }
         let mut address = self.value("http-addr").unwrap_or(ADDRESS_DEFAULT).to_owned();
-        if !address.contains("://") && switch("CONSUL_HTTP_SSL") == Some(true) {
-            address.insert_str(0, "https://");
+        if switch("CONSUL_HTTP_SSL")? == Some(true) {
+            // As in Consul, `http://` does not turn TLS off again.
+            let bare = address.strip_prefix("http://").unwrap_or(&address);
+            if !bare.contains("://") {
+                address = format!("https://{bare}");
+            }
         }
         Ok(Options {
             address,
@@ -65,7 +81,7 @@ impl Line {
             tls: ClientTlsOptions {
                 trusted_ca_file: path("ca-file").or_else(|| path("ca-path")),
                 certificate: path("client-cert").zip(path("client-key")),
-                takes_any: switch("CONSUL_HTTP_SSL_VERIFY") == Some(false),
+                takes_any: switch("CONSUL_HTTP_SSL_VERIFY")? == Some(false),
             },
             server_name: self.text("tls-server-name").to_owned(),
         })

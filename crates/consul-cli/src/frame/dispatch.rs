@@ -1,6 +1,8 @@
 //! Finds the command that the words name, runs it, and reports its failure.
 
-use super::flag::{Arguments, FlagError, asks_for_help};
+use quorate_process::go_flags::parse_bool;
+
+use super::flag::{Arguments, Class, FlagError, asks_for_help};
 use super::{Command, Failure, Line, Outcome, Program, help, output};
 
 /// For an unknown command, and for a wrong line of `intention check`.
@@ -81,6 +83,14 @@ fn run(program: &'static Program, command: &Command, words: &[String]) -> Outcom
         Err(FlagError::Help) => return output::line(help::of_command(command)),
         Err(error) => return Err(Failure::usage(error)),
     };
+    for flag in &flags {
+        if let Class::Refused(feature) = flag.class
+            && line.value(flag.name).is_some_and(|value| parse_bool(value) != Some(false))
+        {
+            let name = flag.name;
+            return Err(Failure::new(format_args!("Quorate does not support {feature} (-{name})")));
+        }
+    }
     if command.operands.is_empty() {
         line.exactly::<0>()?;
     }

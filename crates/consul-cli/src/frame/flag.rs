@@ -11,6 +11,18 @@ pub struct Flag {
     pub(super) help: &'static str,
     pub(super) default: &'static str,
     pub(super) variable: &'static str,
+    pub(crate) class: Class,
+}
+
+/// What becomes of a flag and its variable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Class {
+    /// The command reads it.
+    Obeyed,
+    /// It limits no access, chooses no target and changes no answer, and has no effect.
+    Tunes,
+    /// The command does not run if the flag asks for this feature.
+    Refused(&'static str),
 }
 
 impl Flag {
@@ -21,7 +33,7 @@ impl Flag {
 
     /// `-name VALUE`, or `-name=VALUE`.
     pub const fn value(name: &'static str, placeholder: &'static str, help: &'static str) -> Self {
-        Self { name, placeholder, help, default: "", variable: "" }
+        Self { name, placeholder, help, default: "", variable: "", class: Class::Obeyed }
     }
 
     /// Sets the value that applies without the flag and its variable.
@@ -34,6 +46,14 @@ impl Flag {
     #[must_use]
     pub const fn variable(self, variable: &'static str) -> Self {
         Self { variable, ..self }
+    }
+
+    pub(crate) const fn tunes(self) -> Self {
+        Self { class: Class::Tunes, ..self }
+    }
+
+    pub(crate) const fn refused(self, feature: &'static str) -> Self {
+        Self { class: Class::Refused(feature), ..self }
     }
 }
 

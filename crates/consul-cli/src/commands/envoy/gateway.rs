@@ -23,6 +23,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "IP:PORT",
         "the gateway's address; an ingress gateway serves /ready there",
     ),
+    Flag::value("wan-address", "IP:PORT", "the gateway's tagged address `wan`"),
     Flag::value("bind-address", "NAME=IP:PORT", "listen here instead of at -address; repeatable"),
     Flag::value(
         "deregister-after-critical",
@@ -95,6 +96,8 @@ fn definition(line: &Line, kind: GatewayKind, name: &str, id: &str) -> Result<Va
     let config = (!bound.is_empty()).then(
         || json!({ "envoy_gateway_no_default_bind": true, "envoy_gateway_bind_addresses": bound }),
     );
+    let wan = Address::parse("wan-address", line.text("wan-address"))?;
+    let tagged = wan.host.map(|host| json!({ "wan": { "Address": host, "Port": wan.port } }));
     Ok(json!({
         "Kind": kind.name(),
         "ID": id,
@@ -102,6 +105,7 @@ fn definition(line: &Line, kind: GatewayKind, name: &str, id: &str) -> Result<Va
         // Without an address of its own, it has that of its node, and listens on all.
         "Address": host.filter(|host| !host.is_unspecified()),
         "Port": port,
+        "TaggedAddresses": tagged,
         "Proxy": { "Config": config },
         "Check": {
             "Name": format!("{} listening", kind.name()),

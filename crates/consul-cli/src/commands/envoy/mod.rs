@@ -23,7 +23,7 @@ pub(super) const COMMANDS: &[Command] = &[Command {
               The token needs service:write for the service.\n\n  \
               consul connect envoy -sidecar-for web -- --log-level debug\n  \
               consul connect envoy -gateway ingress -register -service edge -address 10.0.0.1:8888",
-    flags: &[FLAGS, gateway::FLAGS, WITHOUT_EFFECT, MESH_GATEWAYS, METRICS_WITH_TLS, HTTP],
+    flags: &[FLAGS, gateway::FLAGS, WITHOUT_EFFECT, REFUSED, HTTP],
     run,
 }];
 
@@ -55,27 +55,24 @@ const FLAGS: &[Flag] = &[
 ];
 
 const WITHOUT_EFFECT: &[Flag] = &[
-    Flag::value("wan-address", "ADDRESS", "no effect"),
-    Flag::switch("ignore-envoy-compatibility", "no effect"),
-    Flag::switch("omit-deprecated-tags", "no effect"),
-    Flag::switch("enable-config-gen-logging", "no effect"),
+    Flag::switch("ignore-envoy-compatibility", "no effect").tunes(),
+    Flag::switch("omit-deprecated-tags", "no effect").tunes(),
+    Flag::switch("enable-config-gen-logging", "no effect").tunes(),
 ];
 
-const MESH_GATEWAYS: &[Flag] = &[
-    Flag::switch("mesh-gateway", "not supported"),
-    Flag::switch("expose-servers", "not supported"),
-];
+const MESH_GATEWAYS: &str = "mesh gateways";
+const METRICS_WITH_TLS: &str = "TLS for Envoy's metrics";
 
-const METRICS_WITH_TLS: &[Flag] = &[
-    Flag::value("prometheus-ca-file", "FILE", "not supported"),
-    Flag::value("prometheus-ca-path", "DIRECTORY", "not supported"),
-    Flag::value("prometheus-cert-file", "FILE", "not supported"),
-    Flag::value("prometheus-key-file", "FILE", "not supported"),
+const REFUSED: &[Flag] = &[
+    Flag::switch("mesh-gateway", "not supported").refused(MESH_GATEWAYS),
+    Flag::switch("expose-servers", "not supported").refused(MESH_GATEWAYS),
+    Flag::value("prometheus-ca-file", "FILE", "not supported").refused(METRICS_WITH_TLS),
+    Flag::value("prometheus-ca-path", "DIRECTORY", "not supported").refused(METRICS_WITH_TLS),
+    Flag::value("prometheus-cert-file", "FILE", "not supported").refused(METRICS_WITH_TLS),
+    Flag::value("prometheus-key-file", "FILE", "not supported").refused(METRICS_WITH_TLS),
 ];
 
 fn run(line: &Line) -> Outcome {
-    refuse(line, MESH_GATEWAYS, "mesh gateways")?;
-    refuse(line, METRICS_WITH_TLS, "TLS for Envoy's metrics")?;
     let agent = line.agent()?;
     let service = registration(line, &agent)?;
     // The agent would only log such a problem.
@@ -129,15 +126,6 @@ fn carries_http(agent: &Agent, service: &ProxyService) -> bool {
     let request = Request::get("connect/defaults").segment(service.represented());
     let defaults = agent.json::<Value>(request.switch("stale").timeout(PATIENCE));
     defaults.is_ok_and(|defaults| defaults["CarriesHttp"] == true)
-}
-
-fn refuse(line: &Line, flags: &[Flag], feature: &str) -> Outcome {
-    match flags.iter().find(|flag| line.value(flag.name).is_some_and(|value| value != "false")) {
-        Some(flag) => {
-            Err(Failure::new(format_args!("Quorate does not support {feature} (-{})", flag.name)))
-        }
-        None => Ok(()),
-    }
 }
 
 fn registration(line: &Line, agent: &Agent) -> Result<ProxyService, Failure> {
