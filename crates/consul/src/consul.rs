@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -73,6 +74,8 @@ pub(crate) struct Server {
     /// A snapshot is held in memory, so only one is saved or restored at a time.
     pub(crate) snapshots: Semaphore,
     pub(crate) leaderless_since: ReadMostly<Option<Instant>>,
+    /// Whether it has had a leader since its start.
+    pub(crate) was_led: AtomicBool,
     pub(crate) login_keys: KeyCache,
     /// The last settings whose `config_entries` were stored.
     pub(crate) entries_stored_for: Mutex<Weak<Settings>>,
@@ -85,6 +88,14 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn leaderless_for(&self) -> Option<Duration> {
         self.leaderless_since.read().map(|since| since.elapsed())
+    }
+
+    /// For how long no leader has kept the data current. After a start, it can have any age.
+    pub(crate) fn data_age(&self) -> Duration {
+        match self.was_led.load(Ordering::Relaxed) || self.store.knows_leader() {
+            true => self.leaderless_for().unwrap_or_default(),
+            false => Duration::MAX,
+        }
     }
 }
 

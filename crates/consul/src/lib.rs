@@ -81,7 +81,9 @@ pub use memory::{forget_servers, is_client_agent};
 pub use node_health::maintain;
 pub use quorate_consul_agent::files::StateError;
 pub use quorate_consul_catalog::authorship::Authorship;
-pub use settings::{Addresses, Network, Ports, Security, Settings, SettingsError, Source};
+pub use settings::{
+    Addresses, MemberSetup, Network, Ports, Security, Settings, SettingsError, Source,
+};
 pub use start::{Host, Prepared, StartError};
 pub use xds::GrpcListener;
 

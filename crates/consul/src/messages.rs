@@ -193,6 +193,13 @@ pub(crate) struct Places {
     pub(crate) service: String,
     /// Of a prepared query that sets it.
     pub(crate) ttl: Option<GoDuration>,
+    /// For how long the server had been without a leader.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) age_ms: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// A node or an instance.

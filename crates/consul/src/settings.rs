@@ -1,8 +1,10 @@
 //! Reads Consul's configuration files, in HCL or JSON.
 
 mod blocks;
+mod classes;
 mod connect;
 mod grpc;
+mod member;
 mod mesh;
 mod names;
 mod network;
@@ -10,7 +12,7 @@ pub(crate) mod rejoin_age;
 mod security;
 mod sources;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
@@ -19,14 +21,17 @@ use quorate_consul_agent::registrations::Registrations;
 use quorate_consul_catalog::definitions::{
     CheckDefinition, Scripts, ServiceDefinition, check_meta,
 };
+use quorate_consul_catalog::formats::cidr::Cidr;
 use quorate_consul_catalog::formats::{GoDuration, is_uuid, json};
 use serde::Deserialize;
 use thiserror::Error;
 
+use self::blocks::Ui;
 pub(crate) use self::blocks::{Acl, Autopilot, Dns, Http, Limits, UnixSockets, Watch};
 pub(crate) use self::connect::AuthorityOptions;
 use self::connect::Connect;
 pub(crate) use self::grpc::GrpcPort;
+pub use self::member::MemberSetup;
 pub use self::network::Network;
 pub(crate) use self::network::{JOIN_PORT, VERSION_LABEL};
 pub use self::security::Security;
@@ -123,12 +128,12 @@ pub struct Settings {
     pub tls_min_version: String,
     /// The cipher suites of TLS 1.2, separated by commas.
     pub tls_cipher_suites: String,
-    /// The names of the settings that have no effect.
+    /// The paths of the settings that have no effect.
     #[serde(skip)]
     pub ignored: Vec<String>,
-    /// A line for each name that no version of Consul knows, and for each part that is left out.
+    /// A line for each part that is left out.
     #[serde(skip)]
-    unknown: Vec<String>,
+    left_out: Vec<String>,
     server_rejoin_age_max: GoDuration,
     pub(crate) domain: String,
     pub(crate) node_id: String,
@@ -136,6 +141,7 @@ pub struct Settings {
     pub(crate) acl: Acl,
     pub(crate) connect: Connect,
     acl_datacenter: String,
+    primary_datacenter: String,
     acl_default_policy: String,
     acl_enable_key_list_policy: bool,
     acl_master_token: String,
@@ -155,7 +161,6 @@ pub struct Settings {
     pub log_rotate_max_files: i64,
     log_rotate_duration: GoDuration,
     ca_path: String,
-    server_name: String,
     tls: Tls,
     auto_encrypt: AutoEncrypt,
     encrypt: String,
@@ -163,7 +168,16 @@ pub struct Settings {
     encrypt_verify_outgoing: Option<bool>,
     pub(crate) enable_agent_tls_for_checks: bool,
     serf_lan: String,
+    serf_lan_allowed_cidrs: Vec<Cidr>,
     pub(crate) advertise_addr_wan: String,
+    advertise_addr_ipv4: String,
+    advertise_addr_ipv6: String,
+    advertise_addr_wan_ipv4: String,
+    advertise_addr_wan_ipv6: String,
+    /// The default of `?max_stale`; zero for none.
+    pub(crate) discovery_max_stale: GoDuration,
+    ui: Option<bool>,
+    ui_config: Ui,
     pub(crate) tagged_addresses: BTreeMap<String, String>,
     pub(crate) alt_domain: String,
     pub(crate) recursors: Vec<String>,
@@ -227,50 +241,41 @@ impl Settings {
     /// # Errors
     /// The first problem.
     pub fn load(sources: &[Source]) -> Result<Self, SettingsError> {
-        let (merged, unknown) = sources::read(sources)?;
-        let (mut settings, ignored): (Self, _) =
+        let (merged, tuning) = sources::read(sources)?;
+        let (mut settings, _without_field): (Self, _) =
             json::decode(merged).map_err(|error| invalid("the configuration", error))?;
-        settings.ignored = Vec::from_iter(BTreeSet::from_iter(ignored));
+        settings.ignored = Vec::from_iter(tuning);
         settings.fill_in();
         settings.check()?;
         settings.connect.read_authority()?;
         settings.add_to(&mut Registrations::default())?;
-        settings.unknown = unknown;
         let losses = settings.configured_entries().losses;
-        settings
-            .unknown
-            .extend(losses.iter().map(|loss| format!("config_entries: left out {loss}")));
+        let losses = losses.iter().map(|loss| format!("config_entries: left out {loss}"));
         let (_, mistakes) = settings.addresses_to_join();
-        settings
-            .unknown
-            .extend(mistakes.iter().map(|mistake| format!("skipped an entry of {mistake}")));
+        let skipped = mistakes.iter().map(|mistake| format!("skipped an entry of {mistake}"));
+        settings.left_out = losses.chain(skipped).collect();
         if settings.is_test_server() && settings.ports.grpc_tls > Some(0) {
             settings.ignored.push("ports.grpc_tls".to_owned());
         }
         Ok(settings)
     }
 
-    /// The services in these sources, as bodies for their registration. Warns of unknown names.
-    pub fn services_in(
-        sources: &[Source],
-        warn: impl FnMut(String),
-    ) -> Result<Vec<serde_json::Value>, SettingsError> {
-        let (merged, unknown) = sources::read(sources)?;
-        unknown.into_iter().for_each(warn);
+    /// The services in these sources, as bodies for their registration.
+    pub fn services_in(sources: &[Source]) -> Result<Vec<serde_json::Value>, SettingsError> {
+        let (merged, _) = sources::read(sources)?;
         Ok(merged["services"].as_array().cloned().unwrap_or_default())
     }
 
-    /// A line for each unknown name and each part that is left out, and one for the settings that
-    /// have no effect.
+    /// A line for each part that is left out, and one for the settings that have no effect.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let ignored = (!self.ignored.is_empty())
             .then(|| format!("settings without effect: {}", self.ignored.join(", ")));
-        self.unknown.iter().cloned().chain(ignored)
+        self.left_out.iter().cloned().chain(ignored)
     }
 
     /// Logs the settings that have no effect.
     pub(crate) fn warn(&self) {
-        for problem in &self.unknown {
+        for problem in &self.left_out {
             tracing::warn!("{problem}");
         }
         if !self.ignored.is_empty() {
@@ -286,16 +291,9 @@ impl Settings {
         }
     }
 
-    /// Whether any setting asks for TLS.
-    pub fn asks_for_tls(&self) -> bool {
-        let switches = [
-            self.verify_incoming,
-            self.verify_incoming_https,
-            self.verify_incoming_rpc,
-            self.verify_outgoing,
-            self.verify_server_hostname,
-        ];
-        switches.contains(&true) || !self.cert_file.is_empty() || self.tls.is_set()
+    /// Whether the web page is on. Unlike in Consul, that is the default.
+    pub(crate) fn has_ui(&self) -> bool {
+        self.ui_config.enabled.or(self.ui) != Some(false)
     }
 
     /// The number of servers with which this one founds a cluster; 0 if it only joins.
@@ -388,7 +386,10 @@ impl Settings {
                 && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
         };
         let labels = "use letters, digits, - and _, at most 63 in a row";
+        let is_own = |name: &str| name.is_empty() || name.eq_ignore_ascii_case(&self.datacenter);
         for (is_valid, setting, remedy) in [
+            (is_own(&self.primary_datacenter), "primary_datacenter", classes::ONE_DATACENTER),
+            (is_own(&self.acl_datacenter), "acl_datacenter", classes::ENABLE_ACLS),
             (is_label(&self.datacenter), "datacenter", labels),
             (self.domain.split('.').all(is_label), "domain", labels),
             (
@@ -450,7 +451,7 @@ mod tests {
         for (name, text) in [
             (
                 "a.hcl",
-                "datacenter = \"A\"\r\nports { http = 1 }\r\nservice { name = \"a\" }\r\nui = true",
+                "datacenter = \"A\"\r\nports { http = 1 }\r\nservice { name = \"a\" }\r\nprotocol = 2",
             ),
             (
                 "b.json",
@@ -467,7 +468,7 @@ mod tests {
             ("b", Some(1), Some(-1))
         );
         assert_eq!(Vec::from_iter(settings.services.iter().map(|it| &*it.name)), ["a", "b"]);
-        assert_eq!(settings.ignored, ["ui"]);
+        assert_eq!(settings.ignored, ["protocol"]);
     }
 
     #[test]
@@ -480,8 +481,8 @@ mod tests {
         };
         let (place, nearest) = (file.display(), "the nearest known name is");
         assert_eq!(
-            load("datacentre = \"a\"").unwrap().unknown,
-            [format!("{place}: unknown setting \"datacentre\"; {nearest} \"datacenter\"")]
+            load("datacentre = \"a\"").err().unwrap().to_string(),
+            format!("{place}: unknown setting \"datacentre\"; {nearest} \"datacenter\"")
         );
         assert_eq!(
             load("acl { enable = true }").err().unwrap().to_string(),
@@ -501,8 +502,11 @@ mod tests {
             ),
             (
                 "auto_config { enabled = true }",
-                "the command line: auto_config is not supported: remove it",
+                "the command line: auto_config.enabled is not supported: remove it",
             ),
+            ("primary_datacenter = \"dc2\"", "primary_datacenter: remove it"),
+            ("acl_datacenter = \"dc2\"", "acl_datacenter: replace it"),
+            ("# a\racl { enabled = true }\r", "the command line: line 1 has a line end"),
             (
                 "watches = [{ type = \"key\", args = [\"true\"] }]",
                 "watches: a watch of the type key needs key",
@@ -530,6 +534,39 @@ mod tests {
                 Settings::load(&[Source::Text(text.to_owned())]).err().unwrap().to_string();
             assert!(refused.starts_with(error), "{refused}");
         }
+    }
+
+    #[test]
+    fn no_error_shows_a_secret() {
+        for text in [
+            r#"retry_join = "provider=aws secret_access_key=7654321""#,
+            r#"check { header { Authorization = "Bearer 7654321" } }"#,
+            r#"telemetry { circonus_api_token = "7654321" }"#,
+            r#"acl { tokens = "7654321" }"#,
+            "acl { tokens { agent = 7654321 } }",
+        ] {
+            let error = Settings::load(&[Source::Text(text.to_owned())]).err().unwrap().to_string();
+            assert!(!error.contains("7654321"), "{error}");
+        }
+    }
+
+    /// With the settings that the deployment guides of Consul and Nomad use, and Go's test server.
+    #[test]
+    fn a_usual_file_for_production_is_accepted() {
+        let text = r#"datacenter = "east" primary_datacenter = "East" data_dir = "/opt/consul"
+            server = true bootstrap_expect = 3 bind_addr = "0.0.0.0" client_addr = "0.0.0.0"
+            encrypt = "MDEyMzQ1Njc4OWFiY2RlZg==" retry_join = ["10.0.0.1"] license_path = "l"
+            tls {
+              defaults { ca_file = "a", cert_file = "c", key_file = "k", verify_incoming = true }
+              internal_rpc { verify_server_hostname = true }
+            }
+            auto_encrypt { allow_tls = true } performance { raft_multiplier = 1 }
+            acl { enabled = true, default_policy = "deny", enable_token_persistence = true }
+            connect { enabled = true } ports { grpc_tls = 8503, serf_wan = 8302 }
+            addresses { grpc = "127.0.0.1" } ui_config { enabled = true } peering { enabled = true }
+            telemetry { prometheus_retention_time = "1m", disable_hostname = true }
+            segments = null version = "1.22.0" disable_update_check = true"#;
+        Settings::load(&[Source::Text(text.to_owned())]).unwrap().security().unwrap();
     }
 
     #[test]

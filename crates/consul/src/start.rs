@@ -171,6 +171,7 @@ impl Prepared {
             mirror,
             snapshots: Semaphore::new(1),
             leaderless_since: ReadMostly::default(),
+            was_led: false.into(),
             login_keys: Default::default(),
             entries_stored_for: Mutex::default(),
             roll: Default::default(),

@@ -178,7 +178,7 @@ impl Front {
             if let Some(refusal) = self.hosts.as_ref().and_then(|it| it.refuse_host(&request)) {
                 return refusal;
             }
-            if !is_consul_page(request.uri().path()) {
+            if !(is_consul_page(request.uri().path()) && consul.has_ui()) {
                 request.extensions_mut().insert(name.clone());
                 self.visitor.clone().map(|visitor| request.extensions_mut().insert(visitor));
                 // Boxed, because it would enlarge the future of every request.

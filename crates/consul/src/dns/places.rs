@@ -13,14 +13,14 @@ use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_catalog::work::{Steps, Work};
 use quorate_registry::{Health, Node, Placement, Registry};
 use quorate_store_service::Consistency;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::names::{self, Subject};
 use crate::access;
 use crate::consul::{Consul, TokenKind};
 use crate::endpoints::catalog::rendered::{InstanceListKey, Reach};
 use crate::messages::{Freshness, Inquiry, Message, Place, Places, Question};
-use crate::remote::client::Client;
+use crate::remote::client::{Client, Received};
 use crate::settings::Settings;
 
 /// How long a server waits for a leader before it answers from its own data.
@@ -49,24 +49,40 @@ pub(super) async fn look_up(
         freshness,
         only_passing: settings.dns_config.only_passing,
     };
-    match consul.client() {
-        Some(client) => Box::pin(ask_server(client, inquiry)).await,
-        None => find(consul, &inquiry).await.map(Arc::new),
+    let age_max = settings.dns_config.max_stale.map_or(Duration::MAX, |it| it.0);
+    let places = match consul.client() {
+        Some(client) => Box::pin(ask_server(client, inquiry, age_max)).await?,
+        None => Arc::new(find(consul, &inquiry).await?),
+    };
+    match Duration::from_millis(places.age_ms) <= age_max {
+        true => Ok(places),
+        false => Err(Refusal::failed("No cluster leader")),
     }
 }
 
-async fn ask_server(client: &Client, inquiry: Inquiry) -> Result<Arc<Places>, Refusal> {
-    let earlier = client.places.get(&inquiry).filter(|_| inquiry.freshness != Freshness::Current);
+async fn ask_server(
+    client: &Client,
+    inquiry: Inquiry,
+    age_max: Duration,
+) -> Result<Arc<Places>, Refusal> {
+    let is_usable = |Received { places, at }: &Received| {
+        inquiry.freshness != Freshness::Current
+            && Duration::from_millis(places.age_ms) + at.elapsed() <= age_max
+    };
+    let earlier = client.places.get(&inquiry).filter(is_usable);
     let patience = if earlier.is_some() { SERVER_PATIENCE } else { ANSWER_WAIT_MAX };
     let answer = timeout(patience, client.ask::<Places>(&Message::LookUp(inquiry.clone()))).await;
     match answer
         .unwrap_or_else(|_| Err(Refusal::failed("no server answered in time")))
         .map(Arc::new)
     {
-        Err(error) if error.status != StatusCode::FORBIDDEN => earlier.ok_or(error),
+        Err(error) if error.status != StatusCode::FORBIDDEN => {
+            earlier.filter(is_usable).map(|it| it.places).ok_or(error)
+        }
         Ok(places) if !places.all.is_empty() => {
             let bytes = json::encoded_bytes(&*places) + places.all.len() * size_of::<Place>();
-            client.places.insert(inquiry, Arc::clone(&places), bytes);
+            let received = Received { places: Arc::clone(&places), at: Instant::now() };
+            client.places.insert(inquiry, received, bytes);
             Ok(places)
         }
         nothing => {
@@ -97,6 +113,19 @@ async fn settle(consul: &Consul, freshness: Freshness) -> Result<Consistency, Re
 
 pub(crate) async fn find(consul: &Arc<Consul>, inquiry: &Inquiry) -> Result<Places, Refusal> {
     let consistency = settle(consul, inquiry.freshness).await?;
+    let age = match inquiry.freshness {
+        Freshness::Current => Duration::ZERO,
+        Freshness::CurrentIfLed | Freshness::Local => consul.server().data_age(),
+    };
+    let places = read(consul, inquiry, consistency).await?;
+    Ok(Places { age_ms: age.as_millis().try_into().unwrap_or(u64::MAX), ..places })
+}
+
+async fn read(
+    consul: &Arc<Consul>,
+    inquiry: &Inquiry,
+    consistency: Consistency,
+) -> Result<Places, Refusal> {
     let (backend, rights) = (
         &consul.store().backend,
         access::resolve(consul, &inquiry.token, None, consistency).await?,
@@ -145,6 +174,7 @@ pub(crate) async fn find(consul: &Arc<Consul>, inquiry: &Inquiry) -> Result<Plac
                 .collect(),
             service: selector.service.clone(),
             ttl,
+            ..Places::default()
         })
     };
     consul.workers.run(Steps::Short, job).await
@@ -212,7 +242,11 @@ async fn with_address(
             .over(&services)
             .find(|it| has_ip(&it.address) && rights.reads_service(it) && reads_node(&it.node));
         Ok(service
-            .map(|it| Places { all: vec![Place::default()], service: it.name.clone(), ttl: None })
+            .map(|it| Places {
+                all: vec![Place::default()],
+                service: it.name.clone(),
+                ..Places::default()
+            })
             .unwrap_or_default())
     };
     consul.workers.run(Steps::Short, job).await

@@ -10,6 +10,7 @@ mod servers;
 mod watches;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_consul_agent::synchronize;
@@ -137,6 +138,7 @@ async fn follow_leader(server: &Server) {
     let mut roles = server.store.backend.handle().role_changes();
     loop {
         let is_led = roles.borrow_and_update().leader.is_some();
+        server.was_led.fetch_or(is_led, Ordering::Relaxed);
         {
             let mut since = server.leaderless_since.write();
             *since = (!is_led).then(|| since.unwrap_or_else(Instant::now));

@@ -213,6 +213,12 @@ impl Visit {
     }
 
     async fn admit(&self, hello: Hello) -> Result<(), Refusal> {
+        let address = self.guest.address;
+        if !self.consul.links().network.admits(address) {
+            return Err(Refusal::forbidden(format!(
+                "the server does not admit {address}: add it to serf_lan_allowed_cidrs there"
+            )));
+        }
         let (security, datacenter) =
             (&self.consul.links().security, &self.consul.settings().datacenter);
         if hello.datacenter != *datacenter {

@@ -27,8 +27,11 @@ use crate::remote::relay::{HELD_HEADER, relay};
 impl Consul {
     /// Answers an HTTP request. A verified client certificate is an extension of the type
     /// [`quorate_store_service::CertificateName`], and the client's address one of the type [`Visitor`].
-    pub async fn answer(self: Arc<Self>, request: Request<Body>) -> Response<Body> {
+    pub async fn answer(self: Arc<Self>, mut request: Request<Body>) -> Response<Body> {
         let (settings, began) = (self.settings(), Instant::now());
+        if !settings.discovery_max_stale.is_zero() {
+            parameters::add_max_stale(&mut request, settings.discovery_max_stale.0);
+        }
         let mut response = match visitors::refuse(&settings, &request) {
             Some(reply) => reply.response,
             None => Arc::clone(&self).answer_without_filters(request).await,
@@ -42,6 +45,11 @@ impl Consul {
     pub fn allowed_origin(&self) -> Option<String> {
         let headers = self.settings().http_config.headers().ok()?;
         Some(headers.get("access-control-allow-origin")?.to_str().ok()?.to_owned())
+    }
+
+    /// Whether the host may serve the web page.
+    pub fn has_ui(&self) -> bool {
+        self.settings().has_ui()
     }
 
     /// For requests that did not arrive at this agent's ports, whose rules do not apply to them.

@@ -1,5 +1,9 @@
 //! Refuses parameters that ask for something that no endpoint can give.
 
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Method, Request};
 use quorate_consul_catalog::refusal::Refusal;
 
 use super::routes::Route;
@@ -61,10 +65,26 @@ fn check_division(
     )))
 }
 
+/// Applies `discovery_max_stale` to a read that chooses no consistency. It becomes a parameter, so
+/// that it also reaches the server of an agent.
+pub(super) fn add_max_stale(request: &mut Request<Body>, age_max: Duration) {
+    const CHOICES: [&str; 5] = ["cached", "consistent", "leader", "max_stale", "stale"];
+    let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+    let is_discovery = request.method() == Method::GET
+        && ["/v1/catalog/", "/v1/health/"].iter().any(|prefix| path.starts_with(prefix));
+    let mut names = form_urlencoded::parse(query.as_bytes()).map(|(name, _)| name);
+    if is_discovery
+        && !names.any(|name| CHOICES.contains(&&*name))
+        && let Ok(uri) = format!("{path}?max_stale={}ms&{query}", age_max.as_millis()).parse()
+    {
+        *request.uri_mut() = uri;
+    }
+}
+
 /// As in Consul, `?max_stale` bounds the age of the catalog, but not that of keys.
 pub(super) fn check_age(call: &Call, route: &Route) -> Result<(), Refusal> {
     match call.max_stale().filter(|_| route.is_discovery()) {
-        Some(age_max) if call.consul.server().leaderless_for() > Some(age_max) => {
+        Some(age_max) if call.consul.server().data_age() > age_max => {
             Err(quorate_store_service::BackendError::NoLeader.into())
         }
         _ => Ok(()),

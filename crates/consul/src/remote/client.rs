@@ -64,6 +64,13 @@ pub(super) struct Shared {
 /// The blocking queries under way, by URI and token.
 type SharedQueries = Mutex<BTreeMap<(String, String), watch::Sender<Option<Shared>>>>;
 
+/// An earlier answer for DNS, which an outage may need.
+#[derive(Clone)]
+pub(crate) struct Received {
+    pub(crate) places: Arc<Places>,
+    pub(crate) at: Instant,
+}
+
 /// What only an agent without a member has.
 pub(crate) struct Client {
     pub(super) identity: Identity,
@@ -78,7 +85,7 @@ pub(crate) struct Client {
     pub(crate) has_left: watch::Sender<bool>,
     /// By the digest of a token.
     pub(crate) entitlements: Cache<Vec<u8>, Entitlement>,
-    pub(crate) places: Cache<Inquiry, Arc<Places>>,
+    pub(crate) places: Cache<Inquiry, Received>,
 }
 
 impl Client {

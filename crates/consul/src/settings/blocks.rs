@@ -51,6 +51,8 @@ pub(crate) struct Tokens {
 #[serde(default)]
 pub(crate) struct Dns {
     pub(crate) allow_stale: Option<bool>,
+    /// The greatest age of data that no leader has confirmed. `None` for no limit.
+    pub(crate) max_stale: Option<GoDuration>,
     pub(crate) only_passing: bool,
     pub(crate) enable_truncate: bool,
     pub(crate) udp_answer_limit: Option<usize>,
@@ -171,6 +173,12 @@ fn numeric_id(list: &str, name: &str) -> io::Result<Option<u32>> {
     found.map(Some).ok_or_else(|| {
         io::Error::other(format!("unix_sockets: {name:?} is not in {list}: use its number"))
     })
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+pub(super) struct Ui {
+    pub(super) enabled: Option<bool>,
 }
 
 /// The defaults of `/v1/operator/autopilot/configuration`.

@@ -9,11 +9,8 @@ use quorate_consul_catalog::refusal::Refusal;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{SettingsError, invalid};
+use super::{SettingsError, classes, invalid};
 
-/// Options of Consul that nothing needs here: signing is cheap, and takes no write.
-const WITHOUT_EFFECT: [&str; 4] =
-    ["CSRMaxConcurrent", "CSRMaxPerSecond", "RotationPeriod", "SkipValidate"];
 const STATE_BYTES_MAX: usize = 1 << 10;
 
 #[derive(Default, Deserialize)]
@@ -80,7 +77,7 @@ impl AuthorityOptions {
             return Ok(Self::default());
         }
         let (options, mut unknown) = json::decode::<Self>(options).map_err(Refusal::bad)?;
-        unknown.retain(|name| !WITHOUT_EFFECT.iter().any(|known| json::is_same_name(known, name)));
+        unknown.retain(|name| !classes::tunes_authority(name));
         if let Some(name) = unknown.first() {
             return Err(Refusal::bad(format!("The authority has no option {name:?}")));
         }

@@ -96,7 +96,7 @@ mod tests {
         for (text, problem) in [
             (filter, "is a list"),
             (filter, r#"(in service-resolver "web")"#),
-            ("config_entries = 1", "config_entries: expected a block"),
+            ("config_entries = 1", "config_entries: expected one block"),
             (
                 r#"config_entries { bootstrap { kind = "service-default", name = "a" } }"#,
                 r#"invalid config entry kind: service-default (in service-default "a")"#,

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use quorate_consul_catalog::definitions::CatalogNode;
+use quorate_consul_catalog::formats::cidr::Cidr;
 use quorate_consul_catalog::formats::templates;
 use quorate_net::interfaces;
 use quorate_net::url::Url;
@@ -36,6 +37,8 @@ pub struct Network {
     pub dns: Vec<SocketAddr>,
     /// The hosts and ports to join. Their schemes mean nothing.
     pub(crate) seeds: Vec<Url>,
+    /// From where agents and servers may call. Empty for everywhere.
+    allowed: Vec<Cidr>,
 }
 
 /// The words of a setting, after its templates.
@@ -82,6 +85,16 @@ fn host_and_port(word: &str) -> Option<(String, Option<u16>)> {
 }
 
 impl Network {
+    /// Whether `serf_lan_allowed_cidrs` is set.
+    pub fn limits_callers(&self) -> bool {
+        !self.allowed.is_empty()
+    }
+
+    /// Whether an agent or server may have this address.
+    pub fn admits(&self, address: IpAddr) -> bool {
+        !self.limits_callers() || self.allowed.iter().any(|network| network.contains(address))
+    }
+
     /// Where a server may listen for agents, if an address to join names it.
     pub(crate) fn entrances(&self, address: &str) -> Option<Vec<Url>> {
         let (host, given) = host_and_port(address)?;
@@ -132,6 +145,7 @@ impl Settings {
                 .collect::<Option<_>>()
                 .ok_or_else(|| invalid("addresses.dns", "DNS needs an IP address"))?,
             seeds: Vec::new(),
+            allowed: self.serf_lan_allowed_cidrs.clone(),
         };
         let (addresses, mistakes) = self.addresses_to_join();
         network.seeds =
@@ -213,6 +227,16 @@ impl Settings {
                 );
             }
         }
+        for (tag, address) in [
+            ("lan_ipv4", &self.advertise_addr_ipv4),
+            ("lan_ipv6", &self.advertise_addr_ipv6),
+            ("wan_ipv4", &self.advertise_addr_wan_ipv4),
+            ("wan_ipv6", &self.advertise_addr_wan_ipv6),
+        ] {
+            if !address.is_empty() {
+                tagged_addresses.insert(tag.to_owned(), address.clone());
+            }
+        }
         let mut meta = self.node_meta.clone();
         meta.insert("consul-network-segment".to_owned(), String::new());
         meta.insert(VERSION_LABEL.to_owned(), EMULATED_VERSION.to_owned());
@@ -245,6 +269,18 @@ impl Settings {
             if text.contains("{{") {
                 *text = single_address(setting, text)?.map(|ip| ip.to_string()).unwrap_or_default();
             }
+        }
+        for (setting, text) in [
+            ("advertise_addr_ipv4", &mut self.advertise_addr_ipv4),
+            ("advertise_addr_ipv6", &mut self.advertise_addr_ipv6),
+            ("advertise_addr_wan_ipv4", &mut self.advertise_addr_wan_ipv4),
+            ("advertise_addr_wan_ipv6", &mut self.advertise_addr_wan_ipv6),
+        ] {
+            let Some(address) = single_address(setting, text)? else { continue };
+            if address.is_ipv4() != setting.ends_with('4') {
+                return Err(invalid(setting, format!("{address} is of the other version of IP")));
+            }
+            *text = address.to_string();
         }
         let recursors = self.recursor_addresses()?;
         self.recursors = recursors.iter().map(|url| url.address().to_string()).collect();
@@ -288,6 +324,18 @@ mod tests {
             refused.starts_with("retry_join: provider=aws: ") && !refused.contains("=b"),
             "{refused}"
         );
+    }
+
+    #[test]
+    fn a_node_has_an_address_for_each_version_of_ip() {
+        let load = |text: &str| {
+            let mut settings = Settings::load(&[Source::Text(text.to_owned())]).unwrap();
+            settings.expand_templates().map(|()| settings.own_node().details)
+        };
+        let tagged =
+            load(r#"advertise_addr = "10.0.0.1" advertise_addr_ipv6 = "fd00::1""#).unwrap();
+        assert!(tagged.contains(r#""lan_ipv4":"10.0.0.1","lan_ipv6":"fd00::1""#), "{tagged}");
+        assert!(load(r#"advertise_addr_wan_ipv4 = "fd00::1""#).is_err());
     }
 
     #[test]

@@ -25,15 +25,8 @@ pub(super) struct Tls {
     pub(super) grpc: Option<Stanza>,
 }
 
-impl Tls {
-    /// Leaves out `grpc`, which also takes effect on `quorate server`.
-    pub(super) fn is_set(&self) -> bool {
-        [&self.defaults, &self.https, &self.internal_rpc] != [&Stanza::default(); 3]
-    }
-}
-
 /// The settings for one kind of connection.
-#[derive(Clone, Default, Deserialize, PartialEq)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Stanza {
     ca_file: String,
@@ -139,7 +132,7 @@ pub struct Security {
     pub(crate) admits_tokens: bool,
     pub(crate) presents_token: bool,
     verifies_server_name: bool,
-    rpc: TlsOptions,
+    pub(super) rpc: TlsOptions,
     key: Option<Key>,
     data_directory: PathBuf,
 }

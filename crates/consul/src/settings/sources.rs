@@ -1,5 +1,6 @@
 //! Reads the sources of a configuration, and merges them into one value.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use quorate_consul_catalog::formats::json::{decode, is_same_name};
@@ -14,13 +15,13 @@ const SYNONYMS: [(&str, &str); 3] =
 /// Lists of blocks. Any other list of blocks is one block in parts.
 const LISTS: [&str; 3] = ["services", "checks", "watches"];
 
-/// The merged sources, and a warning for each unknown name.
-pub(super) fn read(sources: &[Source]) -> Result<(Value, Vec<String>), SettingsError> {
-    let (mut merged, mut unknown) = (Value::Object(Map::new()), Vec::new());
+/// The merged sources, and the paths of their settings that only tune.
+pub(super) fn read(sources: &[Source]) -> Result<(Value, BTreeSet<String>), SettingsError> {
+    let (mut merged, mut tuning) = (Value::Object(Map::new()), BTreeSet::new());
     for (place, text) in texts(sources)? {
-        merge(&mut merged, parse(&place, &text, &mut unknown)?);
+        merge(&mut merged, parse(&place, &text, &mut tuning)?);
     }
-    Ok((merged, unknown))
+    Ok((merged, tuning))
 }
 
 /// The place and the text of each source.
@@ -59,19 +60,31 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, SettingsError> {
     Ok(files)
 }
 
-/// Parses one source, and adds its warnings to `unknown`. It is also decoded alone, so that an error
-/// names its file.
-fn parse(place: &str, text: &str, unknown: &mut Vec<String>) -> Result<Value, SettingsError> {
+/// Parses one source. It is also decoded alone, so that an error names its file.
+fn parse(place: &str, text: &str, tuning: &mut BTreeSet<String>) -> Result<Value, SettingsError> {
     let parsed = hcl::parse_settings(text).map_err(|error| invalid(place, error))?;
-    for finding in names::check(&parsed) {
-        if finding.is_fatal() {
-            return Err(invalid(place, finding));
-        }
-        unknown.push(format!("{place}: {finding}"));
-    }
-    let settings = block(parsed, Place::Top);
-    decode::<Settings>(settings.clone()).map_err(|error| invalid(place, error))?;
+    names::check(&parsed, tuning).map_err(|error| invalid(place, error))?;
+    let settings = shaped(parsed);
+    let decoded = decode::<Settings>(settings.clone());
+    decoded.map_err(|error| invalid(place, without_secret(&error.to_string())))?;
     Ok(settings)
+}
+
+/// Drops the value from the two mistakes that can quote a secret: a text in place of a list, as in a
+/// header or `retry_join`, and a token of digits without quotes.
+fn without_secret(error: &str) -> String {
+    if let Some((place, _)) = error.split_once("expected a list") {
+        return format!("{place}expected a list");
+    }
+    match error.split_once("invalid type").filter(|_| error.ends_with("expected a string")) {
+        Some((place, _)) => format!("{place}expected a text in quotes"),
+        None => error.to_owned(),
+    }
+}
+
+/// The top level of a source, in the form that is merged and decoded.
+pub(super) fn shaped(fields: Map<String, Value>) -> Value {
+    block(fields, Place::Top)
 }
 
 /// The kind of block in which a name stands.
@@ -91,7 +104,7 @@ fn block(fields: Map<String, Value>, place: Place) -> Value {
         // In a watch, `service` is a name.
         let is_meant = |(one, usual): &(&str, &str)| {
             place != Place::Other
-                && !value.is_string()
+                && (place == Place::Top || !value.is_string())
                 && [one, usual].iter().any(|it| is_same_name(it, &name))
         };
         let name = SYNONYMS.into_iter().find(is_meant).map_or(&*name, |(_, usual)| usual);

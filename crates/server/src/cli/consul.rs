@@ -7,6 +7,9 @@ mod translation;
 
 use std::ffi::OsString;
 
+use quorate_consul::{MemberSetup, Settings, SettingsError};
+use quorate_store_member::config::ServerConfig;
+
 use super::{EXIT_DONE, EXIT_REFUSED, EXIT_USAGE, complain, say};
 use arguments::{Arguments, UsageError};
 
@@ -54,13 +57,17 @@ Options:
   -log-rotate-bytes N, -log-rotate-duration TIME, -log-rotate-max-files N
                           when that file begins anew, and how many earlier ones stay
   -pid-file FILE          write the process ID here
-  -check_output_max_size, -join-wan, -primary-gateway, -protocol,
-  -raft-protocol, -retry-interval, -retry-interval-wan, -retry-join-wan, -retry-max, -retry-max-wan,
-  -segment, -serf-lan-allowed-cidrs, -serf-wan-allowed-cidrs, -serf-wan-bind, -serf-wan-port,
-  -ui-content-path, -ui-dir
+  -ui                     serve the web page (default: true)
+  -serf-lan-allowed-cidrs NETWORK
+                          admit agents and servers only from here; can be repeated
+  -protocol, -raft-protocol, -retry-interval, -retry-interval-wan, -retry-max, -retry-max-wan,
+  -serf-wan-allowed-cidrs, -serf-wan-bind, -serf-wan-port
                           accepted with a value, but without effect
-  -disable-host-node-id, -disable-keyring-file, -non-voting-server, -read-replica, -rejoin, -syslog, -ui
+  -disable-host-node-id, -disable-keyring-file, -rejoin
                           accepted, but without effect
+  -check_output_max_size, -join-wan, -non-voting-server, -primary-gateway, -read-replica,
+  -retry-join-wan, -segment, -syslog, -ui-content-path, -ui-dir
+                          refused, unless the value asks for what the agent does anyway
 
 etcd's API is off unless `-- --listen-client-urls URL --advertise-client-urls URL` turns it on.
 ";
@@ -70,7 +77,7 @@ enum ConsulError {
     #[error("{0}; run 'quorate consul agent --help' for a list of flags")]
     Usage(#[from] UsageError),
     #[error(transparent)]
-    Settings(#[from] quorate_consul::SettingsError),
+    Settings(#[from] SettingsError),
     #[error(transparent)]
     Tls(#[from] quorate_store_group::tls::TlsError),
     #[error(transparent)]
@@ -92,10 +99,29 @@ enum ConsulError {
         "a server with peer URLs of its own cannot find the others: add --initial-cluster after `--`"
     )]
     NoMembers,
+    #[error("serf_lan_allowed_cidrs: add {0}, the address of this node")]
+    OutsideAllowedNetworks(std::net::IpAddr),
+    #[error(
+        "serf_lan_allowed_cidrs cannot guard peer URLs that are set after `--`: remove the setting, or those flags"
+    )]
+    UnguardedPeers,
     #[error("ports: turn on HTTP, HTTPS or DNS")]
     NoPorts,
     #[error("log_level: {0:?} is not a level: use trace, debug, info, warn or error")]
     Level(String),
+}
+
+/// Refuses settings of `--consul-config` that a member of `quorate server` would ignore.
+pub(super) fn check_member(config: &ServerConfig) -> Result<(), SettingsError> {
+    let Some(consul) = &config.consul else { return Ok(()) };
+    Settings::load(&consul.sources)?.check_member(&MemberSetup {
+        http: &consul.http_urls,
+        dns: &consul.dns_addresses,
+        peers: &config.listen_peer_urls,
+        client_tls: &config.client_tls,
+        peer_tls: &config.peer_tls,
+        data_directory: &config.data_directory,
+    })
 }
 
 /// Runs the command and returns the exit status.

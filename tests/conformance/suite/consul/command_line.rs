@@ -45,6 +45,8 @@ async fn wrong_flags_are_named_and_leave_no_data() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::create_dir_all(directory.path().join("old/raft/raft.db")).unwrap();
     std::fs::write(directory.path().join("bad.hcl"), "ports {\n http = eighty }").unwrap();
+    let tls = r#"ca_file = "a" verify_incoming = true"#;
+    std::fs::write(directory.path().join("tls.hcl"), tls).unwrap();
     let taken = std::net::UdpSocket::bind(("127.0.0.1", free_port())).unwrap();
     let server = format!(
         "server --data-dir d --listen-peer-urls http://127.0.0.1:{} --listen-client-urls http://127.0.0.1:0 --advertise-client-urls http://127.0.0.1:1",
@@ -68,6 +70,20 @@ async fn wrong_flags_are_named_and_leave_no_data() {
             "provider=gce",
         ),
         ("consul agent -dev -config-file bad.hcl".to_owned(), 1, "bad.hcl: line 2"),
+        (
+            "consul agent -bind 127.0.0.1 -serf-lan-allowed-cidrs 192.0.2.0/24 -data-dir d"
+                .to_owned(),
+            1,
+            "add 127.0.0.1, the address of this node",
+        ),
+        (
+            format!(
+                "{server} --consul-http-addr 127.0.0.1:{} --consul-config tls.hcl",
+                free_port()
+            ),
+            1,
+            "--peer-trusted-ca-file",
+        ),
         (format!("{server} --consul-kv-prefix a"), 1, "set --consul-http-addr"),
         (format!("{server} --consul-http-addr 8500"), 1, "--consul-http-addr"),
         (format!("{server} --consul-http-addr https://127.0.0.1:1"), 1, "--cert-file"),

@@ -224,7 +224,7 @@ async fn validate_checks_files_and_takes_the_key_of_keygen() {
         (
             format!("encrypt = {:?}, telemetry {{ disable_hostname = true }}", key.trim()),
             0,
-            "without effect: telemetry\nConfiguration is valid!",
+            "without effect: telemetry.disable_hostname\nConfiguration is valid!",
         ),
         ("encrypt = \"short\"".to_owned(), 1, "consul keygen"),
         ("retry_join = [\"provider=aws tag_key=a\"]".to_owned(), 1, "provider=aws"),

@@ -69,6 +69,10 @@ pub(super) fn run(
         }
     }
     let (network, security) = check(&settings)?;
+    // The other servers have the same list, and would shut this node out.
+    if !network.admits(network.advertised.ip()) {
+        return Err(ConsulError::OutsideAllowedNetworks(network.advertised.ip()));
+    }
     if settings.server && Path::new(&settings.data_dir).join("raft/raft.db").exists() {
         return Err(ConsulError::ForeignDirectory(settings.data_dir));
     }
@@ -92,6 +96,9 @@ pub(super) fn run(
     let lists_members = given.text("initial-cluster").is_some();
     if settings.server && !takes_links && !lists_members && !is_alone(&settings) {
         return Err(ConsulError::NoMembers);
+    }
+    if settings.server && !takes_links && links.network.limits_callers() {
+        return Err(ConsulError::UnguardedPeers);
     }
     links.returns = takes_links && !lists_members;
     given

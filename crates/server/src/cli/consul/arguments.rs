@@ -16,7 +16,7 @@ enum Kind {
     Label,
 }
 
-/// Each flag, its setting and its kind. Settings that the API does not know are reported at the start.
+/// Each flag, its setting and its kind. A flag has the class of its setting.
 const FLAGS: &[(&str, &str, Kind)] = &[
     ("advertise", "advertise_addr", Kind::Text),
     ("advertise-wan", "advertise_addr_wan", Kind::Text),
@@ -193,10 +193,46 @@ fn value(kind: Kind, text: &str) -> Option<Value> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_consul::Settings;
+
+    use super::*;
+
+    /// The flags that the help lists above lines with this text.
+    fn listed_as(text: &str) -> Vec<&'static str> {
+        let mut lines = super::super::HELP.lines().rev().peekable();
+        let mut flags = Vec::new();
+        while lines.any(|line| line.contains(text)) {
+            while let Some(line) = lines.next_if(|line| line.starts_with("  -")) {
+                let names = line.split([' ', ',']).filter_map(|word| word.strip_prefix('-'));
+                flags.extend(names);
+            }
+        }
+        flags
+    }
+
+    #[test]
+    fn each_flag_has_the_class_that_the_help_states() {
+        let (tuning, refused) = (listed_as("without effect"), listed_as("refused, unless"));
+        for &(flag, _, kind) in FLAGS.iter().filter(|(_, setting, _)| !setting.is_empty()) {
+            let value = match kind {
+                Kind::Switch => "true",
+                Kind::Label => "a:b",
+                Kind::Text | Kind::Number | Kind::List => "1",
+            };
+            let sources = Arguments::parse(&[format!("-{flag}={value}")]).unwrap().sources;
+            let loaded = Settings::load(&sources).map_err(|error| error.to_string());
+            let error = loaded.as_ref().err().map_or("", String::as_str);
+            assert!(!error.contains("unknown setting"), "-{flag} has no class");
+            assert_eq!(error.contains("is not supported"), refused.contains(&flag), "-{flag}");
+            let only_tunes = loaded.is_ok_and(|settings| !settings.ignored.is_empty());
+            assert_eq!(only_tunes, tuning.contains(&flag), "-{flag}");
+        }
+    }
+
     #[test]
     fn the_help_names_every_flag() {
         let words = Vec::from_iter(super::super::HELP.split([' ', ',', '\n']));
-        for (flag, ..) in super::FLAGS {
+        for (flag, ..) in FLAGS {
             assert!(words.contains(&&*format!("-{flag}")), "-{flag}");
         }
     }

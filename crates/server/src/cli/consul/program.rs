@@ -1,7 +1,7 @@
 //! What Consul's client commands need from the agent: its version, its log and its file formats.
 
 use quorate_consul::{EMULATED_VERSION, Settings, Source};
-use quorate_consul_cli::frame::{Failure, FileChoice, LogFormat, Outcome, Program, output};
+use quorate_consul_cli::frame::{Failure, FileChoice, LogFormat, Outcome, Program};
 use quorate_store_member::config::{self, LogOptions, LogOutput};
 use serde_json::Value;
 use tracing::Level;
@@ -50,13 +50,5 @@ fn validate(paths: &[&str], files: FileChoice) -> Result<Vec<String>, Failure> {
 
 fn read_services(paths: &[String]) -> Result<Vec<Value>, Failure> {
     let sources = Vec::from_iter(paths.iter().map(|path| Source::Path(path.into())));
-    let mut unknown_names = Vec::new();
-    let services = Settings::services_in(&sources, |warning| unknown_names.push(warning))
-        .map_err(Failure::new)?;
-    unknown_names.iter().for_each(output::warn);
-    // Such a file is usually a body for the HTTP API, and its author expects a registration.
-    if services.is_empty() && !unknown_names.is_empty() {
-        return Err(Failure::new("the files define no service: each needs a block `service`"));
-    }
-    Ok(services)
+    Settings::services_in(&sources).map_err(Failure::new)
 }

@@ -5,6 +5,7 @@ mod certificates;
 mod moves;
 mod protection;
 mod refused_starts;
+mod restrictions;
 mod second_cluster;
 mod servers;
 mod tls_commands;
