@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use quorate_consul::Settings;
 use quorate_store_group::runtime::StopReason;
 use quorate_store_member::config::{ConfigError, Flags, ServerConfig, USAGE_HINT, flag_help};
 use quorate_store_member::interposer::Interposer;
@@ -28,33 +27,16 @@ pub(super) fn run(arguments: Vec<String>, interposer: Option<Arc<dyn Interposer>
         say(version(flags.value("emulated-version")));
         return EXIT_DONE;
     }
-    run_with(&flags, |config| {
-        warn_of_consul_tls(config);
-        config.interposer = interposer;
-    })
-}
-
-/// Only `quorate consul agent` takes its certificates from Consul's settings.
-fn warn_of_consul_tls(config: &ServerConfig) {
-    // The start reports invalid settings.
-    let settings = config.consul.as_ref().and_then(|it| Settings::load(&it.sources).ok());
-    if settings.is_some_and(|settings| settings.asks_for_tls()) {
-        tracing::warn!(
-            "the TLS settings in --consul-config have no effect on `quorate server`: use https URLs \
-             with --cert-file, --trusted-ca-file and their --peer- flags, or run `quorate consul agent`"
-        );
+    let mut config = match configure(&flags) {
+        Ok(config) => config,
+        Err(status) => return status,
+    };
+    if let Err(error) = super::consul::check_member(&config) {
+        complain("server", format_args!("--consul-config: {error}"));
+        return EXIT_REFUSED;
     }
-}
-
-/// Runs the member with a configuration that `adjust` may change, and returns the exit status.
-fn run_with(flags: &Flags, adjust: impl FnOnce(&mut ServerConfig)) -> u8 {
-    match configure(flags) {
-        Ok(mut config) => {
-            adjust(&mut config);
-            status_after(quorate_store_member::run(config))
-        }
-        Err(status) => status,
-    }
+    config.interposer = interposer;
+    status_after(quorate_store_member::run(config))
 }
 
 /// Checks the flags, and starts logging. Returns the exit status if that fails.
