@@ -1,12 +1,14 @@
 //! The network of `consul agent`: where it finds servers, and how it protects its links to them.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_consul_link::Protection;
+use quorate_net::rate_limit::RateLimit;
+use quorate_net::socket::Gate;
 use quorate_net::tls::{TlsError, TlsServer};
 use quorate_net::url::Url;
 use quorate_store_group::runtime::StopReason;
@@ -112,6 +114,11 @@ impl Links {
             .admitting_plain_while(Arc::clone(&self.presence.admits_plain_peers))
     }
 
+    /// Applies `serf_lan_allowed_cidrs` to the port for members.
+    pub fn gate(&self) -> Arc<dyn Gate> {
+        Arc::new(AllowedNetworks { network: self.network.clone(), warnings: RateLimit::default() })
+    }
+
     /// Notes the URLs of all members. A cluster that changes over to `encrypt` keeps accepting plain
     /// connections until all are secure.
     pub fn note_peer_urls<'a>(&self, mut urls: impl Iterator<Item = &'a Url>) {
@@ -134,6 +141,22 @@ impl Links {
             _ => false,
         };
         self.returns && was_away && !has_left.load(Ordering::Relaxed)
+    }
+}
+
+#[derive(Debug)]
+struct AllowedNetworks {
+    network: Network,
+    warnings: RateLimit,
+}
+
+impl Gate for AllowedNetworks {
+    fn admits(&self, address: IpAddr) -> bool {
+        let is_admitted = self.network.admits(address);
+        if !is_admitted && let Some(unreported) = self.warnings.report() {
+            tracing::warn!(%address, unreported, "rejected a peer outside serf_lan_allowed_cidrs");
+        }
+        is_admitted
     }
 }
 

@@ -17,7 +17,7 @@ use std::task::{Context, Poll, ready};
 use tokio::net::{TcpListener, TcpSocket};
 
 pub use connection::Socket;
-pub use guests::Guests;
+pub use guests::{Gate, Guests};
 use unix::UnixPort;
 
 use crate::url::Url;

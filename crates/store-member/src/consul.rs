@@ -7,7 +7,7 @@ use futures_util::FutureExt as _;
 use quorate_api::etcd::Backend;
 use quorate_api::http::Site;
 use quorate_consul::{Arrivals, Consul, DnsPort, GrpcListener, Host, Links, Prepared, maintain};
-use quorate_net::socket::{Guests, Listener, Socket};
+use quorate_net::socket::{Gate, Guests, Listener, Socket};
 use quorate_net::threads::Spawner;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -32,13 +32,15 @@ pub(super) struct Doors {
     sender: mpsc::Sender<std::net::TcpStream>,
     arrivals: Arrivals,
     listeners: Vec<Listener>,
+    gate: Arc<dyn Gate>,
 }
 
 impl Doors {
     /// Binds the port that addresses to join name.
     pub(super) async fn open(links: &Links) -> Result<Self, StartError> {
         let (sender, sockets) = mpsc::channel(LINKS_WAITING_MAX);
-        let mut doors = Self { sender, arrivals: links.arrivals(sockets)?, listeners: Vec::new() };
+        let (arrivals, gate) = (links.arrivals(sockets)?, links.gate());
+        let mut doors = Self { sender, arrivals, listeners: Vec::new(), gate };
         if let Some(address) = links.network.join_address.filter(|it| *it != links.network.bound) {
             // Several servers on one host need only different ports for members.
             if let Err(error) = doors.add(&Url::new(address.ip().to_string(), address.port())).await
@@ -56,7 +58,7 @@ impl Doors {
 
     /// Lets a port for peers pass links on.
     pub(super) fn guests(&self) -> Guests {
-        Guests::new(quorate_consul_link::FIRST_BYTE, self.sender.clone())
+        Guests::new(quorate_consul_link::FIRST_BYTE, self.sender.clone(), Arc::clone(&self.gate))
     }
 
     pub(super) fn start(self, tasks: &mut JoinSet<()>) -> Arrivals {
