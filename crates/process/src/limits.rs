@@ -33,11 +33,34 @@ pub fn cgroup_memory(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
 /// without controllers in version 2 (cgroups(7)).
 fn cgroup_limit(line: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
-    let (root, file) = match controllers {
-        "" => ("/sys/fs/cgroup", "memory.max"),
-        "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+    let (root, files): (_, &[&str]) = match controllers {
+        // Above `memory.high`, the kernel throttles the process until it is as good as dead.
+        "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
+        "memory" => ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"]),
         _ => return None,
     };
-    let limit = |group| read(&Path::new(root).join(group).join(file))?.trim().parse().ok();
-    Path::new(path).ancestors().filter_map(limit).min()
+    let groups = Path::new(path).ancestors().map(|group| Path::new(root).join(group));
+    let paths = groups.flat_map(|group| files.iter().map(move |file| group.join(file)));
+    paths.filter_map(|path| read(&path)?.trim().parse().ok()).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lower_of_the_hard_limit_and_the_throttle_counts() {
+        let limit = |max: &str, high: &str| {
+            cgroup_memory(&|path| match path.to_str()? {
+                "/proc/self/cgroup" => Some("0::/a.slice/b.service\n".to_owned()),
+                "/sys/fs/cgroup/a.slice/b.service/memory.max" => Some(format!("{max}\n")),
+                "/sys/fs/cgroup/a.slice/memory.high" => Some(format!("{high}\n")),
+                _ => None,
+            })
+        };
+        assert_eq!(limit("max", "100"), Some(100));
+        assert_eq!(limit("200", "100"), Some(100));
+        assert_eq!(limit("50", "100"), Some(50));
+        assert_eq!(limit("max", "max"), None);
+    }
 }
