@@ -129,12 +129,16 @@ impl Bucket {
         }
     }
 
+    pub(crate) async fn read(&self, name: &str, take: impl FnMut(&[u8])) -> Result<()> {
+        self.read_at(&self.path(name), take).await
+    }
+
     /// A download that breaks continues at the next byte of the same version.
-    pub(crate) async fn read(&self, name: &str, mut take: impl FnMut(&[u8])) -> Result<()> {
-        let (path, mut options, mut offset) = (self.path(name), GetOptions::default(), 0);
+    async fn read_at(&self, path: &Path, mut take: impl FnMut(&[u8])) -> Result<()> {
+        let (mut options, mut offset) = (GetOptions::default(), 0);
         let mut attempts = self.retries.begin();
         loop {
-            let request = self.client.get_opts(&path, options.clone());
+            let request = self.client.get_opts(path, options.clone());
             let Some(answer) = attempts.make(request).await? else { continue };
             options.if_match.clone_from(&answer.meta.e_tag);
             let mut content = answer.into_stream();

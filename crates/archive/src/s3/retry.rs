@@ -142,7 +142,7 @@ impl Retries {
         Attempts { retries: self, began, pause: PAUSE_MIN, time_max: STALL_MAX, is_waiting: false }
     }
 
-    /// The request must be idempotent.
+    /// The request must be idempotent. To create a file, use `Bucket::publish`.
     pub(super) async fn repeat<T, F>(&self, request: impl Fn() -> F) -> Result<T>
     where
         F: Future<Output = object_store::Result<T>>,

@@ -200,6 +200,35 @@ async fn uploads_get_checksums_once_the_bucket_demands_them() {
 }
 
 #[tokio::test]
+async fn after_a_lost_answer_to_a_completion_the_file_decides() {
+    let content = "x".repeat(9 << 20);
+    let finish = async |found: String| {
+        let created = ok("<R><UploadId>1</UploadId></R>");
+        let (lost, gone) = ("|".to_owned(), error("404", "NoSuchUpload"));
+        let server = Server::start(&[created, ok(""), ok(""), lost, gone, found, ok("")]).await;
+        let mut upload = server.archive().create("large", 9 << 20).await.unwrap();
+        upload.write(content.clone().into()).await.unwrap();
+        upload.finish().await
+    };
+    finish(ok(&content)).await.unwrap();
+    for found in [ok("an earlier file"), error("404", "NoSuchKey")] {
+        let refusal = finish(found).await.unwrap_err().to_string();
+        assert!(refusal.contains("NoSuchUpload"), "{refusal}");
+    }
+}
+
+#[tokio::test]
+async fn after_a_lost_answer_a_locked_file_counts_if_it_has_the_content() {
+    for (found, is_stored) in [("new", true), ("old", false)] {
+        // Each attempt is made with and without a checksum.
+        let locked = || error("403", "AccessDenied");
+        let server = Server::start(&["|".into(), locked(), locked(), locked(), ok(found)]).await;
+        assert_eq!(server.archive().put("f", "new".into()).await.is_ok(), is_stored);
+        assert_eq!(server.requests_with("GET /b/p/f "), [4]);
+    }
+}
+
+#[tokio::test]
 async fn a_proxy_gets_the_whole_url_and_its_password() {
     let (bucket, proxy) = (Server::start(&[]).await, Server::start(&[ok("")]).await);
     let archive =

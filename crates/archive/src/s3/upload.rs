@@ -1,6 +1,7 @@
 //! Writes files to a bucket: at once or in parts, and with checksums where it demands them.
 
 use std::mem::take;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
@@ -8,10 +9,11 @@ use object_store::aws::AmazonS3;
 use object_store::multipart::{MultipartStore as _, PartId};
 use object_store::path::Path;
 use object_store::{MultipartId, ObjectStoreExt as _, PutPayload, PutPayloadMut};
+use ring::digest::{Context, SHA256};
 
 use super::Bucket;
 use super::retry::Fault;
-use crate::Result;
+use crate::{ArchiveError, Result};
 
 /// Parts have at least 5 MiB, and a file has at most 10,000 of them.
 const PART_BYTES_MIN: u64 = 8 << 20;
@@ -24,6 +26,8 @@ pub(crate) struct BucketUpload {
     part: PutPayloadMut,
     /// `None` while the file is smaller than a part.
     parts: Option<Parts>,
+    /// Of the parts that were sent.
+    hash: Box<Context>,
 }
 
 struct Parts {
@@ -38,7 +42,8 @@ impl Bucket {
         let part_bytes =
             usize::try_from(PART_BYTES_MIN.max(bytes / PARTS_MAX)).unwrap_or(usize::MAX);
         let (bucket, path) = (self.clone(), self.path(name));
-        BucketUpload { bucket, path, part_bytes, part: PutPayloadMut::new(), parts: None }
+        let hash = Box::new(Context::new(&SHA256));
+        BucketUpload { bucket, path, part_bytes, part: PutPayloadMut::new(), parts: None, hash }
     }
 
     pub(crate) async fn put(&self, name: &str, content: Bytes) -> Result<()> {
@@ -47,7 +52,44 @@ impl Bucket {
 
     async fn put_at(&self, path: &Path, content: &PutPayload) -> Result<()> {
         let put = |client: AmazonS3| async move { client.put(path, content.clone()).await };
-        self.retries.repeat(|| self.with_either_client(put)).await.map(drop)
+        let hash = || {
+            let mut hash = Context::new(&SHA256);
+            content.iter().for_each(|bytes| hash.update(bytes));
+            hash
+        };
+        self.publish(path, hash, || self.with_either_client(put)).await
+    }
+
+    /// Repeats a request that creates a file. An attempt can succeed although its answer is lost.
+    /// The next attempt then finds its upload gone, or a locked file in its way. So after such a
+    /// refusal, the content of the file decides.
+    async fn publish<T, F>(
+        &self,
+        path: &Path,
+        hash: impl FnOnce() -> Context,
+        request: impl Fn() -> F,
+    ) -> Result<()>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        let attempts = AtomicUsize::new(0);
+        let counted = || {
+            attempts.fetch_add(1, Relaxed);
+            request()
+        };
+        let outcome = self.retries.repeat(counted).await.map(drop);
+        let is_refused =
+            matches!(outcome, Err(ArchiveError::Missing(_) | ArchiveError::Refused(_)));
+        if !is_refused || attempts.load(Relaxed) == 1 {
+            return outcome;
+        }
+        let mut found = Context::new(&SHA256);
+        let is_read = self.read_at(path, |bytes| found.update(bytes)).await.is_ok();
+        if is_read && found.finish().as_ref() == hash().finish().as_ref() {
+            Ok(())
+        } else {
+            outcome
+        }
     }
 
     /// Object Lock demands a checksum header, and some services refuse it. So a failed upload is
@@ -102,6 +144,7 @@ impl BucketUpload {
 
     async fn send_part(&mut self) -> Result<()> {
         let (bucket, path, content) = (&self.bucket, &self.path, take(&mut self.part).freeze());
+        content.iter().for_each(|bytes| self.hash.update(bytes));
         match &mut self.parts {
             Some(Parts { client, id, sent }) => {
                 let put = || client.put_part(path, id, sent.len(), content.clone());
@@ -125,7 +168,7 @@ impl BucketUpload {
             return self.bucket.put_at(&self.path, &take(&mut self.part).freeze()).await;
         };
         let complete = || client.complete_multipart(&self.path, id, sent.clone());
-        self.bucket.retries.repeat(complete).await.map(drop)
+        self.bucket.publish(&self.path, || Context::clone(&self.hash), complete).await
     }
 
     pub(crate) async fn abort(self) -> Result<()> {
