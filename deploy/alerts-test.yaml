@@ -217,3 +217,71 @@ tests:
               summary: "Quorate has made no backup for 30m 0s"
               description: "Run quorate doctor, and look for `the scheduled backup failed` in the log of the leader."
               runbook: docs/runbooks/store-failures.md#backups-fail
+
+  - name: a member loses its target, and another is removed in good order
+    interval: 1m
+    input_series:
+      - { series: 'up{job="quorate", cluster="main", instance="m1"}', values: "1x40" }
+      - { series: 'up{job="quorate", cluster="main", instance="m2"}', values: "1x40" }
+      - { series: 'up{job="quorate", cluster="main", instance="m3"}', values: "1x19 stale" }
+      - { series: 'up{job="quorate", cluster="shrunk", instance="m1"}', values: "1x40" }
+      - { series: 'up{job="quorate", cluster="shrunk", instance="m2"}', values: "1x19 stale" }
+      - { series: 'etcd_network_known_peers{job="quorate", cluster="main", instance="m1", Remote="2"}', values: "1x40" }
+      - { series: 'etcd_network_known_peers{job="quorate", cluster="main", instance="m1", Remote="3"}', values: "1x40" }
+      - { series: 'etcd_network_known_peers{job="quorate", cluster="main", instance="m2", Remote="1"}', values: "1x40" }
+      - { series: 'etcd_network_known_peers{job="quorate", cluster="main", instance="m2", Remote="3"}', values: "1x40" }
+      - { series: 'etcd_network_known_peers{job="quorate", cluster="shrunk", instance="m1", Remote="2"}', values: "1x19 stale" }
+    alert_rule_test:
+      - { alertname: QuorateMembersMissing, eval_time: 22m, exp_alerts: [] }
+      - { alertname: QuorateClusterMissing, eval_time: 35m, exp_alerts: [] }
+      - alertname: QuorateMembersMissing
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: { cluster: main, severity: warning }
+            exp_annotations:
+              summary: "Prometheus has no target for 1 of Quorate's members"
+              description: "Look for pods that are pending or gone, or add the members to the targets."
+              runbook: docs/runbooks/store-failures.md#a-member-is-down-or-unreachable
+
+  - name: one cluster loses all its targets, and then the other
+    interval: 1m
+    input_series:
+      - { series: 'up{job="quorate", cluster="first", instance="m1"}', values: "1x19 stale" }
+      - { series: 'up{job="quorate", cluster="second", instance="m1"}', values: "1x99 stale" }
+    alert_rule_test:
+      - { alertname: QuorateClusterMissing, eval_time: 20m, exp_alerts: [] }
+      - alertname: QuorateClusterMissing
+        eval_time: 95m
+        exp_alerts:
+          - exp_labels: { cluster: first, severity: critical }
+            exp_annotations:
+              summary: "Prometheus has no target for any of Quorate's members"
+              description: "Look for pods that are pending or gone, and check the name of the job. If you have deleted the cluster, silence this for a day."
+              runbook: docs/runbooks/store-recovery.md#quorum-loss-or-no-leader
+      - alertname: QuorateClusterMissing
+        eval_time: 105m
+        exp_alerts:
+          - exp_labels: { cluster: first, severity: critical }
+            exp_annotations:
+              summary: "Prometheus has no target for any of Quorate's members"
+              description: "Look for pods that are pending or gone, and check the name of the job. If you have deleted the cluster, silence this for a day."
+              runbook: docs/runbooks/store-recovery.md#quorum-loss-or-no-leader
+          - exp_labels: { cluster: second, severity: critical }
+            exp_annotations:
+              summary: "Prometheus has no target for any of Quorate's members"
+              description: "Look for pods that are pending or gone, and check the name of the job. If you have deleted the cluster, silence this for a day."
+              runbook: docs/runbooks/store-recovery.md#quorum-loss-or-no-leader
+
+  - name: the job has never had a target
+    interval: 1m
+    input_series:
+      - { series: 'up{job="other", instance="m1"}', values: "1x10" }
+    alert_rule_test:
+      - alertname: QuorateClusterMissing
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { job: quorate, severity: critical }
+            exp_annotations:
+              summary: "Prometheus has no target for any of Quorate's members"
+              description: "Look for pods that are pending or gone, and check the name of the job. If you have deleted the cluster, silence this for a day."
+              runbook: docs/runbooks/store-recovery.md#quorum-loss-or-no-leader

@@ -1,5 +1,6 @@
 # Alert rules for Prometheus. They expect the job name `quorate`, and a label `cluster` if there are
 # several clusters (see prometheus.yaml).
+# They also serve Consul's servers.
 # The annotation `runbook` is the path of a section of the manual.
 groups:
   - name: quorate
@@ -29,6 +30,28 @@ groups:
           summary: "Quorate member {{ $labels.instance }} is down"
           description: "The cluster tolerates fewer further failures. The last lines of the member's log name the cause."
           runbook: docs/runbooks/store-failures.md#a-member-is-down-or-unreachable
+
+      # A pod without an address is no target, so it has no `up` that could be 0.
+      - alert: QuorateMembersMissing
+        expr: max by (cluster) (count by (cluster, instance) (etcd_network_known_peers{job="quorate"})) + 1 - count by (cluster) (up{job="quorate"}) > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "Prometheus has no target for {{ $value }} of Quorate's members"
+          description: "Look for pods that are pending or gone, or add the members to the targets."
+          runbook: docs/runbooks/store-failures.md#a-member-is-down-or-unreachable
+
+      # After a day, it continues only if no other cluster has targets.
+      - alert: QuorateClusterMissing
+        expr: |
+          (group by (cluster) (last_over_time(up{job="quorate"}[1d])) unless group by (cluster) (up{job="quorate"}))
+            or on () absent(up{job="quorate"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus has no target for any of Quorate's members"
+          description: "Look for pods that are pending or gone, and check the name of the job. If you have deleted the cluster, silence this for a day."
+          runbook: docs/runbooks/store-recovery.md#quorum-loss-or-no-leader
 
       - alert: QuorateNoLeader
         expr: etcd_server_has_leader{job="quorate"} == 0

@@ -414,3 +414,68 @@ tests:
               summary: "Quorate node n1 has lost log lines"
               description: "Check the reader of its standard error, or log fewer statements."
               runbook: docs/runbooks/sql-service.md#log-lines-are-lost
+
+  - name: a node loses its target, and another is removed in good order
+    interval: 1m
+    input_series:
+      - { series: 'up{job="quorate-sql", cluster="main", instance="n1"}', values: "1x40" }
+      - { series: 'up{job="quorate-sql", cluster="main", instance="n2"}', values: "1x40" }
+      - { series: 'up{job="quorate-sql", cluster="main", instance="n3"}', values: "1x19 stale" }
+      - { series: 'up{job="quorate-sql", cluster="shrunk", instance="n1"}', values: "1x40" }
+      - { series: 'up{job="quorate-sql", cluster="shrunk", instance="n2"}', values: "1x19 stale" }
+      - { series: 'quorate_sql_nodes{job="quorate-sql", cluster="main", instance="n1"}', values: "3x40" }
+      - { series: 'quorate_sql_nodes{job="quorate-sql", cluster="shrunk", instance="n1"}', values: "2x19 1x20" }
+    alert_rule_test:
+      - { alertname: QuorateSqlNodesMissing, eval_time: 22m, exp_alerts: [] }
+      - { alertname: QuorateSqlClusterMissing, eval_time: 35m, exp_alerts: [] }
+      - alertname: QuorateSqlNodesMissing
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: { cluster: main, severity: warning }
+            exp_annotations:
+              summary: "Prometheus has no target for 1 of Quorate's nodes"
+              description: "Look for pods that are pending or gone, or add the nodes to the targets."
+              runbook: docs/runbooks/sql-failures.md#a-node-is-down
+
+  - name: one cluster loses all its targets, and then the other
+    interval: 1m
+    input_series:
+      - { series: 'up{job="quorate-sql", cluster="first", instance="n1"}', values: "1x19 stale" }
+      - { series: 'up{job="quorate-sql", cluster="second", instance="n1"}', values: "1x99 stale" }
+    alert_rule_test:
+      - { alertname: QuorateSqlClusterMissing, eval_time: 20m, exp_alerts: [] }
+      - alertname: QuorateSqlClusterMissing
+        eval_time: 95m
+        exp_alerts:
+          - exp_labels: { cluster: first, severity: critical }
+            exp_annotations:
+              summary: "Prometheus has no target for any of Quorate's nodes"
+              description: "Look for pods that are pending or gone, and check the name of the job. If you have deleted the cluster, silence this for a day."
+              runbook: docs/runbooks/sql-failures.md#a-node-is-down
+      - alertname: QuorateSqlClusterMissing
+        eval_time: 105m
+        exp_alerts:
+          - exp_labels: { cluster: first, severity: critical }
+            exp_annotations:
+              summary: "Prometheus has no target for any of Quorate's nodes"
+              description: "Look for pods that are pending or gone, and check the name of the job. If you have deleted the cluster, silence this for a day."
+              runbook: docs/runbooks/sql-failures.md#a-node-is-down
+          - exp_labels: { cluster: second, severity: critical }
+            exp_annotations:
+              summary: "Prometheus has no target for any of Quorate's nodes"
+              description: "Look for pods that are pending or gone, and check the name of the job. If you have deleted the cluster, silence this for a day."
+              runbook: docs/runbooks/sql-failures.md#a-node-is-down
+
+  - name: the job has never had a target
+    interval: 1m
+    input_series:
+      - { series: 'up{job="other", instance="n1"}', values: "1x10" }
+    alert_rule_test:
+      - alertname: QuorateSqlClusterMissing
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { job: quorate-sql, severity: critical }
+            exp_annotations:
+              summary: "Prometheus has no target for any of Quorate's nodes"
+              description: "Look for pods that are pending or gone, and check the name of the job. If you have deleted the cluster, silence this for a day."
+              runbook: docs/runbooks/sql-failures.md#a-node-is-down

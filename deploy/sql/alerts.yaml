@@ -13,6 +13,28 @@ groups:
           description: "The last lines of its log name the cause. If it is gone for good, decommission it."
           runbook: docs/runbooks/sql-failures.md#a-node-is-down
 
+      # A pod without an address is no target, so it has no `up` that could be 0.
+      - alert: QuorateSqlNodesMissing
+        expr: max by (cluster) (quorate_sql_nodes) - count by (cluster) (up{job="quorate-sql"}) > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "Prometheus has no target for {{ $value }} of Quorate's nodes"
+          description: "Look for pods that are pending or gone, or add the nodes to the targets."
+          runbook: docs/runbooks/sql-failures.md#a-node-is-down
+
+      # After a day, it continues only if no other cluster has targets.
+      - alert: QuorateSqlClusterMissing
+        expr: |
+          (group by (cluster) (last_over_time(up{job="quorate-sql"}[1d])) unless group by (cluster) (up{job="quorate-sql"}))
+            or on () absent(up{job="quorate-sql"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus has no target for any of Quorate's nodes"
+          description: "Look for pods that are pending or gone, and check the name of the job. If you have deleted the cluster, silence this for a day."
+          runbook: docs/runbooks/sql-failures.md#a-node-is-down
+
       - alert: QuorateSqlNodeNotReady
         expr: quorate_sql_ready == 0
         for: 10m
