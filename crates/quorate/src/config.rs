@@ -1,6 +1,7 @@
 //! The settings of a member.
 
 use std::fmt::Display;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +32,7 @@ pub struct Config {
     peers: Vec<String>,
     listen_address: Option<String>,
     tls: Option<Tls>,
+    is_insecure: bool,
     pub(crate) election_timeout: Duration,
     pub(crate) request_timeout: Duration,
     pub(crate) join_timeout: Duration,
@@ -46,7 +48,8 @@ pub struct Config {
 
 impl Config {
     /// A member that keeps its data in `directory`, and that the others reach at `address`. An
-    /// address is `HOST:PORT`, or `unix://PATH`. It identifies the member.
+    /// address is `HOST:PORT`, or `unix://PATH`. It identifies the member. Beyond loopback, it needs
+    /// [`tls`](Self::tls) or [`insecure`](Self::insecure).
     ///
     /// `peers` matter while the directory is empty:
     ///
@@ -66,6 +69,7 @@ impl Config {
             peers: peers.into_iter().map(|peer| peer.to_string()).collect(),
             listen_address: None,
             tls: None,
+            is_insecure: false,
             election_timeout: Duration::from_secs(1),
             request_timeout: Duration::from_secs(10),
             join_timeout: Duration::from_secs(60),
@@ -85,9 +89,14 @@ impl Config {
     }
 
     /// Uses TLS between members. All members of a group must use it, from their first start on.
-    /// Without it, every program that reaches the port can act as a member.
     pub fn tls(self, tls: Tls) -> Self {
         Self { tls: Some(tls), ..self }
+    }
+
+    /// Allows addresses beyond loopback without [TLS](Self::tls). Every program that reaches the
+    /// port can then read all data, and act as a member.
+    pub fn insecure(self) -> Self {
+        Self { is_insecure: true, ..self }
     }
 
     /// Sets how long a leader may be silent before it is replaced: 1 s by default, and at least
@@ -190,8 +199,23 @@ impl Config {
             Some(text) => self.url(text).ok_or_else(|| invalid(text))?,
             None => own.clone(),
         };
-        let peers = self.peers.iter().map(member).collect::<Result<_, _>>()?;
+        let peers: Vec<_> = self.peers.iter().map(member).collect::<Result<_, _>>()?;
+        for url in [&own, &listen].into_iter().chain(&peers) {
+            // The start checks a host name once it has resolved it.
+            if let Some((ip, _)) = url.bind_address() {
+                self.check_protection(url, ip)?;
+            }
+        }
         Ok(Addresses { own, listen, peers })
+    }
+
+    /// Refuses plain connections beyond loopback, unless the program has asked for them. `url` leads
+    /// to `ip`.
+    pub(crate) fn check_protection(&self, url: &Url, ip: IpAddr) -> Result<(), StartError> {
+        if self.tls.is_some() || self.is_insecure || ip.to_canonical().is_loopback() {
+            return Ok(());
+        }
+        Err(StartError::NeedsTls(address_of(url)))
     }
 
     /// `None` if the text is no address at which other members can reach one.
@@ -267,5 +291,31 @@ impl Tls {
         authority: impl Into<PathBuf>,
     ) -> Self {
         Self { certificate: certificate.into(), key: key.into(), authority: authority.into() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn beyond_loopback_a_member_needs_tls_or_consent() {
+        let alone = |address: &str| Config::new("data", address, [address]);
+        for address in ["127.0.0.2:1", "[::1]:1", "localhost:1", "unix:///run/member"] {
+            assert!(alone(address).check().is_ok(), "{address}");
+        }
+        for config in [
+            alone("192.0.2.1:1"),
+            alone("[2001:db8::1]:1"),
+            alone("127.0.0.1:1").listen_on("0.0.0.0:1"),
+            alone("127.0.0.1:1").listen_on("[::]:1"),
+            alone("192.0.2.1:1").listen_on("127.0.0.1:1"),
+            Config::new("data", "127.0.0.1:1", ["192.0.2.1:1"]),
+        ] {
+            let error = config.check().unwrap_err().to_string();
+            assert!(error.contains("Config::tls") && error.contains("Config::insecure"), "{error}");
+            assert!(config.clone().insecure().check().is_ok());
+            assert!(config.tls(Tls::new("pem", "key", "ca")).check().is_ok());
+        }
     }
 }

@@ -116,6 +116,13 @@ pub enum StartError {
     /// A setting is out of its range. The text names both.
     #[error("invalid setting: {0}")]
     InvalidSetting(&'static str),
+    /// This address is beyond loopback, and the member has neither [TLS](crate::Config::tls) nor
+    /// [consent](crate::Config::insecure) to do without it.
+    #[error(
+        "{0} is beyond loopback, so other hosts could read all data and act as members: call \
+         Config::tls, or Config::insecure for a private network or a group that began without TLS"
+    )]
+    NeedsTls(String),
     /// The port is in use, or the address is not local.
     #[error("cannot listen on {address}: {error}")]
     #[non_exhaustive]

@@ -2,7 +2,6 @@
 //! peers. Damage does not fail the start if peers could repair it.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -121,8 +120,9 @@ impl<M: StateMachine> Opener<M> {
         }
         let mut resolved =
             tokio::net::lookup_host((url.host(), url.port())).await.map_err(failed)?;
-        let local = |address: SocketAddr| Url::new(address.ip().to_string(), address.port());
-        bind_with_retries(&resolved.next().map_or_else(|| url.clone(), local)).await.map_err(failed)
+        let local = resolved.next().ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
+        self.config.check_protection(url, local.ip())?;
+        bind_with_retries(&Url::new(local.ip().to_string(), local.port())).await.map_err(failed)
     }
 
     /// The identity in the log. `None` if the member has no data.
