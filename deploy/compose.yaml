@@ -1,4 +1,5 @@
-# Three members on one host, for development: all three use this host's disk. From the project's root:
+# Three members on one host, for development: no certificates, and one disk. The ports are published
+# only on the host's loopback. From the project's root:
 #
 #     podman compose -f deploy/compose.yaml up --detach
 #     quorate --endpoints http://127.0.0.1:2379 status

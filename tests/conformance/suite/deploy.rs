@@ -3,12 +3,16 @@
 use std::collections::BTreeSet;
 
 use testkit::cluster::Cluster;
-use testkit::http_client::{get, try_ask};
-use testkit::process::{Process, free_port, quorate, until};
+use testkit::http_client::get;
+use testkit::process::{Process, free_port, quorate, run, succeed, until};
 
 const ALERTS: &str = include_str!("../../../deploy/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../../deploy/dashboard.json");
 const SETTINGS: &str = include_str!("../../../deploy/quorate.env");
+const COMPOSE_FILES: [&str; 2] = [
+    include_str!("../../../deploy/compose.yaml"),
+    include_str!("../../../deploy/sql/compose.yaml"),
+];
 
 /// The names of metrics in a text.
 fn metrics(text: &str) -> BTreeSet<&str> {
@@ -38,12 +42,32 @@ async fn every_metric_of_the_alerts_and_the_dashboard_exists() {
     }
 }
 
+#[test]
+fn the_compose_files_publish_ports_only_on_loopback() {
+    for text in COMPOSE_FILES {
+        let lists = text.lines().filter_map(|line| line.trim().strip_prefix("ports:"));
+        let ports = Vec::from_iter(lists.flat_map(|list| list.split(',')));
+        assert!(
+            ports.len() >= 3 && ports.iter().all(|it| it.contains("\"127.0.0.1:")),
+            "{ports:?}"
+        );
+    }
+}
+
 #[tokio::test]
-async fn a_member_starts_with_the_settings_of_the_unit() {
+async fn with_the_settings_of_the_unit_a_member_serves_only_clients_with_certificates() {
+    assert!(!SETTINGS.contains("http://") && SETTINGS.contains("PEER_CLIENT_CERT_AUTH=true"));
     let directory = tempfile::tempdir().expect("a directory");
+    let in_directory = |line: &str| {
+        let mut command = quorate();
+        command.args(line.split(' ')).current_dir(directory.path());
+        command
+    };
+    for line in ["cert authority", "cert member m1 127.0.0.1", "cert client root"] {
+        succeed(in_directory(line)).await;
+    }
     let [client, local, peer] = [free_port(), free_port(), free_port()];
-    let mut command = quorate();
-    command.arg("server").current_dir(directory.path());
+    let mut command = in_directory("server");
     for line in SETTINGS.lines().filter(|line| !line.starts_with('#')) {
         let (name, value) = line.split_once('=').expect("a variable and its value");
         let value = match name {
@@ -53,6 +77,7 @@ async fn a_member_starts_with_the_settings_of_the_unit() {
             _ => value.to_owned(),
         };
         let value = value
+            .replace("/etc/quorate/", "tls/")
             .replace("127.0.0.1:2379", &format!("127.0.0.1:{local}"))
             .replace("10.0.0.1:2379", &format!("127.0.0.1:{client}"))
             .replace("10.0.0.1:2380", &format!("127.0.0.1:{peer}"));
@@ -61,10 +86,12 @@ async fn a_member_starts_with_the_settings_of_the_unit() {
     }
     let _member = Process::start(&mut command);
     for port in [client, local] {
-        until("the member to serve", async || {
-            let answer = try_ask(&format!("127.0.0.1:{port}"), "GET", "/health", &[], "").await;
-            answer.is_ok_and(|answer| answer.status == 200)
-        })
-        .await;
+        let stranger = format!("--endpoints https://127.0.0.1:{port} --cacert tls/ca.pem");
+        let root = format!("{stranger} --cert tls/root.pem --key tls/root.key");
+        let is_served = async |client: &str| {
+            run(in_directory(&format!("{client} put k v"))).await.status == Some(0)
+        };
+        until("the member to serve", async || is_served(&root).await).await;
+        assert!(!is_served(&stranger).await);
     }
 }

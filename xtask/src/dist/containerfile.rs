@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn the_last_stage_describes_the_image() {
         let stage = Stage::parse(&crate::files::read(PATH).unwrap()).unwrap();
-        assert_eq!(stage.command[..2], ["quorate", "server"]);
+        assert_eq!(stage.command, ["quorate", "server"], "flags could open a port");
         assert_eq!(stage.ports, [2379, 2380]);
         assert!(stage.steps.contains(&Step::CopyProgram { to: "/usr/local/bin/quorate".into() }));
         let notice =
