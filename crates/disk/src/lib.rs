@@ -31,6 +31,7 @@ mod memory;
 #[cfg(target_os = "linux")]
 mod page_cache;
 mod real;
+mod reserve;
 mod rng;
 mod space;
 
@@ -39,6 +40,7 @@ use std::path::Path;
 pub use error::{DiskError, Operation};
 pub use memory::{MemoryDisk, Trace};
 pub use real::RealDisk;
+pub use reserve::{Reserve, has_room};
 pub use rng::Rng;
 pub use space::Space;
 

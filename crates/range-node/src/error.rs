@@ -121,7 +121,9 @@ impl NodeError {
     pub(crate) fn is_no_space(&self) -> bool {
         match self {
             Self::Host(error) => error.is_no_space(),
-            Self::File { error, .. } => error.kind() == io::ErrorKind::StorageFull,
+            Self::File { error, .. } => {
+                matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+            }
             _ => matches!(self, Self::Directory(DirectoryError::Disk(DiskError::NoSpace { .. }))),
         }
     }

@@ -162,7 +162,7 @@ impl MetricsPage {
         let help = "When --peer-cert-file expires, in seconds since 1970; 0 without a certificate";
         let expires = flags.security.peer_cert_file.as_deref().and_then(certificate_expires);
         self.gauge("peer_certificate_expiry_timestamp_seconds", help, expires.unwrap_or(0));
-        if let Ok(disk) = quorate_disk::Space::of(&flags.data_dir) {
+        if let Ok(disk) = shared.reserve.space() {
             self.gauge("disk_free_bytes", "Free space on the disk of --data-dir", disk.free);
             let reserve = space::reserve(flags.disk_reserve, disk);
             self.gauge(

@@ -83,6 +83,7 @@ pub(crate) async fn keep_serving(shared: &Arc<Shared>) -> Result<!, NodeError> {
                     if let NodeError::Host(cause) = &error { cause } else { &error };
                 tracing::error!("{cause}. The node continues when the disk has room");
                 shared.state().data = Data::NoSpace;
+                space::spend_reserve(shared).await;
                 sleep(pause).await;
                 pause = PAUSE_MAX.min(2 * pause);
                 // Try without room too: opening removes the files of an unfinished compaction.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use quorate_disk::Reserve;
 use quorate_net::tls::ProtocolServer;
 use quorate_process::browser::Sites;
 use quorate_range_cluster::Node;
@@ -138,31 +139,34 @@ impl SpanName {
 
 /// What a serving layer may know of the node's settings. Cheap to clone.
 #[derive(Clone)]
-pub struct NodeSettings(Arc<StartFlags>);
+pub struct NodeSettings {
+    flags: Arc<StartFlags>,
+    reserve: Arc<Reserve>,
+}
 
 impl NodeSettings {
-    pub(crate) fn of(flags: Arc<StartFlags>) -> Self {
-        Self(flags)
+    pub(crate) fn of(flags: Arc<StartFlags>, reserve: Arc<Reserve>) -> Self {
+        Self { flags, reserve }
     }
 
     /// The data directory, which exists.
     pub fn directory(&self) -> &Path {
-        &self.0.data_dir
+        &self.flags.data_dir
     }
 
     /// How long old versions and dropped data stay at least.
     pub fn history(&self) -> Duration {
-        self.0.history
+        self.flags.history
     }
 
     /// Where others reach the peer port.
     pub fn peer_address(&self) -> &Address {
-        self.0.advertised()
+        self.flags.advertised()
     }
 
     /// The budget of the whole node.
     pub fn memory_bytes(&self) -> usize {
-        self.0.memory()
+        self.flags.memory()
     }
 
     /// The files that the whole process may have open.
@@ -177,7 +181,7 @@ impl NodeSettings {
 
     /// Whether `--insecure` is set.
     pub fn is_insecure(&self) -> bool {
-        self.0.security.insecure
+        self.flags.security.insecure
     }
 
     /// The TLS of a port for clients of this protocol. Fails if the address needs a certificate, and
@@ -187,10 +191,10 @@ impl NodeSettings {
         address: &Address,
         protocol: &'static str,
     ) -> Result<Option<ProtocolServer>, ServingLayerError> {
-        let options = self.0.client_tls(address).map_err(ServingLayerError)?;
+        let options = self.flags.client_tls(address).map_err(ServingLayerError)?;
         let server = options.map(|mut options| {
-            options.trusted_ca_file.clone_from(&self.0.trusted_ca_file);
-            options.crl_file.clone_from(&self.0.client_crl_file);
+            options.trusted_ca_file.clone_from(&self.flags.trusted_ca_file);
+            options.crl_file.clone_from(&self.flags.client_crl_file);
             ProtocolServer::open(&options, protocol)
         });
         server.transpose().map_err(|error| ServingLayerError(error.into()))
@@ -199,9 +203,9 @@ impl NodeSettings {
     /// The space for temporary files. They leave the disk half as much again as its reserve, so that
     /// no query brings the node to refuse all writes.
     pub fn spare_bytes(&self) -> u64 {
-        let disk = quorate_disk::Space::of(self.directory()).ok().filter(|disk| disk.total > 0);
+        let disk = self.reserve.space().ok().filter(|disk| disk.total > 0);
         disk.map_or(u64::MAX, |disk| {
-            let reserve = space::reserve(self.0.disk_reserve, disk);
+            let reserve = space::reserve(self.flags.disk_reserve, disk);
             disk.free.saturating_sub(reserve.saturating_add(reserve / 2))
         })
     }

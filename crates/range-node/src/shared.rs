@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use quorate_disk::Reserve;
 use quorate_net::mark::OwnMark;
 use quorate_range_cluster::{Input, Node, Sickness};
 use quorate_range_placement::{LevelTooLow, NodeNumber, NodeRecord, Roster};
@@ -34,6 +35,8 @@ pub(crate) struct Shared {
     pub(crate) flags: Arc<StartFlags>,
     pub(crate) serving_layer: Arc<dyn ServingLayer>,
     pub(crate) directory: Directory,
+    /// Room for a quota that the file system does not show.
+    pub(crate) reserve: Arc<Reserve>,
     pub(crate) dialer: Dialer,
     /// The cluster that the log names, if this directory was separated from it.
     pub(crate) log_cluster: Option<u64>,

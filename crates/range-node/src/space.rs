@@ -1,7 +1,7 @@
 //! Watches the free space on the node's disk.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_range_cluster::{Input, Space};
 use tokio::time::sleep;
@@ -36,9 +36,21 @@ fn judge(free: u64, reserve: u64, before: Space) -> Space {
 }
 
 async fn measure(shared: &Shared) -> Option<quorate_disk::Space> {
-    let path = shared.flags.data_dir.clone();
-    // Some file systems report no size.
-    in_pool(move || quorate_disk::Space::of(&path).ok().filter(|disk| disk.total > 0)).await
+    let reserve = Arc::clone(&shared.reserve);
+    in_pool(move || {
+        if let Err(error) = reserve.tend(Instant::now()) {
+            tracing::warn!("a quota leaves too little room, so the disk counts as full: {error}");
+        }
+        // Some file systems report no size.
+        reserve.space().ok().filter(|disk| disk.total > 0)
+    })
+    .await
+}
+
+/// Frees the room that the node has held back, after a write has found none.
+pub(crate) async fn spend_reserve(shared: &Shared) {
+    let reserve = Arc::clone(&shared.reserve);
+    in_pool(move || reserve.spend(Instant::now())).await;
 }
 
 /// Reports each change to the core. Never returns.
@@ -69,9 +81,14 @@ pub(crate) async fn watch(shared: Arc<Shared>, events: Events) {
     }
 }
 
-/// Completes when the disk has enough room to open the data.
+/// Completes when the disk reports enough room to open the data. Under a quota, opening is the trial.
 pub(crate) async fn room_to_open(shared: &Shared) {
-    while measure(shared).await.is_some_and(|disk| disk.free < RESERVE_BYTES_MIN) {
+    loop {
+        let path = shared.flags.data_dir.clone();
+        let disk = in_pool(move || quorate_disk::Space::of(&path).ok()).await;
+        if disk.is_none_or(|disk| disk.total == 0 || disk.free >= RESERVE_BYTES_MIN) {
+            return;
+        }
         sleep(INTERVAL).await;
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_disk::RealDisk;
+use quorate_disk::{RealDisk, Reserve};
 use quorate_net::random_u64;
 use quorate_process::signals::stop_requested;
 use tokio::sync::Notify;
@@ -54,7 +54,8 @@ pub(crate) async fn run(
     // A new directory must not record an address that cannot be used.
     let peer_port = Port::bind("--peer-address", &flags.peer_address, peer_tls.as_ref()).await?;
     let http_port = Port::bind("--http-address", &flags.http_address, http_tls.as_ref()).await?;
-    let node_settings = NodeSettings::of(Arc::clone(&flags));
+    let reserve = Arc::new(Reserve::new(&flags.data_dir));
+    let node_settings = NodeSettings::of(Arc::clone(&flags), Arc::clone(&reserve));
     Arc::clone(&serving_layer).listen(node_settings).await.map_err(|error| error.0)?;
     let state = Mutex::new(identify(&flags, &directory, founders)?);
     tracing::info!(
@@ -71,6 +72,7 @@ pub(crate) async fn run(
     let shared = Arc::new(Shared {
         flags,
         directory,
+        reserve,
         dialer,
         log_cluster,
         serving_layer,

@@ -114,6 +114,16 @@ pub enum DataDirectoryError {
 }
 
 impl DataDirectoryError {
+    pub(crate) fn is_no_space(&self) -> bool {
+        match self {
+            Self::Disk(error) | Self::Log(WalError::Disk(error)) => {
+                matches!(error, DiskError::NoSpace { .. })
+            }
+            Self::Store(MachineError::Store(error)) => error.is_no_space(),
+            _ => false,
+        }
+    }
+
     /// Whether the disk failed, as opposed to a directory that is refused.
     pub fn is_fault(&self) -> bool {
         match self {

@@ -19,6 +19,7 @@ use super::data_directory::{DataDirectoryError, STORE_DIRECTORY};
 use super::joining::inquiry;
 use super::ports::KeptPorts;
 use super::remedy::WORDING;
+use super::space::Reserves;
 use super::split::superseded;
 use super::stop_reason::{describe_stop, is_difference, machine_error};
 use crate::config::{ClusterMember, InitialState, ServerConfig};
@@ -43,12 +44,16 @@ pub(super) struct Healer {
     pub(super) has_started: bool,
     /// The member list of the latest start.
     pub(super) known: Configuration,
+    pub(super) reserves: Reserves,
+    /// Whether the latest start followed a wait for room.
+    was_full: bool,
     remedies: upkeep::Healer,
 }
 
 fn problem_of_start(error: &StartError) -> Option<Problem> {
     let StartError::Data(error) = error else { return None };
     match error {
+        _ if error.is_no_space() => Some(Problem::DiskFull),
         DataDirectoryError::LogMissing { .. } => Some(Problem::ShortLog),
         DataDirectoryError::Log(error) => Problem::of_refused_log(error),
         DataDirectoryError::Store(MachineError::Store(StoreError::BeyondLog { .. })) => {
@@ -79,6 +84,8 @@ fn problem_of_stop(reason: &StopReason) -> Option<Problem> {
 impl Healer {
     pub(super) fn new(config: ServerConfig) -> Self {
         Self {
+            reserves: Reserves::new(config.directories()),
+            was_full: false,
             config,
             links: Links::default(),
             ports: KeptPorts::default(),
@@ -102,6 +109,11 @@ impl Healer {
             return true;
         }
         let problem = ended.as_ref().map_or_else(problem_of_start, problem_of_stop);
+        let is_full = problem == Some(Problem::DiskFull);
+        if !std::mem::replace(&mut self.was_full, is_full) && is_full && ended.is_err() {
+            // The operator who starts a member should see at once why it does not serve.
+            return false;
+        }
         let Some(problem) =
             problem.filter(|problem| self.config.auto_repair || *problem == Problem::OutdatedCopy)
         else {
@@ -116,6 +128,7 @@ impl Healer {
             Some(Remedy::Restart) => true,
             Some(Remedy::WaitForRoom) => {
                 self.ports.close();
+                self.reserves.spend();
                 wait_for_room(&paths, 0, ROOM_WAIT_DEFAULT).await
             }
             Some(Remedy::Rejoin(old)) => {

@@ -2,11 +2,49 @@
 
 use std::path::PathBuf;
 
-use quorate_disk::Space;
+use quorate_disk::{Reserve, Space};
 use quorate_store_group::tls::certificate_expires;
 use quorate_store_service::metrics::{DiskSpace, FlagPath, Host};
 
-use crate::config::{Directories, ServerConfig};
+use crate::config::ServerConfig;
+use crate::space::Reserves;
+
+/// The host of a running member, which has learnt more about its disks than they report.
+#[derive(Debug)]
+pub(crate) struct RunningHost {
+    pub(crate) config: ServerConfig,
+    pub(crate) reserves: Reserves,
+}
+
+impl Host for RunningHost {
+    fn build(&self) -> (&str, &str) {
+        self.config.build()
+    }
+
+    fn quota_bytes(&self) -> Option<u64> {
+        self.config.quota_bytes
+    }
+
+    fn disks(&self) -> Vec<DiskSpace> {
+        disks(&self.reserves)
+    }
+
+    fn paths(&self) -> Vec<FlagPath> {
+        self.config.paths()
+    }
+
+    fn certificates(&self) -> Vec<(&'static str, i64)> {
+        self.config.certificates()
+    }
+}
+
+fn disks(Reserves { data, log }: &Reserves) -> Vec<DiskSpace> {
+    let space = |directory, reserve: &Reserve| {
+        let Space { total, free } = reserve.space().ok()?;
+        Some(DiskSpace { directory, free_bytes: free, total_bytes: total })
+    };
+    [space("data", data), space("log", log)].into_iter().flatten().collect()
+}
 
 impl Host for ServerConfig {
     fn build(&self) -> (&str, &str) {
@@ -18,12 +56,7 @@ impl Host for ServerConfig {
     }
 
     fn disks(&self) -> Vec<DiskSpace> {
-        let Directories { data, log_parent } = self.directories();
-        let space = |(directory, path)| {
-            let Space { total, free } = Space::of(path).ok()?;
-            Some(DiskSpace { directory, free_bytes: free, total_bytes: total })
-        };
-        [("data", data), ("log", log_parent)].into_iter().filter_map(space).collect()
+        disks(&Reserves::new(self.directories()))
     }
 
     fn paths(&self) -> Vec<FlagPath> {

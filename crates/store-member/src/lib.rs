@@ -77,6 +77,7 @@ pub use data_directory::{DataDirectory, DataDirectoryError};
 pub use discovery::{DiscoveryError, DnsError, discover};
 pub use etcd_layout::{directory_for_etcdutl, will_have_data};
 use healing::Healer;
+use host::RunningHost;
 pub use joining::{JoinError, Joined};
 use joining::{StoredList, ask_once, join, load_joined, store_joined};
 use moves::Moves;
@@ -96,6 +97,7 @@ use scrub::ScrubbedStore;
 pub use separation::{Separated, SeparationError, separate};
 use serving::{Apis, DRAIN_MS_MAX, Stop};
 use shared::Run;
+use space::Reserves;
 pub use split::superseded;
 pub use start_error::StartError;
 pub use stop_reason::describe_stop;
@@ -173,10 +175,13 @@ struct Served {
 /// Returns `None` if the signal comes before the member has opened its data. Leaves the
 /// certificates for peers in `links`, and the threads for clients in `threads`.
 async fn start_and_serve(
-    Healer { config, links, ports, damage, repairs, trust, has_started, known, .. }: &mut Healer,
+    healer: &mut Healer,
     threads: &mut Option<ClientThreads>,
     signal: impl Future<Output = &'static str>,
 ) -> Result<Option<Served>, StartError> {
+    let Healer {
+        config, links, ports, damage, repairs, trust, has_started, known, reserves, ..
+    } = healer;
     let config = &*config;
     let authentication = authentication(&config.auth)?;
     // Bind before writing anything: a member that fails to start must not leave data behind.
@@ -215,11 +220,11 @@ async fn start_and_serve(
     let started = tokio::task::spawn_blocking(move || ClientThreads::start(count)).await;
     let spawner = threads.insert(started.map_err(io::Error::other)??).spawner();
     let info = Arc::new(cluster_info(config, &opened.data));
-    let metrics = metrics(config, &info);
+    let metrics = metrics(config, reserves, &info);
     links.metrics = metrics.peers.clone();
     metrics.runtime.repairs.inc_by(*repairs);
     let news = damage.repair_log(metrics.runtime.clone());
-    let run = Run { config, info, metrics, news, damage: damage.clone(), spawner };
+    let run = Run { config, info, metrics, news, damage: damage.clone(), reserves, spawner };
     let (log, leases) = (opened.data.log.reader(), opened.machine.hooks().lease_clock());
     let disk = opened.data.incarnation;
     let running = start_member(&run, opened, known, peers, links).await?;
@@ -286,14 +291,15 @@ async fn until_stop(
     Stop::Unusable
 }
 
-fn metrics(config: &ServerConfig, info: &ClusterInfo) -> Arc<Metrics> {
+fn metrics(config: &ServerConfig, reserves: &Reserves, info: &ClusterInfo) -> Arc<Metrics> {
     let facts = Facts {
         member: info.member_id,
         version: info.emulated_version.clone(),
         quota_bytes: info.limits.quota_bytes,
         extensive: config.http.extensive_metrics,
     };
-    Arc::new(Metrics::with_host(Arc::new(config.clone()), &facts))
+    let host = RunningHost { config: config.clone(), reserves: reserves.clone() };
+    Arc::new(Metrics::with_host(Arc::new(host), &facts))
 }
 
 /// Opens the member's data. Also returns the member list to use until the log provides one.

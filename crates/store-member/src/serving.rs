@@ -48,6 +48,7 @@ pub(super) struct Apis {
     health: Health,
     limit: ConnectionLimit,
     traces: Traces,
+    reserves: space::Reserves,
     /// One task for each port. It ends with its last connection.
     servers: JoinSet<()>,
     consul_tasks: JoinSet<()>,
@@ -80,7 +81,8 @@ impl Apis {
             consul.start(run, backend, &services.site, &mut limit, &mut consul_tasks, &mut servers);
         // Last, so that the share of Consul's checks does not depend on the cores.
         limit.set_aside_for_threads(run.spawner.thread_count());
-        Self { metrics, info, services, health, limit, traces, servers, consul_tasks }
+        let reserves = run.reserves.clone();
+        Self { metrics, info, services, health, limit, traces, reserves, servers, consul_tasks }
     }
 
     /// Serves clients until the member is asked to stop or fails, then finishes the current requests.
@@ -139,7 +141,8 @@ impl Apis {
         }
         let (mut chores, info) = (JoinSet::new(), || Arc::clone(&self.info));
         chores.spawn(compact_by_itself(handle.clone(), info(), config.auto_compaction).boxed());
-        chores.spawn(space::enforce(config.clone(), handle.clone(), info()).boxed());
+        let reserves = self.reserves.clone();
+        chores.spawn(space::enforce(config.clone(), reserves, handle.clone(), info()).boxed());
         chores
             .spawn(check_for_corruption(handle.clone(), info(), config.corruption_checks).boxed());
         let (limit, used) = (self.limit.clone(), self.metrics.memory.clone());

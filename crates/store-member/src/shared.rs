@@ -9,6 +9,7 @@ use quorate_store_service::metrics::Metrics;
 
 use crate::config::ServerConfig;
 use crate::console::DamageHistory;
+use crate::space::Reserves;
 
 /// What the parts of a member share from one start to the next stop.
 pub(crate) struct Run<'a> {
@@ -17,5 +18,6 @@ pub(crate) struct Run<'a> {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) news: RepairLog,
     pub(crate) damage: DamageHistory,
+    pub(crate) reserves: &'a Reserves,
     pub(crate) spawner: &'a Spawner,
 }

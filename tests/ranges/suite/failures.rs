@@ -64,3 +64,42 @@ async fn a_full_disk_refuses_writes_and_the_node_recovers_by_itself() {
     assert!(node.has("kept").await && !node.has("refused").await);
     assert!(node.metric("reopenings_total").await > 0);
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+#[ignore = "slow"]
+async fn under_a_hidden_quota_a_node_reports_a_full_disk_and_serves_reads() {
+    use std::fs;
+
+    use ranges::protocol::Request;
+    use testkit::process::{skipped, until};
+    use testkit::quota::Quota;
+
+    use crate::operator::Keys as _;
+
+    let mut node = new_node();
+    let Some(quota) = Quota::mount(&node.data_directory(), 330) else {
+        return skipped("a quota needs root and btrfs-progs");
+    };
+    let mut command = node.command();
+    command.env(ADDRESS_VARIABLE, node.client_address());
+    node.spawn(&mut command);
+    node.put("kept").await;
+    let files = format!("/proc/{}/fd", node.process.as_ref().unwrap().id());
+    until("the reserve", async || {
+        let mut open = fs::read_dir(&files).unwrap().flatten();
+        open.any(|file| fs::metadata(file.path()).is_ok_and(|it| it.len() == 64 << 20))
+    })
+    .await;
+    let mut ballast = fs::File::create(node.data_directory().join("ballast")).unwrap();
+    std::io::copy(&mut std::io::repeat(1), &mut ballast).unwrap_err();
+    // Btrfs gives a little room back once it has written the file.
+    quota.limit(325);
+    let client = node.client().await;
+    let _ = client.ask(Request::Split("m".into())).await;
+    node.until_health(503, "the disk is nearly full").await;
+    assert_eq!(node.metric("disk_free_bytes").await, 0);
+    assert!(node.has("kept").await);
+    quota.limit(1000);
+    node.put("later").await;
+}

@@ -17,6 +17,7 @@ pub mod pairs;
 pub mod process;
 pub mod processor;
 pub mod proxy;
+pub mod quota;
 pub mod s3;
 pub mod seaweed;
 pub mod server;

@@ -1,8 +1,8 @@
-//! Measures a member's disks, and waits for room if one is full.
+//! Waits for room if a member's disk is full.
 
 use std::time::{Duration, Instant};
 
-use quorate_disk::Space;
+use quorate_disk::has_room;
 
 use super::paths::DataPaths;
 
@@ -11,18 +11,8 @@ pub const ROOM_WAIT_DEFAULT: Duration = Duration::from_secs(60 * 60);
 /// Room for a new segment and a flush.
 const START_BYTES_MIN: u64 = 32 << 20;
 const POLL: Duration = Duration::from_millis(250);
-
-impl DataPaths {
-    /// The space of the fuller of the disks for log and state.
-    pub async fn space(&self) -> Option<Space> {
-        let both = [self.state_parent.clone(), self.log_parent.clone()];
-        // The call waits for a stalled file system.
-        let fuller = move || {
-            both.iter().filter_map(|path| Space::of(path).ok()).min_by_key(|space| space.free)
-        };
-        tokio::task::spawn_blocking(fuller).await.ok()?
-    }
-}
+/// A trial can have to write all its bytes. The next one waits so many times as long as that took.
+const PAUSES_PER_TRIAL: u32 = 10;
 
 /// Waits until a stopped member can start again, and has `extra_bytes` for its state. Returns whether
 /// it can.
@@ -35,12 +25,17 @@ pub async fn wait_for_room(paths: &DataPaths, extra_bytes: u64, limit: Duration)
         free_bytes_needed,
         "the disk is full; this member continues as soon as there is room"
     );
-    let began = Instant::now();
+    let (began, mut pause) = (Instant::now(), POLL);
     while began.elapsed() < limit {
-        tokio::time::sleep(POLL).await;
-        if paths.space().await.is_some_and(|space| space.free >= free_bytes_needed) {
+        tokio::time::sleep(pause).await;
+        let mut directories = vec![paths.state_parent.clone(), paths.log_parent.clone()];
+        directories.dedup();
+        let trial = move || directories.iter().all(|path| has_room(path, free_bytes_needed));
+        let trial_began = Instant::now();
+        if tokio::task::spawn_blocking(trial).await.unwrap_or(false) {
             return true;
         }
+        pause = POLL.max(trial_began.elapsed() * PAUSES_PER_TRIAL);
     }
     false
 }

@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 use testkit::cluster::proto::etcdserverpb::DeleteRangeRequest;
 use testkit::cluster::{Cluster, put};
 use testkit::process::until;
+use testkit::quota::Quota;
 
 use super::{FAULT, QUICK, REFUSED, assert_contains, assert_no_panic, refused, skipped};
 
@@ -238,4 +239,33 @@ async fn a_member_continues_when_its_full_disk_has_room_again() {
     assert_no_panic(&cluster);
     drop(cluster);
     drop(disk);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn under_a_hidden_quota_reads_and_deletions_go_on() {
+    let mut cluster = Cluster::prepare(1, QUICK);
+    let Some(quota) = Quota::mount(&cluster.data_directory(0), 170) else {
+        skipped("a quota needs root and btrfs-progs");
+        return;
+    };
+    cluster.start_member(0);
+    cluster.wait_until_it_serves(0).await;
+    cluster.put(0, "kept", "value").await;
+    let (value, mut count) = ("x".repeat(1_400_000), 0);
+    until("the alarm NOSPACE", async || {
+        count += 1;
+        let answer = cluster.kv(0).put(put(format!("key{count}"), value.clone())).await;
+        answer.is_err_and(|status| status.code() == tonic::Code::ResourceExhausted)
+    })
+    .await;
+    assert_eq!(cluster.metric(0, r#"quorate_disk_free_bytes{directory="data"}"#).await, 0);
+    assert_eq!(cluster.get(0, "kept").await.expect("served"), Some(b"value".to_vec()));
+    let delete = DeleteRangeRequest { key: b"kept".to_vec().into(), ..Default::default() };
+    assert_eq!(cluster.kv(0).delete_range(delete).await.expect("served").get_ref().deleted, 1);
+    quota.limit(1000);
+    until("a put", async || cluster.kv(0).put(put("a".into(), "b".into())).await.is_ok()).await;
+    assert_no_panic(&cluster);
+    drop(cluster);
+    drop(quota);
 }

@@ -232,8 +232,9 @@ async fn fill(bed: &Testbed, victim: usize) {
         cluster.put(member, &format!("spare{member}"), "").await;
     }
     for (free_bytes, member) in steps {
-        bed.disks[victim].fill_up_to(free_bytes);
         until("the alarm NOSPACE", async || {
+            // More than once, because the member gives its reserve back to a disk that fills up.
+            bed.disks[victim].fill_up_to(free_bytes);
             let answer = cluster.kv(member).put(put("more".into(), String::new())).await;
             answer.is_err_and(|status| status.code() == tonic::Code::ResourceExhausted)
         })
