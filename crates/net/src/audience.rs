@@ -48,8 +48,15 @@ const PHRASES: &[Phrase] = &[
         server: "set --peer-trusted-ca-file or --peer-auto-tls",
         library: "use TLS on all members, or on none",
     },
-    Phrase { server: "has --peer-verify-identity", library: "checks identities" },
-    Phrase { server: ", as --peer-verify-identity requires", library: "" },
+    Phrase {
+        server: ", or give the peer --peer-skip-client-san-verification and no --peer-verify-identity",
+        library: "",
+    },
+    Phrase {
+        server: "; without --peer-verify-identity, it may also fit the caller's address, and \
+             --peer-skip-client-san-verification skips the check",
+        library: "",
+    },
     Phrase { server: "--peer-cert-file", library: "the TLS certificate" },
     Phrase { server: "--peer-key-file", library: "the TLS key" },
     Phrase { server: "--peer-trusted-ca-file", library: "the TLS authority" },

@@ -23,6 +23,7 @@ use thiserror::Error;
 
 use crate::config::{Discovery, RegistryDiscovery, ServerConfig};
 pub use srv::DnsError;
+pub(crate) use srv::reverse_names;
 
 /// The prefix of all keys.
 const REGISTRY: &str = "/_etcd/registry";

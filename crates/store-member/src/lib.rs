@@ -24,6 +24,7 @@ mod lost_writes;
 mod memory;
 mod moves;
 mod opening;
+mod own_certificate;
 mod ping_answers;
 mod pings;
 mod ports;
@@ -31,6 +32,7 @@ mod reachability;
 mod readiness;
 mod recovery;
 mod remedy;
+mod resolver;
 mod restore;
 mod scrub;
 mod separation;
@@ -82,6 +84,7 @@ pub use joining::{JoinError, Joined};
 use joining::{StoredList, ask_once, join, load_joined, store_joined};
 use moves::Moves;
 use opening::Opened;
+use own_certificate::PeerUrls;
 use ports::{Bound, KeptPorts, Ports};
 pub use quorate_process::signals::{
     stop_or_hangup_requested, stop_requested, survive_file_size_limit,
@@ -311,7 +314,9 @@ async fn open_data(
     trust: Trust,
 ) -> Result<(Opened, Configuration), StartError> {
     let earlier = split::prepare_to_join(config)?;
-    if !DataDirectory::has_log(config)? {
+    let has_log = DataDirectory::has_log(config)?;
+    if !has_log {
+        own_certificate::check(config, PeerUrls::in_flags(config)).await?;
         if !earlier.is_empty()
             || config.initial_state == InitialState::Existing
             || first_start::must_rejoin(config, listeners, links).await?
@@ -359,6 +364,9 @@ async fn open_data(
     {
         // All members in the log may have been replaced while this one was down.
         known = latest;
+    }
+    if has_log {
+        own_certificate::check(config, PeerUrls::recorded(config, member, &known)).await?;
     }
     if !records_own_url {
         warn_if_moved(config, member, &known);

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_consul::DnsPort;
@@ -12,7 +13,8 @@ use quorate_store_group::transport::PeerListener;
 use super::StartError;
 use super::clients::{ClientListener, Traffic};
 use super::connections::Security;
-use crate::config::{ServerConfig, TlsOptions, TlsSide, Url};
+use crate::config::{PeerCheck, ServerConfig, TlsOptions, TlsSide, Url};
+use crate::resolver::SystemResolver;
 
 /// Keeps the ports for clients open between two runs of the member. Connections and DNS queries wait
 /// in the system's queues meanwhile, as they do while a member starts.
@@ -146,7 +148,11 @@ impl Bound {
         let peer_urls: Vec<Url> = self.peers.iter().map(|(url, _)| url.clone()).collect();
         let peer_options = own(&config.peer_tls, &peer_urls)?;
         let peer_tls = server_tls(&peer_options, &peer_urls)?;
-        let peer_tls = peer_tls.map(|tls| tls.verifying_identity(config.verify_peer_identity));
+        let peer_tls = peer_tls.map(|tls| match config.peer_check() {
+            PeerCheck::Skipped => tls,
+            PeerCheck::Host => tls.checking_hosts(Arc::new(SystemResolver)),
+            PeerCheck::Identity => tls.verifying_identity(true),
+        });
         let (peer_tls, to_peers) = match rules {
             Some(links) => (
                 peer_tls.map(|tls| links.for_peers(tls)),

@@ -30,6 +30,13 @@ pub enum StartError {
     /// A certificate cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
+    /// The peers would refuse this member.
+    #[error(
+        "--{flag}: peers would refuse this certificate, because it fits neither this member's peer \
+         URLs ({urls}) nor its address: add the host of a peer URL to the certificate, or set \
+         --peer-skip-client-san-verification on all members"
+    )]
+    OwnCertificate { flag: &'static str, urls: String },
     /// A key of tokens cannot be read.
     #[error("--auth-token: cannot read {}: {error}", path.display())]
     TokenKey { path: PathBuf, error: io::Error },
@@ -105,6 +112,7 @@ impl StartError {
             | Self::Outgrown
             | Self::Consul(_)
             | Self::Tls(_)
+            | Self::OwnCertificate { .. }
             | Self::TokenKey { .. }
             | Self::Tokens(_)
             | Self::Join(_)

@@ -409,10 +409,8 @@ async fn a_certificate_of_another_host_is_no_member() {
     assert!(unproven.stderr.contains("needs certificates"), "{}", unproven.stderr);
     for index in 0..3 {
         let name = if index == 2 { "stranger" } else { "member" };
-        let presented = authority.flags("peer-client-", name)[..2].to_vec();
-        let flags =
-            [urls(&cluster, index)[2..].to_vec(), authority.flags("peer-", "member"), presented];
-        cluster.start_member_with(index, &flags.concat());
+        let flags = calling_as(&cluster, index, &authority, name);
+        cluster.start_member_with(index, &flags);
     }
     cluster.wait_until_it_serves(0).await;
     until("both sides to report the refusal", async || {
@@ -420,6 +418,51 @@ async fn a_certificate_of_another_host_is_no_member() {
             && cluster.log(2).contains("add the host of that URL to the certificate")
     })
     .await;
+}
+
+/// The flags of a member that serves with the certificate `member`, and calls with `name`.
+fn calling_as(cluster: &Cluster, index: usize, authority: &Authority, name: &str) -> Vec<String> {
+    let presented = authority.flags("peer-client-", name)[..2].to_vec();
+    [urls(cluster, index)[2..].to_vec(), authority.flags("peer-", "member"), presented].concat()
+}
+
+#[tokio::test]
+async fn by_default_a_certificate_must_fit_its_host() {
+    const SKIP: &str = "--peer-skip-client-san-verification";
+    let mut cluster = Cluster::prepare(2, crate::bad_input::QUICK);
+    let mut authority = Authority::new(cluster.directory(), "ours");
+    authority.sign("member");
+    authority.sign_for("printer", &["192.0.2.7".to_owned()]);
+    let (good, bad) = (
+        calling_as(&cluster, 0, &authority, "member"),
+        calling_as(&cluster, 1, &authority, "printer"),
+    );
+    let skipping = |flags: &[String]| [flags, &[SKIP.to_owned()]].concat();
+    let assert_start_is_refused = async |cluster: &Cluster| {
+        let mut command = cluster.command(1);
+        command.args(&bad);
+        let ended = run(command).await;
+        assert_eq!(ended.status, Some(1), "{}", ended.stderr);
+        assert!(ended.stderr.contains(SKIP), "{}", ended.stderr);
+    };
+    assert_start_is_refused(&cluster).await;
+    assert!(!cluster.data_directory(1).join("log").exists());
+
+    cluster.start_member_with(0, &skipping(&good));
+    cluster.start_member_with(1, &skipping(&bad));
+    cluster.wait_until_it_serves(1).await;
+
+    // The member's own flag does not make its peer admit it.
+    cluster.kill(0);
+    cluster.start_member_with(0, &good);
+    until("both sides to report the refusal", async || {
+        cluster.log(0).contains("not valid for a known peer URL") && cluster.log(1).contains(SKIP)
+    })
+    .await;
+
+    // As at an upgrade, the member now has data.
+    cluster.kill(1);
+    assert_start_is_refused(&cluster).await;
 }
 
 #[tokio::test]

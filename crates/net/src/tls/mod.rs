@@ -7,8 +7,8 @@
 //!
 //! # Caveats
 //!
-//! - A peer's certificate is not compared with the address that it connects from. On request, it is
-//!   compared with the peer's URLs ([`TlsServer::verifying_identity`]).
+//! - A trusted certificate proves no host, unless the server has [`TlsServer::checking_hosts`] or
+//!   [`TlsServer::verifying_identity`].
 //! - Revocation lists are not verified, and their dates are ignored, as in etcd.
 
 mod any_server;
@@ -16,6 +16,7 @@ mod broken;
 mod certificate;
 mod error;
 mod files;
+pub(crate) mod hosts;
 mod options;
 mod protocol_server;
 mod reloading;
@@ -47,6 +48,8 @@ use certificate::Usage;
 pub use error::TlsError;
 use files::CertificateFiles;
 pub use files::certificate_expires;
+use hosts::HostCheck;
+pub use hosts::{Fit, Hosts, Resolver};
 pub use options::{ClientTlsOptions, TlsOptions, TlsSide, TlsVersion};
 pub use protocol_server::{Accepted, ProtocolServer};
 use reloading::Reloading;
@@ -69,9 +72,19 @@ const HTTP_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 #[derive(Clone)]
 pub struct TlsServer {
     config: Reloading<ServerConfig>,
-    verifies_identity: bool,
+    proof: Proof,
     members_name: Option<Arc<str>>,
     admits_plain: Option<Arc<AtomicBool>>,
+}
+
+/// What the trusted certificate of a calling member must prove.
+#[derive(Clone)]
+pub(crate) enum Proof {
+    Nothing,
+    /// It fits one of the member's peer URLs, or the caller's address.
+    Host(Arc<HostCheck>),
+    /// It fits one of the member's peer URLs.
+    Identity,
 }
 
 /// Opens TLS connections. Cheap to clone.
@@ -102,7 +115,7 @@ impl TlsServer {
             [&options.cert_file, &options.key_file, &options.trusted_ca_file, &options.crl_file];
         let paths = paths.into_iter().flatten().cloned().collect();
         let config = Reloading::new(flag, paths, move || Ok(server_config(&options, clients)?.0))?;
-        Ok(Self { config, verifies_identity: false, members_name: None, admits_plain: None })
+        Ok(Self { config, proof: Proof::Nothing, members_name: None, admits_plain: None })
     }
 
     /// Words the logs about changed files for this audience.
@@ -116,7 +129,14 @@ impl TlsServer {
     /// of its peer URLs. The options must require certificates, or every member is refused.
     #[must_use]
     pub fn verifying_identity(self, verifies_identity: bool) -> Self {
-        Self { verifies_identity, ..self }
+        Self { proof: if verifies_identity { Proof::Identity } else { Proof::Nothing }, ..self }
+    }
+
+    /// Makes a peer port refuse a certificate that fits neither the member's peer URLs nor, by the
+    /// rules of [`Hosts`], the caller's address.
+    #[must_use]
+    pub fn checking_hosts(self, resolver: Arc<dyn Resolver>) -> Self {
+        Self { proof: Proof::Host(Arc::new(HostCheck::new(resolver))), ..self }
     }
 
     /// Accepts a certificate for this name as the proof of any member's identity.
@@ -132,10 +152,12 @@ impl TlsServer {
         Self { admits_plain: Some(switch), ..self }
     }
 
-    /// Whether the certificate of this connection must be valid for a peer URL.
-    pub(crate) fn needs_identity_of(&self, stream: &Stream) -> bool {
-        self.verifies_identity
-            && !self.members_name.as_ref().is_some_and(|name| stream.is_certified_for(name))
+    /// What the certificate of this connection must still prove.
+    pub(crate) fn proof_for(&self, stream: &Stream) -> &Proof {
+        match &self.members_name {
+            Some(name) if stream.is_certified_for(name) => &Proof::Nothing,
+            _ => &self.proof,
+        }
     }
 
     /// Performs the server's part of a handshake.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_raft::NodeId;
+use quorate_raft::Member;
 use quorate_raft_founding::meeting::{Meeting, Order, Quorum};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -21,7 +21,9 @@ use super::restores::is_restored;
 use super::{probe, roster};
 use crate::description::Description;
 use crate::identity::hex;
-use crate::tls::{Stream, TlsServer};
+use crate::socket::Socket;
+use crate::tls::hosts::HostCheck;
+use crate::tls::{Hosts, Proof, Stream, TlsServer};
 use crate::url::Url;
 
 /// Senders whose last refusal is remembered, so that a retry is not logged again.
@@ -51,8 +53,8 @@ impl Greeter<'_> {
         let deadline = Duration::from_millis(self.inbound.config.handshake_timeout_ms);
         let hello =
             timeout(deadline, read_hello(stream)).await.map_err(|_| InboundError::Late)??;
-        let verifies_identity = tls.is_some_and(|tls| tls.needs_identity_of(stream));
-        let certificate = self.admit_certificate(hello.sender, verifies_identity.then_some(stream));
+        let proof = tls.map_or(&Proof::Nothing, |tls| tls.proof_for(stream));
+        let certificate = self.admit_certificate(&hello, stream, proof).await;
         let mut process = None;
         let mut verdict = match &self.inbound.history {
             Some(history) if hello.greets && hello.purpose != Purpose::Roster => {
@@ -202,13 +204,40 @@ impl Greeter<'_> {
         certificate
     }
 
-    /// With `certified`, the certificate of that connection must be the sender's.
-    fn admit_certificate(&self, sender: NodeId, certified: Option<&Stream>) -> Verdict {
-        let Some(stream) = certified else { return Ok(()) };
-        let member = self.inbound.lock().admitted.members.get(&sender).map(Description::of);
-        let urls = member.unwrap_or_default().peer_urls;
-        let is_proven = urls.iter().any(|url| stream.is_certified_for(url.host()));
+    async fn admit_certificate(&self, hello: &Hello, stream: &Stream, proof: &Proof) -> Verdict {
+        let is_proven = match proof {
+            Proof::Nothing => true,
+            Proof::Host(check) => self.is_from_its_host(hello, stream, check).await,
+            Proof::Identity => {
+                let member = self.inbound.lock().admitted.members.get(&hello.sender).cloned();
+                member.is_some_and(|member| is_certified_as(stream, &member))
+            }
+        };
         is_proven.then_some(()).ok_or(Refusal::WrongCertificate)
+    }
+
+    async fn is_from_its_host(&self, hello: &Hello, stream: &Stream, check: &HostCheck) -> bool {
+        // A port may require no certificates, and only its owner reaches a Unix socket.
+        let (Some(certificate), Socket::Tcp(socket)) = (stream.peer_certificate(), stream.socket())
+        else {
+            return true;
+        };
+        let members = self.inbound.lock().admitted.members.clone();
+        let fits_url = match members.get(&hello.sender) {
+            Some(member) => is_certified_as(stream, member),
+            // This member may have missed the addition of a peer with the cluster's wildcard.
+            None => members.values().any(|member| is_certified_as(stream, member)),
+        };
+        // These callers need no admission, and must not wait for DNS.
+        if fits_url || matches!(hello.purpose, Purpose::Roster | Purpose::Probe) {
+            return fits_url;
+        }
+        let (Some(hosts), Ok(caller)) = (Hosts::of(&certificate), socket.peer_addr()) else {
+            return false;
+        };
+        // The caller must get the verdict before its own timeout.
+        let patience = Duration::from_millis(self.inbound.config.handshake_timeout_ms / 2);
+        check.admits(hosts, caller.ip(), patience).await
     }
 
     fn admit_member(&self, hello: &Hello) -> Verdict {
@@ -301,6 +330,11 @@ impl Greeter<'_> {
             );
         }
     }
+}
+
+/// Whether the connection's certificate is valid for one of this member's URLs.
+fn is_certified_as(stream: &Stream, member: &Member) -> bool {
+    Description::of(member).peer_urls.iter().any(|url| stream.is_certified_for(url.host()))
 }
 
 /// Whether a member of this protocol version calls without a greeting, as 0.3.0 and earlier do.

@@ -169,8 +169,9 @@ pub(super) enum Refusal {
     )]
     OtherIncarnation { theirs: u64 },
     #[error(
-        "the peer has --peer-verify-identity, and this member's certificate is not valid for a peer \
-         URL that the peer knows for it: add the host of that URL to the certificate"
+        "this member's certificate is not valid for a peer URL that the peer knows for it: add the \
+         host of that URL to the certificate, or give the peer --peer-skip-client-san-verification \
+         and no --peer-verify-identity"
     )]
     WrongCertificate,
     #[error(
@@ -218,7 +219,8 @@ impl Refusal {
             Self::OlderVersion { .. } => OLD_RELEASE,
             Self::WrongCertificate => {
                 "the peer's certificate is not valid for a known peer URL of the member that it \
-                 claims to be, as --peer-verify-identity requires"
+                 claims to be; without --peer-verify-identity, it may also fit the caller's address, and \
+                 --peer-skip-client-san-verification skips the check"
             }
             Self::OtherHistory => {
                 "the peer has data from before this cluster was restored: stop it, move its data \

@@ -32,7 +32,8 @@
 //!
 //! If a peer's URL is `https`, all of this runs over TLS. The certificate only permits a Hello, and
 //! the Hello identifies the peer. With [`verifying_identity`](crate::tls::TlsServer::verifying_identity),
-//! the certificate must also be valid for one of that peer's URLs.
+//! the certificate must also be valid for one of that peer's URLs. With
+//! [`checking_hosts`](crate::tls::TlsServer::checking_hosts), it may fit the caller's address instead.
 
 mod addresses;
 mod claims;

@@ -15,7 +15,7 @@ pub use server::{
     LeaseMode, LogFormat, LogOptions, LogOutput, MemoryBudget, RegistryDiscovery, ServerConfig,
     SlowLimits, TlsOptions, TlsSide, TlsVersion, TokenOptions, TraceOptions, own_address,
 };
-pub(crate) use server::{SAMPLES_MAX, members_by_name};
+pub(crate) use server::{PeerCheck, SAMPLES_MAX, members_by_name};
 pub(crate) use threads::Resources;
 
 pub use quorate_store_group::url::{Url, UrlError};

@@ -1,10 +1,11 @@
-//! Discovery of the initial members through SRV records in DNS (RFC 2782).
+//! Discovery of the initial members through SRV records in DNS (RFC 2782), and reverse lookups.
 //!
 //! ```text
 //!   _etcd-server-ssl._tcp.DOMAIN    SRV records of members with https peer URLs
 //!   _etcd-server._tcp.DOMAIN        SRV records of members with http peer URLs
 //! ```
 
+use std::net::IpAddr;
 use std::time::Duration;
 use std::{io, iter};
 
@@ -60,6 +61,28 @@ pub(super) async fn members(
     discovery: &DnsDiscovery,
 ) -> Result<String, DnsError> {
     members_from(system_servers(), config, discovery).await
+}
+
+/// The names in the PTR records of an address; none if no name server knows any.
+pub(crate) async fn reverse_names(address: IpAddr) -> Vec<String> {
+    let mut servers = ResolvConf::new();
+    // Callers repeat a lookup, so a warning would flood the log.
+    let _ = servers.parse_file(RESOLVER_FILE);
+    servers.finalize();
+    reverse_names_from(servers, address).await
+}
+
+async fn reverse_names_from(mut servers: ResolvConf, address: IpAddr) -> Vec<String> {
+    servers.options.timeout = Duration::from_millis(ANSWER_MS_MAX);
+    for server in servers.servers.iter().take(SERVERS_MAX) {
+        let server = ResolvConf { servers: vec![server.clone()], options: servers.options.clone() };
+        if let Ok(found) = StubResolver::from_conf(server).lookup_addr(address).await
+            && found.iter().next().is_some()
+        {
+            return found.iter().map(|name| name.to_string()).collect();
+        }
+    }
+    Vec::new()
 }
 
 /// The system's name servers; the local one if there are none.
@@ -214,5 +237,25 @@ mod tests {
         let error = members_of("refused.test").await.expect_err("refused").to_string();
         assert!(error.contains("refused.test: ") && error.contains("REFUSED"), "{error}");
         assert!(members_of("a..test").await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_reverse_lookup_returns_every_name() {
+        fn two_names(query: &[u8]) -> Vec<u8> {
+            let query = Message::from_octets(query).expect("a query");
+            let name = query.sole_question().expect("a question").into_qname();
+            let answer = MessageBuilder::new_vec().start_answer(&query, Rcode::NOERROR);
+            let mut answer = answer.expect("an answer");
+            for target in ["a.test", "b.test"] {
+                let target: Name<Vec<u8>> = target.parse().expect("a name");
+                answer.push((name, 9, rdata::Ptr::new(target))).expect("space");
+            }
+            answer.finish()
+        }
+        let mut servers = ResolvConf::new();
+        for address in [serve(refuse).await, serve(two_names).await] {
+            servers.servers.push(ServerConf::new(address, Transport::UdpTcp));
+        }
+        assert_eq!(reverse_names_from(servers, [192, 0, 2, 1].into()).await, ["a.test", "b.test"]);
     }
 }

@@ -6,6 +6,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
 use super::*;
 use crate::socket::Socket;
+use crate::tls::hosts::tests::Zone;
 use crate::tls::{TlsClient, TlsOptions, TlsServer, TlsSide, with_own_certificate};
 
 /// The connection for the list ends right after it, which must not cut it off.
@@ -124,6 +125,36 @@ async fn a_certificate_proves_only_the_member_of_its_host() {
         // A removed member still learns of its removal.
         let removed = Err(Refusal::UnknownSender { committed: 0 });
         assert_eq!(verdict(port, &other, unknown).await, removed);
+    }
+}
+
+/// All calls come from 127.0.0.1, which no recorded URL names: the peer is behind NAT, or has moved.
+#[tokio::test]
+async fn a_certificate_must_fit_the_recorded_url_or_the_callers_address() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let hosts =
+        ["localhost", "*.chart.test", "127.0.0.1", "forward.test", "other.test", "192.0.2.7"];
+    let [own, wildcard, address, name, other_name, other_address] =
+        certified(directory.path(), hosts);
+    let mut members = Configuration::of_voters([US, PEER]);
+    // The host of a Unix socket is the name of its file, so dialling it needs no name server.
+    let context = "=unixs://m2.chart.test:1".as_bytes().into();
+    members.members.insert(PEER, Member { incarnation: 0, context });
+    let (listener, port) = listener().await;
+    let tls = TlsServer::open(&own).expect("good files").checking_hosts(Arc::new(Zone::default()));
+    let listener = PeerListener { listener: listener.into(), tls: Some(tls) };
+    let _member = member_linked(listener, &Links::default(), US, &members);
+    let newcomer = Hello { purpose: Purpose::Tell, sender: NodeId(9), ..hello() };
+    let purposes = [Purpose::Messages, Purpose::Snapshot, Purpose::Repair, Purpose::Tell];
+    for hello in purposes.map(|purpose| Hello { purpose, ..hello() }).into_iter().chain([newcomer])
+    {
+        for fitting in [&wildcard, &address, &name] {
+            assert_eq!(verdict(port, fitting, hello).await, Ok(()), "{fitting:?} {hello:?}");
+        }
+        for foreign in [&other_name, &other_address] {
+            let refused = Err(Refusal::WrongCertificate);
+            assert_eq!(verdict(port, foreign, hello).await, refused, "{foreign:?} {hello:?}");
+        }
     }
 }
 

@@ -212,6 +212,7 @@ const FLAGS: &[Flag] = &[
     text("peer-cert-allowed-cn", "", "common names accepted in certificates (default: all)"),
     text("peer-cert-allowed-hostname", "", "host names accepted in certificates (default: all)"),
     switch("peer-verify-identity", "false", "require certificates to match their member's URL"),
+    switch("peer-skip-client-san-verification", "false", "admit certificates of any host"),
     switch("peer-auto-tls", "false", "use a self-signed certificate"),
     text("tls-min-version", "TLS1.2", "TLS1.2 or TLS1.3"),
     text("tls-max-version", "TLS1.3", "TLS1.2 or TLS1.3"),
@@ -270,7 +271,6 @@ const FLAGS: &[Flag] = &[
     without_effect("backend-bbolt-freelist-type", Kind::Text),
     without_effect("backend-batch-interval", Kind::Text),
     without_effect("backend-batch-limit", Kind::Number),
-    without_effect("peer-skip-client-san-verification", Kind::Switch),
     without_effect("downgrade-check-time", Kind::Text),
     without_effect("bootstrap-defrag-threshold-megabytes", Kind::Number),
     // Every write is synced, which is safer than what was asked for.

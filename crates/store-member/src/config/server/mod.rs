@@ -42,7 +42,8 @@ pub use http::{ConnectionOptions, HttpOptions};
 pub use logs::{LogFormat, LogOptions, LogOutput};
 pub use memory::MemoryBudget;
 pub use quorate_net::interfaces::own_address;
-use tls::{check_urls, tls_options, verifies_identity};
+pub(crate) use tls::PeerCheck;
+use tls::{check_urls, peer_check, tls_options};
 pub(crate) use traces::SAMPLES_MAX;
 pub use traces::TraceOptions;
 use urls::{advertise_client_urls, check_ports, listen_urls};
@@ -88,8 +89,7 @@ pub struct ServerConfig {
     pub http: HttpOptions,
     pub client_tls: TlsOptions,
     pub peer_tls: TlsOptions,
-    /// Whether a member's certificate must match one of its peer URLs: `--peer-verify-identity`.
-    pub verify_peer_identity: bool,
+    peer_check: PeerCheck,
     /// URLs where clients reach this member.
     pub advertise_client_urls: Vec<Url>,
     pub member: NodeId,
@@ -268,7 +268,7 @@ impl ServerConfig {
             quota_bytes: flags.value("quota-backend-bytes").parse().ok().filter(|&bytes| bytes > 0),
             corruption_checks: corruption_checks(flags)?,
             auto_repair: flags.is_on("auto-repair"),
-            verify_peer_identity: verifies_identity(flags, &peer_tls, &listen_peer_urls)?,
+            peer_check: peer_check(flags, &peer_tls, &listen_peer_urls)?,
             auto_rejoin: flags.is_on("auto-rejoin"),
             scrub_interval: flags.duration("scrub-interval")?,
             memory_budget: MemoryBudget::from_flags(flags)?,
@@ -319,6 +319,14 @@ impl ServerConfig {
 
     pub fn directories(&self) -> Directories<'_> {
         Directories::new(&self.data_directory, self.wal_directory.as_deref())
+    }
+
+    /// Consul's servers share a name or a key, so their certificates need not name their hosts.
+    pub(crate) fn peer_check(&self) -> PeerCheck {
+        match self.peer_check {
+            PeerCheck::Host if self.consul_links.is_some() => PeerCheck::Skipped,
+            check => check,
+        }
     }
 
     /// Whether requests can be longer than recommended.

@@ -69,15 +69,29 @@ pub(super) fn check_urls(
     }
 }
 
-/// Whether members must prove their identity. Every peer port must then require a certificate.
-pub(super) fn verifies_identity(
+/// What the certificate of a calling member must fit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PeerCheck {
+    /// `--peer-skip-client-san-verification`.
+    Skipped,
+    /// One of the member's peer URLs, or the caller's address.
+    Host,
+    /// One of the member's peer URLs: `--peer-verify-identity`.
+    Identity,
+}
+
+/// If members must prove their identity, every peer port must require a certificate.
+pub(super) fn peer_check(
     flags: &Flags,
     options: &TlsOptions,
     urls: &[Url],
-) -> Result<bool, ConfigError> {
-    let verifies = flags.is_on("peer-verify-identity");
-    let has_proof = options.trusted_ca_file.is_some() && urls.iter().all(Url::is_secure);
-    if verifies && !has_proof { Err(ConfigError::TlsIdentity) } else { Ok(verifies) }
+) -> Result<PeerCheck, ConfigError> {
+    if flags.is_on("peer-verify-identity") {
+        let has_proof = options.trusted_ca_file.is_some() && urls.iter().all(Url::is_secure);
+        return has_proof.then_some(PeerCheck::Identity).ok_or(ConfigError::TlsIdentity);
+    }
+    let skips = flags.is_on("peer-skip-client-san-verification");
+    Ok(if skips { PeerCheck::Skipped } else { PeerCheck::Host })
 }
 
 fn versions(flags: &Flags) -> Result<(TlsVersion, TlsVersion), ConfigError> {
