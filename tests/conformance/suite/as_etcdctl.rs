@@ -62,6 +62,32 @@ fn check(ended: &Ended, status: i32, stdout: &str, last_error: &str) {
     );
 }
 
+/// These settings were ignored, so a password could travel in plain text, or to another cluster.
+#[tokio::test]
+async fn settings_that_choose_the_transport_or_the_target_count() {
+    use tokio::io::AsyncReadExt as _;
+    const TLS_HANDSHAKE: u8 = 22;
+    let cluster = Cluster::start_with(1, QUICK).await;
+    cluster.put(0, "k", "1").await;
+    let source = cluster.client_address(0);
+    for (line, insecure_transport) in [
+        (format!("--endpoints {source} make-mirror --dest-insecure-transport=false"), ""),
+        ("get k --endpoints".to_owned(), "false"),
+    ] {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let mut command = quorate();
+        command.args(line.split(' ')).arg(listener.local_addr().expect("bound").to_string());
+        let _client = Process::start(command.env("ETCDCTL_INSECURE_TRANSPORT", insecure_transport));
+        let first = async { listener.accept().await?.0.read_u8().await };
+        let first = tokio::time::timeout(testkit::process::PATIENCE, first).await.expect("a call");
+        assert_eq!(first.expect("a byte"), TLS_HANDSHAKE, "{line}");
+    }
+    let mut command = quorate();
+    command.args(["get", "k"]).env("ETCDCTL_ENDPOINTS", &source);
+    command.env("ETCDCTL_DISCOVERY_SRV", "a.invalid");
+    assert!(run(command).await.stderr.contains("--discovery-srv is not supported"));
+}
+
 #[tokio::test]
 #[ignore = "slow"]
 async fn scripts_for_etcds_tools_work() {

@@ -138,7 +138,9 @@ fn about(text: &str) -> Vec<String> {
 
 fn entries(command: &Command, Section { text, entries }: &Section) -> String {
     // Such a section lists flags, several in each line.
-    if entries.iter().all(|entry| entry.describe().meaning.is_empty() && entry.term.contains(" --"))
+    if entries
+        .iter()
+        .all(|entry| entry.describe().meaning.is_empty() && entry.term.starts_with("--"))
     {
         return code_list(entries.iter().flat_map(|entry| entry.term.split(' ')));
     }

@@ -1,6 +1,7 @@
 //! Generates the manual's pages of flags and metrics from the program itself.
 
 mod cluster;
+mod etcd_settings;
 mod exposition;
 mod flags;
 mod help;
@@ -41,7 +42,11 @@ impl<'a> Options<'a> {
 
 pub(crate) fn run(Options { action, program }: Options<'_>) -> Result<()> {
     let program = program.for_tests()?;
-    let pages = [("flags.md", flags::page(&program)?), ("metrics.md", metrics::page(&program)?)];
+    let pages = [
+        ("flags.md", flags::page(&program)?),
+        ("metrics.md", metrics::page(&program)?),
+        ("etcd-settings.md", etcd_settings::page(&program)?),
+    ];
     for (name, generated) in pages {
         let name = format!("{FOLDER}/{name}");
         let path = root().join(&name);

@@ -4,6 +4,7 @@
 //! reads the command line as Go's libraries do, `etcd_output` formats the answers, and `failure`
 //! chooses messages and exit statuses.
 
+mod classes;
 mod failure;
 mod line;
 

@@ -50,6 +50,10 @@ pub(super) fn configure(flags: &Flags) -> Result<ServerConfig, u8> {
     if !flags.without_effect.is_empty() {
         tracing::warn!(flags = flags.without_effect.join(","), "flags without effect");
     }
+    if !flags.replaced.is_empty() {
+        let flags = flags.replaced.join(",");
+        tracing::warn!(flags, "the configuration file replaces these flags and variables");
+    }
     for variable in &flags.unknown_variables {
         tracing::warn!(variable, "unrecognized environment variable");
     }
@@ -123,7 +127,7 @@ pub(crate) fn read_flags(
         Some(path) => {
             let bytes = std::fs::read(path)
                 .map_err(|error| ConfigError::File { path: path.into(), error: error.kind() })?;
-            Ok(Flags::from_file_bytes(path, &bytes)?)
+            Ok(Flags::from_file_bytes(path, &bytes)?.replacing(&given, &environment)?)
         }
     }
 }

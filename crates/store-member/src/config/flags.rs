@@ -2,6 +2,7 @@
 //!
 //! The command line has the syntax of [`go_flags`], as in etcd. A repeated flag has its last value.
 
+mod class;
 mod file;
 mod numbers;
 mod table;
@@ -11,10 +12,11 @@ use std::collections::BTreeMap;
 use quorate_process::go_flags::{self, Declared, Given, SyntaxError, parse_bool};
 use thiserror::Error;
 
+pub use class::{Class, class_help};
 use numbers::{parse_amount, parse_number};
 pub(super) use table::default_value;
 pub use table::flag_help;
-use table::{Flag, Kind, Support, find};
+use table::{Flag, GATES, GATES_FLAG, GUARDS, Kind, find};
 
 /// The end of the message for a usage error.
 pub const USAGE_HINT: &str = "run 'quorate server --help' for a list of flags";
@@ -37,6 +39,8 @@ pub struct Flags {
     pub unknown_variables: Vec<String>,
     /// Keys of the configuration file that belong to no flag.
     pub unknown_keys: Vec<String>,
+    /// Given beside a configuration file, which replaces them.
+    pub replaced: Vec<&'static str>,
 }
 
 /// Why the command line, the environment or the configuration file is invalid.
@@ -68,6 +72,18 @@ pub enum FlagError {
     /// The flag is not supported, and ignoring it would be dangerous.
     #[error("--{0} is not supported: remove it{remedy}", remedy = instead_of(.0))]
     Unsupported(&'static str),
+    /// The same for a feature gate.
+    #[error("--feature-gates: {0}=true is not supported: remove it")]
+    UnsupportedGate(&'static str),
+    /// The same for a key of the configuration file that has no flag.
+    #[error("--config-file: {0} is not supported: remove it")]
+    UnsupportedKey(String),
+    /// A flag that limits access would be dropped.
+    #[error(
+        "--{0} or its variable is set, but --config-file replaces all flags and variables: move the \
+         setting into the file"
+    )]
+    Replaced(&'static str),
 }
 
 /// The alternative to a command of etcd. Some manifests run one beside each member.
@@ -91,7 +107,7 @@ fn instead_of(flag: &str) -> &'static str {
 impl FlagError {
     /// Whether the command line is malformed, and not just refused.
     pub fn is_usage(&self) -> bool {
-        !matches!(self, Self::Shadowed { .. } | Self::File { .. } | Self::Unsupported(_))
+        matches!(self, Self::Syntax(_) | Self::NotAFlag(_) | Self::Value { .. })
     }
 }
 
@@ -137,11 +153,10 @@ impl Flags {
             }
             // Even an empty one counts: it has always overridden the directory of the image.
             has_data_dir |= variable == "ETCD_DATA_DIR";
-            let Some(name) = variable.strip_prefix(ENVIRONMENT_PREFIX) else {
+            if !variable.starts_with(ENVIRONMENT_PREFIX) {
                 continue;
-            };
-            let flag = find(&name.to_lowercase().replace('_', "-"));
-            match flag.filter(|flag| !COMMAND_LINE_ONLY.contains(&flag.name)) {
+            }
+            match flag_of(&variable) {
                 // As in etcd, an empty variable counts as unset.
                 Some(_) if value.is_empty() => {}
                 Some(flag) if self.values.contains_key(flag.name) => {
@@ -162,6 +177,32 @@ impl Flags {
         Ok(())
     }
 
+    /// Makes these flags of a configuration file replace the command line and the environment.
+    ///
+    /// # Errors
+    /// A flag or variable limits access, and the file does not set it.
+    pub fn replacing(
+        mut self,
+        given: &Self,
+        environment: &[(String, String)],
+    ) -> Result<Self, FlagError> {
+        let variables =
+            environment.iter().filter_map(|(name, value)| Some((flag_of(name)?.name, value)));
+        for (name, value) in
+            given.values.iter().map(|(&name, value)| (name, value)).chain(variables)
+        {
+            if name == "config-file" || value.is_empty() || self.value(name) == value {
+                continue;
+            }
+            let is_unset = self.text(name).is_none_or(str::is_empty);
+            if GUARDS.contains(&name) && is_unset && !is_off(value) && value != "*" {
+                return Err(FlagError::Replaced(name));
+            }
+            self.replaced.push(name);
+        }
+        Ok(self)
+    }
+
     fn set(&mut self, flag: &Flag, value: String) -> Result<(), FlagError> {
         let invalid = |value, expected| FlagError::Value { flag: flag.name, value, expected };
         let value = match flag.kind {
@@ -178,12 +219,15 @@ impl Flags {
             }
             _ => value,
         };
-        match flag.support {
-            Support::WithoutEffect if !self.without_effect.contains(&flag.name) => {
+        if flag.name == GATES_FLAG {
+            check_gates(&value)?;
+        }
+        match flag.class {
+            Class::Tunes if !self.without_effect.contains(&flag.name) => {
                 self.without_effect.push(flag.name);
             }
             // Turning off an unsupported feature is harmless.
-            Support::None if !is_off(&value) => {
+            Class::Refused if !is_off(&value) => {
                 return Err(FlagError::Unsupported(flag.name));
             }
             _ => {}
@@ -221,6 +265,28 @@ impl Flags {
     pub(crate) fn is_on(&self, name: &str) -> bool {
         parse_bool(self.value(name)) == Some(true)
     }
+}
+
+fn flag_of(variable: &str) -> Option<&'static Flag> {
+    let name = variable.strip_prefix(ENVIRONMENT_PREFIX)?.to_lowercase().replace('_', "-");
+    find(&name).filter(|flag| !COMMAND_LINE_ONLY.contains(&flag.name))
+}
+
+fn check_gates(gates: &str) -> Result<(), FlagError> {
+    for setting in gates.split(',').filter(|setting| !setting.trim().is_empty()) {
+        let known = setting.split_once('=').and_then(|(name, value)| {
+            GATES.iter().find(|(gate, _)| *gate == name.trim()).zip(parse_bool(value.trim()))
+        });
+        match known {
+            Some((&(gate, Class::Refused), true)) => return Err(FlagError::UnsupportedGate(gate)),
+            Some(_) => {}
+            None => {
+                let (value, expected) = (setting.to_owned(), "a gate of etcd with =true or =false");
+                return Err(FlagError::Value { flag: GATES_FLAG, value, expected });
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Whether the value turns off the feature of its flag: `false`, or `--proxy=off`.
@@ -372,5 +438,41 @@ mod tests {
         assert!(parse(&["--discovery=", "--proxy=off"], &[]).is_ok());
         let flags = parse(&["--snapshot-count=5", "--snapshot-count=6"], &[]).expect("taken");
         assert_eq!(flags.without_effect, ["snapshot-count"]);
+    }
+
+    #[test]
+    fn settings_that_would_change_answers_are_refused() {
+        for wrong in [
+            "--experimental-enable-lease-checkpoint",
+            "--experimental-enable-v2v3=/v2",
+            "--feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=true",
+            "--feature-gates=SetMemberLocalAddr=true",
+            "--feature-gates=InitialCorruptCheck=maybe",
+            "--feature-gates=Misspelt=true",
+        ] {
+            parse(&[wrong], &[]).expect_err(wrong);
+        }
+        let usual = "--snapshot-count=10000 --feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=false \
+             --experimental-initial-corrupt-check=true --enable-v2=true --enable-pprof --logger=zap \
+             --experimental-watch-progress-notify-interval=5s --socket-reuse-address --proxy=off \
+             --experimental-peer-skip-client-san-verification --enable-lease-checkpoint=false";
+        parse(&Vec::from_iter(usual.split(' ')), &[])
+            .expect("flags of kubeadm, Patroni and charts");
+    }
+
+    #[test]
+    fn a_configuration_file_drops_no_limit_of_access() {
+        let replaced = |file: &str, arguments: &[&str], variable: (&str, &str)| {
+            let environment = [(variable.0.to_owned(), variable.1.to_owned())];
+            let flags = Flags::from_file("f", file).expect("good YAML");
+            Ok(flags.replacing(&parse(arguments, &[])?, &environment)?.replaced)
+        };
+        let (on, off) = (("ETCD_CLIENT_CERT_AUTH", "true"), ("ETCD_CLIENT_CERT_AUTH", "false"));
+        let dropped = Err(FlagError::Replaced("client-cert-auth"));
+        assert_eq!(replaced("", &[], on), dropped);
+        assert_eq!(replaced("", &["--client-cert-auth"], ("HOME", "/")), dropped);
+        assert_eq!(replaced("", &["--name=a", "--config-file=f"], off), Ok(vec!["name"]));
+        let file = "client-transport-security: {client-cert-auth: true}";
+        assert_eq!(replaced(file, &[], on), Ok(Vec::new()));
     }
 }

@@ -7,7 +7,7 @@ mod server;
 mod threads;
 
 pub(crate) use backups::{BackupOptions, Retention, Secrecy};
-pub use flags::{FlagError, Flags, USAGE_HINT, flag_help};
+pub use flags::{Class, FlagError, Flags, USAGE_HINT, class_help, flag_help};
 pub use quorate_process::units::{parse_duration, parse_duration_in, parse_size};
 pub use server::{
     AuthOptions, AutoCompaction, ClusterMember, ConfigError, ConnectionOptions, ConsulOptions,

@@ -62,7 +62,7 @@ pub(in crate::cli) struct MirrorArguments {
     /// Private key of --dest-cert.
     #[arg(long, value_name = "FILE", requires = "dest_cert")]
     dest_key: Option<PathBuf>,
-    /// Accepted for scripts written for etcdctl; the scheme of the endpoints decides.
+    /// With false, use TLS for a destination without a scheme.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", hide = true)]
     dest_insecure_transport: Option<bool>,
 }
@@ -122,7 +122,8 @@ impl MirrorArguments {
             certificate: self.dest_cert.clone().zip(self.dest_key.clone()),
             takes_any: false,
         };
-        let prefers_tls = tls != ClientTlsOptions::default();
+        let prefers_tls =
+            tls != ClientTlsOptions::default() || self.dest_insecure_transport == Some(false);
         let environment = Environment { variable: &|_| None, read: &|_| None, prefers_tls };
         let endpoints = find_endpoints(Some(&self.destination), &environment)?;
         let user = CredentialsArguments::new(self.dest_user.clone(), self.dest_password.clone());

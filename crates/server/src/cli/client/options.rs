@@ -1,5 +1,6 @@
 //! The options of every client command, and the client that they describe.
 
+use std::ffi::OsString;
 use std::io::{Write as _, stderr};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use quorate_etcd_client::{
     Caller, Client, ClientConfig, ClientError, Credentials, Environment, Password, Result, Token,
     find_endpoints,
 };
+use quorate_process::go_flags::parse_bool;
 use quorate_store_group::tls::ClientTlsOptions;
 use quorate_store_member::config::parse_size;
 
@@ -104,6 +106,28 @@ pub(in crate::cli) struct EtcdctlOptions {
     insecure_discovery: bool,
 }
 
+impl EtcdctlOptions {
+    /// `quorate` obeys etcdctl's variables for endpoints and certificates. So it must not ignore the
+    /// variables that choose another target, transport or user. Its own settings come first.
+    fn from_variables(
+        variable: &dyn Fn(&str) -> Option<OsString>,
+        endpoints: Option<&str>,
+        credentials: &CredentialsArguments,
+    ) -> Self {
+        let text = |name| variable(name)?.into_string().ok().filter(|text| !text.is_empty());
+        let has_target = endpoints.is_some() || text("QUORATE_ENDPOINTS").is_some();
+        let has_user = credentials.given().is_some() || text("QUORATE_USER").is_some();
+        Self {
+            insecure_transport: text("ETCDCTL_INSECURE_TRANSPORT").and_then(|it| parse_bool(&it)),
+            auth_jwt_token: text("ETCDCTL_AUTH_JWT_TOKEN")
+                .filter(|_| !has_user)
+                .map(Password::from),
+            discovery_srv: text("ETCDCTL_DISCOVERY_SRV").filter(|_| !has_target),
+            ..Self::default()
+        }
+    }
+}
+
 /// Output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(in crate::cli) enum OutputFormat {
@@ -192,12 +216,17 @@ impl ClientOptions {
     /// Creates the client. Options before the command's name fill in for those after it.
     pub(super) fn connect(self, before: Self) -> Result<(Client, Output)> {
         let (config, dialect) = (self.config(&before), before.dialect());
-        let own = before.etcdctl.unwrap_or_default();
+        let variable = |name: &str| std::env::var_os(name).filter(|_| dialect == Dialect::Quorate);
+        let given = self.endpoints.or(before.endpoints);
+        let credentials = self.credentials.or(before.credentials);
+        let own = before.etcdctl.map_or_else(
+            || EtcdctlOptions::from_variables(&variable, given.as_deref(), &credentials),
+            |own| *own,
+        );
         if own.discovery_srv.is_some() {
             let remedy = ": name the members with --endpoints";
             return Err(ClientError::Unsupported { what: "--discovery-srv is", remedy });
         }
-        let variable = |name: &str| std::env::var_os(name).filter(|_| dialect == Dialect::Quorate);
         let tls = self.tls.or(before.tls).resolve(&variable)?;
         let environment = Environment {
             variable: &variable,
@@ -205,7 +234,6 @@ impl ClientOptions {
             prefers_tls: tls != ClientTlsOptions::default()
                 || own.insecure_transport == Some(false),
         };
-        let given = self.endpoints.or(before.endpoints);
         let endpoints = find_endpoints(given.as_deref(), &environment)?;
         let mut client = Client::new(config, endpoints, &tls)?.with_notes(note);
         if let Some(token) = own.auth_jwt_token {
@@ -214,7 +242,7 @@ impl ClientOptions {
                 Token::parse(token.expose().trim()).ok_or(ClientError::Usage { problem })?;
             client = client.with_token(token);
         } else {
-            let credentials = self.credentials.or(before.credentials).resolve(&variable)?;
+            let credentials = credentials.resolve(&variable)?;
             let caller = caller(credentials.as_ref(), &tls);
             client = client.with_credentials(credentials).with_caller(caller);
         }

@@ -163,7 +163,9 @@ impl Line {
         words.extend(flags(false).chain(self.exec.iter().map(|word| with_value("exec", word))));
         words.push("--".into());
         words.extend(self.operands.iter().cloned());
-        let matches = without_own_help(self.tool.clone()).try_get_matches_from(words);
+        let classes = super::classes::help(self.tool.get_name());
+        let tool = without_own_help(self.tool.clone()).after_help(classes);
+        let matches = tool.try_get_matches_from(words);
         matches
             .and_then(|matches| Tool::from_arg_matches(&matches))
             .map_err(|error| Failure::of_usage(&self.path(), &error))

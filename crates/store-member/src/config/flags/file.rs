@@ -12,7 +12,31 @@ use serde::de::{
 use serde_json::Value;
 
 use super::table::{Kind, find};
-use super::{FlagError, Flags};
+use super::{FlagError, Flags, is_off};
+
+/// The groups whose keys have other names than their flags.
+const GROUPS: [&str; 2] = ["discovery-config", "socket-options"];
+/// The flags of the keys in those groups. Any other key in them is refused.
+const NESTED: [(&str, &str); 15] = [
+    ("discovery-config.token", "discovery-token"),
+    ("discovery-config.client.endpoints", "discovery-endpoints"),
+    ("discovery-config.client.request-timeout", "discovery-request-timeout"),
+    ("discovery-config.client.dial-timeout", "discovery-dial-timeout"),
+    ("discovery-config.client.keepalive-time", "discovery-keepalive-time"),
+    ("discovery-config.client.keepalive-timeout", "discovery-keepalive-timeout"),
+    ("discovery-config.client.secure.cert", "discovery-cert"),
+    ("discovery-config.client.secure.key", "discovery-key"),
+    ("discovery-config.client.secure.cacert", "discovery-cacert"),
+    ("discovery-config.client.secure.insecure-transport", "discovery-insecure-transport"),
+    (
+        "discovery-config.client.secure.insecure-skip-tls-verify",
+        "discovery-insecure-skip-tls-verify",
+    ),
+    ("discovery-config.client.auth.username", "discovery-user"),
+    ("discovery-config.client.auth.password", "discovery-password"),
+    ("socket-options.reuse-port", "socket-reuse-port"),
+    ("socket-options.reuse-address", "socket-reuse-address"),
+];
 
 impl Flags {
     /// Reads a configuration file.
@@ -60,6 +84,10 @@ impl Flags {
                     }
                 }
                 ("client-transport-security" | "peer-transport-security", Value::Null) => {}
+                (group @ ("client-transport-security" | "peer-transport-security"), _) => {
+                    return Err(wrong(&format!("{group} must be a mapping")));
+                }
+                (group, value) if GROUPS.contains(&group) => flags.set_nested(group, &value)?,
                 (name, value) => flags.set_from_file(name, &value, read[name].is_string())?,
             }
         }
@@ -77,6 +105,19 @@ impl Flags {
             return Err(FlagError::File { path: path.to_owned(), problem });
         }
         Self::from_file(path, &text)
+    }
+
+    fn set_nested(&mut self, path: &str, value: &Value) -> Result<(), FlagError> {
+        if let Value::Object(keys) = value {
+            return keys
+                .iter()
+                .try_for_each(|(key, value)| self.set_nested(&format!("{path}.{key}"), value));
+        }
+        match NESTED.iter().find(|(key, _)| *key == path) {
+            Some((_, flag)) => self.set_from_file(flag, value, true),
+            None if joined(value).is_none_or(|text| is_off(&text)) => Ok(()),
+            None => Err(FlagError::UnsupportedKey(path.to_owned())),
+        }
     }
 
     /// Sets a flag to a value as it was written. `is_text` says whether YAML takes it for text.
@@ -99,8 +140,8 @@ impl Flags {
 /// The flag of a key in a TLS group.
 fn tls_flag(group: &str, key: &str) -> String {
     match (group, key) {
-        ("client-transport-security", "allowed-hostname") => {
-            "client-cert-allowed-hostname".to_owned()
+        ("client-transport-security", "allowed-cn" | "allowed-hostname") => {
+            format!("client-cert-{key}")
         }
         ("client-transport-security", _) => key.to_owned(),
         (_, "allowed-cn" | "allowed-hostname") => format!("peer-cert-{key}"),
@@ -292,6 +333,32 @@ mod tests {
         }
         let error = Flags::from_file("f", "election-timeout: soon").expect_err("no number");
         assert!(error.to_string().contains("-election-timeout"), "{error}");
+    }
+
+    #[test]
+    fn nested_keys_are_obeyed_or_refused() {
+        let text = "discovery-config:\n  token: t\n  client:\n    endpoints: [a, b]\n    \
+                    secure: {insecure-transport: false, server-name: ''}\n\
+                    socket-options: {reuse-port: true}\n\
+                    client-transport-security: {allowed-cn: [app]}\n";
+        let flags = Flags::from_file("f", text).expect("good YAML");
+        assert_eq!(flags.text("discovery-token"), Some("t"));
+        assert_eq!(flags.text("discovery-endpoints"), Some("a,b"));
+        assert_eq!(flags.switch("discovery-insecure-transport"), Some(false));
+        assert_eq!(flags.without_effect, ["socket-reuse-port"]);
+        let config = crate::config::ServerConfig::from_flags(&flags).expect("good flags");
+        assert_eq!(config.client_tls.allowed_common_names, ["app"]);
+        for wrong in [
+            "discovery-config: {client: {secure: {server-name: a}}}",
+            "discovery-config: {client: {auth: {password: secret}}}",
+            "peer-transport-security: [client-cert-auth: true]",
+        ] {
+            let error = Flags::from_file("f", wrong).expect_err(wrong).to_string();
+            assert!(!error.contains("secret"), "{error}");
+        }
+        for (key, flag) in NESTED {
+            assert!(find(flag).is_some(), "{key} has no class");
+        }
     }
 
     #[test]

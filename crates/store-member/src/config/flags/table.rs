@@ -1,18 +1,17 @@
-//! The flags of `quorate server`: their kinds, defaults and help texts.
+//! The flags of `quorate server`: their kinds, classes, defaults and help texts.
 
 use quorate_api::etcd::EMULATED_VERSION;
 
+use super::class::{Class, class_help};
 use super::numbers::Unit;
 
-/// Width at which the help text wraps lists of flags.
-const HELP_COLUMNS: usize = 96;
 /// Prefix that etcd gave to experimental flags, which older tools still pass.
 const EXPERIMENTAL: &str = "experimental-";
 
 pub(super) struct Flag {
     pub(super) name: &'static str,
     pub(super) kind: Kind,
-    pub(super) support: Support,
+    pub(super) class: Class,
     /// The value if none is given; empty if there is no fixed one.
     default: &'static str,
     help: &'static str,
@@ -31,22 +30,12 @@ pub(super) enum Kind {
     Ignored,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Support {
-    /// Has the same effect as in etcd.
-    Full,
-    /// Accepted and reported. It tunes something that this server does not have.
-    WithoutEffect,
-    /// Refused, because ignoring it would be dangerous.
-    None,
-}
-
 const fn text(name: &'static str, default: &'static str, help: &'static str) -> Flag {
-    Flag { name, kind: Kind::Text, support: Support::Full, default, help }
+    Flag { name, kind: Kind::Text, class: Class::Obeyed, default, help }
 }
 
 const fn number(name: &'static str, default: &'static str, help: &'static str) -> Flag {
-    Flag { name, kind: Kind::Number, support: Support::Full, default, help }
+    Flag { name, kind: Kind::Number, class: Class::Obeyed, default, help }
 }
 
 const fn bytes(name: &'static str, default: &'static str, help: &'static str) -> Flag {
@@ -62,19 +51,19 @@ const fn seconds(name: &'static str, default: &'static str, help: &'static str) 
 }
 
 const fn duration(name: &'static str, default: &'static str, help: &'static str) -> Flag {
-    Flag { name, kind: Kind::Duration, support: Support::Full, default, help }
+    Flag { name, kind: Kind::Duration, class: Class::Obeyed, default, help }
 }
 
 const fn switch(name: &'static str, default: &'static str, help: &'static str) -> Flag {
-    Flag { name, kind: Kind::Switch, support: Support::Full, default, help }
+    Flag { name, kind: Kind::Switch, class: Class::Obeyed, default, help }
 }
 
 const fn without_effect(name: &'static str, kind: Kind) -> Flag {
-    Flag { name, kind, support: Support::WithoutEffect, default: "", help: "" }
+    Flag { name, kind, class: Class::Tunes, default: "", help: "" }
 }
 
 const fn unsupported(name: &'static str, kind: Kind) -> Flag {
-    Flag { name, kind, support: Support::None, default: "", help: "" }
+    Flag { name, kind, class: Class::Refused, default: "", help: "" }
 }
 
 /// Sections of the help text: the first flag of each, and its title.
@@ -163,11 +152,7 @@ const FLAGS: &[Flag] = &[
     switch("compact-hash-check-enabled", "true", "as leader, compare checksums at intervals"),
     duration("compact-hash-check-time", "1m", "interval of these comparisons"),
     duration("corrupt-check-time", "0s", "interval at which all keys are compared too; 0s: never"),
-    text(
-        "feature-gates",
-        "",
-        "InitialCorruptCheck=BOOL,CompactHashCheck=BOOL; others have no effect",
-    ),
+    text("feature-gates", "", "InitialCorruptCheck=BOOL,CompactHashCheck=BOOL"),
     switch("enable-grpc-gateway", "true", "serve the JSON API under /v3/"),
     switch("enable-console", "true", "serve the web console under /console"),
     number("client-threads", "0", "threads for clients, up to 256 (0: automatic)"),
@@ -188,6 +173,7 @@ const FLAGS: &[Flag] = &[
     text("client-cert-file", "", "certificate for outgoing connections (default: --cert-file)"),
     text("client-key-file", "", "private key of --client-cert-file"),
     text("client-crl-file", "", "revocation list for client certificates"),
+    text("client-cert-allowed-cn", "", "common names accepted in certificates (default: all)"),
     text(
         "client-cert-allowed-hostname",
         "",
@@ -275,15 +261,15 @@ const FLAGS: &[Flag] = &[
     without_effect("bootstrap-defrag-threshold-megabytes", Kind::Number),
     // Every write is synced, which is safer than what was asked for.
     without_effect("unsafe-no-fsync", Kind::Switch),
+    // Old set-ups of Patroni pass it. Each request of that API is refused with status 404.
     without_effect("enable-v2", Kind::Switch),
-    without_effect("enable-lease-checkpoint", Kind::Switch),
+    // It matters only beside the refused `enable-lease-checkpoint`.
     without_effect("enable-lease-checkpoint-persist", Kind::Switch),
     without_effect("txn-mode-write-with-shared-buffer", Kind::Switch),
     without_effect("stop-grpc-service-on-defrag", Kind::Switch),
     without_effect("v2-deprecation", Kind::Text),
     // Flags of etcd 3.5 and 3.6 that have no effect there either.
     without_effect("snapshot-catch-up-entries", Kind::Number),
-    without_effect("enable-v2v3", Kind::Text),
     without_effect("proxy-failure-wait", Kind::Number),
     without_effect("proxy-refresh-interval", Kind::Number),
     without_effect("proxy-dial-timeout", Kind::Number),
@@ -313,6 +299,50 @@ const FLAGS: &[Flag] = &[
     unsupported("proxy", Kind::Text),
     unsupported("discovery-proxy", Kind::Text),
     unsupported("discovery", Kind::Text),
+    // Here a new leader gives each lease its full time again.
+    unsupported("enable-lease-checkpoint", Kind::Switch),
+    unsupported("enable-v2v3", Kind::Text),
+    // Here the routes choose the address of a connection to a peer.
+    unsupported("set-member-localaddr", Kind::Switch),
+];
+
+pub(super) const GATES_FLAG: &str = "feature-gates";
+
+/// The names in `--feature-gates`. As in etcd, any other name is an error.
+pub(super) const GATES: &[(&str, Class)] = &[
+    ("InitialCorruptCheck", Class::Obeyed),
+    ("CompactHashCheck", Class::Obeyed),
+    ("StopGRPCServiceOnDefrag", Class::Tunes),
+    ("TxnModeWriteWithSharedBuffer", Class::Tunes),
+    ("LeaseCheckpointPersist", Class::Tunes),
+    ("FastLeaseKeepAlive", Class::Tunes),
+    ("PriorityRequest", Class::Tunes),
+    ("AllBeta", Class::Tunes),
+    ("LeaseCheckpoint", Class::Refused),
+    ("SetMemberLocalAddr", Class::Refused),
+    // It includes the two above.
+    ("AllAlpha", Class::Refused),
+];
+
+/// The flags that limit access. A configuration file replaces all flags, but must not drop these.
+pub(super) const GUARDS: &[&str] = &[
+    "host-whitelist",
+    "cors",
+    "trusted-ca-file",
+    "client-cert-auth",
+    "client-crl-file",
+    "client-cert-allowed-cn",
+    "client-cert-allowed-hostname",
+    "peer-trusted-ca-file",
+    "peer-client-cert-auth",
+    "peer-crl-file",
+    "peer-cert-allowed-cn",
+    "peer-cert-allowed-hostname",
+    "peer-verify-identity",
+    "tls-min-version",
+    "cipher-suites",
+    "backup-recipients",
+    "consul-config",
 ];
 
 /// The flag of this name, with or without etcd's former prefix `experimental-`.
@@ -333,7 +363,8 @@ pub fn flag_help() -> String {
          Each flag can also be set with an environment variable: ETCD_DATA_DIR for --data-dir.\n\
          Setting both is an error. Sizes and times take units, as in 8GB, 2MiB, 500ms or 7d.\n",
     );
-    for Flag { name, default, help, .. } in with_support(Support::Full) {
+    for Flag { name, default, help, .. } in FLAGS.iter().filter(|flag| flag.class == Class::Obeyed)
+    {
         if let Some((_, title)) = SECTIONS.iter().find(|(first, _)| first == name) {
             text.push_str(&format!("\n{title}:\n"));
         }
@@ -343,18 +374,11 @@ pub fn flag_help() -> String {
         }
         text.push('\n');
     }
-    text.push_str("\nAccepted for compatibility with etcd, without effect:\n ");
-    let mut column = 1;
-    for Flag { name, .. } in with_support(Support::WithoutEffect) {
-        if column + name.len() > HELP_COLUMNS {
-            text.push_str("\n ");
-            column = 1;
-        }
-        text.push_str(&format!(" --{name}"));
-        column += name.len() + 3;
-    }
+    let flags = FLAGS.iter().map(|flag| (flag.name.to_owned(), flag.class));
+    let gates = GATES.iter().map(|&(gate, class)| (format!("{GATES_FLAG}={gate}"), class));
+    text.push_str(&class_help(&Vec::from_iter(flags.chain(gates))));
     text.push_str(
-        "\n\nExit status:\n  \
+        "\nExit status:\n  \
          0  Stopped on request, or removed from the cluster\n  \
          1  Invalid configuration, or the data directory or a port cannot be used, or the cluster\n     \
             continues without this member\n  \
@@ -362,10 +386,6 @@ pub fn flag_help() -> String {
          3  Disk, log or program fault; the last line on standard error describes it\n",
     );
     text
-}
-
-fn with_support(support: Support) -> impl Iterator<Item = &'static Flag> {
-    FLAGS.iter().filter(move |flag| flag.support == support)
 }
 
 #[cfg(test)]
@@ -378,13 +398,39 @@ mod tests {
         for flag in FLAGS {
             let shown =
                 help.split_whitespace().any(|word| word.strip_prefix("--") == Some(flag.name));
-            assert_eq!(shown, flag.support != Support::None, "{}", flag.name);
+            assert!(shown, "{}", flag.name);
         }
         for (_, title) in SECTIONS {
             assert!(help.contains(&format!("\n\n{title}:\n  --")), "{title}");
         }
         for line in help.lines() {
             assert!(line.len() <= 105, "{line}");
+        }
+    }
+
+    /// The text of all files below `path`, without tests and without this table.
+    fn code(path: &std::path::Path) -> String {
+        if let Ok(entries) = std::fs::read_dir(path) {
+            return entries.map(|entry| code(&entry.unwrap().path())).collect();
+        }
+        if path.ends_with("table.rs") || path.ends_with("tests.rs") {
+            return String::new();
+        }
+        std::fs::read_to_string(path).unwrap().split("mod tests {").next().unwrap().to_owned()
+    }
+
+    #[test]
+    fn every_name_has_one_class_and_code_reads_each_obeyed_name() {
+        let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+        let readers = ["src/config", "../net/src/tls/options.rs", "../server/src/cli/server.rs"];
+        let code = readers.map(|path| code(&root.join(path))).concat();
+        let mut names = std::collections::BTreeSet::new();
+        for (name, class) in FLAGS.iter().map(|it| (it.name, it.class)).chain(GATES.to_vec()) {
+            assert!(names.insert(name), "{name} has two classes");
+            assert!(class != Class::Obeyed || code.contains(&format!("\"{name}\"")), "{name}");
+        }
+        for guard in GUARDS {
+            assert_eq!(find(guard).map(|flag| flag.class), Some(Class::Obeyed), "{guard}");
         }
     }
 }

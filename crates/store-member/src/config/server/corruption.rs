@@ -43,7 +43,7 @@ mod tests {
         assert_eq!(checks(&[]), Ok((true, Some(60), None)));
         let times = ["--experimental-corrupt-check-time=4h", "--compact-hash-check-time=5s"];
         assert_eq!(checks(&times), Ok((true, Some(5), Some(14_400))));
-        let gates = ["--feature-gates=Other=true, CompactHashCheck = False"];
+        let gates = ["--feature-gates=PriorityRequest=true, CompactHashCheck = False"];
         assert_eq!(checks(&gates), Ok((true, None, None)));
         let switch = ["--experimental-initial-corrupt-check=false"];
         assert_eq!(checks(&switch), Ok((false, Some(60), None)));

@@ -61,9 +61,15 @@ impl Discovery {
             return Ok(None);
         }
         let file = |flag| flags.text(flag).filter(|path| !path.is_empty()).map(Into::into);
+        let (cert, key) = ("discovery-cert", "discovery-key");
+        for (given, missing) in [(cert, key), (key, cert)] {
+            if !flags.value(given).is_empty() && flags.value(missing).is_empty() {
+                return Err(ConfigError::TlsPair { given, missing });
+            }
+        }
         let tls = ClientTlsOptions {
             trusted_ca_file: file("discovery-cacert"),
-            certificate: file("discovery-cert").zip(file("discovery-key")),
+            certificate: file(cert).zip(file(key)),
             takes_any: flags.is_on("discovery-insecure-skip-tls-verify"),
         };
         let prefers_tls = !flags.is_on("discovery-insecure-transport");

@@ -24,11 +24,11 @@ pub(super) fn tls_options(flags: &Flags, side: TlsSide) -> Result<TlsOptions, Co
         pair(side.client_cert_flag(), side.client_key_flag())?;
     let list = |flag| flags.list(flag, &[',', '|']);
     let allowed_common_names = match side {
-        TlsSide::Client => Vec::new(),
+        TlsSide::Client => list("client-cert-allowed-cn"),
         TlsSide::Peer => list("peer-cert-allowed-cn"),
     };
     let allowed_hostnames = list(side.allowed_hostname_flag());
-    if !allowed_common_names.is_empty() && !allowed_hostnames.is_empty() {
+    if side == TlsSide::Peer && !allowed_common_names.is_empty() && !allowed_hostnames.is_empty() {
         return Err(ConfigError::TlsAllowedBoth);
     }
     Ok(TlsOptions {
