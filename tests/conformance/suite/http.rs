@@ -44,6 +44,7 @@ async fn one_port_speaks_grpc_and_http() {
     assert_eq!(first_line["msg"], "starting quorate");
     assert!(first_line["commit"].is_string(), "{first_line}");
     let vars = json(&answer.body);
+    assert_eq!(vars["cmdline"].as_array().map(Vec::len), Some(1), "arguments may be secret");
     assert_eq!(vars["raft.status"]["lead"], vars["raft.status"]["id"], "it leads alone");
     assert_eq!(vars["quorate.build"]["commit"], first_line["commit"]);
     let answer = get(&address, "/nowhere").await;

@@ -79,9 +79,10 @@ async fn version(State(site): State<Site>) -> Response {
 /// The variables that tools for Go programs expect.
 async fn debug_vars(State(site): State<Site>) -> Response {
     let status = site.probe.status();
-    let command: Vec<String> = std::env::args().collect();
+    // The page needs no login, and any argument may be a secret, such as that of Consul's `-hcl`.
+    let program = std::env::args_os().next().unwrap_or_default();
     let vars = serde_json::json!({
-        "cmdline": command,
+        "cmdline": [program.to_string_lossy()],
         "quorate.build": { "version": quorate_version::VERSION, "commit": site.commit },
         "raft.status": {
             "id": format!("{:x}", status.id.0),
