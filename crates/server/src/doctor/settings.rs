@@ -73,7 +73,24 @@ fn read_variables(file: &Path) -> Result<Vec<(String, String)>, Finding> {
     let text = fs::read_to_string(file).map_err(|error| {
         Finding::failure(format!("cannot read {}: {error}", file.display()), "check --env-file")
     })?;
-    Ok(parse_variables(&text))
+    match misleading_part(&text) {
+        Some(part) => Err(Finding::failure(
+            format!("{} contains {part}, so a start may miss settings", file.display()),
+            "save the file as UTF-8 without a byte order mark, with LF at the end of each line",
+        )),
+        None => Ok(parse_variables(&text)),
+    }
+}
+
+/// systemd, shells and container engines read such a file in different ways, so no reading is right.
+fn misleading_part(text: &str) -> Option<&'static str> {
+    if text.contains('\u{feff}') {
+        Some("a byte order mark")
+    } else if text.replace("\r\n", "").contains('\r') {
+        Some("a carriage return without a line feed")
+    } else {
+        text.contains('\0').then_some("zero bytes, as UTF-16 does")
+    }
 }
 
 /// Reads lines of `NAME=VALUE`, with the comments, quotes and continued lines of systemd.
@@ -98,5 +115,22 @@ mod tests {
         let found = parse_variables("# A=0\n\nB=\"m1=x\" \nexport C='c'\nD=a,\\\nb\n");
         let expected = [("B", "m1=x"), ("C", "c"), ("D", "a,b")];
         assert_eq!(found, expected.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    }
+
+    #[test]
+    fn a_file_that_readers_disagree_about_is_refused() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |text: &str| {
+            fs::write(&file, text).unwrap();
+            read_variables(file.path()).map(|found| found.len()).map_err(|finding| finding.problem)
+        };
+        assert_eq!(read("# a\r\nA=1\r\nB=2\r\n"), Ok(2));
+        for (text, part) in [
+            ("\u{feff}A=1\r\n", "byte order mark"),
+            ("# a\rA=1\r", "carriage return"),
+            ("A\0=\0b\0", "UTF-16"),
+        ] {
+            assert!(read(text).is_err_and(|problem| problem.contains(part)), "{part}");
+        }
     }
 }

@@ -48,6 +48,10 @@ impl Flags {
             path: path.to_owned(),
             problem: problem.lines().next().unwrap_or_default().to_owned(),
         };
+        // etcd ends a line at these characters. Here a comment would swallow the next setting.
+        if text.contains(['\u{85}', '\u{2028}', '\u{2029}']) {
+            return Err(wrong("a line ends with U+0085, U+2028 or U+2029; use line feeds"));
+        }
         let options = || {
             serde_saphyr::options! {
                 strict_booleans: true,
@@ -383,6 +387,20 @@ mod tests {
             let file = format!("initial-cluster-token: {text}");
             let flags = Flags::from_file("f", &file).expect(text);
             assert_eq!(flags.text("initial-cluster-token"), Some(text));
+        }
+    }
+
+    #[test]
+    fn no_comment_swallows_the_next_line() {
+        let name = |end| {
+            let flags = Flags::from_file("f", &format!("# a comment{end}name: a{end}"));
+            flags.ok().map(|flags| flags.value("name").to_owned())
+        };
+        for end in ["\n", "\r\n", "\r"] {
+            assert_eq!(name(end).as_deref(), Some("a"), "{end:?}");
+        }
+        for end in ["\u{85}", "\u{2028}", "\u{2029}"] {
+            assert_eq!(name(end), None, "{end:?}");
         }
     }
 
