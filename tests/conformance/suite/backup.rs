@@ -24,6 +24,17 @@ async fn a_backup_becomes_a_new_cluster() {
     }
     new.leader().await;
     assert_eq!(new.everything(2, "key-").await, old.everything(0, "key-").await);
+    // No revision is used twice, and a watcher that resumes learns of the restore.
+    let revision = old.revision(0).await;
+    for index in 0..3 {
+        new.wait_until_it_serves(index).await;
+        assert_eq!(new.revision(index).await, revision + 1_000_000_000);
+    }
+    let mut watch = quorate();
+    watch.args(["--endpoints", &new.client_address(0), "watch", "key-0"]);
+    watch.arg(format!("--rev={}", revision + 5));
+    let resumed = run(watch).await;
+    assert!(resumed.stderr.contains("compacted"), "{}", resumed.stderr);
     new.put(1, "key-new", "1").await;
 
     // A member that is added later gets the restored keys, too.

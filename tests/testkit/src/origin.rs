@@ -47,7 +47,10 @@ pub async fn fill(cluster: &Cluster) {
     let source = if is_imported { old.data_directory(0) } else { save(&old).await };
     old.kill(0);
     for index in 0..cluster.count() {
-        succeed(restore(cluster, index, &source)).await;
+        // The tests expect the revisions of a new cluster.
+        let mut command = restore(cluster, index, &source);
+        command.arg("--bump-revision=0");
+        succeed(command).await;
     }
 }
 

@@ -26,6 +26,9 @@ use source::SecondReader;
 
 /// The default of etcdutl's `--initial-cluster-token`.
 const ETCDUTL_TOKEN: &str = "etcd-cluster";
+/// The default of `--bump-revision`: a day of 10,000 writes a second. It depends on no clock, because
+/// all members must get the same revision.
+const REVISION_BUMP: u64 = 1_000_000_000;
 
 /// The commands of `quorate snapshot` that need no cluster.
 #[derive(Debug, Subcommand)]
@@ -94,9 +97,10 @@ pub(super) struct RestoreArguments {
     #[arg(long, value_name = "URLS")]
     initial_advertise_peer_urls: Option<String>,
     /// Raise the revision by this number, and count all earlier revisions as compacted. Clients that
-    /// watch the old cluster then notice that they have to read again.
-    #[arg(long, value_name = "NUMBER", default_value_t = 0, hide_default_value = true)]
-    bump_revision: u64,
+    /// watch the old cluster then notice that they have to read again [default: 1000000000 for
+    /// `quorate snapshot restore`, otherwise 0].
+    #[arg(long, value_name = "NUMBER")]
+    bump_revision: Option<u64>,
     /// Accepted for scripts written for etcdutl, which requires it with --bump-revision.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", hide = true,
           requires_if("true", "bump_revision"))]
@@ -148,7 +152,9 @@ impl FileCommand {
                     Err(error) => Err(error),
                 }
             }
-            Self::Restore(arguments) if dialect == Dialect::Quorate => restore(&arguments),
+            Self::Restore(arguments) if dialect == Dialect::Quorate => {
+                restore(&arguments.for_backup()?)
+            }
             Self::Restore(arguments) => restore(&arguments.for_etcdutl()?),
         };
         match dialect {
@@ -237,8 +243,11 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
     if let Some(version) = arguments.source_version {
         checked.set_version(version);
     }
+    let bump = arguments.bump_revision.unwrap_or(0);
     let token = match &arguments.initial_cluster_token {
         Some(token) => token.clone(),
+        // Members with different revisions must not form one cluster.
+        None if bump > 0 => format!("restored-{:08x}+{bump}", checked.hash()),
         None => format!("restored-{:08x}", checked.hash()),
     };
     let mut config = arguments.config(&token)?;
@@ -249,7 +258,7 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<(), SnapshotError>
     }
     let mut progress = Progress::new("Restoring");
     let show = &mut |done, total| progress.show(done, total);
-    let restored = restore_member(&config, checked, later, arguments.bump_revision, show)?;
+    let restored = restore_member(&config, checked, later, bump, show)?;
     drop(progress);
     print_report(&report);
     arguments.tell(format_args!(
@@ -336,9 +345,20 @@ fn database_in(file: &File) -> Result<Database<File>, Error> {
 }
 
 impl RestoreArguments {
-    /// With the defaults and checks of etcdutl.
+    /// A backup lacks the latest revisions. If they were used again, watchers would miss changes.
+    fn for_backup(mut self) -> Result<Self, ClientError> {
+        let bump = *self.bump_revision.get_or_insert(REVISION_BUMP);
+        if bump > 0 && self.mark_compacted == Some(false) {
+            let problem = "--mark-compacted=false requires --bump-revision 0";
+            return Err(ClientError::Usage { problem });
+        }
+        Ok(self)
+    }
+
+    /// With the defaults and checks of etcdutl. It keeps the revision, which operators that replay
+    /// later changes compare with their own records.
     fn for_etcdutl(mut self) -> Result<Self, ClientError> {
-        if (self.bump_revision > 0) != (self.mark_compacted == Some(true)) {
+        if self.bump_revision.is_some_and(|bump| bump > 0) != (self.mark_compacted == Some(true)) {
             let problem = "--bump-revision and --mark-compacted require each other";
             return Err(ClientError::Usage { problem });
         }

@@ -181,6 +181,8 @@ async fn the_backup_is_restored(release: &str) {
     for member in MEMBERS {
         let mut restore = quorate();
         restore.current_dir(&home).args(["snapshot", "restore", "backup.db", CLUSTER]);
+        // The check reads the history.
+        restore.arg("--bump-revision=0");
         restore.args([format!("--name=m{member}"), format!("--data-dir=m{member}")]);
         succeed(restore).await;
     }
