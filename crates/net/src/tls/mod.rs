@@ -9,6 +9,8 @@
 //!
 //! - A trusted certificate proves no host, unless the server has [`TlsServer::checking_hosts`] or
 //!   [`TlsServer::verifying_identity`].
+//! - TLS 1.2 cannot renew its keys. With AES-GCM, a connection therefore ends with an error after
+//!   2^24 records, as RFC 9325 (section 4.4) asks. TLS 1.3 renews them.
 //! - Revocation lists are not verified, and their dates are ignored, as in etcd.
 
 mod any_server;

@@ -329,3 +329,45 @@ async fn only_a_check_without_verification_accepts_an_unreadable_certificate() {
         assert_eq!(tokio::join!(connecting, accepting).0.is_ok(), takes_any);
     }
 }
+
+/// The real limit is 2^24 records. Its end must look like any broken connection, which callers reopen.
+#[tokio::test]
+async fn exhausted_keys_of_tls_1_2_fail_the_write_and_lose_no_earlier_record() {
+    use tokio_rustls::rustls::{CipherSuiteCommon, SupportedCipherSuite, Tls12CipherSuite};
+    const RECORDS_MAX: u64 = 20;
+    let (made, files) = (Made::self_signed("member", &["127.0.0.1"]), Files::new());
+    let options = files.options(&made, "", &made);
+    let mut provider = provider(&[]).unwrap();
+    for suite in &mut provider.cipher_suites {
+        let SupportedCipherSuite::Tls12(real) = *suite else { continue };
+        let common = CipherSuiteCommon { confidentiality_limit: RECORDS_MAX, ..real.common };
+        let limited = Box::new(Tls12CipherSuite { common, ..*real });
+        *suite = SupportedCipherSuite::Tls12(Box::leak(limited));
+    }
+    let verifier = ServerVerifier::new(None, AllowedNames::default(), &provider);
+    let config = client_config(Arc::new(provider), verifier, &[&TLS12], client_files(&options));
+    let connector = TlsConnector::from(Arc::new(config.unwrap()));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let reading = async {
+        let (socket, _) = listener.accept().await.unwrap();
+        let mut stream = TlsServer::open(&options).unwrap().accept(socket.into()).await.unwrap();
+        let mut count = 0;
+        while stream.read_u8().await.is_ok() {
+            count += 1;
+        }
+        count
+    };
+    let writing = async {
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let name = ServerName::try_from("127.0.0.1").unwrap();
+        let stream = connector.connect(name, Socket::from(socket)).await.unwrap();
+        let (mut stream, mut count) = (Stream::Tls(Box::new(stream.into())), 0);
+        while stream.write_all(b"a").await.is_ok() && stream.flush().await.is_ok() {
+            count += 1;
+            assert!(count <= RECORDS_MAX, "a write beyond the limit succeeded");
+        }
+        count
+    };
+    let (read, written): (u64, u64) = tokio::join!(reading, writing);
+    assert!(read == written && written > 0, "{read} of {written}");
+}
