@@ -48,14 +48,20 @@ impl Reserve {
         Self { directory: directory.into(), state: Mutex::default() }
     }
 
-    /// The space of the directory. After a quota has refused a write, none is free until a trial
-    /// succeeds.
+    /// The space of the directory. The reserve counts as free, because a disk that fills up gets it
+    /// back. After a quota has refused a write, none is free until a trial succeeds.
     ///
     /// # Errors
     /// As [`Space::of`].
     pub fn space(&self) -> io::Result<Space> {
-        let space = Space::of(&self.directory)?;
-        Ok(if self.state().is_doubted { Space { free: 0, ..space } } else { space })
+        Space::of(&self.directory).map(|reported| self.correct(reported))
+    }
+
+    fn correct(&self, Space { total, free }: Space) -> Space {
+        let state = self.state();
+        let held = if state.file.is_some() { RESERVE_BYTES } else { 0 };
+        let free = if state.is_doubted { 0 } else { free.saturating_add(held) };
+        Space { total, free }
     }
 
     /// Takes or frees the reserve, if that is due. Call it before each regular measurement.
@@ -241,6 +247,13 @@ mod tests {
         reserve.spend_with(now, 0);
         reserve.tend_with(now + TRIAL_PAUSE, FREE_BYTES_TO_TAKE - 1, no_trial).unwrap();
         assert!(has_free_space(&reserve));
+    }
+
+    #[test]
+    fn the_reserve_brings_no_disk_closer_to_a_threshold() {
+        let reported = Space { total: PLENTY, free: (1 << 30) - RESERVE_BYTES };
+        assert_eq!(held(Instant::now()).correct(reported).free, 1 << 30);
+        assert_eq!(Reserve::new("unused").correct(reported), reported);
     }
 
     #[test]
