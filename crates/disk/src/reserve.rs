@@ -5,6 +5,7 @@
 //! frees it then. With that room it starts again, and serves reads and deletions.
 //!
 //! The file has no name. So no copy of the directory has it, and the end of the process frees it.
+//! Only NFS shows it, under a name that begins with `.nfs`.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -39,6 +40,8 @@ struct State {
     file: Option<File>,
     /// A write was refused although the file system reported room, and no trial has succeeded since.
     is_doubted: bool,
+    /// The latest trial failed for another reason than space. Only a refused write causes the next.
+    is_given_up: bool,
     next_trial: Option<Instant>,
 }
 
@@ -70,10 +73,7 @@ impl Reserve {
     /// [`DiskError::NoSpace`], once, if a quota leaves no room for the reserve.
     pub fn tend(&self, now: Instant) -> Result<(), DiskError> {
         let Ok(Space { free, .. }) = Space::of(&self.directory) else { return Ok(()) };
-        self.tend_with(now, free, |bytes| {
-            let file = occupy(&self.directory, bytes)?;
-            file.set_len(RESERVE_BYTES).map(|()| file)
-        })
+        self.tend_with(now, free, |bytes| take_reserve(&self.directory, bytes))
     }
 
     /// Frees the reserve, because a write in the directory has found no space.
@@ -94,7 +94,7 @@ impl Reserve {
             return Ok(());
         }
         let was_doubted = state.is_doubted;
-        let is_wanted = was_doubted || reported_bytes >= FREE_BYTES_TO_TAKE;
+        let is_wanted = was_doubted || (reported_bytes >= FREE_BYTES_TO_TAKE && !state.is_given_up);
         if !is_wanted || state.next_trial.is_some_and(|next| now < next) {
             return Ok(());
         }
@@ -102,7 +102,8 @@ impl Reserve {
         let taken = take(if was_doubted { TRIAL_BYTES } else { RESERVE_BYTES });
         // Any other error says nothing about the room.
         let is_doubted = taken.as_ref().is_err_and(is_no_space);
-        self.replace(State { file: taken.ok(), is_doubted, next_trial: Some(now + TRIAL_PAUSE) });
+        let (is_given_up, next_trial) = (taken.is_err() && !is_doubted, Some(now + TRIAL_PAUSE));
+        self.replace(State { file: taken.ok(), is_doubted, is_given_up, next_trial });
         if is_doubted && !was_doubted {
             let path = self.directory.clone();
             return Err(DiskError::NoSpace { operation: Operation::Write, path });
@@ -113,7 +114,7 @@ impl Reserve {
     fn spend_with(&self, now: Instant, reported_bytes: u64) {
         // A disk that is visibly full has reported the truth.
         let is_doubted = reported_bytes >= FREE_BYTES_TO_KEEP;
-        self.replace(State { file: None, is_doubted, next_trial: Some(now + TRIAL_PAUSE) });
+        self.replace(State { is_doubted, next_trial: Some(now + TRIAL_PAUSE), ..State::default() });
     }
 
     fn replace(&self, state: State) {
@@ -133,6 +134,36 @@ pub fn has_room(directory: &Path, bytes: u64) -> bool {
 
 fn is_no_space(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+/// The reserve's file, if the directory has room for this many bytes.
+fn take_reserve(directory: &Path, bytes: u64) -> io::Result<File> {
+    let margin_bytes = bytes - RESERVE_BYTES;
+    // There the reserve would count against the limit on memory. Only a refused write justifies that.
+    #[cfg(target_os = "linux")]
+    if margin_bytes == 0 && is_in_memory(directory)? {
+        return Err(ErrorKind::Unsupported.into());
+    }
+    let file = occupy(directory, RESERVE_BYTES)?;
+    if margin_bytes > 0 {
+        // In a file of its own, because Btrfs frees no part of an extent.
+        occupy(directory, margin_bytes)?;
+    }
+    Ok(file)
+}
+
+#[cfg(target_os = "linux")]
+fn is_in_memory(directory: &Path) -> io::Result<bool> {
+    use std::os::fd::AsRawFd as _;
+    let directory = File::open(directory)?;
+    // SAFETY: the structure has only numbers.
+    let mut system: libc::statfs = unsafe { std::mem::zeroed() };
+    // SAFETY: the descriptor is open, and the kernel writes only to the structure.
+    if unsafe { libc::fstatfs(directory.as_raw_fd(), &raw mut system) } != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    // The two types differ between C libraries.
+    Ok(i128::from(system.f_type) == i128::from(libc::TMPFS_MAGIC))
 }
 
 /// A file without a name that occupies this many bytes.
@@ -254,6 +285,27 @@ mod tests {
         let reported = Space { total: PLENTY, free: (1 << 30) - RESERVE_BYTES };
         assert_eq!(held(Instant::now()).correct(reported).free, 1 << 30);
         assert_eq!(Reserve::new("unused").correct(reported), reported);
+    }
+
+    #[test]
+    fn an_error_that_is_not_about_room_is_not_repeated() {
+        let (reserve, now) = (Reserve::new(std::env::temp_dir()), Instant::now());
+        reserve.tend_with(now, PLENTY, |_| Err(ErrorKind::FileTooLarge.into())).unwrap();
+        reserve.tend_with(now + TRIAL_PAUSE, PLENTY, no_trial).unwrap();
+        reserve.spend_with(now, PLENTY);
+        reserve.tend_with(now + TRIAL_PAUSE, PLENTY, quota(TRIAL_BYTES)).unwrap();
+        assert!(reserve.state().file.is_some());
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_start_takes_no_reserve_from_memory() {
+        let mounts = fs::read_to_string("/proc/mounts").unwrap();
+        if mounts.contains(" /dev/shm tmpfs ") {
+            let refused = take_reserve(Path::new("/dev/shm"), RESERVE_BYTES).unwrap_err();
+            assert_eq!(refused.kind(), ErrorKind::Unsupported);
+        }
+        assert!(!is_in_memory(Path::new("/proc")).unwrap());
     }
 
     #[test]
