@@ -8,11 +8,12 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
+use std::net::SocketAddr;
 use std::path::Path as FilePath;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
@@ -106,6 +107,13 @@ async fn remove(State(member): Service, Path(address): Path<String>) -> Result<(
     member.remove(&address).await.map_err(Failure)
 }
 
+/// A foreign web page can point its own host name at this port, so no such name is served.
+async fn check_host(request: Request) -> Result<Request, (StatusCode, &'static str)> {
+    let host = request.headers().get("host").and_then(|it| it.to_str().ok()).unwrap_or_default();
+    let is_own = host.parse::<SocketAddr>().is_ok() || host.starts_with("localhost:");
+    is_own.then_some(request).ok_or((StatusCode::FORBIDDEN, "use IP:PORT or localhost:PORT\n"))
+}
+
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tracing_subscriber::fmt().with_writer(io::stderr).init();
@@ -123,6 +131,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .route("/members", get(members))
         .route("/members/{address}", put(add).delete(remove))
         .route("/metrics", get(async |State(member): Service| member.metrics()))
+        .layer(axum::middleware::map_request(check_host))
         .with_state(member.clone());
     let listener = tokio::net::TcpListener::bind(http_address).await?;
     tokio::select! {
