@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_consul_catalog::definitions::{CheckDefinition, parse_health};
 use quorate_consul_catalog::refusal::Refusal;
@@ -48,37 +49,47 @@ fn summarize(
     }
 }
 
-/// Reports every result of an alias. Never ends.
+/// Reports every result of an alias, and nothing while that of its target is unknown. Never ends.
 pub(super) async fn follow(agent: &Agent, alias: &CheckDefinition, report: impl Fn(Health, &str)) {
     let (mut changes, mut index) = (agent.wanted.subscribe(), 0);
     loop {
         if alias.alias_node.is_empty() {
-            let (health, output) = on_this_node(agent, alias);
-            report(health, &output);
+            if let Some((health, output)) = on_this_node(agent, alias) {
+                report(health, &output);
+            }
             let _ = changes.changed().await;
             continue;
         }
         match on_other_node(agent, alias, &mut index).await {
             Ok((health, output)) => report(health, &output),
-            Err(error) if error.status.is_client_error() => report(Health::Critical, &error.text),
             // Trouble among the servers says nothing about the target.
-            Err(_) => {}
+            Err(error)
+                if !error.status.is_client_error()
+                    || error.status == StatusCode::TOO_MANY_REQUESTS => {}
+            Err(error) => report(Health::Critical, &error.text),
         }
         sleep(READ_PAUSE).await;
     }
 }
 
-fn on_this_node(agent: &Agent, alias: &CheckDefinition) -> (Health, String) {
+/// `None` if a check without a result could be the worst.
+fn on_this_node(agent: &Agent, alias: &CheckDefinition) -> Option<(Health, String)> {
     let target = agent.contents_of(["", &alias.alias_service]);
     // Aliases of each other would otherwise stay critical for ever.
     let is_other =
         |check: &CheckDefinition| check.kind() != "alias" || !check.alias_node.is_empty();
-    let checks = target.checks.iter().filter(|it| is_other(&it.definition)).map(|it| Aliased {
-        name: it.definition.name.clone(),
-        health: it.health,
-        output: it.output.to_string(),
+    let checks = || target.checks.iter().filter(|it| is_other(&it.definition));
+    let known = checks().filter_map(|it| {
+        let health = it.result.health()?;
+        Some(Aliased {
+            name: it.definition.name.clone(),
+            health,
+            output: it.result.output().to_owned(),
+        })
     });
-    summarize(alias, !target.registrations.services.is_empty(), checks)
+    let (health, output) = summarize(alias, !target.registrations.services.is_empty(), known);
+    let is_certain = health == Health::Critical || checks().all(|it| it.result.health().is_some());
+    is_certain.then_some((health, output))
 }
 
 async fn on_other_node(

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::checks::resume;
 use super::plan::{Known, Plan, Space};
 use super::{Agent, Subject, Wanted};
 use crate::registrations::Registrations;
@@ -228,9 +229,7 @@ async fn compare(
     space: Space,
 ) -> Result<(Known, bool), Refusal> {
     let Enrolled { services, checks, is_registered, silence } = catalog.enroll(space).await?;
-    for check in &checks {
-        agent.running().get(&check.id).inspect(|running| running.resume(check, silence));
-    }
+    resume(agent, &checks, silence);
     let known = Known::new(services, checks);
     adopt_tags(agent, &known).await;
     Ok((known, is_registered))
