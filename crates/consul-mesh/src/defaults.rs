@@ -13,12 +13,12 @@ use quorate_registry::Registry;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
+use crate::Protocol;
 use crate::entry::Kind;
 use crate::fields::{
     Meta, check_meta, check_service_name, is_default, located, refuse_if, timeout,
 };
 use crate::http_mode::HttpMode;
-use crate::protocol::Protocol;
 use crate::stored;
 
 /// The name of the only `proxy-defaults`.

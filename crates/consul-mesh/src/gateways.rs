@@ -7,8 +7,8 @@ use quorate_consul_catalog::limits::check_count;
 use quorate_consul_catalog::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 
+use crate::Protocol;
 use crate::fields::{Meta, check_meta, check_service_name, is_default, located, refuse_if};
-use crate::protocol::Protocol;
 
 /// Of all listeners together. Each costs the agent a feed.
 const INGRESS_SERVICES_MAX: usize = 512;

@@ -14,7 +14,7 @@ use quorate_registry::{Operation, Registry, Service, Stored, Verb};
 use serde::{Deserialize, Serialize};
 
 use crate::COLLECTION;
-use crate::protocol::Protocol;
+use crate::Protocol;
 use crate::routing::Routing;
 
 /// Its name has its version.

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_registry::{Document, Registry, Stored};
 
+use crate::Protocol;
 use crate::chain::{Break, Chain};
 use crate::defaults::{GLOBAL, ServiceDefaults};
 use crate::entry::{Entry, Kind};
 use crate::fields::{located, refuse_if};
 use crate::gateways::IngressGateway;
-use crate::protocol::Protocol;
 use crate::resolver::Resolver;
 use crate::router::Router;
 use crate::splitter::Splitter;

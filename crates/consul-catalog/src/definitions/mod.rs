@@ -4,6 +4,7 @@ mod check;
 pub mod envoy_json;
 pub mod expose;
 mod life;
+pub mod protocol;
 pub mod proxy;
 pub mod proxy_config;
 mod sidecar;

@@ -7,9 +7,9 @@ use quorate_consul_catalog::limits::check_count;
 use quorate_consul_catalog::refusal::Refusal;
 
 use super::{Branch, Chain, Share, Split, Step, Target};
+use crate::Protocol;
 use crate::entry::Kind;
 use crate::fields::{located, refuse_if};
-use crate::protocol::Protocol;
 use crate::resolver::{Reference, Resolver};
 use crate::router::Route;
 use crate::routing::Routing;

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::compiler::Break;
 pub use self::rendering::{Names, Overrides, render};
-use crate::protocol::Protocol;
+use crate::Protocol;
 use crate::resolver::Subset;
 use crate::router::Route;
 use crate::splitter::Weight;

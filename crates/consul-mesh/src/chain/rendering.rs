@@ -6,8 +6,8 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{Branch, Chain, Step, Target};
+use crate::Protocol;
 use crate::fields;
-use crate::protocol::Protocol;
 use crate::router::Route;
 use crate::routing::Routing;
 

@@ -2,9 +2,10 @@
 
 use std::fmt;
 
-use quorate_consul_catalog::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+
+use crate::refusal::Refusal;
 
 const KEY: &str = "protocol";
 
@@ -61,7 +62,7 @@ impl Protocol {
     }
 
     /// Gives a field its stored form. It may be empty.
-    pub(crate) fn normalize(name: &mut str) -> Result<(), Refusal> {
+    pub fn normalize(name: &mut str) -> Result<(), Refusal> {
         name.make_ascii_lowercase();
         if name.is_empty() || Self::named(name).is_some() {
             return Ok(());
