@@ -228,6 +228,7 @@ impl Registrations {
         });
         for service in services {
             let named = |error| naming("service", &service.name, &error);
+            service.check_mesh_fields().map_err(named)?;
             let mut own = service.checks.iter().chain([&service.check]);
             own.try_for_each(|check| check_local_script(check, scripts)).map_err(named)?;
             let added = self.add_service(service.clone(), scripts).map_err(named)?;

@@ -6,6 +6,7 @@ use quorate_consul_catalog::acl::WILDCARD;
 use quorate_consul_catalog::definitions::envoy_json::{self, Tracing};
 use quorate_consul_catalog::definitions::expose::Expose;
 use quorate_consul_catalog::definitions::proxy::MeshGateway;
+use quorate_consul_catalog::definitions::proxy_config;
 use quorate_consul_catalog::formats::{GoDuration, json};
 use quorate_consul_catalog::limits::check_count;
 use quorate_consul_catalog::refusal::Refusal;
@@ -24,7 +25,6 @@ use crate::stored;
 /// The name of the only `proxy-defaults`.
 pub(crate) const GLOBAL: &str = "global";
 /// Keys of `Config` that proxies read as numbers. A mistake in them would reach every proxy at once.
-/// Release 0.4.0 accepted any value for the timeouts of requests, so agents only warn of those.
 const NUMBERS: [&str; 3] =
     ["handshake_timeout_ms", "local_connect_timeout_ms", "max_inbound_connections"];
 /// Every proxy gets a copy of `Config`.
@@ -203,6 +203,7 @@ impl ProxyDefaults {
                 )));
             }
         }
+        proxy_config::check(&self.config).map_err(Refusal::failed)?;
         Tracing::of(&self.config).map_err(Refusal::failed)?;
         self.expose.check().map_err(Refusal::failed)?;
         normalize_mesh_gateway(&mut self.mesh_gateway)?;

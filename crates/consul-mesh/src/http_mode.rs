@@ -70,7 +70,8 @@ pub fn http_services<'a>(
     let has_key = |details: &str| details.split('"').any(Protocol::is_key);
     for service in registered.into_iter().filter(|service| has_key(&service.details)) {
         let details: ServiceDetails = json::stored(&service.details);
-        let (Some(own), Ok(proxy)) = (details.destinations().next(), Proxy::decode(&details.proxy))
+        let (Some(own), Some(proxy)) =
+            (details.destinations().next(), Proxy::stored(&details.proxy))
         else {
             continue;
         };

@@ -1,6 +1,6 @@
 //! The `Proxy` of a service of the kind `connect-proxy`, or of a gateway.
 //!
-//! Agents and the catalog keep it as JSON, because they accept any content there for other programs.
+//! Agents and the catalog keep it as JSON, because they accept features there for other programs.
 //! Code that runs a proxy decodes it with [`ProxyService::runnable`], which refuses what it cannot do.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use thiserror::Error;
 
 use super::expose::Expose;
+use super::proxy_config;
 use crate::formats::json;
 use crate::refusal::Refusal;
 
@@ -278,8 +279,21 @@ fn invalid_if(is_wrong: bool, problem: &str) -> Result<(), ProxyError> {
 }
 
 impl Proxy {
+    /// Decodes a stored registration as [`ProxyService::runnable`] does: without unknown fields.
+    pub fn stored(fields: &Map<String, Value>) -> Option<Self> {
+        json::decode(Value::Object(fields.clone())).ok().map(|(proxy, _unknown)| proxy)
+    }
+
+    /// Decodes a new registration. Refuses what a proxy would run without.
+    pub(super) fn decode_new(fields: &Map<String, Value>) -> Result<Self, ProxyError> {
+        let proxy = Self::decode(fields)?;
+        let upstreams = proxy.upstreams.iter().map(|upstream| &upstream.config);
+        upstreams.chain([&proxy.config]).try_for_each(proxy_config::check)?;
+        Ok(proxy)
+    }
+
     /// Decodes the fields in any spelling. Refuses unknown ones.
-    pub fn decode(fields: &Map<String, Value>) -> Result<Self, ProxyError> {
+    pub(super) fn decode(fields: &Map<String, Value>) -> Result<Self, ProxyError> {
         let (proxy, unknown) = json::decode(Value::Object(fields.clone()))
             .map_err(|error| ProxyError::Invalid(error.to_string()))?;
         match unknown.first() {

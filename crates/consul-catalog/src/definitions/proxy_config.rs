@@ -7,10 +7,13 @@ use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
+use super::envoy_json;
+use super::protocol::Protocol;
 use super::proxy::{ProxyError, Upstream};
 use crate::formats::json;
 
 const SOCKET_MODE_MAX: u32 = 0o777;
+const REQUEST_TIMEOUTS: [&str; 2] = ["local_idle_timeout_ms", "local_request_timeout_ms"];
 
 /// The keys for the public listener.
 #[derive(Default, Deserialize)]
@@ -52,6 +55,26 @@ pub struct Limits {
     pub max_pending_requests: Number,
     /// Calls in progress in Envoy.
     pub max_concurrent_requests: Number,
+}
+
+/// Refuses the keys of a new `Config` that a proxy would run without. Stored ones may have them.
+pub fn check(config: &Map<String, Value>) -> Result<(), ProxyError> {
+    for (key, value) in config.iter().filter(|(_, value)| !value.is_null()) {
+        let is_timeout = REQUEST_TIMEOUTS.iter().any(|name| json::is_same_name(name, key));
+        let expected = if is_timeout && Number::<u32>::deserialize(value).is_err() {
+            "a whole number of milliseconds"
+        } else if *value == "" {
+            continue;
+        } else if Protocol::is_key(key) && value.as_str().and_then(Protocol::named).is_none() {
+            "tcp, http, http2 or grpc"
+        } else if envoy_json::changes_resources(key) {
+            return Err(ProxyError::Unsupported(format!("the Envoy setting {key}")));
+        } else {
+            continue;
+        };
+        return Err(ProxyError::Invalid(format!("Config.{key} must be {expected}")));
+    }
+    Ok(())
 }
 
 /// Decodes the keys that `T` has. The others can be for another kind of proxy.

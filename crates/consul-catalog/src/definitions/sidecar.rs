@@ -38,6 +38,20 @@ fn fill_in<T: Clone + Default + PartialEq>(field: &mut T, default: &T) {
 }
 
 impl ServiceDefinition {
+    /// Refuses the parts of `Connect` and of its own `Proxy` that would have no effect. Only for new
+    /// registrations: stored ones must load.
+    pub fn check_mesh_fields(&self) -> Result<(), Refusal> {
+        let is_known = |name: &str| ["Native", FIELD].iter().any(|it| json::is_same_name(it, name));
+        let mut given = self.connect.iter().filter(|(_, value)| !value.is_null());
+        if let Some((name, _)) = given.find(|(name, _)| !is_known(name)) {
+            return Err(Refusal::bad(format!("Invalid Connect: unknown field {name:?}")));
+        }
+        if self.kind == PROXY_KIND || self.gateway_kind().is_some() {
+            Proxy::decode_new(&self.proxy)?;
+        }
+        Ok(())
+    }
+
     /// The sidecar that this service asks for. Fails if no proxy in this datacenter can run it.
     pub fn sidecar(&self, datacenter: &str) -> Result<Option<Sidecar>, Refusal> {
         let Some(mut service) = self.decode_sidecar()? else { return Ok(None) };
@@ -52,7 +66,7 @@ impl ServiceDefinition {
         fill_in(&mut service.locality, &self.locality);
         fill_in(&mut service.token, &self.token);
 
-        let mut proxy = Proxy::decode(&service.proxy)?;
+        let mut proxy = Proxy::decode_new(&service.proxy)?;
         fill_in(&mut proxy.destination_service_name, &self.name);
         fill_in(&mut proxy.destination_service_id, &parent_id);
         if proxy.local_service_port == 0 {
@@ -218,6 +232,10 @@ mod tests {
             (proxy("Upstream", json!([])), 400, "Upstream"),
             (proxy("DestinationServiceName", "*".into()), 400, "one service"),
             (proxy("Upstreams", vec![json!({}); 513].into()), 400, "at most 512"),
+            (proxy("Config", json!({"Protocol": "htttp"})), 400, "Config.Protocol must be tcp"),
+            (proxy("Config", json!({"local_idle_timeout_ms": "5s"})), 400, "milliseconds"),
+            (proxy("Config", json!({"envoy_public_listener_json": "{}"})), 501, "listener_json"),
+            (second_upstream("Config", json!({"protocol": 2})), 400, "Config.protocol"),
             (proxy("Mode", "transparent".into()), 501, "transparent"),
             (proxy("expose", json!({"paths": {"path": "/"}})), 400, "ListenerPort"),
             (proxy("MutualTLSMode", "permissive".into()), 501, "permissive"),

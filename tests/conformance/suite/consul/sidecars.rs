@@ -66,6 +66,16 @@ async fn a_sidecar_follows_its_service_until_both_are_removed() {
         assert_refused(&client, &with_sidecar("db", sidecar).to_string(), status, cause).await;
         assert_eq!(ports(&client).await, json!({"w": 80, "w-sidecar-proxy": port}));
     }
+    for (service, cause) in [
+        (json!({"Name": "p", "Connect": {"Sidecar": {}}}), "unknown field \"Sidecar\""),
+        (json!({"Name": "p", "Kind": "ingress-gateway", "Proxy": {"Cnfig": {}}}), "Cnfig"),
+        (
+            json!({"Name": "p", "Kind": "connect-proxy", "Proxy": {"Config": {"protocol": "h2"}}}),
+            "http2",
+        ),
+    ] {
+        assert_refused(&client, &service.to_string(), 400, cause).await;
+    }
     client.put(&format!("{REGISTER}?replace-existing-checks"), with_sidecar("w", json!({}))).await;
     let checks = client.get("agent/checks").await;
     assert_eq!(Vec::from_iter(checks.as_object().unwrap().keys()), ["service:w-sidecar-proxy"]);

@@ -144,6 +144,7 @@ pub(crate) async fn register_service(call: &Call) -> Answer {
     if service.token.is_empty() && !call.consul.is_server() {
         service.token = call.token();
     }
+    service.check_mesh_fields()?;
     let sidecar = service.sidecar(&call.settings.datacenter)?;
     register(call, service, sidecar).await
 }

@@ -34,10 +34,10 @@ fn add_missing(own: &mut Map<String, Value>, mut defaults: Map<String, Value>) {
     }
 }
 
-/// The registration's own keys win. `None` if its `Proxy` has unknown content.
+/// The registration's own keys win. `None` if its `Proxy` is malformed, so that no proxy runs it.
 pub(crate) fn with_defaults(service: &Service, defaults: &Defaults) -> Option<Service> {
     let mut details: ServiceDetails = json::stored(&service.details);
-    let mut proxy = Proxy::decode(&details.proxy).ok()?;
+    let mut proxy = Proxy::stored(&details.proxy)?;
     add_missing(&mut proxy.config, defaults.proxy_config());
     if details.kind == PROXY_KIND {
         proxy.expose = proxy.expose.or(&defaults.expose());
@@ -122,4 +122,12 @@ fn a_protocol_counts_in_any_letter_case_unless_it_is_empty() {
         add_missing(&mut own, from_value(defaults).unwrap());
         assert_eq!(Protocol::of_config(&own), Some(expected));
     }
+}
+
+#[test]
+fn a_stored_proxy_with_an_unknown_field_gets_its_defaults() {
+    let details = r#"{"kind": "connect-proxy", "proxy": {"Unknown": 1}}"#.to_owned();
+    let defaults: Defaults = json::stored(r#"{"Service": {"Protocol": "http"}}"#);
+    let merged = with_defaults(&Service { details, ..Service::default() }, &defaults).unwrap();
+    assert_eq!(json::stored::<ServiceDetails>(&merged.details).proxy["Config"]["protocol"], "http");
 }
