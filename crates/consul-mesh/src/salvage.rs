@@ -20,6 +20,25 @@ const HARMLESS_EXTENSIONS: [&str; 3] =
     ["builtin/aws/lambda", "builtin/otel-access-logging", "builtin/property-override"];
 /// Consul checks these blocks of defaults less strictly. A refusal of them must not cost the rest.
 const DISPENSABLE: [&str; 3] = ["Expose", "MeshGateway", "PassiveHealthCheck"];
+/// Without one of these fields of defaults, calls would pass a limit or go elsewhere.
+const BINDING_FIELDS: [&str; 7] = [
+    "Destination",
+    "EnvoyClusterJSON",
+    "EnvoyListenerJSON",
+    "ExternalSNI",
+    "JWT",
+    "MaxRequestHeadersKB",
+    "RateLimits",
+];
+/// Likewise for these kinds. A gateway without its entry takes no calls.
+const BINDING_KINDS: [&str; 6] = [
+    "control-plane-request-limit",
+    "mesh",
+    "rate-limit",
+    "service-resolver",
+    "service-router",
+    "service-splitter",
+];
 /// The status of [`Refusal::unsupported`].
 const UNSUPPORTED: u16 = 501;
 
@@ -65,6 +84,24 @@ fn may_restrict(unenforced: Unenforced) -> bool {
     }
 }
 
+/// Refuses an entry of the settings, unless its unsupported parts are harmless or become denials.
+fn check_setting(mut entry: Value, datacenter: &str) -> Result<(), Refusal> {
+    let Err(refusal) = Entry::decode(entry.clone(), datacenter) else { return Ok(()) };
+    let kind = text(&entry, "Kind");
+    if refusal.status != UNSUPPORTED || BINDING_KINDS.contains(&kind) {
+        return Err(refusal);
+    }
+    if !matches!(Kind::parse(kind), Ok(Kind::ProxyDefaults | Kind::ServiceDefaults)) {
+        return Ok(());
+    }
+    let parts = fields::sift(&mut entry, Family::Policy);
+    match parts.iter().find(|part| BINDING_FIELDS.contains(&&*part.field)) {
+        Some(part) => Err(part.refusal()),
+        // The unsupported parts may have hidden a mistake, which would cost the whole entry.
+        None => Entry::decode(entry, datacenter).map(drop),
+    }
+}
+
 fn remove_dispensable(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(remove_dispensable),
@@ -91,7 +128,8 @@ impl Salvage {
         Self { datacenter: datacenter.to_owned(), ..Self::default() }
     }
 
-    /// Refuses a mistake in the setting `config_entries`. An unsupported part is no mistake.
+    /// Refuses a mistake in the setting `config_entries`. An unsupported part is a mistake only
+    /// if calls would pass or go elsewhere without it.
     pub fn check_settings(blocks: &Value, datacenter: &str) -> Result<(), Refusal> {
         let blocks = fields::items(blocks.clone());
         if !blocks.iter().all(Value::is_object) {
@@ -99,10 +137,8 @@ impl Salvage {
         }
         for entry in blocks.iter().flat_map(listed) {
             let title = format!("{} {:?}", text(&entry, "Kind"), text(&entry, "Name"));
-            let refusal = Entry::decode(entry, datacenter).err();
-            if let Some(refusal) = refusal.filter(|refusal| refusal.status != UNSUPPORTED) {
-                return Err(Refusal::bad(format!("{refusal} (in {title})")));
-            }
+            check_setting(entry, datacenter)
+                .map_err(|refusal| Refusal::bad(format!("{refusal} (in {title})")))?;
         }
         Ok(())
     }
@@ -232,4 +268,25 @@ impl Salvage {
         }
         Salvaged { entries, losses }
     }
+}
+
+#[test]
+fn settings_may_lose_no_limit_and_no_target() {
+    use serde_json::json;
+    let check = |kind: &str, mut entry: Value| {
+        (entry["Kind"], entry["Name"]) = (kind.into(), "web".into());
+        Salvage::check_settings(&json!({ "bootstrap": [entry] }), "dc1")
+    };
+    let logs = json!({"Enabled": true});
+    for (kind, entry, cause) in [
+        ("mesh", json!({}), "mesh-wide settings"),
+        ("service-resolver", json!({"LoadBalancer": {"Policy": "maglev"}}), "LoadBalancer"),
+        ("service-defaults", json!({"AccessLogs": logs, "RateLimits": {"Max": 1}}), "RateLimits"),
+        ("service-defaults", json!({"AccessLogs": logs, "Protocol": "htttp"}), "htttp"),
+    ] {
+        let refusal = check(kind, entry).unwrap_err();
+        assert!(refusal.text.contains(cause), "{refusal}");
+    }
+    check("service-defaults", json!({ "AccessLogs": logs })).unwrap();
+    check("service-intentions", json!({"Sources": [{"Name": "a", "JWT": logs}]})).unwrap();
 }
