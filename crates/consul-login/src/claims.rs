@@ -66,8 +66,8 @@ pub(crate) fn check(config: &Config, claims: &Value, now: Timestamp) -> Result<(
     }
     let Texts(audiences) = claims.audiences.unwrap_or_default();
     let is_addressed = match config.audiences.as_slice() {
-        // Every ID token of OIDC has an audience, so Consul takes any there.
-        [] => audiences.is_empty() || config.discovered_issuer().is_some(),
+        // Also with OIDC, unlike in Consul: another application of the issuer could replay its JWTs.
+        [] => audiences.is_empty(),
         bound => audiences.iter().any(|audience| bound.contains(audience)),
     };
     if is_addressed { Ok(()) } else { Err(JwtError::Audience) }

@@ -97,7 +97,8 @@ const VERDICTS: &str = r#"
 {"BoundAudiences": "a"} | {"exp": 999} | Err(Audience)
 {"BoundIssuer": "i"} | {"exp": 999, "iss": "i"} | Ok(())
 {"BoundIssuer": "i"} | {"exp": 999} | Err(Issuer)
-{"OIDCDiscoveryURL": "i"} | {"exp": 9000, "iss": "i", "aud": "any"} | Ok(())
+{"OIDCDiscoveryURL": "i"} | {"exp": 9000, "iss": "i", "aud": "any"} | Err(Audience)
+{"OIDCDiscoveryURL": "i", "BoundAudiences": "a"} | {"exp": 9000, "iss": "i", "aud": "a"} | Ok(())
 {"OIDCDiscoveryURL": "i"} | {"exp": 9000, "iss": "j"} | Err(Issuer)
 {"OIDCDiscoveryURL": "i"} | {"iat": 1000, "iss": "i"} | Err(Timeless)
 "#;
