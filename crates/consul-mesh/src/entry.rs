@@ -264,7 +264,7 @@ impl Entry {
     }
 
     /// The services for which it declares an HTTP protocol; `*` for all.
-    pub(crate) fn http_services(&self) -> Vec<&str> {
+    pub fn http_services(&self) -> Vec<&str> {
         match self {
             Self::ProxyDefaults(defaults) => defaults.http_services(),
             Self::ServiceDefaults(defaults) => defaults.http_services(),

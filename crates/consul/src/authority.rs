@@ -109,7 +109,9 @@ async fn write(consul: &Consul, mut operations: Vec<Operation>) -> Result<bool, 
     consul.start_mesh("the certificate authority").await?;
     // No proxy has run before the first authority, so no application relies on TCP.
     let store = consul.store();
-    if store.read(HttpMode::of).await? == HttpMode::Unused && store.has_http_mesh_level().await? {
+    if store.read(HttpMode::of).await? == HttpMode::Unused {
+        // Below that level, the mesh would carry the protocols that it has accepted as TCP.
+        store.require_http_mesh_level("the certificate authority").await?;
         operations.push(HttpMode::Enabled.operation(Verb::Ensure));
     }
     Ok(consul.store().write(operations).await?.is_ok())
@@ -220,7 +222,8 @@ pub(crate) async fn sign_agent(
     });
     checking.await?;
     // An upgrade of the agents must not end the way back for the servers.
-    if !consul.store().has_mesh_level().await? {
+    let store = consul.store();
+    if !store.has_http_mesh_level().await? && store.read(find).await?.is_none() {
         return Err(Refusal::failed(
             "The mesh has no certificate authority yet: run `consul connect ca rotate`",
         ));

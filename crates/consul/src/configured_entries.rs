@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_catalog::store::Store;
-use quorate_consul_mesh::http_mode::HttpMode;
+use quorate_consul_mesh::http_mode::{HttpMode, check_listed, http_services};
 use quorate_consul_mesh::{Entry, Routing, stored};
 use quorate_registry::{Command, Operation, Registry, Row, Snapshot};
 
@@ -36,11 +36,13 @@ impl Consul {
                 missing.push(entry);
             }
         }
-        let mut is_complete = true;
-        if missing.iter().any(Entry::needs_http_level) {
-            is_complete = store.has_http_mesh_level().await?;
-            missing =
-                if is_complete { self.fitting(missing).await? } else { below_http_level(&missing) };
+        let is_complete =
+            !missing.iter().any(Entry::needs_http_level) || store.has_http_mesh_level().await?;
+        if !is_complete {
+            missing = below_http_level(&missing);
+        }
+        if !missing.is_empty() {
+            missing = self.fitting(missing).await?;
         }
         for entry in missing {
             // Settings never raise the format level.
@@ -62,13 +64,24 @@ impl Consul {
 
     /// Leaves out the entries that a client could not write either.
     async fn fitting(&self, mut entries: Vec<Entry>) -> Result<Vec<Entry>, Refusal> {
-        let read = |registry: &Registry| (Routing::documents(registry), HttpMode::of(registry));
-        let (documents, mode) = self.store().read(read).await?;
-        let unfit = entries.extract_if(.., |entry| entry.needs_http() && !mode.carries_http());
-        let describe =
-            |entry: Entry| format!("{} {:?} [it needs HTTP]", entry.kind().name(), entry.name());
-        let mut losses = Vec::from_iter(unfit.map(describe));
-        losses.extend(Routing::decode(&documents).retain_fitting(&mut entries));
+        let read = |registry: &Registry| {
+            let carries_tcp = !HttpMode::of(registry).carries_http();
+            (Routing::documents(registry), carries_tcp.then(|| registry.services(None)))
+        };
+        let (documents, registered) = self.store().read(read).await?;
+        let (routing, mut losses) = (Routing::decode(&documents), Vec::new());
+        if let Some(listed) = registered.map(|all| http_services(&routing, &all)) {
+            let unfit = entries.extract_if(.., |entry| {
+                entry.needs_http() || check_listed(&entry.http_services(), &listed).is_err()
+            });
+            losses.extend(unfit.map(|entry| {
+                let (kind, name) = (entry.kind().name(), entry.name());
+                format!(
+                    "{kind} {name:?} [it needs HTTP: run `consul connect http -enable`, and reload]"
+                )
+            }));
+        }
+        losses.extend(routing.retain_fitting(&mut entries));
         losses.iter().for_each(|loss| tracing::error!("config_entries: left out {loss}"));
         Ok(entries)
     }

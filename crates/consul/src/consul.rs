@@ -146,7 +146,7 @@ impl Consul {
         }
     }
 
-    pub(crate) async fn reload_files(&self) -> Result<(), Refusal> {
+    pub(crate) async fn reload_files(self: &Arc<Self>) -> Result<(), Refusal> {
         let (sources, running) = (self.sources.clone(), self.settings());
         let load = move || {
             let mut settings = Settings::load(&sources)?;
@@ -155,6 +155,7 @@ impl Consul {
         };
         let settings =
             spawn_blocking(load).await.map_err(Refusal::failed)?.map_err(Refusal::failed)?;
+        self.admit_http(&settings.services, &self.token(TokenKind::Registration)).await?;
         let new = Arc::clone(&settings);
         self.agent
             .change(Subject::Everything, move |all| new.add_to(all).map_err(Refusal::failed))

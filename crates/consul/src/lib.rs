@@ -47,6 +47,7 @@ mod authority;
 mod cache;
 mod configured_entries;
 mod consul;
+mod declared_http;
 mod dns;
 mod duties;
 mod endpoints;

@@ -151,7 +151,7 @@ pub struct Settings {
     pub(crate) session_ttl_min: Option<GoDuration>,
     pub(crate) check_deregister_interval_min: Option<GoDuration>,
     pub(crate) dns_config: Dns,
-    services: Vec<ServiceDefinition>,
+    pub(crate) services: Vec<ServiceDefinition>,
     checks: Vec<CheckDefinition>,
     /// A file or directory for the log, besides standard error.
     pub log_file: String,

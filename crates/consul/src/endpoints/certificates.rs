@@ -23,7 +23,7 @@ async fn read(call: &Call) -> Result<(Stored<Document>, Origin), Refusal> {
         return Ok((stored, origin));
     }
     // A read must not end the way back to the earlier release, whatever its token may do.
-    if !call.store().has_mesh_level().await? {
+    if !call.store().has_http_mesh_level().await? {
         return Err(Refusal::failed(
             "The mesh has no certificate authority yet: request a leaf, or run `consul connect ca rotate`",
         ));

@@ -70,6 +70,17 @@ async fn snapshot_with_method() -> Vec<u8> {
     root.exchange("GET snapshot", b"").await.1
 }
 
+/// Puts proxies that name HTTP into the catalog, as the agents of an earlier release did.
+async fn declare_earlier(root: &Client, names: &[&str]) {
+    for name in names {
+        let proxy = json!({"DestinationServiceName": name, "Config": {"protocol": "http"}});
+        let service =
+            json!({"Kind": "connect-proxy", "Service": format!("{name}-proxy"), "Proxy": proxy});
+        root.put("catalog/register", json!({"Node": "old", "Address": "a", "Service": service}))
+            .await;
+    }
+}
+
 async fn assert_needs_upgrade(client: Client, request: &str, body: Vec<u8>) {
     let (status, text) = client.exchange(request, &body).await;
     let text = String::from_utf8_lossy(&text);
@@ -158,6 +169,7 @@ async fn routing_waits_for_all_servers_and_http_for_a_command() {
     let Some(mut cluster) = OldCluster::start(BEFORE_HTTP).await else { return };
     let root = cluster.root.clone();
     cluster.stop_last().await;
+    declare_earlier(&root, &["api", "new", "web"]).await;
     root.put("config", json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}))
         .await;
     let proxy = json!({"DestinationServiceName": "api", "Config": {"protocol": "grpc"}});
@@ -212,6 +224,9 @@ async fn routing_waits_for_all_servers_and_http_for_a_command() {
 async fn no_entry_enables_http_in_an_old_mesh() {
     let Some(cluster) = OldCluster::start(BEFORE_HTTP).await else { return };
     let root = &cluster.root;
+    let fresh = r#"{"Kind": "service-defaults", "Name": "fresh", "Protocol": "http"}"#;
+    assert!(root.ask("PUT", "config", fresh).await.body.contains("connect http -enable"));
+    declare_earlier(root, &["web"]).await;
     for protocol in ["tcp", "http"] {
         root.put(
             "config",
@@ -221,4 +236,18 @@ async fn no_entry_enables_http_in_an_old_mesh() {
         assert_eq!(cluster.level().await, 5);
         assert_eq!(root.get("connect/http").await["Enabled"], false);
     }
+}
+
+#[tokio::test]
+async fn a_mesh_that_begins_in_an_old_cluster_carries_http() {
+    let Some(cluster) = OldCluster::start(BEFORE_HTTP).await else { return };
+    let root = &cluster.root;
+    let empty = Agents::start(1, &[], DENY).await;
+    let (_, without_mesh) = empty.clients[0].with("root").exchange("GET snapshot", b"").await;
+    assert_eq!(root.exchange("PUT snapshot", &without_mesh).await.0, 200);
+    root.put("config", json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}))
+        .await;
+    assert_eq!(cluster.level().await, 5);
+    root.put("connect/ca/rotate", "").await;
+    assert_eq!(root.get("connect/http").await, json!({"Enabled": true, "Services": ["web"]}));
 }

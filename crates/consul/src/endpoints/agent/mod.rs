@@ -146,6 +146,9 @@ pub(crate) async fn register_service(call: &Call) -> Answer {
     }
     service.check_mesh_fields()?;
     let sidecar = service.sidecar(&call.settings.datacenter)?;
+    if sidecar.is_some() || service.destinations().next().is_some() {
+        call.consul.admit_http(std::slice::from_ref(&service), &call.token()).await?;
+    }
     register(call, service, sidecar).await
 }
 

@@ -7,7 +7,7 @@ use quorate_consul_catalog::acl::{Level, Resource, Rights, WILDCARD};
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_catalog::work::Steps;
 use quorate_consul_mesh::Entry;
-use quorate_consul_mesh::http_mode::{HttpMode, http_services};
+use quorate_consul_mesh::http_mode::{HttpMode, check_listed, http_services};
 use quorate_registry::{Registry, Verb};
 use quorate_store_service::{BackendError, Consistency};
 use serde::Deserialize;
@@ -76,14 +76,27 @@ pub(crate) async fn write(call: &Call) -> Answer {
     Err(BackendError::Overload.into())
 }
 
-/// Refuses an entry that needs HTTP while the mesh carries TCP. No entry enables HTTP: that changes
-/// the whole mesh and its format level, and the right for one service is enough to write an entry.
-pub(super) fn admit(entry: &Entry, mode: HttpMode) -> Result<(), Refusal> {
-    if entry.needs_http() && !mode.carries_http() {
+/// Refuses an entry that needs HTTP, or declares it anew, while the mesh carries TCP. No entry enables
+/// HTTP: that changes the whole mesh and its format level, and the right for one service is enough
+/// to write an entry.
+pub(super) async fn admit(
+    consul: &Arc<Consul>,
+    entry: &Entry,
+    mode: HttpMode,
+) -> Result<(), Refusal> {
+    if mode.carries_http() {
+        return Ok(());
+    }
+    if entry.needs_http() {
         return Err(Refusal::failed(format!(
             "This {} needs HTTP, which the mesh carries as TCP: run `consul connect http -enable`",
             entry.kind().name()
         )));
     }
-    Ok(())
+    let declared = entry.http_services();
+    if declared.is_empty() {
+        return Ok(());
+    }
+    // The caller's read of the mode has brought this server up to date.
+    check_listed(&declared, &services(consul, Consistency::Stale).await?)
 }

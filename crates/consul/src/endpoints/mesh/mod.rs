@@ -70,7 +70,7 @@ impl Surroundings {
         let routing = self.routing.decode(workers).await?;
         workers.run(Steps::Long, move |_| checked.check_routing(&routing)).await?;
         if let Some(entry) = change.written() {
-            http::admit(entry, self.mode)?;
+            http::admit(&call.consul, entry, self.mode).await?;
             if entry.needs_http_level() {
                 call.store()
                     .require_http_mesh_level(&format!("this {}", entry.kind().name()))

@@ -3,6 +3,7 @@
 mod calls;
 mod certificates;
 mod chains;
+mod declarations;
 mod envoy;
 mod faults;
 mod foreign;

@@ -1,0 +1,70 @@
+//! While the mesh carries TCP, no request declares HTTP for a further service.
+
+use serde_json::{Value, json};
+
+use crate::consul::fleet::Host;
+
+const REGISTER: &str = "agent/service/register";
+const REMEDY: &str = "connect http -enable";
+
+fn service(id: &str, name: &str, proxy: &Value) -> Value {
+    json!({"ID": id, "Name": name, "Port": 1, "Connect": {"SidecarService": {"Proxy": proxy}}})
+}
+
+fn defaults(name: &str) -> Value {
+    json!({"Kind": "service-defaults", "Name": name, "Protocol": "http"})
+}
+
+#[tokio::test]
+async fn only_earlier_declarations_of_http_pass_until_it_is_enabled() {
+    let server = Host::alone("").await;
+    let agent = Host::start("a", &server.join());
+    agent.until_healthy("a").await;
+    let (client, http) = (&agent.client, json!({"Config": {"protocol": "http"}}));
+    client.put("config", defaults("old")).await;
+    client.put("connect/http", json!({"Enabled": false})).await;
+    client.put("config", defaults("OLD")).await;
+    client.put(REGISTER, service("old-2", "old", &http)).await;
+
+    let upstream =
+        json!({"DestinationName": "new", "LocalBindPort": 2, "Config": {"Protocol": "grpc"}});
+    let independent = json!({"DestinationServiceName": "new", "Config": {"protocol": "http2"}});
+    let overrides = json!({"Overrides": [{"Name": "new", "Protocol": "http"}]});
+    let requests = [
+        ("config", defaults("new")),
+        ("config", json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}})),
+        ("config", json!({"Kind": "service-defaults", "Name": "old", "UpstreamConfig": overrides})),
+        (REGISTER, service("new", "new", &http)),
+        (REGISTER, service("old-2", "old", &json!({ "Upstreams": [upstream] }))),
+        (REGISTER, json!({"Kind": "connect-proxy", "Name": "p", "Proxy": independent})),
+    ];
+    for (path, body) in &requests {
+        let refusal = client.ask("PUT", path, &body.to_string()).await.body;
+        assert!(refusal.contains(REMEDY), "{body}: {refusal}");
+    }
+    client.until("connect/http", "/Services", json!(["OLD", "old"])).await;
+
+    client.put("connect/http", json!({"Enabled": true})).await;
+    for (path, body) in requests {
+        client.put(path, body).await;
+    }
+}
+
+#[tokio::test]
+async fn settings_that_declare_http_stop_a_reload_but_no_start() {
+    let mut server = Host::alone("").await;
+    server.client.put("connect/http", json!({"Enabled": false})).await;
+    let settings = r#"server = true, bootstrap = true
+        service { name = "web", connect { sidecar_service { proxy { config { protocol = "http" } } } } }
+        config_entries { bootstrap { kind = "service-defaults", name = "api", protocol = "http" } }"#;
+    std::fs::write(server.path("settings.hcl"), settings).unwrap();
+    assert!(server.client.ask("PUT", "agent/reload", "").await.body.contains(REMEDY));
+
+    server.restart();
+    server.until_logged("left out service-defaults").await;
+    server.client.until("connect/http", "/Services", json!(["web"])).await;
+    server.client.put("agent/reload", "").await;
+    server.client.put("connect/http", json!({"Enabled": true})).await;
+    server.client.put("agent/reload", "").await;
+    server.client.until("config/service-defaults/api", "/Protocol", "http").await;
+}
