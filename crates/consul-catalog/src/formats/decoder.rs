@@ -1,7 +1,7 @@
 //! Decodes JSON into a type as Consul does, and names the place of each mistake.
 //!
 //! The names of fields ignore letter case and underscores, and `null` counts as missing. Consul has
-//! two sets of rules for the rest: see [`Typing`].
+//! several sets of rules for the rest: see [`Typing`].
 
 use std::cell::RefCell;
 use std::fmt::Write as _;
@@ -18,10 +18,18 @@ use super::parse_bool;
 const QUOTED_CHARACTERS_MAX: usize = 64;
 /// It quotes no value, because `tokens = "…"` in the settings would put a secret into the log.
 const NOT_A_BLOCK: &str = "expected one block";
+/// The fields that select a part of a divided cluster, each with its value for the only part here.
+const DIVISIONS: [(&str, &str); 3] =
+    [("Namespace", "default"), ("Partition", "default"), ("PeerName", "")];
 
 /// Decodes a value with exact types. Also returns the names of the fields that `T` does not have.
 pub fn decode<T: DeserializeOwned>(value: Value) -> Result<(T, Vec<String>), Error> {
     Decoding::run(Typing::Exact, value)
+}
+
+/// As [`decode`], for the body of a request. Refuses another namespace, partition or peer.
+pub fn decode_request<T: DeserializeOwned>(value: Value) -> Result<(T, Vec<String>), Error> {
+    Decoding::run(Typing::Request, value)
 }
 
 /// Decodes a configuration entry, in which `"90"` is a number and an unknown field is an error.
@@ -31,8 +39,11 @@ pub fn decode_weakly<T: DeserializeOwned>(value: Value) -> Result<T, Error> {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Typing {
-    /// For settings and most bodies. The caller decides about unknown fields.
+    /// For settings and stored data. The caller decides about unknown fields.
     Exact,
+    /// Likewise for most bodies. But to ignore their [`DIVISIONS`] would let two tenants overwrite
+    /// each other.
+    Request,
     /// For configuration entries. Templates and Terraform put numbers and booleans into quotes, so
     /// `"90"` is a number, `1` is a text, and a single value is a list. Conversions that would surprise
     /// are refused: Consul takes `"010"` for 8, `-1` for 4294967295, and `true` for the text `1`.
@@ -101,6 +112,10 @@ fn expected(what: &str, found: &Value) -> Error {
     Error::custom(format!("expected {what}, not {found:.QUOTED_CHARACTERS_MAX$}"))
 }
 
+fn is_other_division(name: &str, value: &Value) -> bool {
+    DIVISIONS.iter().any(|&(field, own)| is_same_name(field, name) && *value != own && *value != "")
+}
+
 fn number(value: &Value) -> Option<f64> {
     value.as_f64().or_else(|| serde_json::from_str(value.as_str()?).ok())
 }
@@ -129,7 +144,7 @@ impl<'a> Decoder<'a> {
     ) -> Result<V::Value, Error> {
         let (typing, (value, _)) = (self.decoding.typing, self.enter());
         match typing {
-            Typing::Exact => value.deserialize_any(visitor),
+            Typing::Exact | Typing::Request => value.deserialize_any(visitor),
             Typing::Weak => convert(value)?.deserialize_any(visitor),
         }
     }
@@ -231,6 +246,11 @@ impl<'de> Deserializer<'de> for Decoder<'_> {
                 Some(field) => known.push((field, part(Step::Field(field), value))),
                 None if decoding.typing == Typing::Weak => {
                     return Err(Error::custom(format!("invalid config key {name:?}")));
+                }
+                None if decoding.typing == Typing::Request && is_other_division(&name, &value) => {
+                    return Err(Error::custom(format!(
+                        "Quorate does not support namespaces, partitions and peers: remove {name}"
+                    )));
                 }
                 None => decoding.unknown.borrow_mut().push(name),
             }

@@ -139,7 +139,7 @@ impl Step {
 
 pub(crate) async fn run(call: &Call) -> Answer {
     let body = call.json_body(call.settings.limits.transaction_bytes_max()).await?;
-    let decoded = serde_json::from_slice(&body).and_then(json::decode::<Vec<Step>>);
+    let decoded = serde_json::from_slice(&body).and_then(json::decode_request::<Vec<Step>>);
     let (steps, _) =
         decoded.map_err(|error| Refusal::bad(format!("Failed to parse body: {error}")))?;
     if steps.len() > OPERATIONS_MAX {

@@ -326,7 +326,7 @@ impl Call {
             body => body,
         };
         serde_json::from_str(body)
-            .and_then(json::decode)
+            .and_then(json::decode_request)
             .map_err(|error| Refusal::bad(format!("Request decode failed: {error}")))
     }
 

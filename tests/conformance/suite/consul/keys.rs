@@ -162,6 +162,13 @@ async fn bad_input_is_named_and_changes_nothing() {
             "Scripts are disabled",
         ),
         (service, r#"{"Name": "a", "Namespace": "other"}"#, 400, "namespaces"),
+        ("catalog/deregister", r#"{"Node": "m0", "Partition": "other"}"#, 400, "remove Partition"),
+        (
+            "txn",
+            r#"[{"KV": {"Verb": "set", "Key": "a", "Namespace": "b"}}]"#,
+            400,
+            "remove Namespace",
+        ),
         ("agent/check/register", r#"{"Name": "serfhealth", "TTL": "1s"}"#, 400, "reserved"),
         ("peering/token", "", 501, "Quorate does not support federation"),
     ] {
