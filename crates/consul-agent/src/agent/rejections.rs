@@ -12,6 +12,7 @@ use quorate_consul_catalog::formats::GoDuration;
 use quorate_consul_catalog::limits::OUTPUT_BYTES_MAX;
 use quorate_registry::Health;
 
+use super::checks::CheckResult;
 use super::{Agent, Contents, Reported};
 
 /// By the ID of the proxy, which has two streams during a hot restart of Envoy.
@@ -62,7 +63,8 @@ impl Rejections {
             if let Some(output) = outputs.last().cloned()
                 && !all.checks.contains_key(&definition.check_id)
             {
-                checks.push(Reported { definition, health: Health::Warning, output });
+                let result = CheckResult::Known { health: Health::Warning, output };
+                checks.push(Reported { definition, result });
             }
         }
         contents
