@@ -11,6 +11,7 @@ use quorate_process::browser::{Sites, is_fixed};
 use crate::Peer;
 use crate::reply::Refusal;
 
+/// The checks and watches of a Consul agent never send it.
 const OWN_PAGE_HEADER: &str = "quorate-console";
 const PROXY_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
 

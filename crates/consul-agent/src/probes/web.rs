@@ -17,6 +17,9 @@ use super::http1::{Answer, encode};
 /// What Go escapes in a URL that a person has written.
 const UNSAFE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 const UNSAFE_IN_PATH: &AsciiSet = &UNSAFE.add(b'{').add(b'}').add(b'|').add(b'^').add(b'\\');
+/// A database node's console serves only requests with this header, and trusts the user of their
+/// socket. The author of a check must not borrow the agent's user.
+const CONSOLE_HEADER: &str = "quorate-console";
 
 /// A URL with http or https.
 pub fn address(text: &str) -> Option<Uri> {
@@ -117,6 +120,7 @@ impl Caller {
         let port = uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
         let address = Url::new(host.trim_matches(['[', ']']), port);
         add_authority(request.headers_mut(), &uri)?;
+        request.headers_mut().remove(CONSOLE_HEADER);
         let mut stream = self.connect(&address, is_secure.then_some(Protocol::Http1)).await?;
         // A server may answer and close without reading. Any other failure also ends the read.
         if stream.write_all(&encode(&request)).await.is_ok() {
@@ -173,7 +177,31 @@ pub fn add_authority(headers: &mut HeaderMap, uri: &Uri) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncReadExt as _;
+    use tokio::net::TcpListener;
+
     use super::*;
+
+    #[tokio::test]
+    async fn no_request_can_pass_for_the_console_of_a_database() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let request = Request::post(format!("http://{}/", listener.local_addr().unwrap()))
+            .header("Quorate-Console", "1")
+            .header("QUORATE-CONSOLE", "2")
+            .header("X-Site", "a")
+            .body(Bytes::new())
+            .unwrap();
+        let server = async {
+            let (mut stream, mut received) = (listener.accept().await.unwrap().0, String::new());
+            stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+            stream.read_to_string(&mut received).await.unwrap();
+            received.to_ascii_lowercase()
+        };
+        let caller = Caller::default();
+        let (response, received) = tokio::join!(caller.exchange(request, 1), server);
+        assert_eq!(response.unwrap().status(), 204);
+        assert!(received.contains("x-site") && !received.contains("console"), "{received}");
+    }
 
     #[test]
     fn a_url_is_read_as_go_reads_it() {
