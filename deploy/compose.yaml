@@ -12,6 +12,8 @@ x-member: &member
   environment:
     ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
     ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
+    # A published port does not arrive at loopback, so only this list stops DNS rebinding.
+    ETCD_HOST_WHITELIST: localhost,127.0.0.1,m1,m2,m3
     ETCD_INITIAL_CLUSTER: m1=http://m1:2380,m2=http://m2:2380,m3=http://m3:2380
 
 services:
