@@ -213,7 +213,7 @@ impl Connection {
 
     /// Refuses a caller that is neither this process's user nor root.
     pub(crate) async fn check_user(&mut self) -> Result<(), HelloError> {
-        let Err(stranger) = owner::check(self.stream.socket()) else { return Ok(()) };
+        let Err(stranger) = owner::check(self.stream.socket()).await else { return Ok(()) };
         // Closing with an unread call would reset the connection, and could lose the answer.
         if self.read_more().await.is_ok() {
             let _ = self.send_encoded(&[MAGIC, &REFUSED_USER].concat()).await;

@@ -13,7 +13,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
-use quorate_net::socket::{self, owner};
+use quorate_net::socket::{self, owner::OtherEnd};
 use quorate_net::tls::Stream;
 use quorate_process::browser::Names;
 use quorate_process::keep_alive::{self, RequestBody};
@@ -41,8 +41,8 @@ pub struct HttpRequest {
     pub from: socket::Address,
     /// Whether the connection has TLS.
     pub is_encrypted: bool,
-    /// Whether the node's own user or root has connected from loopback.
-    pub is_own_user: bool,
+    /// The client's socket, if it has connected from loopback.
+    pub other_end: Option<OtherEnd>,
 }
 
 /// A body that may be streamed.
@@ -56,7 +56,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, visitor: Visitor) {
     let Ok(Ok(stream)) = timeout(TLS_TIMEOUT, visitor.into_stream()).await else { return };
     let is_encrypted = !matches!(stream, Stream::Plain(_));
     let is_local = matches!(from, socket::Address::Tcp(it) if it.ip().to_canonical().is_loopback());
-    let is_own_user = is_local && owner::check(stream.socket()).is_ok();
+    let other_end = is_local.then(|| OtherEnd::of(stream.socket()).ok()).flatten();
     let names = match stream.socket().local_address() {
         Some(socket::Address::Tcp(local)) if !is_encrypted => Names::of_plain(local.ip()),
         _ => Names::Any,
@@ -64,7 +64,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, visitor: Visitor) {
     let service = service_fn(|request| {
         let (request, remainder) = keep_alive::watch(request);
         let request = request.map(RequestBody::boxed);
-        let request = HttpRequest { request, from: from.clone(), is_encrypted, is_own_user };
+        let request = HttpRequest { request, from: from.clone(), is_encrypted, other_end };
         let responding = respond(Arc::clone(&shared), request, names);
         async move {
             let response = responding.await;

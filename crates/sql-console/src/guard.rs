@@ -86,7 +86,7 @@ mod tests {
     }
 
     fn plain(address: &str) -> Peer {
-        Peer { address: address.parse().unwrap(), is_encrypted: false, is_own_user: false }
+        Peer { address: address.parse().unwrap(), is_encrypted: false, other_end: None }
     }
 
     #[test]

@@ -59,6 +59,7 @@ use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Bytes;
 use hyper::{Method, Request};
+use quorate_net::socket::owner::OtherEnd;
 use quorate_process::browser::Sites;
 use quorate_sql_session::Service;
 use quorate_sql_wire::Authenticator;
@@ -92,8 +93,8 @@ pub struct Peer {
     /// The browser, or its proxy.
     pub address: SocketAddr,
     pub is_encrypted: bool,
-    /// Whether the node's own user or root has connected from loopback.
-    pub is_own_user: bool,
+    /// Its socket, if it has connected from loopback.
+    pub other_end: Option<OtherEnd>,
 }
 
 /// The console of one node. Its logins last while the node closes and opens its data.

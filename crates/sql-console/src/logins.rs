@@ -120,7 +120,11 @@ impl Logins {
                         && Permit::new(rules, peer, Method::Trust).opens_any(user, &catalog).await
                 }
                 None => match self.authenticator.waiver(user, &password) {
-                    Some(Waiver::OwnUser) if !peer.is_own_user => return Err(Refusal::OtherUser),
+                    Some(Waiver::OwnUser) => {
+                        let other_end = peer.other_end.ok_or(Refusal::OtherUser)?;
+                        other_end.check().await.map_err(|_| Refusal::OtherUser)?;
+                        true
+                    }
                     waiver => waiver.is_some(),
                 },
             };

@@ -23,7 +23,7 @@ pub(crate) async fn respond(
     let Address::Tcp(address) = asked.from else {
         unreachable!("--http-address has an IP address")
     };
-    let peer = Peer { address, is_encrypted: asked.is_encrypted, is_own_user: asked.is_own_user };
+    let peer = Peer { address, is_encrypted: asked.is_encrypted, other_end: asked.other_end };
     let (head_sender, head) = oneshot::channel();
     let (part_sender, mut parts) = mpsc::channel(1);
     serving.spawn("a request of the console", move |service| async move {

@@ -126,7 +126,9 @@ impl Authenticator {
             None => match self.waiver(user, password) {
                 Some(Waiver::Everyone) => only(Method::Trust),
                 Some(Waiver::OwnUser) => {
-                    owner::check(connection.stream.socket()).map_err(|it| not_own_user(&it))?;
+                    owner::check(connection.stream.socket())
+                        .await
+                        .map_err(|it| not_own_user(&it))?;
                     only(Method::Trust)
                 }
                 None => only(Method::Password),

@@ -12,8 +12,6 @@ use std::{fs, io};
 
 use tokio::time::timeout;
 
-#[cfg(target_os = "linux")]
-use self::linux::holder;
 use super::Socket;
 
 /// Whether this system names the owners of TCP sockets.
@@ -41,23 +39,85 @@ pub enum Stranger {
     Unknown(io::Error),
 }
 
+impl Stranger {
+    /// Whether another connection would get the same verdict.
+    pub fn is_lasting(&self) -> bool {
+        use io::ErrorKind::{NotFound, PermissionDenied, Unsupported};
+        match self {
+            Self::User(_) | Self::Unmapped => true,
+            Self::Absent => false,
+            Self::Unknown(error) => {
+                matches!(error.kind(), Unsupported | NotFound | PermissionDenied)
+            }
+        }
+    }
+}
+
+/// Names the other end of a connection, so that only a request that needs trust pays for the check.
+#[derive(Clone, Copy, Debug)]
+pub struct OtherEnd(Kind);
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    #[cfg(target_os = "linux")]
+    Tcp(linux::Connection),
+    Unix {
+        user: u32,
+    },
+}
+
+impl OtherEnd {
+    /// Looks nothing up yet.
+    ///
+    /// # Errors
+    /// The connection is reset, or this system names no owners.
+    pub fn of(socket: &Socket) -> Result<Self, Stranger> {
+        let kind = match socket {
+            #[cfg(target_os = "linux")]
+            Socket::Tcp(stream) => linux::Connection::of(stream).map(Kind::Tcp),
+            #[cfg(not(target_os = "linux"))]
+            Socket::Tcp(_) => Err(io::ErrorKind::Unsupported.into()),
+            Socket::Unix(stream) => stream.peer_cred().map(|it| Kind::Unix { user: it.uid() }),
+        };
+        kind.map(Self).map_err(|error| match error.kind() {
+            io::ErrorKind::NotConnected => Stranger::Absent,
+            _ => Stranger::Unknown(error),
+        })
+    }
+
+    /// Looks its user up.
+    ///
+    /// # Errors
+    /// That is not known to be this process's user or root.
+    pub async fn check(self) -> Result<(), Stranger> {
+        let user = match self.0 {
+            #[cfg(target_os = "linux")]
+            Kind::Tcp(connection) => {
+                connection.holder().await.map_err(Stranger::Unknown)?.ok_or(Stranger::Absent)?
+            }
+            Kind::Unix { user } => user,
+        };
+        match user {
+            ROOT => Ok(()),
+            user if user != own_user() => Err(Stranger::User(user)),
+            user if IS_SUPPORTED && stands_for_unmapped_users(user) => Err(Stranger::Unmapped),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The effective user of this process.
+pub fn own_user() -> u32 {
+    // SAFETY: the call only returns a number.
+    unsafe { libc::geteuid() }
+}
+
 /// Checks the client of an accepted connection.
 ///
 /// # Errors
 /// The client is not known to be this process's user or root.
-pub fn check(socket: &Socket) -> Result<(), Stranger> {
-    let user = match socket {
-        Socket::Tcp(stream) => holder(stream),
-        Socket::Unix(stream) => stream.peer_cred().map(|credentials| Some(credentials.uid())),
-    };
-    // SAFETY: the call only returns a number.
-    let own = unsafe { libc::geteuid() };
-    match user.map_err(Stranger::Unknown)?.ok_or(Stranger::Absent)? {
-        ROOT => Ok(()),
-        user if user != own => Err(Stranger::User(user)),
-        user if IS_SUPPORTED && stands_for_unmapped_users(user) => Err(Stranger::Unmapped),
-        _ => Ok(()),
-    }
+pub async fn check(socket: &Socket) -> Result<(), Stranger> {
+    OtherEnd::of(socket)?.check().await
 }
 
 /// Checks the server of a connection on which nothing was sent yet. Waits until the server accepts,
@@ -69,23 +129,18 @@ pub async fn check_server(socket: &Socket) -> Result<(), Stranger> {
     let accepted = async {
         let mut pause = PAUSE_MIN;
         loop {
-            match check(socket) {
+            match check(socket).await {
                 Err(Stranger::Absent) => {}
                 verdict => return verdict,
             }
             // The server has spoken or closed, so a later look shows no more.
             if timeout(pause, socket.peek()).await.is_ok() {
-                return check(socket);
+                return check(socket).await;
             }
             pause = PAUSE_MAX.min(2 * pause);
         }
     };
     timeout(ACCEPT_WAIT_MAX, accepted).await.unwrap_or(Err(Stranger::Absent))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn holder(_stream: &tokio::net::TcpStream) -> io::Result<Option<u32>> {
-    Err(io::ErrorKind::Unsupported.into())
 }
 
 /// A user namespace shows all users that it does not map under one ID, which can be our own.
@@ -138,14 +193,14 @@ mod tests {
         for (listening, dialled) in ADDRESSES {
             let Some((client, server)) = pair(listening, dialled).await else { continue };
             let server = Socket::Tcp(server);
-            check(&server).unwrap();
+            check(&server).await.unwrap();
             // Only root can give a socket away.
             if fchown(&client, Some(GUEST), None).is_ok() {
-                assert!(matches!(check(&server), Err(Stranger::User(GUEST))), "{dialled}");
+                assert!(matches!(check(&server).await, Err(Stranger::User(GUEST))), "{dialled}");
             }
         }
         let (near, _far) = UnixStream::pair().unwrap();
-        check(&near.into()).unwrap();
+        check(&near.into()).await.unwrap();
     }
 
     /// Linux shows root as the owner of a closed socket.
@@ -155,7 +210,7 @@ mod tests {
         let server = Socket::Tcp(server);
         drop(client);
         assert_eq!(server.peek().await.unwrap(), None);
-        assert!(matches!(check(&server), Err(Stranger::Absent)));
+        assert!(matches!(check(&server).await, Err(Stranger::Absent)));
     }
 
     #[tokio::test]
@@ -163,7 +218,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let client = Socket::Tcp(TcpStream::connect(address).await.unwrap());
-        assert!(matches!(check(&client), Err(Stranger::Absent)));
+        assert!(matches!(check(&client).await, Err(Stranger::Absent)));
         let (verdict, accepted) = tokio::join!(check_server(&client), listener.accept());
         verdict.unwrap();
         drop(accepted);

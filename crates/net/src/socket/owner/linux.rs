@@ -1,12 +1,16 @@
 //! Looks a TCP socket up by its two addresses. `sock_diag(7)` takes the same time however many
-//! sockets the machine has. Kernels and sandboxes without it get a scan of `/proc/net`.
+//! sockets the machine has. Kernels and sandboxes without it, such as gVisor, get a scan of `/proc/net`.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::mem::MaybeUninit;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::FromRawFd as _;
+use std::os::fd::{AsRawFd as _, FromRawFd as _};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 /// `nlmsghdr` and `inet_diag_req_v2`.
@@ -23,9 +27,13 @@ const LOOPBACK_DEVICE: u32 = 1;
 /// ESTABLISHED, FIN_WAIT1, FIN_WAIT2 and CLOSE_WAIT. A listener or a connecting socket can have the
 /// address of a client that has gone.
 const CONNECTED: [u8; 4] = [1, 4, 5, 8];
+/// A scan can skip lines while other sockets close, so a miss is repeated.
+const SCANS_MAX: usize = 4;
+/// The pool's other threads stay free for the disk.
+const SCANNING_THREADS_MAX: usize = 1;
 
 /// The addresses of a socket, as its owner sees them.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Ends {
     local: SocketAddr,
     remote: SocketAddr,
@@ -39,30 +47,66 @@ struct Entry {
     inode: u64,
 }
 
-/// The user whose process holds the other end.
-pub(super) fn holder(stream: &TcpStream) -> io::Result<Option<u32>> {
-    match look_up(stream)? {
+/// Identifies a connection without keeping it open.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Connection {
+    other: Ends,
+    own_inode: u64,
+}
+
+impl Connection {
+    pub(super) fn of(stream: &TcpStream) -> io::Result<Self> {
+        let mut status = MaybeUninit::<libc::stat64>::uninit();
+        // SAFETY: the descriptor is open, and the buffer has the type that the call fills.
+        if unsafe { libc::fstat64(stream.as_raw_fd(), status.as_mut_ptr()) } != 0 {
+            return Err(io::Error::last_os_error());
+        }
+        // SAFETY: the call has succeeded.
+        let own_inode = unsafe { status.assume_init() }.st_ino;
+        Ok(Self { other: Ends::opposite(stream)?, own_inode })
+    }
+
+    /// The user whose process holds the other end.
+    pub(super) async fn holder(self) -> io::Result<Option<u32>> {
+        let Some(mut user) = self.other_user().await? else { return Ok(None) };
         // The kernel reads user and inode one after the other. If the socket is accepted in between,
         // it seems that root holds it.
-        Some(super::ROOT) => look_up(stream),
-        user => Ok(user),
+        if user == super::ROOT {
+            let Some(confirmed) = self.other_user().await? else { return Ok(None) };
+            user = confirmed;
+        }
+        // After a reset, the addresses may belong to a newer connection of another user.
+        let own = find(Ends { local: self.other.remote, remote: self.other.local }).await?;
+        Ok(own.is_some_and(|own| own.inode == self.own_inode).then_some(user))
+    }
+
+    async fn other_user(self) -> io::Result<Option<u32>> {
+        let entry = find(self.other).await?;
+        Ok(entry.filter(|it| it.inode != 0 && CONNECTED.contains(&it.state)).map(|it| it.user))
     }
 }
 
-fn look_up(stream: &TcpStream) -> io::Result<Option<u32>> {
-    let Ok(other) = Ends::opposite(stream) else { return Ok(None) };
-    let own = Ends { local: other.remote, remote: other.local };
-    let entry = match ask_kernel(other) {
-        Ok(Some(entry)) => Some(entry),
-        // A kernel without the module for TCP finds no socket, not even ours.
-        Ok(None) if matches!(ask_kernel(own), Ok(Some(_))) => None,
-        _ if stream.peer_addr().is_err() => None,
-        _ => scan_tables(other)?,
-    };
-    // After a reset, the addresses may belong to a newer connection of another user.
-    let is_current = stream.peer_addr().is_ok();
-    let held = entry.filter(|it| is_current && it.inode != 0 && CONNECTED.contains(&it.state));
-    Ok(held.map(|entry| entry.user))
+async fn find(ends: Ends) -> io::Result<Option<Entry>> {
+    // A kernel without the module for TCP finds no socket, so a miss counts only after a hit.
+    static HAS_FOUND: AtomicBool = AtomicBool::new(false);
+    match ask_kernel(ends) {
+        Ok(Some(entry)) => {
+            HAS_FOUND.store(true, Relaxed);
+            Ok(Some(entry))
+        }
+        answer if HAS_FOUND.load(Relaxed) => answer,
+        _ => scan_in_pool(ends).await,
+    }
+}
+
+async fn scan_in_pool(ends: Ends) -> io::Result<Option<Entry>> {
+    static TURNS: Semaphore = Semaphore::const_new(SCANNING_THREADS_MAX);
+    let turn = TURNS.acquire().await.expect("it is never closed");
+    spawn_blocking(move || {
+        let _turn = turn;
+        (0..SCANS_MAX).find_map(|_| scan_tables(ends).transpose()).transpose()
+    })
+    .await?
 }
 
 impl Ends {
@@ -179,10 +223,10 @@ mod tests {
     #[tokio::test]
     async fn the_tables_agree_with_the_kernel() {
         for (listening, dialled) in ADDRESSES {
-            let Some((_client, server)) = pair(listening, dialled).await else { continue };
+            let Some((client, server)) = pair(listening, dialled).await else { continue };
             let ends = Ends::opposite(&server).unwrap();
-            // A scan can skip lines while other sockets close.
-            let scanned = (0..100).find_map(|_| scan_tables(ends).unwrap()).expect(dialled);
+            let scanned = scan_in_pool(ends).await.unwrap().expect(dialled);
+            assert_eq!(scanned.inode, Connection::of(&client).unwrap().own_inode);
             assert!(scanned.inode != 0 && CONNECTED.contains(&scanned.state), "{scanned:?}");
             if let Ok(Some(entry)) = ask_kernel(ends) {
                 assert_eq!(entry, scanned);
@@ -202,11 +246,12 @@ mod tests {
         };
         let (first, earlier) = connect(SocketAddr::from(([127, 0, 0, 3], 0))).await;
         let from = first.local_addr().unwrap();
+        let noted = Connection::of(&earlier).unwrap();
         first.set_zero_linger().unwrap();
         drop(first);
         earlier.peek(&mut [0]).await.unwrap_err();
         let (_second, later) = connect(from).await;
-        assert_eq!(holder(&earlier).unwrap(), None);
-        assert!(holder(&later).unwrap().is_some());
+        assert_eq!(noted.holder().await.unwrap(), None);
+        assert!(Connection::of(&later).unwrap().holder().await.unwrap().is_some());
     }
 }

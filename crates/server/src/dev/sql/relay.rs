@@ -52,7 +52,7 @@ async fn relay(database: Arc<Database>, node: usize, caller: TcpStream) -> io::R
     // The nodes see only this process, so it checks the users of both ends for them.
     let mut caller = Socket::from(caller);
     if owner::IS_SUPPORTED {
-        owner::check(&caller).map_err(io::Error::other)?;
+        owner::check(&caller).await.map_err(io::Error::other)?;
     }
     let mut greeting = Vec::with_capacity(CHUNK_BYTES);
     caller.read_buf(&mut greeting).await?;
