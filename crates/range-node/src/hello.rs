@@ -149,7 +149,8 @@ impl From<Stranger> for HelloError {
     fn from(stranger: Stranger) -> Self {
         match stranger {
             Stranger::Absent => closed().into(),
-            stranger => Self::Stranger(stranger),
+            stranger if stranger.is_lasting() => Self::Stranger(stranger),
+            stranger => io::Error::other(stranger).into(),
         }
     }
 }
@@ -214,8 +215,13 @@ impl Connection {
     /// Refuses a caller that is neither this process's user nor root.
     pub(crate) async fn check_user(&mut self) -> Result<(), HelloError> {
         let Err(stranger) = owner::check(self.stream.socket()).await else { return Ok(()) };
+        self.refuse(stranger).await
+    }
+
+    /// After a look-up that has merely failed, the caller gets no answer, so it tries again.
+    async fn refuse(&mut self, stranger: Stranger) -> Result<(), HelloError> {
         // Closing with an unread call would reset the connection, and could lose the answer.
-        if self.read_more().await.is_ok() {
+        if stranger.is_lasting() && self.read_more().await.is_ok() {
             let _ = self.send_encoded(&[MAGIC, &REFUSED_USER].concat()).await;
         }
         Err(stranger.into())
@@ -400,6 +406,24 @@ mod tests {
             let error =
                 Connection::new(Stream::Plain(near.into())).receive::<Profile>().await.unwrap_err();
             assert!(error.to_string().contains(expected) && !error.is_absence(), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_failed_look_up_is_not_reported_as_another_user() {
+        for (stranger, is_absence) in [
+            (Stranger::Absent, true),
+            (Stranger::Unknown(io::ErrorKind::OutOfMemory.into()), true),
+            (Stranger::Unknown(io::ErrorKind::Unsupported.into()), false),
+            (Stranger::User(1), false),
+        ] {
+            let (near, far) = UnixStream::pair().unwrap();
+            let [mut caller, mut node] =
+                [near, far].map(|end| Connection::new(Stream::Plain(end.into())));
+            caller.send(&Request::Survey).await.unwrap();
+            assert_eq!(node.refuse(stranger).await.unwrap_err().is_absence(), is_absence);
+            drop(node);
+            assert_eq!(caller.receive_welcome().await.unwrap_err().is_absence(), is_absence);
         }
     }
 
