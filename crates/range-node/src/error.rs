@@ -68,6 +68,12 @@ pub(crate) enum NodeError {
     )]
     UnsupportedOriginal(Address),
     #[error(
+        "a program runs at {address}, the stored address of this node, so this directory may be a \
+         copy. To make a cluster of its own from a copy, run `quorate sql separate`. This node \
+         cannot ask that program, because {refusal}"
+    )]
+    ForeignOriginal { address: Address, refusal: String },
+    #[error(
         "this node already runs at {0}, on a copy of this directory. To make a cluster of its own from \
          a copy, run `quorate sql separate`. To let this directory replace the other, stop that for \
          good and run `quorate copy vouch` (docs/runbooks/sql-copies.md)"

@@ -183,6 +183,12 @@ async fn refuse_copy(shared: &Shared) -> Result<(), NodeError> {
             Err(NodeError::Copy(address.to_string()))
         }
         Ok(Err(HelloError::Unsupported)) => Err(NodeError::UnsupportedOriginal(address)),
+        // A node that cannot tell users apart also refuses its own call.
+        Ok(Err(error @ (HelloError::Stranger(_) | HelloError::RefusedUser)))
+            if address != shared.flags.peer_address =>
+        {
+            Err(NodeError::ForeignOriginal { address, refusal: error.to_string() })
+        }
         _ => Ok(()),
     }
 }

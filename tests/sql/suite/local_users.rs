@@ -127,6 +127,28 @@ async fn another_user_needs_a_password_and_cannot_join() {
 }
 
 #[tokio::test]
+async fn a_copy_notices_the_original_of_another_user() {
+    let Some(mut machine) = Machine::prepare(2) else { return };
+    machine.start(0, OWNER, &[]);
+    machine.cluster.nodes[0].until_page("/readyz", 200, "").await;
+    machine.cluster.nodes[0].kill();
+    let [original, copy] = [0, 1].map(|index| machine.cluster.nodes[index].data_directory());
+    assert!(Command::new("cp").arg("-a").args([&original, &copy]).status().unwrap().success());
+    let given = Command::new("chown").args(["-R", &GUEST.to_string()]).arg(&copy).status();
+    assert!(given.unwrap().success());
+    machine.start(0, OWNER, &[]);
+    machine.cluster.nodes[0].until_page("/readyz", 200, "").await;
+    for (flags, refusal) in
+        [(&[][..], "belongs to another user"), (&["--insecure"], "admits only its own user")]
+    {
+        machine.start(1, GUEST, flags);
+        assert_eq!(machine.cluster.nodes[1].ended().await, Some(1));
+        let log = machine.cluster.nodes[1].latest_log();
+        assert!(log.contains("may be a copy") && log.contains(refusal), "{log}");
+    }
+}
+
+#[tokio::test]
 async fn insecure_and_trust_rules_admit_every_user() {
     let Some(mut machine) = Machine::prepare(1) else { return };
     let rules = machine.cluster.nodes[0].directory().join("rules");
