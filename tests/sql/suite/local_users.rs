@@ -113,17 +113,25 @@ async fn another_user_needs_a_password_and_cannot_join() {
 
     rows(&mut machine.cluster.connect(0).await, "ALTER USER postgres PASSWORD 'secret'").await;
     machine.assert_admits(GUEST, "secret").await;
+
+    // The join is the first call that the peer port refuses, so only the join can log this.
+    let refusal = format!("(ID {GUEST}): run all nodes as one user");
+    assert!(!machine.cluster.log(0).contains(&refusal));
+    // With this flag, the guest's node does not check the node that it calls.
+    let join = format!("--join={}", machine.cluster.nodes[0].peer);
+    machine.start(1, GUEST, &[&join, "--insecure"]);
+    machine.cluster.nodes[1].until_logged("admits only its own user and root").await;
+    machine.cluster.nodes[0].until_logged(&refusal).await;
+    let status = machine.http(OWNER, "GET /status", "").await;
+    let [member, guest] = [0, 1].map(|index| format!("\"{}\"", machine.cluster.nodes[index].peer));
+    assert!(status.contains(&member) && !status.contains(&guest), "{status}");
+
     let order = run(as_user(machine.cluster.admin("init"), GUEST)).await;
     assert!(
         order.status != Some(0) && order.stderr.contains("only its own user"),
         "{}",
         order.stderr
     );
-    // With this flag, the guest's node does not check the node that it calls.
-    let join = format!("--join={}", machine.cluster.nodes[0].peer);
-    machine.start(1, GUEST, &[&join, "--insecure"]);
-    machine.cluster.nodes[1].until_logged("admits only its own user and root").await;
-    machine.cluster.nodes[0].until_logged("belongs to another user").await;
 }
 
 #[tokio::test]

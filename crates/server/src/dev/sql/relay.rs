@@ -49,11 +49,7 @@ pub(super) async fn serve(database: Arc<Database>, node: usize, listener: TcpLis
 }
 
 async fn relay(database: Arc<Database>, node: usize, caller: TcpStream) -> io::Result<()> {
-    // The nodes see only this process, so it checks the users of both ends for them.
-    let mut caller = Socket::from(caller);
-    if owner::IS_SUPPORTED {
-        owner::check(&caller).await.map_err(io::Error::other)?;
-    }
+    let mut caller = admit(caller).await?;
     let mut greeting = Vec::with_capacity(CHUNK_BYTES);
     caller.read_buf(&mut greeting).await?;
     let link = database.read(|model| sender_of(&greeting, model)).map(|from| Link(from, node));
@@ -61,10 +57,7 @@ async fn relay(database: Arc<Database>, node: usize, caller: TcpStream) -> io::R
         return tokio::io::copy(&mut caller, &mut tokio::io::sink()).await.map(drop);
     }
     let inner = database.read(|model| address(model.nodes[node].ports.inner));
-    let mut called = Socket::from(TcpStream::connect(inner).await?);
-    if owner::IS_SUPPORTED {
-        owner::check_server(&called).await.map_err(io::Error::other)?;
-    }
+    let mut called = dial(&inner).await?;
     caller.send_at_once()?;
     called.send_at_once()?;
     let Some(link) = link else {
@@ -80,6 +73,24 @@ async fn relay(database: Arc<Database>, node: usize, caller: TcpStream) -> io::R
         ended = pass(&database, link, greeting.as_slice().chain(from_caller), to_called) => ended,
         ended = pass(&database, link, from_called, to_caller) => ended,
     }
+}
+
+/// The nodes see only this process, so it checks the users of both ends for them.
+async fn admit(caller: TcpStream) -> io::Result<Socket> {
+    let caller = Socket::from(caller);
+    if owner::IS_SUPPORTED {
+        owner::check(&caller).await.map_err(io::Error::other)?;
+    }
+    Ok(caller)
+}
+
+/// Any user can take the port of a stopped node.
+async fn dial(address: &str) -> io::Result<Socket> {
+    let called = Socket::from(TcpStream::connect(address).await?);
+    if owner::IS_SUPPORTED {
+        owner::check_server(&called).await.map_err(io::Error::other)?;
+    }
+    Ok(called)
 }
 
 /// A node sends its greeting in one write. It names its own address before any other, after a byte
@@ -122,4 +133,33 @@ async fn pass(
         io::Result::Ok(())
     };
     tokio::try_join!(read, write).map(drop)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::os::unix::fs::fchown;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn neither_end_may_belong_to_another_user() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        for user in [None, Some(4321)] {
+            let caller = TcpStream::connect(&address).await.unwrap();
+            // Only root can give a socket away.
+            let is_given = user.is_some() && fchown(&caller, user, None).is_ok();
+            let admitted = admit(listener.accept().await.unwrap().0).await;
+            let node = async {
+                let (accepted, _) = listener.accept().await.unwrap();
+                let _ = fchown(&accepted, user, None);
+                accepted
+            };
+            let (dialled, _node) = tokio::join!(dial(&address), node);
+            for end in [admitted, dialled] {
+                let refusal = end.err().map(|error| error.to_string().contains("another user"));
+                assert_eq!(refusal, is_given.then_some(true));
+            }
+        }
+    }
 }
