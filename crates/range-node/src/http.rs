@@ -81,8 +81,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, visitor: Visitor) {
 }
 
 async fn respond(shared: Arc<Shared>, asked: HttpRequest, names: Names) -> HttpResponse {
-    let sites = shared.flags.sites();
-    if let Err(refusal) = sites.check(&asked.request, names) {
+    if let Err(refusal) = shared.sites.check(&asked.request, names) {
         return refusal.response().map(whole);
     }
     let render: fn(&Shared, &State) -> HttpResponse = match asked.request.uri().path() {
@@ -104,9 +103,10 @@ async fn respond(shared: Arc<Shared>, asked: HttpRequest, names: Names) -> HttpR
         return json_page(StatusCode::METHOD_NOT_ALLOWED, &json!({ "error": "use GET" }));
     }
     let state = shared.state().clone();
+    let origin = shared.sites.allowed_origin(asked.request.headers());
     // A page about many ranges would delay the core.
     let mut response = in_pool(move || render(&shared, &state)).await;
-    if let Some(origin) = sites.allowed_origin(asked.request.headers()) {
+    if let Some(origin) = origin {
         response.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     }
     response

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_disk::Reserve;
 use quorate_net::mark::OwnMark;
+use quorate_process::browser::Sites;
 use quorate_range_cluster::{Input, Node, Sickness};
 use quorate_range_placement::{LevelTooLow, NodeNumber, NodeRecord, Roster};
 use tokio::sync::Notify;
@@ -38,6 +39,7 @@ pub(crate) struct Shared {
     /// Room for a quota that the file system does not show.
     pub(crate) reserve: Arc<Reserve>,
     pub(crate) dialer: Dialer,
+    pub(crate) sites: Sites,
     /// The cluster that the log names, if this directory was separated from it.
     pub(crate) log_cluster: Option<u64>,
     pub(crate) metrics: Metrics,

@@ -70,6 +70,7 @@ pub(crate) async fn run(
 
     let (metrics, journal, news) = (Metrics::new(), Journal::default(), Notify::new());
     let shared = Arc::new(Shared {
+        sites: flags.sites(),
         flags,
         directory,
         reserve,

@@ -23,7 +23,7 @@ use quorate_sql_console::{Console, Exposure};
 use quorate_sql_resources::Budget;
 use quorate_sql_session::{AsciiCase, Limits, Password, Service, databases_with_ascii_case};
 use quorate_sql_store::{KeyNames, stored_catalog};
-use quorate_sql_wire::{FirstUser, PROTOCOL_NAME, Server, Settings};
+use quorate_sql_wire::{FirstUser, PROTOCOL_NAME, Server, Settings, Waiver};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::backups::health;
@@ -140,8 +140,8 @@ impl SqlPort {
             first_user: match &self.flags.password_file {
                 Some(path) => FirstUser::Password(read_password(path)?),
                 None if is_guarded => FirstUser::Refused,
-                None if node_settings.is_insecure() => FirstUser::Trusted,
-                None => FirstUser::OwnUser,
+                None if node_settings.is_insecure() => FirstUser::Trusted(Waiver::Everyone),
+                None => FirstUser::Trusted(Waiver::OwnUser),
             },
             connections_max,
             // The least value holds the largest row in hexadecimal.

@@ -29,9 +29,7 @@ const NONCE_BYTES: usize = 18;
 /// How the user `postgres` logs in while the database has no password for it.
 pub enum FirstUser {
     /// Without a password.
-    Trusted,
-    /// Without a password, but only if this process's user or root runs the client.
-    OwnUser,
+    Trusted(Waiver),
     /// With this password.
     Password(String),
     /// Not at all.
@@ -66,8 +64,7 @@ impl Authenticator {
             rules: rules.clone(),
             data_directory: data_directory.clone(),
             first_waiver: match first_user {
-                FirstUser::Trusted => Some(Waiver::Everyone),
-                FirstUser::OwnUser => Some(Waiver::OwnUser),
+                FirstUser::Trusted(waiver) => Some(*waiver),
                 FirstUser::Password(_) | FirstUser::Refused => None,
             },
             first_verifiers: Vec::new(),

@@ -10,10 +10,10 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use quorate_net::socket::owner::own_user;
 use quorate_sql_schema::Catalog;
 use quorate_sql_scram::{ITERATIONS, Verifier};
 use quorate_sql_session::Login;
-use tokio::net::UnixStream;
 
 use crate::authentication::FIRST_USER;
 
@@ -70,17 +70,11 @@ pub(crate) fn verifier(directory: &Path, login: &Login) -> Option<Verifier> {
     let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK;
     let file = File::options().read(true).custom_flags(flags).open(directory.join(FILE)).ok()?;
     // Some volumes let every user create files.
-    let (metadata, own_user) = (file.metadata().ok()?, own_user().ok()?);
-    if ![0, own_user].contains(&metadata.uid()) || metadata.mode() & WRITABLE_BY_OTHERS != 0 {
+    let metadata = file.metadata().ok()?;
+    if ![0, own_user()].contains(&metadata.uid()) || metadata.mode() & WRITABLE_BY_OTHERS != 0 {
         return None;
     }
     Verifier::parse(&io::read_to_string(file.take(FILE_BYTES_MAX)).ok()?)
-}
-
-/// `geteuid` without unsafe code.
-fn own_user() -> io::Result<u32> {
-    let (socket, _other_end) = UnixStream::pair()?;
-    Ok(socket.peer_cred()?.uid())
 }
 
 /// Follows the proof.

@@ -12,7 +12,7 @@ use quorate_range_placement::NodeNumber;
 use quorate_range_simulator::{Cluster, MS, Micros, Pending};
 use quorate_sql_client::Target;
 use quorate_sql_session::Service;
-use quorate_sql_wire::{FirstUser, Server, Settings};
+use quorate_sql_wire::{FirstUser, Server, Settings, Waiver};
 
 /// The simulated time between two turns of the client.
 const TURN: Micros = MS;
@@ -33,7 +33,7 @@ impl Port {
         let server = Server::new(Settings {
             tls: None,
             requires_tls: false,
-            first_user: FirstUser::Trusted,
+            first_user: FirstUser::Trusted(Waiver::Everyone),
             rules: None,
             data_directory: None,
             connections_max: 100,
