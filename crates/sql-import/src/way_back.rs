@@ -175,6 +175,8 @@ pub(crate) async fn report(
     let Some(slot) = existing_slot(target).await? else { return Ok(()) };
     let option =
         if source.column(FORCED_POLICIES).await?.is_empty() { "" } else { ", run_as_owner = true" };
+    import
+        .report("A subscription logs in by itself, so the URL needs a password, also on loopback.");
     import.report("For the way back, run this in PostgreSQL now, with the URL of the copy:");
     import.report("  SET default_transaction_read_only = off;");
     let path = search_path(source).await?;

@@ -24,6 +24,7 @@ async fn postgresql_gets_each_write_after_the_switch_once() {
     rows(&mut shop.source().await, ORDER).await;
     let printed = output(shop.command(&["--switch", "--way-back", "--watch=0"])).await;
     assert!(printed.contains("CREATE SUBSCRIPTION"), "{printed}");
+    assert!(printed.contains("the URL needs a password"), "{printed}");
     let undo = printed.lines().find(|line| line.contains("ALTER DATABASE")).unwrap();
     let changes = "UPDATE log SET n = -n; TRUNCATE t; SELECT setval('restarted', 50, false)";
     rows(&mut shop.target().await, &format!("{ORDER}; {changes}")).await;
