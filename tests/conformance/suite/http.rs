@@ -124,6 +124,19 @@ async fn unknown_hosts_and_origins_are_rejected() {
 }
 
 #[tokio::test]
+async fn the_compose_file_admits_only_its_own_hosts() {
+    let compose = include_str!("../../../deploy/compose.yaml");
+    let hosts = compose.lines().find_map(|line| line.trim().strip_prefix("ETCD_HOST_WHITELIST: "));
+    let cluster = one_member(&[format!("--host-whitelist={}", hosts.expect("a list"))]).await;
+    for (host, status) in [("127.0.0.1", 200), ("localhost", 200), ("m1", 200), ("a.example", 421)]
+    {
+        let answer =
+            ask(&cluster.client_address(0), "GET", "/version", &[("Host", host)], "").await;
+        assert_eq!(answer.status, status, "{host}");
+    }
+}
+
+#[tokio::test]
 async fn by_default_no_port_serves_a_foreign_page() {
     let metrics = format!("127.0.0.1:{}", free_port());
     let cluster = one_member(&[format!("--listen-metrics-urls=http://{metrics}")]).await;
