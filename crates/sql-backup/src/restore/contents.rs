@@ -8,7 +8,7 @@ use quorate_sql_session::RestoreRequest;
 use quorate_sql_types::{NAME_BYTES_MAX, Notice, Oid, SqlState};
 
 use super::placement;
-use super::table::Graft;
+use super::table::{Graft, Origin};
 use crate::error::{Result, refusal};
 
 pub(super) struct Contents {
@@ -31,6 +31,7 @@ pub(super) struct Contents {
 impl Contents {
     pub(super) fn select(
         mut objects: Vec<Object>,
+        origin: Origin,
         request: &RestoreRequest,
         present: &Catalog,
     ) -> Result<Self> {
@@ -39,7 +40,7 @@ impl Contents {
         let database = chosen_database(&source, request)?;
         let mut graft = None;
         if let Some((table, database)) = request.table.as_ref().zip(database) {
-            let planned = Graft::plan(&source, database, table, present)?;
+            let planned = Graft::plan(&source, origin, database, table, present)?;
             objects.clone_from(&planned.objects);
             graft = Some(planned);
         }

@@ -75,7 +75,9 @@ pub(crate) async fn restore(job: &Job, request: &RestoreRequest) -> Result<Compl
     let recovered = store.node().roster().recovered;
     refuse_during_recovery(&store.node().roster(), recovered)?;
     convert_recovery_counts(&mut objects, last.series.recoveries(), recovered);
-    let contents = Contents::select(objects, request, &catalog)?;
+    let is_own = series.cluster == store.node().roster().cluster;
+    let origin = if is_own { table::Origin::ThisCluster } else { table::Origin::OtherCluster };
+    let contents = Contents::select(objects, origin, request, &catalog)?;
     let trial = Numbering::trial(&contents);
     let plan = Plan::new(&contents, &trial, &catalog, &store.node().roster())?;
     for object in plan.objects {

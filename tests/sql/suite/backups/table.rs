@@ -108,27 +108,45 @@ async fn the_user_must_name_what_a_table_does_not_get_back() {
     rows(session, schema).await;
     rows(session, "INSERT INTO orders VALUES (1, ARRAY[lo_from_bytea(0, 'scan')])").await;
     rows(session, &format!("SELECT quorate.backup('{to}')")).await;
-    rows(session, "DROP TABLE orders CASCADE; ALTER TABLE lines RENAME TO items").await;
     let restore = |rest: &str| format!("restore {to} --database postgres --table {rest}");
+    fails(&cluster, &restore("orders --as copy"), "add --skip large-objects.").await;
+    let changes = "DROP TABLE orders CASCADE; ALTER TABLE lines RENAME TO items;
+        ALTER TABLE items RENAME id TO parent";
+    rows(session, changes).await;
     let all = "--skip incoming-keys,publications,large-objects";
-    for flags in ["--dry-run", "--as orders", "--skip publications --skip large-objects"] {
+    for flags in
+        ["--dry-run", "--as orders", "--as new", "--skip publications --skip large-objects"]
+    {
         fails(&cluster, &restore(&format!("orders {flags}")), all).await;
     }
-    fails(&cluster, &restore("orders --as copy"), "add --skip large-objects.").await;
     let misspelt = format!(
         "SELECT quorate.restore_table('postgres', 'orders', location => '{to}', skip => 'keys')"
     );
     assert_eq!(code(session.query(&misspelt).await), "22023");
-    let key = "ALTER TABLE public.lines ADD CONSTRAINT lines_id_fkey";
-    succeeds(&cluster, &restore(&format!("orders {all}")), key).await;
+    let report = succeeds(&cluster, &restore(&format!("orders --as later {all}")), "").await;
+    let add_key = report.split_once("another table is not restored: ").unwrap().1.lines().next();
+    rows(session, add_key.unwrap()).await;
+    assert_eq!(code(session.query("INSERT INTO items VALUES (1), (2)").await), "23503");
 
     // A missing table or publication loses nothing.
-    rows(session, "DROP TABLE items, orders, sales.leads; DROP PUBLICATION news").await;
-    succeeds(&cluster, &restore("orders --skip large-objects --dry-run"), "can restore").await;
+    rows(session, "DROP TABLE items, later, sales.leads; DROP PUBLICATION news").await;
+    let orders = restore("orders --skip large-objects --dry-run");
+    succeeds(&cluster, &orders, "can restore").await;
     let leads = restore("sales.leads --dry-run");
-    succeeds(&cluster, &leads, "the large objects of the database are not restored").await;
+    fails(&cluster, &leads, "publication sales sends all restored rows").await;
+    let accepted = format!("{leads} --skip publications");
+    succeeds(&cluster, &accepted, "the large objects of the database are not restored").await;
     rows(session, "DROP SCHEMA sales").await;
     fails(&cluster, &leads, "add --skip publications.").await;
+    rows(session, "CREATE PUBLICATION whole FOR ALL TABLES").await;
+    fails(&cluster, &orders, "First empty the table at each subscriber").await;
+
+    // In another cluster, unrelated objects have the same OIDs.
+    let other = start(1, &[]).await;
+    let session = &mut other.connect(0).await;
+    rows(session, &schema.replace("lines", "notes").replace("news", "gossip")).await;
+    rows(session, "DROP TABLE orders CASCADE").await;
+    succeeds(&other, &orders, "can restore").await;
 }
 
 #[tokio::test]

@@ -76,7 +76,7 @@ fn loosen_key(
     let is_own = table.inheritance_of(key.oid).is_none();
     if fate == OuterKeys::Omit {
         if is_own && let Some(parent) = source.table(key.parent) {
-            let statement = definition(source, table, parent, key);
+            let statement = definition(Named::of(source, table), Named::of(source, parent), key);
             notices.push(notice(format!("--as leaves out this foreign key: {statement}")));
         }
         table.foreign_keys.retain(|own| own.oid != key.oid);
@@ -130,14 +130,22 @@ pub(super) fn qualified_name(source: &Catalog, table: &Table) -> String {
     source.relation(table.oid).map(|own| source.visible_name(&path, own)).unwrap_or_default()
 }
 
-/// The statement that adds the key, with the names of the backup.
-pub(super) fn definition(
-    source: &Catalog,
-    child: &Table,
-    parent: &Table,
-    key: &ForeignKey,
-) -> String {
-    let [child_name, parent_name] = [child, parent].map(|table| qualified_name(source, table));
+/// A table with the name that a statement needs for it.
+pub(super) struct Named<'a> {
+    pub(super) table: &'a Table,
+    pub(super) name: String,
+}
+
+impl<'a> Named<'a> {
+    pub(super) fn of(catalog: &Catalog, table: &'a Table) -> Self {
+        Self { table, name: qualified_name(catalog, table) }
+    }
+}
+
+/// The statement that adds the key.
+pub(super) fn definition(child: Named<'_>, parent: Named<'_>, key: &ForeignKey) -> String {
+    let Named { table: child, name: child_name } = child;
+    let Named { table: parent, name: parent_name } = parent;
     let list = |table: &Table, ids: &[ColumnId]| {
         let names =
             ids.iter().map(|id| quote_identifier(&table.columns[table.position_of(*id)].name));

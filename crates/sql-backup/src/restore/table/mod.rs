@@ -32,12 +32,20 @@ use quorate_sql_types::{Notice, Oid, SqlState};
 use self::detach::OuterKeys;
 use self::names::{Placing, WrittenName};
 use self::needs::Needs;
-use self::omissions::{Kind, Omissions, Standing};
+use self::omissions::{Kind, Omissions, Return};
 use super::numbering::Numbering;
 use crate::error::{Result, refusal};
 
+/// Where the backup was made. In another cluster, its OIDs belong to unrelated objects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    ThisCluster,
+    OtherCluster,
+}
+
 pub(super) struct Graft {
     source: Catalog,
+    origin: Origin,
     source_database: Oid,
     request: TableRequest,
     /// For messages.
@@ -55,6 +63,7 @@ impl Graft {
     /// Does no IO.
     pub(super) fn plan(
         backup: &Catalog,
+        origin: Origin,
         source_database: Oid,
         request: &TableRequest,
         present: &Catalog,
@@ -83,15 +92,14 @@ impl Graft {
         let unmatched =
             constants::match_by_name(&objects, source_database, &search, &mut namesakes);
         let former = backup.table(root).expect("the table was found in it");
-        let has_its_name = name == former.name
-            && placing.schema.is_none_or(|schema| Some(schema) == search.of(former.schema));
-        let standing = if has_its_name { Standing::Successor } else { Standing::Copy };
-        let omissions = Omissions::find(&search, source_database, former, standing);
+        let back = Return { root: former, origin, objects: &objects, schema: placing.schema };
+        let omissions = Omissions::find(&search, source_database, back);
         notices.extend(omissions.admit(&skipped)?);
         let subject = format!("table \"{name}\" in database \"{}\"", database.name);
         let (source, request) = (backup.clone(), request.clone());
         Ok(Self {
             source,
+            origin,
             source_database,
             request,
             subject,
@@ -153,7 +161,8 @@ impl Graft {
 
     /// The loaded rows name the types of this plan, so it cannot change any more.
     pub(super) fn check_again(&self, present: &Catalog) -> Result {
-        let again = Self::plan(&self.source, self.source_database, &self.request, present)?;
+        let Self { source, origin, source_database, request, .. } = self;
+        let again = Self::plan(source, *origin, *source_database, request, present)?;
         let oids = |graft: &Self| BTreeSet::from_iter(graft.objects.iter().flat_map(Object::oids));
         let has_lost_a_name = self.objects.iter().any(|object| {
             matches!(object, Object::Table(_) | Object::Sequence(_))

@@ -1,14 +1,17 @@
 //! Finds the keys, publications and large objects that a restored table does not get back.
 //!
-//! Nothing would fail without them: rows would lose their parents, and subscribers their changes. So
-//! the user must name each kind.
+//! Nothing would fail without them: rows would lose their parents, and subscribers would miss
+//! changes or get rows twice. So the user must name each kind.
 
 use std::collections::BTreeSet;
 
-use quorate_sql_schema::{Catalog, Column, LargeObjectSchema, Namesakes, Table};
+use quorate_sql_schema::{
+    Catalog, Column, ForeignKey, LargeObjectSchema, Namesakes, Object, Table,
+};
 use quorate_sql_types::{Notice, Oid, SqlError, SqlState, Type, quote_identifier};
 
-use super::detach::{definition, qualified_name};
+use super::Origin;
+use super::detach::{Named, definition, qualified_name};
 use crate::error::{Result, refusal};
 use crate::words::{notice, warning};
 
@@ -22,11 +25,23 @@ pub(super) enum Kind {
 
 /// What the restored table is to the other objects of its database.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
-    /// It has its former name.
+enum Standing {
+    /// It has its former name, or the original is gone.
     Successor,
-    /// It has another name, so keys and publications belong to the original.
+    /// It stands beside the original, to which the keys and publications belong.
     Copy,
+}
+
+/// How a table comes back.
+#[derive(Clone, Copy)]
+pub(super) struct Return<'a> {
+    /// As in the backup.
+    pub(super) root: &'a Table,
+    pub(super) origin: Origin,
+    /// With their new names, but their former numbers.
+    pub(super) objects: &'a [Object],
+    /// The present OID of the schema that the user has chosen.
+    pub(super) schema: Option<Oid>,
 }
 
 struct Omission {
@@ -37,7 +52,7 @@ struct Omission {
 
 pub(super) struct Omissions<'a> {
     search: &'a Namesakes<'a>,
-    root: &'a Table,
+    back: Return<'a>,
     standing: Standing,
     found: Vec<Omission>,
 }
@@ -72,7 +87,8 @@ impl Kind {
         match self {
             Self::IncomingKeys => "Afterwards, add the keys with these statements.",
             Self::Publications => {
-                "Afterwards, add the table to its publications, and let the subscribers copy it again."
+                "First empty the table at each subscriber. If a publication has lost the table, add it \
+                 afterwards, and let the subscribers copy it again."
             }
             Self::LargeObjects => {
                 "If large objects have changed since, copy them from a restore of the whole database."
@@ -81,19 +97,48 @@ impl Kind {
     }
 }
 
+impl<'a> Return<'a> {
+    fn standing(self, search: &Namesakes<'a>) -> Standing {
+        let root = self.root;
+        let has_its_name = self.new_name(root) == root.name
+            && self.schema.is_none_or(|schema| Some(schema) == search.of(root.schema));
+        let has_original = self.present(search, root).is_some();
+        if has_original && !has_its_name { Standing::Copy } else { Standing::Successor }
+    }
+
+    /// The same table, even if it was renamed, or else its namesake.
+    fn present(self, search: &Namesakes<'a>, former: &Table) -> Option<&'a Table> {
+        let is_same = self.origin == Origin::ThisCluster
+            && search.target.database_with(former.oid) == Some(search.database);
+        let oid = if is_same { former.oid } else { search.of(former.oid)? };
+        search.target.table(oid).map(|table| &**table)
+    }
+
+    fn new_name(self, table: &Table) -> &'a str {
+        let mut headers = self.objects.iter().filter_map(Object::header);
+        headers.find(|header| header.oid == table.oid).expect("the table returns").name
+    }
+
+    fn qualified_name(self, search: &Namesakes<'_>, table: &Table) -> String {
+        let schema = match self.schema {
+            Some(chosen) => search.target.schema(chosen),
+            None => search.source.schema(table.schema),
+        };
+        let schema = quote_identifier(&schema.expect("a table has a schema").name);
+        format!("{schema}.{}", quote_identifier(self.new_name(table)))
+    }
+}
+
 impl<'a> Omissions<'a> {
-    pub(super) fn find(
-        search: &'a Namesakes<'a>,
-        source_database: Oid,
-        root: &'a Table,
-        standing: Standing,
-    ) -> Self {
-        let mut omissions = Self { search, root, standing, found: Vec::new() };
+    pub(super) fn find(search: &'a Namesakes<'a>, source_database: Oid, back: Return<'a>) -> Self {
+        let (root, standing) = (back.root, back.standing(search));
+        let mut omissions = Self { search, back, standing, found: Vec::new() };
         let tree = BTreeSet::from_iter(search.source.partition_tree(root.oid));
         for table in tree.iter().filter_map(|oid| search.source.table(*oid)) {
             omissions.add_incoming_keys(table, &tree);
             omissions.add_publications(table, source_database);
         }
+        omissions.add_repeated_rows();
         if LargeObjectSchema::of(search.source, source_database).is_some() {
             omissions.add_large_objects();
         }
@@ -112,7 +157,7 @@ impl<'a> Omissions<'a> {
         }
         let losses = self.found.iter().filter(|it| it.kind.is_some());
         let lines = String::from_iter(losses.map(|it| format!("\n  {}", it.sentence)));
-        let name = qualified_name(self.search.source, self.root);
+        let name = qualified_name(self.search.source, self.back.root);
         let message = format!("table {name} cannot return with all that it had:{lines}");
         let words = Vec::from_iter(kinds.iter().map(|kind| kind.word())).join(",");
         let remedies = Vec::from_iter(kinds.iter().map(|kind| kind.remedy())).join(" ");
@@ -122,17 +167,26 @@ impl<'a> Omissions<'a> {
 
     /// A missing table brings its own keys back when it is restored.
     fn add_incoming_keys(&mut self, table: &Table, tree: &BTreeSet<Oid>) {
-        let Namesakes { source, target, database } = *self.search;
+        let source = self.search.source;
         for (child, key) in source.references_to(table.oid) {
             if tree.contains(&child.oid) || child.inheritance_of(key.oid).is_some() {
                 continue;
             }
-            // Its OID finds a table that was renamed.
-            let is_present = self.search.of(child.oid).is_some()
-                || target.database_with(child.oid) == Some(database);
-            let statement = definition(source, child, table, key);
+            let present = self.back.present(self.search, child);
+            let child = present.map_or_else(
+                || Named::of(source, child),
+                |present| Named {
+                    table: if has_columns_of(present, child, key) { present } else { child },
+                    name: qualified_name(self.search.target, present),
+                },
+            );
+            let name = match self.standing {
+                Standing::Successor => self.back.qualified_name(self.search, table),
+                Standing::Copy => qualified_name(source, table),
+            };
+            let statement = definition(child, Named { table, name }, key);
             self.found.push(Omission {
-                kind: (is_present && self.standing == Standing::Successor)
+                kind: (present.is_some() && self.standing == Standing::Successor)
                     .then_some(Kind::IncomingKeys),
                 sentence: format!("this foreign key of another table is not restored: {statement}"),
             });
@@ -141,14 +195,15 @@ impl<'a> Omissions<'a> {
 
     fn add_publications(&mut self, table: &Table, source_database: Oid) {
         let Namesakes { source, target, database } = *self.search;
-        let schema = self.search.of(table.schema);
+        let schema = self.back.schema.or_else(|| self.search.of(table.schema));
         for former in source.publications(source_database) {
             let was_member = table.publication_entry(former.oid).is_some()
-                || table.oid == self.root.oid
+                || table.oid == self.back.root.oid
                     && former.has_schema(table.schema)
                     && source.is_publishable(table);
-            let present = (target.publication_named(database, &former.name).ok())
-                .or_else(|| target.publication(former.oid).filter(|it| it.database == database));
+            let renamed = (target.publication(former.oid))
+                .filter(|it| self.back.origin == Origin::ThisCluster && it.database == database);
+            let present = target.publication_named(database, &former.name).ok().or(renamed);
             let stays_member = present.is_some_and(|it| {
                 it.has_all_tables || schema.is_some_and(|own| it.has_schema(own))
             });
@@ -166,10 +221,30 @@ impl<'a> Omissions<'a> {
         }
     }
 
+    /// A publication of whole schemas sends the restored rows as inserts, but has not sent the DROP.
+    fn add_repeated_rows(&mut self) {
+        let (Namesakes { source, target, database }, root) = (self.search, self.back.root);
+        if self.standing == Standing::Copy || !source.is_publishable(root) {
+            return;
+        }
+        let schema = self.back.schema.or_else(|| self.search.of(root.schema));
+        for publication in target.publications(*database) {
+            if publication.has_all_tables || schema.is_some_and(|own| publication.has_schema(own)) {
+                self.found.push(Omission {
+                    kind: Some(Kind::Publications),
+                    sentence: format!(
+                        "publication {} sends all restored rows, which its subscribers may still have",
+                        quote_identifier(&publication.name)
+                    ),
+                });
+            }
+        }
+    }
+
     /// Some programs store the OIDs of large objects as text or numbers, which only they can tell.
     fn add_large_objects(&mut self) {
         let source = self.search.source;
-        let column = self.root.columns.iter().find(|column| holds_oids(source, column));
+        let column = self.back.root.columns.iter().find(|column| holds_oids(source, column));
         let sentence = "the large objects of the database are not restored";
         self.found.push(Omission {
             kind: column.map(|_| Kind::LargeObjects),
@@ -179,6 +254,12 @@ impl<'a> Omissions<'a> {
             },
         });
     }
+}
+
+/// Whether `present` is the former table itself, and still has the key's columns under any names.
+fn has_columns_of(present: &Table, former: &Table, key: &ForeignKey) -> bool {
+    let has = |id| present.columns.iter().any(|column| column.id == id);
+    present.oid == former.oid && key.columns.iter().copied().all(has)
 }
 
 fn holds_oids(catalog: &Catalog, column: &Column) -> bool {
