@@ -84,7 +84,7 @@ pub(crate) struct Member<'a> {
     needs_whole_row: bool,
 }
 
-/// Fails if the way back would leave something out that the user has not named.
+/// Fails if the way back would leave something out, or repeat a trigger, that the user has not named.
 pub(crate) async fn members<'a>(
     import: &Import<'_>,
     source: &mut Session,
@@ -107,6 +107,16 @@ pub(crate) async fn members<'a>(
             Some(reason) => omissions.push(Omission { label, reason }),
             None if import.skips.has(&label) => {}
             None => members.push(Member { table, needs_whole_row }),
+        }
+    }
+    let firing = "SELECT tgrelid FROM pg_trigger WHERE tgenabled IN ('A', 'R')";
+    let firing = BTreeSet::from_iter(source.column(firing).await?);
+    for Member { table, .. } in &members {
+        if firing.contains(&table.oid.to_string()) {
+            let label = format!("WAY BACK TRIGGERS OF {}", table.label);
+            let reason = "its ALWAYS or REPLICA triggers would fire for the subscription, so disable \
+                them in PostgreSQL after the switch, before you subscribe";
+            omissions.push(Omission { label, reason });
         }
     }
     if target.holds("EXISTS (SELECT FROM pg_largeobject_metadata)").await? {

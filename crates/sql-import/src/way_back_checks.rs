@@ -10,18 +10,25 @@
 use std::collections::BTreeMap;
 
 use crate::side::Session;
-use crate::table::{Column, Table};
+use crate::table::Table;
 use crate::{Import, ImportError, Result, way_back};
 
 /// For each check.
 const ROWS_MAX: u32 = 1000;
 /// Each check with an expression that is true if it refuses a row. Old rows may violate a NOT VALID
-/// check, so that must only run.
-const CHECKS: &str = "SELECT conrelid, conname, format(CASE WHEN convalidated THEN '(%s) IS FALSE' \
+/// check, so that must only run. A subscription reads each value from its text, which runs the checks
+/// of all domains within its type.
+const CHECKS: &str = "SELECT conrelid, conname::text, \
+    format(CASE WHEN convalidated THEN '(%s) IS FALSE' \
       ELSE 'pg_catalog.num_nulls(%s) > 1' END, condition) \
     FROM pg_constraint c, pg_get_expr(conbin, conrelid) condition \
     WHERE contype = 'c' AND conrelid <> 0 AND condition IS NOT NULL \
-      AND to_jsonb(c)->>'conenforced' IS DISTINCT FROM 'false'";
+      AND to_jsonb(c)->>'conenforced' IS DISTINCT FROM 'false' \
+    UNION ALL SELECT attrelid, CASE typtype WHEN 'd' THEN 'the domain ' ELSE 'the type ' END || shown, \
+      format('pg_catalog.num_nulls(%I::text::%s) > 1', attname, shown) \
+    FROM pg_attribute JOIN pg_type t ON t.oid = atttypid, format_type(atttypid, atttypmod) shown \
+    WHERE attrelid >= 16384 AND attgenerated = '' \
+      AND (typtype = 'd' OR t.oid >= 16384 AND (typtype IN ('c', 'r', 'm') OR typcategory = 'A'))";
 
 struct Check {
     /// For messages.
@@ -54,8 +61,7 @@ pub(crate) async fn try_all(
         if import.skips.has(&label) {
             continue;
         }
-        let of_domains = table.columns.iter().filter(|column| column.is_domain).map(of_domain);
-        for check in checks.remove(&table.oid).into_iter().flatten().chain(of_domains) {
+        for check in checks.remove(&table.oid).unwrap_or_default() {
             if let Some(problem) = try_one(&mut target, table, &check).await? {
                 lines += &format!("\n  {label}: {} {problem}", check.name);
             }
@@ -66,18 +72,10 @@ pub(crate) async fn try_all(
     }
     Err(ImportError::Refused(format!(
         "not switched: with the database's settings, these checks would stop the way back{lines}\n\
-         Add --skip with each name before a colon. Then, before you subscribe, give the checks' \
-         routines the application's settings in PostgreSQL with ALTER FUNCTION ... SET, or drop the \
-         checks there"
+         Add --skip with each name before a colon. That suffices for a check that only old rows \
+         violate, such as expires > now(). For the others, before you subscribe, give their routines \
+         the application's settings in PostgreSQL with ALTER FUNCTION ... SET, or drop the checks there"
     )))
-}
-
-/// A subscription reads each value from its text, which runs the domain's checks.
-fn of_domain(Column { name, type_name, .. }: &Column) -> Check {
-    Check {
-        name: format!("the domain {type_name}"),
-        refuses: format!("pg_catalog.num_nulls({name}::text::{type_name}) > 1"),
-    }
 }
 
 /// Describes its failure.

@@ -115,6 +115,9 @@ async fn the_switch_tries_the_checks_with_the_settings_of_a_subscription() {
           AS 'BEGIN RETURN is_short(t); END'; \
         CREATE DOMAIN tag AS text CHECK (is_tidy(VALUE)); \
         CREATE TABLE notes (id int PRIMARY KEY, a text CONSTRAINT tidy CHECK (is_tidy(a)), b tag); \
+        CREATE TYPE pair AS (first tag); \
+        CREATE TABLE nested (id int PRIMARY KEY, tags tag[], both_tags pair); \
+        INSERT INTO nested VALUES (1, '{a}', '(b)'); \
         CREATE TABLE shifts (at timestamptz PRIMARY KEY, day date CONSTRAINT dated CHECK (day = at::date)); \
         CREATE TABLE harmless (a text PRIMARY KEY CHECK (is_word(a))); \
         INSERT INTO notes VALUES (1, 'a', 'b'); INSERT INTO harmless VALUES ('a'); \
@@ -125,12 +128,26 @@ async fn the_switch_tries_the_checks_with_the_settings_of_a_subscription() {
     let problems = [
         "WAY BACK CHECKS OF TABLE public.notes: tidy fails",
         "WAY BACK CHECKS OF TABLE public.notes: the domain public.tag fails",
+        "WAY BACK CHECKS OF TABLE public.nested: the type public.tag[] fails",
+        "WAY BACK CHECKS OF TABLE public.nested: the type public.pair fails",
         "WAY BACK CHECKS OF TABLE public.shifts: dated refuses a row",
     ];
     let output = shop.fails_with(&["--switch", "--way-back"], &problems).await;
     assert!(!output.contains("harmless"), "{output}");
-    let skips =
-        ["notes", "shifts"].map(|name| format!("--skip=WAY BACK CHECKS OF TABLE public.{name}"));
-    shop.expect(&["--switch", "--way-back", "--watch=0", &skips[0], &skips[1]], 0, "Switched")
-        .await;
+    let skips = ["notes", "nested", "shifts"]
+        .map(|name| format!("--skip=WAY BACK CHECKS OF TABLE public.{name}"));
+    let flags = ["--switch", "--way-back", "--watch=0", &skips[0], &skips[1], &skips[2]];
+    shop.expect(&flags, 0, "Switched").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn a_trigger_that_would_fire_again_must_be_named() {
+    let always =
+        r#"ALTER TABLE "Order's" RENAME TO orders; ALTER TABLE orders ENABLE ALWAYS TRIGGER note"#;
+    let shop = Move::prepare(&format!("{SMALL}; {ORDERS}; {always}")).await;
+    drop(shop.following().await);
+    let label = "WAY BACK TRIGGERS OF TABLE public.orders";
+    shop.fails_with(&["--switch", "--way-back"], &[label]).await;
+    shop.expect(&["--switch", "--way-back", "--watch=0", "--skip", label], 0, "Switched").await;
 }
