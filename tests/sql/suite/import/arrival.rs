@@ -7,7 +7,7 @@ use super::{Move, SMALL};
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
 async fn accepted_rows_are_not_judged_again() {
-    let schema = "ALTER DATABASE shop SET TimeZone = 'Asia/Tokyo'; SET TimeZone = 'Asia/Tokyo'; \
+    let schema = "ALTER DATABASE shop SET TimeZone = 'UTC'; SET TimeZone = 'Asia/Tokyo'; \
         CREATE FUNCTION is_open() RETURNS bool RETURN NOT EXISTS (SELECT FROM log); \
         CREATE DOMAIN ticket AS int CHECK (is_open()); \
         CREATE TABLE shifts (id ticket PRIMARY KEY, begins timestamptz, \
@@ -19,7 +19,8 @@ async fn accepted_rows_are_not_judged_again() {
     let shop = Move::prepare(&format!("{SMALL}; {schema}")).await;
     shop.expect(&["--check"], 0, "The import can start").await;
     let _follower = shop.following().await;
-    let changes = "UPDATE shifts SET begins = begins + '1 hour'; DELETE FROM shifts WHERE id = 2";
+    let changes = "SET TimeZone = 'Asia/Tokyo'; \
+        UPDATE shifts SET begins = begins + '1 hour'; DELETE FROM shifts WHERE id = 2";
     rows(&mut shop.source().await, changes).await;
     shop.switch().await;
 }
