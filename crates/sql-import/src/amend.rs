@@ -98,9 +98,7 @@ fn plan(old: &[Entry], new: &[Entry]) -> Vec<Entry> {
     let new_labels = BTreeSet::from_iter(new.iter().map(|entry| &entry.label));
     let removed = old.iter().filter(|entry| !new_labels.contains(&entry.label));
     steps.extend(removed.filter_map(drop_comment));
-    let mut drops_index = false;
     for index in old.iter().filter(is_gone).filter(|entry| entry.is_index()) {
-        drops_index = true;
         // The index of a partition goes with its parent.
         if !old_labels.contains(&*index.label.replacen("INDEX", "INDEX ATTACH", 1)) {
             steps.extend(drop_index(index));
@@ -109,7 +107,7 @@ fn plan(old: &[Entry], new: &[Entry]) -> Vec<Entry> {
     // ATTACH PARTITION would create the keys and indexes that the partition does not have yet.
     let (mut attachments, mut later) = (Vec::new(), Vec::new());
     // An index that is built again loses its comment, even if both dumps have the same.
-    let may_be_lost = |entry: &Entry| drops_index && entry.label.starts_with("COMMENT INDEX ");
+    let may_be_lost = |entry: &Entry| entry.label.starts_with("COMMENT INDEX ");
     for entry in new.iter().filter(|entry| is_new(entry) || may_be_lost(entry)) {
         let is = |kind| entry.label.starts_with(kind);
         let is_replaceable = entry.is_index() || is("COMMENT ");

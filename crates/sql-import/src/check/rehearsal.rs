@@ -7,9 +7,8 @@ use md5::{Digest as _, Md5};
 
 use super::findings::{Findings, Refusal, Verdict};
 use crate::database::{Locale, MAINTENANCE};
-use crate::quote::literal;
 use crate::side::Session;
-use crate::{Import, Result};
+use crate::{Import, Result, way_back};
 
 pub(super) const UNDO: &str = "ROLLBACK TO attempt; RELEASE attempt";
 
@@ -45,12 +44,8 @@ impl<'a> Rehearsal<'a> {
 
     /// Lets routines find their names as they do in the source.
     pub(super) async fn use_search_path(&mut self) -> Result<()> {
-        let default = "SELECT reset_val FROM pg_settings WHERE name = 'search_path'";
-        let path = literal(&self.source.value::<String>(default).await?);
-        self.target
-            .query(&format!("SELECT set_config('search_path', {path}, true)"))
-            .await
-            .map(drop)
+        let path = way_back::search_path(self.source).await?;
+        self.target.query(&format!("SET LOCAL search_path = {path}")).await.map(drop)
     }
 }
 

@@ -4,7 +4,7 @@
 //! generated column or a computed key may depend on the time zone for only some hours of a day. So such
 //! a table also gets a larger sample from all its parts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
@@ -131,11 +131,11 @@ impl Rehearsal<'_> {
         let written = table.columns.iter().map(|column| &column.name);
         let columns = list(written.chain(trial.generated.iter().copied()));
         self.source.start(&format!("COPY (SELECT {columns} FROM {from}) TO STDOUT"))?;
-        let (mut lines, mut balances) = (Vec::new(), Balances::default());
+        let (mut lines, mut expected) = (Vec::new(), vec![Vec::new(); trial.generated.len()]);
         while let Some(line) = self.source.next_data().await? {
             let fields = fields_of(&line);
             let (written, generated) = fields.split_at(table.columns.len().min(fields.len()));
-            balances.add(generated, 1);
+            add_fields(&mut expected, generated);
             let mut line = written.join(&b'\t');
             line.push(b'\n');
             lines.push(line.into());
@@ -151,28 +151,28 @@ impl Rehearsal<'_> {
             // Reads the end of the failed statement.
             self.target.next_data().await?;
         } else if !trial.generated.is_empty() {
-            self.compare_generated(trial, balances).await?;
+            self.compare_generated(trial, expected).await?;
         }
         self.target.query(UNDO).await?;
         Ok(refusal)
     }
 
-    /// `balances` has the source's values.
+    /// `expected` has the source's values of each generated column.
     async fn compare_generated(
         &mut self,
         trial: &mut Trial<'_>,
-        mut balances: Balances,
+        mut expected: Vec<Vec<Bytes>>,
     ) -> Result<()> {
         self.target.query("SET LOCAL TimeZone = 'UTC'").await?;
         let (columns, table) = (list(trial.generated.iter().copied()), &trial.table.name);
         self.target.start(&format!("COPY (SELECT {columns} FROM ONLY {table}) TO STDOUT"))?;
+        let mut found = vec![Vec::new(); expected.len()];
         while let Some(line) = self.target.next_data().await? {
-            balances.add(&fields_of(&line), -1);
+            add_fields(&mut found, &fields_of(&line));
         }
-        let uneven = balances.0.into_iter().filter(|(_, balance)| *balance != 0);
-        trial
-            .unequal
-            .extend(uneven.filter_map(|(value, _)| trial.generated.get(value.place).copied()));
+        expected.iter_mut().chain(&mut found).for_each(|values| values.sort());
+        let unequal = (0..found.len()).filter(|&place| found[place] != expected[place]);
+        trial.unequal.extend(unequal.map(|place| trial.generated[place]));
         Ok(())
     }
 
@@ -202,22 +202,9 @@ impl Rehearsal<'_> {
     }
 }
 
-/// For each generated value, how many more rows have it in the source than in the copy.
-#[derive(Default)]
-struct Balances(BTreeMap<Generated, i64>);
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Generated {
-    /// That of its column in [`Trial::generated`].
-    place: usize,
-    text: Vec<u8>,
-}
-
-impl Balances {
-    fn add(&mut self, fields: &[&[u8]], weight: i64) {
-        for (place, text) in fields.iter().enumerate() {
-            *self.0.entry(Generated { place, text: text.to_vec() }).or_default() += weight;
-        }
+fn add_fields(columns: &mut [Vec<Bytes>], fields: &[&[u8]]) {
+    for (values, field) in columns.iter_mut().zip(fields) {
+        values.push(Bytes::copy_from_slice(field));
     }
 }
 

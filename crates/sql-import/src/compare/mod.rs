@@ -22,7 +22,7 @@ use crate::{Import, Result, jobs};
 pub(crate) const GENERATED_ADVICE: &str = "Quorate computes them again, in UTF-8, with the database's \
     time zone and the default formats. In PostgreSQL, fix the settings of their functions, as with \
     ALTER FUNCTION ... SET timezone, and renew the values with UPDATE ... SET column = DEFAULT. Or keep \
-    the values with ALTER COLUMN ... DROP EXPRESSION.";
+    the values with ALTER COLUMN ... DROP EXPRESSION. Do either, and start again.";
 
 #[derive(Debug, Default)]
 pub(crate) struct Comparison {
@@ -61,7 +61,11 @@ impl fmt::Display for Difference {
         if self.blamed.is_empty() {
             return Ok(());
         }
-        write!(f, "\n  Only generated columns differ ({}). {GENERATED_ADVICE}", list(&self.blamed))
+        write!(
+            f,
+            "\n  Only generated columns differ: at least one of {}. {GENERATED_ADVICE}",
+            list(&self.blamed)
+        )
     }
 }
 

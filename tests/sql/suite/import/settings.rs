@@ -131,12 +131,16 @@ const VISITS: &str = "CREATE FUNCTION day_of(timestamptz) RETURNS date IMMUTABLE
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
-async fn generated_columns_and_partitions_get_the_time_zone_of_the_database() {
+async fn generated_columns_get_the_zone_of_the_database_and_partition_keys_need_their_own() {
     let schema = "ALTER DATABASE shop SET timezone = 'Asia/Tokyo'; \
-        CREATE TABLE shifts (at timestamptz) PARTITION BY LIST (day_of(at)); \
+        CREATE FUNCTION local_day(timestamptz) RETURNS date IMMUTABLE RETURN $1::date; \
+        CREATE TABLE shifts (at timestamptz) PARTITION BY LIST (local_day(at)); \
         CREATE TABLE opening PARTITION OF shifts FOR VALUES IN ('2030-01-01'); \
         INSERT INTO shifts VALUES ('2030-01-01 08:00')";
     let shop = Move::prepare(&format!("{VISITS}; {schema}")).await;
+    shop.fails_with(&["--check"], &["table \"shifts\" depends on this session's timezone"]).await;
+    let remedy = "ALTER FUNCTION local_day SET timezone = 'Asia/Tokyo'";
+    rows(&mut shop.source().await, remedy).await;
     shop.expect(&["--check"], 0, "The import can start").await;
     let _follower = shop.following().await;
     // Without a key, the follower finds these rows by their text.
@@ -151,5 +155,6 @@ async fn generated_columns_and_partitions_get_the_time_zone_of_the_database() {
 async fn a_generated_column_from_another_time_zone_is_named() {
     let shop = Move::prepare(&format!("ALTER DATABASE shop SET timezone = 'UTC'; {VISITS}")).await;
     shop.fails_with(&["--check"], &["TABLE public.visits, column \"day\"", "SET timezone"]).await;
-    shop.fails_with(&["--follow"], &["Only generated columns differ (\"day\")"]).await;
+    shop.fails_with(&["--follow"], &["Only generated columns differ: at least one of \"day\""])
+        .await;
 }
