@@ -137,6 +137,7 @@ pub fn compile_bounds(table: &Table, scope: &Scope<'_>) -> Result<Vec<BoundCheck
         checks.push(BoundCheck {
             table: Arc::clone(ancestor),
             key,
+            columns,
             partitions,
             member: member.oid,
         });

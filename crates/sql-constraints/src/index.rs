@@ -145,7 +145,7 @@ impl IndexProgram for CompiledIndex {
             }
             idle.push(runtime);
         }
-        if of_session == self.key(row)? { Ok(()) } else { Err(other_key(index, changed)) }
+        if of_session == self.key(row)? { Ok(()) } else { Err(other_key(table, index, changed)) }
     }
 
     /// A body can name any routine or type, so each change of a definition counts.
@@ -172,18 +172,21 @@ impl IndexProgram for CompiledIndex {
     }
 }
 
-fn other_key(index: &Index, changed: FormatSet) -> SqlError {
-    let (name, settings) = (&index.name, Vec::from_iter(changed.names()));
+/// A nameless index stands for the table's partition key.
+fn other_key(table: &Table, index: &Index, changed: FormatSet) -> SqlError {
+    let (subject, risk) = match index.name.as_str() {
+        "" => (format!("partitioned table \"{}\"", table.name), "a query could miss the row"),
+        name => (format!("index \"{name}\""), "it could miss a conflict"),
+    };
+    let settings = Vec::from_iter(changed.names());
     let clauses = Vec::from_iter(settings.iter().map(|name| format!("SET {name} FROM CURRENT")));
     SqlError::missing_feature(format!(
-        "the key of a row in index \"{name}\" depends on this session's {}",
+        "the key of a row in {subject} depends on this session's {}",
         settings.join(" or ")
     ))
-    .with_detail(
-        "The index runs its functions with the default settings, so it could miss a conflict.",
-    )
+    .with_detail(format!("The key runs its functions with the default settings, so {risk}."))
     .with_hint(format!(
-        "Fix the settings of the index's function: ALTER FUNCTION name {}.",
+        "Fix the settings of the key's function: ALTER FUNCTION name {}.",
         clauses.join(" ")
     ))
 }

@@ -176,7 +176,7 @@ impl TableCheck {
             if !read.iter().all(|position| self.is_sound(row, *position)) {
                 continue;
             }
-            for BoundCheck { table, key, partitions, member } in &self.bounds {
+            for BoundCheck { table, key, partitions, member, .. } in &self.bounds {
                 let key: Result<Row> = key.iter().map(|part| runtime.value(part, row)).collect();
                 let key = match key {
                     Err(error) if is_about_row(&error) => continue,

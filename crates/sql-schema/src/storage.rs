@@ -165,6 +165,16 @@ pub trait Storage: Any + Send {
         Ok(())
     }
 
+    /// The same for the partition key of `parent`. The row has that table's columns.
+    fn check_partition_key_under(
+        &self,
+        _parent: &Arc<Table>,
+        _row: &[Value],
+        _settings: &FormatSettings,
+    ) -> Result<()> {
+        Ok(())
+    }
+
     /// Writes the batch, in its order.
     fn flush(&mut self) -> Pending<'_, ()>;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_sql_plan::expr::Expr;
 use quorate_sql_plan::partition_for;
 use quorate_sql_plan::tree::{BoundCheck, Change, LeafChange, Routing};
-use quorate_sql_schema::{Branch, Leaf, Row, TableLock};
+use quorate_sql_schema::{Branch, ColumnMap, Leaf, Row, TableLock};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
 use super::constraint::{shown, with_row};
@@ -19,8 +19,15 @@ const LEAF_CHANGE_BYTES: usize = 2 << 10;
 
 impl Context<'_> {
     /// Whether a row belongs into the partition that has these bounds.
+    ///
+    /// # Errors
+    /// 0A000 if the session's settings change the row's key. Pruning relies on the default settings.
     pub async fn is_within(&mut self, bounds: &[BoundCheck], row: &[Value]) -> Result<bool> {
-        for BoundCheck { table, key, partitions, member } in bounds {
+        for BoundCheck { table, key, columns, partitions, member } in bounds {
+            if key.iter().any(Expr::calls_routine) {
+                let row = columns.root_row(row.to_vec());
+                self.storage.check_partition_key_under(table, &row, self.host.settings())?;
+            }
             if partition_for(table, partitions, &self.key(key, row).await?)? != Some(*member) {
                 return Ok(false);
             }
@@ -60,7 +67,13 @@ async fn route<'a>(change: &'a Change, run: &mut Run<'_>) -> Result<Route<'a>> {
     while let Some(routing) = &change.partitioning.routing
         && let Some(branch) = routing.layout.branches.get(&table)
     {
-        let key = context.key(&routing.keys[&branch.key], row).await?;
+        let parts = &routing.keys[&branch.key];
+        if parts.iter().any(Expr::calls_routine) {
+            let row = ColumnMap::new(&branch.table, &routing.layout.model).leaf_row(row.to_vec());
+            let settings = context.host.settings();
+            context.storage.check_partition_key_under(&branch.table, &row, settings)?;
+        }
+        let key = context.key(parts, row).await?;
         match partition_for(&branch.table, &branch.partitions, &key)? {
             Some(member) => table = member,
             None => return Ok(Route::Stuck(branch, key)),

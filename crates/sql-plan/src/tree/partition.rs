@@ -84,6 +84,8 @@ pub struct BoundCheck {
     pub table: Arc<Table>,
     /// The parts of its key. Their variables are positions in the changed table's row.
     pub key: Vec<Expr>,
+    /// Relates that row to the ancestor's.
+    pub columns: ColumnMap,
     pub partitions: Arc<Partitions>,
     /// The changed table, or the next table on the way to it.
     pub member: Oid,

@@ -170,6 +170,16 @@ impl fmt::Debug for PartitionLayout {
     }
 }
 
+impl Table {
+    /// A nameless index that computes the key of this partitioned table. It has the table's storage, by
+    /// which a node finds its compiled form.
+    pub fn partition_key_as_index(&self) -> Index {
+        let key = self.partition_key.as_ref().expect("the table is partitioned");
+        let (columns, reads) = (key.columns.clone(), key.reads.clone());
+        Index { columns, reads, storage: self.storage, ..Index::default() }
+    }
+}
+
 impl Catalog {
     /// `None` unless the table is partitioned. Only the first call after DDL takes time.
     pub fn partition_layout(&self, table: &Table) -> Option<Arc<PartitionLayout>> {

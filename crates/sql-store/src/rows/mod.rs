@@ -203,6 +203,17 @@ impl Storage for SqlTransaction {
         programs.program(self.catalog(), table, &table.indexes[place])?.check_under(row, settings)
     }
 
+    fn check_partition_key_under(
+        &self,
+        parent: &Arc<Table>,
+        row: &[Value],
+        settings: &FormatSettings,
+    ) -> Result<()> {
+        let programs = &self.access.shared.programs;
+        let key = parent.partition_key_as_index();
+        programs.program(self.catalog(), parent, &key)?.check_under(row, settings)
+    }
+
     fn flush(&mut self) -> Pending<'_, ()> {
         pending!(self.write_batch())
     }

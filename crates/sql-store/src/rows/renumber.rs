@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use quorate_sql_schema::{
-    Catalog, ColumnMap, Index, NamedOids, Object, Scan, Storage, Table, UnmatchedOids,
+    Catalog, ColumnMap, NamedOids, Object, Scan, Storage, Table, UnmatchedOids,
 };
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
@@ -108,9 +108,7 @@ impl SqlTransaction {
         let key = parent.partition_key.as_ref().expect("a parent is partitioned");
         let services = &self.access.shared.services;
         let (partition_for, partitions) = (services.partition_for, catalog.partitions(parent.oid));
-        let as_index =
-            Index { columns: key.columns.clone(), reads: key.reads.clone(), ..Index::default() };
-        let program = (services.compiler)(&catalog, parent, &as_index)?;
+        let program = (services.compiler)(&catalog, parent, &parent.partition_key_as_index())?;
 
         let columns = ColumnMap::new(leaf, parent);
         let is_used = |position: &usize| key.uses(parent, columns.in_root(*position));
