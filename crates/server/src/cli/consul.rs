@@ -105,6 +105,10 @@ enum ConsulError {
         "serf_lan_allowed_cidrs cannot guard peer URLs that are set after `--`: remove the setting, or those flags"
     )]
     UnguardedPeers,
+    #[error(
+        "--{0} cannot follow `--`: name files with Consul's settings in -config-file, before `--`"
+    )]
+    LateFile(&'static str),
     #[error("ports: turn on HTTP, HTTPS or DNS")]
     NoPorts,
     #[error("log_level: {0:?} is not a level: use trace, debug, info, warn or error")]

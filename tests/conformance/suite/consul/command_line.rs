@@ -52,6 +52,7 @@ async fn wrong_flags_are_named_and_leave_no_data() {
         "server --data-dir d --listen-peer-urls http://127.0.0.1:{} --listen-client-urls http://127.0.0.1:0 --advertise-client-urls http://127.0.0.1:1",
         free_port()
     );
+    let agent = "consul agent -server -bootstrap -bind 127.0.0.1 -data-dir d";
     for (line, status, text) in [
         ("consul rtt a".to_owned(), 2, "`consul rtt` is not supported"),
         ("consul agent -dve".to_owned(), 2, "not defined: -dve"),
@@ -70,6 +71,8 @@ async fn wrong_flags_are_named_and_leave_no_data() {
             "provider=gce",
         ),
         ("consul agent -dev -config-file bad.hcl".to_owned(), 1, "bad.hcl: line 2"),
+        (format!("{agent} -- --consul-config tls.hcl"), 1, "in -config-file, before"),
+        (format!("{agent} -- --config-file tls.hcl"), 1, "in -config-file, before"),
         (
             "consul agent -bind 127.0.0.1 -serf-lan-allowed-cidrs 192.0.2.0/24 -data-dir d"
                 .to_owned(),

@@ -48,6 +48,13 @@ pub(super) fn check(settings: &Settings) -> Result<(Network, Security), ConsulEr
 pub(super) fn run(
     Arguments { mut sources, is_dev, server_flags }: Arguments,
 ) -> Result<u8, ConsulError> {
+    let given = Flags::parse(server_flags.iter().cloned(), [])?;
+    // The ports and their protection are derived below, from the sources alone.
+    if let Some(flag) =
+        ["consul-config", "config-file"].into_iter().find(|it| given.text(it).is_some())
+    {
+        return Err(ConsulError::LateFile(flag));
+    }
     let mut defaults = serde_json::json!({ "node_name": host_name() });
     if is_dev {
         (defaults["server"], defaults["bind_addr"]) = (true.into(), "127.0.0.1".into());
@@ -87,7 +94,6 @@ pub(super) fn run(
             .map_err(|error| ConsulError::Create(path.clone(), error))?;
         temporary.push(Temporary(path));
     }
-    let given = Flags::parse(server_flags.iter().cloned(), [])?;
     let mut links = Links::new(&settings, network, security)?;
     // Links share the port for members, so they must not be a way around its protection.
     let has_own_protection = !links.protects_peers()
@@ -185,7 +191,7 @@ impl Agent {
             (config.listen_client_urls, config.advertise_client_urls) = (Vec::new(), Vec::new());
         }
         if let Some(consul) = &mut config.consul {
-            consul.sources.splice(..0, self.sources.iter().cloned());
+            consul.sources.clone_from(&self.sources);
         }
         // The flags have one choice of versions for both ports.
         if ["tls-min-version", "tls-max-version", "cipher-suites"]
