@@ -292,7 +292,7 @@ impl Settings {
     }
 
     /// Whether the web page is on. Unlike in Consul, that is the default.
-    pub(crate) fn has_ui(&self) -> bool {
+    pub fn has_ui(&self) -> bool {
         self.ui_config.enabled.or(self.ui) != Some(false)
     }
 

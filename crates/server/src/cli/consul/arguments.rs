@@ -77,7 +77,7 @@ const FLAGS: &[(&str, &str, Kind)] = &[
     ("server", "server", Kind::Switch),
     ("server-port", "ports.server", Kind::Number),
     ("syslog", "enable_syslog", Kind::Switch),
-    ("ui", "ui", Kind::Switch),
+    ("ui", "ui_config.enabled", Kind::Switch),
     ("ui-content-path", "ui_content_path", Kind::Text),
     ("ui-dir", "ui_dir", Kind::Text),
     ("dev", "", Kind::Switch),
@@ -226,6 +226,15 @@ mod tests {
             assert_eq!(error.contains("is not supported"), refused.contains(&flag), "-{flag}");
             let only_tunes = loaded.is_ok_and(|settings| !settings.ignored.is_empty());
             assert_eq!(only_tunes, tuning.contains(&flag), "-{flag}");
+        }
+    }
+
+    #[test]
+    fn the_flag_for_the_page_overrides_both_of_its_settings() {
+        for text in ["ui = true", "ui_config { enabled = true }"] {
+            let words = ["-hcl", text, "-ui=false"].map(str::to_owned);
+            let sources = Arguments::parse(&words).unwrap().sources;
+            assert!(!Settings::load(&sources).unwrap().has_ui(), "{text}");
         }
     }
 
