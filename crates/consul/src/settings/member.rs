@@ -23,6 +23,8 @@ pub struct MemberSetup<'a> {
     pub client_tls: &'a TlsOptions,
     /// For the URLs of `peers` with TLS.
     pub peer_tls: &'a TlsOptions,
+    /// Whether a peer's certificate must prove that it is a member.
+    pub verifies_peer_identity: bool,
     /// The data directory.
     pub data_directory: &'a Path,
 }
@@ -42,6 +44,13 @@ fn is_same_file(one: &Path, other: &Path) -> bool {
     let place = |path| fs::canonicalize(path).or_else(|_| std::path::absolute(path)).ok();
     place(one) == place(other)
         || fs::read(one).is_ok_and(|bytes| fs::read(other).is_ok_and(|it| it == bytes))
+}
+
+/// Whether a port demands certificates, and from the wanted authority if the settings name any.
+fn has_authority(wanted: &TlsOptions, used: &TlsOptions) -> bool {
+    used.trusted_ca_file.as_ref().is_some_and(|trusted| {
+        wanted.trusted_ca_file.as_ref().is_none_or(|it| is_same_file(it, trusted))
+    })
 }
 
 /// Whether a port listens nowhere else than at the listed address.
@@ -100,9 +109,7 @@ impl Settings {
         let security = self.security()?;
         if member.http.iter().any(Url::is_secure) {
             let (wanted, used) = (&security.https, member.client_tls);
-            let is_verified = used.trusted_ca_file.as_ref().is_some_and(|trusted| {
-                wanted.trusted_ca_file.as_ref().is_none_or(|it| is_same_file(it, trusted))
-            });
+            let is_verified = has_authority(wanted, used);
             let remedy = "name the same authority in --trusted-ca-file";
             require(is_verified || !wanted.client_cert_auth, "verify_incoming for HTTPS", remedy)?;
             check_handshake(wanted, used)?;
@@ -121,6 +128,13 @@ impl Settings {
             require(member.peers.iter().all(is_protected), setting, remedy)?;
         }
         if member.peers.iter().any(Url::is_secure) {
+            let is_met =
+                !security.uses_certificates || has_authority(&security.rpc, member.peer_tls);
+            let remedy = "name the same authority in --peer-trusted-ca-file";
+            require(is_met, "ca_file or ca_path", remedy)?;
+            // A check of the caller's host would also admit an agent's certificate.
+            let is_met = !security.verifies_server_name || member.verifies_peer_identity;
+            require(is_met, "verify_server_hostname", "set --peer-verify-identity")?;
             check_handshake(&security.rpc, member.peer_tls)?;
         }
         Ok(())
@@ -176,6 +190,7 @@ mod tests {
             peers: &urls("https://10.0.0.1:2380"),
             client_tls: &tls,
             peer_tls: &tls,
+            verifies_peer_identity: false,
             data_directory: Path::new("data"),
         };
         let settings = Settings::load(&[Source::Text(text.to_owned())]).unwrap();
@@ -193,6 +208,18 @@ mod tests {
             assert_eq!(check(text, Some("a")), Ok(()), "{text}");
         }
         assert!(check(r#"ca_file = "a" verify_incoming = true"#, Some("other")).is_err());
+    }
+
+    #[test]
+    fn peers_must_have_the_authority_and_the_identity_that_the_settings_demand() {
+        for (switch, authority, remedy) in [
+            ("verify_incoming_rpc", "other", "same authority in --peer-trusted-ca-file"),
+            ("verify_outgoing", "other", "same authority in --peer-trusted-ca-file"),
+            ("verify_server_hostname", "a", "--peer-verify-identity"),
+        ] {
+            let text = format!(r#"ca_file = "a" {switch} = true"#);
+            assert!(check(&text, Some(authority)).unwrap_err().contains(remedy), "{text}");
+        }
     }
 
     #[test]

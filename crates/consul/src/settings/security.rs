@@ -131,7 +131,7 @@ pub struct Security {
     pub(crate) requires_certificates: bool,
     pub(crate) admits_tokens: bool,
     pub(crate) presents_token: bool,
-    verifies_server_name: bool,
+    pub(super) verifies_server_name: bool,
     pub(super) rpc: TlsOptions,
     key: Option<Key>,
     data_directory: PathBuf,

@@ -124,6 +124,7 @@ pub(super) fn check_member(config: &ServerConfig) -> Result<(), SettingsError> {
         peers: &config.listen_peer_urls,
         client_tls: &config.client_tls,
         peer_tls: &config.peer_tls,
+        verifies_peer_identity: config.verify_peer_identity,
         data_directory: &config.data_directory,
     })
 }
