@@ -2,7 +2,10 @@
 //! for Rust parse only version 2, which refuses several blocks in a line, and commas in blocks.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
+use serde::de::{Error as _, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 use thiserror::Error;
 
@@ -44,17 +47,21 @@ pub(crate) fn without_marks(text: &str) -> &str {
 }
 
 /// Parses HCL or JSON. A label of a block becomes a nested object, and a repeated name a list.
+/// JSON must not repeat a name.
 pub fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    check_json_names(text)?;
     parse_within(text, usize::MAX, Repetition::Listed)?.whole()
 }
 
-/// As [`parse`], but a comment may hide further lines: a stored policy must keep its meaning.
+/// As [`parse`], but a comment may hide further lines, and JSON may repeat a name: a stored policy
+/// must keep its meaning.
 pub(crate) fn parse_stored(text: &str) -> Result<Map<String, Value>, SyntaxError> {
     Ok(parse_within(text, usize::MAX, Repetition::Listed)?.items)
 }
 
 /// As [`parse`], but a later text, number or switch replaces an earlier one of the same name.
 pub fn parse_settings(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    check_json_names(text)?;
     parse_within(text, usize::MAX, Repetition::Replaced)?.whole()
 }
 
@@ -88,6 +95,73 @@ enum Repetition {
 /// limit.
 pub(crate) fn check_from_client(text: &str) -> Result<(), SyntaxError> {
     parse_within(text, PARTS_MAX, Repetition::Listed)?.whole().map(drop)
+}
+
+fn check_json_names(text: &str) -> Result<(), SyntaxError> {
+    let text = without_marks(text);
+    if text.trim_start().starts_with('{') {
+        serde_json::from_str::<DistinctNames>(text)?;
+    }
+    Ok(())
+}
+
+/// JSON in which no object repeats a name. A [`Value`] would silently keep only the last value.
+struct DistinctNames;
+
+impl<'de> Deserialize<'de> for DistinctNames {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self)
+    }
+}
+
+impl<'de> Visitor<'de> for DistinctNames {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("JSON")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Self, A::Error> {
+        let mut names = BTreeSet::new();
+        while let Some(name) = fields.next_key::<String>()? {
+            if let Some(name) = names.replace(name) {
+                return Err(A::Error::custom(format!(
+                    "join the two values of {name:?}, which is repeated"
+                )));
+            }
+            fields.next_value::<Self>()?;
+        }
+        Ok(self)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self, A::Error> {
+        while items.next_element::<Self>()?.is_some() {}
+        Ok(self)
+    }
+
+    fn visit_unit<E>(self) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_bool<E>(self, _: bool) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_f64<E>(self, _: f64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_str<E>(self, _: &str) -> Result<Self, E> {
+        Ok(self)
+    }
 }
 
 struct Document {
@@ -392,6 +466,21 @@ mod tests {
                 assert!(matches!(parsed, Err(SyntaxError::LineEnd { line: 1 })), "{text:?}");
             }
         }
+    }
+
+    #[test]
+    fn json_must_not_repeat_a_name_in_an_object() {
+        for text in [
+            r#"{"acl": {"enabled": true}, "acl": {"tokens": {}}}"#,
+            r#"{"a": [{"acl": true, "\u0061cl": false}]}"#,
+        ] {
+            for parsed in [parse(text), parse_settings(text)] {
+                let error = parsed.unwrap_err().to_string();
+                assert!(error.contains("\"acl\", which is repeated at line 1"), "{error}");
+            }
+            parse_stored(text).unwrap();
+        }
+        parse(r#"{"a": [{"a": null}, {"a": [1, -1, 0.5, "a", true]}]}"#).unwrap();
     }
 
     #[test]
