@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -73,9 +72,8 @@ pub(crate) struct Server {
     pub(crate) mirror: Option<String>,
     /// A snapshot is held in memory, so only one is saved or restored at a time.
     pub(crate) snapshots: Semaphore,
-    pub(crate) leaderless_since: ReadMostly<Option<Instant>>,
-    /// Whether it has had a leader since its start.
-    pub(crate) was_led: AtomicBool,
+    /// `None` while it has a leader.
+    pub(crate) outage: ReadMostly<Option<Outage>>,
     pub(crate) login_keys: KeyCache,
     /// The last settings whose `config_entries` were stored.
     pub(crate) entries_stored_for: Mutex<Weak<Settings>>,
@@ -85,17 +83,26 @@ pub(crate) struct Server {
     pub(crate) routing: RoutingCache,
 }
 
+/// A time without a leader.
+#[derive(Clone, Copy)]
+pub(crate) struct Outage {
+    pub(crate) since: Instant,
+    /// Whether it began with the server's start, so that the data can have any age.
+    pub(crate) is_first: bool,
+}
+
 impl Server {
     pub(crate) fn leaderless_for(&self) -> Option<Duration> {
-        self.leaderless_since.read().map(|since| since.elapsed())
+        self.outage.read().map(|outage| outage.since.elapsed())
     }
 
-    /// For how long no leader has kept the data current. After a start, it can have any age.
-    pub(crate) fn data_age(&self) -> Duration {
-        match self.was_led.load(Ordering::Relaxed) || self.store.knows_leader() {
-            true => self.leaderless_for().unwrap_or_default(),
-            false => Duration::MAX,
-        }
+    /// For how long no leader has kept the data current. `None` while a leader does.
+    pub(crate) fn data_age(&self) -> Option<Duration> {
+        /// The longest time that Go's clients can represent.
+        const UNKNOWN: Duration = Duration::from_nanos(i64::MAX as u64);
+        let outage = *self.outage.read();
+        let outage = outage.filter(|_| !self.store.knows_leader())?;
+        Some(if outage.is_first { UNKNOWN } else { outage.since.elapsed() })
     }
 }
 

@@ -23,7 +23,7 @@ use quorate_store_service::{Backend, Site};
 use thiserror::Error;
 use tokio::sync::{Semaphore, watch};
 
-use crate::consul::{Consul, Role, Server, TokenKind};
+use crate::consul::{Consul, Outage, Role, Server, TokenKind};
 use crate::dns;
 use crate::endpoints::cluster::members::node_id;
 use crate::links::Links;
@@ -170,8 +170,10 @@ impl Prepared {
             site,
             mirror,
             snapshots: Semaphore::new(1),
-            leaderless_since: ReadMostly::default(),
-            was_led: false.into(),
+            outage: ReadMostly::new(Some(Outage {
+                since: std::time::Instant::now(),
+                is_first: true,
+            })),
             login_keys: Default::default(),
             entries_stored_for: Mutex::default(),
             roll: Default::default(),

@@ -50,12 +50,15 @@ pub(super) async fn look_up(
         only_passing: settings.dns_config.only_passing,
     };
     let age_max = settings.dns_config.max_stale.map_or(Duration::MAX, |it| it.0);
-    let places = match consul.client() {
-        Some(client) => Box::pin(ask_server(client, inquiry, age_max)).await?,
-        None => Arc::new(find(consul, &inquiry).await?),
-    };
+    match consul.client() {
+        Some(client) => Box::pin(ask_server(client, inquiry, age_max)).await,
+        None => within_age(find(consul, &inquiry).await?, age_max),
+    }
+}
+
+fn within_age(places: Places, age_max: Duration) -> Result<Arc<Places>, Refusal> {
     match Duration::from_millis(places.age_ms) <= age_max {
-        true => Ok(places),
+        true => Ok(Arc::new(places)),
         false => Err(Refusal::failed("No cluster leader")),
     }
 }
@@ -74,7 +77,7 @@ async fn ask_server(
     let answer = timeout(patience, client.ask::<Places>(&Message::LookUp(inquiry.clone()))).await;
     match answer
         .unwrap_or_else(|_| Err(Refusal::failed("no server answered in time")))
-        .map(Arc::new)
+        .and_then(|places| within_age(places, age_max))
     {
         Err(error) if error.status != StatusCode::FORBIDDEN => {
             earlier.filter(is_usable).map(|it| it.places).ok_or(error)
@@ -115,7 +118,9 @@ pub(crate) async fn find(consul: &Arc<Consul>, inquiry: &Inquiry) -> Result<Plac
     let consistency = settle(consul, inquiry.freshness).await?;
     let age = match inquiry.freshness {
         Freshness::Current => Duration::ZERO,
-        Freshness::CurrentIfLed | Freshness::Local => consul.server().data_age(),
+        Freshness::CurrentIfLed | Freshness::Local => {
+            consul.server().data_age().unwrap_or_default()
+        }
     };
     let places = read(consul, inquiry, consistency).await?;
     Ok(Places { age_ms: age.as_millis().try_into().unwrap_or(u64::MAX), ..places })

@@ -10,7 +10,6 @@ mod servers;
 mod watches;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_consul_agent::synchronize;
@@ -21,7 +20,7 @@ use tokio::time::sleep;
 
 use self::own_node::OwnCatalog;
 use crate::authority;
-use crate::consul::{Consul, Role, Server};
+use crate::consul::{Consul, Outage, Role, Server};
 use crate::endpoints::catalog::proxies;
 use crate::remote::catalog::RemoteCatalog;
 use crate::settings::{rejoin_age, texts};
@@ -138,10 +137,10 @@ async fn follow_leader(server: &Server) {
     let mut roles = server.store.backend.handle().role_changes();
     loop {
         let is_led = roles.borrow_and_update().leader.is_some();
-        server.was_led.fetch_or(is_led, Ordering::Relaxed);
         {
-            let mut since = server.leaderless_since.write();
-            *since = (!is_led).then(|| since.unwrap_or_else(Instant::now));
+            let (mut outage, new) =
+                (server.outage.write(), Outage { since: Instant::now(), is_first: false });
+            *outage = (!is_led).then(|| outage.unwrap_or(new));
         }
         if roles.changed().await.is_err() {
             return;

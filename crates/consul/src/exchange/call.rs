@@ -58,6 +58,8 @@ pub(crate) struct Call {
     pub(crate) is_local: bool,
     /// Whether calls between services wait for the request, so that it must not wait for a leader.
     pub(crate) serves_proxies: bool,
+    /// Whether the member's data is older than `?max_stale`, so that the read needs a leader.
+    pub(crate) exceeds_max_stale: bool,
     query: Arc<[(String, String)]>,
     body: Arc<Mutex<Content>>,
 }
@@ -87,6 +89,7 @@ impl Call {
             rights: Rights::default(),
             is_local,
             serves_proxies: false,
+            exceeds_max_stale: false,
             body: Arc::new(Mutex::new(Content::Unread(body))),
         })
     }
@@ -165,7 +168,7 @@ impl Call {
     }
 
     pub(crate) fn is_stale(&self) -> bool {
-        self.has("stale") || self.max_stale().is_some()
+        (self.has("stale") || self.max_stale().is_some()) && !self.exceeds_max_stale
     }
 
     pub(crate) fn consistency(&self) -> Consistency {
@@ -379,7 +382,7 @@ impl Call {
 
 /// Adds how current the member's data is.
 pub(crate) fn with_leader_headers(call: &Call, reply: Reply) -> Reply {
-    let leaderless = if call.is_stale() { call.consul.server().leaderless_for() } else { None };
+    let leaderless = if call.is_stale() { call.consul.server().data_age() } else { None };
     let reply = reply.header("x-consul-knownleader", leaderless.is_none());
     reply.header("x-consul-lastcontact", leaderless.unwrap_or_default().as_millis())
 }

@@ -170,7 +170,7 @@ async fn serve(mut call: Call, route: &Route) -> Answer {
     let (blocking, arrived) = (Blocking::of(&call)?, Instant::now());
     loop {
         let held = arrived.elapsed();
-        parameters::check_age(&call, route)?;
+        call.exceeds_max_stale = parameters::exceeds_max_stale(&call, route);
         // A token can be revoked while its query waits.
         call.rights = match route.path {
             // A client that logs in again may still send its expired token.
@@ -210,7 +210,7 @@ async fn serve(mut call: Call, route: &Route) -> Answer {
 
 fn with_read_headers(call: &Call, route: &Route, reply: Reply) -> Reply {
     let reply = with_leader_headers(call, reply);
-    if !route.is_discovery() {
+    if !routes::is_discovery(route.path) {
         return reply;
     }
     let strong = if call.has("consistent") { "consistent" } else { "leader" };

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::{Method, Request};
 use quorate_consul_catalog::refusal::Refusal;
 
-use super::routes::Route;
+use super::routes::{Route, is_discovery};
 use crate::exchange::Call;
 
 /// The paths below `/v1/` whose data Consul Enterprise divides. Clients send their namespace with
@@ -70,10 +70,9 @@ fn check_division(
 pub(super) fn add_max_stale(request: &mut Request<Body>, age_max: Duration) {
     const CHOICES: [&str; 5] = ["cached", "consistent", "leader", "max_stale", "stale"];
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
-    let is_discovery = request.method() == Method::GET
-        && ["/v1/catalog/", "/v1/health/"].iter().any(|prefix| path.starts_with(prefix));
     let mut names = form_urlencoded::parse(query.as_bytes()).map(|(name, _)| name);
-    if is_discovery
+    if request.method() == Method::GET
+        && is_discovery(path)
         && !names.any(|name| CHOICES.contains(&&*name))
         && let Ok(uri) = format!("{path}?max_stale={}ms&{query}", age_max.as_millis()).parse()
     {
@@ -82,11 +81,7 @@ pub(super) fn add_max_stale(request: &mut Request<Body>, age_max: Duration) {
 }
 
 /// As in Consul, `?max_stale` bounds the age of the catalog, but not that of keys.
-pub(super) fn check_age(call: &Call, route: &Route) -> Result<(), Refusal> {
-    match call.max_stale().filter(|_| route.is_discovery()) {
-        Some(age_max) if call.consul.server().data_age() > age_max => {
-            Err(quorate_store_service::BackendError::NoLeader.into())
-        }
-        _ => Ok(()),
-    }
+pub(super) fn exceeds_max_stale(call: &Call, route: &Route) -> bool {
+    let age_max = call.max_stale().filter(|_| is_discovery(route.path));
+    age_max.is_some() && call.consul.server().data_age() > age_max
 }

@@ -187,6 +187,11 @@ const UNSUPPORTED: [(&[&str], &str); 6] = [
     (&["/v1/internal/", "/debug/pprof/"], "Consul's internal API and profiles"),
 ];
 
+/// Whether a path belongs to the catalog or its health.
+pub(super) fn is_discovery(path: &str) -> bool {
+    path.starts_with("/v1/catalog/") || path.starts_with("/v1/health/")
+}
+
 impl Route {
     /// Whether the endpoint works without a leader.
     pub(super) fn is_local(&self) -> bool {
@@ -197,11 +202,6 @@ impl Route {
     /// It must show only feeds, which end soon after their token.
     pub(super) fn serves_proxies(&self) -> bool {
         self.path.starts_with("/v1/agent/connect/")
-    }
-
-    /// Whether the endpoint belongs to the catalog or its health.
-    pub(super) fn is_discovery(&self) -> bool {
-        self.path.starts_with("/v1/catalog/") || self.path.starts_with("/v1/health/")
     }
 
     /// Whether an agent without a member passes the request to a server.

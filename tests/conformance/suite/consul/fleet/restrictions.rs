@@ -8,8 +8,8 @@ use tokio::net::TcpStream;
 
 use super::super::Agents;
 use super::super::dns::look_up;
-use super::Host;
 use super::protection::KEY;
+use super::{Host, three_servers};
 
 async fn code(port: u16, node: &str) -> String {
     look_up(port, &format!("{node}.node.consul A")).await.swap_remove(0)
@@ -53,6 +53,27 @@ async fn a_server_without_a_leader_answers_only_within_the_stated_ages() {
     agents.cluster.kill(1);
     until("a failure", async || code(port, "m0").await == "SERVFAIL").await;
     assert_eq!(agents.clients[0].status("GET", "catalog/nodes", "").await, 200);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn data_of_unknown_age_displaces_no_copy_and_is_read_through_a_leader() {
+    let mut servers = three_servers("").await;
+    let settings =
+        r#"discovery_max_stale = "1h" dns_config { allow_stale = true, max_stale = "1h" }"#;
+    let agent = Host::start("a", &format!("{}{settings}", servers[0].join()));
+    agent.until_healthy("a").await;
+    until("an answer", async || code(agent.dns, "s0").await == "NOERROR").await;
+    servers.iter_mut().for_each(Host::kill);
+    servers[0].restart();
+    let stale = async || agent.client.ask("GET", "catalog/nodes?stale", "").await;
+    until("the restarted server", async || stale().await.status == 200).await;
+    assert_eq!(stale().await.header("x-consul-lastcontact"), Some("9223372036854"));
+    assert_eq!(code(agent.dns, "s0").await, "NOERROR");
+
+    servers[1].restart();
+    let answer = agent.client.ask("GET", "catalog/nodes", "").await;
+    assert_eq!(answer.status, 200, "{}", answer.body);
 }
 
 #[tokio::test]
