@@ -242,8 +242,8 @@ impl Settings {
     /// The first problem.
     pub fn load(sources: &[Source]) -> Result<Self, SettingsError> {
         let (merged, tuning) = sources::read(sources)?;
-        let (mut settings, _without_field): (Self, _) =
-            json::decode(merged).map_err(|error| invalid("the configuration", error))?;
+        let mut settings: Self =
+            json::decode_discreetly(merged).map_err(|error| invalid("the configuration", error))?;
         settings.ignored = Vec::from_iter(tuning);
         settings.fill_in();
         settings.check()?;
@@ -498,7 +498,7 @@ mod tests {
             ("acl { default_policy = \"Deny\" }", "acl.default_policy: expected allow or deny"),
             (
                 "acl { enabled = \"yes\" }",
-                "the command line: acl.enabled: invalid type: string \"yes\", expected a boolean",
+                "the command line: acl.enabled: invalid type or value, expected a boolean",
             ),
             (
                 "auto_config { enabled = true }",
@@ -544,6 +544,7 @@ mod tests {
             r#"telemetry { circonus_api_token = "7654321" }"#,
             r#"acl { tokens = "7654321" }"#,
             "acl { tokens { agent = 7654321 } }",
+            r#"auto_encrypt { tls = "7654321" }"#,
         ] {
             let error = Settings::load(&[Source::Text(text.to_owned())]).err().unwrap().to_string();
             assert!(!error.contains("7654321"), "{error}");

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::fmt::Write as _;
 
 use serde::de::value::{MapDeserializer, SeqDeserializer};
-use serde::de::{DeserializeOwned, Error as _, IntoDeserializer, Visitor};
+use serde::de::{DeserializeOwned, Error as _, Expected, IntoDeserializer, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::{Error, Value};
 
@@ -32,6 +32,11 @@ pub fn decode_request<T: DeserializeOwned>(value: Value) -> Result<(T, Vec<Strin
     Decoding::run(Typing::Request, value)
 }
 
+/// As [`decode`], for a value with secrets. An error about a type quotes nothing.
+pub fn decode_discreetly<T: DeserializeOwned>(value: Value) -> Result<T, Error> {
+    Decoding::run(Typing::Discreet, value).map(|(decoded, _)| decoded)
+}
+
 /// Decodes a configuration entry, in which `"90"` is a number and an unknown field is an error.
 pub fn decode_weakly<T: DeserializeOwned>(value: Value) -> Result<T, Error> {
     Decoding::run(Typing::Weak, value).map(|(decoded, _)| decoded)
@@ -39,11 +44,13 @@ pub fn decode_weakly<T: DeserializeOwned>(value: Value) -> Result<T, Error> {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Typing {
-    /// For settings and stored data. The caller decides about unknown fields.
+    /// For stored data. The caller decides about unknown fields.
     Exact,
     /// Likewise for most bodies. But to ignore their [`DIVISIONS`] would let two tenants overwrite
     /// each other.
     Request,
+    /// As `Exact`, for settings. A value of a wrong type may be a secret, and errors reach the log.
+    Discreet,
     /// For configuration entries. Templates and Terraform put numbers and booleans into quotes, so
     /// `"90"` is a number, `1` is a text, and a single value is a list. Conversions that would surprise
     /// are refused: Consul takes `"010"` for 8, `-1` for 4294967295, and `true` for the text `1`.
@@ -145,6 +152,11 @@ impl<'a> Decoder<'a> {
         let (typing, (value, _)) = (self.decoding.typing, self.enter());
         match typing {
             Typing::Exact | Typing::Request => value.deserialize_any(visitor),
+            Typing::Discreet => {
+                let problem =
+                    format!("invalid type or value, expected {}", &visitor as &dyn Expected);
+                value.deserialize_any(visitor).map_err(|_| Error::custom(problem))
+            }
             Typing::Weak => convert(value)?.deserialize_any(visitor),
         }
     }
@@ -206,12 +218,14 @@ impl<'de> Deserializer<'de> for Decoder<'_> {
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         let (is_weak, is_part) = (self.decoding.typing == Typing::Weak, self.depth > 0);
+        let is_discreet = self.decoding.typing == Typing::Discreet;
         let (value, part) = self.enter();
         let items = match value {
             Value::Array(items) => items,
             Value::Null if is_weak => Vec::new(),
             // In HCL, a list of one block looks like the block itself.
             single if is_weak || (is_part && single.is_object()) => vec![single],
+            _ if is_discreet => return Err(Error::custom("expected a list")),
             other => return Err(expected("a list", &other)),
         };
         let items = items.into_iter().enumerate();

@@ -4,7 +4,7 @@ use std::io;
 
 use serde::de::DeserializeOwned;
 
-pub use super::decoder::{decode, decode_request, decode_weakly};
+pub use super::decoder::{decode, decode_discreetly, decode_request, decode_weakly};
 
 /// Values in a body. Decoding takes up to 700 bytes for each, however short its text is.
 pub const VALUES_MAX: usize = 32_768;

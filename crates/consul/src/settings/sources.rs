@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use quorate_consul_catalog::formats::json::{decode, is_same_name};
+use quorate_consul_catalog::formats::json::{decode_discreetly, is_same_name};
 use quorate_consul_catalog::formats::{decode_text, hcl};
 use serde_json::{Map, Value, json};
 
@@ -65,21 +65,8 @@ fn parse(place: &str, text: &str, tuning: &mut BTreeSet<String>) -> Result<Value
     let parsed = hcl::parse_settings(text).map_err(|error| invalid(place, error))?;
     names::check(&parsed, tuning).map_err(|error| invalid(place, error))?;
     let settings = shaped(parsed);
-    let decoded = decode::<Settings>(settings.clone());
-    decoded.map_err(|error| invalid(place, without_secret(&error.to_string())))?;
+    decode_discreetly::<Settings>(settings.clone()).map_err(|error| invalid(place, error))?;
     Ok(settings)
-}
-
-/// Drops the value from the two mistakes that can quote a secret: a text in place of a list, as in a
-/// header or `retry_join`, and a token of digits without quotes.
-fn without_secret(error: &str) -> String {
-    if let Some((place, _)) = error.split_once("expected a list") {
-        return format!("{place}expected a list");
-    }
-    match error.split_once("invalid type").filter(|_| error.ends_with("expected a string")) {
-        Some((place, _)) => format!("{place}expected a text in quotes"),
-        None => error.to_owned(),
-    }
 }
 
 /// The top level of a source, in the form that is merged and decoded.
