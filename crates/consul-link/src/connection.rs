@@ -63,12 +63,23 @@ impl Connection {
     /// # Errors
     /// See [`LinkError`].
     pub async fn open(url: &Url, protection: &Protection) -> Result<Self, LinkError> {
+        Self::over(Socket::connect(url).await?, url, protection).await
+    }
+
+    /// As [`Connection::open`], on a socket that is connected to the URL.
+    ///
+    /// # Errors
+    /// See [`LinkError`].
+    pub async fn over(
+        mut socket: Socket,
+        url: &Url,
+        protection: &Protection,
+    ) -> Result<Self, LinkError> {
         let (mode, tls) = match protection {
             Protection::Plain => (Mode::Plain, None),
             Protection::Certificates(tls) => (Mode::Certificates, Some(tls)),
             Protection::SharedKey(tls) => (Mode::SharedKey, Some(tls)),
         };
-        let mut socket = Socket::connect(url).await?;
         socket.write_all(&[&PREAMBLE[..], &[mode as u8]].concat()).await?;
         match socket.read_u8().await {
             Ok(0) => {}

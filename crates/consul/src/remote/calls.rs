@@ -5,6 +5,7 @@ use axum::http::{Request, StatusCode};
 use quorate_consul_catalog::formats::json;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_link::{Connection, LinkError};
+use quorate_net::socket::Socket;
 use quorate_net::url::Url;
 use serde::de::DeserializeOwned;
 
@@ -33,8 +34,20 @@ pub(crate) fn is_other_cluster(refusal: &Refusal) -> bool {
 /// Opens a link to a server, and is admitted. Has no timeout.
 pub(crate) async fn dial(consul: &Consul, url: &Url) -> Result<Connection, Refusal> {
     let links = consul.links();
+    let socket = Socket::connect(url).await.map_err(|error| unreachable(LinkError::from(error)))?;
+    // Only the socket knows where a name has led. The server would get tokens.
+    if let Socket::Tcp(stream) = &socket
+        && links.network.limits_callers()
+    {
+        let address = stream.peer_addr().map_err(unreachable)?.ip();
+        if !links.network.admits(address) {
+            return Err(Refusal::forbidden(format!(
+                "this node does not call {address}: add it to serf_lan_allowed_cidrs here"
+            )));
+        }
+    }
     let connection =
-        Connection::open(url, &links.protection).await.map_err(|error| match error {
+        Connection::over(socket, url, &links.protection).await.map_err(|error| match error {
             LinkError::Rejected(rejection) => Refusal::forbidden(rejection),
             error => unreachable(error),
         })?;

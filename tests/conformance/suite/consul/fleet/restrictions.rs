@@ -29,6 +29,15 @@ async fn agents_and_peers_outside_the_allowed_networks_stay_out() {
 }
 
 #[tokio::test]
+async fn an_agent_calls_no_server_outside_its_allowed_networks() {
+    let server = Host::alone("").await;
+    let settings = r#"advertise_addr = "127.0.0.2", serf_lan_allowed_cidrs = ["127.0.0.2/32"]"#;
+    let agent = Host::start("a", &format!("{}{settings}", server.join()));
+    agent.until_logged("does not call 127.0.0.1").await;
+    assert_eq!(server.client.get("catalog/nodes").await.as_array().unwrap().len(), 1);
+}
+
+#[tokio::test]
 async fn an_agent_repeats_no_answer_beyond_max_stale() {
     let mut server = Host::alone("").await;
     let [strict, lenient] = [("a", "1ms"), ("b", "1h")].map(|(name, age)| {
