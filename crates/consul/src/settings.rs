@@ -541,7 +541,7 @@ mod tests {
         for text in [
             r#"retry_join = "provider=aws secret_access_key=7654321""#,
             r#"check { header { Authorization = "Bearer 7654321" } }"#,
-            r#"telemetry { circonus_api_token = "7654321" }"#,
+            r#"acl { tokens { managed_service_provider = "7654321" } }"#,
             r#"acl { tokens = "7654321" }"#,
             "acl { tokens { agent = 7654321 } }",
             r#"auto_encrypt { tls = "7654321" }"#,

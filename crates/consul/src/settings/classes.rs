@@ -2,7 +2,8 @@
 //! is not in this table stops the start.
 //!
 //! A setting that limits access, chooses a target or changes answers never counts as tuning. The
-//! settings of a feature do, if the switch that turns it on is refused.
+//! settings of a feature do, if the switch that turns it on is refused. So do limits of
+//! connections, and the places to which diagnostics go.
 //!
 //! `docs/reference/consul-settings.md` is made from this table, by the test below.
 
@@ -57,6 +58,9 @@ pub(super) const ENABLE_ACLS: &str = "replace it with acl.enabled = true";
 const ONLY_DEFAULT: &str = "remove it, since only the default namespace and partition exist";
 const OWN_PAGE: &str = "remove it, since the built-in page is at /ui/";
 const NO_RATES: &str = "remove it, and limit the rate of requests in a proxy";
+const ONLY_RPC: &str = "move it to tls.internal_rpc";
+const CURVES: Refusal = refuse("tls_ecdh_curves", "", "remove it, since the curves are fixed");
+const AUTO_CERTIFICATE: Refusal = refuse("use_auto_cert", "false", "move it to tls.grpc");
 
 /// The top level comes first.
 pub(super) static BLOCKS: &[Block] = &[
@@ -77,10 +81,11 @@ pub(super) static BLOCKS: &[Block] = &[
             verify_incoming verify_incoming_https verify_incoming_rpc verify_outgoing \
             verify_server_hostname",
         tunes: "acl_disabled_ttl acl_enforce_version_8 acl_replication_token acl_ttl \
-            advertise_reconnect_timeout ae_interval build_date check_reap_interval \
+            ae_interval build_date check_reap_interval \
             check_update_interval disable_anonymous_signature disable_coordinates \
-            disable_host_node_id disable_keyring_file disable_update_check enable_acl_replication \
-            enable_debug enable_xds_load_balancing federation_state_anti_entropy_sync_interval \
+            disable_host_node_id disable_keyring_file disable_kv_key_validation \
+            disable_update_check enable_acl_replication enable_debug enable_syslog \
+            enable_xds_load_balancing federation_state_anti_entropy_sync_interval \
             license_path license_poll_base_time license_poll_max_time license_update_base_time \
             license_update_max_time primary_gateways_interval protocol raft_prevote_disabled \
             raft_protocol raft_snapshot_interval raft_snapshot_threshold raft_trailing_logs \
@@ -111,11 +116,6 @@ pub(super) static BLOCKS: &[Block] = &[
                 "false",
                 "remove it, since paths must be printable",
             ),
-            refuse(
-                "disable_kv_key_validation",
-                "true",
-                "remove it, since keys may begin or end with a space",
-            ),
             refuse("disable_remote_exec", "true", "remove it, and use consul event with a watch"),
             refuse(
                 "enable_central_service_config",
@@ -123,9 +123,9 @@ pub(super) static BLOCKS: &[Block] = &[
                 "remove it, since proxies always get the defaults of configuration entries",
             ),
             refuse(
-                "enable_syslog",
-                "false",
-                "remove it, and collect standard error, as systemd does, or set log_file",
+                "advertise_reconnect_timeout",
+                "0s 0",
+                "remove it, and set reconnect_timeout on the servers",
             ),
             refuse("locality", "", "remove it, and use node_meta or the locality of a service"),
             refuse("ui_content_path", "/ui/ /ui ui", OWN_PAGE),
@@ -215,15 +215,8 @@ pub(super) static BLOCKS: &[Block] = &[
         paths: "dns_config",
         obeyed: "a_record_limit allow_stale enable_truncate max_stale node_ttl only_passing \
             recursor_strategy recursor_timeout service_ttl udp_answer_limit",
-        tunes: "cache_max_age disable_compression use_cache",
-        refused: &[
-            refuse(
-                "enable_additional_node_meta_txt",
-                "false",
-                "remove it, and query the TXT records of nodes",
-            ),
-            refuse("prefer_namespace", "false", ONLY_DEFAULT),
-        ],
+        tunes: "cache_max_age disable_compression enable_additional_node_meta_txt use_cache",
+        refused: &[refuse("prefer_namespace", "false", ONLY_DEFAULT)],
     },
     Block { paths: "dns_config.soa", obeyed: "expire min_ttl refresh retry", ..NONE },
     Block {
@@ -310,19 +303,14 @@ pub(super) static BLOCKS: &[Block] = &[
     Block { paths: "service.weights", obeyed: "passing warning", ..NONE },
     Block {
         paths: "telemetry",
-        tunes: "circonus_api_app circonus_api_url circonus_broker_id circonus_broker_select_tag \
-            circonus_check_display_name circonus_check_force_metric_activation circonus_check_id \
-            circonus_check_instance_id circonus_check_search_tag circonus_check_tags \
-            circonus_submission_interval disable_compat_1.9 disable_hostname \
-            disable_per_tenancy_usage_metrics dogstatsd_tags enable_host_metrics \
-            prometheus_retention_time retry_failed_connection",
+        tunes: "circonus_api_app circonus_api_token circonus_api_url circonus_broker_id \
+            circonus_broker_select_tag circonus_check_display_name \
+            circonus_check_force_metric_activation circonus_check_id circonus_check_instance_id \
+            circonus_check_search_tag circonus_check_tags circonus_submission_interval \
+            circonus_submission_url disable_compat_1.9 disable_hostname \
+            disable_per_tenancy_usage_metrics dogstatsd_addr dogstatsd_tags enable_host_metrics \
+            prometheus_retention_time retry_failed_connection statsd_address statsite_address",
         refused: &[
-            refuse(
-                "circonus_api_token circonus_submission_url dogstatsd_addr statsd_address \
-                 statsite_address",
-                "",
-                "remove it, and let your collector read /v1/agent/metrics?format=prometheus",
-            ),
             refuse("filter_default", "true", "remove it, and filter in your collector"),
             refuse("prefix_filter", "", "remove it, and filter in your collector"),
             refuse("metrics_prefix", "consul", "remove it, and rename metrics in your collector"),
@@ -337,11 +325,26 @@ pub(super) static BLOCKS: &[Block] = &[
     },
     Block { paths: "tls", ..NONE },
     Block {
-        paths: "tls.defaults tls.grpc tls.https tls.internal_rpc",
-        obeyed: "ca_file ca_path cert_file key_file tls_cipher_suites tls_min_version use_auto_cert \
+        paths: "tls.defaults tls.internal_rpc",
+        obeyed: "ca_file ca_path cert_file key_file tls_cipher_suites tls_min_version \
             verify_incoming verify_outgoing verify_server_hostname",
-        refused: &[refuse("tls_ecdh_curves", "", "remove it, since the curves are fixed")],
+        refused: &[CURVES, AUTO_CERTIFICATE],
         ..NONE
+    },
+    Block {
+        paths: "tls.grpc",
+        obeyed: "ca_file ca_path cert_file key_file tls_cipher_suites tls_min_version \
+            use_auto_cert verify_incoming",
+        refused: &[CURVES, refuse("verify_outgoing verify_server_hostname", "false", ONLY_RPC)],
+        ..NONE
+    },
+    Block {
+        paths: "tls.https",
+        obeyed: "ca_file ca_path cert_file key_file tls_cipher_suites tls_min_version \
+            verify_incoming",
+        // Checks verify certificates anyway.
+        tunes: "verify_outgoing",
+        refused: &[CURVES, AUTO_CERTIFICATE, refuse("verify_server_hostname", "false", ONLY_RPC)],
     },
     Block {
         paths: "ui_config",

@@ -187,12 +187,40 @@ mod tests {
             ("retry_join_wan = ", "[]", "[\"a\"]", "", "retry_join_wan"),
             ("partition = ", "\"default\"", "\"a\"", "", "partition"),
             ("limits { rpc_rate = ", "-1", "5", " }", "limits.rpc_rate"),
+            (
+                "advertise_reconnect_timeout = ",
+                "\"0s\"",
+                "\"1m\"",
+                "",
+                "advertise_reconnect_timeout",
+            ),
             ("locality { zone = ", "\"\"", "\"a\"", " }", "locality"),
         ] {
             assert_eq!(checked(&format!("{before}{harmless}{after}")).unwrap(), "");
             let message = checked(&format!("{before}{refused}{after}")).unwrap_err();
             assert!(message.starts_with(&format!("{path} is not supported: remove")), "{message}");
         }
+    }
+
+    #[test]
+    fn a_switch_of_tls_is_refused_in_a_stanza_that_does_not_read_it() {
+        for (stanzas, name) in [
+            ("https grpc", "verify_server_hostname"),
+            ("grpc", "verify_outgoing"),
+            ("defaults https internal_rpc", "use_auto_cert"),
+        ] {
+            for stanza in stanzas.split(' ') {
+                let message = checked(&format!("tls {stanza} {{ {name} = true }}")).unwrap_err();
+                assert!(message.contains("move it to"), "{message}");
+            }
+        }
+    }
+
+    #[test]
+    fn defaults_of_consul_and_sinks_for_diagnostics_only_warn() {
+        let text = r#"disable_kv_key_validation = false enable_syslog = true
+            dns_config { enable_additional_node_meta_txt = true } telemetry { statsd_address = "a:1" }"#;
+        assert_eq!(checked(text).unwrap().split(' ').count(), 4);
     }
 
     #[test]

@@ -63,10 +63,10 @@ Options:
   -protocol, -raft-protocol, -retry-interval, -retry-interval-wan, -retry-max, -retry-max-wan,
   -serf-wan-allowed-cidrs, -serf-wan-bind, -serf-wan-port
                           accepted with a value, but without effect
-  -disable-host-node-id, -disable-keyring-file, -rejoin
+  -disable-host-node-id, -disable-keyring-file, -rejoin, -syslog
                           accepted, but without effect
   -check_output_max_size, -join-wan, -non-voting-server, -primary-gateway, -read-replica,
-  -retry-join-wan, -segment, -syslog, -ui-content-path, -ui-dir
+  -retry-join-wan, -segment, -ui-content-path, -ui-dir
                           refused, unless the value asks for what the agent does anyway
 
 etcd's API is off unless `-- --listen-client-urls URL --advertise-client-urls URL` turns it on.
