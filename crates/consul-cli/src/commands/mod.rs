@@ -150,31 +150,30 @@ pub fn overview() -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
     use crate::frame::flag::Class;
 
-    fn sources(directory: &Path) -> String {
-        let paths = directory.read_dir().unwrap().map(|entry| entry.unwrap().path());
-        let read = |path: &Path| std::fs::read_to_string(path).unwrap();
-        paths.map(|path| if path.is_dir() { sources(&path) } else { read(&path) }).collect()
+    #[test]
+    fn each_flag_has_the_class_that_its_help_states() {
+        for flag in MENU.commands().flat_map(|command| command.flags.concat()) {
+            let is_refused = matches!(flag.class, Class::Refused(_));
+            assert_eq!(is_refused, flag.help == "not supported", "-{}", flag.name);
+            assert_eq!(
+                flag.class == Class::Tunes,
+                flag.help.contains("no effect"),
+                "-{}",
+                flag.name
+            );
+        }
     }
 
-    /// A flag that no command reads must be marked as tuning or refused.
     #[test]
-    fn each_obeyed_flag_is_read() {
-        let all = sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
-        let mut code = String::from_iter(all.split_whitespace());
-        for declaration in ["Flag::value(\"", "Flag::switch(\""] {
-            code = code.replace(declaration, "");
-        }
-        for flag in MENU.commands().flat_map(|command| command.flags.concat()) {
-            // These names are put together where they are read.
-            let name = flag.name.trim_start_matches("append-").trim_start_matches("replace-");
-            let is_composed = name.ends_with("-identities") || name.starts_with("templated-policy");
-            let is_read = is_composed || code.contains(&format!("\"{name}\""));
-            assert!(is_read || flag.class != Class::Obeyed, "-{} has no class", flag.name);
+    fn the_manual_has_the_variable_of_each_flag() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/consul/commands.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let flags = MENU.commands().flat_map(|command| command.flags.concat());
+        for name in flags.map(|flag| flag.variable).filter(|name| !name.is_empty()) {
+            assert!(page.contains(&format!("`{name}`")), "{name}");
         }
     }
 }

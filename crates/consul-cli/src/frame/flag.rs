@@ -8,9 +8,9 @@ pub struct Flag {
     pub(crate) name: &'static str,
     /// Stands for the value in the help. A switch has none.
     pub(super) placeholder: &'static str,
-    pub(super) help: &'static str,
+    pub(crate) help: &'static str,
     pub(super) default: &'static str,
-    pub(super) variable: &'static str,
+    pub(crate) variable: &'static str,
     pub(crate) class: Class,
 }
 

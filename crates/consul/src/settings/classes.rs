@@ -429,7 +429,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::settings::{Settings, sources};
+    use crate::settings::{AuthorityOptions, Settings, sources};
 
     const PAGE: &str =
         concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/consul-settings.md");
@@ -445,17 +445,31 @@ mod tests {
         }
     }
 
+    /// Whether the type that decodes a block has a field of this name.
+    fn has_field(block: &Block, name: &str) -> bool {
+        let given = json!({ name: "x" });
+        let unread = if block.path() == "connect.ca_config" {
+            decode::<AuthorityOptions>(given).map(|(_, unread)| unread)
+        } else {
+            let parents = block.path().rsplit('.').filter(|parent| !parent.is_empty());
+            let given = parents.fold(given, |inner, it| json!({ it: inner }));
+            let Value::Object(given) = given else { unreachable!("it was made as a block") };
+            decode::<Settings>(sources::shaped(given)).map(|(_, unread)| unread)
+        };
+        // A wrong type shows that the name was read.
+        unread.unwrap_or_default().is_empty()
+    }
+
     #[test]
-    fn each_obeyed_name_is_read() {
-        for block in BLOCKS {
+    fn each_obeyed_name_has_a_field() {
+        // These are passed on whole, to the catalog and the mesh.
+        const UNTYPED: [&str; 4] =
+            ["config_entries", "service.connect", "service.locality", "service.proxy"];
+        let is_typed = |block: &&Block| !UNTYPED.iter().any(|it| block.path().starts_with(it));
+        for block in BLOCKS.iter().filter(is_typed) {
             for name in block.obeyed.split_whitespace() {
-                let parents = block.path().rsplit('.').filter(|parent| !parent.is_empty());
-                let given = parents.fold(json!({ name: "x" }), |inner, it| json!({ it: inner }));
-                let Value::Object(given) = given else { unreachable!("it was made as a block") };
-                // A wrong type shows that the name was read.
-                if let Ok((_, unread)) = decode::<Settings>(sources::shaped(given)) {
-                    assert!(unread.is_empty(), "{}.{name}", block.path());
-                }
+                assert!(!has_field(block, "made_up"), "{} takes any name", block.path());
+                assert!(has_field(block, name), "{}.{name}", block.path());
             }
         }
     }
