@@ -8,7 +8,8 @@ mod translation;
 use std::ffi::OsString;
 
 use quorate_consul::{MemberSetup, Settings, SettingsError};
-use quorate_store_member::config::ServerConfig;
+use quorate_process::go_flags::parse_bool;
+use quorate_store_member::config::{Flags, ServerConfig};
 
 use super::{EXIT_DONE, EXIT_REFUSED, EXIT_USAGE, complain, say};
 use arguments::{Arguments, UsageError};
@@ -116,7 +117,7 @@ enum ConsulError {
 }
 
 /// Refuses settings of `--consul-config` that a member of `quorate server` would ignore.
-pub(super) fn check_member(config: &ServerConfig) -> Result<(), SettingsError> {
+pub(super) fn check_member(config: &ServerConfig, flags: &Flags) -> Result<(), SettingsError> {
     let Some(consul) = &config.consul else { return Ok(()) };
     Settings::load(&consul.sources)?.check_member(&MemberSetup {
         http: &consul.http_urls,
@@ -124,7 +125,7 @@ pub(super) fn check_member(config: &ServerConfig) -> Result<(), SettingsError> {
         peers: &config.listen_peer_urls,
         client_tls: &config.client_tls,
         peer_tls: &config.peer_tls,
-        verifies_peer_identity: config.verify_peer_identity,
+        verifies_peer_identity: parse_bool(flags.value("peer-verify-identity")) == Some(true),
         data_directory: &config.data_directory,
     })
 }

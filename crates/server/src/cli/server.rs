@@ -31,7 +31,7 @@ pub(super) fn run(arguments: Vec<String>, interposer: Option<Arc<dyn Interposer>
         Ok(config) => config,
         Err(status) => return status,
     };
-    if let Err(error) = super::consul::check_member(&config) {
+    if let Err(error) = super::consul::check_member(&config, &flags) {
         complain("server", format_args!("--consul-config: {error}"));
         return EXIT_REFUSED;
     }
