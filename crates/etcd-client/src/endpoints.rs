@@ -35,6 +35,10 @@ impl Endpoint {
                 }
             };
         }
+        if let Some((_, rest)) = text.rsplit_once('@') {
+            let (text, problem) = (format!("...@{rest}"), "remove the user and the password");
+            return Err(ClientError::Endpoint { text, problem });
+        }
         let default = if prefers_tls { "https" } else { "http" };
         let (scheme, address) = text.split_once("://").unwrap_or((default, text));
         if !["http", "https"].contains(&scheme) {
@@ -253,6 +257,14 @@ mod tests {
         for text in [":", ":70000", "http://:/a", "tcp://:1", "a:1/b"] {
             let error = Endpoint::from_argument(text, false).unwrap_err().to_string();
             assert!(error.contains(&format!("{text:?}")), "{error}");
+        }
+    }
+
+    #[test]
+    fn no_error_repeats_a_password() {
+        for text in ["http://u:secret@a:1", "ftp://u:secret@a:1", "u:secret@a"] {
+            let error = Endpoint::from_argument(text, false).expect_err(text).to_string();
+            assert!(error.contains("@a") && !error.contains("secret"), "{error}");
         }
     }
 }

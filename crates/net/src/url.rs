@@ -53,6 +53,9 @@ pub enum UrlError {
         /// The length of its path.
         bytes: usize,
     },
+    /// A user or a password precedes the host. Contains only the text after them.
+    #[error("URL must not contain a user or a password: remove the part before @{0}")]
+    Credentials(String),
     #[error("the list of URLs is empty")]
     Empty,
 }
@@ -79,6 +82,10 @@ impl Url {
         let text = text.trim();
         if let Some(url) = Self::parse_socket(text) {
             return url;
+        }
+        // First, because the other errors repeat the whole text.
+        if let Some((_, rest)) = text.rsplit_once('@') {
+            return Err(UrlError::Credentials(rest.to_owned()));
         }
         let (scheme, rest) =
             text.split_once("://").ok_or_else(|| UrlError::Scheme(text.to_owned()))?;

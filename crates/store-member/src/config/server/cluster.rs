@@ -100,7 +100,11 @@ pub(crate) fn members_by_name(
 ) -> Result<BTreeMap<String, Vec<Url>>, ConfigError> {
     let mut by_name: BTreeMap<String, Vec<Url>> = BTreeMap::new();
     for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-        let form = || ConfigError::MemberForm(part.to_owned());
+        // A password may precede the host.
+        let form = || match part.rsplit_once('@') {
+            Some((_, rest)) => ConfigError::MemberForm(format!("...@{rest}")),
+            None => ConfigError::MemberForm(part.to_owned()),
+        };
         let (name, url) = part.split_once('=').ok_or_else(form)?;
         if name.is_empty() {
             // `member add` prints members like this that were added but have not started. A joining

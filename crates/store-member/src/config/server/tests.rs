@@ -139,6 +139,25 @@ fn a_member_that_joins_passes_over_members_that_have_yet_to_start() {
 }
 
 #[test]
+fn no_error_repeats_the_password_in_a_url() {
+    for flag in [
+        "--listen-peer-urls=",
+        "--advertise-client-urls=",
+        "--consul-http-addr=",
+        "--initial-cluster=",
+        "--initial-cluster==",
+        "--initial-cluster=default=",
+    ] {
+        for url in
+            ["http://u:secret@a:1", "ftp://u:secret@a:1/b", "u:secret@a", "http://secret@a:1"]
+        {
+            let error = configure(&[&format!("{flag}{url}")]).expect_err(url).to_string();
+            assert!(error.contains("@a") && !error.contains("secret"), "{error}");
+        }
+    }
+}
+
+#[test]
 fn a_member_needs_a_name() {
     let error = configure(&["--name="]).expect_err("it is empty");
     assert_eq!(
