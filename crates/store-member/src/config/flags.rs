@@ -443,19 +443,18 @@ mod tests {
     #[test]
     fn settings_that_would_change_answers_are_refused() {
         for wrong in [
-            "--experimental-enable-lease-checkpoint",
             "--experimental-enable-v2v3=/v2",
-            "--feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=true",
+            "--feature-gates=InitialCorruptCheck=true,AllAlpha=true",
             "--feature-gates=SetMemberLocalAddr=true",
             "--feature-gates=InitialCorruptCheck=maybe",
             "--feature-gates=Misspelt=true",
         ] {
             parse(&[wrong], &[]).expect_err(wrong);
         }
-        let usual = "--snapshot-count=10000 --feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=false \
+        let usual = "--snapshot-count=10000 --feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=true \
              --experimental-initial-corrupt-check=true --enable-v2=true --enable-pprof --logger=zap \
              --experimental-watch-progress-notify-interval=5s --socket-reuse-address --proxy=off \
-             --experimental-peer-skip-client-san-verification --enable-lease-checkpoint=false";
+             --experimental-peer-skip-client-san-verification --experimental-enable-lease-checkpoint";
         parse(&Vec::from_iter(usual.split(' ')), &[])
             .expect("flags of kubeadm, Patroni and charts");
     }

@@ -263,7 +263,9 @@ const FLAGS: &[Flag] = &[
     without_effect("unsafe-no-fsync", Kind::Switch),
     // Old set-ups of Patroni pass it. Each request of that API is refused with status 404.
     without_effect("enable-v2", Kind::Switch),
-    // It matters only beside the refused `enable-lease-checkpoint`.
+    // Checkpoints only shorten the extra time that a new leader gives a lease. With or without them,
+    // a lease lasts at least its time, and has no latest end.
+    without_effect("enable-lease-checkpoint", Kind::Switch),
     without_effect("enable-lease-checkpoint-persist", Kind::Switch),
     without_effect("txn-mode-write-with-shared-buffer", Kind::Switch),
     without_effect("stop-grpc-service-on-defrag", Kind::Switch),
@@ -299,8 +301,6 @@ const FLAGS: &[Flag] = &[
     unsupported("proxy", Kind::Text),
     unsupported("discovery-proxy", Kind::Text),
     unsupported("discovery", Kind::Text),
-    // Here a new leader gives each lease its full time again.
-    unsupported("enable-lease-checkpoint", Kind::Switch),
     unsupported("enable-v2v3", Kind::Text),
     // Here the routes choose the address of a connection to a peer.
     unsupported("set-member-localaddr", Kind::Switch),
@@ -314,13 +314,13 @@ pub(super) const GATES: &[(&str, Class)] = &[
     ("CompactHashCheck", Class::Obeyed),
     ("StopGRPCServiceOnDefrag", Class::Tunes),
     ("TxnModeWriteWithSharedBuffer", Class::Tunes),
+    ("LeaseCheckpoint", Class::Tunes),
     ("LeaseCheckpointPersist", Class::Tunes),
     ("FastLeaseKeepAlive", Class::Tunes),
     ("PriorityRequest", Class::Tunes),
     ("AllBeta", Class::Tunes),
-    ("LeaseCheckpoint", Class::Refused),
     ("SetMemberLocalAddr", Class::Refused),
-    // It includes the two above.
+    // It includes the gate above.
     ("AllAlpha", Class::Refused),
 ];
 
