@@ -51,13 +51,15 @@ impl PeerUrls {
                 Ok(address) => vec![address],
                 Err(_) => resolver.addresses_of(url.host()),
             };
-            if !self.own.contains(url) {
+            let is_own = self.own.contains(url);
+            if !is_own {
                 found = found.into_iter().filter_map(|peer| source_for(peer, url.port())).collect();
             }
             if found.is_empty() {
                 otherwise = Fit::Unknown;
             }
-            addresses.extend(found);
+            // A machine often has its own name on loopback, where only a route can lead its calls.
+            addresses.extend(found.into_iter().filter(|found| !(is_own && found.is_loopback())));
         }
         addresses.sort();
         addresses.dedup();
@@ -124,13 +126,14 @@ mod tests {
 
     use super::*;
 
-    /// Knows only `nat.test` and `printer.test`.
+    /// Knows only three names.
     struct Zone;
 
     impl Resolver for Zone {
         fn addresses_of(&self, name: &str) -> Vec<IpAddr> {
             match name {
                 "nat.test" => vec![[192, 0, 2, 1].into()],
+                "own.test" => vec![[127, 0, 1, 1].into()],
                 "printer.test" => vec![[192, 0, 2, 7].into()],
                 _ => Vec::new(),
             }
@@ -148,6 +151,7 @@ mod tests {
             ("127.0.0.1", "127.0.0.1", Fit::Yes),
             ("192.0.2.1", "127.0.0.1", Fit::Yes),
             ("192.0.2.7", "127.0.0.1", Fit::No),
+            ("127.0.1.1", "127.0.0.1", Fit::No),
             ("printer.test", "127.0.0.1", Fit::No),
             ("late.test", "127.0.0.1", Fit::Unknown),
             ("192.0.2.7", "late.test", Fit::Unknown),
@@ -157,7 +161,8 @@ mod tests {
             let url = |host| vec![Url::parse(&format!("https://{host}:2380")).unwrap()];
             let made = with_own_certificate(&options, &directory.path().join(host), &url(host));
             let certificate = PeerCertificate::read(&made.unwrap().cert_file.unwrap()).unwrap();
-            let urls = PeerUrls { own: url("nat.test"), others: url(peer) };
+            let urls =
+                PeerUrls { own: [url("nat.test"), url("own.test")].concat(), others: url(peer) };
             assert_eq!(urls.fit(&Hosts::of(&certificate).unwrap(), &Zone), fit, "{host} to {peer}");
         }
     }
