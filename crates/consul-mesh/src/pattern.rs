@@ -1,12 +1,15 @@
-//! Accepts only regular expressions that Envoy can compile.
+//! Accepts only regular expressions that Envoy can compile, once [`for_bytes`] has rewritten them.
 //!
-//! Our own engine checks the syntax. This module refuses what that engine has beyond RE2. Envoy runs
-//! RE2 on bytes (Latin-1), so a letter outside ASCII is several letters there.
+//! Our own engine checks the syntax. This module refuses what that engine has beyond RE2.
+
+mod bytes;
 
 use std::iter::Peekable;
 use std::str::Chars;
 
 use quorate_consul_catalog::formats::pattern::Patterns;
+
+pub use self::bytes::for_bytes;
 
 const BYTES_MAX: usize = 1024;
 /// RE2's limit for a counted repetition, and for the product of nested ones.
@@ -16,11 +19,7 @@ const ESCAPES: &str = "dDsSwWtnrfvx";
 /// Likewise, but only outside a class.
 const ASSERTIONS: &str = "bBAz";
 
-const BYTES_ONLY: &str = "Envoy matches bytes: use no code above \\xFF, and put a letter outside ASCII \
-                          into parentheses, not into a class or before a repetition";
-
-/// The error says what to change.
-pub fn check(pattern: &str) -> Result<(), String> {
+pub(crate) fn check(pattern: &str) -> Result<(), String> {
     if pattern.len() > BYTES_MAX || pattern.contains(char::is_control) {
         return Err(format!("use at most {BYTES_MAX} bytes of printable text"));
     }
@@ -49,10 +48,6 @@ impl Scanner<'_> {
                 '*' | '+' | '?' | '{' => {
                     return Err("put a repetition into parentheses to repeat it");
                 }
-                _ if letter.is_ascii() => 1,
-                _ if self.rest.peek().is_some_and(|&next| "*+?{".contains(next)) => {
-                    return Err(BYTES_ONLY);
-                }
                 _ => 1,
             };
             highest = highest.max(self.repetition()?.saturating_mul(inner));
@@ -74,11 +69,6 @@ impl Scanner<'_> {
 
     fn class(&mut self) -> Result<(), &'static str> {
         self.rest.next_if_eq(&'^');
-        // Our engine takes these signs literally at the start, where RE2 reads a range.
-        let start = Vec::from_iter(self.rest.clone().take(3));
-        if matches!(start[..], [']' | '-', '-', end] if end != ']') {
-            return Err("put a backslash before a ] or - that begins a range");
-        }
         self.rest.next_if_eq(&']');
         while let Some(letter) = self.rest.next() {
             match letter {
@@ -88,8 +78,7 @@ impl Scanner<'_> {
                 '[' if self.rest.peek() == Some(&':') => {
                     while self.rest.next().is_some_and(|next| next != ']') {}
                 }
-                _ if letter.is_ascii() => {}
-                _ => return Err(BYTES_ONLY),
+                _ => {}
             }
         }
         Ok(())
@@ -98,8 +87,8 @@ impl Scanner<'_> {
     fn escape(&mut self) -> Result<(), &'static str> {
         match self.rest.next() {
             Some('x') if self.rest.next_if_eq(&'{').is_some() => {
-                let code = String::from_iter(self.rest.by_ref().take_while(|&next| next != '}'));
-                u8::from_str_radix(&code, 16).map(drop).map_err(|_| BYTES_ONLY)
+                while self.rest.next().is_some_and(|next| next != '}') {}
+                Ok(())
             }
             Some(letter) if ESCAPES.contains(letter) => Ok(()),
             Some(letter) if letter.is_ascii_punctuation() && !"<>".contains(letter) => Ok(()),

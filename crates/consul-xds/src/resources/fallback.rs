@@ -2,10 +2,11 @@
 //! resource would refuse, and never sends a request elsewhere.
 //!
 //! To leave a route out would give its requests to a later route. So a suspect route keeps its place,
-//! matches at least the same requests without its expression, and refuses them.
+//! matches at least the same requests without its expression, and refuses them. If that would be all
+//! requests, there is no fallback, and Envoy keeps its earlier routes.
 
 use prost::Message as _;
-use quorate_consul_mesh::pattern;
+use quorate_consul_mesh::router::HttpMatch;
 
 use super::{Kind, is_guard, routes, tls};
 use crate::messages::route::{DirectResponseAction, Route, RouteConfiguration, RouteMatch};
@@ -23,26 +24,27 @@ pub(crate) fn fallback(kind: Kind, name: &str, rejected: &Any) -> Option<Any> {
             let roots = Secret::decode(&*rejected.value).ok()?.validation_context?.trusted_ca?;
             tls::no_callers(&roots.inline_string, name).pack()
         }
-        // First the expressions that an earlier release has accepted. Then all, since Envoy does not
-        // say which one it means.
-        Kind::Route => closed(rejected, |text| pattern::check(text).is_err())
-            .or_else(|| closed(rejected, |_| true))?,
+        // Envoy does not say which expression it means.
+        Kind::Route => closed(rejected)?,
         _ => return None,
     };
     (fallback != *rejected).then_some(fallback)
 }
 
-/// `None` if no route has a suspect expression.
-fn closed(rejected: &Any, is_suspect: fn(&str) -> bool) -> Option<Any> {
+/// `None` if no route has a suspect expression, or if a closed route would shadow all later routes.
+fn closed(rejected: &Any) -> Option<Any> {
     let mut all = RouteConfiguration::decode(&*rejected.value).ok()?;
     let is_suspect = |pattern: &RegexMatcher| {
         // Such as a list of methods.
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "|-".contains(letter);
-        !pattern.regex.chars().all(is_plain) && is_suspect(&pattern.regex)
+        !pattern.regex.chars().all(is_plain)
     };
     let mut has_closed = false;
     for route in all.virtual_hosts.iter_mut().flat_map(|host| &mut host.routes) {
         if route.r#match.as_mut().is_some_and(|conditions| widen(conditions, &is_suspect)) {
+            if route.r#match == Some(routes::matching(&HttpMatch::default())) {
+                return None;
+            }
             let direct_response = Some(DirectResponseAction { status: UNAVAILABLE });
             *route = Route { r#match: route.r#match.take(), route: None, direct_response };
             has_closed = true;
@@ -85,7 +87,22 @@ fn literal_start(pattern: &str) -> &str {
     let rest = pattern.trim_start_matches(is_literal);
     let optional = usize::from(rest.starts_with(['*', '?', '{']));
     let start = &pattern[..(pattern.len() - rest.len()).saturating_sub(optional)];
-    if start.starts_with('/') && !pattern.contains('|') { start } else { "/" }
+    if start.starts_with('/') && !may_have_other_start(rest) { start } else { "/" }
+}
+
+/// Whether a `|` may be outside all groups. After a class or an escape, any `|` may be.
+fn may_have_other_start(rest: &str) -> bool {
+    let mut depth = 0;
+    for (place, letter) in rest.char_indices() {
+        match letter {
+            '(' => depth += 1,
+            ')' => depth -= 1,
+            '|' if depth == 0 => return true,
+            '[' | '\\' => return rest[place..].contains('|'),
+            _ => {}
+        }
+    }
+    false
 }
 
 #[cfg(test)]
@@ -95,7 +112,7 @@ mod tests {
     use super::*;
     use crate::messages::route::RouteAction;
 
-    const INVALID: &str = r"\x{4e00}";
+    const LARGE: &str = "[a-z]{400}";
 
     fn table(conditions: &[Value]) -> Any {
         let route = |conditions: &Value| Route {
@@ -116,13 +133,12 @@ mod tests {
 
     #[test]
     fn a_suspect_route_refuses_all_that_it_could_match_and_spares_the_others() {
-        let others =
-            [json!({"PathRegex": "/v[12]"}), json!({"Methods": ["GET", "PUT"]}), json!({})];
+        let others = [json!({"Methods": ["GET", "PUT"]}), json!({})];
         let suspects = [
-            json!({"Header": [{"Name": "a", "Regex": INVALID}, {"Name": "b", "Exact": "c"}]}),
-            json!({"PathPrefix": "/a", "Header": [{"Name": "a", "Regex": INVALID, "Invert": true}]}),
-            json!({"QueryParam": [{"Name": "a", "Regex": INVALID}]}),
-            json!({"PathRegex": format!("/admin/{INVALID}")}),
+            json!({"Header": [{"Name": "a", "Regex": LARGE}, {"Name": "b", "Exact": "c"}]}),
+            json!({"PathPrefix": "/a", "Header": [{"Name": "a", "Regex": LARGE, "Invert": true}]}),
+            json!({"QueryParam": [{"Name": "a", "Regex": LARGE}]}),
+            json!({"PathRegex": format!("/admin/(a|b){LARGE}")}),
         ];
         let widened = [
             json!({"Header": [{"Name": "a", "Present": true}, {"Name": "b", "Exact": "c"}]}),
@@ -134,12 +150,15 @@ mod tests {
             fallback(Kind::Route, "web", &table(&[&suspects[..], &others].concat())).unwrap();
         let expected = table(&[&widened[..], &others].concat());
         assert_eq!(field(&first, "match"), field(&expected, "match"));
-        assert_eq!(open_routes(&first), [false, false, false, false, true, true, true]);
+        assert_eq!(open_routes(&first), [false, false, false, false, true, true]);
         assert_eq!(field(&first, "direct_response")[0], json!({"status": 503}));
+        assert!(fallback(Kind::Route, "web", &first).is_none());
+    }
 
-        let second = fallback(Kind::Route, "web", &first).unwrap();
-        assert_eq!(open_routes(&second), [false, false, false, false, false, true, true]);
-        assert!(fallback(Kind::Route, "web", &second).is_none());
+    #[test]
+    fn a_fallback_never_refuses_all_requests() {
+        let routes = table(&[json!({"PathRegex": format!(".*{LARGE}")}), json!({})]);
+        assert!(fallback(Kind::Route, "web", &routes).is_none());
     }
 
     #[test]

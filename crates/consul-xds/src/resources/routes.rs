@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_consul_mesh::pattern;
 use quorate_consul_mesh::router::{FieldMatch, HttpMatch};
 
 use crate::messages::route::{
@@ -77,5 +78,5 @@ fn text_matcher(test: &FieldMatch) -> Option<StringMatcher> {
 }
 
 fn regex(text: &str) -> Option<RegexMatcher> {
-    (!text.is_empty()).then(|| RegexMatcher { regex: text.to_owned() })
+    (!text.is_empty()).then(|| RegexMatcher { regex: pattern::for_bytes(text) })
 }

@@ -253,3 +253,26 @@ fn a_gateway_verifies_the_name_of_its_instance() {
         assert_eq!(tls["auto_sni_san_validation"].as_bool(), by_host);
     }
 }
+
+#[test]
+fn envoy_gets_an_expression_over_bytes_that_matches_the_same_texts() {
+    let whole = |pattern: &str| regex_lite::Regex::new(&format!("^(?:{pattern})$")).unwrap();
+    let sent = |pattern: &str| {
+        let conditions = serde_json::from_value(json!({"PathRegex": pattern})).unwrap();
+        routes::matching(&conditions).safe_regex.unwrap().regex
+    };
+    let patterns = r"é+ [äö] (?i)[^aä] /[\x{4e00}-\x{9fff}]+ .*\x{4e00} /(a|b)/\x{4e00} [\xff-я] []ä[:digit:]]
+                     [\Wä] [--!] [^]-!] \[é\] [\x{d7ff}-\x{10ffff}]";
+    let texts = "é éé ä å ö a A b 1 ] - ! / /一鿿 /ꀀ /a/一 /c/一 þ ÿ я ѐ [é] 😀";
+    for pattern in patterns.split_whitespace() {
+        let (given, for_envoy) = (whole(pattern), whole(&sent(pattern)));
+        assert!(sent(pattern).is_ascii() && !sent(pattern).contains(r"\x{"), "{pattern}");
+        for text in texts.split(' ') {
+            let bytes = String::from_iter(text.bytes().map(char::from));
+            assert_eq!(for_envoy.is_match(&bytes), given.is_match(text), "{pattern} {text}");
+        }
+    }
+    assert_eq!(sent("[--!]"), r"(?:[\x21\x2D])");
+    let unchanged = r"(?i)/[^/]+[\x{80}-\xff][--/]\\x{2}";
+    assert_eq!(sent(unchanged), unchanged);
+}
