@@ -117,7 +117,7 @@ impl Selector {
             ignored => instance
                 .checks()
                 .filter(|it| !ignored.contains(&it.id))
-                .map(|it| it.health)
+                .map(|it| it.health.counted(&it.id))
                 .max()
                 .unwrap_or(Health::Passing),
         };

@@ -1,6 +1,5 @@
 //! Finds the healthy instances of an upstream.
 
-use quorate_consul_catalog::definitions::proxy::is_rejection_check;
 use quorate_consul_client::{Client, Request};
 use quorate_net::url::Url;
 use serde::Deserialize;
@@ -34,22 +33,6 @@ struct QueryResult {
 struct Entry {
     node: Place,
     service: Place,
-    checks: Option<Vec<Check>>,
-}
-
-#[derive(Deserialize)]
-struct Check {
-    #[serde(rename = "CheckID")]
-    id: String,
-    #[serde(rename = "Status")]
-    status: String,
-}
-
-impl Entry {
-    fn is_passing(&self) -> bool {
-        let mut checks = self.checks.iter().flatten();
-        checks.all(|Check { id, status }| status == "passing" || is_rejection_check(id, status))
-    }
 }
 
 #[derive(Default, Deserialize)]
@@ -73,15 +56,10 @@ impl Instances {
         match destination.clone() {
             Destination::Service(service) => {
                 // With `cached`, the agent also answers while the servers are down.
-                let request = Request::get("health/connect").segment(&service).switch("cached");
-                Subject { name, request, renewal: Renewal::Blocking }.follow(
-                    client,
-                    move |answer| {
-                        let mut entries: Vec<Entry> = json(answer)?;
-                        entries.retain(Entry::is_passing);
-                        Ok(Self::new(service.clone(), entries))
-                    },
-                )
+                let request = Request::get("health/connect").segment(&service);
+                let request = request.switch("passing").switch("cached");
+                Subject { name, request, renewal: Renewal::Blocking }
+                    .follow(client, move |answer| Ok(Self::new(service.clone(), json(answer)?)))
             }
             Destination::Query(query) => {
                 let request = Request::get("query").segment(&query).segment("execute");
@@ -98,7 +76,7 @@ impl Instances {
     }
 
     fn new(service: String, entries: Vec<Entry>) -> Self {
-        let instance = |Entry { node, service, .. }| {
+        let instance = |Entry { node, service }| {
             let host = if service.address.is_empty() { node.address } else { service.address };
             let weight = service.weights.and_then(|weights| u32::try_from(weights.passing).ok());
             let address = Url::new(host, service.port.try_into().ok()?);
@@ -106,15 +84,4 @@ impl Instances {
         };
         Self { service, list: entries.into_iter().filter_map(instance).collect() }
     }
-}
-
-#[test]
-fn a_rejection_by_envoy_is_the_only_warning_that_keeps_an_instance() {
-    let is_passing = |id: &str, status: &str| {
-        let checks = serde_json::json!([{"CheckID": id, "Status": status}]);
-        let entry = serde_json::json!({"Node": {}, "Service": {}, "Checks": checks});
-        serde_json::from_value::<Entry>(entry).unwrap().is_passing()
-    };
-    assert!(is_passing("own", "passing") && is_passing("_envoy:web", "warning"));
-    assert!(!is_passing("own", "warning") && !is_passing("_envoy:web", "critical"));
 }

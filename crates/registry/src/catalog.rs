@@ -29,7 +29,7 @@ impl Placement {
         self.node_checks.iter().chain(&self.own_checks)
     }
 
-    /// The worst result of its checks.
+    /// The worst result of its checks, as [`Health::counted`] has it.
     pub fn health(&self) -> Health {
         worst(&self.own_checks).max(self.node_health).unwrap_or(Health::Passing)
     }
@@ -40,8 +40,23 @@ impl Placement {
     }
 }
 
+impl Check {
+    /// With a proxy's ID, the ID of the check that it has while its Envoy rejects its configuration.
+    pub const REJECTION_PREFIX: &str = "_envoy:";
+}
+
+impl Health {
+    /// What this result of a check means for its instance. A warning about Envoy must cost the
+    /// instance no calls, since all proxies of a service usually have it.
+    #[must_use]
+    pub fn counted(self, check_id: &str) -> Self {
+        let is_advice = self == Self::Warning && check_id.starts_with(Check::REJECTION_PREFIX);
+        if is_advice { Self::Passing } else { self }
+    }
+}
+
 fn worst(checks: &[Stored<Check>]) -> Option<Health> {
-    checks.iter().map(|check| check.health).max()
+    checks.iter().map(|check| check.health.counted(&check.id)).max()
 }
 
 impl Registry {

@@ -80,7 +80,7 @@ fn on_this_node(agent: &Agent, alias: &CheckDefinition) -> Option<(Health, Strin
         |check: &CheckDefinition| check.kind() != "alias" || !check.alias_node.is_empty();
     let checks = || target.checks.iter().filter(|it| is_other(&it.definition));
     let known = checks().filter_map(|it| {
-        let health = it.result.health()?;
+        let health = it.result.health()?.counted(&it.definition.check_id);
         Some(Aliased {
             name: it.definition.name.clone(),
             health,
@@ -113,7 +113,7 @@ async fn on_other_node(
         .filter(|it| it["ServiceID"] == "" || it["ServiceID"] == service);
     let aliased = checks.map(|it| Aliased {
         name: text(it, "Name"),
-        health: parse_health(&text(it, "Status")).unwrap_or_default(),
+        health: parse_health(&text(it, "Status")).unwrap_or_default().counted(&text(it, "CheckID")),
         output: text(it, "Output"),
     });
     Ok(summarize(alias, exists, aliased))

@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_consul_catalog::definitions::CheckDefinition;
-use quorate_consul_catalog::definitions::proxy::REJECTION_CHECK;
 use quorate_consul_catalog::formats::GoDuration;
 use quorate_consul_catalog::limits::OUTPUT_BYTES_MAX;
-use quorate_registry::Health;
+use quorate_registry::{Check, Health};
 
 use super::checks::CheckResult;
 use super::{Agent, Contents, Reported};
@@ -73,7 +72,7 @@ impl Rejections {
 
 fn definition(proxy_id: &str) -> CheckDefinition {
     let mut check = CheckDefinition::default();
-    check.check_id = format!("{REJECTION_CHECK}{proxy_id}");
+    check.check_id = format!("{}{proxy_id}", Check::REJECTION_PREFIX);
     "Envoy rejects a part of its configuration".clone_into(&mut check.name);
     proxy_id.clone_into(&mut check.service_id);
     // It never runs. Without a kind, clients would take it for maintenance.

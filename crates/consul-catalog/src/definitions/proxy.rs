@@ -17,15 +17,8 @@ use crate::refusal::Refusal;
 pub const PROXY_KIND: &str = "connect-proxy";
 /// Upstreams of one proxy. Each costs it a listener and a blocking query.
 pub const UPSTREAMS_MAX: usize = 512;
-/// With a proxy's ID, the ID of the check that it has while its Envoy rejects its configuration.
-pub const REJECTION_CHECK: &str = "_envoy:";
 
 const LOOPBACK: &str = "127.0.0.1";
-
-/// Such a warning must cost an instance no calls: all proxies of its service usually have it.
-pub fn is_rejection_check(check_id: &str, status: &str) -> bool {
-    check_id.starts_with(REJECTION_CHECK) && status == "warning"
-}
 
 /// A proxy at the edge of the mesh. Its configuration entry has the same kind and name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_consul_catalog::authorship::AUTHORITY;
-use quorate_consul_catalog::definitions::proxy::REJECTION_CHECK;
 use quorate_consul_catalog::refusal::Refusal;
-use quorate_registry::{Registry, Scope};
+use quorate_registry::{Check, Registry, Scope};
 use quorate_store_service::Consistency;
 use tokio::time::sleep;
 
@@ -35,7 +34,7 @@ async fn report_until_changed(consul: &Arc<Consul>) -> Result<(), Refusal> {
     if backend.read_registry(Consistency::Stale, has_mesh).await? {
         changes = backend.subscribe(Scope::Checks).await?;
         let checks = backend.read_registry(Consistency::Stale, |all| all.checks(None)).await?;
-        count = checks.iter().filter(|check| check.id.starts_with(REJECTION_CHECK)).count();
+        count = checks.iter().filter(|check| check.id.starts_with(Check::REJECTION_PREFIX)).count();
     }
     metrics.set_rejecting_proxies(count);
     changes.changed().await;

@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use quorate_consul_catalog::definitions::proxy::is_rejection_check;
+use quorate_consul_catalog::definitions::parse_health;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_mesh::gateways::is_dns_name;
 use quorate_consul_mesh::resolver::Subset;
 use quorate_consul_xds::{Instance, Place, Pool};
 use quorate_net::rate_limit::RateLimit;
+use quorate_registry::Health;
 use serde::Deserialize;
 
 use super::sources::{Latest, Sources};
@@ -180,16 +181,18 @@ impl Entry {
     }
 
     fn weight(&self, usable: Usable) -> u32 {
-        let has = |status: &str| {
-            self.checks.iter().any(|it| it.status == status && !is_rejection_check(&it.id, status))
+        let has = |health: Health| {
+            self.checks
+                .iter()
+                .any(|it| parse_health(&it.status).is_some_and(|own| own.counted(&it.id) == health))
         };
-        if (usable != Usable::All && has("critical"))
-            || (usable == Usable::Passing && has("warning"))
+        if (usable != Usable::All && has(Health::Critical))
+            || (usable == Usable::Passing && has(Health::Warning))
         {
             return 0;
         }
         let weights = self.service.weights.unwrap_or(Weights { passing: 1, warning: 1 });
-        let weight = if has("warning") { weights.warning } else { weights.passing.max(1) };
+        let weight = if has(Health::Warning) { weights.warning } else { weights.passing.max(1) };
         u32::try_from(weight.max(0)).unwrap_or(u32::MAX)
     }
 }

@@ -330,7 +330,7 @@ impl Rank {
         let ranks = checks.iter().map(|check| {
             let id = &check.definition.check_id;
             let is_maintenance = id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE);
-            Self { is_maintenance, health: check.shown_health() }
+            Self { is_maintenance, health: check.shown_health().counted(id) }
         });
         ranks.max().unwrap_or(Self { is_maintenance: false, health: Health::Passing })
     }

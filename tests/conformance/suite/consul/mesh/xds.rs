@@ -424,3 +424,23 @@ async fn the_command_runs_envoy_or_names_its_problem() {
         "--config-path --base-id 2  .\n"
     );
 }
+
+#[tokio::test]
+async fn only_a_warning_about_envoy_leaves_an_instance_passing() {
+    let agent = agent().await;
+    let query = r#"{"Name": "q", "Service": {"Service": "web", "OnlyPassing": true}}"#;
+    agent.client.call("POST", "query", query).await;
+    for (check, status, count) in [("_envoy:web", "passing", 1), ("own", "warning", 0)] {
+        let check = json!({"CheckID": check, "Name": "c", "TTL": "1h", "Status": "warning"});
+        agent.client.put("agent/service/register", json!({"Name": "web", "Check": check})).await;
+        agent.client.until("health/state/warning", "/0/ServiceName", "web").await;
+        let summary = agent.client.ask("GET", "agent/health/service/id/web?format=text", "").await;
+        assert_eq!(summary.body, status);
+        let has_count = async || {
+            let passing = agent.client.get("health/service/web?passing").await;
+            let found = agent.client.get("query/q/execute").await;
+            [&passing, &found["Nodes"]].map(|it| it.as_array().map_or(0, Vec::len)) == [count; 2]
+        };
+        testkit::process::until("the passing instances", has_count).await;
+    }
+}
