@@ -134,6 +134,15 @@ pub(super) fn tls(line: &Line, url: &Url) -> Result<Option<AgentTls>, Failure> {
 
 /// Writes the file that makes Envoy follow renewals of its certificate, and returns its path.
 fn secret_file(line: &Line, files: &ClientCertificate) -> Result<String, Failure> {
+    // Envoy never recovers if it cannot watch a directory. With -bootstrap, it may run elsewhere.
+    for file in [&files.cert_file, &files.key_file] {
+        if !line.is_on("bootstrap") && !Path::new(".").join(file).parent().is_some_and(Path::is_dir)
+        {
+            return Err(Failure::new(format_args!(
+                "Envoy cannot watch {file}: create its directory first"
+            )));
+        }
+    }
     let text = files.to_json().to_string();
     match line.value("grpc-client-secret-file") {
         Some(path) => {

@@ -398,6 +398,10 @@ async fn the_command_runs_envoy_or_names_its_problem() {
             "-bootstrap -grpc-addr unix://a -grpc-ca-file a -grpc-client-cert a -grpc-client-key b",
             "set -grpc-client-secret-file",
         ),
+        (
+            "-grpc-addr unix://a -grpc-ca-file a -grpc-client-cert a -grpc-client-key late/b",
+            "late/b: create its directory",
+        ),
         ("-admin-bind 19000", "-admin-bind 19000"),
         ("--", "Cannot run ./envoy"),
     ] {
