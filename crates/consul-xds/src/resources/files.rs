@@ -11,18 +11,20 @@ use crate::messages::common::DataSource;
 use crate::messages::tls::{CertificateValidationContext, Secret, TlsCertificate};
 use crate::messages::{Any, Packed as _};
 
-const PREFIX: &str = "files:";
+const PREFIX: &str = "files(";
+/// The secret of an upstream can begin with anything, but ends with the trust domain.
+const SUFFIX: &str = ")";
 /// No [`plain`] path contains it.
 const SEPARATOR: &str = "//";
 
 /// The name of the secret with these CA certificates.
 pub(super) fn authorities(ca_file: &str) -> String {
-    format!("{PREFIX}{}", plain(ca_file))
+    format!("{PREFIX}{}{SUFFIX}", plain(ca_file))
 }
 
 /// The name of the secret with this certificate and key.
 pub(super) fn certificate(cert_file: &str, key_file: &str) -> String {
-    format!("{PREFIX}{}{SEPARATOR}{}", plain(cert_file), plain(key_file))
+    format!("{PREFIX}{}{SEPARATOR}{}{SUFFIX}", plain(cert_file), plain(key_file))
 }
 
 /// The shortest spelling that has a directory, which Envoy needs to watch a file.
@@ -31,7 +33,7 @@ pub(crate) fn plain(file: &str) -> String {
 }
 
 pub(crate) fn is_secret(kind: Kind, name: &str) -> bool {
-    kind == Kind::Secret && name.starts_with(PREFIX)
+    kind == Kind::Secret && name.starts_with(PREFIX) && name.ends_with(SUFFIX)
 }
 
 /// The secret of a name. Each `spelling` gives other paths for the same files.
@@ -40,7 +42,7 @@ pub(crate) fn secret(name: &str, spelling: usize) -> Option<Any> {
         let detour = if path.starts_with('/') { "/." } else { "./" }.repeat(spelling);
         Some(DataSource { filename: detour + path, ..DataSource::default() })
     };
-    let (paths, mut secret) = (name.strip_prefix(PREFIX)?, Secret::default());
+    let (paths, mut secret) = (name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?, Secret::default());
     name.clone_into(&mut secret.name);
     if let Some((chain, key)) = paths.split_once(SEPARATOR) {
         secret.tls_certificate =

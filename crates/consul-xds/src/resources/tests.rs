@@ -276,3 +276,10 @@ fn envoy_gets_an_expression_over_bytes_that_matches_the_same_texts() {
     let unchanged = r"(?i)/[^/]+[\x{80}-\xff][--/]\\x{2}";
     assert_eq!(sent(unchanged), unchanged);
 }
+
+#[test]
+fn no_upstream_has_the_name_of_a_secret_in_files() {
+    let name = files::authorities("/ca");
+    assert!(files::is_secret(Kind::Secret, &name));
+    assert!(!files::is_secret(Kind::Secret, &format!("{name}.default.dc1.internal.mesh.consul")));
+}

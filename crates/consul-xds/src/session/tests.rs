@@ -235,7 +235,7 @@ fn envoy_reads_its_files_again_after_a_rejection_and_at_each_renewal() {
     let mut story = Story::settled();
     story.resources = Resources::refusing_all("");
     let request = |story: &Story| DiscoveryRequest {
-        resource_names: vec!["callers".to_owned(), "files:/ca".to_owned()],
+        resource_names: vec!["callers".to_owned(), "files(/ca)".to_owned()],
         ..story.request(Secret, "")
     };
     story.session.receive(request(&story)).unwrap();
