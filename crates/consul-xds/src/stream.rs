@@ -133,8 +133,10 @@ impl Stream {
     /// `None` once Envoy has closed its side.
     async fn next_response(&mut self) -> Result<Option<DiscoveryResponse>, Status> {
         loop {
-            if let Some(response) = self.session.respond(&self.resources.borrow_and_update()) {
-                return Ok(Some(response));
+            let response = self.session.respond(&self.resources.borrow_and_update());
+            self.note_rejections();
+            if response.is_some() {
+                return Ok(response);
             }
             let repeat_at = self.repeat_at;
             tokio::select! {
@@ -174,6 +176,10 @@ impl Stream {
             }
             Err(violation) => return Err(Status::invalid_argument(violation.to_string())),
         }
+        Ok(())
+    }
+
+    fn note_rejections(&mut self) {
         let summary = self.session.summary_of_rejections();
         if summary.is_some() {
             self.repeat_at.get_or_insert(Instant::now() + self.repeat_pause);
@@ -183,7 +189,6 @@ impl Stream {
         if *self.rejections.borrow() != summary {
             self.rejections.send_replace(summary);
         }
-        Ok(())
     }
 }
 

@@ -103,7 +103,7 @@ impl Session {
         let answered = subscription.unanswered.take_if(|it| it.nonce == request.response_nonce);
         let error = request.error_detail.map(|error| reason(&error.message));
         let rejection = answered.and_then(|it| subscription.settle(kind, &it.resources, error));
-        subscription.rejections.keep_only(&subscription.names);
+        subscription.rejections.keep_only(|name| subscription.names.contains(name));
         subscription.readings.retain(|name, _| subscription.names.contains(name));
         Ok(rejection)
     }
@@ -137,7 +137,23 @@ impl Session {
 
     /// The next response, if any is due. Call it until it returns `None`.
     pub(crate) fn respond(&mut self, resources: &Resources) -> Option<DiscoveryResponse> {
+        self.forget_removed(resources);
         Kind::ALL.into_iter().find_map(|kind| self.respond_with(kind, resources))
+    }
+
+    /// A draining listener still asks for its parts, but their rejection no longer matters.
+    fn forget_removed(&mut self, resources: &Resources) {
+        for (&kind, Subscription { rejections, sent, .. }) in &mut self.subscriptions {
+            rejections.keep_only(|name| {
+                let exists = resources.named(kind, name).is_some()
+                    || self.cluster_parts.get(&kind).is_some_and(|all| all.contains_key(name));
+                if !exists && let Some(sent) = sent {
+                    // If it returns, Envoy must judge it again.
+                    sent.remove(name);
+                }
+                exists
+            });
+        }
     }
 
     fn respond_with(&mut self, kind: Kind, resources: &Resources) -> Option<DiscoveryResponse> {

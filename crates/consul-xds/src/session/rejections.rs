@@ -1,6 +1,6 @@
 //! Remembers what Envoy has rejected of one kind, until it accepts it or no longer asks for it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::messages::Any;
 use crate::resources::{Kind, Named, fallback};
@@ -50,8 +50,8 @@ impl Rejections {
         is_new
     }
 
-    pub(super) fn keep_only(&mut self, names: &BTreeSet<String>) {
-        self.by_name.retain(|name, _| names.contains(name));
+    pub(super) fn keep_only(&mut self, mut is_wanted: impl FnMut(&str) -> bool) {
+        self.by_name.retain(|name, _| is_wanted(name));
     }
 
     pub(super) fn has(&self, name: &str) -> bool {

@@ -282,3 +282,17 @@ fn other_kinds_and_long_lists_are_refused() {
     let long = story.request(Secret, &"s".repeat(NAMES_MAX + 1));
     assert_eq!(story.session.receive(long), Err(Violation::TooManyNames));
 }
+
+#[test]
+fn a_rejection_ends_when_its_resource_is_removed() {
+    let mut story = Story::settled();
+    story.answer(Route, "r");
+    for _ in 0..2 {
+        story.set(Route, "r1");
+        assert_eq!(story.sent(), "r1");
+        story.reject(Route, "r");
+        assert_eq!([story.sent(), story.summary()], ["", "Route r: no"]);
+        story.resources = Resources::default();
+        assert_eq!([story.sent(), story.summary()], ["", ""]);
+    }
+}
