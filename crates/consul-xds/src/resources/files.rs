@@ -6,9 +6,14 @@
 
 use std::path::{Path, PathBuf};
 
+use prost::Message as _;
+
 use super::Kind;
+use crate::messages::cluster::Cluster;
 use crate::messages::common::DataSource;
-use crate::messages::tls::{CertificateValidationContext, Secret, TlsCertificate};
+use crate::messages::tls::{
+    CertificateValidationContext, Secret, TlsCertificate, UpstreamTlsContext,
+};
 use crate::messages::{Any, Packed as _};
 
 const PREFIX: &str = "files(";
@@ -16,6 +21,25 @@ const PREFIX: &str = "files(";
 const SUFFIX: &str = ")";
 /// No [`plain`] path contains it.
 const SEPARATOR: &str = "//";
+
+/// What the entry of a terminating gateway says about the TLS of a cluster.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Link {
+    pub(crate) secrets: Vec<String>,
+    server_name: String,
+}
+
+impl Link {
+    /// `None` for a cluster without files.
+    pub(crate) fn of(cluster: &Any) -> Option<Self> {
+        let socket = Cluster::decode(&*cluster.value).ok()?.transport_socket?.typed_config?;
+        let tls = UpstreamTlsContext::decode(&*socket.value).ok()?;
+        let context = tls.common_tls_context?;
+        let roots = context.combined_validation_context?.validation_context_sds_secret_config;
+        let secrets = context.tls_certificate_sds_secret_configs.into_iter().chain(roots);
+        Some(Self { secrets: secrets.map(|secret| secret.name).collect(), server_name: tls.sni })
+    }
+}
 
 /// The name of the secret with these CA certificates.
 pub(super) fn authorities(ca_file: &str) -> String {

@@ -18,7 +18,7 @@ mod routes;
 mod sidecar;
 mod terminating;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod tls;
 
 use std::borrow::Cow;

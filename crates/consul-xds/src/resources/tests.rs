@@ -197,7 +197,7 @@ fn gateways_probe_silent_clients() {
 }
 
 /// The resources of a terminating gateway with one service, and the TLS of its cluster.
-fn terminated(link: Value, hosts: &[&str]) -> (Resources, Value) {
+pub(crate) fn terminated(link: Value, hosts: &[&str]) -> (Resources, Value) {
     let instance = |host: &&str| Instance {
         place: crate::Place::Port { host: (*host).to_owned(), port: 443 },
         weight: 1,

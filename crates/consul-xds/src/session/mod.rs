@@ -227,7 +227,12 @@ impl Session {
                 if self.may_name_old_clusters(resources) {
                     clusters.extend(subscription.sent.clone().unwrap_or_default());
                 }
-                clusters.extend(resources.of(kind)?.clone());
+                for (name, cluster) in resources.of(kind)? {
+                    clusters.insert(
+                        name.clone(),
+                        self.held_back(name, cluster).unwrap_or(cluster).clone(),
+                    );
+                }
                 subscription.unless_sent(&clusters)
             }
             Kind::Listener => {
@@ -250,6 +255,16 @@ impl Session {
                     .map(|route| [route].into())
             }
         }
+    }
+
+    /// The version of a cluster that Envoy has, if it could not read the files for a new version.
+    /// A change of the files or of `SNI` is never held back, since it may withdraw trust.
+    fn held_back(&self, name: &str, cluster: &Any) -> Option<&Any> {
+        let sent = self.subscriptions.get(&Kind::Cluster)?.sent.as_ref()?.get(name)?;
+        let rejections = &self.subscriptions.get(&Kind::Secret)?.rejections;
+        let link = (sent != cluster).then(|| files::Link::of(sent))??;
+        let is_unreadable = link.secrets.iter().any(|secret| rejections.has(secret));
+        (is_unreadable && files::Link::of(cluster)? == link).then_some(sent)
     }
 
     fn may_name_old_clusters(&self, resources: &Resources) -> bool {

@@ -296,3 +296,33 @@ fn a_rejection_ends_when_its_resource_is_removed() {
         assert_eq!([story.sent(), story.summary()], ["", ""]);
     }
 }
+
+#[test]
+fn new_instances_do_not_rebuild_a_cluster_whose_file_is_unreadable() {
+    let with = |sni: &str, host: &str| {
+        let link = serde_json::json!({"CAFile": "/ca", "SNI": sni});
+        crate::resources::tests::terminated(link, &[host]).0
+    };
+    let request = |story: &Story| DiscoveryRequest {
+        resource_names: vec!["files(/ca)".to_owned()],
+        ..story.request(Secret, "")
+    };
+    for is_mended in [true, false] {
+        let mut story = Story { resources: with("", "10.0.0.1"), ..Story::default() };
+        story.answer(Cluster, "");
+        story.session.receive(request(&story)).unwrap();
+        assert!(story.sent().contains("10.0.0.1"));
+        story.answer(Cluster, "");
+        story.reject_with(request(&story));
+        story.resources = with("", "10.0.0.2");
+        story.session.repeat_rejected();
+        assert!(!story.sent().contains("10.0.0.2"));
+        if is_mended {
+            story.session.receive(request(&story)).unwrap();
+            assert!(story.sent().contains("10.0.0.2"));
+        } else {
+            story.resources = with("new.example", "10.0.0.2");
+            assert!(story.sent().contains("new.example"));
+        }
+    }
+}
