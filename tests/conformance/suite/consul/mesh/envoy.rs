@@ -16,6 +16,7 @@ use super::harness::{
     LOOPBACK, Pair, Pairing, Service, agent, agent_settings, set_intention, until_answered,
     until_refused,
 };
+use super::web::{application, caller, declare, instance, until_outcome};
 use crate::consul::DENY;
 use crate::consul::fleet::Host;
 
@@ -334,4 +335,33 @@ async fn envoy_and_its_agent_verify_each_other() {
         web.proxy.spawn(command.args(["--", "--component-log-level", "connection:debug"]));
         web.proxy.until_logged(outcome).await;
     }
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy: cargo xtask mesh"]
+async fn a_rejected_expression_spares_the_other_routes() {
+    const LIMIT: &str = "{layered_runtime: {layers: [{name: small, static_layer: \
+                         {re2.max_program_size.error_level: 300}}]}}";
+    let agent = agent().await;
+    declare(&agent, "web", "http").await;
+    set_intention(&agent, "app", "web", "allow").await;
+    let _web = instance(&agent, "web", application("web").await, json!({})).await;
+    let (usual, port) = caller(&agent, "app", "web").await;
+    drop(usual);
+    let (mut proxy, mut command) = (Server::new("envoy"), Envoy.command(&agent, "root"));
+    proxy.spawn(command.args(["-sidecar-for", "app", "--", "--config-yaml", LIMIT]));
+    let route = async |conditions: Value| {
+        let routes = json!([{"Match": {"HTTP": conditions}, "Destination": {"Service": "none"}}]);
+        let router = json!({"Kind": "service-router", "Name": "web", "Routes": routes});
+        agent.client.put("config", router).await;
+    };
+    declare(&agent, "none", "http").await;
+
+    route(json!({"Header": [{"Name": "a", "Regex": r"[äö]+\x{4e00}"}]})).await;
+    until_outcome(port, "/\na: öä一", "503").await;
+    until_outcome(port, "/\na: å一", "web").await;
+
+    route(json!({"PathRegex": "/big/(a|b)[a-z]{400}"})).await;
+    until_outcome(port, "/big/1", "503").await;
+    until_outcome(port, "/other", "web").await;
 }

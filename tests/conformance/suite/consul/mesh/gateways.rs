@@ -6,6 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use testkit::http_client::try_ask;
 use testkit::process::{free_port, run, until};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::harness::{
     Application, Kind, LOOPBACK, Service, agent, set_intention, token_of, until_answered,
@@ -259,11 +260,12 @@ async fn a_terminating_gateway_verifies_its_instances() {
     register_external(&agent, "bank", LOOPBACK, https, "v1").await;
     declare(&agent, "bank", "http").await;
     set_intention(&agent, "app", "bank", "allow").await;
+    let admin = format!("{LOOPBACK}:{}", free_port());
     let _exit = envoy(
         &agent,
         "root",
         &format!(
-            "-gateway terminating -register -service exit -address {LOOPBACK}:{}",
+            "-gateway terminating -register -service exit -address {LOOPBACK}:{} -admin-bind {admin}",
             free_port()
         ),
     );
@@ -276,7 +278,8 @@ async fn a_terminating_gateway_verifies_its_instances() {
         });
         agent.client.put("config", terminating(&json!([link]))).await;
     };
-    for (name, expected) in [("server.dc1.consul", answer), ("other.example", "503")] {
+    for (name, expected) in [("server.dc1.consul", answer), ("other.example", "503"), ("", answer)]
+    {
         link(name, &ca).await;
         until_outcome(port, path, expected).await;
     }
@@ -284,10 +287,39 @@ async fn a_terminating_gateway_verifies_its_instances() {
     let late = agent.path("late/ca.pem");
     link("", &late).await;
     agent.until_logged("late/ca.pem").await;
-    assert_eq!(outcome(port, path).await, "503");
+    until_outcome(port, path, "503").await;
+
+    // The file appears with another authority, and is then renewed.
     std::fs::create_dir(agent.path("late")).unwrap();
-    std::fs::copy(&ca, late).unwrap();
+    let other = agent.client.ask("GET", "connect/ca/roots?pem", "").await.body;
+    std::fs::write(&late, other).unwrap();
+    until_counted(&admin, "ssl.fail_verify_error", port).await;
+    std::fs::copy(&ca, agent.path("late/next.pem")).unwrap();
+    std::fs::rename(agent.path("late/next.pem"), late).unwrap();
     until_outcome(port, path, answer).await;
+
+    // The same instance, under an address that its certificate lacks.
+    let relay = TcpListener::bind(("127.0.0.2", free_port())).await.unwrap();
+    register_external(&agent, "bank", "127.0.0.2", relay.local_addr().unwrap().port(), "v1").await;
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = relay.accept().await {
+            let mut far = TcpStream::connect((LOOPBACK, https)).await.unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+        }
+    });
+    until_counted(&admin, "ssl.fail_verify_san", port).await;
+    until_outcome(port, path, "503").await;
+}
+
+/// Calls `port` until this counter of an Envoy rises.
+async fn until_counted(admin: &str, counter: &str, port: u16) {
+    let count = async || {
+        let page = try_ask(admin, "GET", &format!("/stats?filter={counter}"), &[], "").await;
+        let page = page.unwrap().body;
+        page.lines().filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum::<u64>()
+    };
+    let before = count().await;
+    until(counter, async || outcome(port, "/").await == "503" && count().await > before).await;
 }
 
 #[tokio::test]

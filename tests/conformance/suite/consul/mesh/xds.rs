@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use testkit::process::{PATIENCE, free_port};
+use testkit::process::{PATIENCE, free_port, quorate, run, until};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -17,8 +17,8 @@ use super::gateways::set_identities;
 use super::harness::{
     LOOPBACK, Service, agent, agent_settings, grpc_address, set_intention, token_of,
 };
-use crate::consul::DENY;
 use crate::consul::fleet::Host;
+use crate::consul::{Agents, DENY};
 
 const STREAM: &str = "StreamAggregatedResources";
 const SECRET: &str = "extensions.transport_sockets.tls.v3.Secret";
@@ -445,6 +445,21 @@ async fn only_a_warning_about_envoy_leaves_an_instance_passing() {
             let found = agent.client.get("query/q/execute").await;
             [&passing, &found["Nodes"]].map(|it| it.as_array().map_or(0, Vec::len)) == [count; 2]
         };
-        testkit::process::until("the passing instances", has_count).await;
+        until("the passing instances", has_count).await;
     }
+}
+
+#[tokio::test]
+async fn the_check_of_a_rejection_reaches_doctor() {
+    let agents = Agents::start(1, &[], "").await;
+    let check = json!({"CheckID": "_envoy:web", "Name": "c", "TTL": "1h", "Status": "warning"});
+    agents.clients[0].put("agent/service/register", json!({"Name": "web", "Check": check})).await;
+    // Only a cluster with an authority counts such checks.
+    agents.clients[0].get("agent/connect/ca/leaf/web").await;
+    until("the finding", async || {
+        let mut doctor = quorate();
+        doctor.args(["doctor", "--endpoints", &agents.cluster.endpoints()]);
+        run(doctor).await.stdout.contains("its configuration in 1 of")
+    })
+    .await;
 }
