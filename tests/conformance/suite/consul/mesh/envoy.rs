@@ -356,6 +356,7 @@ async fn a_rejected_expression_spares_the_other_routes() {
         agent.client.put("config", router).await;
     };
     declare(&agent, "none", "http").await;
+    until_outcome(port, "/", "web").await;
 
     route(json!({"Header": [{"Name": "a", "Regex": r"[äö]+\x{4e00}"}]})).await;
     until_outcome(port, "/\na: öä一", "503").await;
