@@ -6,7 +6,6 @@
 //! requests, there is no fallback, and Envoy keeps its earlier routes.
 
 use prost::Message as _;
-use quorate_consul_mesh::router::HttpMatch;
 
 use super::{Kind, is_guard, routes, tls};
 use crate::messages::route::{DirectResponseAction, Route, RouteConfiguration, RouteMatch};
@@ -42,7 +41,8 @@ fn closed(rejected: &Any) -> Option<Any> {
     let mut has_closed = false;
     for route in all.virtual_hosts.iter_mut().flat_map(|host| &mut host.routes) {
         if route.r#match.as_mut().is_some_and(|conditions| widen(conditions, &is_suspect)) {
-            if route.r#match == Some(routes::matching(&HttpMatch::default())) {
+            let RouteMatch { prefix, headers, query_parameters, .. } = route.r#match.as_ref()?;
+            if prefix == "/" && headers.is_empty() && query_parameters.is_empty() {
                 return None;
             }
             let direct_response = Some(DirectResponseAction { status: UNAVAILABLE });
