@@ -1,7 +1,7 @@
 //! Binding rules: how they are stored, and what they grant to an identity.
 
 use quorate_consul_catalog::acl::document_id;
-use quorate_consul_catalog::acl::policies::Grant;
+use quorate_consul_catalog::acl::policies::{Grant, Policy};
 use quorate_consul_catalog::acl::templates::{Template, Variables};
 use quorate_consul_catalog::formats::filter::FilterError;
 use quorate_consul_catalog::formats::json;
@@ -49,6 +49,10 @@ pub(crate) enum RuleError {
         "the bound name {0:?} needs lower-case letters and digits, with '-' or '_' only between them"
     )]
     IdentityName(String),
+    #[error(
+        "a claim cannot choose the policy {0:?}: name it in a rule of its own, with a Selector"
+    )]
+    ChosenBuiltin(String),
     #[error(transparent)]
     Template(#[from] Refusal),
 }
@@ -155,6 +159,9 @@ impl BindingRule {
             "service" => identity_name(name).map(Grant::Service),
             "node" => identity_name(name).map(Grant::Node),
             "role" if is_plain_name(&name) => Ok(Grant::Role(name)),
+            "policy" if name != self.bind_name && Policy::is_builtin_name(&name) => {
+                Err(RuleError::ChosenBuiltin(name))
+            }
             // As in `builtin/global-read-only`.
             "policy" if name.splitn(2, '/').all(is_plain_name) => Ok(Grant::Policy(name)),
             "role" | "policy" => Err(RuleError::Name(name)),

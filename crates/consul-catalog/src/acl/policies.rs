@@ -357,6 +357,11 @@ impl Policy {
         }
     }
 
+    /// Whether a policy of [`Policy::builtins`] has this name by default, in any letter case.
+    pub fn is_builtin_name(name: &str) -> bool {
+        Self::builtins().iter().any(|policy| policy.link.name.eq_ignore_ascii_case(name))
+    }
+
     /// The policies that every cluster has. Their rules cannot change.
     pub fn builtins() -> [Self; 2] {
         let read_only = Self {

@@ -162,3 +162,19 @@ fn a_selector_with_wrong_types_is_refused_and_matches_no_login_if_stored() {
         assert_eq!(apply(selector, &json!({"sub": "web", "groups": ["guests"]})).unwrap(), None);
     }
 }
+
+#[test]
+fn only_a_rule_itself_can_name_a_builtin_policy() {
+    let (config, work) = (mapping_config(), Work::lasting(Duration::from_secs(600)));
+    for (name, claim, is_granted) in [
+        ("${value.name}", "team", true),
+        ("global-management", "team", true),
+        ("${value.name}", "global-management", false),
+        ("Global-${value.name}", "MANAGEMENT", false),
+        ("${value.name}", "builtin/global-read-only", false),
+    ] {
+        let rule: BindingRule = changed(r#"{"BindType":"policy"}"#, "BindName", name.into());
+        let granted = rule.apply(&Identity::of(&config, &json!({ "sub": claim })).unwrap(), &work);
+        assert_eq!(granted.is_ok(), is_granted, "{name} with {claim}");
+    }
+}
