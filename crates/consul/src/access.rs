@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderMap, StatusCode, header};
 use quorate_consul_catalog::acl::policies::{Granted, Grants, Link, Sources};
-use quorate_consul_catalog::acl::tokens::{Token, is_bootstrapped};
+use quorate_consul_catalog::acl::tokens::{Token, has_passed, is_bootstrapped};
 use quorate_consul_catalog::acl::{ANONYMOUS_SECRET, MANAGEMENT, Rights, not_found};
 use quorate_consul_catalog::formats::{json, sha256};
 use quorate_consul_catalog::queries::Query;
@@ -18,9 +18,12 @@ use crate::remote::client::Client;
 const BRIEF_POLICY_BYTES_MAX: usize = 32 << 10;
 
 /// The stored sources of a token's rights.
+#[derive(Default)]
 struct Found {
     sources: Sources,
     allows_by_default: bool,
+    /// As [`Token::expires`].
+    expires: String,
 }
 
 /// On a member: the rights of a token. An empty one is anonymous.
@@ -30,7 +33,7 @@ pub(crate) async fn resolve(
     user: Option<CertificateName>,
     consistency: Consistency,
 ) -> Result<Rights, Refusal> {
-    let Some(Found { sources, allows_by_default }) =
+    let Some(Found { sources, allows_by_default, .. }) =
         find(consul, secret, user, consistency).await?
     else {
         return Ok(Rights::unenforced());
@@ -63,7 +66,7 @@ pub(crate) async fn entitlement(
     secret: &str,
     consistency: Consistency,
 ) -> Result<Entitlement, Refusal> {
-    let Some(Found { sources, allows_by_default }) =
+    let Some(Found { sources, allows_by_default, expires }) =
         find(consul, secret, None, consistency).await?
     else {
         return Ok(Entitlement::Unenforced);
@@ -72,6 +75,7 @@ pub(crate) async fn entitlement(
     Ok(Entitlement::Granted {
         granted: sources.granted(&consul.settings().datacenter),
         allows_by_default,
+        expires,
     })
 }
 
@@ -105,7 +109,7 @@ pub(crate) async fn ask_server(
         Err(error) => match &*settings.acl.down_policy {
             "allow" => Entitlement::Unenforced,
             "deny" => return Err(error),
-            _ => client.entitlements.get(&key).ok_or(error)?,
+            _ => unless_expired(client.entitlements.get(&key).ok_or(error)?)?,
         },
     };
     Ok(rights_of(entitlement))
@@ -116,13 +120,21 @@ pub(crate) fn remembered(consul: &Consul, client: &Client, secret: &str) -> Opti
     if ["allow", "deny"].contains(&&*consul.settings().acl.down_policy) {
         return None;
     }
-    client.entitlements.get(&sha256(secret.as_bytes())).map(rights_of)
+    unless_expired(client.entitlements.get(&sha256(secret.as_bytes()))?).ok().map(rights_of)
+}
+
+/// An outage must not lengthen the life of a token.
+fn unless_expired(entitlement: Entitlement) -> Result<Entitlement, Refusal> {
+    match &entitlement {
+        Entitlement::Granted { expires, .. } if has_passed(expires) => Err(not_found()),
+        _ => Ok(entitlement),
+    }
 }
 
 fn rights_of(entitlement: Entitlement) -> Rights {
     match entitlement {
         Entitlement::Unenforced => Rights::unenforced(),
-        Entitlement::Granted { granted, allows_by_default } => {
+        Entitlement::Granted { granted, allows_by_default, .. } => {
             Rights::new(granted, allows_by_default)
         }
     }
@@ -146,8 +158,15 @@ async fn find(
     let read = |grants: Option<Grants>| {
         let (secret, datacenter) = (secret.to_owned(), settings.datacenter.clone());
         consul.store().backend.read_registry(consistency, move |registry| {
-            let grants = grants.or_else(|| Some(Token::with_secret(registry, &secret)?.grants))?;
-            Some(grants.resolve(registry, &datacenter))
+            let (grants, expires) = match grants {
+                Some(grants) => (grants, String::new()),
+                None => Token::with_secret(registry, &secret).map(|it| (it.grants, it.expires))?,
+            };
+            Some(Found {
+                sources: grants.resolve(registry, &datacenter),
+                allows_by_default,
+                expires,
+            })
         })
     };
     let mut granted = match user.filter(|CertificateName(name)| has_users && !name.is_empty()) {
@@ -163,7 +182,8 @@ async fn find(
         granted = read(grants_of_user(consul, &headers, None).await).await?;
     }
     // The anonymous token exists only after the first start with ACLs.
-    let granted = granted.or_else(|| (secret == ANONYMOUS_SECRET).then(Default::default));
+    let anonymous = || Found { allows_by_default, ..Found::default() };
+    let granted = granted.or_else(|| (secret == ANONYMOUS_SECRET).then(anonymous));
     if granted.is_none()
         && !has_users
         && !consul.store().backend.read_registry(Consistency::Stale, is_bootstrapped).await?
@@ -173,7 +193,7 @@ async fn find(
             not_found()
         )));
     }
-    Ok(Some(Found { sources: granted.ok_or_else(not_found)?, allows_by_default }))
+    granted.ok_or_else(not_found).map(Some)
 }
 
 /// A user has the policies and roles that are named like its roles in etcd's API.
@@ -190,4 +210,18 @@ async fn grants_of_user(
         user.is_root().then(|| Link { id: MANAGEMENT.to_owned(), name: String::new() });
     let policies = management.into_iter().chain(named.clone()).collect();
     Some(Grants::linking(policies, named))
+}
+
+#[test]
+fn remembered_rights_end_with_their_token() {
+    for (field, is_valid) in [
+        ("", true),
+        (r#","expires":"2999-01-01T00:00:00Z""#, true),
+        (r#","expires":"2001-01-01T00:00:00Z""#, false),
+    ] {
+        let granted = r#""granted":{"texts":[],"rules":[]},"allows_by_default":false"#;
+        let text = format!(r#"{{"Granted":{{{granted}{field}}}}}"#);
+        let entitlement = serde_json::from_str(&text).unwrap();
+        assert_eq!(unless_expired(entitlement).is_ok(), is_valid, "{text}");
+    }
 }

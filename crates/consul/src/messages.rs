@@ -219,7 +219,13 @@ pub(crate) struct Place {
 #[derive(Clone, Deserialize, Serialize)]
 pub(crate) enum Entitlement {
     Unenforced,
-    Granted { granted: Granted, allows_by_default: bool },
+    Granted {
+        granted: Granted,
+        allows_by_default: bool,
+        /// When the token ends; empty for never, and from servers of 0.5.0.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        expires: String,
+    },
 }
 
 #[test]

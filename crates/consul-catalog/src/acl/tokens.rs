@@ -39,7 +39,7 @@ pub struct Token {
     /// RFC 3339.
     pub created: String,
     /// RFC 3339; empty for never.
-    expires: String,
+    pub expires: String,
     /// The method whose login has created it; otherwise empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub auth_method: String,
@@ -149,8 +149,7 @@ impl Token {
     }
 
     fn has_expired(&self) -> bool {
-        // Most tokens have no end, and an error of the parser allocates.
-        !self.expires.is_empty() && self.expires.parse::<Timestamp>().is_ok_and(|end| end <= now())
+        has_passed(&self.expires)
     }
 
     /// `None` if it is unknown or has expired.
@@ -209,6 +208,12 @@ pub enum Secret {
     Shown,
     /// It has `<hidden>` instead.
     Hidden,
+}
+
+/// Whether the time in [`Token::expires`] has come.
+pub fn has_passed(expires: &str) -> bool {
+    // Most tokens have no end, and an error of the parser allocates.
+    !expires.is_empty() && expires.parse::<Timestamp>().is_ok_and(|end| end <= now())
 }
 
 /// `None` if the token has expired.
