@@ -6,8 +6,9 @@ use std::sync::Arc;
 use quorate_consul_catalog::definitions::{
     CheckDefinition, NODE_CHECK, SERVER_SERVICE, Scripts, ServiceDefinition, sidecar_of,
 };
+use quorate_consul_catalog::limits::check_copies;
 use quorate_consul_catalog::refusal::Refusal;
-use quorate_registry::{Check, Operation, Verb};
+use quorate_registry::{Check, Operation, Service, Verb};
 use serde::{Deserialize, Serialize};
 
 use crate::probes::Probe;
@@ -244,6 +245,32 @@ impl Registrations {
         }
         self.checks
             .retain(|_, it| it.service_id.is_empty() || self.services.contains_key(&it.service_id));
+        self.check_configured_tags()
+    }
+
+    /// The catalog would get only the first tags, so a search by another tag would miss the service.
+    fn check_configured_tags(&self) -> Result<(), Refusal> {
+        let counts = self.check_counts().into_iter();
+        for (id, count) in counts.filter(|(id, _)| self.configured.services.contains(*id)) {
+            let Some(service) = self.services.get(id) else { continue };
+            check_copies(count * Service::copy_bytes(&service.tags))
+                .map_err(|error| naming("service", &service.name, &error))?;
+        }
         Ok(())
     }
+}
+
+#[test]
+fn a_configuration_whose_tags_would_be_cut_is_refused() {
+    use quorate_consul_catalog::formats::json::decode;
+    use serde_json::json;
+
+    let sidecars = SidecarSettings { datacenter: "dc1".to_owned(), ports: None };
+    let configure = |checks: usize| {
+        let (tag, checks) = ("t".repeat(100_000), vec![json!({"TTL": "1h"}); checks]);
+        let service = decode(json!({"Name": "web", "Tags": [tag], "Checks": checks})).unwrap().0;
+        Registrations::default().configure(&[service], &[], Scripts::Refused, &sidecars)
+    };
+    configure(80).unwrap();
+    assert!(configure(90).unwrap_err().text.contains("fewer tags or checks"));
 }
