@@ -24,6 +24,9 @@ pub enum StateError {
     /// The file is damaged, or a later build wrote it.
     #[error("{} is damaged or has a later format: remove it, and register this node's services and checks again", .0.display())]
     Unreadable(PathBuf),
+    /// Without this check of Consul's agent, its node or service would look healthier than it is.
+    #[error("cannot take over the check in {}: {cause}. To start without it, remove that file", path.display())]
+    UnusableCheck { path: PathBuf, cause: String },
 }
 
 /// Adds the path to an error of the disk.

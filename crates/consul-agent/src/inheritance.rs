@@ -19,7 +19,8 @@ use crate::registrations::Registrations;
 /// agent has a file of its own, which then contains them. Blocks, and writes nothing.
 ///
 /// # Errors
-/// A file cannot be read. One with unusable content is skipped with a warning.
+/// A file cannot be read, or a check of the node or of a configured service is unusable. Another
+/// file with unusable content is skipped with a warning.
 pub fn inherit(
     directory: &Path,
     all: &mut Registrations,
@@ -40,12 +41,15 @@ pub fn inherit(
         if let Err(error) = add_check(all, &stored, scripts) {
             // Without the check, the service would look healthier than it is.
             let service = text(&stored["Check"]["ServiceID"]);
-            if !all.configured.services.contains(&service) {
-                all.remove_service(&service);
+            let has_owner = service.is_empty() || all.configured.services.contains(&service);
+            // Consul did not run the check of a torn file either.
+            if has_owner && stored.is_object() {
+                return Err(StateError::UnusableCheck { path: file, cause: error.text });
             }
+            all.remove_service(&service);
             tracing::warn!(
                 file = %file.display(), service, %error,
-                "skipped a check of Consul's agent, and its service unless that is in the configuration"
+                "skipped a check of Consul's agent, and its service"
             );
         }
     }
@@ -165,6 +169,21 @@ mod tests {
 
         files::store(&directory.path().join("consul-agent"), &Registrations::default()).unwrap();
         assert_eq!(inherited(Scripts::Allowed).count(), 0);
+    }
+
+    #[test]
+    fn an_unusable_check_whose_owner_stays_stops_the_start() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join("checks")).unwrap();
+        let (_, script) = FILES[5];
+        let of_node = script.replace("job", "");
+        for (content, starts) in [(script, false), (&*of_node, false), (&script[..9], true)] {
+            fs::write(directory.path().join("checks/0b"), content).unwrap();
+            let mut all = Registrations::default();
+            all.configured.services.insert("job".to_owned());
+            let inherited = inherit(directory.path(), &mut all, Scripts::Refused);
+            assert_eq!(inherited.is_ok(), starts, "{content}");
+        }
     }
 
     #[test]
