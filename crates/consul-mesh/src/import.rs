@@ -45,12 +45,19 @@ struct Row {
 pub struct MeshImport {
     salvage: Salvage,
     rows: Vec<Row>,
+    skips_unsupported: bool,
 }
 
 impl MeshImport {
     /// For a cluster in this datacenter.
     pub fn new(datacenter: &str) -> Self {
-        Self { salvage: Salvage::new(datacenter), rows: Vec::new() }
+        Self { salvage: Salvage::new(datacenter), ..Self::default() }
+    }
+
+    /// Leaves out also the unsupported parts that limit calls or choose their target. By default,
+    /// they end the import.
+    pub fn skip_unsupported(&mut self) {
+        self.skips_unsupported = true;
     }
 }
 
@@ -65,17 +72,25 @@ impl Extension for MeshImport {
     }
 
     fn finish(&mut self, imported: &mut Imported) -> Result<(), Refusal> {
-        let Self { mut salvage, rows } = std::mem::take(self);
+        let Self { mut salvage, rows, skips_unsupported } = std::mem::take(self);
         add_rows(&mut salvage, rows);
-        let Salvaged { mut entries, mut losses } = salvage.finish();
-        losses.extend(Routing::default().retain_fitting(&mut entries));
+        let Salvaged { mut entries, losses, mut binding_losses } = salvage.finish();
+        let unfit = Routing::default().retain_fitting(&mut entries);
+        binding_losses.extend_from_slice(&unfit);
+        if !binding_losses.is_empty() && !skips_unsupported {
+            return Err(Refusal::failed(format!(
+                "calls would pass a limit or go elsewhere without {}. Change these entries in \
+                 Consul, or restore without them by PUT /v1/snapshot?skip-unsupported",
+                binding_losses.join(", ")
+            )));
+        }
         for entry in &entries {
             // Namespaces of Consul Enterprise can repeat the name of defaults.
             if stored::find(&imported.registry, entry.kind(), entry.name()).is_none() {
                 imported.require(stored::replacement(None, 0, Some(entry)))?;
             }
         }
-        for loss in losses {
+        for loss in losses.into_iter().chain(unfit) {
             imported.skip(&loss);
         }
         Ok(())

@@ -54,6 +54,7 @@ pub struct Salvage {
     closed: BTreeSet<String>,
     is_all_closed: bool,
     losses: Vec<String>,
+    binding_losses: Vec<String>,
 }
 
 /// What can be stored.
@@ -62,6 +63,8 @@ pub struct Salvaged {
     pub entries: Vec<Entry>,
     /// Each part that was left out, and the denial that replaces it.
     pub losses: Vec<String>,
+    /// The losses after which calls pass a limit or go elsewhere.
+    pub(crate) binding_losses: Vec<String>,
 }
 
 fn text<'a>(value: &'a Value, field: &str) -> &'a str {
@@ -165,12 +168,18 @@ impl Salvage {
             // Without one of its fields, it could send calls to the wrong place.
             Ok(kind) if kind.is_for_routing() => self.add_whole(&title, entry),
             Ok(kind) => self.add_defaults(kind, &name, entry),
+            Err(_) if BINDING_KINDS.contains(&kind) => self.lose_binding(title),
             Err(_) => self.lose(title),
         }
     }
 
     pub(crate) fn lose(&mut self, part: String) {
         self.losses.push(part);
+    }
+
+    fn lose_binding(&mut self, part: String) {
+        self.binding_losses.push(part.clone());
+        self.lose(part);
     }
 
     /// Denies all calls to a destination, in place of a part that was left out.
@@ -218,7 +227,9 @@ impl Salvage {
         let title = format!("{} {name:?}", kind.name());
         for unenforced in fields::sift(&mut entry, Family::Policy) {
             let part = format!("{} of {title}", unenforced.field);
-            if !may_restrict(unenforced) {
+            if BINDING_FIELDS.contains(&&*unenforced.field) {
+                self.lose_binding(part);
+            } else if !may_restrict(unenforced) {
                 self.lose(part);
             } else if kind == Kind::ProxyDefaults {
                 self.is_all_closed = true;
@@ -241,12 +252,20 @@ impl Salvage {
     fn add_whole(&mut self, title: &str, entry: Value) {
         match Entry::decode(entry, &self.datacenter) {
             Ok(entry) => self.others.push(entry),
-            Err(refusal) => self.lose(format!("{title} [{refusal}]")),
+            Err(refusal) => self.lose_binding(format!("{title} [{refusal}]")),
         }
     }
 
     pub(crate) fn finish(self) -> Salvaged {
-        let Self { intentions, others: mut entries, closed, is_all_closed, mut losses, .. } = self;
+        let Self {
+            intentions,
+            others: mut entries,
+            closed,
+            is_all_closed,
+            mut losses,
+            binding_losses,
+            ..
+        } = self;
         for (key, mut intentions) in intentions {
             if is_all_closed || closed.contains(&key) {
                 deny_all(&mut intentions);
@@ -266,7 +285,7 @@ impl Salvage {
             }
             entries.push(entry);
         }
-        Salvaged { entries, losses }
+        Salvaged { entries, losses, binding_losses }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Changed settings, bodies, queries and snapshots.
 
 use quorate_consul_catalog::archive::pack;
+use quorate_consul_mesh::MeshImport;
 use quorate_fuzz::fuzz;
 use quorate_registry::Registry;
 use serde_json::json;
@@ -31,6 +32,6 @@ fn fuzz_dns_queries() {
 #[test]
 fn fuzz_consul_snapshots() {
     fuzz(20, &[pack(json!({}), &Registry::default().snapshot()).unwrap()], |bytes| {
-        unpack(bytes, "dc1", 1000, |_| Ok(())).is_ok()
+        unpack(bytes, MeshImport::default(), 1000, |_| Ok(())).is_ok()
     });
 }

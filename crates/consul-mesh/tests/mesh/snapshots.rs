@@ -57,6 +57,10 @@ pub(super) fn state_with_entries() -> Vec<u8> {
         "Kind": "service-intentions", "Name": "db", "Sources": sources, "JWT": null, "Meta": null,
         "CreateIndex": 5, "ModifyIndex": 6,
     });
+    state_with(&entry)
+}
+
+fn state_with(entry: &Value) -> Vec<u8> {
     let parts = [entry["Kind"].clone(), json!({"Op": "", "Datacenter": "", "Entry": entry})];
     let record = parts.map(|part| encoded(&packed(&part))).concat();
     [encoded(&packed(&json!({"LastIndex": 9}))), vec![22], encoded(&record.into())].concat()
@@ -74,4 +78,21 @@ fn the_entries_of_later_versions_keep_their_ids_and_their_restrictions() {
         Vec::from_iter(skipped.into_keys()),
         [r#"Permissions of the intention "web" => "db": it now denies"#]
     );
+}
+
+#[test]
+fn a_limit_or_a_target_is_left_out_only_on_request() {
+    for mut entry in [
+        json!({"Kind": "mesh"}),
+        json!({"Kind": "service-defaults", "RateLimits": {"Max": 1}}),
+        json!({"Kind": "service-resolver", "LoadBalancer": {"Policy": "maglev"}}),
+        json!({"Kind": "service-splitter", "Splits": [{"Weight": 100}]}),
+    ] {
+        entry["Name"] = "web".into();
+        let (state, mut mesh) = (state_with(&entry), MeshImport::default());
+        let error = import(&mut &state[..], &mut [&mut MeshImport::default()]).err().unwrap();
+        assert!(error.to_string().contains("skip-unsupported"), "{entry}: {error}");
+        mesh.skip_unsupported();
+        assert_eq!(import(&mut &state[..], &mut [&mut mesh]).unwrap().skipped.len(), 1, "{entry}");
+    }
 }

@@ -65,11 +65,14 @@ pub(crate) async fn restore(call: &Call) -> Answer {
     let request_bytes_max = call.store().backend.info().limits.request_bytes_max;
     let row_bytes_max = request_bytes_max.saturating_mul(2).max(ROW_BYTES_MIN);
     let (sender, mut commands) = mpsc::channel(1);
-    let datacenter = call.settings.datacenter.clone();
+    let mut mesh = MeshImport::new(&call.settings.datacenter);
+    if call.is_on("skip-unsupported") {
+        mesh.skip_unsupported();
+    }
     let reading = spawn_blocking(move || {
         // Sending fails once the request has ended.
         let emit = |command| sender.blocking_send(command).map_err(io::Error::other);
-        unpack(&archive, &datacenter, row_bytes_max, emit)
+        unpack(&archive, mesh, row_bytes_max, emit)
     });
     let mut missing = MissingEntries::of(&call.settings, call.store(), request_bytes_max).await?;
     let mut roots = RestoredRoots::default();
@@ -138,7 +141,7 @@ async fn write_step(call: &Call, command: Command) -> Result<(), Refusal> {
 /// being kept: for its checksum, for its form, and for the commands.
 pub(crate) fn unpack(
     archive: &[u8],
-    datacenter: &str,
+    mut mesh: MeshImport,
     row_bytes_max: usize,
     mut emit: impl FnMut(Command) -> io::Result<()>,
 ) -> io::Result<BTreeMap<String, usize>> {
@@ -154,7 +157,7 @@ pub(crate) fn unpack(
             if imported.is_none() {
                 let Imported { registry, skipped } = import(
                     &mut beginning.chain(state),
-                    &mut [&mut MeshImport::new(datacenter), &mut LoginImport::default()],
+                    &mut [&mut mesh, &mut LoginImport::default()],
                 )?;
                 imported = Some((registry.snapshot().encode(), skipped));
             }
@@ -171,8 +174,9 @@ pub(crate) fn unpack(
 fn a_truncated_archive_restores_nothing() {
     let archive = pack(json!({}), &Registry::default().snapshot()).unwrap();
     for length in 0..archive.len() {
-        let refused =
-            unpack(&archive[..length], "dc1", 1000, |_| panic!("{length} bytes are accepted"));
+        let refused = unpack(&archive[..length], MeshImport::default(), 1000, |_| {
+            panic!("{length} bytes are accepted")
+        });
         assert_eq!(refused.unwrap_err().to_string(), "it is truncated", "{length} bytes");
     }
 }
