@@ -97,6 +97,17 @@ impl Chain {
             targets: vec![Target { service: service.to_owned(), ..Target::default() }],
         }
     }
+
+    /// Stands for a broken chain, and selects no instance. Its entries may have kept calls from some.
+    pub fn closed(service: &str, protocol: Protocol) -> Self {
+        let target = Target {
+            service: service.to_owned(),
+            subset_name: "broken-chain".to_owned(),
+            subset: Subset { filter: r#"Service.Service == """#.to_owned(), ..Subset::default() },
+            ..Target::default()
+        };
+        Self { targets: vec![target], ..Self::direct(service, protocol) }
+    }
 }
 
 impl Target {

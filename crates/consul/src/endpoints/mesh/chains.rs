@@ -58,13 +58,13 @@ pub(crate) async fn for_agent(call: &Call) -> Answer {
             let (protocol, name) = wanted.split_once(':').unwrap_or(("", wanted));
             let protocol = Protocol::named(protocol);
             // One chain that is hidden or broken must not keep the others from a proxy.
-            let is_readable = call.rights.reads(Resource::Service, name);
-            let compiled = is_readable.then(|| {
-                Chain::compile(&routing, name, protocol)
-                    .inspect_err(|error| warn_of_break(name, error))
-                    .ok()
-            });
-            compiled.flatten().unwrap_or_else(|| Chain::direct(name, protocol.unwrap_or_default()))
+            if !call.rights.reads(Resource::Service, name) {
+                return Chain::direct(name, protocol.unwrap_or_default());
+            }
+            Chain::compile(&routing, name, protocol).unwrap_or_else(|error| {
+                warn_of_break(name, &error);
+                Chain::closed(name, protocol.unwrap_or_default())
+            })
         };
         call.long_json(work, &Vec::from_iter(work.over(call.values("service")).map(compile)))
     });
@@ -75,6 +75,6 @@ pub(crate) async fn for_agent(call: &Call) -> Answer {
 fn warn_of_break(service: &str, error: &Refusal) {
     static WARNINGS: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     if WARNINGS.report().is_some() {
-        tracing::warn!(service, %error, "a discovery chain is broken, so proxies call all instances");
+        tracing::warn!(service, %error, "a discovery chain is broken, so its calls fail: correct its entries");
     }
 }

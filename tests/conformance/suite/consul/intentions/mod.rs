@@ -254,3 +254,30 @@ async fn a_restore_keeps_the_entries_of_the_settings_that_its_snapshot_lacks() {
     set(client, "allow", "web", "vault").await;
     assert!(!is_allowed(client, "batch", "vault").await);
 }
+
+#[tokio::test]
+async fn a_chain_that_a_restore_breaks_selects_no_instance() {
+    let host = Host::alone(
+        r#"config_entries { bootstrap { kind = "service-defaults", name = "web", protocol = "tcp" } }"#,
+    )
+    .await;
+    let (client, defaults) = (&host.client, "config/service-defaults/web");
+    client.put("config", json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}})).await;
+    client.call("DELETE", defaults, "").await;
+    let splitter = json!({"Kind": "service-splitter", "Name": "web", "Splits": [{"Weight": 100}]});
+    client.put("config", splitter).await;
+    let service = json!({"Service": "web", "Connect": {"Native": true}});
+    client.put("catalog/register", json!({"Node": "n", "Address": "a", "Service": service})).await;
+    let (_, snapshot) = client.exchange("GET snapshot", b"").await;
+    assert_eq!(client.exchange("PUT snapshot", &snapshot).await.0, 200);
+
+    let selected = async || {
+        let chains = client.get("connect/chains?service=:web").await;
+        let filter = chains[0]["Targets"][0]["Subset"]["Filter"].as_str().unwrap_or_default();
+        let filter = String::from_iter(filter.bytes().map(|byte| format!("%{byte:02X}")));
+        client.get(&format!("health/connect/web?filter={filter}")).await.as_array().unwrap().len()
+    };
+    assert_eq!(selected().await, 0);
+    client.call("DELETE", defaults, "").await;
+    assert_eq!(selected().await, 1);
+}
