@@ -80,7 +80,7 @@ impl Extension for MeshImport {
         if !binding_losses.is_empty() && !skips_unsupported {
             return Err(Refusal::failed(format!(
                 "calls would pass a limit or go elsewhere without {}. Change these entries in \
-                 Consul, or restore without them by PUT /v1/snapshot?skip-unsupported",
+                 Consul, or restore without them with -skip-unsupported, or in the API ?skip-unsupported",
                 binding_losses.join(", ")
             )));
         }

@@ -37,7 +37,14 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Replace all data of Consul's API by a snapshot of Quorate or Consul",
         operands: "FILE",
         details: "",
-        flags: &[HTTP, SERVER],
+        flags: &[
+            &[Flag::switch(
+                "skip-unsupported",
+                "leave out Consul's unsupported routing and limits",
+            )],
+            HTTP,
+            SERVER,
+        ],
         run: restore,
     },
     Command {
@@ -88,7 +95,10 @@ fn with_suffixes(agent: &Agent, file: &Path, wanted: &str) -> Result<PathBuf, Fa
 
 fn restore(line: &Line) -> Outcome {
     let [file] = line.exactly()?;
-    let request = Request::put("snapshot").body(input::file(file)?);
+    let mut request = Request::put("snapshot").body(input::file(file)?);
+    if line.is_on("skip-unsupported") {
+        request = request.switch("skip-unsupported");
+    }
     let skipped = line.agent()?.send(request).context("Error restoring snapshot")?.text();
     output::line(format_args!("{skipped}Restored snapshot"))
 }
