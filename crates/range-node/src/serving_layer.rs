@@ -176,7 +176,7 @@ impl NodeSettings {
 
     /// The web sites of `--cors`.
     pub fn sites(&self) -> Sites {
-        self.0.sites()
+        self.flags.sites()
     }
 
     /// Whether `--insecure` is set.
