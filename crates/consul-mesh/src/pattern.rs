@@ -12,6 +12,8 @@ use quorate_consul_catalog::formats::pattern::Patterns;
 pub use self::bytes::for_bytes;
 
 const BYTES_MAX: usize = 1024;
+/// Each proxy of a caller gets this form.
+const REWRITTEN_BYTES_MAX: usize = 16 << 10;
 /// RE2's limit for a counted repetition, and for the product of nested ones.
 const REPETITIONS_MAX: u32 = 1000;
 /// The letters that mean the same after a backslash in both engines.
@@ -24,7 +26,11 @@ pub(crate) fn check(pattern: &str) -> Result<(), String> {
         return Err(format!("use at most {BYTES_MAX} bytes of printable text"));
     }
     Patterns::default().compile(pattern).map_err(|error| error.to_string())?;
-    Scanner { rest: pattern.chars().peekable() }.group().map(drop).map_err(str::to_owned)
+    Scanner { rest: pattern.chars().peekable() }.group()?;
+    if for_bytes(pattern).len() > REWRITTEN_BYTES_MAX {
+        return Err("use fewer classes with letters outside ASCII".into());
+    }
+    Ok(())
 }
 
 struct Scanner<'a> {

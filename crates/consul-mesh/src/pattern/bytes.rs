@@ -1,5 +1,8 @@
 //! Rewrites an expression for Envoy, which runs RE2 on bytes (Latin-1). It would reject a code above
 //! `\xFF`, and take a letter outside ASCII for several letters.
+//!
+//! Without the fix of CVE-2026-73552, Envoy reads UTF-8 instead. Only letters that stand for themselves
+//! mean the same in both modes, so the rewrite uses codes of bytes only for long ranges.
 
 use std::collections::BTreeSet;
 
@@ -7,6 +10,8 @@ use quorate_consul_catalog::formats::pattern::Patterns;
 use regex_syntax::utf8::{Utf8Range, Utf8Sequences};
 
 const FIRST_BEYOND_ASCII: char = '\u{80}';
+/// A longer range is not spelled out. The alphabets of Greek and Russian fit in both cases.
+const SPELLED_LETTERS_MAX: usize = 96;
 
 /// An expression in which each letter outside ASCII, and each class with such a letter, matches UTF-8.
 pub fn for_bytes(pattern: &str) -> String {
@@ -28,7 +33,7 @@ pub fn for_bytes(pattern: &str) -> String {
 /// A letter or an escape.
 struct Token<'a> {
     text: &'a str,
-    /// `None` for an escape without a code.
+    /// `None` for an escape such as `\d`.
     letter: Option<char>,
 }
 
@@ -42,7 +47,9 @@ impl<'a> Token<'a> {
                 let digits = rest.get(2..length).unwrap_or_default().trim_matches(['{', '}']);
                 (length, u32::from_str_radix(digits, 16).ok().and_then(char::from_u32))
             }
-            ('\\', Some(escaped)) => (1 + escaped.len_utf8(), None),
+            ('\\', Some(escaped)) => {
+                (1 + escaped.len_utf8(), Some(escaped).filter(char::is_ascii_punctuation))
+            }
             (letter, _) => (letter.len_utf8(), Some(letter)),
         };
         Some(Self { text: rest.get(..length).unwrap_or(rest), letter })
@@ -86,8 +93,10 @@ fn class(text: &str, tokens: &[Token<'_>]) -> Option<String> {
     let class = Patterns::default().compile(text).ok()?;
     let has = |letter: char| class.is_match(letter.encode_utf8(&mut [0; 4]));
     // A negation must stay one, for the flag `i`.
-    let listed = (0..0x80).filter(|&byte| has(char::from(byte)) != is_negated);
-    let listed = String::from_iter(listed.map(|byte: u8| format!(r"\x{byte:02X}")));
+    let listed = Vec::from_iter((0..0x80_u8).filter(|&byte| has(char::from(byte)) != is_negated));
+    let runs = listed.chunk_by(|byte, next| byte + 1 == *next);
+    let listed = runs.map(|run| format!(r"\x{:02X}-\x{:02X}", run[0], run[run.len() - 1]));
+    let listed = String::from_iter(listed);
     let mut choices = Vec::new();
     if is_negated {
         choices.push(format!(r"[^{listed}\x80-\xFF]"));
@@ -108,6 +117,9 @@ fn class(text: &str, tokens: &[Token<'_>]) -> Option<String> {
 
 /// A group for the UTF-8 of these letters. The flag `i` would take its bytes for letters of Latin-1.
 fn encodings(start: char, end: char) -> String {
+    if (start..=end).nth(SPELLED_LETTERS_MAX).is_none() {
+        return format!("(?-i:{})", Vec::from_iter((start..=end).map(String::from)).join("|"));
+    }
     let byte = |&Utf8Range { start, end }: &Utf8Range| {
         if start == end {
             format!(r"\x{start:02X}")

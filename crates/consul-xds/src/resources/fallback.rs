@@ -30,7 +30,7 @@ pub(crate) fn fallback(kind: Kind, name: &str, rejected: &Any) -> Option<Any> {
     (fallback != *rejected).then_some(fallback)
 }
 
-/// `None` if no route has a suspect expression, or if a closed route would shadow all later routes.
+/// `None` if no route can be closed. A route stays open if it would shadow all later routes.
 fn closed(rejected: &Any) -> Option<Any> {
     let mut all = RouteConfiguration::decode(&*rejected.value).ok()?;
     let is_suspect = |pattern: &RegexMatcher| {
@@ -40,13 +40,13 @@ fn closed(rejected: &Any) -> Option<Any> {
     };
     let mut has_closed = false;
     for route in all.virtual_hosts.iter_mut().flat_map(|host| &mut host.routes) {
-        if route.r#match.as_mut().is_some_and(|conditions| widen(conditions, &is_suspect)) {
-            let RouteMatch { prefix, headers, query_parameters, .. } = route.r#match.as_ref()?;
-            if prefix == "/" && headers.is_empty() && query_parameters.is_empty() {
-                return None;
-            }
+        let mut widened = route.r#match.clone()?;
+        let has_suspect = widen(&mut widened, &is_suspect);
+        let RouteMatch { prefix, headers, query_parameters, .. } = &widened;
+        let matches_all = prefix == "/" && headers.is_empty() && query_parameters.is_empty();
+        if has_suspect && !matches_all {
             let direct_response = Some(DirectResponseAction { status: UNAVAILABLE });
-            *route = Route { r#match: route.r#match.take(), route: None, direct_response };
+            *route = Route { r#match: Some(widened), route: None, direct_response };
             has_closed = true;
         }
     }
@@ -159,6 +159,10 @@ mod tests {
     fn a_fallback_never_refuses_all_requests() {
         let routes = table(&[json!({"PathRegex": format!(".*{LARGE}")}), json!({})]);
         assert!(fallback(Kind::Route, "web", &routes).is_none());
+
+        let routes = [json!({"PathRegex": ".*css"}), json!({"PathRegex": format!("/a/{LARGE}")})];
+        let closed = fallback(Kind::Route, "web", &table(&routes)).unwrap();
+        assert_eq!(open_routes(&closed), [true, false]);
     }
 
     #[test]

@@ -264,16 +264,22 @@ fn envoy_gets_an_expression_over_bytes_that_matches_the_same_texts() {
     let patterns = r"é+ [äö] (?i)[^aä] /[\x{4e00}-\x{9fff}]+ .*\x{4e00} /(a|b)/\x{4e00} [\xff-я] []ä[:digit:]]
                      [\Wä] [--!] [^]-!] \[é\] [\x{d7ff}-\x{10ffff}]";
     let texts = "é éé ä å ö a A b 1 ] - ! / /一鿿 /ꀀ /a/一 /c/一 þ ÿ я ѐ [é] 😀";
+    let as_latin1 = |text: &str| String::from_iter(text.bytes().map(char::from));
     for pattern in patterns.split_whitespace() {
-        let (given, for_envoy) = (whole(pattern), whole(&sent(pattern)));
-        assert!(sent(pattern).is_ascii() && !sent(pattern).contains(r"\x{"), "{pattern}");
+        let (given, for_envoy) = (whole(pattern), whole(&as_latin1(&sent(pattern))));
+        assert!(!sent(pattern).contains(r"\x{"), "{pattern}");
         for text in texts.split(' ') {
-            let bytes = String::from_iter(text.bytes().map(char::from));
-            assert_eq!(for_envoy.is_match(&bytes), given.is_match(text), "{pattern} {text}");
+            assert_eq!(
+                for_envoy.is_match(&as_latin1(text)),
+                given.is_match(text),
+                "{pattern} {text}"
+            );
         }
     }
-    assert_eq!(sent("[--!]"), r"(?:[\x21\x2D])");
-    let unchanged = r"(?i)/[^/]+[\x{80}-\xff][--/]\\x{2}";
+    assert_eq!(sent("[--!]"), r"(?:[\x21-\x21\x2D-\x2D])");
+    // An Envoy that reads UTF-8 takes this in the same way.
+    assert_eq!(sent("é+[ä-æ]"), "(?-i:é)+(?:(?-i:ä|å|æ))");
+    let unchanged = r"(?i)/[^/]+[\x{80}-\xff][--/][--\/]\\x{2}";
     assert_eq!(sent(unchanged), unchanged);
 }
 
