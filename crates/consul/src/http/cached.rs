@@ -1,5 +1,7 @@
 //! `?cached`: answers a read from the copy that the agent follows, also while no server answers.
 
+use std::time::Duration;
+
 use axum::http::{Method, StatusCode, Uri, header};
 use quorate_consul_catalog::refusal::Refusal;
 
@@ -39,14 +41,11 @@ const OF_A_COPY: [&str; 13] = [
     "tag",
 ];
 
-/// Whether the client accepts an answer of any age.
+/// Whether the client accepts an answer from the copy.
 pub(super) fn is_wanted(call: &Call, route: &Route) -> bool {
     // Go's `connect` package looks up its destination like this for each connection.
     let is_native_lookup = route.path == LOOKUP && call.has("stale");
-    let bounds_age = || {
-        let control = call.headers.get(header::CACHE_CONTROL).and_then(|value| value.to_str().ok());
-        call.has("consistent") || call.has("max_stale") || control.is_some_and(forbids_copy)
-    };
+    let bounds_age = || call.has("consistent") || call.has("max_stale") || age_max(call).is_zero();
     (call.is_on("cached") || (is_native_lookup && !call.consul.is_server()))
         && route.method == Method::GET
         && CACHED.contains(&route.path)
@@ -55,9 +54,17 @@ pub(super) fn is_wanted(call: &Call, route: &Route) -> bool {
         && !bounds_age()
 }
 
-fn forbids_copy(cache_control: &str) -> bool {
-    let forbids = |word: &str| ["max-age=0", "must-revalidate", "no-cache"].contains(&word.trim());
-    cache_control.to_ascii_lowercase().split(',').any(forbids)
+/// What `Cache-Control` allows. A copy ages only in an outage, so `stale-if-error` extends `max-age`.
+fn age_max(call: &Call) -> Duration {
+    let control = call.headers.get(header::CACHE_CONTROL).and_then(|value| value.to_str().ok());
+    let control = control.unwrap_or_default().to_ascii_lowercase();
+    let mut words = control.split(',').map(str::trim);
+    let seconds = |name| words.clone().find_map(|word| word.strip_prefix(name)?.parse().ok());
+    let (fresh, on_error): (Option<u64>, _) = (seconds("max-age="), seconds("stale-if-error="));
+    if fresh == Some(0) || words.any(|word| ["must-revalidate", "no-cache"].contains(&word)) {
+        return Duration::ZERO;
+    }
+    fresh.max(on_error).map_or(Duration::MAX, Duration::from_secs)
 }
 
 /// `None` if the agent has no copy and cannot get one. The request then takes its usual way.
@@ -87,6 +94,9 @@ pub(super) async fn answer(
     if blocking.wait_for_feed(call, &mut followed, |known| known.index).await? {
         // A token can be revoked while its query waits.
         consul.known_rights(&token).await?;
+    }
+    if followed.outage().is_some_and(|age| age > age_max(call)) {
+        return Ok(None);
     }
     let known = followed.latest()?;
     let mut reply = Reply::new("application/json", known.body.clone()).status(known.status);

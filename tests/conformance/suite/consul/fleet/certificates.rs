@@ -88,6 +88,12 @@ async fn an_agent_keeps_its_copies_and_their_rights_through_an_outage() {
     {
         assert_eq!(web.status("GET", path, "").await, 500, "{path}");
     }
+    let with_control = async |control| {
+        let headers = [("Cache-Control", control), ("X-Consul-Token", token.as_str())];
+        ask(&agent.client.address, "GET", &format!("/v1/{CACHED}"), &headers, "").await.status
+    };
+    until("the copy to be too old", async || with_control("max-age=1").await == 500).await;
+    assert_eq!(with_control("max-age=1, stale-if-error=600").await, 200);
 
     server.restart();
     agent.until_healthy("s").await;
