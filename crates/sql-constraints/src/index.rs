@@ -8,7 +8,7 @@ use quorate_sql_plan::FormatSet;
 use quorate_sql_plan::expr::{Evaluator, Expr, Op, Var};
 use quorate_sql_routines::Detached;
 use quorate_sql_schema::{Catalog, Index, KeySource, Row, Scan, Storage, Table};
-use quorate_sql_store::IndexProgram;
+use quorate_sql_store::{IndexProgram, is_about_row};
 use quorate_sql_types::{Category, FormatSettings, Oid, Result, SqlError, Value, work};
 
 use crate::Enforcer;
@@ -137,7 +137,11 @@ impl IndexProgram for CompiledIndex {
             work::lock(idle_of_sessions).extract_if(.., |own| own.has_formats(settings)).next();
         let mut runtime = known
             .unwrap_or_else(|| Detached::for_index(catalog, table, index).with_formats(settings));
-        let of_session = self.key_by(|expr| runtime.value(expr, row))?;
+        let of_session = match self.key_by(|expr| runtime.value(expr, row)) {
+            // Writes compute a partition key in their session, where its routines can use more names.
+            Err(error) if is_partition_key(index) && is_about_row(&error) => return Ok(()),
+            key => key?,
+        };
         if runtime.is_small() {
             let mut idle = work::lock(idle_of_sessions);
             if idle.len() == IDLE_RUNTIMES_MAX {
@@ -172,11 +176,16 @@ impl IndexProgram for CompiledIndex {
     }
 }
 
-/// A nameless index stands for the table's partition key.
+fn is_partition_key(index: &Index) -> bool {
+    index.name.is_empty()
+}
+
 fn other_key(table: &Table, index: &Index, changed: FormatSet) -> SqlError {
-    let (subject, risk) = match index.name.as_str() {
-        "" => (format!("partitioned table \"{}\"", table.name), "a query could miss the row"),
-        name => (format!("index \"{name}\""), "it could miss a conflict"),
+    let (subject, risk, next_step) = if is_partition_key(index) {
+        let check = " Then run quorate sql check, and move the rows that it reports.";
+        (format!("partitioned table \"{}\"", table.name), "a query could miss the row", check)
+    } else {
+        (format!("index \"{}\"", index.name), "it could miss a conflict", "")
     };
     let settings = Vec::from_iter(changed.names());
     let clauses = Vec::from_iter(settings.iter().map(|name| format!("SET {name} FROM CURRENT")));
@@ -186,7 +195,7 @@ fn other_key(table: &Table, index: &Index, changed: FormatSet) -> SqlError {
     ))
     .with_detail(format!("The key runs its functions with the default settings, so {risk}."))
     .with_hint(format!(
-        "Fix the settings of the key's function: ALTER FUNCTION name {}.",
+        "Fix the settings of the key's function: ALTER FUNCTION name {}.{next_step}",
         clauses.join(" ")
     ))
 }
