@@ -139,7 +139,7 @@ async fn the_user_must_name_what_a_table_does_not_get_back() {
     rows(session, "DROP SCHEMA sales").await;
     fails(&cluster, &leads, "add --skip publications.").await;
     rows(session, "CREATE PUBLICATION whole FOR ALL TABLES").await;
-    fails(&cluster, &orders, "First empty the table at each subscriber").await;
+    fails(&cluster, &orders, "first empty it at each subscriber").await;
 
     // In another cluster, unrelated objects have the same OIDs.
     let other = start(1, &[]).await;

@@ -87,8 +87,8 @@ impl Kind {
         match self {
             Self::IncomingKeys => "Afterwards, add the keys with these statements.",
             Self::Publications => {
-                "First empty the table at each subscriber. If a publication has lost the table, add it \
-                 afterwards, and let the subscribers copy it again."
+                "If the table keeps its name, first empty it at each subscriber. If a publication has \
+                 lost the table, add it afterwards, and let the subscribers copy it again."
             }
             Self::LargeObjects => {
                 "If large objects have changed since, copy them from a restore of the whole database."
@@ -99,11 +99,17 @@ impl Kind {
 
 impl<'a> Return<'a> {
     fn standing(self, search: &Namesakes<'a>) -> Standing {
-        let root = self.root;
-        let has_its_name = self.new_name(root) == root.name
-            && self.schema.is_none_or(|schema| Some(schema) == search.of(root.schema));
-        let has_original = self.present(search, root).is_some();
-        if has_original && !has_its_name { Standing::Copy } else { Standing::Successor }
+        let has_original = self.present(search, self.root).is_some();
+        if has_original && !self.has_its_name(search) {
+            Standing::Copy
+        } else {
+            Standing::Successor
+        }
+    }
+
+    fn has_its_name(&self, search: &Namesakes<'_>) -> bool {
+        self.new_name(self.root) == self.root.name
+            && self.schema.is_none_or(|schema| Some(schema) == search.of(self.root.schema))
     }
 
     /// The same table, even if it was renamed, or else its namesake.
@@ -224,7 +230,7 @@ impl<'a> Omissions<'a> {
     /// A publication of whole schemas sends the restored rows as inserts, but has not sent the DROP.
     fn add_repeated_rows(&mut self) {
         let (Namesakes { source, target, database }, root) = (self.search, self.back.root);
-        if self.standing == Standing::Copy || !source.is_publishable(root) {
+        if !self.back.has_its_name(self.search) || !source.is_publishable(root) {
             return;
         }
         let schema = self.back.schema.or_else(|| self.search.of(root.schema));
