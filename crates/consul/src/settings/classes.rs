@@ -206,9 +206,10 @@ pub(super) static BLOCKS: &[Block] = &[
     },
     Block {
         paths: "connect.ca_config",
-        obeyed: "cluster_id intermediate_cert_ttl leaf_cert_ttl private_key private_key_bits \
+        obeyed: "cluster_id leaf_cert_ttl private_key private_key_bits \
             private_key_type root_cert root_cert_ttl test_state",
-        tunes: "csr_max_concurrent csr_max_per_second rotation_period skip_validate",
+        tunes: "csr_max_concurrent csr_max_per_second intermediate_cert_ttl rotation_period \
+            skip_validate",
         refused: &[depends("*", "any, while connect.enabled is false", "remove it")],
     },
     Block {
