@@ -27,7 +27,7 @@ mod scan;
 mod skip;
 mod skip_scan;
 mod upsert;
-mod virtual_columns;
+pub(crate) mod virtual_columns;
 mod write;
 
 use std::any::Any;

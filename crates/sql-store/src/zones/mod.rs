@@ -39,6 +39,7 @@ use keys::{AffectedKeys, has_computed_keys, is_virtual};
 
 use crate::errors::{Attempt, not_serializable};
 use crate::format::{self, record};
+use crate::rows::virtual_columns::VirtualColumn;
 use crate::schema::Changes;
 use crate::store::Shared;
 use crate::{Claim, SkippedRows, SqlTransaction, Store};
@@ -205,8 +206,8 @@ impl SqlTransaction {
                 self.check_partitions(table).await?;
             }
             for position in affected.virtual_columns {
-                let table = Arc::clone(self.catalog().table(table).expect("it is affected"));
-                self.renew_virtual_column(&table, position).await?;
+                let table = self.catalog().table(table).expect("it is affected");
+                VirtualColumn::new(table, position).renew(self).await?;
             }
             for index in affected.indexes {
                 let Some(Relation::Index(table, place)) = self.catalog().relation(index) else {
