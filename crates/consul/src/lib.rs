@@ -84,6 +84,7 @@ pub use quorate_consul_agent::files::StateError;
 pub use quorate_consul_catalog::authorship::Authorship;
 pub use settings::{
     Addresses, MemberSetup, Network, Ports, Security, Settings, SettingsError, Source,
+    tables_of_classes,
 };
 pub use start::{Host, Prepared, StartError};
 pub use xds::GrpcListener;

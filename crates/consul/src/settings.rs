@@ -28,6 +28,7 @@ use thiserror::Error;
 
 use self::blocks::Ui;
 pub(crate) use self::blocks::{Acl, Autopilot, Dns, Http, Limits, UnixSockets, Watch};
+pub use self::classes::tables_of_classes;
 pub(crate) use self::connect::AuthorityOptions;
 use self::connect::Connect;
 pub(crate) use self::grpc::GrpcPort;

@@ -166,14 +166,4 @@ mod tests {
             );
         }
     }
-
-    #[test]
-    fn the_manual_has_the_variable_of_each_flag() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/consul/commands.md");
-        let page = std::fs::read_to_string(path).unwrap();
-        let flags = MENU.commands().flat_map(|command| command.flags.concat());
-        for name in flags.map(|flag| flag.variable).filter(|name| !name.is_empty()) {
-            assert!(page.contains(&format!("`{name}`")), "{name}");
-        }
-    }
 }

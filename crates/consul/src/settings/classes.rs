@@ -7,6 +7,8 @@
 //!
 //! `docs/reference/consul-settings.md` is made from this table, by the test below.
 
+use std::fmt::Write as _;
+
 use quorate_consul_catalog::formats::json::is_same_name;
 
 /// A block of settings. Each text is a list, separated by spaces. `*` stands for any name.
@@ -421,20 +423,46 @@ pub(super) fn tunes_authority(name: &str) -> bool {
     BLOCKS.iter().any(|block| block.paths == "connect.ca_config" && contains(block.tunes, name))
 }
 
+fn list(prefix: &str, names: &str) -> String {
+    Vec::from_iter(names.split_whitespace().map(|name| format!("`{prefix}{name}`"))).join(", ")
+}
+
+/// The tables of the manual's page on these settings, in Markdown.
+pub fn tables_of_classes() -> String {
+    let mut text = String::from(
+        "## Obeyed, or without effect\n\n| block | obeyed | without effect |\n|---|---|---|\n",
+    );
+    for Block { paths, obeyed, tunes, .. } in BLOCKS {
+        let title = if paths.is_empty() { "top level".to_owned() } else { list("", paths) };
+        if !obeyed.is_empty() || !tunes.is_empty() {
+            _ = writeln!(text, "| {title} | {} | {} |", list("", obeyed), list("", tunes));
+        }
+    }
+    text += "\n## Refused\n\n| setting | accepted values, besides empty ones | remedy |\n";
+    text += "|---|---|---|\n";
+    for block in BLOCKS {
+        let prefix = format!("{}.", block.path());
+        for &Refusal { names, except, judge, remedy } in block.refused {
+            let except = match judge {
+                Judge::Table => list("", except),
+                Judge::Reader => except.to_owned(),
+            };
+            let names = list(prefix.trim_start_matches('.'), names);
+            _ = writeln!(text, "| {names} | {except} | {remedy} |");
+        }
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use std::fmt::Write as _;
 
     use quorate_consul_catalog::formats::json::decode;
     use serde_json::{Value, json};
 
     use super::*;
     use crate::settings::{AuthorityOptions, Settings, sources};
-
-    const PAGE: &str =
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/consul-settings.md");
-    const FIRST_HEADING: &str = "## Obeyed, or without effect\n";
 
     #[test]
     fn each_name_has_one_class_and_each_block_has_a_parent() {
@@ -473,45 +501,5 @@ mod tests {
                 assert!(has_field(block, name), "{}.{name}", block.path());
             }
         }
-    }
-
-    fn list(prefix: &str, names: &str) -> String {
-        Vec::from_iter(names.split_whitespace().map(|name| format!("`{prefix}{name}`"))).join(", ")
-    }
-
-    fn tables() -> String {
-        let mut text =
-            format!("{FIRST_HEADING}\n| block | obeyed | without effect |\n|---|---|---|\n");
-        for Block { paths, obeyed, tunes, .. } in BLOCKS {
-            let title = if paths.is_empty() { "top level".to_owned() } else { list("", paths) };
-            if !obeyed.is_empty() || !tunes.is_empty() {
-                _ = writeln!(text, "| {title} | {} | {} |", list("", obeyed), list("", tunes));
-            }
-        }
-        text += "\n## Refused\n\n| setting | accepted values, besides empty ones | remedy |\n";
-        text += "|---|---|---|\n";
-        for block in BLOCKS {
-            let prefix = format!("{}.", block.path());
-            for &Refusal { names, except, judge, remedy } in block.refused {
-                let except = match judge {
-                    Judge::Table => list("", except),
-                    Judge::Reader => except.to_owned(),
-                };
-                let names = list(prefix.trim_start_matches('.'), names);
-                _ = writeln!(text, "| {names} | {except} | {remedy} |");
-            }
-        }
-        text
-    }
-
-    #[test]
-    fn the_manual_has_each_name_in_its_class() {
-        let page = std::fs::read_to_string(PAGE).unwrap();
-        let (introduction, _) = page.split_once(FIRST_HEADING).unwrap();
-        let current = format!("{introduction}{}", tables());
-        if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-            return std::fs::write(PAGE, current).unwrap();
-        }
-        assert!(page == current, "{PAGE} is out of date: run this test with UPDATE_GOLDENFILES=1");
     }
 }

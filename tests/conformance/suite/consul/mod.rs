@@ -18,6 +18,7 @@ mod intentions;
 mod keys;
 mod later_versions;
 mod logins;
+mod manual;
 mod mesh;
 mod old_levels;
 mod operations;
