@@ -95,8 +95,10 @@ fn class(text: &str, tokens: &[Token<'_>]) -> Option<String> {
     // A negation must stay one, for the flag `i`.
     let listed = Vec::from_iter((0..0x80_u8).filter(|&byte| has(char::from(byte)) != is_negated));
     let runs = listed.chunk_by(|byte, next| byte + 1 == *next);
-    let listed = runs.map(|run| format!(r"\x{:02X}-\x{:02X}", run[0], run[run.len() - 1]));
-    let listed = String::from_iter(listed);
+    let listed = String::from_iter(runs.map(|run| match run {
+        [first, .., last] => format!(r"\x{first:02X}-\x{last:02X}"),
+        _ => format!(r"\x{:02X}", run[0]),
+    }));
     let mut choices = Vec::new();
     if is_negated {
         choices.push(format!(r"[^{listed}\x80-\xFF]"));
