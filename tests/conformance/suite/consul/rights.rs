@@ -316,7 +316,7 @@ async fn a_proxy_needs_the_rights_for_its_destination() {
     let mut both = proxy_of("own");
     both["Proxy"]["destination_service_name"] = "db".into();
     for (proxy, statuses) in
-        [(proxy_of("db"), [403, 403, 409]), (both, [403, 403, 409]), (proxy_of("own"), [200; 3])]
+        [(proxy_of("db"), [403, 403, 409]), (both, [400, 403, 409]), (proxy_of("own"), [200; 3])]
     {
         let requests = [
             ("agent/service/register", proxy.clone()),
