@@ -24,6 +24,7 @@ use super::{Order, Refusal, bundle, check_numbers};
 use crate::copies::advice;
 use crate::error::NodeError;
 use crate::founding::other_clusters;
+use crate::hello::HelloError;
 use crate::node_file::HEALING_DAYS;
 use crate::serving_layer::ServingLayer;
 use crate::shared::Shared;
@@ -276,6 +277,11 @@ pub(crate) async fn run(flags: &DoctorFlags) -> Result<(), NodeError> {
     let mut client = Client::new(&flags.cluster)?;
     let diagnosis =
         client.ask(&order).await.inspect(|_| client.announce()).or_else(|error| match error {
+            // The node may well serve its own user.
+            NodeError::Unreachable {
+                error: HelloError::RefusedUser | HelloError::Stranger(_),
+                ..
+            } => Err(error),
             NodeError::Unreachable { .. } | NodeError::Refused(Refusal::Closed { .. }) => {
                 let remedy = "start the nodes, or name a running one in --peer-address";
                 let findings = vec![Finding::failure(error.to_string(), remedy)];
