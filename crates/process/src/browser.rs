@@ -149,6 +149,27 @@ impl Display for Refusal {
     }
 }
 
+/// A listed site that no browser would name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is no origin: write https://HOST or http://HOST, perhaps with a port, or * for all")]
+pub struct InvalidOrigin(String);
+
+/// Spells a listed site as browsers do.
+///
+/// # Errors
+/// It lacks its scheme, or has a path or a wildcard in its host.
+pub fn parse_origin(text: &str) -> Result<String, InvalidOrigin> {
+    let origin = text.trim_end_matches('/').to_ascii_lowercase();
+    let is_valid = origin.split_once("://").is_some_and(|(scheme, authority)| {
+        !scheme.is_empty() && !authority.contains('*') && host_of(authority).is_some()
+    });
+    if !is_valid && text != ANY {
+        return Err(InvalidOrigin(text.into()));
+    }
+    let default_port = if origin.starts_with("https:") { ":443" } else { ":80" };
+    Ok(origin.strip_suffix(default_port).unwrap_or(&origin).into())
+}
+
 /// Whether no site can point this host at an address. Browsers resolve `localhost` themselves.
 pub fn is_fixed(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost")
@@ -195,6 +216,17 @@ fn host_of(authority: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_listed_site_is_spelled_as_by_a_browser_or_refused() {
+        assert_eq!(parse_origin("HTTPS://App.example:443/").unwrap(), "https://app.example");
+        for text in ["*", "http://[::1]:8080", "https://app.example:80"] {
+            assert_eq!(parse_origin(text).unwrap(), text);
+        }
+        for text in ["app.example", "https://*.example", "https://app.example/path", "https://"] {
+            assert!(parse_origin(text).is_err(), "{text}");
+        }
+    }
 
     /// The status for a request, given as its method, its path and its headers.
     fn status(sites: &Sites, names: Names, request: &str) -> u16 {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, value_parser};
 use quorate_net::tls::{TlsClient, TlsOptions, TlsSide};
-use quorate_process::browser::Sites;
+use quorate_process::browser::{Sites, parse_origin};
 use quorate_process::limits::{cgroup_memory, read_text};
 use quorate_process::units::{parse_duration, parse_size};
 use quorate_range_placement::{FormatLevel, Release};
@@ -41,7 +41,7 @@ pub struct StartFlags {
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:5481", value_parser = local_address)]
     pub(crate) http_address: Address,
     /// Other web sites whose pages may use --http-address, each as SCHEME://HOST, separated by commas.
-    #[arg(long, value_name = "ORIGIN", value_delimiter = ',')]
+    #[arg(long, value_name = "ORIGIN", value_delimiter = ',', value_parser = parse_origin)]
     cors: Vec<String>,
     /// Addresses of any nodes of a running cluster, or of all founding nodes, separated by commas.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]

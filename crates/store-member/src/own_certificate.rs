@@ -39,6 +39,7 @@ impl PeerUrls {
             let list = if id == member { &mut urls.own } else { &mut urls.others };
             list.extend(Description::of(recorded).peer_urls);
         }
+        urls.own.dedup();
         urls
     }
 

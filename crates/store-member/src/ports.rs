@@ -210,7 +210,7 @@ fn server_tls(options: &TlsOptions, urls: &[Url]) -> Result<Option<TlsServer>, S
             TlsSide::Client => tracing::warn!(
                 flag,
                 "clients connect without TLS: none of the listen URLs is https, so the \
-                 certificates are not used"
+                 certificates are not used, and no client needs one"
             ),
             TlsSide::Peer => tracing::warn!(
                 flag,

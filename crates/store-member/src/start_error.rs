@@ -33,7 +33,9 @@ pub enum StartError {
     /// The peers would refuse this member.
     #[error(
         "--{flag}: peers would refuse this certificate, because it fits neither this member's peer \
-         URLs ({urls}) nor its address: add the host of a peer URL to the certificate, or set \
+         URLs ({urls}) nor its address: add the host of a peer URL to the certificate. In an \
+         upgrade, first do that for all members, under the earlier release. If only \
+         --peer-client-cert-file lacks the host, you can instead set \
          --peer-skip-client-san-verification on all members"
     )]
     OwnCertificate { flag: &'static str, urls: String },

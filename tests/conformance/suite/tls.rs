@@ -512,6 +512,10 @@ async fn errors_name_the_invalid_file_and_its_flag() {
             [pair("a.pem", "a.key"), vec!["--cipher-suites=TLS_NONE".to_owned()]].concat(),
             vec!["unexpected TLS cipher suite \"TLS_NONE\""],
         ),
+        (
+            with(pair("a.pem", "a.key"), "client-cert-allowed-cn", "a"),
+            vec!["--client-cert-allowed-cn would admit every caller", "set --trusted-ca-file"],
+        ),
         (vec!["--tls-min-version=TLS1.1".to_owned()], vec!["--tls-min-version: \"TLS1.1\""]),
         (
             vec!["--tls-min-version=TLS1.3".to_owned(), "--tls-max-version=TLS1.2".to_owned()],

@@ -24,8 +24,8 @@ pub fn explain(error: &io::Error) -> impl Display {
         }
         // Only the check of allowed names returns this.
         Some(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => {
-            ": its name is not in --peer-cert-allowed-cn, --peer-cert-allowed-hostname or \
-             --client-cert-allowed-hostname (client certificate authentication failed)"
+            ": its name is not in --peer-cert-allowed-cn, --peer-cert-allowed-hostname, \
+             --client-cert-allowed-cn or --client-cert-allowed-hostname (client certificate authentication failed)"
         }
         _ => "",
     };

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use quorate_process::browser::InvalidOrigin;
 use quorate_store_group::url::{Url, UrlError};
 use thiserror::Error;
 
@@ -138,6 +139,14 @@ pub enum ConfigError {
          in --listen-peer-urls"
     )]
     TlsIdentity,
+    /// A caller without a certificate would pass a limit on certificates.
+    #[error(
+        "--{flag} would admit every caller, because none needs a certificate: set --{authority}"
+    )]
+    TlsLimit { flag: &'static str, authority: &'static str },
+    /// No browser would send this origin.
+    #[error("--cors: {0}")]
+    Origin(#[from] InvalidOrigin),
     /// No TLS version is enabled.
     #[error("--tls-min-version is later than --tls-max-version: change one of them")]
     TlsVersions,

@@ -1,5 +1,6 @@
 //! Options of the HTTP pages, and of clients' connections.
 
+use quorate_process::browser::parse_origin;
 use quorate_store_group::url::Url;
 
 use super::super::flags::Flags;
@@ -31,11 +32,12 @@ impl HttpOptions {
         let metrics = [("basic", false), ("", false), ("extensive", true)];
         let extensive_metrics =
             choose("metrics", flags.value("metrics"), "basic, extensive", &metrics)?;
+        let cors = flags.list("cors", &[',']);
         Ok(Self {
             listen_urls: optional_urls(flags, "listen-client-http-urls")?,
             metrics_urls: optional_urls(flags, "listen-metrics-urls")?,
             host_whitelist: flags.list("host-whitelist", &[',']),
-            cors: flags.list("cors", &[',']),
+            cors: cors.iter().map(|text| parse_origin(text)).collect::<Result<_, _>>()?,
             gateway: flags.is_on("enable-grpc-gateway"),
             console: flags.is_on("enable-console"),
             extensive_metrics,

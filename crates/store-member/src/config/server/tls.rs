@@ -23,13 +23,20 @@ pub(super) fn tls_options(flags: &Flags, side: TlsSide) -> Result<TlsOptions, Co
     let (client_cert_file, client_key_file) =
         pair(side.client_cert_flag(), side.client_key_flag())?;
     let list = |flag| flags.list(flag, &[',', '|']);
-    let allowed_common_names = match side {
-        TlsSide::Client => list("client-cert-allowed-cn"),
-        TlsSide::Peer => list("peer-cert-allowed-cn"),
+    let common_names_flag = match side {
+        TlsSide::Client => "client-cert-allowed-cn",
+        TlsSide::Peer => "peer-cert-allowed-cn",
     };
+    let allowed_common_names = list(common_names_flag);
     let allowed_hostnames = list(side.allowed_hostname_flag());
     if side == TlsSide::Peer && !allowed_common_names.is_empty() && !allowed_hostnames.is_empty() {
         return Err(ConfigError::TlsAllowedBoth);
+    }
+    let asks_for_certificates =
+        file(side.trusted_ca_flag()).is_some() || flags.is_on(side.client_cert_auth_flag());
+    let limits = [common_names_flag, side.allowed_hostname_flag(), side.crl_flag()];
+    if let Some(&flag) = limits.iter().find(|flag| file(flag).is_some() && !asks_for_certificates) {
+        return Err(ConfigError::TlsLimit { flag, authority: side.trusted_ca_flag() });
     }
     Ok(TlsOptions {
         side,
