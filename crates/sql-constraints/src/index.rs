@@ -137,11 +137,7 @@ impl IndexProgram for CompiledIndex {
             work::lock(idle_of_sessions).extract_if(.., |own| own.has_formats(settings)).next();
         let mut runtime = known
             .unwrap_or_else(|| Detached::for_index(catalog, table, index).with_formats(settings));
-        let of_session = match self.key_by(|expr| runtime.value(expr, row)) {
-            // Writes compute a partition key in their session, where its routines can use more names.
-            Err(error) if is_partition_key(index) && is_about_row(&error) => return Ok(()),
-            key => key?,
-        };
+        let of_session = self.key_by(|expr| runtime.value(expr, row));
         if runtime.is_small() {
             let mut idle = work::lock(idle_of_sessions);
             if idle.len() == IDLE_RUNTIMES_MAX {
@@ -149,6 +145,11 @@ impl IndexProgram for CompiledIndex {
             }
             idle.push(runtime);
         }
+        let of_session = match of_session {
+            // Writes compute a partition key in their session, where its routines can use more names.
+            Err(error) if is_partition_key(index) && is_about_row(&error) => return Ok(()),
+            key => key?,
+        };
         if of_session == self.key(row)? { Ok(()) } else { Err(other_key(table, index, changed)) }
     }
 
