@@ -96,7 +96,7 @@ pub(super) async fn answer(
         consul.known_rights(&token).await?;
     }
     if followed.outage().is_some_and(|age| age > age_max(call)) {
-        return Ok(None);
+        return Err(Refusal::failed("No cluster leader, and Cache-Control rules out the copy"));
     }
     let known = followed.latest()?;
     let mut reply = Reply::new("application/json", known.body.clone()).status(known.status);
