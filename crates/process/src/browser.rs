@@ -120,7 +120,8 @@ impl Sites {
     }
 
     fn lists(&self, origin: &str) -> bool {
-        self.origins.iter().any(|it| it.trim_end_matches('/').eq_ignore_ascii_case(origin))
+        !origin.is_empty()
+            && self.origins.iter().any(|it| it.trim_end_matches('/').eq_ignore_ascii_case(origin))
     }
 }
 
@@ -159,11 +160,13 @@ pub struct InvalidOrigin(String);
 /// # Errors
 /// It lacks its scheme, or has a path or a wildcard in its host.
 pub fn parse_origin(text: &str) -> Result<String, InvalidOrigin> {
+    let text = text.trim();
     let origin = text.trim_end_matches('/').to_ascii_lowercase();
     let is_valid = origin.split_once("://").is_some_and(|(scheme, authority)| {
         !scheme.is_empty() && !authority.contains('*') && host_of(authority).is_some()
     });
-    if !is_valid && text != ANY {
+    // An unset variable or a trailing comma gives an empty text, which matches no page.
+    if !is_valid && ![ANY, ""].contains(&text) {
         return Err(InvalidOrigin(text.into()));
     }
     let default_port = if origin.starts_with("https:") { ":443" } else { ":80" };
@@ -219,8 +222,8 @@ mod tests {
 
     #[test]
     fn a_listed_site_is_spelled_as_by_a_browser_or_refused() {
-        assert_eq!(parse_origin("HTTPS://App.example:443/").unwrap(), "https://app.example");
-        for text in ["*", "http://[::1]:8080", "https://app.example:80"] {
+        assert_eq!(parse_origin(" HTTPS://App.example:443/").unwrap(), "https://app.example");
+        for text in ["*", "", "http://[::1]:8080", "https://app.example:80"] {
             assert_eq!(parse_origin(text).unwrap(), text);
         }
         for text in ["app.example", "https://*.example", "https://app.example/path", "https://"] {
