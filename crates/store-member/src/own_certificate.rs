@@ -37,9 +37,10 @@ impl PeerUrls {
         let mut urls = Self { own: config.peer_urls(config.member), others: Vec::new() };
         for (&id, recorded) in &known.members {
             let list = if id == member { &mut urls.own } else { &mut urls.others };
-            list.extend(Description::of(recorded).peer_urls);
+            let mut added = Description::of(recorded).peer_urls;
+            added.retain(|url| !list.contains(url));
+            list.extend(added);
         }
-        urls.own.dedup();
         urls
     }
 

@@ -204,7 +204,7 @@ fn server_tls(options: &TlsOptions, urls: &[Url]) -> Result<Option<TlsServer>, S
     if urls.iter().any(Url::is_secure) {
         return Ok(Some(TlsServer::open(options)?));
     }
-    if options.has_certificate() || options.client_cert_auth {
+    if options.has_certificate() || options.client_cert_auth || options.trusted_ca_file.is_some() {
         let flag = options.side.cert_flag();
         match options.side {
             TlsSide::Client => tracing::warn!(

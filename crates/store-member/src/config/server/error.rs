@@ -141,7 +141,8 @@ pub enum ConfigError {
     TlsIdentity,
     /// A caller without a certificate would pass a limit on certificates.
     #[error(
-        "--{flag} would admit every caller, because none needs a certificate: set --{authority}"
+        "--{flag} would admit every caller, because none needs a certificate: remove it, or use \
+         certificates of an authority and set --{authority}"
     )]
     TlsLimit { flag: &'static str, authority: &'static str },
     /// No browser would send this origin.
