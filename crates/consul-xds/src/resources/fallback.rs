@@ -3,7 +3,7 @@
 //!
 //! To leave a route out would give its requests to a later route. So a suspect route keeps its place,
 //! matches at least the same requests without its expression, and refuses them. If that would be all
-//! requests, there is no fallback, and Envoy keeps its earlier routes.
+//! requests, the route stays as it is.
 
 use prost::Message as _;
 

@@ -5,7 +5,7 @@
 //! settings of a feature do, if the switch that turns it on is refused. So do limits of
 //! connections, and the places to which diagnostics go.
 //!
-//! `docs/reference/consul-settings.md` is made from this table, by the test below.
+//! `docs/reference/consul-settings.md` is made from this table, by the conformance test `consul::manual`.
 
 use std::fmt::Write as _;
 
