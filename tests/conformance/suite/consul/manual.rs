@@ -20,8 +20,8 @@ fn each_setting_is_listed_in_its_class() {
 fn each_variable_of_a_flag_has_a_class() {
     let flags = include_str!("../../../../docs/reference/flags.md");
     let classes = include_str!("../../../../docs/consul/commands.md");
-    let is_variable = |word: &&str| word.starts_with("CONSUL_") && !word.contains([' ', '=']);
-    let variables = Vec::from_iter(flags.split('`').filter(is_variable));
+    let named = flags.split("Variable: `").skip(1).filter_map(|rest| rest.split('`').next());
+    let variables = Vec::from_iter(named.filter(|name| name.starts_with("CON")));
     assert!(variables.contains(&"CONSUL_HTTP_ADDR"));
     for name in variables {
         assert!(classes.contains(&format!("`{name}`")), "{name}");
