@@ -278,7 +278,7 @@ fn envoy_gets_an_expression_over_bytes_that_matches_the_same_texts() {
     }
     assert_eq!(sent("[--!]"), r"(?:[\x21\x2D])");
     // An Envoy that reads UTF-8 takes this in the same way.
-    assert_eq!(sent("é+[ä-æ]"), "(?-i:é)+(?:(?-i:ä|å|æ))");
+    assert_eq!(sent("é+[ä-æ]"), "(?-i:é)+(?:(?-i:ä)|(?-i:å)|(?-i:æ))");
     let unchanged = r"(?i)/[^/]+[\x{80}-\xff][--/][--\/]\\x{2}";
     assert_eq!(sent(unchanged), unchanged);
 }

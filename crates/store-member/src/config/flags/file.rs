@@ -344,7 +344,7 @@ mod tests {
         let text = "discovery-config:\n  token: t\n  client:\n    endpoints: [a, b]\n    \
                     secure: {insecure-transport: false, server-name: ''}\n\
                     socket-options: {reuse-port: true}\n\
-                    client-transport-security: {allowed-cn: [app]}\n";
+                    client-transport-security: {allowed-cn: [app], trusted-ca-file: ca}\n";
         let flags = Flags::from_file("f", text).expect("good YAML");
         assert_eq!(flags.text("discovery-token"), Some("t"));
         assert_eq!(flags.text("discovery-endpoints"), Some("a,b"));
