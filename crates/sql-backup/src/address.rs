@@ -8,6 +8,7 @@
 //! So other recipients begin a new chain, and one key restores a whole chain.
 
 use bytes::Bytes;
+use quorate_range_placement::Timestamp;
 use quorate_sql_store::BackupSettings;
 use serde::{Deserialize, Serialize};
 
@@ -54,12 +55,18 @@ impl Ledger {
         let is_plain = address.recipients.is_empty();
         named(address.ledger_name()).or_else(|| named(address.to_string()).filter(|_| is_plain))
     }
+
+    /// The position of the last backup at this location, with whichever keys.
+    pub(crate) fn last_written(&self, address: &TargetAddress) -> Option<Timestamp> {
+        let name = address.ledger_name();
+        Some(self.bases.iter().find(|base| base.place() == without_keys(&name))?.name.at)
+    }
 }
 
 impl Base {
     /// Its name in the ledger, without the keys.
     pub(crate) fn place(&self) -> &str {
-        self.location.split_once(BEFORE_KEYS).map_or(&self.location, |(place, _)| place)
+        without_keys(&self.location)
     }
 
     /// A chain from level 1 continues under its new name.
@@ -68,10 +75,12 @@ impl Base {
     }
 }
 
+fn without_keys(ledger_name: &str) -> &str {
+    ledger_name.split_once(BEFORE_KEYS).map_or(ledger_name, |(place, _)| place)
+}
+
 #[cfg(test)]
 mod tests {
-    use quorate_range_placement::Timestamp;
-
     use super::*;
     use crate::format::{Name, Series};
 

@@ -20,6 +20,7 @@
 //! | the files and their names | `format` |
 //! | the steps, and what can go wrong | `backup`, `restore` |
 //! | the running jobs, and their division among the nodes | `ledger`, `parts` |
+//! | which backups are this cluster's, and which a clone's | `authorship` |
 //! | work in the background | `schedule`, `retention`, `deletion` |
 //!
 //! The choice of backups, retention and the plan of a restore do no IO. The jobs get their tasks
@@ -29,6 +30,7 @@
 
 mod address;
 mod agent;
+mod authorship;
 mod backup;
 mod deletion;
 mod error;

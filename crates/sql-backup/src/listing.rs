@@ -123,11 +123,6 @@ impl StoredBackups {
             )
         })
     }
-
-    /// The backups without a manifest.
-    pub(crate) fn unfinished(&self, series: Series) -> Vec<Name> {
-        self.backups(series).filter(|name| !self.is_finished(*name)).collect()
-    }
 }
 
 #[cfg(test)]
@@ -184,7 +179,7 @@ mod tests {
             assert_eq!(expired(Retention::Seconds(seconds)), gone);
         }
         assert!(expired(Retention::All).is_empty());
-        assert_eq!(listing().unfinished(OWN), [name(50, 60)]);
+        assert!(!listing().is_finished(name(50, 60)));
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! The rows beside the ledger that describe the running backup and the unfinished restore.
+//! The rows beside the ledger that describe the running backup, earlier ones, and the unfinished
+//! restore.
 
 use bytes::Bytes;
 use quorate_range_placement::Span;
@@ -28,6 +29,8 @@ pub(crate) enum Record {
     LoadFrontier = 8,
     /// Followed by a slot.
     LoadPart = 9,
+    /// From format level 4 on.
+    Authorship = 10,
 }
 
 impl Record {

@@ -1,5 +1,6 @@
 //! The roots of all that this crate stores or sends.
 
+use crate::authorship::Authorship;
 use crate::backup::{Frontier, Outcome, Part, Run};
 use crate::format::{Entry, IndexFile, Manifest, PartFile};
 use crate::ledger::Ledger;
@@ -22,5 +23,6 @@ fn stored_and_sent_types_match_their_samples() {
     samples.add::<Mapping>();
     samples.add::<LoadFrontier>();
     samples.add::<LoadPart>();
+    samples.add::<Authorship>();
     samples.check();
 }

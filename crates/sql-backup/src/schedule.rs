@@ -10,6 +10,7 @@ use quorate_sql_store::BackupSettings;
 
 use crate::Agent;
 use crate::address::TargetAddress;
+use crate::authorship::{Authors, Authorship};
 use crate::backup::{Coordinator, Origin, Run, adopt};
 use crate::error::{Result, retry};
 use crate::job::{Job, remove_jobs};
@@ -251,14 +252,18 @@ impl Agent {
         let Ok(ledger) = job.confirm().await else { return Ok(()) };
         // A restore may be reading the oldest chain, or may continue to.
         let interrupted = retry!(job.store(), RestoreRun::read(job.store()))?;
+        let (record, node) = (Authorship::read(job.store()).await?, job.store().node());
         if let Some(newest) = ledger.base(repository.address())
-            && newest.name.series.is_owned_by(self.site.store.node())
+            && record.owns(newest.name.series, node)
+            && let Authors { foreign, own_unfinished: mut backups } =
+                record.authors(newest.name.series, &listing, &ledger, repository.address())
+            // The next backup leaves such a series.
+            && foreign.is_empty()
             && !ledger.runs(Command::Restore)
             && interrupted.is_none_or(|run| !run.reads(newest.name.series))
-            && self.site.store.node().clock_agreement().permits_deletion()
+            && node.clock_agreement().permits_deletion()
         {
             let BackupSettings { retention, interval_s, .. } = self.site.settings();
-            let mut backups = listing.unfinished(newest.name.series);
             backups.extend(listing.expired(newest.name, retention, interval_s));
             let limit_ms = DELETING_MS_MIN.max(interval_s * 1000 / 2);
             self.site.within(limit_ms, repository.delete(&listing, backups)).await;

@@ -12,10 +12,11 @@ use super::run::{Origin, Remark, Run, Stage};
 use super::seal;
 use super::takeover::{MARKER, follow};
 use super::worker::worker;
+use crate::authorship::Authorship;
 use crate::error::{BackupError, Result, retry, retry_commit};
 use crate::format::{Manifest, Name, Series};
 use crate::job::Job;
-use crate::ledger::{Base, Phase};
+use crate::ledger::{Base, Ledger, Phase};
 use crate::listing::StoredBackups;
 use crate::parts::{self, Role, Signals};
 use crate::repository::Wanted;
@@ -23,6 +24,8 @@ use crate::words::time;
 
 /// Each backup and each restore reads all manifests of its chain.
 const CHAIN_BACKUPS_MAX: usize = 2000;
+/// How often a backup begins, if a clone begins one at the same time.
+const BEGINNINGS_MAX: usize = 3;
 /// The time for the files of unfinished backups, before a backup and after a failed one.
 const CLEANING_MS_MAX: u64 = 60_000;
 const DISCARDING_MS_MAX: u64 = 10_000;
@@ -44,45 +47,46 @@ impl<'a> Coordinator<'a> {
         kind: BackupKind,
         origin: Origin,
     ) -> Result<Completion> {
-        let (store, node, repository) = (job.store(), job.store().node(), &job.repository);
-        let (series, listing) = (Series::written_by(node), repository.list().await?);
-        // This job still has its place, so no listed file belongs to a later one.
-        let ledger = job.confirm().await?;
-        let limit_ms = match origin {
-            Origin::Command => CLEANING_MS_MAX,
-            Origin::Schedule => SCHEDULED_CLEANING_MS_MAX,
-        };
-        if series.is_owned_by(node) {
-            let cleaning = repository.delete(&listing, listing.unfinished(series));
-            job.site.within(limit_ms, cleaning).await;
-        }
+        let (store, repository) = (job.store(), &job.repository);
+        for _ in 0..BEGINNINGS_MAX {
+            let listing = repository.list().await?;
+            // This job still has its place, so no listed file belongs to a later one.
+            let ledger = job.confirm().await?;
+            let mut remarks = Vec::new();
+            let series = clear_series(job, origin, &listing, &ledger, &mut remarks).await?;
 
-        let at = retry!(store, node.timestamp())?;
-        // It keeps the horizon back until a hold takes over.
-        let _snapshot = retry!(store, node.transactions().begin_at(at))?;
-        let timeline = retry!(store, node.confirmed_timeline())?;
-        let base = ledger.base(repository.address()).map(|base| base.name);
-        let run = Run {
-            full: Name { series, at, chain: at },
-            job: job.started,
-            node: node.process().node,
-            origin,
-            address: repository.address().clone(),
-            marker: String::new(),
-            unix_ms: node.unix_ms(),
-            timeline: Some(timeline),
-            base: base.filter(|base| base.series == series),
-            needs_rows: kind == BackupKind::Full,
-            seals: 0,
-            progressed: at,
-            remarks: Vec::new(),
-        };
-        let mut coordinator = Self { job, run };
-        if let Err(error) = Box::pin(coordinator.prepare(listing)).await {
+            let node = store.node();
+            let at = retry!(store, node.timestamp())?;
+            // It keeps the horizon back until a hold takes over.
+            let _snapshot = retry!(store, node.transactions().begin_at(at))?;
+            let timeline = retry!(store, node.confirmed_timeline())?;
+            Authorship::record(job, at).await?;
+            let base = ledger.base(repository.address()).map(|base| base.name);
+            let run = Run {
+                full: Name { series, at, chain: at },
+                job: job.started,
+                node: node.process().node,
+                origin,
+                address: repository.address().clone(),
+                marker: String::new(),
+                unix_ms: node.unix_ms(),
+                timeline: Some(timeline),
+                base: base.filter(|base| base.series == series),
+                needs_rows: kind == BackupKind::Full,
+                seals: 0,
+                progressed: at,
+                remarks,
+            };
+            let mut coordinator = Self { job, run };
+            let foreign = Box::pin(coordinator.prepare(listing, &ledger)).await;
+            if foreign.as_ref().is_ok_and(Vec::is_empty) {
+                return Box::pin(coordinator.finish()).await;
+            }
             coordinator.discard().await;
-            return Err(error);
+            foreign?;
         }
-        Box::pin(coordinator.finish()).await
+        let cause = "a clone of this cluster keeps beginning backups there".into();
+        Err(BackupError::Target { location: repository.to_string(), cause })
     }
 
     pub(crate) async fn resume(job: &'a Job, run: Run) -> Result<Completion> {
@@ -91,7 +95,8 @@ impl<'a> Coordinator<'a> {
         Box::pin(Self { job, run: Run { job: job.started, node, ..run } }.finish()).await
     }
 
-    async fn prepare(&mut self, listing: StoredBackups) -> Result {
+    /// Writes the marker. Returns the backups that a clone has meanwhile begun in the same series.
+    async fn prepare(&mut self, listing: StoredBackups, ledger: &Ledger) -> Result<Vec<Name>> {
         match self.run.base {
             None => self.run.needs_rows = true,
             Some(base) => match self.check_chain(&listing, base).await {
@@ -103,7 +108,9 @@ impl<'a> Coordinator<'a> {
             self.run.marker = stage.name.marker(self.job.started);
             self.job.repository.files.put(self.run.marker.clone(), MARKER.into()).await?;
         }
-        Ok(())
+        let listing = self.job.repository.list().await?;
+        let record = Authorship::read(self.job.store()).await?;
+        Ok(record.authors(self.run.full.series, &listing, ledger, &self.run.address).foreign)
     }
 
     /// Returns its length.
@@ -276,4 +283,39 @@ impl<'a> Coordinator<'a> {
         };
         job.site.within(DISCARDING_MS_MAX, Box::pin(discarding)).await;
     }
+}
+
+/// Returns a series that only this cluster has written to, and deletes its unfinished backups.
+async fn clear_series(
+    job: &Job,
+    origin: Origin,
+    listing: &StoredBackups,
+    ledger: &Ledger,
+    remarks: &mut Vec<Remark>,
+) -> Result<Series> {
+    let (store, repository) = (job.store(), &job.repository);
+    let record = Authorship::read(store).await?;
+    let series = record.series(store.node());
+    let authors = record.authors(series, listing, ledger, repository.address());
+    if let Some(foreign) = authors.foreign.first() {
+        Authorship::leave(store, series, listing).await?;
+        let next = Authorship::read(store).await?.series(store.node());
+        let message = format!(
+            "began the series {next}, because this cluster has not written the backup of {} in \
+             series {series}: it has a clone, or was rolled back. It no longer deletes backups of \
+             that series",
+            time(foreign.at)
+        );
+        tracing::warn!(location = %repository, "{message}");
+        remarks.push(Remark::Warning(message));
+        return Ok(next);
+    }
+    let limit_ms = match origin {
+        Origin::Command => CLEANING_MS_MAX,
+        Origin::Schedule => SCHEDULED_CLEANING_MS_MAX,
+    };
+    if record.owns(series, store.node()) {
+        job.site.within(limit_ms, repository.delete(listing, authors.own_unfinished)).await;
+    }
+    Ok(series)
 }

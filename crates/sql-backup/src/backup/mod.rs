@@ -7,10 +7,10 @@
 //!
 //! # Steps
 //!
-//! 1. Enter the ledger, list the location, and confirm the entry. Listed files without a manifest
-//!    then belong to no running job, so delete them.
-//! 2. Fetch a timestamp, write a marker, and store the run. A hold keeps its versions until six
-//!    hours after its last progress.
+//! 1. Enter the ledger, list the location, and confirm the entry. The cluster's own files without a
+//!    manifest then belong to no running job, so delete them. `authorship` tells them from a clone's.
+//! 2. Fetch a timestamp, record it, write a marker, and store the run. A hold keeps its versions until
+//!    six hours after its last progress.
 //! 3. If the ledger's last backup and its chain are there, copy all changes since then, and the
 //!    loaded rows of new storages.
 //! 4. For a full backup, scan the descriptors and all lasting storages at the **same** timestamp.

@@ -11,8 +11,8 @@ use super::cuts::Cuts;
 use super::packer::Place;
 use super::run::Stage;
 use crate::error::{Result, retry};
-use crate::format::{INDEX_FILES_MAX, Name, PartFile};
-use crate::parts::{self, Amount, Attachment, PartState, Standing};
+use crate::format::{Claim, INDEX_FILES_MAX, Name, PartFile};
+use crate::parts::{self, Amount, Attachment, PartState, Standing, Window};
 use crate::records::{self, Record, decode, encode};
 
 /// How far a stage has been cut into parts.
@@ -78,6 +78,14 @@ impl Frontier {
             written: Amount::default(),
             bytes_read: 0,
         })
+    }
+}
+
+impl Window<Frontier> {
+    /// Whether a worker of this cluster can have written files under this claim.
+    pub(super) fn has_granted(&self, claim: Claim) -> bool {
+        let open = self.parts.iter().find(|part| part.number == claim.part);
+        claim.part <= self.frontier.parts && open.is_none_or(|part| claim.attempt <= part.attempt)
     }
 }
 

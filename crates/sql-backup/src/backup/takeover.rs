@@ -1,41 +1,80 @@
 //! What other nodes and sessions do with a run: continue it, wait for it, or end it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
 use quorate_sql_session::Completion;
+use quorate_sql_store::Store;
 use quorate_sql_types::{SqlError, SqlState};
 
+use super::parts::Frontier;
 use super::run::{IDLE_HOURS_MAX, Origin, Outcome, Run, canceled};
-use crate::TargetAddress;
+use crate::authorship::Authorship;
 use crate::error::{BackupError, Result, retry};
-use crate::format::Series;
+use crate::format::Name;
 use crate::job::{Job, remove_jobs};
 use crate::ledger::{Command, Ledger};
+use crate::listing::StoredBackups;
+use crate::parts::Window;
 use crate::repository::Repository;
 use crate::site::{LOOK_MS, Site, Usage};
+use crate::{ListedFile, TargetAddress};
 
 pub(super) const MARKER: &str = "A node has worked on this backup.\n";
 const OF_ORIGINAL: &str = "the backup may belong to the cluster of which this one is a copy";
 /// A new backup gives the other nodes this long to resume a run that its own node cannot.
 const ADOPTION_MS_MAX: u64 = 15_000;
 
-/// Fails unless this node sees the same files as the run's first coordinator.
+/// Fails unless this node sees the same files as the run's first coordinator, and no other cluster
+/// has continued the run.
 pub(super) async fn reach(site: &Site, run: &Run) -> Result<Repository> {
-    if !run.full.series.is_owned_by(site.store.node()) {
-        return Err(BackupError::Target {
-            location: run.address.to_string(),
-            cause: OF_ORIGINAL.into(),
-        });
+    let refusal = |cause: &str| BackupError::Target {
+        location: run.address.to_string(),
+        cause: cause.into(),
+    };
+    let (store, series) = (&site.store, run.full.series);
+    if !Authorship::read(store).await?.owns(series, store.node()) {
+        return Err(refusal(OF_ORIGINAL));
     }
     let repository = site.open(&run.address, Usage::Continued)?;
     match repository.files.read(&run.marker, MARKER.len()).await {
-        Err(BackupError::File { .. }) => Err(BackupError::Target {
-            location: repository.to_string(),
-            cause: "it lacks the files that another node has written there".into(),
-        }),
-        read => read.map(|_| repository),
+        Err(BackupError::File { .. }) => {
+            return Err(refusal("it lacks the files that another node has written there"));
+        }
+        read => read?,
+    };
+    let listing = repository.list().await?;
+    if has_second_writer(store, &repository, &listing, run).await? {
+        Authorship::leave(store, series, &listing).await?;
+        return Err(refusal(OF_ORIGINAL));
     }
+    Ok(repository)
+}
+
+/// A machine that is cloned during a backup has the same run as its original, and would replace the
+/// original's files. But each stage, claim and seal is stored before its files are written. So a file
+/// that is ahead of the stored run comes from another cluster.
+async fn has_second_writer(
+    store: &Store,
+    repository: &Repository,
+    listing: &StoredBackups,
+    run: &Run,
+) -> Result<bool> {
+    let Some(stage) = run.stage() else { return Ok(false) };
+    let (listed, mut claims) = (listing.0.get(&stage.name), BTreeSet::new());
+    if listed.is_some_and(|listed| listed.has_folder) {
+        let mut note = |file: ListedFile| claims.extend(Name::claim_of(&file.name));
+        repository.files.visit(&stage.name.folder(), &mut note).await?;
+    }
+    // The records are read after the files, because this cluster's own nodes may be writing.
+    let window = retry!(store, Window::<Frontier>::read(store))?;
+    let run = retry!(store, Run::read(store))?.filter(|now| now.stage() == Some(stage));
+    let Some((window, run)) = window.zip(run) else { return Ok(false) };
+    let has_later_stage = stage.name != run.full && listing.0.contains_key(&run.full);
+    let has_later_seal =
+        listed.is_some_and(|it| it.manifests.keys().any(|seal| *seal >= run.seals));
+    Ok(has_later_stage || has_later_seal || claims.into_iter().any(|it| !window.has_granted(it)))
 }
 
 /// A coordinator's failure ends the run, so a candidate first shows that it may write too.
@@ -74,10 +113,10 @@ async fn end_if_hopeless(site: &Site, run: &Run) -> Result<bool> {
     let (store, node) = (&site.store, site.store.node());
     // Just after a start, the cached settings are the defaults.
     retry!(store, store.confirmed_catalog())?;
-    let (series, own) = (run.full.series, Series::of(&node.roster()));
-    let reason = if series.cluster == own.cluster && series.number < own.number {
+    let (series, roster) = (run.full.series, node.roster());
+    let reason = if series.cluster == roster.cluster && series.recoveries() < roster.recovered {
         "a forced recovery has changed the data".into()
-    } else if !series.is_owned_by(node) {
+    } else if !Authorship::read(store).await?.owns(series, node) {
         OF_ORIGINAL.into()
     } else if run.origin == Origin::Schedule
         && TargetAddress::of_schedule(&site.settings()).as_ref() != Some(&run.address)

@@ -40,7 +40,7 @@ use quorate_sql_schema::StorageId;
 use quorate_sql_store::{history, transfer};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::name::{Name, Role, Series};
+pub(crate) use self::name::{Claim, Name, Role, Series};
 
 const MAGIC: &[u8; 8] = b"QRTSQLBK";
 const FORMAT: u32 = 2;

@@ -6,14 +6,14 @@
 //! quorate-sql-CLUSTER-SERIES-20270102T040000Z-POSITION-on-CHAIN.files/PART-ATTEMPT-NUMBER.data
 //! ```
 //!
-//! `CLUSTER` is the cluster's random ID. Each forced recovery raises `SERIES`, which is higher by
-//! 1,000 in an unconfirmed cluster. `CHAIN` is the position of the full backup. The folder also has
-//! the files `NUMBER-ATTEMPT.index` and `POSITION.marker`. So a list of the location returns two
-//! names for each backup, however large that is.
+//! `CLUSTER` is the cluster's random ID. Each forced recovery raises `SERIES` by 1. It is higher by
+//! 1,000 in an unconfirmed cluster, and by a multiple of 2,000 in one that has met a clone's backups.
+//! `CHAIN` is the position of the full backup. The folder also has the files `NUMBER-ATTEMPT.index`
+//! and `POSITION.marker`. So a list of the location returns two names for each backup, however large
+//! that is.
 
 use std::fmt;
 
-use quorate_range_cluster::Node;
 use quorate_range_placement::{Roster, Timestamp};
 use quorate_sql_session::BackupKind;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,8 @@ use crate::words::time;
 const PREFIX: &str = "quorate-sql-";
 /// Added to the number of a series while its cluster may be a clone.
 const UNCONFIRMED: u32 = 1000;
+/// Added for each [branch](Series::branch).
+const BRANCH: u32 = 2 * UNCONFIRMED;
 
 /// One unbroken history. A cluster continues and deletes only the backups of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -54,16 +56,22 @@ pub(crate) enum Role {
     Leftover,
 }
 
+/// One worker's turn at a part of a backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Claim {
+    pub(crate) part: u32,
+    pub(crate) attempt: u32,
+}
+
 impl Series {
-    pub(crate) fn of(roster: &Roster) -> Self {
-        Self { cluster: roster.cluster, number: roster.recovered + 1 }
+    pub(crate) fn of(roster: &Roster, branch: u32) -> Self {
+        Self { cluster: roster.cluster, number: branch * BRANCH + roster.recovered + 1 }
     }
 
-    /// The series of new backups. A clone has the ID of its original, whose restores and retention
-    /// must not take the clone's backups for their own.
-    pub(crate) fn written_by(node: &Node) -> Self {
-        let own = Self::of(&node.roster());
-        if node.runtime().may_be_clone() { own.interim() } else { own }
+    /// Tells the series of clones apart. A cluster begins with 0, and takes a higher number when it
+    /// meets the backups of a clone.
+    pub(crate) fn branch(self) -> u32 {
+        self.number / BRANCH
     }
 
     /// The series that stands in for this one while its cluster is unconfirmed.
@@ -77,13 +85,7 @@ impl Series {
     }
 
     pub(crate) fn is_interim(self) -> bool {
-        self.number > UNCONFIRMED
-    }
-
-    /// Whether the cluster may delete earlier backups of this series, and continue interrupted ones.
-    /// Several clones can share a series.
-    pub(crate) fn is_owned_by(self, node: &Node) -> bool {
-        self == Self::of(&node.roster()) && !node.runtime().may_be_clone()
+        self.number % BRANCH > UNCONFIRMED
     }
 }
 
@@ -107,6 +109,12 @@ impl Name {
 
     pub(crate) fn part_file(self, part: u32, attempt: u32, number: u32) -> String {
         format!("{}{part:06}-{attempt}-{number:04}.data", self.folder())
+    }
+
+    /// The part and the attempt of a data file, from its name within the folder.
+    pub(crate) fn claim_of(file: &str) -> Option<Claim> {
+        let [part, attempt, _] = Vec::from_iter(file.split('-'))[..] else { return None };
+        Some(Claim { part: part.parse().ok()?, attempt: attempt.parse().ok()? })
     }
 
     pub(crate) fn index_file(self, attempt: u32, number: u32) -> String {

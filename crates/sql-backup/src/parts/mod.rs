@@ -100,7 +100,7 @@ pub(crate) struct Attachment {
 /// A stage's rows at one moment.
 pub(crate) struct Window<F: Frontier> {
     pub(crate) frontier: F,
-    parts: Vec<F::Part>,
+    pub(crate) parts: Vec<F::Part>,
 }
 
 /// The progress of a stage.

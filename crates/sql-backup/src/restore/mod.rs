@@ -45,7 +45,8 @@ use self::plan::Plan;
 pub(crate) use self::run::RestoreRun;
 use self::staging::{Order, Staging};
 pub(crate) use self::worker::help;
-use crate::error::{Result, retry, retry_commit};
+use crate::authorship::Authorship;
+use crate::error::{Result, refusal, retry, retry_commit};
 use crate::format::{Manifest, Series};
 use crate::job::Job;
 use crate::ledger::{Ledger, Phase};
@@ -59,8 +60,10 @@ pub(crate) async fn restore(job: &Job, request: &RestoreRequest) -> Result<Compl
     // An empty cluster's own backups are not what its operator wants.
     let catalog = retry!(store, store.confirmed_catalog())?;
     let is_in_use = plan::first_used_database(&catalog).is_some();
-    let own = is_in_use.then(|| Series::written_by(store.node()));
-    let series = listing.series(request.series.as_deref(), own)?;
+    let series = match request.series.as_deref() {
+        None if is_in_use => default_series(job, &listing).await?,
+        named => listing.series(named, None)?,
+    };
     let source = SeriesBackups { repository, listing: &listing, series };
     let wanted = match request.at {
         Some(moment) => Some(source.position(job, moment).await?),
@@ -107,6 +110,26 @@ pub(crate) async fn restore(job: &Job, request: &RestoreRequest) -> Result<Compl
         time(at)
     )));
     Ok(Completion { at, notices })
+}
+
+/// A cluster with data restores its own series, unless a clone has written there too.
+async fn default_series(job: &Job, listing: &StoredBackups) -> Result<Series> {
+    let (ledger, record) = (job.confirm().await?, Authorship::read(job.store()).await?);
+    let own = record.series(job.store().node());
+    let series = listing.series(None, Some(own))?;
+    let foreign = record.authors(own, listing, &ledger, job.repository.address()).foreign;
+    match foreign.into_iter().find(|name| name.series == series && listing.is_finished(*name)) {
+        None => Ok(series),
+        Some(first) => Err(refusal(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            format!("series {series} has backups that this cluster has not written"),
+            &format!(
+                "The first is from {}. This cluster has a clone, or was rolled back. To restore \
+                 from that series anyway, add --series {series}.",
+                time(first.at)
+            ),
+        )),
+    }
 }
 
 async fn read_objects(

@@ -52,7 +52,8 @@ impl SeriesBackups<'_> {
         };
         // The clocks may have been set back since the last backup.
         let node = job.store().node();
-        if [Series::of(&node.roster()), Series::written_by(node)].contains(&self.series) {
+        let roster = node.roster();
+        if self.series.cluster == roster.cluster && self.series.recoveries() == roster.recovered {
             moment.position(&retry!(job.store(), node.confirmed_timeline())?)?;
         }
         let timeline = self.newest_timeline().await?;

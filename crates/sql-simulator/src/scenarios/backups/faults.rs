@@ -6,7 +6,7 @@ use super::*;
 
 impl Trial<'_> {
     /// Begins a backup on node 1, which then hangs in its first write of such a file.
-    fn stall_at(&mut self, ending: &'static str) -> Pending<Result<String>> {
+    pub(super) fn stall_at(&mut self, ending: &'static str) -> Pending<Result<String>> {
         self.fault(1, Fault::Stalls(ending));
         let backup = self.send(1, BACKUP);
         self.until(|trial| trial.bucket.content().stalled.remove(&1));

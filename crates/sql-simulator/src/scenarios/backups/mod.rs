@@ -1,6 +1,7 @@
 //! Backups and restores on simulated nodes, with a simulated location.
 
 mod bucket;
+mod clones;
 mod faults;
 mod files;
 mod growth;

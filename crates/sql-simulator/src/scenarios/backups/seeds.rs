@@ -58,6 +58,7 @@ fn seeds_pass() {
             disturb(trial, &mut Rng::new(!seed));
             trial.set("rate", "1GB");
             trial.query(1, BACKUP);
+            assert_eq!(trial.series(), [1].into(), "seed {seed}: no fault begins a series");
             let names = Vec::from_iter(trial.bucket.content().files.keys().cloned());
             for manifest in names.iter().filter(|name| name.ends_with(".manifest")) {
                 println!("restoring {manifest} at {} s", trial.cluster.now() / SECOND);

@@ -1,0 +1,238 @@
+//! A cluster and its clone use one location.
+//!
+//! The simulator is deterministic, so two runs with the same beginning are two clusters with the
+//! same ID and the same past. Neither has any evidence of a copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::*;
+
+const ROW: &str = "CREATE TABLE t AS SELECT 1 id, 'shared' body";
+const RESTORE: &str = "SELECT quorate.restore('/b', 'postgres', 'copy')";
+
+/// The names and contents of the files at the location.
+type Stored = BTreeMap<String, Bytes>;
+
+impl Trial<'_> {
+    fn stored(&self) -> Stored {
+        self.bucket.content().files.clone()
+    }
+
+    /// Shows this cluster the files of the other one. A write to one of their names then panics.
+    fn meet(&self, others: &Stored) {
+        let mut content = self.bucket.content();
+        content.writers.extend(others.keys().map(|name| (name.clone(), 0)));
+        content.files.extend(others.clone());
+    }
+
+    /// The numbers of all series at the location.
+    pub(super) fn series(&self) -> BTreeSet<u32> {
+        let number = |name: &String| name.split('-').nth(3).unwrap().parse().unwrap();
+        self.bucket.content().files.keys().map(number).collect()
+    }
+
+    /// Runs the schedule with the shortest retention, until it has had the chance to delete.
+    fn run_schedule(&mut self) {
+        let before = self.bucket.writers("full.manifest").len();
+        for (name, value) in [("keep", "1"), ("interval", "1s"), ("full_interval", "1s")] {
+            self.set(name, value);
+        }
+        self.set("to", "/b");
+        self.until(|trial| trial.bucket.writers("full.manifest").len() >= before + 3);
+        self.set("to", "");
+        self.until(|trial| trial.query(1, "TABLE quorate.backup_progress").is_empty());
+    }
+
+    #[track_caller]
+    fn assert_keeps(&self, others: &Stored) {
+        let stored = self.stored();
+        for (name, content) in others {
+            assert!(stored.get(name) == Some(content), "{name} was deleted or replaced");
+        }
+    }
+}
+
+/// Runs the original and then its clone, each after the shared past. The clone receives the files
+/// that the original has left.
+fn twins(
+    shared: impl Fn(&mut Trial<'_>),
+    original: impl FnOnce(&mut Trial<'_>),
+    clone: impl FnOnce(&mut Trial<'_>, &Stored),
+) {
+    let mut stored = Stored::new();
+    run(
+        Conditions::Alone,
+        |_| {},
+        |trial| {
+            shared(trial);
+            original(trial);
+            stored = trial.stored();
+        },
+    );
+    run(
+        Conditions::Alone,
+        |_| {},
+        |trial| {
+            shared(trial);
+            // The positions of its own backups must differ from the original's.
+            trial.cluster.run_for(SECOND / 2).unwrap();
+            clone(trial, &stored);
+        },
+    );
+}
+
+fn back_up_a_row(trial: &mut Trial<'_>) {
+    trial.query(1, ROW);
+    trial.query(1, BACKUP);
+}
+
+fn back_up_a_change(trial: &mut Trial<'_>) {
+    trial.query(1, "UPDATE t SET body = 'original'");
+    trial.query(1, BACKUP);
+}
+
+#[test]
+fn a_clone_begins_its_own_series_and_expires_only_that() {
+    let before_any_backup: fn(&mut Trial<'_>) = |trial| drop(trial.query(1, ROW));
+    for shared in [before_any_backup, back_up_a_row] {
+        twins(shared, back_up_a_change, |trial, of_original| {
+            trial.meet(of_original);
+            trial.query(1, "UPDATE t SET body = 'clone'");
+            trial.run_schedule();
+            trial.assert_keeps(of_original);
+            assert_eq!(trial.series(), [1, 2001].into());
+            assert!(trial.stored().len() < trial.bucket.writers("").len(), "nothing has expired");
+            trial.query(1, RESTORE);
+            assert_eq!(trial.query_in(1, "copy", "SELECT body FROM t"), "clone");
+        });
+    }
+}
+
+#[test]
+fn a_restore_does_not_take_the_backup_of_a_clone_for_its_own() {
+    twins(back_up_a_row, back_up_a_change, |trial, of_original| {
+        trial.meet(of_original);
+        let error = trial.attempt(1, RESTORE).unwrap_err();
+        assert!(error.message.contains("this cluster has not written"), "{error}");
+    });
+}
+
+/// Both schedules are due at the same time, so both clusters first list a location without news.
+#[test]
+fn of_two_backups_that_begin_together_only_one_continues_the_series() {
+    twins(back_up_a_row, back_up_a_change, |trial, of_original| {
+        // The original has not yet sealed its incremental backup.
+        let of_original = &mut of_original.clone();
+        of_original.retain(|name, _| !(name.contains("-on-") && name.ends_with(".manifest")));
+        let backup = trial.stall_at(".marker");
+        trial.meet(of_original);
+        trial.bucket.content().faults.clear();
+        let position = trial.answer(&backup).unwrap();
+        trial.assert_keeps(of_original);
+        let mut own = trial.stored().into_keys().filter(|name| !of_original.contains_key(name));
+        assert!(own.all(|name| name.contains("-2001-") && name.contains(&position)));
+    });
+}
+
+#[test]
+fn a_backup_of_a_clone_that_arrives_late_stops_the_retention() {
+    twins(back_up_a_row, back_up_a_change, |trial, of_original| {
+        trial.fault(1, Fault::Stalls("full.manifest"));
+        for (name, value) in [("keep", "1"), ("interval", "1s"), ("full_interval", "1s")] {
+            trial.set(name, value);
+        }
+        trial.set("to", "/b");
+        trial.until(|trial| trial.bucket.content().stalled.remove(&1));
+        trial.meet(of_original);
+        trial.bucket.content().faults.clear();
+        trial.run_schedule();
+        trial.assert_keeps(of_original);
+    });
+}
+
+/// The machine was cloned during a backup, so both clusters have the same run.
+#[test]
+fn a_clone_gives_up_a_backup_that_its_original_has_continued() {
+    let interrupt_a_backup = |trial: &mut Trial<'_>| {
+        trial.query(1, ROW);
+        trial.stall_at(".data");
+        trial.fault(1, Fault::NoCredentials);
+        trial.cluster.kill(NodeNumber(1), 0);
+        trial.cluster.run_for(SECOND).unwrap();
+    };
+    let finish = |trial: &mut Trial<'_>| {
+        trial.bucket.content().faults.clear();
+        trial.query(1, AWAIT);
+    };
+    for has_finished in [false, true] {
+        twins(interrupt_a_backup, finish, |trial, of_original| {
+            let mut of_original = of_original.clone();
+            of_original.retain(|name, _| has_finished || !name.ends_with(".manifest"));
+            trial.meet(&of_original);
+            trial.bucket.content().faults.clear();
+            let error = trial.attempt(1, AWAIT).unwrap_err();
+            assert!(error.message.ends_with("of which this one is a copy"), "{error}");
+            trial.query(1, BACKUP);
+            trial.assert_keeps(&of_original);
+        });
+    }
+}
+
+#[test]
+fn a_write_with_an_unknown_outcome_begins_no_series() {
+    run(
+        Conditions::Alone,
+        |_| {},
+        |trial| {
+            back_up_a_row(trial);
+            for ending in [".marker", ".data", ".manifest"] {
+                // The file lands, but the node dies before it learns that.
+                trial.query(1, "UPDATE t SET id = id + 1");
+                let written = trial.bucket.writers(ending).len();
+                trial.send(1, BACKUP);
+                trial.until(|trial| trial.bucket.writers(ending).len() > written);
+                trial.fault(1, Fault::NoCredentials);
+                trial.cluster.kill(NodeNumber(1), 0);
+                trial.cluster.run_for(SECOND).unwrap();
+                trial.query(1, "SELECT quorate.cancel_backup()");
+                trial.bucket.content().faults.clear();
+                trial.query(1, BACKUP);
+                assert_eq!(trial.series(), [1].into(), "{ending}");
+            }
+        },
+    );
+}
+
+/// Below format level 4, a cluster stores no record of its backups.
+#[test]
+fn a_series_from_before_the_record_continues() {
+    run(
+        Conditions::Alone,
+        |_| {},
+        |trial| {
+            back_up_a_row(trial);
+            let earlier = trial.stored();
+            // This marker belongs to no run, so nothing else in the cluster names it.
+            trial.send(1, BACKUP);
+            trial.until(|trial| trial.bucket.writers(".marker").len() > 1);
+            trial.cluster.kill(NodeNumber(1), 0);
+            trial.cluster.run_for(SECOND).unwrap();
+            let node = trial.services.on(NodeNumber(1)).store().node().clone();
+            let forget = trial.cluster.spawn(NodeNumber(1), async move {
+                let key = [&quorate_sql_store::transfer::ledger_key()[..], &[10]].concat();
+                let mut transaction =
+                    node.transactions().begin(quorate_range_txn::Isolation::ReadCommitted);
+                transaction.delete_blind(Bytes::from(key)).await.unwrap();
+                transaction.commit().await.unwrap();
+            });
+            trial.cluster.join(&forget).unwrap();
+            trial.query(1, BACKUP);
+            assert_eq!(trial.bucket.writers("full.manifest").len(), 1);
+            trial.run_schedule();
+            assert_eq!(trial.series(), [1].into());
+            assert!(earlier.keys().all(|name| !trial.stored().contains_key(name)));
+        },
+    );
+}
