@@ -303,8 +303,10 @@ async fn a_whole_cluster_moves_but_keeps_earlier_backups_until_it_is_confirmed()
         machines.iter_mut().for_each(|machine| machine.back_up_to(target.path()));
         let mut machines = found(machines).await;
         until("a backup", async || !backups().is_empty()).await;
-        let images = machines.each_mut().map(Machine::image);
+        // A series with a backup from after the images would never expire.
         kill_all(&mut machines);
+        let images =
+            machines.each_ref().map(|it| testkit::DiskImage::take(&it.server.data_directory()));
         let earlier = backups();
         for (machine, image) in machines.iter_mut().zip(&images) {
             machine.load(image);
