@@ -132,6 +132,38 @@ async fn a_cluster_that_lost_all_disks_deletes_no_earlier_backup() {
     assert!(list(&target).is_superset(&earlier), "{earlier:?} in {:?}", list(&target));
 }
 
+/// The clone of a virtual machine has no evidence of a copy.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_clone_deletes_no_backup_of_its_original() {
+    let mut cluster = Cluster::prepare(1, QUICK);
+    let target = cluster.directory().join("backups");
+    let write_and_back_up = async |cluster: &mut Cluster| {
+        let mut member = cluster.command(0);
+        member.args(["--backup-interval=1s", "--backup-keep=1", "--backup-to"]).arg(&target);
+        cluster.server(0).spawn(&mut member);
+        cluster.wait_until_it_serves(0).await;
+        cluster.put(0, "k", "v").await;
+        let mut seen = BTreeSet::from_iter(verified(&list(&target)));
+        let expected = seen.len() + 3;
+        until("three backups", async || {
+            seen.extend(verified(&list(&target)));
+            seen.len() >= expected
+        })
+        .await;
+        cluster.kill(0);
+        list(&target)
+    };
+    let of_shared_past = write_and_back_up(&mut cluster).await;
+    let image = testkit::DiskImage::take(&cluster.data_directory(0));
+    let of_original = write_and_back_up(&mut cluster).await;
+    // A restart continues the series, so its earlier backups expire.
+    assert!(verified(&of_shared_past).iter().all(|name| !of_original.contains(name)));
+    image.roll_back();
+    let all = write_and_back_up(&mut cluster).await;
+    assert!(all.is_superset(&of_original), "{of_original:?} in {all:?}");
+}
+
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_bad_target_raises_the_metric_and_harms_nothing() {

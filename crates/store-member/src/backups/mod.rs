@@ -3,6 +3,7 @@
 //! All members list the target, for their metrics.
 
 mod catalog;
+mod history;
 mod series;
 
 use std::collections::BTreeSet;
@@ -10,9 +11,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_api::etcd::own_backup;
-use quorate_archive::{Archive, ArchiveError, Encryption, Upload};
+use quorate_archive::{Archive, ArchiveError, Encryption, Entry, Upload};
 use quorate_etcd_file::SnapshotCheck;
-use quorate_raft::{Node, NodeId, Role};
+use quorate_net::random_u64;
+use quorate_raft::{EntryId, Node, NodeId, Role};
 use quorate_raft_founding::mark::Mark;
 use quorate_store_group::identity::Incarnation;
 use quorate_store_service::Gate;
@@ -24,7 +26,8 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::catalog::{CHECKSUM, Catalog, ENCRYPTED};
-use self::series::Series;
+use self::history::{Author, History};
+use self::series::{Beginning, Seeker, Series};
 use crate::config::{BackupOptions, Secrecy};
 
 /// The longest time between two looks at the target, and so before a failed backup is repeated.
@@ -53,6 +56,18 @@ enum BackupError {
          public keys, or `none` for plain backups"
     )]
     NoRecipients,
+    #[error("cannot confirm that this member is current: {0}")]
+    Behind(String),
+    #[error("a clone of this cluster writes to the series {0}, so the next attempt begins another")]
+    Contested(String),
+}
+
+/// What a member does with a list of the target.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// It may lag, and then misses its series for one round.
+    Metrics,
+    Writing,
 }
 
 struct Schedule {
@@ -111,14 +126,20 @@ fn since_1970() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
+fn present_catalog(series: &Series, entries: &[Entry]) -> Catalog {
+    Catalog::of(&series.name, entries, since_1970().as_secs(), CLOCK_SKEW_MAX)
+}
+
 impl Schedule {
     async fn run(self) {
         let (mut roles, target) =
             (self.gate.handle().role_changes(), self.options.location.to_string());
         loop {
             let leads = roles.borrow_and_update().role == Role::Leader;
-            let outcome =
-                if leads { self.back_up_if_due().await } else { self.first_look().await.map(drop) };
+            let outcome = match leads {
+                true => self.back_up_if_due().await,
+                false => self.first_look(Purpose::Metrics).await.map(drop),
+            };
             self.metrics.attempted(&outcome);
             if let Err(error) = outcome {
                 tracing::error!(%error, target, "the scheduled backup failed; the cluster keeps serving");
@@ -174,10 +195,31 @@ impl Schedule {
         self.gate.handle().mark()?.read(|mark| mark.is_unconfirmed.then(|| mark.clone()))
     }
 
+    /// Call it after the list whose stamps it is to judge.
+    async fn history(&self, purpose: Purpose) -> Result<History, BackupError> {
+        let handle = self.gate.handle();
+        if purpose == Purpose::Writing {
+            // The member then has every entry that a leader of its cluster has stamped. A quorum has
+            // also answered, so each leader of a possible clone marks a disk that the next one finds.
+            handle.confirm_read().await.map_err(|error| BackupError::Behind(error.to_string()))?;
+        }
+        let read = |core: &Node| {
+            let index = core.commit_index();
+            core.term_at(index).map(|term| EntryId { term, index })
+        };
+        let committed = match (handle.inspect(read).await, purpose) {
+            (Some(Some(committed)), _) => committed,
+            (Some(None), Purpose::Metrics) => EntryId::default(),
+            _ => return Err(BackupError::Incomplete),
+        };
+        let elections = handle.mark().map(|mark| mark.read(|mark| mark.elections.clone()));
+        Ok(History { committed, elections: elections.unwrap_or_default() })
+    }
+
     /// No work is at stake yet, so an outage is reported at once.
-    async fn first_look(&self) -> Result<ClusterBackups, BackupError> {
-        let listing =
-            self.look(&self.options.archive.clone().with_patience(Duration::ZERO)).await?;
+    async fn first_look(&self, purpose: Purpose) -> Result<ClusterBackups, BackupError> {
+        let archive = self.options.archive.clone().with_patience(Duration::ZERO);
+        let listing = self.look(&archive, purpose).await?;
         match self.options.secrecy {
             Secrecy::Unspecified if listing.catalog.is_newest_encrypted() => {
                 Err(BackupError::NoRecipients)
@@ -186,10 +228,17 @@ impl Schedule {
         }
     }
 
-    async fn look(&self, archive: &Archive) -> Result<ClusterBackups, BackupError> {
+    async fn look(
+        &self,
+        archive: &Archive,
+        purpose: Purpose,
+    ) -> Result<ClusterBackups, BackupError> {
         let entries = archive.list().await?;
-        let series = Series::of(self.gate.info().cluster_id, &self.disks().await?, &entries);
-        let catalog = Catalog::of(&series.name, &entries, since_1970().as_secs(), CLOCK_SKEW_MAX);
+        let (history, disks) = (self.history(purpose).await?, self.disks().await?);
+        let seeker =
+            Seeker { cluster: self.gate.info().cluster_id, disks, history, random: random_u64() };
+        let series = Series::of(&seeker, &entries);
+        let catalog = present_catalog(&series, &entries);
         if let Some(newest) = catalog.newest() {
             self.metrics.found(UNIX_EPOCH + Duration::from_secs(newest.made), newest.bytes);
         }
@@ -197,17 +246,13 @@ impl Schedule {
     }
 
     async fn back_up_if_due(&self) -> Result<(), BackupError> {
-        if self.possible_clone().is_some() {
-            // Then a quorum has answered, so each leader marks a disk that the next one finds.
-            let _ = self.gate.handle().confirm_read().await;
-        }
-        let ClusterBackups { series, mut catalog } = self.first_look().await?;
+        let ClusterBackups { series, mut catalog } = self.first_look(Purpose::Writing).await?;
         self.update_marks(&series).await?;
         // A copy of etcd may be incomplete before the switch.
         let is_following = self.gate.wait_for_switch(Duration::ZERO).await.is_err();
         if catalog.is_due(self.options.interval) && !is_following {
             self.back_up(&series).await?;
-            catalog = self.look(&self.options.archive).await?.catalog;
+            catalog = self.look(&self.options.archive, Purpose::Writing).await?.catalog;
         }
         self.delete(catalog.expired(self.options.retention, self.options.interval)).await
     }
@@ -237,18 +282,23 @@ impl Schedule {
         for mark in &series.missing_marks {
             self.options.archive.put(mark, bytes::Bytes::new()).await?;
         }
-        if series.succeeds_another && self.possible_clone().is_some() {
-            tracing::warn!(
-                series = series.name,
-                "began a new series of backups, because all members were copied or moved. If the original \
-                 cluster is gone for good, run `quorate copy confirm` on one member: its backups then expire"
-            );
-        } else if series.succeeds_another {
-            tracing::warn!(
-                series = series.name,
-                "began a new series of backups: the others are from a cluster with the same ID and other \
-                 disks. If this cluster has lost its data, restore one of them"
-            );
+        let cause = match series.beginning {
+            Beginning::None => None,
+            Beginning::AfterOtherDisks if self.possible_clone().is_some() => Some(
+                "all members were copied or moved. If the original cluster is gone for good, run \
+                 `quorate copy confirm` on one member: its backups then expire",
+            ),
+            Beginning::AfterOtherDisks => Some(
+                "the others are from a cluster with the same ID and other disks. If this cluster has \
+                 lost its data, restore one of them",
+            ),
+            Beginning::AfterOtherHistory => Some(
+                "the earlier one may have writes that this cluster lacks: it has a clone, or was \
+                 rolled back or recovered. It no longer deletes the backups of that series",
+            ),
+        };
+        if let Some(cause) = cause {
+            tracing::warn!(series = series.name, "began a new series of backups, because {cause}");
         }
         let outdated = series.outdated_marks.iter().map(String::as_str).collect();
         self.delete(outdated).await
@@ -267,6 +317,8 @@ impl Schedule {
         let mut pieces = pieces.map_err(|_stopped| BackupError::Incomplete)??;
         let first = pieces.recv().await.ok_or(BackupError::Incomplete)??;
         let bytes = first.remaining_bytes + first.blob.len() as u64;
+        // The first piece has fixed the content, so the stamp covers all of it.
+        self.stamp(series).await?;
         let mut upload = archive.create(&name, bytes).await?;
         let written = match write(first.blob, pieces, encryption, &mut upload).await {
             Ok(written) => upload.finish().await.map(|()| written)?,
@@ -275,7 +327,7 @@ impl Schedule {
                 return Err(error);
             }
         };
-        let counts = self.confirm(&name, made, written).await;
+        let counts = self.confirm(series, &name, made, written).await;
         match &counts {
             Ok(true) => {
                 tracing::info!(name, took = ?began.elapsed(), "wrote and verified a backup");
@@ -286,15 +338,37 @@ impl Schedule {
         counts.map(drop)
     }
 
+    /// Claims the series for this cluster's history. A clone's backup is due in the same second, and
+    /// would get the same name. But both look again after their stamps, so at least one gives way.
+    async fn stamp(&self, series: &Series) -> Result<(), BackupError> {
+        let archive = &self.options.archive;
+        if let Some(stamp) = self.history(Purpose::Writing).await?.stamp() {
+            archive.put(&series::stamp_name(&series.name, stamp), bytes::Bytes::new()).await?;
+        }
+        let entries = archive.list().await?;
+        match series::author(&series.name, &self.history(Purpose::Writing).await?, &entries) {
+            Some(Author::OtherCluster) => Err(BackupError::Contested(series.name.clone())),
+            Some(Author::ThisCluster | Author::Unknown) | None => Ok(()),
+        }
+    }
+
     /// Reads a backup back, and writes its checksum. Returns false if another leader has meanwhile made
     /// the backup of this interval.
-    async fn confirm(&self, name: &str, made: u64, written: Checksum) -> Result<bool, BackupError> {
+    async fn confirm(
+        &self,
+        series: &Series,
+        name: &str,
+        made: u64,
+        written: Checksum,
+    ) -> Result<bool, BackupError> {
         let (archive, mut read) = (&self.options.archive, Sha256::new());
         archive.read(name, |bytes| read.update(bytes)).await?;
         if read.finalize() != written {
             return Err(BackupError::Differs(name.to_owned()));
         }
-        if self.look(archive).await?.catalog.has_another_beside(made, self.options.interval) {
+        if present_catalog(series, &archive.list().await?)
+            .has_another_beside(made, self.options.interval)
+        {
             return Ok(false);
         }
         // The format of `sha256sum --check`.

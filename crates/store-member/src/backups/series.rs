@@ -10,56 +10,137 @@
 //!
 //! A cluster continues the series that has a mark of one of its disks, or else begins the next. The
 //! leader keeps the marks current, so a series outlasts the replacement of all members in turn.
+//!
+//! A clone has the disks of its original. So a cluster also leaves a series that has a
+//! [stamp](super::history) of another history.
 
 use std::collections::BTreeSet;
 
 use quorate_archive::Entry;
 use quorate_store_group::identity::ClusterId;
 
+use super::history::{Author, History, Stamp};
+
 const MARK: &str = ".disk-";
+const STAMP: &str = ".entry-";
+/// Two clones may leave a series at the same time. So each skips up to this many numbers at random.
+const SKIPPED_MAX: u64 = 99;
+
+/// The cluster that looks for its series.
+pub(super) struct Seeker {
+    pub(super) cluster: ClusterId,
+    /// The incarnations of its members.
+    pub(super) disks: BTreeSet<u64>,
+    pub(super) history: History,
+    pub(super) random: u64,
+}
 
 /// The series of a cluster in an archive.
 pub(super) struct Series {
     /// The beginning of the names of its files.
     pub(super) name: String,
-    /// Whether it has no mark yet, and follows a series of another cluster.
-    pub(super) succeeds_another: bool,
+    pub(super) beginning: Beginning,
     /// The marks to write.
     pub(super) missing_marks: Vec<String>,
-    /// The marks of disks that have left the cluster.
+    /// The marks of disks that have left the cluster, and all stamps but the latest.
     pub(super) outdated_marks: Vec<String>,
 }
 
+/// Why a series without marks follows other series.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Beginning {
+    /// It has marks, or is the first.
+    None,
+    AfterOtherDisks,
+    AfterOtherHistory,
+}
+
 impl Series {
-    /// `disks` are the incarnations of the cluster's members.
-    pub(super) fn of(cluster: ClusterId, disks: &BTreeSet<u64>, entries: &[Entry]) -> Self {
-        let prefix = format!("quorate-{:x}-", cluster.0);
+    pub(super) fn of(seeker: &Seeker, entries: &[Entry]) -> Self {
+        let prefix = format!("quorate-{:x}-", seeker.cluster.0);
         let names = BTreeSet::from_iter(entries.iter().map(|entry| entry.name.as_str()));
         let numbers = BTreeSet::from_iter(names.iter().filter_map(|name| {
             let (number, _) = name.strip_prefix(&prefix)?.split_once(['-', '.'])?;
             number.parse::<u64>().ok()
         }));
         let marks_of = |number: u64| {
-            Vec::from_iter(disks.iter().map(|disk| format!("{prefix}{number}{MARK}{disk:016x}")))
+            let mark = |disk: &u64| format!("{prefix}{number}{MARK}{disk:016x}");
+            Vec::from_iter(seeker.disks.iter().map(mark))
         };
         let exists = |mark: &String| names.contains(mark.as_str());
-        let own = numbers.iter().copied().find(|&number| marks_of(number).iter().any(exists));
-        let number = own.unwrap_or_else(|| numbers.last().map_or(1, |last| last.saturating_add(1)));
-        let (marks, any_mark) = (marks_of(number), format!("{prefix}{number}{MARK}"));
+        let has_own_disk = |number: &u64| marks_of(*number).iter().any(exists);
+        let candidates =
+            Vec::from_iter(numbers.iter().copied().filter(has_own_disk).map(|number| Candidate {
+                number,
+                author: author(&format!("{prefix}{number}"), &seeker.history, entries),
+            }));
+        let next = numbers.last().map_or(1, |last| last.saturating_add(1));
+        let (number, beginning) = match choose(&candidates) {
+            Some(own) => (own, Beginning::None),
+            None if numbers.is_empty() => (next, Beginning::None),
+            None if candidates.is_empty() => (next, Beginning::AfterOtherDisks),
+            None => {
+                let skipped = seeker.random % (SKIPPED_MAX + 1);
+                (next.saturating_add(skipped), Beginning::AfterOtherHistory)
+            }
+        };
+        let (name, marks) = (format!("{prefix}{number}"), marks_of(number));
+        let any_mark = format!("{name}{MARK}");
         let written =
             names.iter().filter(|name| name.starts_with(&any_mark)).map(ToString::to_string);
+        let mut earlier_stamps = Vec::from_iter(stamps(&name, entries));
+        earlier_stamps.sort_by_key(|stamp| stamp.entry.index);
+        earlier_stamps.pop();
+        let earlier_stamps = earlier_stamps.into_iter().map(|stamp| stamp_name(&name, stamp));
         Self {
-            name: format!("{prefix}{number}"),
-            succeeds_another: own.is_none() && !numbers.is_empty(),
-            outdated_marks: written.filter(|mark| !marks.contains(mark)).collect(),
+            beginning,
+            outdated_marks: written
+                .filter(|it| !marks.contains(it))
+                .chain(earlier_stamps)
+                .collect(),
             missing_marks: marks.into_iter().filter(|mark| !exists(mark)).collect(),
+            name,
         }
     }
+}
+
+/// A series with a mark of one of the cluster's disks.
+struct Candidate {
+    number: u64,
+    /// `None` without a stamp, as before its first backup, or if 0.5.0 has written it.
+    author: Option<Author>,
+}
+
+/// Several candidates mean that a clone has used the archive. An unknown author may then be the clone.
+fn choose(candidates: &[Candidate]) -> Option<u64> {
+    let with = |author| candidates.iter().filter(move |candidate| candidate.author == author);
+    let chosen = (with(Some(Author::ThisCluster)).next_back())
+        .or_else(|| with(None).next())
+        .or_else(|| with(Some(Author::Unknown)).next().filter(|_| candidates.len() == 1));
+    chosen.map(|candidate| candidate.number)
+}
+
+/// Which cluster writes the series with this name. `None` if it has no stamp.
+pub(super) fn author(series: &str, history: &History, entries: &[Entry]) -> Option<Author> {
+    stamps(series, entries).map(|stamp| history.author(stamp)).max()
+}
+
+pub(super) fn stamp_name(series: &str, stamp: Stamp) -> String {
+    format!("{series}{STAMP}{stamp}")
+}
+
+fn stamps(series: &str, entries: &[Entry]) -> impl Iterator<Item = Stamp> {
+    let stamp = move |name: &str| Stamp::parse(name.strip_prefix(series)?.strip_prefix(STAMP)?);
+    entries.iter().filter_map(move |entry| stamp(&entry.name))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn seeker(disks: [u64; 2], history: History) -> Seeker {
+        Seeker { cluster: ClusterId(0xab), disks: disks.into(), history, random: 5 }
+    }
 
     #[test]
     fn a_series_continues_while_any_of_its_disks_remains() {
@@ -71,16 +152,59 @@ mod tests {
             "quorate-abc-50.disk-0000000000000003",
         ];
         let entries = names.map(|name| Entry { name: name.to_owned(), bytes: 0 });
-        let of = |disks: [u64; 2], entries| Series::of(ClusterId(0xab), &disks.into(), entries);
+        let of = |disks, entries| Series::of(&seeker(disks, History::default()), entries);
 
         let replaced = of([2, 3], &entries[..]);
-        assert_eq!((&*replaced.name, replaced.succeeds_another), ("quorate-ab-1", false));
+        assert_eq!((&*replaced.name, replaced.beginning), ("quorate-ab-1", Beginning::None));
         assert_eq!(replaced.missing_marks, ["quorate-ab-1.disk-0000000000000003"]);
         assert_eq!(replaced.outdated_marks, [names[0]]);
 
         let emptied = of([3, 4], &entries);
-        assert_eq!((&*emptied.name, emptied.succeeds_another), ("quorate-ab-11", true));
+        assert_eq!(emptied.name, "quorate-ab-11");
+        assert_eq!(emptied.beginning, Beginning::AfterOtherDisks);
         assert_eq!((emptied.missing_marks.len(), emptied.outdated_marks.len()), (2, 0));
-        assert!(!of([3, 4], &[]).succeeds_another);
+        assert_eq!(of([3, 4], &[]).beginning, Beginning::None);
+    }
+
+    /// Does to the archive what a leader does before a backup. Returns the name of the series.
+    fn back_up(entries: &mut Vec<Entry>, history: History) -> String {
+        let (stamp, seeker) = (history.stamp(), seeker([1, 2], history));
+        let series = Series::of(&seeker, entries);
+        entries.retain(|entry| !series.outdated_marks.contains(&entry.name));
+        let stamp = stamp.map(|stamp| stamp_name(&series.name, stamp));
+        let written = series.missing_marks.into_iter().chain(stamp);
+        entries.extend(written.map(|name| Entry { name, bytes: 0 }));
+        series.name
+    }
+
+    fn production(index: u64) -> History {
+        History::default().then(4, 44, index)
+    }
+
+    fn without_elections(mut history: History) -> History {
+        history.elections = Default::default();
+        history
+    }
+
+    #[test]
+    fn a_clone_with_the_same_disks_keeps_to_a_series_of_its_own() {
+        let (entries, clone) = (&mut Vec::new(), |index| production(90).then(5, 1, index));
+        assert_eq!(back_up(entries, production(120)), "quorate-ab-1");
+        for index in [200, 300, 400] {
+            assert_eq!(back_up(entries, clone(index)), "quorate-ab-7");
+            assert_eq!(back_up(entries, production(index)), "quorate-ab-1");
+        }
+        assert_eq!(stamps("quorate-ab-1", entries).count(), 2);
+        // It must not guess which of the two is its own.
+        assert_eq!(back_up(entries, without_elections(clone(500))), "quorate-ab-13");
+    }
+
+    #[test]
+    fn a_series_outlasts_an_upgrade_a_failover_and_a_recovery() {
+        let (entries, next_leader) = (&mut Vec::new(), || production(130).then(6, 66, 140));
+        let [unstamped, recovered] = [production(100), next_leader()].map(without_elections);
+        for history in [unstamped, production(120), next_leader(), recovered] {
+            assert_eq!(back_up(entries, history), "quorate-ab-1");
+        }
     }
 }
