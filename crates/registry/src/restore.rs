@@ -1,9 +1,14 @@
 //! Saves the registry, and restores it in a running cluster. The rows pass through the log in parts,
 //! and one last command puts them in place. So a restore of any size is atomic.
+//!
+//! A restore must not repeat an index. Suppose that a snapshot has the index 100, and its cluster is
+//! lost at 130. If the new cluster continued with 101, a query that waits at 130 would miss 30 changes,
+//! and a check-and-set at 120 could replace a value that its client has never seen. So a restore skips
+//! the indexes that the old cluster may have used, and gives every row a new one.
 
 use std::sync::Arc;
 
-use crate::command::{Failure, encode_large};
+use crate::command::{Command, Failure, encode_large};
 use crate::names::{LAST, NAME_BYTES_MAX, RESTORED, Table};
 use crate::registry::{Registry, Step};
 use crate::rows::Row;
@@ -15,6 +20,8 @@ pub(crate) const PART_BYTES_MAX: usize = 256 << 10;
 const STAGED_MS: u64 = 60_000;
 /// A restored index leaves room for later commands, and stays exact in JavaScript.
 const INDEX_MAX: u64 = 1 << 52;
+/// The indexes that a restore into a running cluster skips: a day of 10,000 changes a second.
+const SKIPPED_INDEXES: u64 = 1_000_000_000;
 
 /// The content of a registry at one index.
 #[derive(Debug)]
@@ -24,6 +31,21 @@ impl Snapshot {
     /// Encodes the snapshot, for [`read_commands`](Self::read_commands).
     pub fn encode(&self) -> Vec<u8> {
         encode_large(&self.0)
+    }
+}
+
+impl Command {
+    /// Makes the restore to which this command belongs skip the indexes that may have followed its
+    /// snapshot. It changes the staged index, so members of any release apply it alike.
+    #[must_use]
+    pub fn skipping_lost_indexes(mut self) -> Self {
+        if let Self::Stage { rows, .. } = &mut self
+            && let last = Table::Marks.name(LAST)
+            && let Some((_, Row::Mark(saved_at))) = rows.iter_mut().find(|(name, _)| *name == last)
+        {
+            *saved_at = saved_at.saturating_add(SKIPPED_INDEXES);
+        }
+        self
     }
 }
 
@@ -43,6 +65,20 @@ impl Registry {
     pub fn snapshot(&self) -> Snapshot {
         let saved = self.rows.below(String::new()).filter(|(name, _)| is_saved(name));
         Snapshot(saved.map(|(name, row)| (name.clone(), row.clone())).collect())
+    }
+
+    /// Skips this many indexes, and gives every row a new one, as a restore does. For the rows of a
+    /// backup, before any command. The result depends only on them and on `count`.
+    pub fn skip_indexes(&mut self, count: u64) {
+        self.now = self.index().saturating_add(count).min(INDEX_MAX).max(self.index() + 1);
+        let rows = self.rows.below(String::new());
+        for (name, row) in Vec::from_iter(rows.map(|(name, row)| (name.clone(), row.clone()))) {
+            self.rows.set(name, row.changed_at(self.now));
+        }
+        self.touch(RESTORED);
+        self.touch(LAST);
+        self.rows.commit();
+        self.recent_services.complete_after = self.now;
     }
 
     pub(crate) fn stage(&mut self, restore: &str, rows: Vec<(String, Row)>) {

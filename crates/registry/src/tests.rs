@@ -228,6 +228,32 @@ fn a_restore_is_whole_or_has_no_effect() {
 }
 
 #[test]
+fn a_restore_into_a_new_cluster_repeats_no_index() {
+    let (mut lost, mut target) = (registry(), Registry::default());
+    let commands = restoring(&lost);
+    for name in ["a", "b", "c", "d"] {
+        run(&mut lost, [key(Verb::Set, name)]).unwrap();
+    }
+    for command in commands {
+        target.apply(TERM, command.skipping_lost_indexes()).0.unwrap();
+    }
+    assert!(target.entry("lock").unwrap().modify_index > lost.index());
+    assert!(target.index_of(&Scope::Key("d".into())) > lost.index());
+}
+
+#[test]
+fn skipped_indexes_end_below_the_limit_and_timers_still_expire() {
+    let mut registry = registry();
+    registry.skip_indexes(u64::MAX);
+    assert_eq!(registry.index(), 1 << 52);
+    registry.skip_indexes(1);
+    assert_eq!(registry.index_of(&Scope::Collection("unused".into())), (1 << 52) + 1);
+    let expiry = Deadlines::new(&registry, TERM, 0).due(1001).unwrap();
+    registry.apply(TERM, expiry).0.unwrap();
+    assert!(registry.session("a").is_none());
+}
+
+#[test]
 fn the_parts_of_an_abandoned_restore_expire() {
     let mut target = Registry::default();
     target.apply(TERM, restoring(&registry()).remove(0)).0.unwrap();

@@ -97,8 +97,8 @@ pub(super) struct RestoreArguments {
     #[arg(long, value_name = "URLS")]
     initial_advertise_peer_urls: Option<String>,
     /// Raise the revision by this number, and count all earlier revisions as compacted. Clients that
-    /// watch the old cluster then notice that they have to read again [default: 1000000000 for
-    /// `quorate snapshot restore`, otherwise 0].
+    /// watch the old cluster then notice that they have to read again. Consul's indexes rise by as much
+    /// [default: 1000000000 for `quorate snapshot restore`, otherwise 0].
     #[arg(long, value_name = "NUMBER")]
     bump_revision: Option<u64>,
     /// Accepted for scripts written for etcdutl, which requires it with --bump-revision.

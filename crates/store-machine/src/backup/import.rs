@@ -1,5 +1,6 @@
 //! Creates the database of a new member from a database file of etcd.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Seek};
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use quorate_etcd_file::log::Entry;
 use quorate_kv::{KeptLease, KeyValue, KvEvent, KvState, LeaseId, LoadError, RecordId, Revision};
 use quorate_raft::{EntryId, Recovered, SnapshotMeta};
 use quorate_replica::StateMachine as _;
-use quorate_store::{Identity, Import, StoreError};
+use quorate_store::{Identity, Import, Item, StoreError};
 use thiserror::Error;
 
 use super::check::{Checked, RecordIds};
@@ -40,7 +41,8 @@ pub struct NewDatabase<'a> {
     /// The entry that stands for the file, and the members of the new cluster.
     pub start: &'a SnapshotMeta,
     /// How much to raise the revision. All earlier revisions count as compacted then, so that
-    /// clients of the old cluster notice that they have to read again. 0 keeps the revision.
+    /// clients of the old cluster notice that they have to read again. The indexes of the registry rise
+    /// by as much. 0 keeps both.
     pub raise_revision_by: u64,
 }
 
@@ -112,6 +114,7 @@ pub fn import<F: Read + Seek>(
     if !source.without_lease.is_empty() {
         report.warnings.push(Warning::MissingLeases { keys: source.without_lease.len() });
     }
+    source.items = new.raised_items(std::mem::take(&mut source.items))?;
     let mut state = state(&source.metadata, source.status.revision);
     let replay = Replay::new(&source.metadata, later, source.version);
     let level = Members { format_level: REGISTRY_LEVEL, ..Members::default() };
@@ -165,6 +168,20 @@ fn write_store<F: Read + Seek>(
 }
 
 impl NewDatabase<'_> {
+    /// The rows of the registry, with indexes that the old cluster has not used. A store that has never
+    /// served Consul's API gets no row.
+    fn raised_items(&self, items: Vec<Item>) -> Result<Vec<Item>, ImportError> {
+        if self.raise_revision_by == 0 || items.is_empty() {
+            return Ok(items);
+        }
+        let mut registry = rows::registry(items.clone()).map_err(ImportError::Inconsistent)?;
+        registry.skip_indexes(self.raise_revision_by);
+        // Links have no index, so they are not among the changed rows.
+        let mut all = BTreeMap::from_iter(items);
+        all.extend(registry.take_flush());
+        Ok(Vec::from_iter(all))
+    }
+
     /// What `revision` is raised to, if at all.
     fn raised(&self, revision: Revision) -> Result<Option<Revision>, ImportError> {
         match revision.0.saturating_add_unsigned(self.raise_revision_by) {

@@ -303,6 +303,37 @@ fn a_raised_revision_compacts_all_earlier_ones() {
     assert_eq!(restored.kv().revision(), imported.revision.next());
 }
 
+#[test]
+fn a_raised_revision_also_raises_the_indexes_of_the_registry() {
+    use quorate_registry::{Command::Transaction, Entry, Operation, Scope, Verb};
+    let set = |value: &str| {
+        let entry = Entry { key: "k".into(), value: value.into(), ..Entry::default() };
+        Command::Registry(Transaction(vec![Operation::Key(Verb::Set, entry)]))
+    };
+    let restored = |bytes: &[u8], seed, raise_revision_by| {
+        let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new(seed));
+        restore(&disk, bytes, Vec::new(), raise_revision_by).expect("it is whole");
+        open(&disk, meta(1))
+    };
+    let mut original = filled();
+    assert_eq!(restored(&file(&original), 2, 1000).registry().stored_bytes(), 0);
+    apply(&mut original, [set("saved")]);
+    let (bytes, saved) = (file(&original), original.registry().digest());
+    apply(&mut original, ["lost", "also lost"].map(set));
+    assert_eq!(restored(&bytes, 2, 0).registry().digest(), saved);
+
+    let [mut member, other] = [2, 3].map(|seed| restored(&bytes, seed, 1000));
+    assert_eq!(member.digest(), other.digest());
+    let entry = Arc::clone(member.registry().entry("k").expect("it was saved"));
+    assert_eq!(entry.value, b"saved");
+    assert!(entry.modify_index > original.registry().index());
+    for scope in [Scope::Key("k".into()), Scope::Tree(String::new()), Scope::Services] {
+        assert_eq!(member.registry().index_of(&scope), entry.modify_index);
+    }
+    apply(&mut member, [set("new")]);
+    assert_eq!(member.registry().index(), entry.modify_index + 1);
+}
+
 fn entry(request: etcd_log::Request) -> Entry {
     let request = LoggedRequest { request: Some(request), ..Default::default() };
     Entry { index: 9, term: 2, change: Change::Request(Box::new(request)) }

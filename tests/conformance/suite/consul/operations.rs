@@ -39,6 +39,10 @@ async fn a_snapshot_restores_keys_and_locks_in_another_cluster() {
     let meta: serde_json::Value = serde_json::from_reader(meta).unwrap();
     assert_eq!(meta["Version"], 1000, "Consul takes versions 0 and 1, and crashes on our state");
     drop(files);
+    for number in 0..100 {
+        source.put("kv/lost", &number.to_string()).await;
+    }
+    let lost_index = source.index("kv/?keys").await;
     target.put("kv/newer", "").await;
     let index = target.index("kv/?keys").await;
 
@@ -52,7 +56,7 @@ async fn a_snapshot_restores_keys_and_locks_in_another_cluster() {
     assert_eq!(other.get("kv/?keys&separator=/").await, json!(["big/", "lock"]));
     assert_eq!(other.ask("GET", "kv/big/3?raw", "").await.body, value);
     assert_eq!(other.get("kv/lock").await[0]["Session"], session);
-    assert!(other.index("kv/?keys").await > index);
+    assert!(other.index("kv/?keys").await > index.max(lost_index));
     // Every agent registers its node again.
     for index in 0..3 {
         new.until_registered(index).await;
@@ -80,6 +84,7 @@ async fn a_backup_of_etcd_contains_the_registry() {
     save.args(["snapshot", "save", "--endpoints", &agents.cluster.client_url(0)]).arg(&backup);
     assert_eq!(run(save).await.status, Some(0));
     client.put("kv/a", "2").await;
+    let lost_index = client.index("kv/a").await;
     agents.cluster.kill(0);
 
     let (directory, url) = (agents.cluster.data_directory(0), agents.cluster.peer_url(0));
@@ -93,6 +98,7 @@ async fn a_backup_of_etcd_contains_the_registry() {
     assert_eq!(run(restore).await.status, Some(0));
     agents.start_member(0);
     client.until("kv/a", "/0/Value", "MQ==").await;
+    assert!(client.index("kv/a").await > lost_index);
 }
 
 /// The store has one row of each kind, and the log has further commands.

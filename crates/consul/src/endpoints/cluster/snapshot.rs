@@ -103,7 +103,7 @@ pub(crate) async fn restore(call: &Call) -> Answer {
         } else if restores_mesh_data(&command) {
             call.store().require_mesh_level("a snapshot with auth methods or a mesh").await?;
         }
-        write_step(call, command).await?;
+        write_step(call, command.skipping_lost_indexes()).await?;
     }
     let read = reading.await.map_err(Refusal::failed)?;
     let skipped =
