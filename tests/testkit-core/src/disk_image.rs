@@ -8,6 +8,8 @@ use std::process::Command;
 pub struct DiskImage {
     original: PathBuf,
     image: PathBuf,
+    /// Has a link to each file of a member's log, which keeps its identity.
+    links: PathBuf,
 }
 
 impl DiskImage {
@@ -20,10 +22,14 @@ impl DiskImage {
         if fs::remove_file(image.join("mark")).is_ok() {
             fs::hard_link(original.join("mark"), image.join("mark")).expect("a link");
         }
-        Self { original, image }
+        let links = directory.with_extension("links");
+        let _ = fs::remove_dir_all(&links);
+        fs::create_dir(&links).expect("a directory");
+        link_files(&original.join("log"), &links);
+        Self { original, image, links }
     }
 
-    /// Replaces a directory by new files, as `cp` and `rsync` do.
+    /// Replaces a directory by new files, as `cp` does.
     pub fn copy_to(&self, directory: &Path) {
         let _ = fs::remove_dir_all(directory);
         copy_content(&self.image, directory);
@@ -40,6 +46,8 @@ impl DiskImage {
         }
         // An image from before the first start with a mark has none.
         let _ = fs::rename(self.image.join("mark"), self.original.join("mark"));
+        // The copy overwrites these files in place.
+        link_files(&self.links, &log);
         copy_content(&self.image, &self.original);
     }
 }
@@ -47,6 +55,13 @@ impl DiskImage {
 impl Drop for DiskImage {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.image);
+        let _ = fs::remove_dir_all(&self.links);
+    }
+}
+
+fn link_files(from: &Path, to: &Path) {
+    for file in fs::read_dir(from).into_iter().flatten().flatten() {
+        fs::hard_link(file.path(), to.join(file.file_name())).expect("a link");
     }
 }
 
