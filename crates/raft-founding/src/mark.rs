@@ -13,10 +13,13 @@
 //! 3. It [admits](Mark::admit) the caller, ends the connections of the member's other processes, and
 //!    stores a new epoch before it answers.
 
+mod inventory;
+
 use std::collections::BTreeMap;
 
 use quorate_raft::{EntryId, Term};
 
+pub use self::inventory::{FileIdentity, Inventory, LogFiles};
 use crate::elections::{Elections, Position};
 
 /// Peers whose epochs a mark remembers. Only directories that were copied, moved or upgraded take room.
@@ -27,12 +30,12 @@ pub const PEERS_MAX: usize = 1024;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Epoch(pub u64);
 
-/// Whether a directory still consists of the files that its member wrote.
+/// Whether a directory still consists of the files that its member wrote. An [`Inventory`] decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Files {
     /// They are the same, or the file system cannot tell.
     Same,
-    /// They were made anew.
+    /// Some were made anew.
     Copied,
 }
 

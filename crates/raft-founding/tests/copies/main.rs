@@ -1,6 +1,7 @@
 //! Tables for the decisions about copies, forks, recoveries and witnesses. The simulator combines them.
 
 mod elections;
+mod inventory;
 mod mark;
 mod recovery;
 mod witnesses;
