@@ -5,15 +5,14 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use quorate_raft_founding::mark::{Files, Mark};
+use quorate_raft_founding::mark::{FileIdentity, Files, Inventory, LogFiles, Mark};
 use thiserror::Error;
 
-use crate::proto::{FileIdentity, StoredMark};
+use super::identity;
+use crate::proto::StoredMark;
 use crate::sealed::{self, FormatError};
 
 pub const MARK_FILE: &str = "mark";
-/// The log of a member, and that of a database node. A restore may replace only that directory.
-const LOG_DIRECTORIES: [&str; 2] = ["log", "ranges/log"];
 
 /// Why a mark cannot be used.
 #[derive(Debug, Error)]
@@ -37,7 +36,7 @@ impl FoundMark {
     /// `None` if the file is missing or damaged. Neither is evidence of a copy.
     ///
     /// # Errors
-    /// The file is of a later release, or of another user.
+    /// The file is of a later release. Or it, or the log's directory, is of another user.
     pub fn read(directory: &Path) -> Result<Option<Self>, MarkError> {
         let (path, mut bytes) = (directory.join(MARK_FILE), Vec::new());
         let file =
@@ -56,27 +55,47 @@ impl FoundMark {
                 return Ok(None);
             }
         };
-        let is_copy = stored.file.unwrap_or_default().differs_from(&FileIdentity::of(&file))
-            || stored.log.unwrap_or_default().differs_from(&log_identity(directory));
-        let files = if is_copy { Files::Copied } else { Files::Same };
+        let log = match identity::of_log(directory) {
+            // The next write of the mark would erase evidence that this user cannot see.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                return Err(MarkError { path: directory.to_owned(), error });
+            }
+            // The log reports other errors when it is opened.
+            log => log.unwrap_or_default(),
+        };
+        let files = stored.inventory().compare(&Inventory { mark: identity::of_file(&file), log });
         Ok(Some(Self { owner: stored.owner, mark: stored.into(), files }))
     }
 }
 
-/// Replaces the file durably. After a crash, it has the old content or the new.
-pub(super) fn write(directory: &Path, owner: u64, mark: &Mark) -> io::Result<()> {
+/// Call it before a repair of the log, if the mark is opened only afterwards. A backup of a running
+/// member can end in a torn write, and the repair removes the restored segments. So this moves their
+/// evidence into the mark. The log must be locked. Blocks.
+///
+/// # Errors
+/// As [`FoundMark::read`], or the disk fails. The log must then stay as it is.
+pub fn keep_evidence(directory: &Path) -> Result<(), MarkError> {
+    let Some(FoundMark { owner, mark, files: Files::Copied }) = FoundMark::read(directory)? else {
+        return Ok(());
+    };
+    let log = LogFiles { directory: FileIdentity::OF_NO_FILE, ..LogFiles::default() };
+    let files = Inventory { mark: FileIdentity::OF_NO_FILE, log };
+    replace(directory, |_| StoredMark::new(owner, &mark, &files))
+        .map_err(|error| MarkError { path: directory.join(MARK_FILE), error })
+}
+
+pub(super) fn write(directory: &Path, owner: u64, mark: &Mark, log: LogFiles) -> io::Result<()> {
+    replace(directory, |own| StoredMark::new(owner, mark, &Inventory { mark: own, log }))
+}
+
+/// Replaces the file durably. After a crash, it has the old content or the new. `content` gets the
+/// identity of the new file.
+fn replace(directory: &Path, content: impl FnOnce(FileIdentity) -> StoredMark) -> io::Result<()> {
     let new = directory.join(format!("{MARK_FILE}.new"));
     let mut file =
         File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-    let (own, log) = (FileIdentity::of(&file), log_identity(directory));
-    let stored = StoredMark { owner, file: Some(own), log: Some(log), ..mark.into() };
-    file.write_all(&sealed::encode(&stored))?;
+    file.write_all(&sealed::encode(&content(identity::of_file(&file))))?;
     file.sync_all()?;
     fs::rename(new, directory.join(MARK_FILE))?;
     File::open(directory)?.sync_all()
-}
-
-fn log_identity(directory: &Path) -> FileIdentity {
-    let log = LOG_DIRECTORIES.iter().find_map(|name| File::open(directory.join(name)).ok());
-    log.map(|log| FileIdentity::of(&log)).unwrap_or_default()
 }

@@ -3,14 +3,22 @@
 use prost::Message as _;
 use quorate_raft::{EntryId, Term};
 use quorate_raft_founding::elections::{Election, Elections, Position};
-use quorate_raft_founding::mark::{Claim, Epoch, Mark};
+use quorate_raft_founding::mark::{Claim, Epoch, FileIdentity, Inventory, LogFiles, Mark};
 
 use crate::proto as wire;
 
-impl From<&Mark> for wire::StoredMark {
-    fn from(mark: &Mark) -> Self {
+impl wire::StoredMark {
+    pub(super) fn new(owner: u64, mark: &Mark, files: &Inventory) -> Self {
         let peer = |&(incarnation, Epoch(epoch)): &_| wire::PeerEpoch { incarnation, epoch };
+        let segment = |(&number, &file): (_, &FileIdentity)| wire::SegmentIdentity {
+            number,
+            file: Some(file.into()),
+        };
         Self {
+            owner,
+            file: Some(files.mark.into()),
+            log: Some(files.log.directory.into()),
+            segments: files.log.segments.iter().map(segment).collect(),
             address: mark.address.clone(),
             is_running: mark.is_running,
             epoch: mark.epoch.0,
@@ -19,8 +27,13 @@ impl From<&Mark> for wire::StoredMark {
             is_duplicate: mark.is_duplicate,
             peers: mark.peers.iter().map(peer).collect(),
             elections: elections_to_wire(&mark.elections),
-            ..Self::default()
         }
+    }
+
+    pub(super) fn inventory(&self) -> Inventory {
+        let segments = self.segments.iter().map(|it| (it.number, identity(it.file))).collect();
+        let log = LogFiles { directory: identity(self.log), segments };
+        Inventory { mark: identity(self.file), log }
     }
 }
 
@@ -37,6 +50,17 @@ impl From<wire::StoredMark> for Mark {
             elections: elections_from_wire(&stored.elections),
         }
     }
+}
+
+impl From<FileIdentity> for wire::FileIdentity {
+    fn from(FileIdentity { inode, birth_ns, subvolume }: FileIdentity) -> Self {
+        Self { inode, birth_ns, subvolume }
+    }
+}
+
+fn identity(stored: Option<wire::FileIdentity>) -> FileIdentity {
+    let wire::FileIdentity { inode, birth_ns, subvolume } = stored.unwrap_or_default();
+    FileIdentity { inode, birth_ns, subvolume }
 }
 
 /// The bytes of a claim, for a handshake or a frame.

@@ -10,21 +10,22 @@ mod tests;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_raft::{EntryId, Term};
 use quorate_raft_founding::elections::{Election, Position};
-use quorate_raft_founding::mark::{Claim, Epoch, Files, Mark, Objection, Start};
+use quorate_raft_founding::mark::{Claim, Epoch, Files, LogFiles, Mark, Objection, Start};
 pub use quorate_raft_founding::mark::{Doubting, Verdict};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 pub use self::decision::{Decision, DecisionError};
-pub use self::file::{FoundMark, MARK_FILE, MarkError};
+pub use self::file::{FoundMark, MARK_FILE, MarkError, keep_evidence};
 pub use self::format::{decode_claim, encode_claim};
+pub use self::identity::segment_number;
 use crate::random_u64;
 use crate::rate_limit::RateLimit;
 
@@ -58,8 +59,11 @@ pub struct OwnMark {
     position: Mutex<Position>,
     /// What the file has.
     stored: Mutex<Mark>,
-    /// Held during a write, so that no other lock waits for the disk.
-    writing: Mutex<()>,
+    /// What the file has of the log. Held during a write, so that no other lock waits for the disk.
+    stored_log: Mutex<LogFiles>,
+    /// Whether the next write records the log anew. The others repeat the record, so that they do not
+    /// adopt files that were restored under this process.
+    has_new_segment: AtomicBool,
     changes: AtomicU64,
     changed: Notify,
 }
@@ -85,10 +89,8 @@ impl OwnMark {
             None => {
                 // On a full disk, an upgrade does without the epoch.
                 let adopted = Mark::adopted(random_u64());
-                (
-                    file::write(directory, owner, &adopted).map(|()| adopted).unwrap_or_default(),
-                    Files::Same,
-                )
+                let written = file::write(directory, owner, &adopted, LogFiles::default());
+                (written.map(|()| adopted).unwrap_or_default(), Files::Same)
             }
         };
         let mut mark = stored.clone();
@@ -111,7 +113,9 @@ impl OwnMark {
             current: Mutex::new(mark),
             position: Mutex::new(Position { term, ..Position::default() }),
             stored: Mutex::new(stored),
-            writing: Mutex::default(),
+            stored_log: Mutex::default(),
+            // A log without a term holds no promise, and a database node may still create it anew.
+            has_new_segment: AtomicBool::new(term != Term(0)),
             changes: AtomicU64::new(0),
             changed: Notify::new(),
         };
@@ -212,18 +216,33 @@ impl OwnMark {
         spawn_blocking(move || own.store()).await?
     }
 
-    /// Writes the mark if it has changed. Blocks.
+    /// Call it when the log has begun a segment. [`maintain`](Self::maintain) records that soon.
+    pub fn note_new_segment(&self) {
+        self.has_new_segment.store(true, Ordering::SeqCst);
+        self.changed.notify_one();
+    }
+
+    /// Writes the mark if it has changed, or the log has a new segment. Blocks.
     ///
     /// # Errors
     /// The disk failed.
     pub fn store(&self) -> io::Result<()> {
-        let _writing = lock(&self.writing);
-        let mark = self.read(Mark::clone);
-        if *lock(&self.stored) != mark {
-            file::write(&self.directory, self.owner, &mark)?;
-            *lock(&self.stored) = mark;
-        }
-        Ok(())
+        let mut stored_log = lock(&self.stored_log);
+        let has_new_segment = self.has_new_segment.swap(false, Ordering::SeqCst);
+        let mut write = || {
+            let log = match has_new_segment {
+                true => identity::record_log(&self.directory)?,
+                false => stored_log.clone(),
+            };
+            let mark = self.read(Mark::clone);
+            if *lock(&self.stored) != mark || *stored_log != log {
+                file::write(&self.directory, self.owner, &mark, log.clone())?;
+                (*lock(&self.stored), *stored_log) = (mark, log);
+            }
+            Ok(())
+        };
+        write()
+            .inspect_err(|_| _ = self.has_new_segment.fetch_or(has_new_segment, Ordering::SeqCst))
     }
 
     /// Stores each change, and follows an operator's decisions. Calls `on_vouch` repeatedly after
@@ -231,6 +250,8 @@ impl OwnMark {
     pub async fn maintain(self: Arc<Self>, on_vouch: impl Fn()) {
         const DECISIONS: [Decision; 2] = [Decision::Vouch, Decision::Confirm];
         let failures = RateLimit::default();
+        // The log may have been created or repaired since the mark was opened.
+        self.note_new_segment();
         loop {
             let own = Arc::clone(&self);
             let work = spawn_blocking(move || {

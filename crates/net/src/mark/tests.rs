@@ -1,9 +1,10 @@
 use std::fs;
 
+use quorate_raft_founding::mark::{FileIdentity, Inventory};
 use tempfile::TempDir;
 
 use super::*;
-use crate::proto::{FileIdentity, StoredMark};
+use crate::proto::StoredMark;
 use crate::sealed;
 
 fn opening(directory: &Path) -> Opening<'_> {
@@ -51,13 +52,90 @@ fn a_replaced_log_is_a_copy_unless_it_has_another_owner() {
     }
 }
 
+fn segment(directory: &TempDir, number: u32) -> PathBuf {
+    directory.path().join(format!("log/{number:08x}.segment"))
+}
+
+/// Replaces a file as rsync does.
+fn restore(path: &Path) {
+    fs::copy(path, path.with_extension("part")).unwrap();
+    fs::rename(path.with_extension("part"), path).unwrap();
+}
+
+/// A running member whose mark has followed its log to segment 1.
+fn running() -> (TempDir, Arc<OwnMark>) {
+    let directory = used();
+    let own = OwnMark::open(opening(directory.path())).unwrap();
+    fs::write(segment(&directory, 1), "").unwrap();
+    own.note_new_segment();
+    own.store().unwrap();
+    (directory, own)
+}
+
 #[test]
-fn only_known_parts_of_an_identity_are_evidence() {
-    let whole = FileIdentity { inode: Some(1), birth_ns: Some(2) };
-    assert!(!whole.differs_from(&FileIdentity::default()));
-    assert!(!whole.differs_from(&FileIdentity { inode: None, ..whole }));
-    assert!(whole.differs_from(&FileIdentity { birth_ns: Some(3), ..whole }));
-    assert!(whole.differs_from(&FileIdentity { inode: Some(3), birth_ns: None }));
+fn a_replaced_segment_is_a_copy_even_if_its_member_still_ran() {
+    let (directory, own) = running();
+    restore(&segment(&directory, 1));
+    own.edit(|mark| mark.is_running = false);
+    own.store().unwrap();
+    assert!(is_doubtful(opening(directory.path())));
+}
+
+#[test]
+fn a_start_records_the_segments_that_the_last_run_has_missed() {
+    let (directory, _crashed) = running();
+    fs::write(segment(&directory, 2), "").unwrap();
+    fs::remove_file(segment(&directory, 1)).unwrap();
+    assert!(!is_doubtful(opening(directory.path())));
+    restore(&segment(&directory, 2));
+    assert!(is_doubtful(opening(directory.path())));
+}
+
+#[test]
+fn a_failed_write_leaves_the_new_segment_to_the_next() {
+    let (directory, own) = running();
+    let obstacle = directory.path().join("mark.new");
+    fs::create_dir(&obstacle).unwrap();
+    fs::write(segment(&directory, 2), "").unwrap();
+    own.note_new_segment();
+    own.store().unwrap_err();
+    fs::remove_dir(obstacle).unwrap();
+    own.store().unwrap();
+    restore(&segment(&directory, 2));
+    assert!(is_doubtful(opening(directory.path())));
+}
+
+#[test]
+fn an_unchanged_log_causes_no_write() {
+    let (directory, own) = running();
+    fs::create_dir(directory.path().join("mark.new")).unwrap();
+    own.note_new_segment();
+    own.store().unwrap();
+}
+
+#[test]
+fn a_repair_keeps_evidence_but_makes_none() {
+    for is_restored in [false, true] {
+        let (directory, _crashed) = running();
+        if is_restored {
+            restore(&segment(&directory, 1));
+        }
+        keep_evidence(directory.path()).unwrap();
+        fs::rename(segment(&directory, 1), segment(&directory, 3)).unwrap();
+        // A crash repeats the call.
+        keep_evidence(directory.path()).unwrap();
+        assert_eq!(is_doubtful(opening(directory.path())), is_restored);
+    }
+}
+
+#[test]
+fn a_log_without_a_term_may_be_created_again() {
+    let directory = TempDir::new().unwrap();
+    fs::create_dir(directory.path().join("log")).unwrap();
+    fs::write(segment(&directory, 1), "").unwrap();
+    assert!(!is_doubtful(Opening { term: Term(0), ..opening(directory.path()) }));
+    restore(&segment(&directory, 1));
+    assert!(!is_doubtful(opening(directory.path())));
 }
 
 #[test]
@@ -155,13 +233,26 @@ fn with_checksum(content: &[u8]) -> Vec<u8> {
 
 #[test]
 fn the_samples_of_file_and_claim_keep_their_bytes() {
-    let file = Some(FileIdentity { inode: Some(1), birth_ns: Some(2) });
-    let stored = StoredMark { owner: 7, file, log: file, ..(&sample()).into() };
+    let file = FileIdentity { inode: Some(1), birth_ns: Some(2), subvolume: None };
+    let log = LogFiles { directory: file, ..LogFiles::default() };
+    let stored = StoredMark::new(7, &sample(), &Inventory { mark: file, log });
     assert_eq!(sealed::encode(&stored), with_checksum(FILE));
     assert_eq!(sealed::decode::<StoredMark>(&with_checksum(FILE)).map(Mark::from), Ok(sample()));
     let claim = sample().claim(1, Position { term: Term(6), committed: EntryId::new(5, 8) }, 3);
     assert_eq!(encode_claim(&claim), CLAIM);
     assert_eq!(decode_claim(CLAIM), Some(claim));
+}
+
+/// The version is the same, and 0.5.0 skips the fields that it does not know.
+#[test]
+fn a_segment_only_adds_a_field_to_the_sample() {
+    const SEGMENT: &[u8] = b"\x62\x0a\x08\x09\x12\x06\x08\x01\x10\x02\x18\x05";
+    let bytes = with_checksum(&[FILE, SEGMENT].concat());
+    let file = FileIdentity { inode: Some(1), birth_ns: Some(2), subvolume: None };
+    let segments = [(9, FileIdentity { subvolume: Some(5), ..file })].into();
+    let files = Inventory { mark: file, log: LogFiles { directory: file, segments } };
+    assert_eq!(sealed::encode(&StoredMark::new(7, &sample(), &files)), bytes);
+    assert_eq!(sealed::decode::<StoredMark>(&bytes).map(|stored| stored.inventory()), Ok(files));
 }
 
 #[test]
