@@ -12,6 +12,7 @@ use super::error::StopReason;
 use super::input::{Input, LogItem};
 use super::log::{LogError, LogReader, LogWriter};
 use super::mailbox::Taken;
+use super::marking;
 use super::shared::Shared;
 
 /// Pause between two removals of log files while nothing is written.
@@ -26,6 +27,7 @@ pub(super) fn run_writer<M: StateMachine>(
     // When to prepare the log further. Without such work the thread waits for items.
     let mut prepare_at = Some(Instant::now());
     let mut warned = false;
+    let mut last_segment = 0;
     let mut inherited =
         shared.repairer.as_ref().map(|repairer| InheritedEntries::of(repairer.parts.log.clone()));
     loop {
@@ -39,6 +41,7 @@ pub(super) fn run_writer<M: StateMachine>(
         if taken == Taken::Closed {
             return Ok(());
         }
+        marking::follow_log(shared, &mut last_segment);
     }
 }
 

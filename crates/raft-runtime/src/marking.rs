@@ -6,10 +6,11 @@ use std::time::Duration;
 use quorate_net::mark::OwnMark;
 use quorate_raft::{EntryId, Node};
 use quorate_raft_founding::elections::Position;
+use quorate_replica::StateMachine;
 use quorate_replica::repair::RepairEvent;
 
 use super::config::HostedMachine;
-use super::repairer::RepairNews;
+use super::repairer::{RepairNews, Repairs};
 use super::shared::Shared;
 
 /// How long a doubtful member waits before it first tells the operator, and then between reminders.
@@ -20,6 +21,16 @@ pub(super) fn note_position(mark: &OwnMark, node: &Node) {
     let index = node.status().commit;
     let committed = node.term_at(index).map(|term| EntryId { term, index }).unwrap_or_default();
     mark.set_position(Position { term: node.term(), committed });
+}
+
+/// Tells the mark if the log has begun a segment since the last call, which has set `last_segment`.
+pub(super) fn follow_log<M: StateMachine>(shared: &Shared<M>, last_segment: &mut u32) {
+    let parts = shared.repairer.as_ref().map(|repairer| &repairer.parts);
+    let Some(Repairs { log, mark: Some(mark), .. }) = parts else { return };
+    let segment = *log.segments().end();
+    if std::mem::replace(last_segment, segment) != segment {
+        mark.note_new_segment();
+    }
 }
 
 /// Runs as long as the member's connections.

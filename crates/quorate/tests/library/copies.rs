@@ -1,5 +1,7 @@
 //! Copied and rolled-back directories, with and without TLS.
 
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate::Config;
@@ -57,6 +59,61 @@ fn an_outdated_copy_waits_for_the_member_with_the_commands() {
         count_without_third(trio, protect).copy_to(&trio.directory(0));
         assert_waits_for_second(trio.config(0), trio, protect);
     });
+}
+
+fn last_segment(directory: &Path) -> PathBuf {
+    let files = fs::read_dir(directory.join("log")).unwrap().map(|file| file.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|end| end == "segment")).max().unwrap()
+}
+
+/// Changes the last segment of a stopped member, and replaces the file as rsync does.
+fn restore_segment(directory: &Path, change: impl FnOnce(&mut [u8])) {
+    let (segment, part) = (last_segment(directory), directory.join("part"));
+    let mut bytes = fs::read(&segment).unwrap();
+    change(&mut bytes);
+    fs::write(&part, bytes).unwrap();
+    fs::rename(part, segment).unwrap();
+}
+
+/// Starts a member whose peers are down. Only a doubtful member waits for a vouch.
+fn starts_doubtful(trio: &Trio, index: usize) -> bool {
+    trio.start(index).stop();
+    quorate::vouch(trio.directory(index)).is_ok()
+}
+
+#[test]
+fn a_restored_segment_is_noticed_after_the_log_has_grown() {
+    let trio = Trio::new();
+    let members = [0, 1, 2].map(|index| trio.start(index));
+    members.iter().for_each(|member| increment(member, 1));
+    // Each increment takes a block, and a segment has 256.
+    while (0..2).any(|index| last_segment(&trio.directory(index)).ends_with("00000001.segment")) {
+        increment(&members[0], 10);
+    }
+    stop(&members);
+    restore_segment(&trio.directory(0), |_| {});
+    assert_eq!([0, 1].map(|index| starts_doubtful(&trio, index)), [true, false]);
+}
+
+/// The repair of the torn write removes the restored segment, before the mark is opened.
+#[test]
+fn a_restored_segment_with_a_torn_write_is_noticed() {
+    const BLOCK_BYTES: usize = 4096;
+    let tear = |bytes: &mut [u8]| {
+        let echo = bytes.iter().rposition(|byte| *byte != 0).unwrap() / BLOCK_BYTES * BLOCK_BYTES;
+        bytes[echo - BLOCK_BYTES..echo].fill(0);
+    };
+    let trio = Trio::new();
+    let members = [0, 1, 2].map(|index| trio.start(index));
+    members.iter().for_each(|member| increment(member, 1));
+    stop(&members);
+    let [restored, torn] = [0, 1].map(|index| last_segment(&trio.directory(index)));
+    restore_segment(&trio.directory(0), tear);
+    let mut bytes = fs::read(&torn).unwrap();
+    tear(&mut bytes);
+    fs::write(&torn, bytes).unwrap();
+    assert_eq!([0, 1].map(|index| starts_doubtful(&trio, index)), [true, false]);
+    assert!(!restored.exists() && !torn.exists(), "both logs were repaired");
 }
 
 #[test]

@@ -4,8 +4,9 @@
 
 use std::sync::Arc;
 
-use quorate_disk::RealDisk;
+use quorate_disk::{DiskError, Operation, RealDisk};
 use quorate_net::identity::Incarnation;
+use quorate_net::mark::keep_evidence;
 use quorate_raft::repair::Remains;
 use quorate_raft::{Configuration, NodeId, Recovered, SnapshotMeta};
 use quorate_wal::{Identity, LogStart, StartedLog, Wal, WalConfig, WalError};
@@ -54,7 +55,16 @@ pub enum OpenError<E> {
 pub fn read_log(paths: &DataPaths, config: WalConfig) -> Result<LogStart, WalError> {
     paths.secure_names()?;
     let owner = paths.owner()?.ok_or_else(|| WalError::NoLog { directory: paths.log() })?;
-    LogStart::read(Arc::new(RealDisk), &paths.log(), owner.cluster, owner.member, config)
+    let start =
+        LogStart::read(Arc::new(RealDisk), &paths.log(), owner.cluster, owner.member, config)?;
+    if start.problem().is_some() {
+        keep_evidence(&paths.log_parent).map_err(|error| DiskError::Io {
+            operation: Operation::Open,
+            path: paths.log(),
+            source: std::io::Error::other(error),
+        })?;
+    }
+    Ok(start)
 }
 
 /// Continues the log with this state. `founders` returns the first configuration, if the host's
