@@ -202,7 +202,13 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     let watch = DiskWatch::default();
     let written_bytes = Arc::clone(&shared.metrics.written_bytes);
     let sync_seconds = shared.metrics.sync_seconds.clone();
-    let disk = Watched { inner: RealDisk, watch: watch.clone(), written_bytes, sync_seconds };
+    let disk = Watched {
+        inner: RealDisk,
+        watch: watch.clone(),
+        written_bytes,
+        sync_seconds,
+        mark: shared.mark(),
+    };
     let setup = setup(shared, file, Arc::new(disk));
     directory.furnish(file, &setup)?;
     let mark = shared.mark();

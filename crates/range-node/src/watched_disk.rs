@@ -1,5 +1,5 @@
 //! A disk that shows whether its operations end, whichever thread runs them, and counts the
-//! written bytes and the times of syncs.
+//! written bytes and the times of syncs. It also tells the mark about new segments of the log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use prometheus_client::metrics::histogram::Histogram;
 use quorate_disk::{Disk, DiskError, File, Lock, OpenOptions};
+use quorate_net::mark::{OwnMark, segment_number};
 use quorate_range_cluster::{Access, Pulse};
 
 /// Only lanes move more at once, and they have their own limits. It can take long on a sound disk.
@@ -62,6 +63,7 @@ pub(crate) struct Watched<T> {
     pub(crate) watch: DiskWatch,
     pub(crate) written_bytes: Arc<AtomicU64>,
     pub(crate) sync_seconds: Histogram,
+    pub(crate) mark: Arc<OwnMark>,
 }
 
 impl<T> Watched<T> {
@@ -79,11 +81,16 @@ impl<T: Disk> Disk for Watched<T> {
             watch: self.watch.clone(),
             written_bytes: Arc::clone(&self.written_bytes),
             sync_seconds: self.sync_seconds.clone(),
+            mark: Arc::clone(&self.mark),
         }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
-        self.watch.run(Access::Write, || self.inner.rename(from, to))
+        self.watch.run(Access::Write, || self.inner.rename(from, to))?;
+        if to.file_name().and_then(|name| segment_number(name.to_str()?)).is_some() {
+            self.mark.note_new_segment();
+        }
+        Ok(())
     }
 
     fn remove(&self, path: &Path) -> Result<(), DiskError> {
@@ -154,8 +161,37 @@ impl File for Watched<Box<dyn File>> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
+    use quorate_net::mark::{Doubting, FoundMark, Opening};
+    use quorate_raft_founding::mark::Files;
+
     use super::Pulse::{Moving, Stuck};
     use super::*;
+
+    #[test]
+    fn the_mark_learns_of_a_new_segment() {
+        let root = tempfile::tempdir().unwrap();
+        let (directory, log) = (root.path(), root.path().join("ranges/log"));
+        fs::create_dir_all(&log).unwrap();
+        let (doubting, term) = (Doubting::OnEvidence, quorate_raft::Term(1));
+        let opening = Opening { directory, owner: 1, address: "", doubting, term };
+        let disk = Watched {
+            inner: quorate_disk::RealDisk,
+            watch: DiskWatch::default(),
+            written_bytes: Arc::default(),
+            sync_seconds: Histogram::new([1.0]),
+            mark: OwnMark::open(opening).unwrap(),
+        };
+        let [spare, segment] = ["00000001.spare", "00000001.segment"].map(|name| log.join(name));
+        fs::write(&spare, "").unwrap();
+        disk.rename(&spare, &segment).unwrap();
+        disk.mark.store().unwrap();
+        // A restore replaces the segment.
+        fs::write(&spare, "").unwrap();
+        fs::rename(&spare, &segment).unwrap();
+        assert_eq!(FoundMark::read(directory).unwrap().unwrap().files, Files::Copied);
+    }
 
     #[test]
     fn one_operation_that_hangs_shows_among_others_that_end() {
