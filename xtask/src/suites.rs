@@ -148,6 +148,14 @@ fn from_origin(profile: Profile, origin: &str) -> Result<()> {
     conformance(profile, &tests, &[("QUORATE_ORIGIN", origin)])
 }
 
+/// Restores every kind of process with rsync, tar, cp and Btrfs. The snapshots need root.
+pub(crate) fn copy_tools(profile: Profile) -> Result<()> {
+    tools::require(&["btrfs-progs", "rsync"])?;
+    let (name, packages) = (profile.name(), workspace::select(["quorate"]));
+    run::cargo(&format!("build --quiet --profile {name} {packages} --example http_service"))?;
+    conformance(profile, &["copies::restores::"], &[])
+}
+
 /// Replaces all members under load, one after the other.
 pub(crate) fn replace_members(profile: Profile) -> Result<()> {
     conformance(profile, &["--exact", "membership::all_members_are_replaced_under_load"], &[])

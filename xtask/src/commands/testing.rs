@@ -134,6 +134,9 @@ pub(super) const STORE: Group = Group {
             "test membership, repair and users on restored and imported clusters",
             || suites::restored(Release).and_then(|()| suites::imported(Release)),
         ),
+        plain("copy-tools", "restore each kind of process with rsync, tar, cp and Btrfs", || {
+            suites::copy_tools(Release)
+        }),
         plain("replace-members", "replace three members under load, one after the other", || {
             suites::replace_members(Release)
         }),

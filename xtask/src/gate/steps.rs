@@ -61,6 +61,7 @@ pub(super) const STEPS: &[Step] = steps![
     full(&[Store], "clients", || suites::clients(Debug)),
     full(&[Store], "mesh", || suites::mesh(Debug)),
     full(&[Store], "restored", || suites::restored(Debug)),
+    full(Family::ALL, "copy-tools", || suites::copy_tools(Debug)),
     full(Family::ALL, "tutorials", || tutorials::run(Program::Built)).reading(Reads::CodeAndManual),
     full(Family::ALL, "manual", manual::run_tests).reading(Reads::CodeAndManual),
     full(Family::ALL, "web", web::test),

@@ -132,9 +132,13 @@ impl Machine {
     }
 
     pub(super) async fn write(&self, key: &str) {
+        self.write_value(key, "").await;
+    }
+
+    pub(super) async fn write_value(&self, key: &str, value: &str) {
         until(&format!("a write of {key}"), async || {
             let Ok(mut client) = KvClient::connect(self.client_url()).await else { return false };
-            client.put(put(key.to_owned(), String::new())).await.is_ok()
+            client.put(put(key.to_owned(), value.to_owned())).await.is_ok()
         })
         .await;
     }

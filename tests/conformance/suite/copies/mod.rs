@@ -1,6 +1,9 @@
 //! Copied and rolled-back disks. Each case runs for etcd and Consul, with and without TLS.
 
+mod kinds;
 mod machine;
+mod restores;
+mod tools;
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
