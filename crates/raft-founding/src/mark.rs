@@ -5,13 +5,7 @@
 //! from every peer, and a peer stores the epoch before it answers. So once a copy votes, no member
 //! hears its original any more, until that has become doubtful in turn.
 //!
-//! A receiver handles a caller's [`Claim`] in three steps:
-//!
-//! 1. It refuses a [fork](Claim::is_fork_of).
-//! 2. If the caller [may have a rival](Mark::may_have_rival), it calls the member's recorded address,
-//!    and refuses the caller if [a rival](Mark::is_rival) answers there.
-//! 3. It [admits](Mark::admit) the caller, ends the connections of the member's other processes, and
-//!    stores a new epoch before it answers.
+//! [`admission`](crate::admission) has the steps in which a receiver judges a caller's [`Claim`].
 
 mod inventory;
 
@@ -124,6 +118,8 @@ pub enum Objection {
     Outdated(Epoch),
     /// The caller has admitted a later copy of the receiver's directory. It may belong to a clone.
     ReceiverReplaced,
+    /// The caller may try again: another process of its member is still heard, or the receiver stops.
+    Later,
 }
 
 /// Why a refused member stops.
@@ -220,13 +216,6 @@ impl Mark {
         }
     }
 
-    /// Whether admitting the caller would shut out another process or directory. `connected` is the
-    /// process of the caller's member that has a connection now.
-    pub fn may_have_rival(&self, peer: u64, caller: &Claim, connected: Option<u64>) -> bool {
-        caller.epoch != self.epoch_of(peer)
-            || connected.is_some_and(|process| process != caller.process)
-    }
-
     /// Whether the process at the member's recorded address has a better right than the caller.
     pub fn is_rival(&self, peer: u64, caller: &Claim, resident: &Claim) -> bool {
         resident.process != caller.process && !resident.epoch.is_outdated_by(self.epoch_of(peer))
@@ -269,6 +258,13 @@ impl Mark {
     pub fn overtake(&mut self, known: Epoch, random: u64) {
         self.epoch = self.epoch.max(known).next(random);
         self.is_doubtful = true;
+    }
+
+    /// Records that this directory has met its running original. Earlier decisions no longer count.
+    pub fn note_duplicate(&mut self, random: u64) {
+        if !std::mem::replace(&mut self.is_duplicate, true) {
+            self.overtake(self.epoch, random);
+        }
     }
 
     /// Decides for a member that these voters, of so many in all, refuse with [`Objection::Fork`] at

@@ -86,7 +86,7 @@ pub(crate) async fn ended(shared: &Shared, opened: &Roster) {
     };
     tokio::select! {
         _ = shared.until(|state| check(state).err()) => {}
-        _ = shared.until(|state| state.copies.outdated_by) => {}
+        _ = shared.until(|state| state.copies.is_outdated.then_some(())) => {}
         () = recovered => {}
     }
 }

@@ -292,7 +292,8 @@ async fn call(
         }
     }
     let (other, connection) = answer?;
-    admission::heed(shared, request.caller().expect("a node calls its peer"), &other).await?;
+    let own = request.caller().expect("a node calls its peer");
+    admission::heed(shared, address, own, &other).await?;
     Ok((other, connection))
 }
 

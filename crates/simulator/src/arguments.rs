@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use lexopt::{Arg, Parser, ValueExt};
-use quorate_simulator::{Checker, CopyRule, Focus, Length};
+use quorate_simulator::{Checker, Focus, Length};
 use thiserror::Error;
 
 pub(crate) const HELP: &str = "\
@@ -25,8 +25,6 @@ Usage: quorate-simulate [OPTIONS]
   --founding           simulate first starts in any order, with lost disks, late founders and new
                        addresses; runs one seed at a time
   --copies             simulate copied and rolled-back disks; runs one seed at a time
-  --without RULE       leave out a rule of --copies, to see what it prevents: probes, doubt,
-                       stored-doubt, epochs, receiver-epochs, elections, confirmation, or all
   --focus SITUATION    make a rare situation frequent: heartbeats, late-messages, lost-majorities,
                        repairs, every-sector, early-peers
   --twice              run each seed twice and compare the traces
@@ -53,7 +51,6 @@ pub(crate) struct Arguments {
     pub(crate) pilot: bool,
     pub(crate) founding: bool,
     pub(crate) copies: bool,
-    pub(crate) without: Vec<(&'static str, CopyRule)>,
     pub(crate) twice: bool,
     pub(crate) watch: bool,
     pub(crate) leases: bool,
@@ -80,7 +77,6 @@ impl Arguments {
         if self.copies {
             command.push_str(" --copies");
         }
-        command.extend(self.without.iter().map(|(name, _)| format!(" --without {name}")));
         if self.pilot {
             command.push_str(" --pilot");
         }
@@ -123,8 +119,6 @@ pub(crate) enum ArgumentError {
     FoundingWithWorkload,
     #[error("--copies cannot be combined with another workload, or with --focus")]
     CopiesWithWorkload,
-    #[error("--without needs --copies, and the name of a rule")]
-    Rule,
 }
 
 fn names() -> String {
@@ -136,13 +130,6 @@ fn range(text: &str) -> Result<Range<u64>, ArgumentError> {
     let (from, to) = text.split_once("..").ok_or(ArgumentError::Range)?;
     let number = |text: &str| text.parse().map_err(|_| ArgumentError::Range);
     Ok(number(from)?..number(to)?)
-}
-
-fn rules(name: &str) -> Result<Vec<(&'static str, CopyRule)>, ArgumentError> {
-    let named = CopyRule::ALL.iter().filter(|(known, _)| [*known, "all"].contains(&name));
-    Some(Vec::from_iter(named.copied()))
-        .filter(|rules| !rules.is_empty())
-        .ok_or(ArgumentError::Rule)
 }
 
 /// Parses the command line. Returns `None` for a request for help.
@@ -172,7 +159,6 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
             Arg::Long("founding") => arguments.founding = true,
             Arg::Long("pilot") => arguments.pilot = true,
             Arg::Long("copies") => arguments.copies = true,
-            Arg::Long("without") => arguments.without.extend(rules(&parser.value()?.string()?)?),
             Arg::Long("twice") => arguments.twice = true,
             Arg::Long("watch") => arguments.watch = true,
             Arg::Long("leases") => arguments.leases = true,
@@ -219,9 +205,6 @@ fn check_combination(arguments: &Arguments) -> Result<(), ArgumentError> {
     if arguments.copies && (arguments.founding || arguments.pilot || arguments.registry || has_keys)
     {
         return Err(ArgumentError::CopiesWithWorkload);
-    }
-    if !arguments.copies && !arguments.without.is_empty() {
-        return Err(ArgumentError::Rule);
     }
     if arguments.threads == 0 {
         return Err(ArgumentError::NoThreads);
@@ -279,8 +262,6 @@ mod tests {
             "--pilot --registry",
             "--founding --pilot",
             "--copies --founding",
-            "--copies --without nothing",
-            "--without doubt",
             "--unknown",
             "stray",
         ] {

@@ -70,7 +70,7 @@ mod transfer;
 mod violation;
 mod workload;
 
-pub use copies::{CopyRule, run_copies_seed};
+pub use copies::run_copies_seed;
 pub use counters::{Counter, CounterKind, Counters};
 pub use explore::{Bounds, BoundsError, Change, Exploration, MEMBERS_MAX, Start, explore};
 pub use focus::Focus;

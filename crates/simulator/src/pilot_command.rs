@@ -41,8 +41,7 @@ pub(crate) fn run(arguments: &Arguments) -> bool {
 
 fn run_seed(seed: u64, arguments: &Arguments, trace: TraceMode) -> PilotReport {
     if arguments.copies {
-        let without = Vec::from_iter(arguments.without.iter().map(|&(_, rule)| rule));
-        return run_copies_seed(seed, arguments.length, trace, &without);
+        return run_copies_seed(seed, arguments.length, trace);
     }
     let run = if arguments.founding { run_founding_seed } else { run_pilot_seed };
     run(seed, arguments.length, trace)

@@ -15,8 +15,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_raft::{EntryId, Term};
+use quorate_raft_founding::admission::Own;
 use quorate_raft_founding::elections::{Election, Position};
-use quorate_raft_founding::mark::{Claim, Epoch, Files, LogFiles, Mark, Objection, Start};
+use quorate_raft_founding::mark::{Claim, Epoch, Files, LogFiles, Mark, Start};
 pub use quorate_raft_founding::mark::{Doubting, Verdict};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
@@ -135,11 +136,7 @@ impl OwnMark {
 
     /// Records that this directory has met its running original. Earlier decisions no longer count.
     pub fn note_duplicate(&self) {
-        self.edit(|mark| {
-            if !std::mem::replace(&mut mark.is_duplicate, true) {
-                mark.overtake(mark.epoch, random_u64());
-            }
-        });
+        self.edit(|mark| mark.note_duplicate(random_u64()));
     }
 
     /// Records that the member remembers all its promises, unless it has been outdated meanwhile.
@@ -195,13 +192,10 @@ impl OwnMark {
         Claim { epoch: self.epoch, ..self.read(|mark| mark.claim(self.process, position, peer)) }
     }
 
-    /// See [`Mark::admit`]. In a handshake, [`store_epoch_of`](Self::store_epoch_of) must follow.
-    ///
-    /// # Errors
-    /// The two must exchange nothing.
-    pub fn admit(&self, peer: u64, claim: &Claim) -> Result<(), Objection> {
+    /// Takes one step of `quorate_raft_founding::admission`, while no other step can change the mark.
+    pub fn judge<T>(&self, step: impl FnOnce(Own<'_>) -> T) -> T {
         let position = self.position();
-        self.edit(|mark| mark.admit(position, peer, claim))
+        self.edit(|mark| step(Own { mark, epoch: self.epoch, position }))
     }
 
     /// Makes a peer's epoch durable. Waits for the disk only if the epoch is new.

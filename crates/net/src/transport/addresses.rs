@@ -4,6 +4,8 @@
 //! That URL is only dialled. The handshake still checks who answers there, and only the
 //! configuration says who is admitted, with which certificate, and who votes.
 
+use quorate_raft_founding::admission::Source;
+
 use crate::url::Url;
 
 pub(super) struct Addresses {
@@ -47,13 +49,15 @@ impl Addresses {
         self.reported.is_some() && self.answering == self.reported
     }
 
-    pub(super) fn is_recorded(&self, url: &Url) -> bool {
-        self.recorded.contains(url)
+    pub(super) fn source_of(&self, url: &Url) -> Source {
+        if self.recorded.contains(url) { Source::Recorded } else { Source::Reported }
     }
 
     /// In the order to try: the last URL that worked, the recorded ones, the reported one.
     pub(super) fn all(&self) -> Vec<Url> {
         let mut urls = Vec::from_iter(self.recorded.iter().chain(&self.reported).cloned());
+        let is_apart = self.reported.as_ref().is_none_or(|url| !self.recorded.contains(url));
+        assert!(is_apart, "a report is kept only until the configuration has it");
         urls.sort_by_key(|url| Some(url) != self.answering.as_ref());
         urls
     }

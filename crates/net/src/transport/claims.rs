@@ -1,10 +1,17 @@
-//! Admits one process for each member, and keeps forks apart. `quorate_raft_founding::mark` decides.
+//! Admits one process for each member, and keeps forks apart. `quorate_raft_founding::admission`
+//! decides, and has an example. This module does the IO between its steps: it probes addresses, ends
+//! connections, and waits for the disk.
+//!
+//! A connection carries messages in one direction, so only its receiver judges. It may be idle, as
+//! between two followers. So an open connection never proves that its process still runs.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_raft::NodeId;
-use quorate_raft_founding::mark::{Claim, Epoch, Objection, Verdict};
+use quorate_raft_founding::admission::{
+    Admission, Caller, Effect, Event, Forks, OtherProcess, Outcome,
+};
+use quorate_raft_founding::mark::{Claim, Objection, Verdict};
 
 use super::handshake::{Hello, Purpose, Refusal};
 use super::inbound::{Inbound, InboundError};
@@ -16,8 +23,7 @@ use crate::random_u64;
 
 pub(super) struct Claims {
     mark: Arc<OwnMark>,
-    /// The peers whose latest answer was [`Objection::Fork`].
-    forks: Mutex<BTreeMap<NodeId, Epoch>>,
+    forks: Mutex<Forks>,
 }
 
 impl Claims {
@@ -32,46 +38,31 @@ impl Claims {
         hello: &Hello,
         claim: &Claim,
     ) -> Result<Result<(), Refusal>, InboundError> {
-        let (peer, connected) =
-            (hello.incarnation.0, inbound.lock().connected_process(hello.sender));
-        let own = self.mark.claim(peer);
-        let verdict = if own.is_fork_of(claim) {
-            Err(Objection::Fork(own.peer_epoch))
-        } else if self.mark.read(|mark| mark.may_have_rival(peer, claim, connected))
-            && self.finds_rival(inbound, hello, claim).await
-        {
-            Err(Objection::Duplicate)
-        } else if hello.purpose == Purpose::Tell {
-            // The sender of a list need not be a member, so it must not change the mark.
-            self.mark.read(|mark| mark.clone().admit(own.position, peer, claim))
-        } else {
-            let verdict = self.mark.admit(peer, claim);
-            if verdict.is_ok() {
-                inbound.lock().admit_process(hello.sender, Some(claim.process));
-                self.mark.store_epoch_of(peer).await?;
-            }
-            verdict
-        };
-        Ok(verdict.map_err(Refusal::from))
-    }
-
-    async fn finds_rival(&self, inbound: &Inbound, hello: &Hello, caller: &Claim) -> bool {
-        let member = inbound.lock().admitted.members.get(&hello.sender).map(Description::of);
-        let mut probes = probe::all(inbound, member.unwrap_or_default().peer_urls);
-        while let Some(probed) = probes.join_next().await {
-            let Ok(Some(probe::Resident { greeting, .. })) = probed else { continue };
-            if greeting.introduction.disk == hello.incarnation.disk() {
-                // A resident without a claim is refused as a peer, but it still runs as this member.
-                let (peer, resident) = (hello.incarnation.0, greeting.claim.unwrap_or_default());
-                return self.mark.read(|mark| mark.is_rival(peer, caller, &resident));
-            }
+        // The sender of a member list need not be a member.
+        let caller = if hello.purpose == Purpose::Tell { Caller::Guest } else { Caller::Member };
+        let mut admission = Admission::new(hello.incarnation.0, caller, claim.clone());
+        let mut event = Event::Claim;
+        loop {
+            let other = match inbound.lock().connected_process(hello.sender) {
+                Some(process) if process != claim.process => OtherProcess::Connected,
+                _ => OtherProcess::Absent,
+            };
+            event = match self.mark.judge(|own| admission.step(own, other, &event)) {
+                Effect::Probe => probe_member(inbound, hello).await,
+                Effect::Store => {
+                    inbound.lock().admit_process(hello.sender, Some(claim.process));
+                    self.mark.store_epoch_of(hello.incarnation.0).await?;
+                    Event::Stored
+                }
+                Effect::Admit => return Ok(Ok(())),
+                Effect::Refuse(objection) => return Ok(Err(objection.into())),
+            };
         }
-        false
     }
 
     /// Handles a claim between the messages of an admitted peer.
     pub(super) fn renew(&self, peer: Incarnation, claim: &Claim) -> Result<(), Refusal> {
-        Ok(self.mark.admit(peer.0, claim)?)
+        Ok(self.mark.judge(|own| own.renew(peer.0, claim))?)
     }
 
     /// Handles the outcome of a call to a peer. Returns why this member must stop, if it must.
@@ -81,30 +72,38 @@ impl Claims {
         peer: NodeId,
         refusal: Option<Refusal>,
     ) -> Option<Verdict> {
-        let mut forks = self.lock_forks();
-        forks.remove(&peer);
-        match refusal? {
-            Refusal::Duplicate => {
-                self.mark.note_duplicate();
-                Some(Verdict::Duplicate)
-            }
-            Refusal::Outdated { known } => {
-                self.mark.edit(|mark| mark.overtake(known, random_u64()));
-                Some(Verdict::Outdated)
-            }
-            Refusal::Fork { known } => {
-                let (voters, position) =
-                    (inbound.lock().latest.voters.clone(), self.mark.position());
-                forks.insert(peer, known);
-                forks.retain(|id, _| voters.contains(id));
-                self.mark.read(|mark| mark.judge_fork(position, &forks, voters.len()))
-            }
-            _ => None,
+        let voters = inbound.lock().latest.voters.clone();
+        let objection = refusal.and_then(Refusal::objection);
+        let outcome = Outcome { peer, objection, voters: &voters, random: random_u64() };
+        let mut forks = self.forks.lock().unwrap_or_else(PoisonError::into_inner);
+        self.mark.judge(|own| forks.heed(own, outcome))
+    }
+}
+
+/// Asks all recorded addresses of the caller's member. The first answer of that member counts.
+async fn probe_member(inbound: &Inbound, hello: &Hello) -> Event {
+    let member = inbound.lock().admitted.members.get(&hello.sender).map(Description::of);
+    let mut probes = probe::all(inbound, member.unwrap_or_default().peer_urls);
+    while let Some(probed) = probes.join_next().await {
+        let Ok(Some(probe::Resident { greeting, .. })) = probed else { continue };
+        let resident = &greeting.introduction;
+        if resident.cluster == hello.cluster && resident.disk == hello.incarnation.disk() {
+            // A resident without a claim is refused as a peer, but it still runs as this member.
+            return Event::Answer(greeting.claim.unwrap_or_default());
         }
     }
+    Event::Timeout
+}
 
-    fn lock_forks(&self) -> MutexGuard<'_, BTreeMap<NodeId, Epoch>> {
-        self.forks.lock().unwrap_or_else(PoisonError::into_inner)
+impl Refusal {
+    /// The objection, if it is one that can stop the caller.
+    pub(super) fn objection(self) -> Option<Objection> {
+        match self {
+            Self::Fork { known } => Some(Objection::Fork(known)),
+            Self::Duplicate => Some(Objection::Duplicate),
+            Self::Outdated { known } => Some(Objection::Outdated(known)),
+            _ => None,
+        }
     }
 }
 
@@ -114,7 +113,8 @@ impl From<Objection> for Refusal {
             Objection::Fork(known) => Self::Fork { known },
             Objection::Duplicate => Self::Duplicate,
             Objection::Outdated(known) => Self::Outdated { known },
-            Objection::ReceiverReplaced => Self::OtherCopy,
+            // After either, the caller tries its other addresses, and later this one again.
+            Objection::ReceiverReplaced | Objection::Later => Self::OtherCopy,
         }
     }
 }

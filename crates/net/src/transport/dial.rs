@@ -1,4 +1,9 @@
 //! Opens a connection to a peer: connect, TLS, handshake.
+//!
+//! A peer can have several addresses, and any process can listen at one. Say that B has moved, and a
+//! member of a staging cluster now has its old address. That process refuses the call, but its refusal
+//! says nothing about B. So the dialer goes on to the next address, until the peer itself accepts or
+//! refuses. A refusal that would stop this member counts only from an address that it believes.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -134,11 +139,10 @@ impl Dialer {
         result
     }
 
-    /// A member of a clone can report its address too. It must not stop a member that serves.
     fn believes(&self, refusal: Refusal, from: &Url) -> bool {
-        !matches!(refusal, Refusal::Fork { .. } | Refusal::Duplicate | Refusal::Outdated { .. })
-            || self.lock_addresses().is_recorded(from)
-            || self.mark().is_some_and(|own| own.read(|mark| mark.is_doubtful))
+        let source = self.lock_addresses().source_of(from);
+        refusal.objection().is_none()
+            || self.mark().is_none_or(|own| own.read(|mark| source.is_believed_by(mark)))
     }
 
     pub(super) fn mark(&self) -> Option<&OwnMark> {

@@ -83,18 +83,6 @@ fn an_outdated_directory_returns_as_a_doubtful_one() {
 #[test]
 fn a_rival_is_another_process_that_is_not_outdated() {
     let (mark, original, copy) = (receiver(), claim(1, epoch(2, 5)), claim(2, epoch(3, 0)));
-    for (caller, connected, is_probed) in [
-        (&original, None, false),
-        (&original, Some(1), false),
-        (&original, Some(2), true),
-        (&copy, None, true),
-    ] {
-        assert_eq!(
-            mark.may_have_rival(PEER, caller, connected),
-            is_probed,
-            "{caller:?} {connected:?}"
-        );
-    }
     for (resident, is_rival) in [(&original, true), (&copy, false), (&claim(3, epoch(1, 0)), false)]
     {
         assert_eq!(mark.is_rival(PEER, &copy, resident), is_rival, "{resident:?}");

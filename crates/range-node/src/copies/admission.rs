@@ -1,18 +1,23 @@
 //! Judges the other process of a handshake, before this node learns a roster or an address from it.
-//! `quorate_raft_founding::mark` decides.
+//! `quorate_raft_founding::admission` decides, and has an example. This module checks the rosters
+//! first, and then does the IO between that machine's steps.
 //!
-//! Anyone can call, also a clone. So only the answer to this node's own call can stop it.
+//! A link carries frames in both directions. So both ends judge: the receiver judges the call, and
+//! the caller judges the answer. A link also carries heartbeats, which prove that its process runs.
 
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use quorate_net::random_u64;
 use quorate_net::rate_limit::RateLimit;
 use quorate_raft::EntryId;
-use quorate_raft_founding::mark::{Claim, Epoch, Objection};
+use quorate_raft_founding::admission::{Admission, Caller, Effect, Event, OtherProcess, Source};
+use quorate_raft_founding::mark::{Epoch, Objection};
 use quorate_range_placement::{NodeNumber, NodeRecord};
 use tokio::time::timeout;
 
 use super::claims::Rejection;
+use crate::address::Address;
 use crate::founding::Profile;
 use crate::hello::Request;
 use crate::node_file::member_with;
@@ -28,13 +33,14 @@ impl From<Objection> for Rejection {
             Objection::Duplicate => Self::Duplicate,
             Objection::Outdated(Epoch(known)) => Self::Outdated(known),
             Objection::ReceiverReplaced => Self::OtherCopy,
+            Objection::Later => Self::Later,
         }
     }
 }
 
 /// Also passes a node of another cluster, from which this one learns nothing anyway.
 pub(crate) async fn admit(shared: &Shared, other: &Profile) -> Result<(), Rejection> {
-    let (own, mark, peer) = (shared.profile(), shared.mark(), other.incarnation);
+    let (own, peer) = (shared.profile(), other.incarnation);
     let rosters = own.roster().zip(other.roster());
     let Some((ours, theirs)) = rosters.filter(|(ours, theirs)| ours.cluster == theirs.cluster)
     else {
@@ -47,33 +53,56 @@ pub(crate) async fn admit(shared: &Shared, other: &Profile) -> Result<(), Reject
     if ours.version.recoveries != theirs.version.recoveries {
         return Err(Rejection::Later);
     }
+    let record = member_with(ours, peer);
+    if record.is_some() || member_with(theirs, peer).is_some_and(|it| !ours.excludes(it.number)) {
+        return judge(shared, other, Caller::Member, record).await;
+    }
+    // The nodes that were given up may have gone on with elections of their own.
+    match judge(shared, other, Caller::Guest, None).await {
+        Err(Rejection::Fork) => Err(Rejection::Fork),
+        _ => Err(Rejection::Later),
+    }
+}
+
+/// Runs one admission. `record` is `None` if this node's roster lacks the other node.
+async fn judge(
+    shared: &Shared,
+    other: &Profile,
+    caller: Caller,
+    record: Option<&NodeRecord>,
+) -> Result<(), Rejection> {
     // The successor of a damaged node makes no claim until it has its own mark.
     let claim = other.postscript.claim().ok_or(Rejection::Later)?;
-    let own_claim = mark.claim(peer);
-    if own_claim.is_fork_of(&claim) {
-        return Err(Rejection::Fork);
+    let (mark, mut event) = (shared.mark(), Event::Claim);
+    let mut admission = Admission::new(other.incarnation, caller, claim);
+    loop {
+        let heard = record.map(|record| record.number).filter(|&number| {
+            let is_other = |&(node, run): &_| number == node && other.run != run;
+            shared.state().copies.live_runs.iter().any(is_other)
+        });
+        let second = if heard.is_some() { OtherProcess::Heard } else { OtherProcess::Absent };
+        event = match mark.judge(|own| admission.step(own, second, &event)) {
+            Effect::Probe => probe(shared, record).await.unwrap_or(Event::Timeout),
+            Effect::Store => {
+                // A newcomer has now learned whether its cluster is confirmed.
+                if mark.position().committed == EntryId::default()
+                    && admission.claim().position.committed != EntryId::default()
+                {
+                    super::set_position(&mark, None);
+                }
+                // The driver ends the other process's link when it takes this one, before any frame.
+                mark.store_epoch_of(other.incarnation).await.map_err(|_| Rejection::Later)?;
+                Event::Stored
+            }
+            Effect::Admit => return Ok(()),
+            Effect::Refuse(objection) => {
+                if let (Some(node), Objection::Later) = (heard, objection) {
+                    warn_of_second_process(node);
+                }
+                return Err(objection.into());
+            }
+        };
     }
-    if let Some(record) = member_with(ours, peer) {
-        if claim.epoch != own_claim.peer_epoch && finds_rival(shared, record, &claim).await {
-            return Err(Rejection::Duplicate);
-        }
-        let is_other = |&(node, run): &_| record.number == node && other.run != run;
-        if shared.state().copies.live_runs.iter().any(is_other) {
-            warn_of_second_process(record.number);
-            return Err(Rejection::Later);
-        }
-    } else if member_with(theirs, peer).is_none_or(|record| ours.excludes(record.number)) {
-        // The nodes that were given up may have gone on with elections of their own.
-        return Err(Rejection::Later);
-    }
-    mark.admit(peer, &claim)?;
-    // A newcomer has now learned whether its cluster is confirmed.
-    if mark.position().committed == EntryId::default()
-        && claim.position.committed != EntryId::default()
-    {
-        super::set_position(&mark, None);
-    }
-    mark.store_epoch_of(peer).await.map_err(|_| Rejection::Later)
 }
 
 pub(crate) fn warn_of_second_process(node: NodeNumber) {
@@ -86,28 +115,41 @@ pub(crate) fn warn_of_second_process(node: NodeNumber) {
     }
 }
 
-async fn finds_rival(shared: &Shared, node: &NodeRecord, caller: &Claim) -> bool {
-    let Ok(address) = node.address.parse() else { return false };
-    let probe = timeout(PROBE_TIMEOUT, shared.dialer.call(&address, &Request::Survey));
-    let Ok(Ok((resident, _))) = probe.await else { return false };
-    let claim = resident.postscript.claim().unwrap_or_default();
-    resident.incarnation == node.incarnation
-        && is_of_own_cluster(shared, &resident)
-        && shared.mark().read(|mark| mark.is_rival(node.incarnation, caller, &claim))
+/// Returns the answer of this node, if it runs at its recorded address.
+async fn probe(shared: &Shared, node: Option<&NodeRecord>) -> Option<Event> {
+    let (address, incarnation) = (node?.address.parse().ok()?, node?.incarnation);
+    let survey = timeout(PROBE_TIMEOUT, shared.dialer.call(&address, &Request::Survey));
+    let (resident, _) = survey.await.ok()?.ok()?;
+    (resident.incarnation == incarnation && is_of_own_cluster(shared, &resident))
+        .then(|| Event::Answer(resident.postscript.claim().unwrap_or_default()))
 }
 
 fn is_of_own_cluster(shared: &Shared, other: &Profile) -> bool {
     other.roster().is_some_and(|theirs| theirs.cluster == shared.roster().cluster)
 }
 
-/// Judges the answer to a call in which this node has shown `own`.
-pub(crate) async fn heed(shared: &Shared, own: &Profile, other: &Profile) -> Result<(), Rejection> {
+/// Judges the answer from this address to a call in which this node has shown `own`.
+pub(crate) async fn heed(
+    shared: &Shared,
+    address: &Address,
+    own: &Profile,
+    other: &Profile,
+) -> Result<(), Rejection> {
     let Some(theirs) = other.roster().filter(|_| is_of_own_cluster(shared, other)) else {
         return Ok(());
     };
     let (ours, rejection) = (shared.roster(), other.postscript.rejection);
+    let is_recorded = crate::peers::contacts(shared).contains(address);
+    let source = if is_recorded { Source::Recorded } else { Source::Reported };
+    // A fork stops no node. It only keeps the alarm up, below.
+    let objection = match rejection {
+        Some(Rejection::Duplicate) => Some(Objection::Duplicate),
+        Some(Rejection::Outdated(known)) => Some(Objection::Outdated(Epoch(known))),
+        _ => None,
+    };
+    let objection = objection.filter(|_| shared.mark().read(|mark| source.is_believed_by(mark)));
     let is_shut_out = member_with(theirs, own.incarnation).is_none()
-        || matches!(rejection, Some(Rejection::Outdated(_)));
+        || matches!(objection, Some(Objection::Outdated(_)));
     if theirs.version.recoveries > ours.version.recoveries
         || is_shut_out && rejection != Some(Rejection::Fork)
     {
@@ -122,12 +164,10 @@ pub(crate) async fn heed(shared: &Shared, own: &Profile, other: &Profile) -> Res
     let shown_process = own.postscript.claim().map(|claim| claim.process);
     // The answer may concern the mark before its renewal.
     if shown_process == Some(copies.mark.claim(other.incarnation).process) {
-        match rejection {
-            Some(Rejection::Duplicate) => copies.is_duplicate = true,
-            Some(Rejection::Outdated(known)) => {
-                copies.outdated_by = copies.outdated_by.max(Some(Epoch(known)));
-            }
-            _ => {}
+        if let Some(objection) = objection {
+            copies.mark.judge(|own| own.heed(objection, random_u64()));
+            copies.is_duplicate = copies.mark.is_duplicate();
+            copies.is_outdated |= matches!(objection, Objection::Outdated(_));
         }
         shared.news.notify_waiters();
     }

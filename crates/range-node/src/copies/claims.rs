@@ -95,7 +95,7 @@ impl Claims {
     pub(crate) fn judge(&self, frame: &[u8]) -> Option<bool> {
         let claim = decode_claim(frame.strip_prefix(&[CLAIM_FRAME])?);
         Some(claim.is_some_and(|claim| {
-            claim.epoch == self.epoch && self.mark.admit(self.peer, &claim).is_ok()
+            claim.epoch == self.epoch && self.mark.judge(|own| own.renew(self.peer, &claim)).is_ok()
         }))
     }
 }

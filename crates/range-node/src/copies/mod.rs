@@ -12,10 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_net::mark::{MarkError, Opening, OwnMark};
-use quorate_net::random_u64;
 use quorate_raft::{EntryId, Term};
 use quorate_raft_founding::elections::{Elections, Position};
-use quorate_raft_founding::mark::{Doubting, Epoch};
+use quorate_raft_founding::mark::Doubting;
 use quorate_range_cluster::{Node, SystemNews};
 use quorate_range_placement::NodeNumber;
 use tokio::time::timeout;
@@ -37,8 +36,8 @@ pub(crate) struct Copies {
     pub(crate) mark: Arc<OwnMark>,
     /// The incarnation to which the mark belongs.
     owner: u64,
-    /// A peer has admitted this later copy of the directory.
-    pub(crate) outdated_by: Option<Epoch>,
+    /// A peer has admitted a later copy of the directory. The mark has the epoch of the next start.
+    pub(crate) is_outdated: bool,
     /// A peer has found another process of this node.
     pub(crate) is_duplicate: bool,
     /// The elections in the mark of a doubtful node, until it knows its term. A restore can combine
@@ -69,13 +68,13 @@ impl Copies {
         if has_served {
             set_position(&mark, None);
         }
-        let (outdated_by, forks, live_runs) = Default::default();
+        let (is_outdated, forks, live_runs) = Default::default();
         let (owner, is_duplicate) = (file.incarnation, mark.is_duplicate());
         let withheld = mark.edit(|mark| match mark.is_doubtful {
             true => mem::take(&mut mark.elections),
             false => Elections::default(),
         });
-        Ok(Self { mark, owner, outdated_by, is_duplicate, withheld, forks, live_runs })
+        Ok(Self { mark, owner, is_outdated, is_duplicate, withheld, forks, live_runs })
     }
 
     /// Takes the position of the system range's replica, if any. Call it before the first frame.
@@ -116,17 +115,16 @@ pub(crate) fn follow_system(mark: &OwnMark, news: SystemNews) {
 /// Starts anew as a doubtful node if another copy has run, and gives a successor its own mark. The
 /// data must be closed.
 pub(crate) async fn renew(shared: &Arc<Shared>) -> Result<(), NodeError> {
-    let Copies { mark, owner, outdated_by, .. } = shared.state().copies.clone();
+    let Copies { mark, owner, is_outdated, .. } = shared.state().copies.clone();
     let (file, flags) = (shared.state().file.clone(), Arc::clone(&shared.flags));
-    if outdated_by.is_none() && owner == file.incarnation {
+    if !is_outdated && owner == file.incarnation {
         return Ok(());
     }
     let renewed = in_pool(move || {
-        if let Some(known) = outdated_by {
+        if is_outdated {
             tracing::warn!(
                 "another copy of this data directory has run: asking all peers what it did"
             );
-            mark.edit(|mark| mark.overtake(known, random_u64()));
             mark.store().map_err(|error| NodeError::in_directory(&flags.data_dir, error))?;
         }
         Ok::<_, NodeError>(Copies::open(&flags, &file)?)

@@ -1,19 +1,29 @@
-//! Mirrors the handshakes of `quorate-net`: `transport/claims.rs`, `dial.rs` and `addresses.rs`.
+//! The caller's side of the network: finds a peer, calls it, and acts on the reply.
 
-use quorate_raft::NodeId;
-use quorate_raft_founding::mark::{self, Claim, Objection};
+use std::mem;
+
+use quorate_raft::{Entry, LogIndex, NodeId, SnapshotMeta, Term};
+use quorate_raft_founding::admission::{Outcome, Source};
+use quorate_raft_founding::mark::{self, Objection};
 use quorate_replica::Event;
+use quorate_replica::repair::{Answer, Question, RepairEvent, Round};
 
 use super::directory::Address;
+use super::parcels::{self, Content};
 use super::process::{Process, stop_cleanly};
-use super::{CopyRule, Power, World, oracle};
+use super::{Power, Purpose, World, handshakes, oracle};
 use crate::checkers::Verdict;
-use crate::violation::Violation;
 
 /// How likely a member calls its missing peers in one step, in a thousand.
 const CALL_PERMILLE: u64 = 200;
 /// How likely a failed call is followed by the report of another address.
 const REPORT_PERMILLE: u64 = 500;
+/// How likely such a call only brings the member list.
+const LIST_PERMILLE: u64 = 100;
+/// Milliseconds after which a caller gives an address up.
+const TIMEOUT_MS: u64 = 800;
+/// Milliseconds for which a refused process still runs, at most.
+const STOPPING_MS_MAX: u64 = 300;
 /// Milliseconds until a service manager starts a member again that has exited.
 const RESTART_MS: u64 = 1000;
 
@@ -38,31 +48,50 @@ pub(super) struct Outbound {
 
 /// The receiver's end.
 pub(super) struct Inbound {
-    connection: u64,
-    process: u64,
+    pub(super) connection: u64,
+    pub(super) process: u64,
     pub(super) address: Address,
 }
 
-/// The outcome of a call.
-pub(super) enum Call {
-    AcceptedAt(usize),
+/// A call that waits for its reply.
+pub(super) struct Call {
+    peer: NodeId,
+    errand: Errand,
+    /// The address that it tries now is last.
+    addresses: Vec<Address>,
+}
+
+/// What a caller wants.
+#[derive(Clone)]
+pub(super) enum Errand {
+    Messages,
+    /// It only brings its member list, as a guest.
+    List,
+    Question {
+        round: Round,
+        question: Question,
+    },
+    State {
+        at_least: LogIndex,
+    },
+}
+
+pub(super) enum Reply {
+    Connected { to: usize },
+    Answer(Answer),
+    State(Term, SnapshotMeta, Vec<Entry>),
     Refused(Objection),
-    Unanswered,
+    Timeout,
 }
 
 impl Process {
     pub(super) fn listens_to(&self, peer: NodeId, connection: u64) -> bool {
         self.inbound.get(&peer).is_some_and(|inbound| inbound.connection == connection)
     }
-
-    pub(super) fn admit(&mut self, peer: NodeId, claim: &Claim) -> Result<(), Objection> {
-        let position = self.position;
-        self.edit_mark(|mark| mark.admit(position, peer.0, claim))
-    }
 }
 
-fn process(world: &mut World, place: usize) -> &mut Process {
-    world.machines[place].running().expect("both ends of a call run").0
+pub(super) fn process(world: &mut World, place: usize) -> &mut Process {
+    world.machines[place].running().expect("only a running process gets a parcel").0
 }
 
 pub(super) fn is_connected(world: &World, from: usize, peer: NodeId) -> bool {
@@ -74,47 +103,38 @@ pub(super) fn is_connected(world: &World, from: usize, peer: NodeId) -> bool {
     })
 }
 
-pub(super) fn reconnect(world: &mut World, from: usize) -> Verdict {
+pub(super) fn reconnect(world: &mut World, from: usize) {
     let machine = &world.machines[from];
     let Some(caller) = machine.process().filter(|_| world.run.rng.chance(CALL_PERMILLE)) else {
-        return Ok(());
+        return;
     };
-    let (id, number, address) = (machine.directory.id, caller.number, machine.address);
+    let id = machine.directory.id;
     let listed = caller.members().members.keys().chain(caller.roster.members.keys());
     let mut missing = Vec::from_iter(listed.chain(caller.inbound.keys()).copied());
     missing.sort_unstable();
     missing.dedup();
-    missing.retain(|&peer| peer != id && !is_connected(world, from, peer));
+    let waits_for = |peer| {
+        caller
+            .calls
+            .values()
+            .any(|call| call.peer == peer && matches!(call.errand, Errand::Messages))
+    };
+    missing.retain(|&peer| peer != id && !is_connected(world, from, peer) && !waits_for(peer));
     for peer in missing {
         let caller = process(world, from);
-        caller.forks.remove(&peer);
         if caller.peers.entry(peer).or_default().outbound.take().is_some() {
             caller.input().event(Event::PeerUnreachable(peer));
         }
-        match dial(world, from, peer)? {
-            Call::AcceptedAt(to) => {
-                let connection = world.run.serial();
-                let inbound = Inbound { connection, process: number, address };
-                process(world, to).inbound.insert(id, inbound);
-                process(world, from).peers.entry(peer).or_default().outbound =
-                    Some(Outbound { connection, to, claimed: None, busy_until_ms: 0 });
-            }
-            Call::Refused(objection) => {
-                if let Some(verdict) = judge(world, from, peer, objection) {
-                    return stop(world, from, verdict);
-                }
-            }
-            Call::Unanswered => {}
-        }
+        let is_list = world.run.rng.chance(LIST_PERMILLE);
+        dial(world, from, peer, if is_list { Errand::List } else { Errand::Messages });
     }
-    Ok(())
 }
 
-/// The machine that answers at an address as this member.
-fn resident(world: &World, from: usize, address: Address, id: NodeId) -> Option<usize> {
-    let mut machines = world.machines.iter();
-    let to = machines.rposition(|machine| machine.address == address && !machine.is_retired())?;
-    let machine = &world.machines[to];
+/// The machine that answers at an address as this member. Staging takes no address from production.
+pub(super) fn resident(world: &World, from: usize, address: Address, id: NodeId) -> Option<usize> {
+    let (to, machine) = (world.machines.iter().enumerate())
+        .filter(|(_, machine)| machine.address == address && !machine.is_retired())
+        .max_by_key(|(_, machine)| machine.purpose == Purpose::Production)?;
     (world.reaches(from, to)
         && !world.muted.contains(&from)
         && machine.directory.id == id
@@ -122,31 +142,80 @@ fn resident(world: &World, from: usize, address: Address, id: NodeId) -> Option<
     .then_some(to)
 }
 
-pub(super) fn dial(world: &mut World, from: usize, peer: NodeId) -> Result<Call, Violation> {
+pub(super) fn dial(world: &mut World, from: usize, peer: NodeId, errand: Errand) {
     let caller = process(world, from);
-    let (recorded, is_doubtful) = (caller.recorded(peer), caller.mark.is_doubtful);
+    let recorded = caller.recorded(peer);
     let known = caller.peers.entry(peer).or_default();
-    let mut addresses = [recorded, known.reported];
-    addresses.sort_by_key(|address| *address != known.answering);
-    for address in addresses.into_iter().flatten() {
-        let Some(to) = resident(world, from, address, peer) else { continue };
-        let (answer, is_recorded) = (greet(world, from, to), Some(address) == recorded);
-        if let Err(Objection::Fork(_)) = answer {
-            oracle::fork_reported(world, [from, to])?;
+    let mut addresses = Vec::from_iter(known.reported.into_iter().chain(recorded));
+    addresses.sort_by_key(|&address| Some(address) == known.answering);
+    try_addresses(world, from, Call { peer, errand, addresses });
+}
+
+fn try_addresses(world: &mut World, from: usize, mut call: Call) {
+    while let Some(&address) = call.addresses.last() {
+        if let Some(to) = resident(world, from, address, call.peer) {
+            let (number, end_ms) = (world.run.serial(), world.run.now_ms + TIMEOUT_MS);
+            handshakes::begin(world, number, [from, to], call.errand.clone());
+            parcels::schedule_at(world, end_ms, from, Content::Reply(number, Reply::Timeout));
+            process(world, from).calls.insert(number, call);
+            return;
         }
-        let call = match answer {
-            Ok(()) => Call::AcceptedAt(to),
-            Err(Objection::ReceiverReplaced) => continue,
-            Err(objection) if is_recorded || is_doubtful => Call::Refused(objection),
-            Err(_) => continue,
-        };
-        let known = process(world, from).peers.entry(peer).or_default();
-        (known.answering, known.reported) =
-            (Some(address), known.reported.filter(|_| !is_recorded));
-        return Ok(call);
+        call.addresses.pop();
     }
-    hear_of_address(world, from, peer);
-    Ok(Call::Unanswered)
+    hear_of_address(world, from, call.peer);
+    fail(world, from, &call, None).expect("only an objection stops a member");
+}
+
+pub(super) fn handle_reply(world: &mut World, from: usize, number: u64, reply: Reply) -> Verdict {
+    let caller = process(world, from);
+    let Some(mut call) = caller.calls.remove(&number) else { return Ok(()) };
+    let (peer, address) = (call.peer, call.addresses.pop());
+    let is_recorded = address == caller.recorded(peer);
+    let source = if is_recorded { Source::Recorded } else { Source::Reported };
+    let is_from_peer = match reply {
+        Reply::Timeout | Reply::Refused(Objection::ReceiverReplaced | Objection::Later) => false,
+        Reply::Refused(_) => source.is_believed_by(&caller.mark),
+        _ => true,
+    };
+    if !is_from_peer {
+        try_addresses(world, from, call);
+        return Ok(());
+    }
+    let known = caller.peers.entry(peer).or_default();
+    (known.answering, known.reported) = (address, known.reported.filter(|_| !is_recorded));
+    match (reply, &call.errand) {
+        (Reply::Connected { to }, _) => {
+            known.outbound =
+                Some(Outbound { connection: number, to, claimed: None, busy_until_ms: 0 });
+            return heed(world, from, peer, None);
+        }
+        (Reply::Answer(answer), &Errand::Question { round, .. }) => {
+            caller.input().repair_event(RepairEvent::Answered { peer, round, answer });
+        }
+        (Reply::State(term, snapshot, state), &Errand::State { at_least })
+            if snapshot.last.index >= at_least =>
+        {
+            caller.staged = state;
+            caller.input().adopt(term, snapshot, ());
+            world.note_at("a copy fetches a state", from);
+        }
+        (Reply::Refused(objection), _) => return fail(world, from, &call, Some(objection)),
+        _ => return fail(world, from, &call, None),
+    }
+    Ok(())
+}
+
+fn fail(world: &mut World, from: usize, call: &Call, objection: Option<Objection>) -> Verdict {
+    let event = match call.errand {
+        Errand::Messages => return heed(world, from, call.peer, objection),
+        Errand::List => return Ok(()),
+        Errand::Question { round, .. } => {
+            RepairEvent::Answered { peer: call.peer, round, answer: Answer::None }
+        }
+        Errand::State { .. } => RepairEvent::FetchFailed,
+    };
+    parcels::schedule(world, from, Content::Failure(event));
+    Ok(())
 }
 
 /// Any copy of a member can report its address, as Consul's servers do when they join.
@@ -161,63 +230,22 @@ fn hear_of_address(world: &mut World, from: usize, peer: NodeId) {
     }
 }
 
-fn greet(world: &mut World, from: usize, to: usize) -> Result<(), Objection> {
-    let [caller, called] = [from, to].map(|place| world.machines[place].directory.id);
-    let (claim, own) = (process(world, from).claim(called), process(world, to).claim(caller));
-    if own.is_fork_of(&claim) {
-        return Err(Objection::Fork(own.peer_epoch));
-    }
-    if world.follows(CopyRule::Probes) && find_rival(world, to, caller, &claim).is_some() {
-        return Err(Objection::Duplicate);
-    }
-    let roster = process(world, from).roster.clone();
-    let (receiver, directory) = world.machines[to].running().expect("it has answered");
-    receiver.admit(caller, &claim)?;
-    receiver.inbound.retain(|&id, inbound| id != caller || inbound.process == claim.process);
-    if directory.mark.epoch_of(caller.0) != claim.epoch {
-        directory.mark = receiver.mark.clone();
-    }
-    receiver.learn_roster(&roster);
+/// Gives the outcome of a call for messages to the shipped rules, which may stop the caller.
+fn heed(world: &mut World, place: usize, peer: NodeId, objection: Option<Objection>) -> Verdict {
+    let random = world.run.rng.number();
+    let caller = process(world, place);
+    let (voters, mut forks) = (&caller.members().voters.clone(), mem::take(&mut caller.forks));
+    let verdict = caller.judge(|own| forks.heed(own, Outcome { peer, objection, voters, random }));
+    caller.forks = forks;
+    let Some(verdict) = verdict else { return Ok(()) };
+    oracle::check_verdict(caller, verdict)?;
+    let end_ms = world.run.now_ms + world.run.rng.below(STOPPING_MS_MAX);
+    parcels::schedule_at(world, end_ms, place, Content::Stop(verdict));
     Ok(())
 }
 
-fn find_rival(world: &World, place: usize, caller: NodeId, claim: &Claim) -> Option<usize> {
-    let receiver = world.machines[place].process()?;
-    let connected = receiver.inbound.get(&caller).map(|inbound| inbound.process);
-    if !receiver.mark.may_have_rival(caller.0, claim, connected) {
-        return None;
-    }
-    let found = resident(world, place, receiver.recorded(caller)?, caller)?;
-    let theirs = world.machines[found].process()?.claim(NodeId(0));
-    receiver.mark.is_rival(caller.0, claim, &theirs).then_some(found)
-}
-
-fn judge(
-    world: &mut World,
-    place: usize,
-    peer: NodeId,
-    objection: Objection,
-) -> Option<mark::Verdict> {
-    let random = world.run.rng.number();
-    let caller = process(world, place);
-    match objection {
-        Objection::Duplicate => Some(mark::Verdict::Duplicate),
-        Objection::Outdated(known) => {
-            caller.edit_mark(|mark| mark.overtake(known, random));
-            Some(mark::Verdict::Outdated)
-        }
-        Objection::Fork(known) => {
-            let voters = caller.members().voters.clone();
-            caller.forks.insert(peer, known);
-            caller.forks.retain(|id, _| voters.contains(id));
-            caller.mark.judge_fork(caller.position, &caller.forks, voters.len())
-        }
-        Objection::ReceiverReplaced => None,
-    }
-}
-
 /// A member that would join again with an empty disk stays away: other simulations cover that.
-fn stop(world: &mut World, place: usize, verdict: mark::Verdict) -> Verdict {
+pub(super) fn stop(world: &mut World, place: usize, verdict: mark::Verdict) -> Verdict {
     let (event, power) = match verdict {
         mark::Verdict::Duplicate if world.has_twin(place) => ("a duplicate exits", Power::Retired),
         mark::Verdict::Duplicate => {

@@ -1,12 +1,14 @@
 //! Copies disks at any moment, and starts the copies in place of their originals or beside them.
 //! `crates/raft-founding/design/copies.md` has the rules.
 //!
-//! Hosts, repairs and marks run as shipped. `process` mirrors how the runtime connects them, and
-//! `calls` mirrors the handshakes. A write to a log is instant, and so is a handshake.
+//! Hosts, repairs, marks and admissions run as shipped. `process` connects them as the runtime does.
+//! `calls` is the caller's side of the network, and `handshakes` the receiver's. Each step of a
+//! handshake takes time, so faults fall between the steps. A write to a log is instant.
 
 mod calls;
 mod directory;
 mod faults;
+mod handshakes;
 mod oracle;
 mod parcels;
 mod process;
@@ -30,57 +32,15 @@ use process::Process;
 
 const STEP_MS: u64 = 25;
 
-/// A protection against copied disks, which the simulated hosts can leave out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum CopyRule {
-    /// A receiver asks the recorded address before it admits another process.
-    Probes,
-    /// A copy asks all members before it votes.
-    Doubt,
-    /// The doubt survives a restart.
-    StoredDoubt,
-    /// Peers refuse a directory that a copy has replaced.
-    Epochs,
-    /// A replaced directory takes no messages that are meant for its copy.
-    ReceiverEpochs,
-    /// Leaders record their elections, which reveal forks.
-    Elections,
-    /// A clone of a whole cluster stays unconfirmed.
-    Confirmation,
-    /// A recovery by force counts a member that it cannot ask as running.
-    RecoveryGuard,
-}
-
-impl CopyRule {
-    /// All rules, with their names on the command line.
-    pub const ALL: &'static [(&'static str, Self)] = &[
-        ("probes", Self::Probes),
-        ("doubt", Self::Doubt),
-        ("stored-doubt", Self::StoredDoubt),
-        ("epochs", Self::Epochs),
-        ("receiver-epochs", Self::ReceiverEpochs),
-        ("elections", Self::Elections),
-        ("confirmation", Self::Confirmation),
-        ("recovery-guard", Self::RecoveryGuard),
-    ];
-}
-
-/// Runs one seed with copied disks, `without` some rules. Only the duration of `length` applies.
-pub fn run_copies_seed(
-    seed: u64,
-    length: Length,
-    trace: TraceMode,
-    without: &[CopyRule],
-) -> PilotReport {
-    let mut world = World::draw(seed, trace, without);
+/// Runs one seed with copied disks. Only the duration of `length` applies.
+pub fn run_copies_seed(seed: u64, length: Length, trace: TraceMode) -> PilotReport {
+    let mut world = World::draw(seed, trace);
     let verdict = catch_panic(|| stories::run(&mut world, seed, length.duration_ms_min));
     world.run.into_report(verdict)
 }
 
 struct World {
     run: Run,
-    without: Vec<CopyRule>,
     doubting: Doubting,
     /// Each copy gets a new machine. The last one with an address receives its calls.
     machines: Vec<Machine>,
@@ -88,6 +48,8 @@ struct World {
     cuts: BTreeSet<[usize; 2]>,
     /// The machines that cannot open connections. Their open ones still work.
     muted: BTreeSet<usize>,
+    /// Until then, probes can time out, and a process can crash after any step of a handshake.
+    handshakes_fail_until_ms: u64,
     under_way: Vec<Parcel>,
     oracle: Oracle,
 }
@@ -137,14 +99,14 @@ impl Display for Machine {
 }
 
 impl World {
-    fn draw(seed: u64, trace: TraceMode, without: &[CopyRule]) -> Self {
+    fn draw(seed: u64, trace: TraceMode) -> Self {
         let mut world = Self {
             run: Run::new(seed, trace),
-            without: without.to_vec(),
             doubting: Doubting::OnEvidence,
             machines: Vec::new(),
             cuts: BTreeSet::new(),
             muted: BTreeSet::new(),
+            handshakes_fail_until_ms: 0,
             under_way: Vec::new(),
             oracle: Oracle::default(),
         };
@@ -184,7 +146,7 @@ impl World {
         }
         parcels::deliver(self)?;
         for place in 0..self.machines.len() {
-            calls::reconnect(self, place)?;
+            calls::reconnect(self, place);
             process::act(self, place)?;
         }
         Ok(())
@@ -204,10 +166,6 @@ impl World {
     fn has_twin(&self, place: usize) -> bool {
         let id = self.machines[place].directory.id;
         self.production().any(|(other, machine)| other != place && machine.directory.id == id)
-    }
-
-    fn follows(&self, rule: CopyRule) -> bool {
-        !self.without.contains(&rule)
     }
 
     fn reaches(&self, from: usize, to: usize) -> bool {

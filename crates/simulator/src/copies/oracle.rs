@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_raft::{Configuration, Entry, Fault, NodeId, Payload, RequestId, Term};
+use quorate_raft_founding::mark::{self, Claim, Epoch};
 
 use super::directory::Directory;
+use super::process::Process;
 use super::{Machine, Purpose, World};
 use crate::checkers::Verdict;
 use crate::instant_log::position;
@@ -164,9 +166,10 @@ pub(super) fn failed(world: &mut World, place: usize, fault: &Fault) -> Verdict 
 }
 
 pub(super) fn fork_reported(world: &mut World, places: [usize; 2]) -> Verdict {
-    for place in places {
+    for (place, other) in [(places[0], places[1]), (places[1], places[0])] {
+        let other = world.machines[other].directory.id;
         if let Some((process, _)) = world.machines[place].running()
-            && !std::mem::replace(&mut process.reports_fork, true)
+            && process.reported_forks.insert(other)
         {
             world.note_at("a fork is reported", place);
         }
@@ -174,6 +177,42 @@ pub(super) fn fork_reported(world: &mut World, places: [usize; 2]) -> Verdict {
     Checker::Invariant.require(places.iter().any(|&place| may_differ(world, place)), || {
         format!("machines {places:?} report a fork, but there is none")
     })
+}
+
+/// A member answers only the copy that it would still admit after a crash.
+pub(super) fn check_stored(directory: &Directory, peer: NodeId, epoch: Epoch) -> Verdict {
+    let stored = directory.mark.epoch_of(peer.0);
+    Checker::Invariant.require(stored == epoch, || {
+        format!("{} answers {epoch:x?} of {peer}, but has stored {stored:x?}", directory.id)
+    })
+}
+
+/// The messages after an accepted claim are not meant for a later copy of the receiver.
+pub(super) fn check_addressee(receiver: &Process, claim: &Claim) -> Verdict {
+    Checker::Invariant.require(claim.peer_epoch <= receiver.epoch, || {
+        format!("{} takes the messages for its copy {:x?}", receiver.node().id(), claim.peer_epoch)
+    })
+}
+
+/// A directory that a copy has replaced makes no caller exit.
+pub(super) fn check_rival(receiver: &Process, peer: NodeId, resident: &Claim) -> Verdict {
+    Checker::Liveness.require(resident.epoch >= receiver.mark.epoch_of(peer.0), || {
+        format!("the outdated {:x?} of {peer} keeps its copy out", resident.epoch)
+    })
+}
+
+pub(super) fn check_guest(receiver: &Process, changes_before: u64) -> Verdict {
+    Checker::Invariant.require(receiver.mark_changes == changes_before, || {
+        format!("a guest changes the mark of {}", receiver.node().id())
+    })
+}
+
+/// A minority on a fork stops no member.
+pub(super) fn check_verdict(process: &Process, verdict: mark::Verdict) -> Verdict {
+    let voters = &process.members().voters;
+    let is_justified = matches!(verdict, mark::Verdict::Duplicate | mark::Verdict::Outdated)
+        || 2 * voters.intersection(&process.reported_forks).count() > voters.len();
+    Checker::Liveness.require(is_justified, || format!("a minority stops {}", process.node().id()))
 }
 
 pub(super) fn check_undisturbed(world: &World, place: usize, event: &str) -> Verdict {
@@ -185,8 +224,9 @@ pub(super) fn check_undisturbed(world: &World, place: usize, event: &str) -> Ver
 
 /// Checks that no two members run quietly with different committed entries.
 pub(super) fn check_forks_are_reported(world: &World) -> Verdict {
-    let is_quiet =
-        |machine: &&Machine| machine.process().is_some_and(|process| !process.reports_fork);
+    let is_quiet = |machine: &&Machine| {
+        machine.process().is_some_and(|process| process.reported_forks.is_empty())
+    };
     let quiet = Vec::from_iter(world.production().map(|(_, machine)| machine).filter(is_quiet));
     for (one, other) in quiet.iter().flat_map(|one| quiet.iter().map(move |other| (one, other))) {
         let calls = one.directory.id != other.directory.id

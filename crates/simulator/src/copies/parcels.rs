@@ -1,14 +1,14 @@
-//! Carries messages, states, and the questions of repairs.
+//! Carries messages, states, and the steps of calls. A parcel is lost if its process has ended.
 
-use quorate_raft::{Entry, Envelope, GroupId, LogIndex, Message, NodeId, SnapshotMeta, Term};
-use quorate_raft_founding::mark::Claim;
+use quorate_raft::{Entry, Envelope, GroupId, Message, NodeId, SnapshotMeta, Term};
+use quorate_raft_founding::mark::{self, Claim};
 use quorate_replica::Event;
-use quorate_replica::repair::{Answer, Question, RepairEvent, Round};
+use quorate_replica::repair::RepairEvent;
 
-use super::calls::{self, Call};
-use super::{CopyRule, Machine, World, process};
+use super::calls::{self, Reply};
+use super::handshakes::{self, Handshake, Step};
+use super::{Machine, World, oracle, process};
 use crate::checkers::Verdict;
-use crate::violation::Violation;
 
 const DELAY_MS_MAX: u64 = 50;
 /// A few parcels take long enough for a restart to overtake them.
@@ -25,24 +25,15 @@ pub(super) struct Parcel {
 
 pub(super) enum Content {
     /// A peer's message arrives. Only a snapshot has a state.
-    Message {
-        connection: u64,
-        claim: Option<Claim>,
-        envelope: Box<Envelope>,
-        state: Vec<Entry>,
-    },
-    /// Its own question reaches a peer.
-    Question {
-        peer: NodeId,
-        round: Round,
-        question: Question,
-    },
-    Answer(RepairEvent),
-    /// Its own request for a state reaches a peer.
-    Fetch {
-        peer: NodeId,
-        at_least: LogIndex,
-    },
+    Message { connection: u64, claim: Option<Claim>, envelope: Box<Envelope>, state: Vec<Entry> },
+    /// A caller's handshake takes its next step.
+    Handshake(Box<Handshake>, Step),
+    /// Its own call of this number ends.
+    Reply(u64, Reply),
+    /// Its own call for a repair has failed.
+    Failure(RepairEvent),
+    /// It has finished stopping.
+    Stop(mark::Verdict),
 }
 
 fn draw_arrival(world: &mut World) -> u64 {
@@ -55,7 +46,7 @@ pub(super) fn schedule(world: &mut World, place: usize, content: Content) {
     schedule_at(world, due_ms, place, content);
 }
 
-fn schedule_at(world: &mut World, due_ms: u64, place: usize, content: Content) {
+pub(super) fn schedule_at(world: &mut World, due_ms: u64, place: usize, content: Content) {
     if let Some(process) = world.machines[place].process() {
         world.under_way.push(Parcel { due_ms, place, process: process.number, content });
     }
@@ -63,7 +54,6 @@ fn schedule_at(world: &mut World, due_ms: u64, place: usize, content: Content) {
 
 pub(super) fn send(world: &mut World, from: usize, envelope: Envelope, state: Vec<Entry>) {
     let arrival_ms = draw_arrival(world);
-    let named = if world.follows(CopyRule::ReceiverEpochs) { envelope.to } else { NodeId(0) };
     if calls::is_connected(world, from, envelope.to)
         && let Some((sender, _)) = world.machines[from].running()
         && let Some(open) =
@@ -72,7 +62,7 @@ pub(super) fn send(world: &mut World, from: usize, envelope: Envelope, state: Ve
         open.busy_until_ms = open.busy_until_ms.max(arrival_ms);
         let is_news = open.claimed.replace(sender.mark_changes) != Some(sender.mark_changes);
         let calls::Outbound { connection, to, busy_until_ms, .. } = *open;
-        let (claim, envelope) = (is_news.then(|| sender.claim(named)), Box::new(envelope));
+        let (claim, envelope) = (is_news.then(|| sender.claim(envelope.to)), Box::new(envelope));
         schedule_at(
             world,
             busy_until_ms,
@@ -82,7 +72,7 @@ pub(super) fn send(world: &mut World, from: usize, envelope: Envelope, state: Ve
     }
 }
 
-fn state_of(machine: &Machine) -> (Term, SnapshotMeta, Vec<Entry>) {
+pub(super) fn state_of(machine: &Machine) -> (Term, SnapshotMeta, Vec<Entry>) {
     let directory = &machine.directory;
     let state = directory.up_to(directory.snapshot.last.index).to_vec();
     (directory.log.hard_state.term, directory.snapshot.clone(), state)
@@ -112,7 +102,13 @@ pub(super) fn deliver(world: &mut World) -> Verdict {
                 if !process.listens_to(envelope.from, connection) {
                     continue;
                 }
-                if claim.is_some_and(|claim| process.admit(envelope.from, &claim).is_err()) {
+                let is_refused = claim.as_ref().is_some_and(|claim| {
+                    process.judge(|own| own.renew(envelope.from.0, claim)).is_err()
+                });
+                if let Some(claim) = claim.filter(|_| !is_refused) {
+                    oracle::check_addressee(process, &claim)?;
+                }
+                if is_refused {
                     // Only the refusals of its own calls tell it which side it is on.
                     process.inbound.remove(&envelope.from);
                     process.peers.values_mut().for_each(|peer| peer.outbound = None);
@@ -123,52 +119,14 @@ pub(super) fn deliver(world: &mut World) -> Verdict {
                     process.input().stage(*envelope, ());
                 }
             }
-            Content::Question { peer, round, question } => {
-                let answer = ask(world, place, peer, &question)?;
-                schedule(
-                    world,
-                    place,
-                    Content::Answer(RepairEvent::Answered { peer, round, answer }),
-                );
+            Content::Handshake(handshake, step) => {
+                handshakes::advance(world, place, handshake, step)?;
             }
-            Content::Answer(event) => process.input().repair_event(event),
-            Content::Fetch { peer, at_least } => fetch(world, place, peer, at_least)?,
+            Content::Reply(number, reply) => calls::handle_reply(world, place, number, reply)?,
+            Content::Failure(event) => process.input().repair_event(event),
+            Content::Stop(verdict) => calls::stop(world, place, verdict)?,
         }
         process::act(world, place)?;
-    }
-    Ok(())
-}
-
-fn ask(
-    world: &mut World,
-    from: usize,
-    peer: NodeId,
-    question: &Question,
-) -> Result<Answer, Violation> {
-    let (Call::AcceptedAt(place), &Question::Log { from, to }) =
-        (calls::dial(world, from, peer)?, question)
-    else {
-        return Ok(Answer::None);
-    };
-    let (process, directory) = world.machines[place].running().expect("it has answered");
-    let mut answer = process.host.describe_log(from, to);
-    answer.entries.extend(directory.read(from, to));
-    Ok(Answer::Log(Box::new(answer)))
-}
-
-fn fetch(world: &mut World, from: usize, peer: NodeId, at_least: LogIndex) -> Verdict {
-    let found = match calls::dial(world, from, peer)? {
-        Call::AcceptedAt(place) => Some(state_of(&world.machines[place])),
-        Call::Refused(_) | Call::Unanswered => None,
-    };
-    let (process, _) = world.machines[from].running().expect("it has called");
-    match found.filter(|(_, snapshot, _)| snapshot.last.index >= at_least) {
-        Some((term, snapshot, state)) => {
-            process.staged = state;
-            process.input().adopt(term, snapshot, ());
-            world.note_at("a copy fetches a state", from);
-        }
-        None => process.input().repair_event(RepairEvent::FetchFailed),
     }
     Ok(())
 }

@@ -1,21 +1,21 @@
 //! A running member: its host, its mark, and the work that they request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use quorate_raft::{
     Config, Configuration, ConfigurationChange, Entry, EntryId, LogIndex, MemberChange, Millis,
     Node, NodeId, Persist, Role, Term,
 };
+use quorate_raft_founding::admission::{Forks, Own};
 use quorate_raft_founding::elections::{Election, Position};
 use quorate_raft_founding::mark::{Claim, Epoch, Files, Mark, Start};
 use quorate_replica::repair::{RepairAction, Report};
 use quorate_replica::{Action, Event, Host, HostConfig, Replica, ReplicaConfig, StopCause};
 
-use super::calls::{Inbound, Peer};
+use super::calls::{self, Call, Errand, Inbound, Peer};
 use super::directory::{Address, Directory, address_in, record};
-use super::parcels::{self, Content};
-use super::{CopyRule, Power, World, oracle};
+use super::{Power, World, oracle, parcels};
 use crate::checkers::Verdict;
 
 // How likely these are in one step, in a thousand.
@@ -26,6 +26,8 @@ const MARK_STORED_PERMILLE: u64 = 400;
 pub(super) struct Process {
     pub(super) number: u64,
     pub(super) host: Host<(), (), ()>,
+    /// The epoch of this run. The mark may already have that of the next.
+    pub(super) epoch: Epoch,
     /// The directory gets it a little later.
     pub(super) mark: Mark,
     pub(super) mark_changes: u64,
@@ -35,9 +37,11 @@ pub(super) struct Process {
     pub(super) roster: Configuration,
     pub(super) peers: BTreeMap<NodeId, Peer>,
     pub(super) inbound: BTreeMap<NodeId, Inbound>,
-    /// The voters whose latest answer was a refusal because of a fork.
-    pub(super) forks: BTreeMap<NodeId, Epoch>,
-    pub(super) reports_fork: bool,
+    /// Its calls that wait for an answer, by their numbers.
+    pub(super) calls: BTreeMap<u64, Call>,
+    pub(super) forks: Forks,
+    /// The members with which it has reported a fork.
+    pub(super) reported_forks: BTreeSet<NodeId>,
     /// The state that has arrived last.
     pub(super) staged: Vec<Entry>,
     /// Whether the host has had an input since its last actions.
@@ -75,7 +79,12 @@ impl Process {
 
     /// No disk is lost here, so a member's ID serves as its incarnation.
     pub(super) fn claim(&self, peer: NodeId) -> Claim {
-        self.mark.claim(self.number, self.position, peer.0)
+        Claim { epoch: self.epoch, ..self.mark.claim(self.number, self.position, peer.0) }
+    }
+
+    pub(super) fn judge<T>(&mut self, step: impl FnOnce(Own<'_>) -> T) -> T {
+        let (epoch, position) = (self.epoch, self.position);
+        self.edit_mark(|mark| step(Own { mark, epoch, position }))
     }
 
     pub(super) fn edit_mark<T>(&mut self, change: impl FnOnce(&mut Mark) -> T) -> T {
@@ -117,13 +126,11 @@ fn open_mark(world: &mut World, place: usize) -> Mark {
     let address = &machine.address.to_string();
     // A log that was just created has no copies.
     let doubting = if mark == Mark::default() { Default::default() } else { world.doubting };
-    mark.is_doubtful &= world.follows(CopyRule::StoredDoubt);
-    mark.start(Start { files, address, doubting, term, random: world.run.rng.number() });
-    mark.is_doubtful &= world.follows(CopyRule::Doubt);
-    mark.is_unconfirmed &= world.follows(CopyRule::Confirmation);
-    if !world.follows(CopyRule::Epochs) {
-        mark.epoch = Epoch::default();
+    if mem::take(&mut mark.is_duplicate) {
+        // An operator has vouched for it.
+        mark.overtake(mark.epoch, world.run.rng.number());
     }
+    mark.start(Start { files, address, doubting, term, random: world.run.rng.number() });
     world.machines[place].directory.mark = mark.clone();
     mark
 }
@@ -151,6 +158,7 @@ pub(super) fn start(world: &mut World, place: usize) {
     let mut process = Process {
         number,
         host,
+        epoch: mark.epoch,
         mark,
         mark_changes: 0,
         mark_changes_stored: 0,
@@ -158,8 +166,9 @@ pub(super) fn start(world: &mut World, place: usize) {
         roster: directory.joined.clone(),
         peers: BTreeMap::new(),
         inbound: BTreeMap::new(),
-        forks: BTreeMap::new(),
-        reports_fork: false,
+        calls: BTreeMap::new(),
+        forks: Forks::default(),
+        reported_forks: BTreeSet::new(),
         staged: Vec::new(),
         has_input: true,
     };
@@ -272,8 +281,7 @@ fn write(
 
 fn record_election(world: &mut World, place: usize, term: Term) {
     let number = world.run.rng.number();
-    if world.follows(CopyRule::Elections)
-        && let Some((process, _)) = world.machines[place].running()
+    if let Some((process, _)) = world.machines[place].running()
         && let Some(base) = process.node().entry_ids().last_before(term)
     {
         process.edit_mark(|mark| mark.elections.insert(term, Election { number, base }));
@@ -284,14 +292,14 @@ fn repair(world: &mut World, place: usize, action: RepairAction) {
     let Some((process, _)) = world.machines[place].running() else { return };
     match action {
         RepairAction::Ask { peer, round, question } => {
-            parcels::schedule(world, place, Content::Question { peer, round, question });
+            calls::dial(world, place, peer, Errand::Question { round, question });
         }
         RepairAction::FetchState { peer, at_least } => {
-            parcels::schedule(world, place, Content::Fetch { peer, at_least });
+            calls::dial(world, place, peer, Errand::State { at_least });
         }
         RepairAction::KeepRemains { .. } => world.note_at("owed entries are dropped", place),
         RepairAction::Report(Report::Trusted) => {
-            process.edit_mark(|mark| mark.is_doubtful = false);
+            process.judge(|own| own.mark.is_doubtful &= own.mark.epoch != own.epoch);
             world.note_at("a doubt ends", place);
         }
         _ => {}

@@ -5,7 +5,7 @@ use quorate_raft::NodeId;
 use quorate_raft_founding::recovery::{Candidate, Refusal, Reply, Up, answer_of};
 
 use super::directory::address_in;
-use super::{CopyRule, Power, World};
+use super::{Power, World};
 
 /// Whether the operator's command can make a TLS connection to the other members.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,10 +33,7 @@ pub(super) fn check(
         match certificates {
             _ if !is_running => Reply::Absent,
             Certificates::Given => Reply::Up(Up { recoveries: 0, can_elect: true }),
-            Certificates::Missing if world.follows(CopyRule::RecoveryGuard) => {
-                Reply::NeedsCertificates
-            }
-            Certificates::Missing => Reply::Absent,
+            Certificates::Missing => Reply::NeedsCertificates,
         }
     };
     let peers = configuration.members.keys().filter(|&&id| id != directory.id);

@@ -108,6 +108,9 @@ fn staging(world: &mut World) -> Verdict {
         world.wait_up_to(1000)?;
         world.add(image, address, Purpose::Staging);
     }
+    // A clone of a whole machine keeps its address, and so its epoch.
+    let Machine { directory, address, .. } = &world.machines[originals[0]];
+    world.add(directory.clone(), *address, Purpose::Staging);
     world.wait(MEETING_MS)?;
     let have_exited = world.machines[originals.len()..].iter().all(Machine::is_retired);
     Checker::Liveness.require(have_exited, || "a copy runs beside its original".to_owned())?;
@@ -123,6 +126,11 @@ fn staging(world: &mut World) -> Verdict {
     faults::heal(world);
     world.wait(MEETING_MS)?;
     check_unconfirmed(world, &Vec::from_iter(first_clone..world.machines.len()))?;
+
+    // While a follower is down, its peers hear of its clone's address, and are refused there.
+    let follows = |&&place: &&usize| world.machines[place].process().is_some_and(|it| !it.leads());
+    let follower = *originals.iter().find(follows).expect("only one member leads");
+    world.machines[follower].power = Power::OffUntil(world.run.now_ms + MEETING_MS);
     await_service(world)
 }
 
@@ -211,6 +219,7 @@ fn restores(world: &mut World, faults_ms: u64, copies: Copies) -> Verdict {
     }
     let pause_ms_max = world.run.rng.pick(&[1000, 3000, 5000]);
     let mut images = Vec::new();
+    world.handshakes_fail_until_ms = faults_ms;
     while world.run.now_ms < faults_ms && world.places().len() > 1 {
         let place = faults::any_place(world);
         images.push(faults::image(world, place));

@@ -1,16 +1,14 @@
-//! Runs a few seeds with copied disks, with all rules and without each.
+//! Runs a few seeds with copied disks. `crates/simulator/mutants` shows that each rule is needed.
 
 use std::collections::BTreeSet;
 
-use quorate_simulator::{
-    Bounds, Checker, CopyRule, Length, Start, TAIL_LINES, TraceMode, explore, run_copies_seed,
-};
+use quorate_simulator::{Bounds, Length, Start, TAIL_LINES, TraceMode, explore, run_copies_seed};
 
 #[test]
 #[ignore = "slow"]
 fn copies_hurt_no_cluster() {
     let events = BTreeSet::from_iter((1..=10).flat_map(|seed| {
-        let run = run_copies_seed(seed, Length::default(), TraceMode::Tail(TAIL_LINES), &[]);
+        let run = run_copies_seed(seed, Length::default(), TraceMode::Tail(TAIL_LINES));
         assert!(run.report.violation.is_none(), "{}", run.report);
         run.events.into_keys()
     }));
@@ -18,6 +16,7 @@ fn copies_hurt_no_cluster() {
         "a copy fetches a state",
         "a duplicate exits",
         "a fork is reported",
+        "a handshake is interrupted",
         "a member is being removed",
         "a recovery is refused",
         "an operator vouches",
@@ -28,30 +27,8 @@ fn copies_hurt_no_cluster() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn each_rule_is_needed() {
-    // Each search begins at a seed that once failed, and continues with seeds of the same story.
-    for (rule, first, checker) in [
-        (CopyRule::Probes, 1, Checker::Liveness),
-        (CopyRule::Doubt, 46, Checker::LeaderCompleteness),
-        (CopyRule::StoredDoubt, 4, Checker::Fault),
-        (CopyRule::Epochs, 36, Checker::Fault),
-        (CopyRule::ReceiverEpochs, 2, Checker::Liveness),
-        (CopyRule::Elections, 9, Checker::LogMatching),
-        (CopyRule::Confirmation, 1, Checker::Invariant),
-        (CopyRule::RecoveryGuard, 30, Checker::LeaderCompleteness),
-    ] {
-        let is_caught = (first..1000).step_by(10).any(|seed| {
-            let run = run_copies_seed(seed, Length::default(), TraceMode::Off, &[rule]);
-            run.report.violation.is_some_and(|violation| violation.checker == checker)
-        });
-        assert!(is_caught, "{checker} never fires without {rule:?}");
-    }
-}
-
-#[test]
 fn a_seed_gives_the_same_run_twice() {
-    let trace = || run_copies_seed(2, Length::default(), TraceMode::All, &[]).report.trace;
+    let trace = || run_copies_seed(2, Length::default(), TraceMode::All).report.trace;
     assert_eq!(trace(), trace());
 }
 

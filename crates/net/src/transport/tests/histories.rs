@@ -192,10 +192,43 @@ async fn a_replaced_original_gets_no_message_on_its_open_connection() {
     let ((own, mut own_events), mark) = start(own_listener, US, (PEER, peer_port));
     let ((original, mut arrived), _) = start(peer_listener, PEER, (US, own_port));
     until(|| own.connected() == [PEER] && original.connected() == [US]).await;
-    mark.admit(PEER.0, &Claim { epoch: Epoch(1 << 32), ..Claim::default() }).expect("a later copy");
+    let copy = Claim { epoch: Epoch(1 << 32), ..Claim::default() };
+    mark.judge(|own| own.mark.admit(own.position, PEER.0, &copy)).expect("a later copy");
     own.send(vec![envelope(US, PEER, 1)]);
     assert_eq!(next(&mut own_events).await, Arrived::Unreachable(PEER));
     while let Ok(event) = arrived.try_recv() {
         assert_eq!(event, Arrived::Unreachable(US));
     }
+}
+
+/// A separated copy has the incarnation of its original, and may run at that member's former address.
+#[tokio::test]
+async fn a_process_of_another_cluster_is_no_rival() {
+    let (own_listener, own_port) = listener().await;
+    let (stranger_listener, stranger_port) = listener().await;
+    let plain = |listener: TcpListener| PeerListener { listener: listener.into(), tls: None };
+    let (links, directories) = (Links::default(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
+
+    let history = Some(Host::with_founder(PEER, PEER.0) as _);
+    let inbox: Arc<dyn Inbox> = Arc::new(Channel { sender: mpsc::unbounded_channel().0, history });
+    let identity =
+        PeerIdentity { cluster: CLUSTER + 1, member: PEER, incarnation: Incarnation(PEER.0) };
+    let (config, alone) = (TransportConfig::default(), members_at(PEER, &[]));
+    let listeners = vec![plain(stranger_listener)];
+    let _stranger = PeerTransport::start(&config, &links, identity, &alone, listeners, &inbox);
+
+    let host = Host::marked(US, US.0, directories[0].path());
+    let known = members_at(US, &[(PEER, stranger_port)]);
+    let _own = start_keeping(plain(own_listener), &links, US, &known, Some(host));
+
+    // Data without a mark gets a new epoch, so the receiver probes.
+    let (doubting, term) = (Doubting::OnEvidence, quorate_raft::Term(1));
+    let opening =
+        Opening { directory: directories[1].path(), owner: PEER.0, address: "", doubting, term };
+    let mark = Some(OwnMark::open(opening).expect("a mark"));
+    let host = Arc::new(Host { initial: History::default(), written: Mutex::default(), mark });
+    let known = members_at(PEER, &[(US, own_port)]);
+    let (moved, _events) =
+        start_keeping(plain(listener().await.0), &links, PEER, &known, Some(host));
+    until(|| moved.connected() == [US]).await;
 }
