@@ -5,7 +5,7 @@ use quorate_range_cluster::Lane;
 
 use super::*;
 use crate::checks::Checker;
-use crate::world::Image;
+use crate::world::{Crash, Image};
 
 /// Enough for several elections.
 const WHILE: Micros = 4000 * MS;
@@ -157,6 +157,35 @@ fn an_original_that_returns_beside_its_copy_is_outdated() -> Checked {
     scene.run_for(WHILE)?;
     assert_eq!(scene.leader(FIRST), None);
     scene.finish()
+}
+
+#[test]
+fn a_copy_does_not_replace_an_original_that_is_still_heard() -> Checked {
+    let mut scene = Scene::new(3)?;
+    scene.put(N1, &["a"])?;
+    let image = scene.copy_disk(N2);
+    let mut twin = scene.start_copy(image, Files::Copied);
+    scene.run_for(200 * MS)?;
+    scene.switch_to(&mut twin);
+    scene.run_for(WHILE)?;
+    assert!(!scene.has_replaced(&twin), "the original has had to start again");
+    scene.finish()
+}
+
+#[test]
+fn a_peer_crashes_at_any_step_of_its_handshake_with_a_copy() -> Checked {
+    for moment in [1, 3, 6] {
+        let mut scene = Scene::new(3)?;
+        let image = scene.copy_disk(N2);
+        scene.kill(N2);
+        scene.run_for(600 * MS)?;
+        scene.restore(image);
+        scene.run_for(moment * MS)?;
+        scene.crash(N1, Crash::PowerFailure, MS);
+        scene.await_trust()?;
+        scene.finish()?;
+    }
+    Ok(())
 }
 
 #[test]

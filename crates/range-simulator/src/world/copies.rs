@@ -1,19 +1,16 @@
-//! Copies disks, and does with each node's mark what its driver does.
-//!
-//! The first frame between two directories stands for their handshake. No probe ever finds a rival,
-//! so only the epochs keep a copy and its original apart.
+//! Copies disks, and lets a node's copy and its original take turns. `handshakes` keeps the two apart.
 
 use std::mem;
 use std::sync::Arc;
 
 use quorate_disk::MemoryDisk;
 use quorate_raft_founding::elections::{Election, Position};
-use quorate_raft_founding::mark::{Claim, Doubting, Epoch, Files, Mark, Objection, Start};
-use quorate_range_cluster::{LinkEvent, SystemNews};
+use quorate_raft_founding::mark::{Doubting, Files, Mark, Start};
+use quorate_range_cluster::SystemNews;
 use quorate_range_placement::{NodeNumber, Release, Roster};
 
 use super::machine::Machine;
-use super::{Crash, MS, World, position};
+use super::{World, position};
 use crate::checks::{Checked, ensure};
 
 /// A node's directory at one moment.
@@ -27,13 +24,6 @@ pub(crate) struct Image {
 
 /// Another machine of a node, whose process is suspended with all its memory.
 pub(crate) struct Twin(Machine);
-
-/// The two directories that a frame's connection joins, as its sender knows them.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Epochs {
-    sender: Epoch,
-    receiver: Epoch,
-}
 
 impl World {
     /// Takes a snapshot of the disk, which may lack any unsynced data.
@@ -80,36 +70,6 @@ impl World {
 
     pub(crate) fn has_doubts(&self) -> bool {
         self.machines.iter().any(|machine| !machine.is_gone && machine.mark.is_doubtful)
-    }
-
-    pub(super) fn epochs(&self, from: NodeNumber, to: NodeNumber) -> Epochs {
-        let mark = &self.machines[position(from)].mark;
-        Epochs { sender: mark.epoch, receiver: mark.epoch_of(to.0.into()) }
-    }
-
-    /// Whether the receiver's process has a connection on which this frame can arrive.
-    pub(super) fn admits(&mut self, from: NodeNumber, to: NodeNumber, sent: Epochs) -> bool {
-        if self.process(to).is_none() {
-            return false;
-        }
-        let known = self.epochs(to, from);
-        if sent.sender == known.receiver {
-            return sent.receiver == known.sender;
-        }
-        let claim = Claim { epoch: sent.sender, peer_epoch: sent.receiver, ..Claim::default() };
-        match self.machines[position(to)].mark.admit(Position::default(), from.0.into(), &claim) {
-            Ok(()) => self.with_process(to, |process, now| {
-                process.link_event(LinkEvent::Admitted(from, sent.sender), now);
-                process.link_event(LinkEvent::Disconnected(from), now);
-            }),
-            Err(Objection::Outdated(later)) if self.epochs(from, to).sender == sent.sender => {
-                self.journal.count("copies: found outdated", 1);
-                self.crash(from, Crash::Kill, MS);
-                self.machines[position(from)].mark.overtake(later, self.rng.number());
-            }
-            Err(_) => {}
-        }
-        false
     }
 
     /// Nodes would refuse each other if their elections showed a fork.

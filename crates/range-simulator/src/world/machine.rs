@@ -10,6 +10,7 @@ use quorate_range_cluster::{
 use quorate_range_placement::{self as placement, NodeNumber, RangeId, Release, Roster};
 
 use super::executor::{Executor, MS, Micros, NEVER};
+use super::handshakes::Handshakes;
 use super::network::Packet;
 use super::process::{Paces, Process};
 use super::storage::{DIRECTORY, Storage};
@@ -39,8 +40,10 @@ pub(super) struct Machine {
     pub(super) release: Release,
     /// It has not joined yet, or was destroyed or removed.
     pub(super) is_gone: bool,
-    /// It knows peers by their numbers.
+    /// As stored on its disk. It knows peers by their numbers.
     pub(super) mark: Mark,
+    /// Those of its latest process.
+    pub(super) handshakes: Handshakes,
     pub(super) removals: Removals,
     pub(super) storage: Storage,
     space: Space,
@@ -57,6 +60,7 @@ impl Machine {
             release: Release::default(),
             is_gone: true,
             mark: Mark::default(),
+            handshakes: Handshakes::default(),
             removals: Removals::default(),
             storage: Storage::new(seed),
             space: Space::Enough,
@@ -71,7 +75,7 @@ impl Machine {
 
     pub(super) fn due(&self) -> Micros {
         match &self.process {
-            Some(process) => process.due,
+            Some(process) => process.due.min(self.handshakes.due().max(process.paused_until)),
             None if self.is_gone => NEVER,
             None => self.starts_at,
         }
@@ -112,6 +116,7 @@ impl World {
         let config = Config { release: machine.release.clone(), ..self.settings.cluster.clone() };
         match Process::start(&setup, config, executor, paces) {
             Ok(process) => {
+                machine.handshakes = Handshakes::new(&machine.mark);
                 let process = machine.process.insert(process);
                 process.message_cost = self.settings.message_cost;
                 (self.on_start)(&process.node);

@@ -3,6 +3,7 @@
 mod copies;
 mod ending;
 mod executor;
+mod handshakes;
 mod machine;
 mod membership;
 mod network;
@@ -289,9 +290,13 @@ impl World {
     }
 
     fn step(&mut self, node: NodeNumber) -> Checked {
-        let Some(process) = &mut self.machines[position(node)].process else {
+        let Machine { process: Some(process), handshakes, .. } = &mut self.machines[position(node)]
+        else {
             return self.start(node);
         };
+        if handshakes.due().max(process.paused_until) <= self.clock.now() {
+            return self.advance_handshake(node);
+        }
         match process.step(self.clock.now()) {
             Ok(Effect::None) => Ok(()),
             Ok(Effect::Applied) => {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_range_placement::NodeNumber;
 
-use super::copies::Epochs;
 use super::executor::{MS, Micros, NEVER};
+use super::handshakes::Epochs;
 use super::process::Pace;
 use crate::Rng;
 
