@@ -4,6 +4,17 @@
 //! lacks committed entries. Raft compares entries only by term and index, so it would mix the two logs,
 //! or replace one by a snapshot. Members therefore keep a list of the latest elections beside their logs.
 //!
+//! # Example
+//!
+//! A leads term 2, and commits entry 6 with B, while C has only entry 5. Then A is cut off, and B's disk
+//! is rolled back to entry 5. B and C elect C in term 3, which records entry 5 as its *base*. When A
+//! returns, it shows that it has committed entry 6. C's base ends before that entry, so the list
+//! [has lost](Elections::have_lost) it, and the two refuse each other. Had A merely lagged, every entry
+//! that it has committed would be within the base.
+//!
+//! If B has also forgotten term 2, C may win that term again. The two elections then have different
+//! random numbers, and the lists [contradict](Elections::contradict) each other.
+//!
 //! The host has one duty: after the list has grown, it shows it to a peer before any further message.
 
 use std::collections::BTreeMap;
@@ -46,6 +57,7 @@ impl Elections {
         if self.0.len() > ELECTIONS_MAX {
             self.0.pop_first();
         }
+        assert!(self.0.len() <= ELECTIONS_MAX, "a claim must stay short");
     }
 
     /// Forgets elections in which a member with this term has had no part.

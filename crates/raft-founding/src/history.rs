@@ -5,6 +5,10 @@
 //! member. That member has forgotten the first founding, so it had another disk in each. Disks have
 //! random numbers, which therefore tell the two histories apart.
 //!
+//! For example, A and B found a cluster with the disks a1 and b1. B loses its disk while A is down, and
+//! founds again with C, now with b2. One history lists b1 and the other b2. So they
+//! [contradict](History::contradicts) each other, even if A meets only C.
+//!
 //! A founder begins with its own disk, and learns the others from its peers. The host has two duties:
 //!
 //! 1. Before it delivers a peer's message, it durably [merges](History::merge) the peer's history.
@@ -92,6 +96,8 @@ impl History {
                 founders.insert(id, disk);
             }
         }
-        Some(Self { founders, is_kept: self.is_kept || other.is_kept })
+        let merged = Self { founders, is_kept: self.is_kept || other.is_kept };
+        assert!(!merged.contradicts(self), "a history never changes a founder's first disk");
+        Some(merged)
     }
 }

@@ -4,6 +4,18 @@
 //! No clock decides. The later history is the one whose member has another disk than the other
 //! history has on record. It gives way only to a caller whose cluster has a quorum, so one forgotten
 //! member stops nothing.
+//!
+//! # Example
+//!
+//! A founds a cluster alone, on the disk a1, and adds B and C. A loses its disk, starts with its old
+//! settings, and founds again on a2. B calls A.
+//!
+//! 1. B's history lists a1, and A's lists a2. They are not [one history](Meeting::is_one_history), so A
+//!    refuses B.
+//! 2. B has a1 on record, while A has no disk of B on record. So A's history is
+//!    [the later one](Meeting::order_of_receiver).
+//! 3. B has confirmed a read with C, so A [gives way](Meeting::gives_way). If B were alone, both would
+//!    only [raise the alarm](Meeting::is_split).
 
 use std::collections::{BTreeMap, BTreeSet};
 

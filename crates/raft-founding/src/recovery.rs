@@ -2,6 +2,11 @@
 //!
 //! Such a recovery beside a living majority loses writes. So the survivor asks the other members
 //! first, and counts every doubt against the recovery.
+//!
+//! For example, an operator recovers A, because B and C seem to be gone. If B answers, A and B are a
+//! majority, and starting A is enough. If B accepts the connection but stays silent, it may be paused,
+//! and could later serve with C. Both answers forbid the recovery. If no member listens at either
+//! address, A may continue alone.
 
 use quorate_raft::{Configuration, NodeId};
 

@@ -1,4 +1,15 @@
 //! The receiver's side of a handshake: decides whether a caller is admitted.
+//!
+//! A member ID proves little. Say that a caller names itself B. It could belong to a second founding
+//! with the same IDs, be B with an empty disk, or be a copy of B's directory. Each of these could vote
+//! twice in one term. So the receiver asks, in this order:
+//!
+//! 1. Is the caller of this history? If not, one of the two may have to give way (`history`).
+//! 2. Is it a listed member, with that member's certificate and directory (`senders`, `restores`)?
+//! 3. Is it the one copy of that directory which may speak (`claims`)?
+//!
+//! Only then does the receiver store what the caller knows of the founders, report the caller to the
+//! core, and answer.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -72,6 +83,8 @@ impl Greeter<'_> {
             _ => self.check(&hello, certificate).await,
         };
         if verdict.is_ok() && is_from_member(&hello) {
+            let has_claimed = process.is_some() == self.inbound.claims.is_some();
+            assert!(has_claimed, "a member with a mark has judged the claim of each peer");
             verdict = self.admit_incarnation(&hello);
         }
         if let (Ok(()), Purpose::Unknown(number)) = (verdict, hello.purpose) {

@@ -2,6 +2,9 @@
 //! absence. Peers therefore send the list they know. It only serves to find and admit peers that
 //! can bring the log up to date. It counts in no majority, since the core uses the log alone, and
 //! it does not say which incarnation of a member is genuine.
+//!
+//! For example, C is down while D and E replace A and B. C's log then names only members that are gone,
+//! so C would refuse the leader D. D sends its list first. C then admits D, and gets the missing entries.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

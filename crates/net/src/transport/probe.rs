@@ -1,5 +1,8 @@
 //! Finds out which process answers at an address. A receiver greets before it judges its caller, so a
 //! probe needs no admission, and causes no further probe.
+//!
+//! For example, a copy of B calls A, and A probes B's recorded address. The greeting from there has the
+//! claim of B's original, so A knows that the original still runs, and closes the probe unanswered.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -2,7 +2,9 @@
 //!
 //! Members restore a backup independently, so they must derive their IDs from file and flags alone.
 //! The old cluster may therefore have the same IDs, with another log. Its members must neither
-//! join the restored cluster nor stop it. Two things tell the histories apart:
+//! join the restored cluster nor stop it. Say that A and B are restored, and the old C returns. Its log
+//! has other entries under the same terms and indexes, and Raft would take them for equal. Two things
+//! tell the histories apart:
 //!
 //! 1. The configurations of a restored cluster begin at [`RESTORED_VERSION`].
 //! 2. Two clusters that were restored from the same file record other incarnations for the same

@@ -1,4 +1,8 @@
 //! What a member knows of the peers that connect to it: which it admits, and with which directory.
+//!
+//! Say that B has voted with the directory b1, and then loses it. If B returns with b2 and takes that
+//! for its first directory, it could vote again, so it is refused. If b2 knows of the loss, it replaces
+//! b1, and has no vote until it has caught up. From then on b1 is refused, in case that disk returns.
 
 use std::collections::BTreeMap;
 

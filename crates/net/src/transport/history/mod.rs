@@ -1,5 +1,9 @@
 //! Keeps two foundings apart. `quorate_raft_founding` decides. This module holds the member's history,
 //! and does what a meeting with another history demands.
+//!
+//! Say that A has founded the cluster with B, and then meets the late founder C. A stores C's disk before
+//! it takes a message of C. A's next message to B may depend on C's vote, so A first repeats its handshake
+//! with B. Thus B also knows that disk, and refuses C if C ever returns with another first disk.
 
 mod alarm;
 mod format;
@@ -288,6 +292,7 @@ impl OwnHistory {
             let before = own.lock().current.clone();
             let mut next = before.clone();
             edit(&mut next)?;
+            assert!(!next.history.contradicts(&before.history), "a member keeps its founding");
             if written.as_ref() != Some(&next) {
                 match own.host.store(&next) {
                     Ok(()) => *written = Some(next.clone()),
