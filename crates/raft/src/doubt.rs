@@ -1,15 +1,23 @@
-//! A member whose disk may be an outdated copy, such as a restored snapshot.
+//! Makes a member safe whose disk may be an outdated copy, such as a restored snapshot.
 //!
-//! Such a member may have forgotten its latest votes and acknowledgements. It is *doubtful*
-//! ([`Node::doubt`]): it ignores all messages, and does not campaign. To its group it looks as if it
-//! were down. Its host meanwhile asks every other member for its term and its last entry.
+//! Raft relies on each voter to remember its votes, and the entries that it has acknowledged. A copy
+//! has forgotten the promises that its *original* made after the copy was taken.
 //!
-//! - A forgotten vote went to a candidate, which had stored its term before it asked. So the member
-//!   takes the highest term of all, and gives no vote in it.
-//! - A forgotten acknowledgement matters only if the entry is on another disk too. So the member
-//!   [owes](crate::repair) the most up-to-date of all logs, and votes as if it had that log.
+//! # Example
 //!
-//! It then keeps every promise of its original, and is an ordinary member again. Doubtful members
+//! n1 leads term 1. It commits entry 2 together with n2, while n3 is cut off. Then an operator restores
+//! n2 from a copy that ends with entry 1. If n2 now voted for n3, n3 would lead without entry 2, and
+//! overwrite an acknowledged write. So n2 starts *doubtful* ([`Node::doubt`]):
+//!
+//! 1. It ignores all messages, and does not campaign. To its group it looks as if it were down.
+//! 2. Its host asks n1 and n3 for their terms and last entries, twice. n3 has campaigned in term 2,
+//!    and n1's log ends with entry 2.
+//! 3. n2 takes term 2, and gives no vote in it. A forgotten vote went to a candidate, which had stored
+//!    its term before it asked. So no forgotten vote has a later term than the highest answer.
+//! 4. n2 [owes](crate::repair) n1's log, and votes as if it had that log. A forgotten acknowledgement
+//!    matters only if the entry is on another disk too. So n2 refuses n3 in term 3.
+//!
+//! n2 now keeps every promise of its original, and is an ordinary member again. Doubtful members
 //! answer too, so a whole group can move: the one with the most up-to-date log owes nothing, and wins
 //! the election. An entry is lost only if no member has it any more.
 //!
@@ -68,6 +76,11 @@ enum Pass {
 }
 
 /// What a doubtful member has learned.
+///
+/// Invariants:
+/// - `answered` is a subset of `reached`.
+/// - `term` and `last` never fall.
+/// - When the member has to wait for a further peer, the first pass begins again.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Doubt {
     pass: Pass,
@@ -181,9 +194,18 @@ impl Node {
         last: EntryId,
         configuration: &Configuration,
     ) -> Heard {
+        // An answer that names further members begins the first pass again, and counts for none.
         let heard = self.reach_member(peer, term, last, configuration);
         let (Heard::Waiting, Some(doubt)) = (heard, &mut self.doubt) else { return heard };
         doubt.answered.insert(peer);
+        self.maybe_end_pass()
+    }
+
+    /// Begins the second pass, or settles after it, if all awaited peers have answered.
+    fn maybe_end_pass(&mut self) -> Heard {
+        let doubt = self.doubt.as_mut().expect("only a doubtful member has passes");
+        assert!(doubt.answered.is_subset(&doubt.reached), "a peer that answers was reached");
+        // A list without voters is not the group's, so its members prove nothing.
         let have_all_answered = !doubt.configuration.voters.is_empty()
             && doubt.peers(self.config.id).is_subset(&doubt.answered);
         match doubt.pass {
@@ -206,10 +228,13 @@ impl Node {
         let (members, theirs) = (doubt.configuration.replicas(), configuration.replicas());
         doubt.reached.insert(peer);
         doubt.term = doubt.term.max(term);
+        // The most up-to-date log names the members. A peer with an equal log may know more: that
+        // the removal at its end is committed.
         let knows_removal = last == doubt.last && !theirs.is_empty() && theirs.is_subset(&members);
         if last > doubt.last || knows_removal {
             (doubt.last, doubt.configuration) = (last, configuration.clone());
             if !theirs.is_subset(&members) {
+                // The second pass must begin after the first answers of the further members too.
                 return doubt.begin(Pass::First);
             }
         }
@@ -232,6 +257,7 @@ impl Node {
             && self.durable_index() >= self.paid_at().min(self.log.last())
     }
 
+    /// Takes over the promises that the original may have made, and ends the doubt.
     fn settle_doubt(&mut self) -> Heard {
         let doubt = self.doubt.take().expect("only a doubtful member settles");
         // A vote for itself refuses every candidate of this term.
@@ -241,7 +267,11 @@ impl Node {
         } else if self.hard_state.vote.is_none() {
             self.set_hard_state(HardState { term: self.term(), vote });
         }
+        assert!(self.hard_state.vote.is_some(), "a copy has no vote left in its first term");
+        // A damaged log may owe a later entry than any peer has.
         self.owe(self.owed().unwrap_or_default().max(doubt.last));
+        let promised = self.owed().unwrap_or_else(|| self.log.last_id());
+        assert!(promised >= doubt.last, "a copy votes by the most up-to-date log");
         // The original may have held or renewed a lease until the last answer.
         self.promise_anew();
         Heard::Settled

@@ -1,7 +1,20 @@
 //! Elections: when a member campaigns, how it votes, and who wins (paper, sections 5.2 and 5.4.1;
 //! pre-vote: dissertation, section 9.6).
 //!
-//! A voter gives no vote:
+//! # Example
+//!
+//! n1 has led term 4, and dies. n2 has its last entry, 9@4, and n3 ends with 8@4.
+//!
+//! 1. n3 times out first, and asks n2 for a pre-vote, which changes no term. n2 refuses, because n3
+//!    lacks entry 9, which n1 and n2 may have committed.
+//! 2. n2 asks in turn, and n3 grants the pre-vote. n2 stores term 5 and its own vote, and only then
+//!    asks for votes. So a restart cannot let it win term 5 twice.
+//! 3. n3 stores term 5 and its vote for n2, and only then answers. So a restart cannot let it vote for
+//!    another candidate of term 5.
+//! 4. n2 has two of three votes, and leads. Any two majorities share a voter, so term 5 has no other
+//!    leader, and n2 has every committed entry.
+//!
+//! # When a voter gives no vote
 //!
 //! - while it hears its leader ([`Node::ignores_election`]);
 //! - to a candidate of an earlier term (`Node::answer_stale`);
@@ -194,6 +207,7 @@ impl Node {
     pub(crate) fn become_candidate(&mut self, cause: Cause) {
         let transfer = cause == Cause::Transfer;
         assert!(!matches!(self.role, RoleState::Leader(_)), "a leader does not campaign");
+        assert!(!self.is_doubtful(), "a copy campaigns only in a term that it has not forgotten");
         self.reset_election_timer();
         self.role = RoleState::Candidate { votes: BTreeMap::new() };
         let is_spread = self.term_spread > 0 && !transfer;
@@ -279,7 +293,9 @@ impl Node {
             && order(self.config.id) < order(rival)
     }
 
+    /// Answers a candidate of this member's term. A repeated request gets the same vote again.
     pub(crate) fn handle_vote_request(&mut self, from: NodeId, last: EntryId) {
+        assert!(!self.is_doubtful(), "a copy votes only when it knows what it has promised");
         let free = match self.hard_state.vote {
             None => matches!(
                 self.role,

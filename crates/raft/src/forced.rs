@@ -1,6 +1,16 @@
 //! Recovery by force, after a majority of the disks is lost for good. No algorithm can know that
 //! these members will never return, so an operator forces a configuration on one survivor.
 //!
+//! # Example
+//!
+//! n1 and n2 have burnt. n3 is in term 4, and its log ends with 9@4.
+//!
+//! 1. While n3 is down, its host appends 10@5, a configuration with n3 as the only voter.
+//! 2. n3 starts, elects itself in term 6, and commits its whole log.
+//! 3. If n1 and n2 had committed an entry 10@4, that entry is lost.
+//!
+//! # Consequences
+//!
 //! Raft's guarantees do not extend across such a recovery. Acknowledged entries that the survivor
 //! lacks are lost, and uncommitted entries in its log become committed. So choose the survivor with
 //! the latest entry: the later term, then the longer log. The others join as new members.

@@ -3,8 +3,12 @@
 //! # A lost end of the log
 //!
 //! A log with an unreadable entry ends before that entry. But the member may have acknowledged the
-//! entry and later ones, and a leader may have counted that. So the member *owes* the old end of
-//! its log ([`Node::owe`]), until its log is as up to date again:
+//! entry and later ones, and a leader may have counted that.
+//!
+//! Say that n1 commits entries 4 and 5 together with n2, while n3 is cut off. n2 restarts, and cannot
+//! read entry 4. Its log now ends with entry 3, like that of n3. If n2 voted by that log, n3 could win
+//! and overwrite two acknowledged writes. So n2 *owes* entry 5, the old end of its log
+//! ([`Node::owe`]), until its log is as up to date again:
 //!
 //! ```text
 //!   snapshot            last          owed
@@ -74,7 +78,11 @@ pub enum Adoption {
     Outdated,
 }
 
-/// The state of a member that started with a damaged log.
+/// The state of a member that started with a damaged log, or as a [copy](crate::doubt).
+///
+/// Invariants:
+/// - `owed` is more up to date than the log. So a vote by it is never easier to get.
+/// - No copy replaces an entry up to `acknowledged`, because a leader may have counted it.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Loss {
     /// `None` once the log is as up to date.
