@@ -95,7 +95,7 @@ pub enum ChangeRefusal {
     NotLearner(NodeId),
     /// The member is not a voter.
     NotVoter(NodeId),
-    /// The member lacks too many entries to become a voter.
+    /// The member lacks too many entries to become a voter, or is [unstarted](crate::unstarted).
     NotCaughtUp(NodeId),
 }
 

@@ -26,7 +26,8 @@
 //! It asks the members that the most up-to-date log names, because its own list may be outdated. That
 //! includes learners: the original may have promoted one, and no other voter may know. So a host
 //! must add each voter as a learner first. It also includes a member whose removal may not be
-//! committed, which can still have won the original's vote ([`Node::possible_members`]).
+//! committed, which can still have won the original's vote ([`Node::possible_members`]). It can
+//! skip only a learner that [has never started](crate::unstarted).
 //!
 //! # Why it asks twice
 //!
@@ -56,6 +57,9 @@ use crate::configuration::Configuration;
 use crate::node::Node;
 use crate::quorum::is_quorum;
 use crate::types::{EntryId, HardState, NodeId, Term};
+
+/// Stands for the unrecorded incarnation of a member that has had a vote.
+const STARTED: u64 = u64::MAX;
 
 /// What follows from a peer's answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,13 +97,24 @@ pub(crate) struct Doubt {
     /// The end of the most up-to-date log, and its possible members.
     last: EntryId,
     configuration: Configuration,
+    /// Whether it has stopped waiting for the unstarted learners of that configuration.
+    skips_unstarted: bool,
     /// The sender of the latest message. All members that the log names may have been replaced.
     pub(crate) caller: Option<NodeId>,
 }
 
 impl Doubt {
+    /// The members of this configuration whose answers a pass needs.
+    fn awaited_in(&self, configuration: &Configuration) -> BTreeSet<NodeId> {
+        if self.skips_unstarted {
+            configuration.promise_holders()
+        } else {
+            configuration.replicas()
+        }
+    }
+
     fn peers(&self, own: NodeId) -> BTreeSet<NodeId> {
-        let mut peers = self.configuration.replicas();
+        let mut peers = self.awaited_in(&self.configuration);
         peers.remove(&own);
         peers
     }
@@ -139,6 +154,7 @@ impl Node {
             term: self.term(),
             last: self.log.last_id(),
             configuration,
+            skips_unstarted: false,
             caller,
         }));
     }
@@ -149,7 +165,7 @@ impl Node {
     }
 
     /// The latest configuration, for the answer to a doubtful peer. Until it is known to be committed,
-    /// the members that it removes are listed as learners.
+    /// the members that it removes are listed as learners, and no former voter is unstarted.
     pub fn possible_members(&self) -> Configuration {
         let mut possible = self.log.configuration().clone();
         // A leader appends a configuration only when the one before is committed.
@@ -157,11 +173,16 @@ impl Node {
         let before = open().zip(open().skip(1)).last().map(|(before, _)| before);
         // A recovery by force has given those members up for good.
         let before = before.filter(|before| before.recoveries() == possible.recoveries());
-        for (&id, member) in before.into_iter().flat_map(|before| &before.members) {
+        let Some(before) = before else { return possible };
+        for (&id, member) in &before.members {
             possible.members.entry(id).or_insert_with(|| {
                 possible.learners.insert(id);
                 member.clone()
             });
+            // A founder can vote before any leader has recorded its incarnation.
+            if self.requires_incarnations && before.is_voter(id) && possible.is_unstarted(id) {
+                possible.members.entry(id).and_modify(|member| member.incarnation = STARTED);
+            }
         }
         possible
     }
@@ -172,10 +193,11 @@ impl Node {
     }
 
     /// The peers that a doubtful member should ask repeatedly. A peer that has answered may later
-    /// report that a silent member was removed.
+    /// report that a silent member was removed, and a skipped learner may know a later log.
     pub fn members_to_ask(&self) -> BTreeSet<NodeId> {
         let Some(doubt) = &self.doubt else { return BTreeSet::new() };
-        doubt.peers(self.id()).into_iter().chain(doubt.caller).collect()
+        let members = doubt.configuration.replicas().into_iter();
+        members.chain(doubt.caller).filter(|&id| id != self.id()).collect()
     }
 
     /// The peers for which a doubtful member waits. If some have never answered, only those.
@@ -230,15 +252,34 @@ impl Node {
         doubt.term = doubt.term.max(term);
         // The most up-to-date log names the members. A peer with an equal log may know more: that
         // the removal at its end is committed.
-        let knows_removal = last == doubt.last && !theirs.is_empty() && theirs.is_subset(&members);
+        let awaited = doubt.awaited_in(&doubt.configuration);
+        let has_more =
+            !theirs.is_subset(&members) || !doubt.awaited_in(configuration).is_subset(&awaited);
+        let knows_removal = last == doubt.last && !theirs.is_empty() && !has_more;
         if last > doubt.last || knows_removal {
             (doubt.last, doubt.configuration) = (last, configuration.clone());
-            if !theirs.is_subset(&members) {
+            if has_more {
+                // A further learner is asked before it is skipped.
+                doubt.skips_unstarted = false;
                 // The second pass must begin after the first answers of the further members too.
                 return doubt.begin(Pass::First);
             }
         }
         Heard::Waiting
+    }
+
+    /// Stops waiting for [unstarted](crate::unstarted) learners, if that is safe. Call it after each
+    /// round of questions, but first give them time to answer: if the others are all rolled back, only
+    /// such a learner can report a later log. Does nothing unless the host
+    /// [records incarnations](Self::require_incarnations).
+    pub fn skip_unstarted(&mut self) -> Heard {
+        let Some(doubt) = &mut self.doubt else { return Heard::Settled };
+        let members = &doubt.configuration;
+        if !self.requires_incarnations || members.promise_holders() == members.replicas() {
+            return Heard::Waiting;
+        }
+        doubt.skips_unstarted = true;
+        self.maybe_end_pass()
     }
 
     /// Stops waiting for the unheard members, if the others are a quorum with this one. Entries that

@@ -148,6 +148,7 @@ mod rng;
 mod term_table;
 mod transfer;
 mod types;
+pub mod unstarted;
 mod view;
 mod window;
 

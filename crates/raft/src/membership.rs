@@ -111,7 +111,7 @@ impl Node {
         let next = configuration.changed_by(change, self.config.members_max)?;
         for step in &change.steps {
             if let MemberChange::Promote { id } = step
-                && !self.has_caught_up(*id)
+                && (!self.has_caught_up(*id) || self.awaits_record(*id))
             {
                 return Err(ChangeRefusal::NotCaughtUp(*id));
             }

@@ -63,6 +63,8 @@ pub struct Node {
     pub(crate) loss: Option<Loss>,
     /// `None` unless its disk may be an outdated copy.
     pub(crate) doubt: Option<Box<Doubt>>,
+    /// Whether the host records incarnations, so that a learner without one is unstarted.
+    pub(crate) requires_incarnations: bool,
     hand_out_allowed: HandOut,
     /// Refuses proposals, forwarded ones included.
     pub(crate) overloaded: bool,
@@ -145,6 +147,7 @@ impl Node {
             reborn: BTreeSet::new(),
             loss: None,
             doubt: None,
+            requires_incarnations: false,
             hand_out_allowed: HandOut::default(),
             overloaded: false,
             term_spread: 0,

@@ -39,6 +39,15 @@ impl Cluster {
         self.report_doubt(id, "is vouched for", heard);
     }
 
+    pub(crate) fn skip_unstarted(&mut self, id: NodeId) {
+        let heard = self.node(id).skip_unstarted();
+        self.report_doubt(id, "skips unstarted learners", heard);
+    }
+
+    pub(crate) fn require_incarnations(&mut self, ids: &[u64]) {
+        ids.iter().for_each(|&id| self.with(NodeId(id), Node::require_incarnations));
+    }
+
     fn report_doubt(&mut self, id: NodeId, event: &str, heard: Heard) {
         let node = self.node(id);
         let unheard =

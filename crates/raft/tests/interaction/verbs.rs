@@ -166,6 +166,10 @@ pub(crate) enum Verb {
     Ask { node: u64, peers: Vec<u64> },
     /// Lets a doubtful member give up the peers that have not answered.
     Vouch { node: u64 },
+    /// Lets a doubtful member stop waiting for unstarted learners.
+    Skip { node: u64 },
+    /// Makes these members require incarnations, until they stop.
+    Require { nodes: Vec<u64> },
 
     /// Delivers the messages that are under way now.
     Deliver {
@@ -422,6 +426,8 @@ impl Script {
                 peers.iter().for_each(|peer| cluster.ask(NodeId(*node), NodeId(*peer)));
             }
             Verb::Vouch { node } => cluster.vouch(NodeId(*node)),
+            Verb::Skip { node } => cluster.skip_unstarted(NodeId(*node)),
+            Verb::Require { nodes } => cluster.require_incarnations(nodes),
             other => self.run_network(other)?,
         }
         Ok(())
