@@ -7,9 +7,15 @@ use super::Context;
 use super::inquiry::Inquiry;
 use super::messages::{Answer, LogAnswer, Question, Round};
 
+/// Milliseconds that unstarted learners get to answer (`quorate_raft::unstarted`). Skipping them is safe
+/// at once. But if all voters were rolled back, the wait lets a later member report its log.
+const UNSTARTED_PATIENCE_MS: u64 = 2000;
+
 #[derive(Debug, Default)]
 pub(super) struct Doubt {
     inquiry: Inquiry,
+    /// When the first round of questions ended.
+    first_round_end: Option<Millis>,
     /// The most up-to-date log among the answers, and its members.
     pub(super) best: Option<(EntryIds, Configuration)>,
     /// An operator has given up the members that do not answer.
@@ -55,8 +61,15 @@ impl Doubt {
 
     pub(super) fn step(&mut self, context: &mut Context<'_>) {
         // Only at the end of a round, so that all members that run are heard.
-        if self.inquiry.take_end(context.now) && self.is_vouched_for {
-            context.replica.node_mut().give_up_unheard();
+        if self.inquiry.take_end(context.now) {
+            let (now, node) = (context.now, context.replica.node_mut());
+            if self.is_vouched_for {
+                node.give_up_unheard();
+            }
+            if now.since(*self.first_round_end.get_or_insert(now)) >= UNSTARTED_PATIENCE_MS {
+                // The round is over, so a new pass gets no answer to an earlier question.
+                node.skip_unstarted();
+            }
         }
         let node = context.replica.node();
         self.is_settled = !node.is_doubtful();

@@ -68,7 +68,10 @@ struct Member {
 impl Member {
     /// With entries 1 to 3, of which none is known to be committed.
     fn of(voters: &[u64]) -> Self {
-        let configuration = Configuration::of_voters(voters.iter().copied().map(NodeId));
+        Self::on_disk(0, Configuration::of_voters(voters.iter().copied().map(NodeId)))
+    }
+
+    fn on_disk(incarnation: u64, configuration: Configuration) -> Self {
         let recovered = Recovered {
             hard_state: HardState { term: Term(1), vote: None },
             snapshot: SnapshotMeta { last: id(0), configuration: configuration.clone() },
@@ -80,7 +83,7 @@ impl Member {
         config.flush = Some(FlushConfig::default());
         let of_host = HostConfig {
             boot: 5,
-            incarnation: 0,
+            incarnation,
             committed: configuration,
             promoted: |_| None,
             is_reborn: |_| false,

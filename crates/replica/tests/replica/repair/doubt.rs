@@ -130,3 +130,52 @@ fn a_copy_without_a_member_list_asks_its_caller_and_then_the_members_of_that_log
     member.answer([Answer::None, peer(0, 4, &[4])]);
     assert!(member.is_trusted());
 }
+
+/// These voters, and the learner 4 with this recorded incarnation.
+fn with_learner(voters: &[u64], incarnation: u64) -> Configuration {
+    let mut members = Configuration::of_voters(voters.iter().copied().map(NodeId));
+    members.learners.insert(NodeId(4));
+    members.members.insert(NodeId(4), quorate_raft::Member { incarnation, ..Default::default() });
+    members
+}
+
+#[test]
+fn a_copy_skips_a_silent_learner_only_if_that_is_known_to_be_unstarted() {
+    // A host without an incarnation of its own, such as that of ranges, records none.
+    for (own, learner, unheard) in [(11, 0, vec![]), (11, 44, vec![4]), (0, 0, vec![4])] {
+        let members = with_learner(&[1, 2, 3], learner);
+        let answer = changed(log(0, 3, &[]), |answer| answer.configuration = members.clone());
+        let mut member = Member::on_disk(own, members);
+        member.host.doubt();
+        member.answer([answer.clone(), answer.clone()]);
+        assert_eq!(member.unheard(), [4], "the learner gets time to answer");
+        for _ in 0..5 {
+            if member.host.replica().node().is_doubtful() {
+                member.wait(2000);
+                member.wait(200);
+            }
+            if member.host.replica().node().is_doubtful() {
+                member.answer([answer.clone(), answer.clone()]);
+            }
+        }
+        assert_eq!((member.is_trusted(), member.unheard()), (unheard.is_empty(), unheard));
+    }
+}
+
+#[test]
+fn a_copy_of_the_only_voter_leads_without_its_unstarted_learner() {
+    let mut member = Member::on_disk(11, with_learner(&[1], 0));
+    member.host.doubt();
+    member.wait(1000);
+    assert_eq!(member.unheard(), [4]);
+    while member.host.replica().node().is_doubtful() {
+        assert!(member.now < 20_000, "it still waits");
+        // Not `wait`, because a sole voter rightly asks to be woken at the moment when it settles.
+        member.now += 100;
+        member.host.begin(Millis(member.now), false);
+        member.host.event(Event::Tick);
+        member.settle();
+    }
+    assert!(member.is_trusted());
+    assert_eq!(member.host.replica().node().leader(), Some(NodeId(1)));
+}
