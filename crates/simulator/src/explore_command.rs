@@ -16,12 +16,16 @@ without limit. See crates/simulator/design/exploration.md.
 Usage: quorate-simulate explore [OPTIONS]
 
   --voters N           voters at the start, n1 to nN (3)
+  --learners N         learners at the start, after the voters (0)
+  --unstarted HOW      a learner without a recorded incarnation is: awaited by copies; skipped by
+                       copies; or promoted, by leaders of 0.5.0, although copies skip it (awaited)
   --terms N            highest term in which members may campaign (2)
   --commands N         commands from clients, in total (3)
   --crashes N          crashes of each member (1)
   --crash-only N       let only this member crash
   --change CHANGE      request a change of the members once: +4, -1 or -1,+4. With several --change,
-                       they are requested in any order. L4 adds a learner, and P4 promotes it
+                       they are requested in any order. L4 adds a learner, R4 records its
+                       incarnation, and P4 promotes it
   --copies N           copies of disks, in total; a member may later start from its copy (0)
   --transfers N        leadership transfers, in total (0)
   --fast-disks         complete writes at once; otherwise, other events may happen before
@@ -62,6 +66,8 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
     while let Some(argument) = parser.next()? {
         match argument {
             Arg::Long("voters") => bounds.voters = parser.value()?.parse()?,
+            Arg::Long("learners") => bounds.learners = parser.value()?.parse()?,
+            Arg::Long("unstarted") => bounds.unstarted = parser.value()?.string()?.parse()?,
             Arg::Long("terms") => bounds.terms = parser.value()?.parse()?,
             Arg::Long("commands") => bounds.commands = parser.value()?.parse()?,
             Arg::Long("crashes") => bounds.crashes = parser.value()?.parse()?,

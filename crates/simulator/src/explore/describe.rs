@@ -46,6 +46,7 @@ pub(crate) fn described(
             let answer = graph.network.answers.get(number);
             format!("{name} asks {}, and hears T{} log ..{}", answer.from, answer.term, answer.last)
         }
+        What::Skip => format!("{name} skips unstarted learners"),
         What::Beat => format!("{name} sends heartbeats"),
         What::Propose(number) => format!("{name} is asked for command {number}"),
         What::Change(number) => {

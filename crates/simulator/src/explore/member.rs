@@ -15,7 +15,7 @@ use quorate_raft::{
 
 use super::copies::Copies;
 use super::network::Network;
-use super::options::Bounds;
+use super::options::{Bounds, Unstarted};
 use crate::checkers::Verdict;
 use crate::violation::{Checker, Violation};
 
@@ -51,6 +51,8 @@ pub(crate) enum What {
     Restore,
     /// It asks a peer, and gets the answer of this number.
     Hear(u32),
+    /// It stops waiting for unstarted learners.
+    Skip,
 }
 
 /// The durable state of a member.
@@ -165,10 +167,16 @@ impl Member {
     fn restart(&mut self, bounds: &Bounds) {
         let id = self.node.id();
         // A member that joins later starts without a configuration.
-        let voters = if id.0 <= bounds.voters as u64 { bounds.voters as u64 } else { 0 };
-        let configuration = Configuration::of_voters((1..=voters).map(NodeId));
+        let founders = if place(id) < bounds.founders() { bounds.founders() } else { 0 };
+        let mut configuration = Configuration::of_voters((0..founders).map(self::id));
+        configuration.learners = configuration.voters.split_off(&self::id(bounds.voters));
         let snapshot = SnapshotMeta { last: EntryId::default(), configuration };
         self.node = Node::new(config(id, bounds), self.disk.recovered(snapshot), CANONICAL_NOW);
+        match bounds.unstarted {
+            Unstarted::Awaited => {}
+            Unstarted::Promoted if !self.copies.is_doubtful => {}
+            Unstarted::Promoted | Unstarted::Skipped => self.node.require_incarnations(),
+        }
         if self.copies.is_doubtful {
             self.node.doubt();
         }
@@ -227,6 +235,7 @@ impl Member {
                 self.restart(bounds);
             }
             What::Hear(number) => network.answers.get(number).give_to(&mut self.node),
+            What::Skip => _ = self.node.skip_unstarted(),
             What::TimeOut if bounds.safeguards => {
                 self.node.advance(CANONICAL_NOW.after(ELECTION_TIMEOUT_MS));
             }

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use quorate_raft::{ConfigurationChange, MemberChange, NodeId};
+use quorate_raft::{ConfigurationChange, Member, MemberChange, NodeId};
 use thiserror::Error;
 
 /// The maximum number of members, including members that join.
@@ -17,8 +17,19 @@ pub enum Start {
     Led,
 }
 
+/// How members treat a learner without a recorded incarnation (`quorate_raft::unstarted`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unstarted {
+    /// Like any learner, because the host records no incarnations.
+    Awaited,
+    /// Copies may skip it, and leaders do not promote it.
+    Skipped,
+    /// Copies may skip it, but the other members run release 0.5.0, and promote it.
+    Promoted,
+}
+
 /// A change of the members, requested at most once: `+4`, `-1`, or several steps, `-1,+4`. `L4` adds
-/// a learner, and `P4` promotes it.
+/// a learner, `R4` records its incarnation, and `P4` promotes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     text: String,
@@ -35,6 +46,9 @@ pub enum BoundsError {
     /// The first state is unknown.
     #[error("unknown first state `{0}`: use empty or led")]
     Start(String),
+    /// The treatment of unstarted learners is unknown.
+    #[error("unknown treatment `{0}`: use awaited, skipped or promoted")]
+    Unstarted(String),
     /// The group has no members, or too many.
     #[error("a group has 1 to {MEMBERS_MAX} members, including members that join")]
     Members,
@@ -48,6 +62,10 @@ pub enum BoundsError {
 pub struct Bounds {
     /// Voters at the start, numbered from 1.
     pub voters: usize,
+    /// Learners at the start, numbered after the voters. No incarnation is recorded at the start.
+    pub learners: usize,
+    /// How members treat a learner until its incarnation is recorded.
+    pub unstarted: Unstarted,
     /// The highest term in which members may campaign.
     pub terms: u64,
     /// Commands in total.
@@ -80,6 +98,8 @@ impl Default for Bounds {
     fn default() -> Self {
         Self {
             voters: 3,
+            learners: 0,
+            unstarted: Unstarted::Awaited,
             terms: 2,
             commands: 3,
             crashes: 1,
@@ -107,10 +127,15 @@ impl Bounds {
         self.changes.iter().any(|change| change.change.steps.contains(&MemberChange::Remove { id }))
     }
 
+    /// The number of members at the start.
+    pub(crate) fn founders(&self) -> usize {
+        self.voters.saturating_add(self.learners)
+    }
+
     /// The highest ID of a member.
     pub(crate) fn members(&self) -> usize {
         let named = self.named().map(|id| usize::try_from(id.0).unwrap_or(usize::MAX));
-        named.max().unwrap_or(0).max(self.voters)
+        named.max().unwrap_or(0).max(self.founders())
     }
 
     /// Returns how often this member may crash.
@@ -152,6 +177,19 @@ impl FromStr for Start {
     }
 }
 
+impl FromStr for Unstarted {
+    type Err = BoundsError;
+
+    fn from_str(text: &str) -> Result<Self, BoundsError> {
+        match text {
+            "awaited" => Ok(Self::Awaited),
+            "skipped" => Ok(Self::Skipped),
+            "promoted" => Ok(Self::Promoted),
+            _ => Err(BoundsError::Unstarted(text.to_owned())),
+        }
+    }
+}
+
 impl FromStr for Change {
     type Err = BoundsError;
 
@@ -163,6 +201,10 @@ impl FromStr for Change {
             match sign {
                 "+" => Some(MemberChange::AddVoter { id, member: Default::default() }),
                 "L" => Some(MemberChange::AddLearner { id, member: Default::default() }),
+                "R" => {
+                    let member = Member { incarnation: 1, ..Member::default() };
+                    Some(MemberChange::Record { id, member })
+                }
                 "P" => Some(MemberChange::Promote { id }),
                 "-" => Some(MemberChange::Remove { id }),
                 _ => None,

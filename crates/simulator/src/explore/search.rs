@@ -70,7 +70,7 @@ pub fn explore(bounds: Bounds, progress: &mut dyn FnMut(&Exploration)) -> Explor
     search.conclude(broken)
 }
 
-/// Elects member 1, and replicates its first entry to all voters. The remaining messages are lost.
+/// Elects member 1, and replicates its first entry to all founders. The remaining messages are lost.
 fn elect_first(graph: &mut Graph, world: &mut World) {
     const STEPS_MAX: usize = 1000;
     let (mut actions, mut after) = (Vec::new(), World::default());
@@ -92,10 +92,10 @@ fn elect_first(graph: &mut Graph, world: &mut World) {
     world.messages.clear();
 }
 
-/// Whether all voters have the first entry on disk and know that it is committed.
+/// Whether all founders have the first entry on disk and know that it is committed.
 fn is_led(graph: &Graph, world: &World) -> bool {
-    let voters = &world.situation.members[..graph.bounds.voters];
-    voters.iter().all(|&number| {
+    let founders = &world.situation.members[..graph.bounds.founders()];
+    founders.iter().all(|&number| {
         let facts = graph.facts(number);
         facts.commit == 1 && facts.durable == 1 && !facts.writes
     })

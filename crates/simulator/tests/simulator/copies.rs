@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use quorate_simulator::{Bounds, Length, Start, TAIL_LINES, TraceMode, explore, run_copies_seed};
+use quorate_simulator::{
+    Bounds, Checker, Length, Start, TAIL_LINES, TraceMode, Unstarted, explore,
+    run_copies_seed,
+};
 
 #[test]
 #[ignore = "slow"]
@@ -43,4 +46,23 @@ fn a_copy_is_safe_in_every_order_of_an_election_a_write_and_a_removal() {
         let exploration = explore(Bounds { copies: 1, ..bounds }, &mut |_| {});
         assert_eq!((exploration.violation, exploration.complete), (None, true));
     }
+}
+
+/// Elections take larger bounds: see `design/exploration.md`.
+#[test]
+fn a_copy_may_skip_an_unstarted_learner_in_every_order_of_events() {
+    let bounds = Bounds {
+        learners: 1,
+        unstarted: Unstarted::Skipped,
+        changes: vec!["P4".parse().expect("a change")],
+        start: Start::Led,
+        terms: 1,
+        commands: 0,
+        crashes: 0,
+        copies: 1,
+        slow_disks: false,
+        ..Bounds::default()
+    };
+    let exploration = explore(bounds, &mut |_| {});
+    assert_eq!((exploration.violation, exploration.complete), (None, true));
 }
