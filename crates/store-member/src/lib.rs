@@ -272,11 +272,7 @@ async fn until_stop(
     damage: &mut Option<StopReason>,
 ) -> Stop {
     let store = ScrubbedStore { handle };
-    let outvoted = async {
-        // First, because a member that agrees with the others clears its own alarm.
-        lost_writes::until_disarmed(config, handle, info).await;
-        until_outvoted(handle.clone(), Arc::clone(info)).await;
-    };
+    let outvoted = until_outvoted(handle.clone(), Arc::clone(info));
     let reason = tokio::select! {
         signal = signal => {
             tracing::info!(signal, "stopping");
@@ -514,6 +510,7 @@ fn cluster_info(config: &ServerConfig, data: &DataDirectory) -> ClusterInfo {
         cluster_id: ClusterId(identity.cluster),
         member_id: NodeId(identity.member),
         quarantined: false,
+        lost_writes: lost_writes::alarm(config),
         emulated_version: config.emulated_version.clone(),
         limits: ApiLimits {
             request_bytes_max: config.request_bytes_max,

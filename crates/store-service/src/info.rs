@@ -4,6 +4,7 @@ use quorate_kv::{KvLimits, WatchConfig};
 use quorate_raft::NodeId;
 use quorate_store_group::identity::ClusterId;
 
+use crate::lost_writes::LostWritesAlarm;
 use crate::slow::SlowLimits;
 
 /// The default version of etcd to report. Clients choose by it which features they use.
@@ -16,6 +17,7 @@ pub struct ClusterInfo {
     pub member_id: NodeId,
     /// Report this member as quarantined, even if `Handle::is_quarantined` does not.
     pub quarantined: bool,
+    pub lost_writes: LostWritesAlarm,
     /// The version of etcd to report, [`EMULATED_VERSION`] by default.
     pub emulated_version: String,
     pub limits: ApiLimits,

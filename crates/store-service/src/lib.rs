@@ -32,6 +32,7 @@ pub mod format_level;
 mod gate;
 mod info;
 pub mod lease;
+pub mod lost_writes;
 pub mod machine;
 pub mod members;
 pub mod metrics;

@@ -30,6 +30,7 @@ impl Site {
         // Without a sample the other metrics are still useful.
         let sample = self.probe.take_sample().await.unwrap_or_default();
         self.metrics.damaged.set(self.probe.is_damaged().into());
+        self.metrics.lost_writes.set(self.probe.info().lost_writes.is_active().into());
         if let Ok(activity) = self.probe.gate.activity().await {
             let watches = activity.watch_counts().await.unwrap_or_default();
             self.metrics.activity.set(activity, &watches);

@@ -3,6 +3,7 @@
 use quorate_store_group::runtime::{Condition, Handle, RepairStatus};
 
 use crate::info::ClusterInfo;
+use crate::lost_writes::LOST_WRITES;
 use crate::machine::{Alarm, AlarmKind, KvMachine};
 use crate::members::Members;
 
@@ -19,7 +20,7 @@ pub(crate) const DOUBTFUL: &str =
 /// Status of an added voter that is still catching up.
 const WAITS_FOR_VOTE: &str = "quorate: this member gets its vote once it has caught up";
 
-/// Whether to list the problems that the member solves by itself.
+/// Whether to list the problems that hinder no client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Notes {
     /// For `quorate` and the console.
@@ -50,6 +51,9 @@ pub fn problems(
         let repairs = handle.metrics().repairs.get();
         let repaired = format!("quorate: repairs since the start: {repairs}; check the disk");
         problems.extend((repairs > 0).then_some(repaired));
+        if info.lost_writes.is_active() {
+            problems.push(format!("memberID:{} alarm:{LOST_WRITES}", info.member_id.0));
+        }
     }
     problems.extend(alarms.iter().map(alarm));
     problems

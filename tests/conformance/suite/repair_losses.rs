@@ -192,8 +192,20 @@ async fn a_member_that_must_discard_committed_entries_keeps_them_and_raises_an_a
     (1..3).for_each(|member| cluster.start_member(member));
     cluster.leader().await;
     cluster.start_member(0);
-    let errors = async || cluster.status(1).await.expect("it is up").errors;
-    until("the alarm", async || errors().await.concat().contains("CORRUPT")).await;
+    let address = cluster.client_address(1);
+    let alarm = async |verb| {
+        let mut command = quorate();
+        command.args(["--endpoints", &address, "alarm", verb]);
+        run(command).await.stdout
+    };
+    until("the alarm", async || alarm("list").await.contains("alarm:LOST_WRITES")).await;
+    // It outlasts a restart, refuses no write, and is no failure to etcd's tools.
+    cluster.stop(0).await;
+    cluster.start_member(0);
+    let is_well = async || cluster.status(0).await.is_ok_and(|it| it.errors.is_empty());
+    until("a status without errors", is_well).await;
+    cluster.put(0, "meanwhile", "value").await;
+    assert_eq!(cluster.metric(0, "quorate_lost_writes").await, 1);
     let note = cluster.data_directory(0).join("lost-writes");
     let kept = fs::read_to_string(&note).expect("a note");
     assert!(cluster.log(0).contains(kept.trim_end()), "{}", cluster.log(0));
@@ -201,10 +213,10 @@ async fn a_member_that_must_discard_committed_entries_keeps_them_and_raises_an_a
     let bytes = fs::read(&segments(log)[0]).expect("a segment");
     assert!(bytes.windows(MARK.len()).any(|it| it == MARK.as_bytes()));
 
-    let mut disarm = quorate();
-    disarm.args(["--endpoints", &cluster.client_address(1), "alarm", "disarm"]);
-    assert_eq!(run(disarm).await.status, Some(0));
-    until("the end of the note", async || !note.exists()).await;
+    assert!(alarm("disarm").await.contains("alarm:LOST_WRITES"));
+    assert!(!note.exists());
+    assert_eq!(alarm("list").await, "");
+    assert_eq!(cluster.metric(0, "quorate_lost_writes").await, 0);
     cluster.put(0, "after", "value").await;
     assert!(log.exists());
 }

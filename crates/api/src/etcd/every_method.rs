@@ -116,6 +116,7 @@ pub(super) async fn services(handle: &Handle<KvMachine>) -> Router {
         cluster_id: ClusterId(1),
         member_id: NodeId(OWN),
         quarantined: false,
+        lost_writes: Default::default(),
         emulated_version: EMULATED_VERSION.to_owned(),
         limits: ApiLimits::default(),
     });

@@ -32,9 +32,13 @@ const DB_SIZE_BYTES_MIN: i64 = 1;
 /// Alarms that clients can raise. They may name any member, and each change rewrites all of them.
 const ALARMS_MAX: usize = 256;
 
-/// With this metadata, a status also lists problems that the member solves by itself. Other tools
-/// would take them for failures.
+/// With this metadata, a status also lists problems that hinder no client. Other tools would take
+/// them for failures.
 pub const NOTES_HEADER: &str = "quorate-notes";
+
+/// The type of the alarm LOST_WRITES, far from etcd's types. Only a request with this type lists or
+/// clears that alarm, and only at the member that receives it.
+pub const LOST_WRITES_TYPE: i32 = 1001;
 
 pub(super) struct MaintenanceService {
     pub(super) gate: Arc<Gate>,
@@ -129,6 +133,20 @@ impl MaintenanceService {
             _ => Ok(None),
         }
     }
+
+    /// Lists or clears this member's alarm LOST_WRITES. Returns it if it was active until now.
+    fn lost_writes(&self, action: Option<AlarmAction>) -> Result<Vec<wire::AlarmMember>, Status> {
+        let info = self.gate.info();
+        if !info.lost_writes.is_active() {
+            return Ok(Vec::new());
+        }
+        if action == Some(AlarmAction::Deactivate) {
+            info.lost_writes.disarm().map_err(|error| {
+                Status::internal(format!("quorate: cannot remove the file lost-writes: {error}"))
+            })?;
+        }
+        Ok(vec![wire::AlarmMember { member_id: info.member_id.0, alarm: LOST_WRITES_TYPE }])
+    }
 }
 
 /// The response of a method that is not implemented yet.
@@ -217,7 +235,11 @@ impl MaintenanceService {
                 changed.into_iter().collect()
             }
         };
-        let alarms = alarms.into_iter().map(alarm_to_wire).collect();
+        let alarms = match request.alarm {
+            // As for any unknown type, the calls above have checked the user and changed nothing.
+            LOST_WRITES_TYPE => self.lost_writes(action)?,
+            _ => alarms.into_iter().map(alarm_to_wire).collect(),
+        };
         let header =
             self.gate.header(self.gate.revision(Consistency::Stale).await.map_err(to_status)?);
         Ok(Response::new(wire::AlarmResponse { header, alarms }))

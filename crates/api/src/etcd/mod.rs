@@ -71,7 +71,7 @@ pub(crate) use self::error::{etcd_text, to_status};
 #[cfg(test)]
 pub(crate) use self::fuzz::drawn;
 pub(crate) use self::lists::{ListLimit, delimited};
-pub use self::maintenance::NOTES_HEADER;
+pub use self::maintenance::{LOST_WRITES_TYPE, NOTES_HEADER};
 pub(crate) use self::maintenance::{alarm_name, storage_version};
 use self::messages::MessageLimits;
 pub use self::migration::READS_COPY_HEADER;

@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 pub use quorate_process::doctor::Finding;
 pub use quorate_process::units::counted;
 
+use crate::lost_writes::LOST_WRITES;
 use crate::problems::{DOUBTFUL, QUARANTINED};
 pub use facts::{ClusterFacts, MemberFacts, StatusFacts};
 pub use holdings::LogRange;
@@ -51,7 +52,7 @@ pub fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
     findings
 }
 
-/// What the members themselves report. All of them report the same alarms.
+/// What the members themselves report. All of them report the same alarms of etcd's kinds.
 fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
     let mut reporters: BTreeMap<&str, Vec<&MemberFacts>> = BTreeMap::new();
     for member in &cluster.members {
@@ -69,10 +70,13 @@ fn alarms(cluster: &ClusterFacts) -> Vec<Finding> {
                  alarm disarm`"
             }
             error if error.contains("CORRUPT") => {
-                "if that member has the file lost-writes in its data directory, keep the directories \
-                 that the file names: they have writes that the cluster has lost. Otherwise compare \
-                 the members (quorate endpoint hashkv --cluster), replace the odd member, and \
+                "compare the members (quorate endpoint hashkv --cluster), replace the odd member, and \
                  keep its data directory (docs/runbooks/store-recovery.md)"
+            }
+            error if error.ends_with(LOST_WRITES) => {
+                "the cluster serves, but a rollback has cost it acknowledged writes. The file \
+                 lost-writes in that member's data directory names the directories that have them. \
+                 If you do not need them, run `quorate alarm disarm` (docs/runbooks/store-recovery.md)"
             }
             error if error.contains("waits for a copy") => {
                 "start that member, and keep all data directories. If its disk is lost, see \

@@ -295,3 +295,10 @@ fn an_alarm_names_its_member() {
     let found = problems(|cluster| status(cluster).errors.push("memberID:3 alarm:CORRUPT".into()));
     assert_eq!(found, ["m2 reports: memberID:3 alarm:CORRUPT, on m3"]);
 }
+
+#[test]
+fn lost_writes_are_reported() {
+    let alarm = "memberID:2 alarm:LOST_WRITES";
+    let found = problems(|cluster| status(cluster).errors.push(alarm.into()));
+    assert_eq!(found, [format!("m2 reports: {alarm}, on m2")]);
+}

@@ -45,6 +45,7 @@ pub struct Metrics {
     process: ProcessMetrics,
     host: Option<HostMetrics>,
     pub(crate) damaged: Gauge,
+    pub(crate) lost_writes: Gauge,
     pub(crate) following: Gauge,
     pub(crate) activity: ActivityMetrics,
     quota: Gauge,
@@ -83,6 +84,11 @@ impl Metrics {
             sampled: Sampled::register(&mut registry),
             process: ProcessMetrics::register(&mut registry),
             damaged: register(&mut registry, "quorate_damaged", "Whether a repair is in progress"),
+            lost_writes: register(
+                &mut registry,
+                "quorate_lost_writes",
+                "Whether this member has set aside acknowledged writes that the cluster has lost",
+            ),
             following: register(
                 &mut registry,
                 "quorate_following",

@@ -180,7 +180,9 @@ async fn assert_reports_the_loss([_, intact, lagging]: &mut [Machine; 3]) {
     lagging.start();
     lagging.write("other").await;
     intact.start();
-    lagging.until_doctor_says("CORRUPT").await;
+    lagging.until_doctor_says("LOST_WRITES").await;
+    assert!(lagging.ask("alarm list").await.contains("alarm:LOST_WRITES"));
+    lagging.write("later").await;
     let kept = std::fs::read_to_string(intact.server.data_directory().join("lost-writes")).unwrap();
     assert!(kept.trim_end().split(" and ").all(|path| Path::new(path).is_dir()), "{kept}");
     assert!(lagging.server.log().contains("met a fork"));

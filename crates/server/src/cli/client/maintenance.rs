@@ -1,12 +1,15 @@
 //! `quorate compaction | defrag | alarm | move-leader | endpoint ...`: maintenance of members.
 
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::etcd_output::Reply;
 use clap::{Args, Subcommand};
+use quorate_api::etcd::LOST_WRITES_TYPE;
 use quorate_api::proto::etcdserverpb as wire;
+use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_api::proto::etcdserverpb::kv_client::KvClient;
 use quorate_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_etcd_client::{Answers, Client, ClientError, Result, unavailable};
@@ -182,17 +185,49 @@ pub(super) async fn status(
 pub(super) async fn execute_alarm(command: AlarmCommand, before: ClientOptions) -> Result<()> {
     let (AlarmCommand::List(options) | AlarmCommand::Disarm(options)) = &command;
     let (client, output) = options.clone().connect(before)?;
-    let active = client.alarm(wire::AlarmRequest::default()).await?;
-    if matches!(command, AlarmCommand::List(_)) {
-        return output.alarms(&active);
+    let mut answer = client.alarm(wire::AlarmRequest::default()).await?;
+    let action = match command {
+        AlarmCommand::List(_) => AlarmAction::Get,
+        AlarmCommand::Disarm(_) => AlarmAction::Deactivate,
+    };
+    if action == AlarmAction::Deactivate {
+        // A member clears only the one alarm that a request names, as etcd does.
+        for wire::AlarmMember { member_id, alarm } in std::mem::take(&mut answer).alarms {
+            let request = wire::AlarmRequest { action: action.into(), member_id, alarm };
+            answer.alarms.extend(client.alarm(request).await?.alarms);
+        }
     }
-    // A member clears only the one alarm that a request names, as etcd does.
-    let mut cleared = Vec::new();
-    for wire::AlarmMember { member_id, alarm } in active.alarms {
-        let action = wire::alarm_request::AlarmAction::Deactivate.into();
-        cleared.extend(client.alarm(wire::AlarmRequest { action, member_id, alarm }).await?.alarms);
+    // Scripts for etcdctl take any alarm for a failure.
+    if !output.is_of_etcdctl() {
+        answer.alarms.extend(lost_writes(&client, action).await?);
     }
-    output.alarms(&wire::AlarmResponse { header: None, alarms: cleared })
+    output.alarms(&answer)
+}
+
+/// Lists or clears the alarm LOST_WRITES, which each member reports only for itself.
+async fn lost_writes(client: &Client, action: AlarmAction) -> Result<Vec<wire::AlarmMember>> {
+    let request =
+        wire::AlarmRequest { action: action.into(), member_id: 0, alarm: LOST_WRITES_TYPE };
+    let send = async |connection| MaintenanceClient::new(connection).alarm(request).await;
+    let by_member = |answers: Answers<wire::AlarmResponse>| {
+        let answers = answers.into_iter().filter_map(|(_, answer)| answer.ok());
+        answers.filter_map(|answer| Some((answer.header?.member_id, answer.alarms)))
+    };
+    // The endpoints come first, because the URLs that members advertise may be out of reach.
+    let mut answered = Vec::from_iter(by_member(client.each_at_once(&send).await));
+    let mut others = client.known_members().await?;
+    // A member that has never started has no URLs, and no data.
+    others.retain(|it| !it.client_urls.is_empty() && answered.iter().all(|(id, _)| *id != it.id));
+    if !others.is_empty() {
+        answered.extend(by_member(client.of_members(&others)?.each_at_once(&send).await));
+    }
+    for silent in others.iter().filter(|it| answered.iter().all(|(id, _)| *id != it.id)) {
+        note(&format!("cannot ask {} for the alarm LOST_WRITES: run quorate doctor", silent.name));
+    }
+    // A member can have several URLs, and answers a type that it does not know with all its alarms.
+    let alarms = answered.into_iter().flat_map(|(_, alarms)| alarms);
+    let lost = alarms.filter(|alarm| alarm.alarm == LOST_WRITES_TYPE);
+    Ok(BTreeMap::from_iter(lost.map(|alarm| (alarm.member_id, alarm))).into_values().collect())
 }
 
 pub(super) async fn execute_endpoint(

@@ -99,7 +99,7 @@ impl Output {
     }
 
     /// Whether the format is one of etcdctl, and not Quorate's own text or JSON.
-    fn is_of_etcdctl(&self) -> bool {
+    pub(super) fn is_of_etcdctl(&self) -> bool {
         let is_own = matches!(self.format, OutputFormat::Text | OutputFormat::Json);
         self.dialect == Dialect::Etcdctl || !is_own
     }

@@ -4,9 +4,11 @@ use std::io::{Write as _, stderr};
 use std::time::Duration;
 
 use crate::etcd_output::{At, Health, Reply};
+use quorate_api::etcd::LOST_WRITES_TYPE;
 use quorate_api::proto::etcdserverpb as wire;
 use quorate_etcd_client::{Answers, EndpointError, Result};
 use quorate_process::doctor::report;
+use quorate_store_service::lost_writes::LOST_WRITES;
 use serde_json::{Value, json};
 
 use super::{Dialect, Output, OutputFormat, table};
@@ -16,12 +18,16 @@ impl Output {
     /// Prints a line per alarm, in etcdctl's format, which has decimal member IDs.
     pub(crate) fn alarms(&self, response: &wire::AlarmResponse) -> Result<()> {
         let alarms = &response.alarms;
+        let name = |alarm: &wire::AlarmMember| match alarm.alarm {
+            LOST_WRITES_TYPE => LOST_WRITES,
+            _ => alarm.alarm().as_str_name(),
+        };
         let line = |alarm: &wire::AlarmMember| {
-            format!("memberID:{} alarm:{} \n", alarm.member_id, alarm.alarm().as_str_name())
+            format!("memberID:{} alarm:{} \n", alarm.member_id, name(alarm))
         };
         let json = |alarm: &wire::AlarmMember| {
             let member = format!("{:x}", alarm.member_id);
-            json!({ "member": member, "alarm": alarm.alarm().as_str_name() })
+            json!({ "member": member, "alarm": name(alarm) })
         };
         self.show(
             Reply::Alarms(response),
