@@ -135,6 +135,8 @@ tests:
         values: "1x10"
       - series: 'quorate_damaged{job="quorate", instance="m1"}'
         values: "1x10"
+      - series: 'quorate_lost_writes{job="quorate", instance="m1"}'
+        values: "1x10"
       - series: 'quorate_alarm_corrupt{job="quorate", instance="m1"}'
         values: "1x10"
     alert_rule_test:
@@ -176,8 +178,16 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: "Quorate has the alarm CORRUPT"
-              description: "A member differs from the others, or the cluster has lost writes. Run quorate doctor."
+              description: "A member differs from the others. Run quorate doctor."
               runbook: docs/runbooks/store-recovery.md#the-alarm-corrupt
+      - alertname: QuorateLostWrites
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { instance: m1, job: quorate, severity: critical }
+            exp_annotations:
+              summary: "Quorate member m1 keeps writes that the cluster has lost"
+              description: "Disks were rolled back. The cluster serves without those writes. Keep this member's data directory, and run quorate doctor."
+              runbook: docs/runbooks/store-recovery.md#writes-that-the-cluster-has-lost
 
   - name: the target of backups fills up after half an hour
     interval: 1m

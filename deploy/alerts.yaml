@@ -156,8 +156,16 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Quorate has the alarm CORRUPT"
-          description: "A member differs from the others, or the cluster has lost writes. Run quorate doctor."
+          description: "A member differs from the others. Run quorate doctor."
           runbook: docs/runbooks/store-recovery.md#the-alarm-corrupt
+
+      - alert: QuorateLostWrites
+        expr: quorate_lost_writes{job="quorate"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Quorate member {{ $labels.instance }} keeps writes that the cluster has lost"
+          description: "Disks were rolled back. The cluster serves without those writes. Keep this member's data directory, and run quorate doctor."
+          runbook: docs/runbooks/store-recovery.md#writes-that-the-cluster-has-lost
 
       - alert: QuorateBackupOverdue
         expr: min by (cluster) (quorate_backup_age_seconds{job="quorate"} and quorate_backup_interval_seconds{job="quorate"} > 0) > 2 * max by (cluster) (quorate_backup_interval_seconds{job="quorate"})

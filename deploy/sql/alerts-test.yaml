@@ -301,7 +301,17 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'quorate_sql_other_clusters{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 1x15" }
+      - { series: 'quorate_sql_forked_nodes{job="quorate-sql", cluster="main", instance="n1"}', values: "0x19 1x15" }
     alert_rule_test:
+      - { alertname: QuorateSqlFork, eval_time: 19m, exp_alerts: [] }
+      - alertname: QuorateSqlFork
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { cluster: main, job: quorate-sql, instance: n1, severity: critical }
+            exp_annotations:
+              summary: "Quorate node n1 has another history than other nodes"
+              description: "A disk was rolled back or cloned. The majority serves. Run `quorate sql doctor`, and keep all data directories."
+              runbook: docs/runbooks/sql-copies.md#choose-between-two-histories
       - { alertname: QuorateSqlSecondCluster, eval_time: 19m, exp_alerts: [] }
       - alertname: QuorateSqlSecondCluster
         eval_time: 20m

@@ -122,6 +122,14 @@ groups:
           description: "Clients may have written to both. Run `quorate sql doctor`, and keep all data directories."
           runbook: docs/runbooks/sql-failures.md#two-clusters
 
+      - alert: QuorateSqlFork
+        expr: quorate_sql_forked_nodes > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Quorate node {{ $labels.instance }} has another history than other nodes"
+          description: "A disk was rolled back or cloned. The majority serves. Run `quorate sql doctor`, and keep all data directories."
+          runbook: docs/runbooks/sql-copies.md#choose-between-two-histories
+
       - alert: QuorateSqlDataDamaged
         expr: quorate_sql_damaged == 1
         for: 2m
