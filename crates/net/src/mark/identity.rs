@@ -8,12 +8,14 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_raft_founding::mark::{FileIdentity, LogFiles};
 
 /// The log of a member, and that of a database node.
 const LOG_DIRECTORIES: [&str; 2] = ["log", "ranges/log"];
+/// Since 1970. No log is from before 2001.
+const BIRTH_MIN: Duration = Duration::from_secs(1_000_000_000);
 
 /// What a file system keeps from one mount to the next.
 #[derive(Clone, Copy, Default)]
@@ -25,13 +27,19 @@ struct Stable {
 
 impl Stable {
     fn identify(self, metadata: &Metadata) -> FileIdentity {
-        let birth = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         FileIdentity {
             inode: self.has_inode.then(|| metadata.ino()),
-            birth_ns: birth.filter(|_| self.has_birth).map(|time| time.as_nanos() as u64),
+            birth_ns: metadata.created().ok().filter(|_| self.has_birth).and_then(birth_ns),
             subvolume: self.subvolume,
         }
     }
+}
+
+/// `None` for a time at which no log was made. Before Linux 6.17, a power cut makes Btrfs forget the
+/// birth of each file that was just synced, such as the last segment. It then reports 1970, or nonsense.
+pub(super) fn birth_ns(time: SystemTime) -> Option<u64> {
+    let birth = time.duration_since(UNIX_EPOCH).ok().filter(|birth| *birth >= BIRTH_MIN)?;
+    u64::try_from(birth.as_nanos()).ok()
 }
 
 pub(super) fn of_file(file: &File) -> FileIdentity {

@@ -129,6 +129,13 @@ fn a_repair_keeps_evidence_but_makes_none() {
 }
 
 #[test]
+fn a_birth_that_a_power_cut_has_erased_is_unknown() {
+    let birth = |seconds| identity::birth_ns(std::time::UNIX_EPOCH + Duration::from_secs(seconds));
+    assert_eq!([0, 4096, 1 << 47].map(birth), [None; 3]);
+    assert_eq!(birth(1_800_000_000), Some(1_800_000_000_000_000_000));
+}
+
+#[test]
 fn a_log_without_a_term_may_be_created_again() {
     let directory = TempDir::new().unwrap();
     fs::create_dir(directory.path().join("log")).unwrap();
