@@ -65,6 +65,8 @@ pub struct OwnMark {
     /// Whether the next write records the log anew. The others repeat the record, so that they do not
     /// adopt files that were restored under this process.
     has_new_segment: AtomicBool,
+    /// Whether the file belongs to a later start in this process. Changes only under `stored_log`.
+    is_replaced: AtomicBool,
     changes: AtomicU64,
     changed: Notify,
 }
@@ -117,6 +119,7 @@ impl OwnMark {
             stored_log: Mutex::default(),
             // A log without a term holds no promise, and a database node may still create it anew.
             has_new_segment: AtomicBool::new(term != Term(0)),
+            is_replaced: AtomicBool::new(false),
             changes: AtomicU64::new(0),
             changed: Notify::new(),
         };
@@ -127,6 +130,16 @@ impl OwnMark {
             return Err(MarkError { path: directory.join(MARK_FILE), error });
         }
         Ok(Arc::new(own))
+    }
+
+    /// Lets `open` record a further start in this process, and ends this mark's writes if it succeeds.
+    /// A write in the background outlives its task, and could otherwise undo that start. Blocks.
+    ///
+    /// # Errors
+    /// Those of `open`.
+    pub fn replace<T>(&self, open: impl FnOnce() -> Result<T, MarkError>) -> Result<T, MarkError> {
+        let _writing = lock(&self.stored_log);
+        open().inspect(|_| self.is_replaced.store(true, Ordering::SeqCst))
     }
 
     /// Whether this directory has met its running original. It must then not start.
@@ -219,9 +232,12 @@ impl OwnMark {
     /// Writes the mark if it has changed, or the log has a new segment. Blocks.
     ///
     /// # Errors
-    /// The disk failed.
+    /// The disk failed, or this mark was [replaced](Self::replace).
     pub fn store(&self) -> io::Result<()> {
         let mut stored_log = lock(&self.stored_log);
+        if self.is_replaced.load(Ordering::SeqCst) {
+            return Err(io::Error::other("a later start has replaced this mark"));
+        }
         let has_new_segment = self.has_new_segment.swap(false, Ordering::SeqCst);
         let mut write = || {
             let log = match has_new_segment {

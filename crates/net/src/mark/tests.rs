@@ -106,6 +106,21 @@ fn a_failed_write_leaves_the_new_segment_to_the_next() {
 }
 
 #[test]
+fn a_late_write_does_not_undo_a_later_start() {
+    let (directory, former) = running();
+    let successor = Opening { owner: 8, ..opening(directory.path()) };
+    let full = MarkError { path: PathBuf::new(), error: io::ErrorKind::StorageFull.into() };
+    former.replace(|| Err::<(), _>(full)).unwrap_err();
+    former.store().expect("a failed start replaces nothing");
+
+    former.replace(|| OwnMark::open(successor)).unwrap();
+    fs::write(segment(&directory, 2), "").unwrap();
+    former.note_new_segment();
+    former.store().unwrap_err();
+    assert_eq!(FoundMark::read(directory.path()).unwrap().unwrap().owner, 8);
+}
+
+#[test]
 fn an_unchanged_log_causes_no_write() {
     let (directory, own) = running();
     fs::create_dir(directory.path().join("mark.new")).unwrap();

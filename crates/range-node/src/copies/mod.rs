@@ -127,7 +127,7 @@ pub(crate) async fn renew(shared: &Arc<Shared>) -> Result<(), NodeError> {
             );
             mark.store().map_err(|error| NodeError::in_directory(&flags.data_dir, error))?;
         }
-        Ok::<_, NodeError>(Copies::open(&flags, &file)?)
+        Ok::<_, NodeError>(mark.replace(|| Copies::open(&flags, &file))?)
     })
     .await?;
     shared.state().copies = renewed;
