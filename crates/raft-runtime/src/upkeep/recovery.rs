@@ -148,13 +148,18 @@ impl Survivor {
 /// look like a fork. A start in term 0 forgets all elections, and keeps the evidence of a copy.
 fn forget_elections(paths: &DataPaths, owner: Identity) {
     // The next start reports a mark that cannot be used.
-    let _ = OwnMark::open(Opening {
+    let opened = OwnMark::open(Opening {
         directory: &paths.log_parent,
         owner: owner.incarnation,
         address: "",
         doubting: Doubting::OnEvidence,
         term: Term(0),
     });
+    // A start in term 0 records no log, but this log holds promises.
+    if let Ok(mark) = opened {
+        mark.note_new_segment();
+        let _ = mark.store();
+    }
 }
 
 /// Applies all commands after `applied` up to `last`, because a recovery commits every entry.
@@ -265,6 +270,12 @@ mod tests {
         assert_eq!(survivor.force().unwrap().term, Term(1));
         let found = FoundMark::read(directory.path()).unwrap().unwrap();
         assert_eq!(found.mark.elections, Elections::default());
+
+        // The mark still notices a restore of the log.
+        std::fs::rename(paths.log(), directory.path().join("former")).unwrap();
+        std::fs::create_dir(paths.log()).unwrap();
+        let restored = FoundMark::read(directory.path()).unwrap().unwrap();
+        assert_eq!(restored.files, quorate_raft_founding::mark::Files::Copied);
     }
 
     /// A paused member may have more data, so a failure at its next URL must not hide it.
