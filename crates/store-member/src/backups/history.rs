@@ -36,7 +36,7 @@ pub(super) struct History {
 pub(super) struct Stamp {
     pub(super) entry: EntryId,
     /// Tells two leaders of the entry's term apart.
-    election: u64,
+    pub(super) election: u64,
 }
 
 /// Which cluster has written a stamp. Among the stamps of a series, the greatest decides.

@@ -13,7 +13,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quorate_api::etcd::own_backup;
 use quorate_archive::{Archive, ArchiveError, Encryption, Entry, Upload};
 use quorate_etcd_file::SnapshotCheck;
-use quorate_net::random_u64;
 use quorate_raft::{EntryId, Node, NodeId, Role};
 use quorate_raft_founding::mark::Mark;
 use quorate_store_group::identity::Incarnation;
@@ -27,7 +26,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::catalog::{CHECKSUM, Catalog, ENCRYPTED};
 use self::history::{Author, History};
-use self::series::{Beginning, Seeker, Series};
+use self::series::{Beginning, Series};
 use crate::config::{BackupOptions, Secrecy};
 
 /// The longest time between two looks at the target, and so before a failed backup is repeated.
@@ -235,9 +234,7 @@ impl Schedule {
     ) -> Result<ClusterBackups, BackupError> {
         let entries = archive.list().await?;
         let (history, disks) = (self.history(purpose).await?, self.disks().await?);
-        let seeker =
-            Seeker { cluster: self.gate.info().cluster_id, disks, history, random: random_u64() };
-        let series = Series::of(&seeker, &entries);
+        let series = Series::of(self.gate.info().cluster_id, &disks, &history, &entries);
         let catalog = present_catalog(&series, &entries);
         if let Some(newest) = catalog.newest() {
             self.metrics.found(UNIX_EPOCH + Duration::from_secs(newest.made), newest.bytes);

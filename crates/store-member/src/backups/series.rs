@@ -14,7 +14,7 @@
 //! A clone has the disks of its original. So a cluster also leaves a series that has a
 //! [stamp](super::history) of another history.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_archive::Entry;
 use quorate_store_group::identity::ClusterId;
@@ -25,15 +25,6 @@ const MARK: &str = ".disk-";
 const STAMP: &str = ".entry-";
 /// Two clones may leave a series at the same time. So each skips up to this many numbers at random.
 const SKIPPED_MAX: u64 = 99;
-
-/// The cluster that looks for its series.
-pub(super) struct Seeker {
-    pub(super) cluster: ClusterId,
-    /// The incarnations of its members.
-    pub(super) disks: BTreeSet<u64>,
-    pub(super) history: History,
-    pub(super) random: u64,
-}
 
 /// The series of a cluster in an archive.
 pub(super) struct Series {
@@ -56,31 +47,35 @@ pub(super) enum Beginning {
 }
 
 impl Series {
-    pub(super) fn of(seeker: &Seeker, entries: &[Entry]) -> Self {
-        let prefix = format!("quorate-{:x}-", seeker.cluster.0);
+    /// `disks` are the incarnations of the cluster's members.
+    pub(super) fn of(
+        cluster: ClusterId,
+        disks: &BTreeSet<u64>,
+        history: &History,
+        entries: &[Entry],
+    ) -> Self {
+        let prefix = format!("quorate-{:x}-", cluster.0);
         let names = BTreeSet::from_iter(entries.iter().map(|entry| entry.name.as_str()));
         let numbers = BTreeSet::from_iter(names.iter().filter_map(|name| {
             let (number, _) = name.strip_prefix(&prefix)?.split_once(['-', '.'])?;
             number.parse::<u64>().ok()
         }));
         let marks_of = |number: u64| {
-            let mark = |disk: &u64| format!("{prefix}{number}{MARK}{disk:016x}");
-            Vec::from_iter(seeker.disks.iter().map(mark))
+            Vec::from_iter(disks.iter().map(|disk| format!("{prefix}{number}{MARK}{disk:016x}")))
         };
         let exists = |mark: &String| names.contains(mark.as_str());
         let has_own_disk = |number: &u64| marks_of(*number).iter().any(exists);
+        let with_author =
+            |number: u64| (number, author(&format!("{prefix}{number}"), history, entries));
         let candidates =
-            Vec::from_iter(numbers.iter().copied().filter(has_own_disk).map(|number| Candidate {
-                number,
-                author: author(&format!("{prefix}{number}"), &seeker.history, entries),
-            }));
+            BTreeMap::from_iter(numbers.iter().copied().filter(has_own_disk).map(with_author));
         let next = numbers.last().map_or(1, |last| last.saturating_add(1));
         let (number, beginning) = match choose(&candidates) {
             Some(own) => (own, Beginning::None),
             None if numbers.is_empty() => (next, Beginning::None),
             None if candidates.is_empty() => (next, Beginning::AfterOtherDisks),
             None => {
-                let skipped = seeker.random % (SKIPPED_MAX + 1);
+                let skipped = history.stamp().map_or(0, |own| own.election % (SKIPPED_MAX + 1));
                 (next.saturating_add(skipped), Beginning::AfterOtherHistory)
             }
         };
@@ -104,20 +99,15 @@ impl Series {
     }
 }
 
-/// A series with a mark of one of the cluster's disks.
-struct Candidate {
-    number: u64,
-    /// `None` without a stamp, as before its first backup, or if 0.5.0 has written it.
-    author: Option<Author>,
-}
-
-/// Several candidates mean that a clone has used the archive. An unknown author may then be the clone.
-fn choose(candidates: &[Candidate]) -> Option<u64> {
-    let with = |author| candidates.iter().filter(move |candidate| candidate.author == author);
+/// The candidates are the series with a mark of one of the cluster's disks. A series has no author
+/// before its first backup, or if 0.5.0 has written it.
+fn choose(candidates: &BTreeMap<u64, Option<Author>>) -> Option<u64> {
+    let with = |wanted: Option<Author>| candidates.iter().filter(move |(_, it)| **it == wanted);
     let chosen = (with(Some(Author::ThisCluster)).next_back())
         .or_else(|| with(None).next())
+        // Several candidates mean that a clone has used the archive, and may be the unknown author.
         .or_else(|| with(Some(Author::Unknown)).next().filter(|_| candidates.len() == 1));
-    chosen.map(|candidate| candidate.number)
+    chosen.map(|(number, _)| *number)
 }
 
 /// Which cluster writes the series with this name. `None` if it has no stamp.
@@ -138,8 +128,8 @@ fn stamps(series: &str, entries: &[Entry]) -> impl Iterator<Item = Stamp> {
 mod tests {
     use super::*;
 
-    fn seeker(disks: [u64; 2], history: History) -> Seeker {
-        Seeker { cluster: ClusterId(0xab), disks: disks.into(), history, random: 5 }
+    fn series(disks: [u64; 2], history: &History, entries: &[Entry]) -> Series {
+        Series::of(ClusterId(0xab), &disks.into(), history, entries)
     }
 
     #[test]
@@ -152,7 +142,7 @@ mod tests {
             "quorate-abc-50.disk-0000000000000003",
         ];
         let entries = names.map(|name| Entry { name: name.to_owned(), bytes: 0 });
-        let of = |disks, entries| Series::of(&seeker(disks, History::default()), entries);
+        let of = |disks, entries| series(disks, &History::default(), entries);
 
         let replaced = of([2, 3], &entries[..]);
         assert_eq!((&*replaced.name, replaced.beginning), ("quorate-ab-1", Beginning::None));
@@ -167,9 +157,8 @@ mod tests {
     }
 
     /// Does to the archive what a leader does before a backup. Returns the name of the series.
-    fn back_up(entries: &mut Vec<Entry>, history: History) -> String {
-        let (stamp, seeker) = (history.stamp(), seeker([1, 2], history));
-        let series = Series::of(&seeker, entries);
+    fn back_up(entries: &mut Vec<Entry>, history: &History) -> String {
+        let (stamp, series) = (history.stamp(), series([1, 2], history, entries));
         entries.retain(|entry| !series.outdated_marks.contains(&entry.name));
         let stamp = stamp.map(|stamp| stamp_name(&series.name, stamp));
         let written = series.missing_marks.into_iter().chain(stamp);
@@ -188,15 +177,15 @@ mod tests {
 
     #[test]
     fn a_clone_with_the_same_disks_keeps_to_a_series_of_its_own() {
-        let (entries, clone) = (&mut Vec::new(), |index| production(90).then(5, 1, index));
-        assert_eq!(back_up(entries, production(120)), "quorate-ab-1");
+        let (entries, clone) = (&mut Vec::new(), |index| production(90).then(5, 105, index));
+        assert_eq!(back_up(entries, &production(120)), "quorate-ab-1");
         for index in [200, 300, 400] {
-            assert_eq!(back_up(entries, clone(index)), "quorate-ab-7");
-            assert_eq!(back_up(entries, production(index)), "quorate-ab-1");
+            assert_eq!(back_up(entries, &clone(index)), "quorate-ab-7");
+            assert_eq!(back_up(entries, &production(index)), "quorate-ab-1");
         }
         assert_eq!(stamps("quorate-ab-1", entries).count(), 2);
         // It must not guess which of the two is its own.
-        assert_eq!(back_up(entries, without_elections(clone(500))), "quorate-ab-13");
+        assert_eq!(back_up(entries, &without_elections(clone(500))), "quorate-ab-8");
     }
 
     #[test]
@@ -204,7 +193,7 @@ mod tests {
         let (entries, next_leader) = (&mut Vec::new(), || production(130).then(6, 66, 140));
         let [unstamped, recovered] = [production(100), next_leader()].map(without_elections);
         for history in [unstamped, production(120), next_leader(), recovered] {
-            assert_eq!(back_up(entries, history), "quorate-ab-1");
+            assert_eq!(back_up(entries, &history), "quorate-ab-1");
         }
     }
 }
