@@ -339,7 +339,9 @@ impl Schedule {
     /// would get the same name. But both look again after their stamps, so at least one gives way.
     async fn stamp(&self, series: &Series) -> Result<(), BackupError> {
         let archive = &self.options.archive;
-        if let Some(stamp) = self.history(Purpose::Writing).await?.stamp() {
+        if let Some(stamp) = self.history(Purpose::Writing).await?.stamp()
+            && Some(stamp) != series.last_stamp
+        {
             archive.put(&series::stamp_name(&series.name, stamp), bytes::Bytes::new()).await?;
         }
         let entries = archive.list().await?;

@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_archive::Entry;
 use quorate_store_group::identity::ClusterId;
 
+use super::catalog::CHECKSUM;
 use super::history::{Author, History, Stamp};
 
 const MARK: &str = ".disk-";
@@ -33,8 +34,10 @@ pub(super) struct Series {
     pub(super) beginning: Beginning,
     /// The marks to write.
     pub(super) missing_marks: Vec<String>,
-    /// The marks of disks that have left the cluster, and all stamps but the latest.
+    /// The marks of disks that have left the cluster, and the stamps of deleted backups.
     pub(super) outdated_marks: Vec<String>,
+    /// A cluster without writes has the same stamp again, and a locked bucket may refuse to replace it.
+    pub(super) last_stamp: Option<Stamp>,
 }
 
 /// Why a series without marks follows other series.
@@ -85,10 +88,16 @@ impl Series {
             names.iter().filter(|name| name.starts_with(&any_mark)).map(ToString::to_string);
         let mut earlier_stamps = Vec::from_iter(stamps(&name, entries));
         earlier_stamps.sort_by_key(|stamp| stamp.entry.index);
-        earlier_stamps.pop();
+        let last_stamp = earlier_stamps.last().copied();
+        // Only the last stamp matters. But a bucket may lock each one for as long as its backup.
+        let of_series = format!("{name}-");
+        let backups =
+            names.iter().filter(|it| it.starts_with(&of_series) && it.ends_with(CHECKSUM));
+        earlier_stamps.truncate(earlier_stamps.len().saturating_sub(backups.count() + 1));
         let earlier_stamps = earlier_stamps.into_iter().map(|stamp| stamp_name(&name, stamp));
         Self {
             beginning,
+            last_stamp,
             outdated_marks: written
                 .filter(|it| !marks.contains(it))
                 .chain(earlier_stamps)
@@ -186,6 +195,21 @@ mod tests {
         assert_eq!(stamps("quorate-ab-1", entries).count(), 2);
         // It must not guess which of the two is its own.
         assert_eq!(back_up(entries, &without_elections(clone(500))), "quorate-ab-8");
+    }
+
+    #[test]
+    fn a_stamp_is_deleted_only_after_its_backup() {
+        let mut entries = Vec::new();
+        for hour in 1..=4 {
+            let name = back_up(&mut entries, &production(hour));
+            let name = format!("{name}-20270102T0{hour}0000Z.db{CHECKSUM}");
+            entries.push(Entry { name, bytes: 0 });
+        }
+        let found = series([1, 2], &production(4), &entries);
+        assert_eq!((found.outdated_marks.len(), found.last_stamp), (0, production(4).stamp()));
+        entries.retain(|entry| !entry.name.contains("T01") && !entry.name.contains("T02"));
+        let found = series([1, 2], &production(4), &entries);
+        assert_eq!(found.outdated_marks, ["quorate-ab-1.entry-4-1-000000000000002c"]);
     }
 
     #[test]
