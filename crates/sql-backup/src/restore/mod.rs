@@ -117,8 +117,13 @@ async fn default_series(job: &Job, listing: &StoredBackups) -> Result<Series> {
     let (ledger, record) = (job.confirm().await?, Authorship::read(job.store()).await?);
     let own = record.series(job.store().node());
     let series = listing.series(None, Some(own))?;
-    let foreign = record.authors(own, listing, &ledger, job.repository.address()).foreign;
-    match foreign.into_iter().find(|name| name.series == series && listing.is_finished(*name)) {
+    // The only series at this location may also be one that the cluster has left.
+    let is_left = series.cluster == own.cluster && series.branch() < own.branch();
+    if series != own && !is_left {
+        return Ok(series);
+    }
+    let foreign = record.authors(series, listing, &ledger, job.repository.address()).foreign;
+    match foreign.into_iter().find(|name| listing.is_finished(*name)) {
         None => Ok(series),
         Some(first) => Err(refusal(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,

@@ -116,6 +116,11 @@ fn a_restore_does_not_take_the_backup_of_a_clone_for_its_own() {
         trial.meet(of_original);
         let error = trial.attempt(1, RESTORE).unwrap_err();
         assert!(error.message.contains("this cluster has not written"), "{error}");
+        // It has left the series, but has written its own only to another location.
+        trial.query(1, BACKUP);
+        trial.bucket.content().files.retain(|name, _| of_original.contains_key(name));
+        let error = trial.attempt(1, RESTORE).unwrap_err();
+        assert!(error.message.contains("this cluster has not written"), "{error}");
     });
 }
 
