@@ -40,7 +40,7 @@ async fn a_snapshot_restores_keys_and_locks_in_another_cluster() {
     assert_eq!(meta["Version"], 1000, "Consul takes versions 0 and 1, and crashes on our state");
     drop(files);
     for number in 0..100 {
-        source.put("kv/lost", &number.to_string()).await;
+        source.put("kv/lost", number).await;
     }
     let lost_index = source.index("kv/?keys").await;
     target.put("kv/newer", "").await;
