@@ -63,7 +63,7 @@ pub(crate) async fn store_levels(shared: Arc<Shared>, node: Node) {
 /// Fails if the node must stop for good.
 pub(crate) fn check(state: &State) -> Result<(), NodeError> {
     state.file.check()?;
-    if let Some(record) = state.file.record().filter(|_| state.copies.is_duplicate) {
+    if let Some(record) = state.file.record().filter(|_| state.copies.mark.is_duplicate()) {
         return Err(NodeError::Copy(record.address.clone()));
     }
     match state.other_clusters.yields_to.clone() {

@@ -53,28 +53,15 @@ pub(crate) async fn admit(shared: &Shared, other: &Profile) -> Result<(), Reject
     if ours.version.recoveries != theirs.version.recoveries {
         return Err(Rejection::Later);
     }
-    let record = member_with(ours, peer);
-    if record.is_some() || member_with(theirs, peer).is_some_and(|it| !ours.excludes(it.number)) {
-        return judge(shared, other, Caller::Member, record).await;
-    }
-    // The nodes that were given up may have gone on with elections of their own.
-    match judge(shared, other, Caller::Guest, None).await {
-        Err(Rejection::Fork) => Err(Rejection::Fork),
-        _ => Err(Rejection::Later),
-    }
-}
-
-/// Runs one admission. `record` is `None` if this node's roster lacks the other node.
-async fn judge(
-    shared: &Shared,
-    other: &Profile,
-    caller: Caller,
-    record: Option<&NodeRecord>,
-) -> Result<(), Rejection> {
     // The successor of a damaged node makes no claim until it has its own mark.
     let claim = other.postscript.claim().ok_or(Rejection::Later)?;
-    let (mark, mut event) = (shared.mark(), Event::Claim);
-    let mut admission = Admission::new(other.incarnation, caller, claim);
+    let (mark, record) = (shared.mark(), member_with(ours, peer));
+    if record.is_none() && member_with(theirs, peer).is_none_or(|it| ours.excludes(it.number)) {
+        // The nodes that were given up may have gone on with elections of their own.
+        let is_fork = mark.claim(peer).is_fork_of(&claim);
+        return Err(if is_fork { Rejection::Fork } else { Rejection::Later });
+    }
+    let (mut admission, mut event) = (Admission::new(peer, Caller::Member, claim), Event::Claim);
     loop {
         let heard = record.map(|record| record.number).filter(|&number| {
             let is_other = |&(node, run): &_| number == node && other.run != run;
@@ -91,7 +78,7 @@ async fn judge(
                     super::set_position(&mark, None);
                 }
                 // The driver ends the other process's link when it takes this one, before any frame.
-                mark.store_epoch_of(other.incarnation).await.map_err(|_| Rejection::Later)?;
+                mark.store_epoch_of(peer).await.map_err(|_| Rejection::Later)?;
                 Event::Stored
             }
             Effect::Admit => return Ok(()),
@@ -115,7 +102,7 @@ pub(crate) fn warn_of_second_process(node: NodeNumber) {
     }
 }
 
-/// Returns the answer of this node, if it runs at its recorded address.
+/// Returns the other node's answer, if the roster has that node and it runs at its recorded address.
 async fn probe(shared: &Shared, node: Option<&NodeRecord>) -> Option<Event> {
     let (address, incarnation) = (node?.address.parse().ok()?, node?.incarnation);
     let survey = timeout(PROBE_TIMEOUT, shared.dialer.call(&address, &Request::Survey));
@@ -139,15 +126,17 @@ pub(crate) async fn heed(
         return Ok(());
     };
     let (ours, rejection) = (shared.roster(), other.postscript.rejection);
-    let is_recorded = crate::peers::contacts(shared).contains(address);
-    let source = if is_recorded { Source::Recorded } else { Source::Reported };
     // A fork stops no node. It only keeps the alarm up, below.
     let objection = match rejection {
         Some(Rejection::Duplicate) => Some(Objection::Duplicate),
         Some(Rejection::Outdated(known)) => Some(Objection::Outdated(Epoch(known))),
         _ => None,
     };
-    let objection = objection.filter(|_| shared.mark().read(|mark| source.is_believed_by(mark)));
+    let objection = objection.filter(|_| {
+        let is_recorded = crate::peers::contacts(shared).contains(address);
+        let source = if is_recorded { Source::Recorded } else { Source::Reported };
+        shared.mark().read(|mark| source.is_believed_by(mark))
+    });
     let is_shut_out = member_with(theirs, own.incarnation).is_none()
         || matches!(objection, Some(Objection::Outdated(_)));
     if theirs.version.recoveries > ours.version.recoveries
@@ -166,7 +155,6 @@ pub(crate) async fn heed(
     if shown_process == Some(copies.mark.claim(other.incarnation).process) {
         if let Some(objection) = objection {
             copies.mark.judge(|own| own.heed(objection, random_u64()));
-            copies.is_duplicate = copies.mark.is_duplicate();
             copies.is_outdated |= matches!(objection, Objection::Outdated(_));
         }
         shared.news.notify_waiters();

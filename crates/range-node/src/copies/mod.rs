@@ -38,8 +38,6 @@ pub(crate) struct Copies {
     owner: u64,
     /// A peer has admitted a later copy of the directory. The mark has the epoch of the next start.
     pub(crate) is_outdated: bool,
-    /// A peer has found another process of this node.
-    pub(crate) is_duplicate: bool,
     /// The elections in the mark of a doubtful node, until it knows its term. A restore can combine
     /// disks from different moments, so no log may have reached the later ones.
     withheld: Elections,
@@ -69,12 +67,11 @@ impl Copies {
             set_position(&mark, None);
         }
         let (is_outdated, forks, live_runs) = Default::default();
-        let (owner, is_duplicate) = (file.incarnation, mark.is_duplicate());
         let withheld = mark.edit(|mark| match mark.is_doubtful {
             true => mem::take(&mut mark.elections),
             false => Elections::default(),
         });
-        Ok(Self { mark, owner, is_outdated, is_duplicate, withheld, forks, live_runs })
+        Ok(Self { mark, owner: file.incarnation, is_outdated, withheld, forks, live_runs })
     }
 
     /// Takes the position of the system range's replica, if any. Call it before the first frame.
