@@ -1,4 +1,8 @@
 //! The epochs of nodes that get no more timestamps.
+//!
+//! Node 3 is cut off, and the others stop waiting for it. But its transactions may still run, and
+//! must not commit later. So the system range bans the node's epoch, say 4. A commit needs a
+//! timestamp, so none from an epoch up to 4 follows. The node goes on in a higher epoch.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,10 @@
 //! What a range is, and how a request finds it.
+//!
+//! Every node caches descriptors, so most copies may be outdated. Two counters order them without a
+//! clock. Range 5 has `[a, z)` in generation 3, and splits at `m`. Ranges 5 and 9 then both have
+//! generation 4. A request for `p` in generation 3 gets a [`Redirect`] with both descriptors. If
+//! range 5 later absorbs range 9, it has `[a, z)` in generation 5. That descriptor contains the first
+//! key of range 9 in a higher generation, which proves to any node that range 9 is gone.
 
 use std::fmt;
 use std::sync::Arc;

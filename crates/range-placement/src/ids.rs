@@ -1,4 +1,7 @@
 //! The names of nodes, ranges and replicas. None of them is ever used twice.
+//!
+//! Range 5 leaves node 2, and returns later. The new replica lacks the votes of the old one, so late
+//! messages for the old one must not reach it. Its [`ReplicaId`] therefore differs.
 
 use std::fmt;
 

@@ -1,5 +1,9 @@
 //! Format levels. A node accepts every format that it knows, and writes and sends by the level of
 //! its cluster.
+//!
+//! Three nodes at level 3 get a program that knows level 4, one after the other. They keep writing
+//! level 3, so each can go back. Once all *offer* level 4, each stores that its data *requires* it.
+//! Only then does the roster's level rise. So no node meets a format that it cannot read.
 
 use std::fmt;
 

@@ -1,4 +1,9 @@
 #![doc = include_str!("../README.md")]
+//!
+//! A request finds its range by a [`Descriptor`], and that range's nodes by the [`Roster`]. The
+//! [`system`] range stores both. Its leader collects a [`Survey`], from which the [`planner`] derives
+//! the steps towards the operator's [`Policy`]. Once a range has lost its quorum, [`recovery`] decides
+//! instead. This crate only decides: `range-cluster` asks the nodes, and carries out the steps.
 #![forbid(unsafe_code)]
 
 mod bans;

@@ -1,4 +1,8 @@
 //! What the operator wants of the placement.
+//!
+//! Say that one table needs five replicas in two zones. Its keys may lie in any number of ranges,
+//! which split and merge. So a [`Rule`] belongs to a span of keys, and the planner splits a range
+//! that has keys of two rules.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,10 @@
 //! Decides how to recover from the loss of most replicas of some ranges.
 //!
+//! Nodes 1 and 2 are gone for good. Node 3 has range 5 as `[a, z)`, because it has missed a split at
+//! `m`. The right half, range 9, has since moved to nodes 4 to 6, and has taken writes. Range 5 can
+//! only continue from node 3. But if it served at once, two ranges would own `[m, z)`. So a recovery
+//! has three steps:
+//!
 //! 1. *Force* the survivor with the latest log to be the only voter. It applies all that its log has,
 //!    which may split or merge it, and is then *suspended*.
 //! 2. Once no range lacks a quorum, *resume* the suspended ranges. A survivor may have missed a split,
@@ -243,6 +248,8 @@ pub fn assess(nodes: &BTreeMap<NodeNumber, Inventory>) -> Assessment {
         forced.truncate(1);
     }
     let remedies = if forced.is_empty() && is_settled { resumed } else { forced };
+    assert!(remedies.is_empty() || !losses.is_empty(), "the operator sees what a step costs");
+    assert!(remedies.len() == 1 || !remedies.iter().any(Remedy::is_for_system), "it comes alone");
     Assessment { losses, remedies, conflict }
 }
 

@@ -1,4 +1,9 @@
 //! What every node must know without a quorum: the nodes, and where the system range is.
+//!
+//! The system range stores the nodes, but a node needs their addresses to reach the system range. So
+//! each node keeps a copy, and two nodes merge their copies whenever they connect. Node 2 may know
+//! that node 6 has joined, while node 3 knows that the system range has moved to node 5. These two
+//! facts have separate counters, and [`Roster::updated_by`] takes the later value of each.
 
 mod stored;
 
@@ -84,8 +89,9 @@ impl Roster {
     /// What the founders of a cluster agree on. Each derives the same first ranges from it.
     ///
     /// # Panics
-    /// Without nodes.
+    /// Without nodes, or if their numbers do not ascend.
     pub fn of_founders(cluster: u64, nodes: Vec<NodeRecord>) -> Self {
+        assert!(nodes.is_sorted_by(|a, b| a.number < b.number), "`node` searches by number");
         let is_large = nodes.len() >= SYSTEM_REPLICAS;
         let replicas = if is_large { SYSTEM_REPLICAS } else { Rule::default().replicas };
         Self {

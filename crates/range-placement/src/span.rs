@@ -1,4 +1,4 @@
-//! Intervals of keys.
+//! Intervals of keys. The end is excluded, so `[a, m)` and `[m, z)` share no key, and leave no gap.
 
 use std::fmt;
 

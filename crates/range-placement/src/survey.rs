@@ -1,5 +1,9 @@
 //! The whole cluster, as its answering nodes report it. A survey needs no quorum, and is not of one
 //! moment. So each step that follows from it names what it expects.
+//!
+//! Node 1 reports range 5 as `[a, z)`. Node 2 has already applied a split, and reports `[a, m)`. The
+//! survey keeps the later descriptor. If no node has reported the right half yet, `[m, z)` is a *gap*:
+//! the planner then neither merges ranges nor forgets a node, which might hold those keys.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,4 +1,10 @@
-//! The state machine of the system range. Its rows lie in the node's engine, in [`stored_span`]:
+//! The state machine of the system range, which decides what must be unique in the whole cluster.
+//!
+//! For example, its leader reserves the timestamps from 100 up to 200, hands out a few from memory,
+//! and dies. Its successor cannot know which. But the stored limit is 200, so the next reservation
+//! begins there. A proposer that gets no answer repeats its command, which only wastes some numbers.
+//!
+//! The rows lie in the node's engine, in [`stored_span`]:
 //!
 //! | key | value |
 //! |---|---|
@@ -167,6 +173,7 @@ pub fn found(writer: &mut Writer, roster: &Roster) {
 /// If a row cannot be read. The node must stop.
 pub fn apply(writer: &mut Writer, command: &Command) -> Result<Outcome, SystemError> {
     let mut counters: Counters = Table::Counters.only_row(writer)?;
+    let Counters { limit, horizon, .. } = counters;
     let outcome = match command {
         Command::Reserve(until) => counters.reserve(*until),
         Command::ReserveAt { until, clock } => {
@@ -222,6 +229,8 @@ pub fn apply(writer: &mut Writer, command: &Command) -> Result<Outcome, SystemEr
             replace_roster(writer, Roster { recovered: roster.version.recoveries, ..roster })
         }
     };
+    assert!(counters.limit >= limit, "no timestamp is reserved twice");
+    assert!(counters.horizon >= horizon, "collected versions never become readable again");
     Table::Counters.put(writer, &[], &counters);
     Ok(outcome)
 }

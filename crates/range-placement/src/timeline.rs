@@ -3,6 +3,10 @@
 //! A time names the commits whose timestamps have earlier milliseconds. That is true only for a time
 //! that the cluster's clocks have shown once, while the timestamps followed them. The system range
 //! records all other times, and each backup has a copy of that record.
+//!
+//! At 10:00 the clocks jump to 12:00, and at 10:05 they are set right. Timestamps never go back, so a
+//! commit at 10:30 still gets one after 12:05. A restore "as of 11:00" would silently miss it. So the
+//! record marks 11:00 as *doubtful*, and the restore refuses that time.
 
 use std::ops::Range;
 

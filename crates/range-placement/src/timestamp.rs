@@ -1,4 +1,7 @@
 //! The cluster's order of commits and snapshots.
+//!
+//! Two commits in one millisecond differ in their counters. If the clock is set back, the counter
+//! keeps rising, and carries into the milliseconds.
 
 use std::fmt;
 

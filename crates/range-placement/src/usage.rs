@@ -1,4 +1,7 @@
 //! How nodes and ranges are used. A split or a move of leaders helps only if a node has time to spare.
+//!
+//! Node 1 is 10 % idle, so it is short. Node 2 is 50 % idle, so it can take work of 25 %, but not of
+//! 40 %. That would leave it short in turn, and the work would move back.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,9 @@
 //! A plan in the making. The shares of its nodes include the running and the planned steps, while its
 //! ranges keep the voters that the survey found.
+//!
+//! Nodes 4 and 5 are both empty, and a hundred ranges need a new replica. By the survey alone, each
+//! would choose node 4. So each step adds its range to the receiver's share at once, and the next range
+//! finds node 5 emptier.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -110,7 +114,15 @@ impl<'a> Draft<'a> {
 
     /// Adds a step for the range at this position, unless the stage is full.
     pub(super) fn push(&mut self, at: usize, action: Action) {
-        assert!(!self.ranges[at].is_busy, "a range takes one step at a time");
+        let range = &self.ranges[at];
+        let votes = |node| range.voters.iter().any(|&voter| self.nodes[voter].number == node);
+        assert!(!range.is_busy, "a range takes one step at a time");
+        assert!(self.has_quorum(range), "a range changes through its own log");
+        match action {
+            Action::Move { add: Some(node), .. } => assert!(!votes(node), "a node has one replica"),
+            Action::Lead(node) => assert!(votes(node), "only a voter leads"),
+            _ => {}
+        }
         if !self.is_stage_full() {
             self.anticipate(at, &action);
             self.nodes.rank();

@@ -1,4 +1,7 @@
 //! What the planner tells an operator about a range.
+//!
+//! A rule asks for five replicas, and the cluster has four nodes. No step helps, and an empty plan
+//! would look like success. So the range is under-replicated, and its [`Obstacle`] names the remedy.
 
 use std::fmt;
 

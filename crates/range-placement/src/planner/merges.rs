@@ -1,5 +1,8 @@
 //! Joins small neighbours that are calm, or whose commits would be cheaper in one range.
 //!
+//! A large deletion leaves ranges 5, 6 and 7 nearly empty, on different nodes. Only ranges on the same
+//! nodes can merge. So 6 and 7 first move to the nodes of 5, which then absorbs them.
+//!
 //! A *run* is a series of neighbours that will become one range. All of them move to the nodes of the
 //! first. A merge within a run changes neither its size nor its first range, so the next plan finds the
 //! same run. Pairs would instead change partners after each merge, and turn around halfway.

@@ -1,5 +1,9 @@
 //! Decides where replicas and leaders belong: a pure function from a [`Survey`] to the next steps.
 //!
+//! Node 3 of four dies. At first the plan moves no replica, because the node may only restart. After
+//! five minutes, each of its ranges gets a step "move a replica from node 3" to the node that lacks
+//! one. When node 3 returns, later plans give it its share again.
+//!
 //! The planner remembers nothing, so any node can take over its work. It still comes to an end,
 //! because no stage undoes the work of an earlier one:
 //!

@@ -1,4 +1,8 @@
 //! The nodes of a draft, and the share that each has of the cluster's work.
+//!
+//! One number cannot describe a share: a node with a thousand empty ranges has no bytes, but will get
+//! all their rows. So each [`Measure`] has its own. Each zone keeps its nodes sorted, so that a range
+//! compares one candidate for each zone, and not every node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Index, IndexMut};

@@ -1,5 +1,9 @@
 //! The steps that are not optional: for missing replicas, leaving nodes, rules and full disks.
 //!
+//! A dead node leaves range 5 with two of three voters, and range 9 with four of five. Another failure
+//! would stop only range 5, so its step comes first. Each step adds the new voter and removes the dead
+//! one in one change.
+//!
 //! # Priorities
 //!
 //! 1. Replace a voter whose node is lost, has been silent for `dead_after_ms`, or is silent and

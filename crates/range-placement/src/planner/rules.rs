@@ -1,5 +1,8 @@
 //! What a policy means for one range.
 //!
+//! A table with five replicas should survive two failures. That is of no use if those stop the system
+//! range or the catalog, which every query needs. So these two ranges follow wider rules.
+//!
 //! The system range has five replicas, or the highest count of any rule, in any zone. It takes the
 //! next lower odd count if nodes are too few, or if one of three or more zones would get a
 //! majority. It never has fewer than the default rule asks for. A dead node counts until it is

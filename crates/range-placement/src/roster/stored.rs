@@ -1,5 +1,6 @@
 //! The stored and sent form of a roster. It lies in the middle of other formats, so it cannot get
-//! a field for the level.
+//! a field for the level. The level takes a byte that was always 0: after 2 recoveries at level 3,
+//! `recovered` is `0x0200_0002`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,9 @@
 //! Changes of the roster.
+//!
+//! Node 3 loses its disk, and applies from its old address with a new incarnation. It has forgotten
+//! its votes, so it must not be node 3 again. Its sponsor checks that every range can spare node 3,
+//! and names that node in the change. One entry then marks node 3 as lost, and adds node 4. If another
+//! node has taken the address since that check, the change is refused.
 
 use std::sync::Arc;
 
@@ -61,7 +66,11 @@ impl Recovery {
 }
 
 impl Roster {
-    pub(super) fn change(&mut self, change: &NodeChange) -> Result<(), NodeRefusal> {
+    /// Changes the table of nodes, but not the version.
+    ///
+    /// # Errors
+    /// The caller must then drop this roster, which may have a part of the change.
+    pub fn change(&mut self, change: &NodeChange) -> Result<(), NodeRefusal> {
         match *change {
             NodeChange::Admit { ref applicant, replaces } => self.admit(applicant, replaces)?,
             NodeChange::Decommission(node) if self.excludes(node) => {}
@@ -101,6 +110,7 @@ impl Roster {
             let (number, state) = (self.last_node, NodeState::Active);
             self.nodes.push(NodeRecord { number, incarnation, address, zone, state });
         }
+        assert!(self.members().any(|node| node.incarnation == incarnation), "it is admitted");
         Ok(())
     }
 
