@@ -42,6 +42,7 @@ mod directory;
 mod doubt;
 mod environment;
 mod exchange;
+pub mod founding;
 mod frame;
 mod health;
 mod inspection;

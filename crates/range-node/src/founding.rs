@@ -1,79 +1,132 @@
-//! Decides how waiting nodes become one cluster. Does no IO.
-//!
-//! 1. Each waiting node *surveys* the others in its list, again and again.
-//! 2. `init` only sets a flag on one node, in memory and for a short time.
-//! 3. The *decider* is the node with the lowest address. It founds the cluster when a survey shows
-//!    that all nodes wait with the same set of addresses, and that one has the flag.
-//! 4. Every other node adopts the cluster from any node that already shows it.
-//!
-//! A node that the cluster does not name applies for admission instead.
-//!
-//! A node shows a cluster only after it has stored it. So the decider's write is the one point of
-//! commitment: a crash before it leaves nothing, and after it the surveys finish the work.
+//! Drives [`quorate_range_cluster::founding`] with real calls, files and time.
 
 pub(crate) mod other_clusters;
 
-use std::collections::BTreeSet;
+use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Duration;
 
-use quorate_range_placement::{
-    Applicant, FormatLevel, NodeNumber, NodeRecord, NodeState, Release, Roster,
-};
-use serde::{Deserialize, Serialize};
+use quorate_net::random_u64;
+use quorate_net::rate_limit::RateLimit;
+use quorate_range_cluster::founding::{self, Answer, Driver, Stage};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::address::Address;
-use crate::admin::Refusal;
+use crate::admin::{self, Order, Reply};
 use crate::copies::claims::Postscript;
-use crate::hello::HelloError;
-use crate::node_file::member_with;
+use crate::error::{NodeError, join};
+use crate::hello::{self, Request};
+use crate::node_file::NodeFile;
+use crate::shared::Shared;
+use crate::tasks::in_pool;
 
-/// What a node says about itself.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Profile {
-    pub(crate) address: Address,
-    pub(crate) zone: String,
-    /// Random for each data directory.
-    pub(crate) incarnation: u64,
-    /// Random for each process.
-    pub(crate) run: u64,
-    pub(crate) standing: Standing,
-    /// Only the answer of a handshake carries it. A caller counts as level 1.
-    #[serde(skip)]
-    pub(crate) release: Release,
-    /// A handshake carries it after its message.
-    #[serde(skip)]
-    pub(crate) postscript: Postscript,
+pub(crate) type Profile = founding::Profile<Address, Postscript>;
+pub(crate) type Standing = founding::Standing<Address>;
+pub(crate) type Obstacle = founding::Obstacle<Address>;
+pub(crate) type Recall = founding::Recall<Address>;
+
+/// How long an empty node without `--join` listens for former peers: two of their attempts.
+const RECALL_ON_LOOPBACK: Duration = Duration::from_millis(450);
+/// On a network, an attempt from before the start may first have to time out.
+const RECALL_ON_NETWORK: Duration = hello::TIMEOUT.saturating_add(Duration::from_secs(1));
+
+/// A node that has no place in a cluster, or needs a new one.
+pub(crate) struct Seeker<'a> {
+    shared: &'a Arc<Shared>,
+    reports: RateLimit,
+    /// Since when no node has shown a cluster, or has refused to talk. `None` until the next report.
+    alone_since: Cell<Option<Instant>>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Standing {
-    Waiting { founders: Vec<Address>, has_init: bool, obstacles: Vec<Obstacle> },
-    Founded(Arc<Roster>),
-}
-
-/// Why a node cannot found or join a cluster yet.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub(crate) enum Obstacle {
-    #[error("cannot reach {address} ({reason}): start that node, or correct its flags")]
-    Unreachable { address: Address, reason: String },
-    #[error("the node at {listed} advertises {advertised}: use that address in --join")]
-    OtherAddress { listed: Address, advertised: Address },
-    #[error("{0} waits for other nodes: give all nodes the same --join")]
-    OtherList(Address),
-    #[error("{0} has not heard from all nodes: see its log")]
-    Undecided(Address),
-    #[error("{0} and {1} belong to different clusters: correct --join")]
-    TwoClusters(Address, Address),
-    #[error("the cluster does not admit this node yet: {0}")]
-    Refused(Refusal),
-    #[error("the cluster has given this node up: start it with an empty --data-dir")]
-    GivenUp,
-}
-
-impl Obstacle {
-    pub(crate) fn unreachable(address: &Address, error: &HelloError) -> Self {
-        Self::Unreachable { address: address.clone(), reason: error.to_string() }
+impl<'a> Seeker<'a> {
+    pub(crate) fn new(shared: &'a Arc<Shared>) -> Self {
+        Self { shared, reports: RateLimit::default(), alone_since: Some(Instant::now()).into() }
     }
+}
+
+impl Driver for Seeker<'_> {
+    type Address = Address;
+    type Postscript = Postscript;
+    type Error = NodeError;
+
+    fn profile(&self) -> Profile {
+        self.shared.profile()
+    }
+
+    fn recall(&self) -> Option<Recall> {
+        self.shared.state().recall.clone()
+    }
+
+    fn recall_patience(&self) -> Duration {
+        recall_patience(self.shared)
+    }
+
+    fn random(&self) -> u64 {
+        random_u64()
+    }
+
+    async fn sleep(&self, time: Duration) {
+        sleep(time).await;
+    }
+
+    async fn survey(&self, to: &Address) -> Result<Profile, String> {
+        let answer = self.shared.dialer.call(to, &Request::Survey).await.map(|(other, _)| other);
+        if answer.as_ref().map_or_else(|error| !error.is_absence(), |it| it.roster().is_some()) {
+            self.alone_since.set(None);
+            self.shared.state().awaits_init = false;
+        }
+        answer.map_err(|error| error.to_string())
+    }
+
+    async fn apply(&self, to: &Address, applicant: Profile) -> Result<Answer<Address>, String> {
+        let cluster = applicant.roster().map(|roster| roster.cluster);
+        let order = Order::Admit(applicant.into());
+        let reply = admin::ask(&self.shared.dialer, to, cluster, &order).await;
+        let Reply { from, result } = reply.map_err(|error| error.to_string())?;
+        Ok(Answer { shown: from.roster().cloned(), result })
+    }
+
+    async fn store(&self, stage: Stage) -> Result<(), NodeError> {
+        if let (Stage::Recalled, Some(Recall { cluster, .. })) = (&stage, self.recall()) {
+            tracing::warn!(
+                "the directory is empty, but cluster {cluster:016x} expects a node at this address: \
+                 joining it as a new node"
+            );
+        }
+        let (shared, file) = (Arc::clone(self.shared), self.shared.state().file.clone());
+        if file.stage != Stage::Waiting || !shared.flags.join.is_empty() {
+            return shared.store(|file| file.stage = stage).await;
+        }
+        // The node has only listened so far, so this is its first file.
+        let file = NodeFile { stage, ..file };
+        self.shared.adopt(in_pool(move || shared.directory.write(&file).map(|()| file)).await?);
+        Ok(())
+    }
+
+    fn report(&self, found: Vec<Obstacle>) {
+        if self.reports.report().is_some() {
+            tracing::info!("{}", join(&reasons(&found), "; "));
+        }
+        let mut state = self.shared.state();
+        let alone_since = self.alone_since.get().filter(|_| state.recall.is_none());
+        self.alone_since.set(alone_since.or_else(|| Some(Instant::now())));
+        state.awaits_init = alone_since.is_some_and(|it| it.elapsed() >= self.recall_patience());
+        if let Standing::Waiting { obstacles, .. } = &mut state.profile.standing {
+            *obstacles = found;
+        }
+    }
+}
+
+/// The copy of a cluster's only node may have forgotten later nodes, which then dial it.
+pub(crate) async fn await_forgotten_peers(shared: &Shared) {
+    if shared.mark().read(|mark| mark.is_doubtful) {
+        let grown = shared.until(|state| state.profile.roster()?.members().nth(1).map(|_| ()));
+        let _ = timeout(recall_patience(shared), grown).await;
+    }
+}
+
+fn recall_patience(shared: &Shared) -> Duration {
+    if shared.flags.advertised().is_loopback() { RECALL_ON_LOOPBACK } else { RECALL_ON_NETWORK }
 }
 
 /// Why a node with these obstacles waits.
@@ -85,105 +138,8 @@ pub(crate) fn reasons(obstacles: &[Obstacle]) -> Vec<String> {
     waiting.into_iter().chain(obstacles.iter().map(ToString::to_string)).collect()
 }
 
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// Survey again.
-    Wait(Vec<Obstacle>),
-    /// Store this cluster, then show it.
-    Enter(Arc<Roster>),
-    /// Ask any of these nodes of a running cluster for admission.
-    Apply(Vec<Address>),
-}
-
-impl Profile {
-    pub(crate) fn roster(&self) -> Option<&Arc<Roster>> {
-        match &self.standing {
-            Standing::Founded(roster) => Some(roster),
-            Standing::Waiting { .. } => None,
-        }
-    }
-
-    /// The level that a reader of this profile must know.
-    pub(crate) fn level(&self) -> FormatLevel {
-        self.roster().map_or(FormatLevel::ONE, |roster| roster.level)
-    }
-
-    /// The form that every release reads. A member must not get it, because the level is what keeps
-    /// older programs out.
-    pub(crate) fn for_outsiders(mut self) -> Self {
-        if let Standing::Founded(roster) = &mut self.standing {
-            Arc::make_mut(roster).level = FormatLevel::ONE;
-        }
-        self
-    }
-
-    pub(crate) fn applicant(&self) -> Applicant {
-        let (address, zone) = (self.address.to_string(), self.zone.clone());
-        Applicant { incarnation: self.incarnation, address, zone }
-    }
-}
-
-/// A new cluster of these nodes, numbered from 1, at the format level that all of them offer.
-pub(crate) fn cluster_of<'a>(
-    cluster: u64,
-    nodes: impl IntoIterator<Item = &'a Profile>,
-) -> Arc<Roster> {
-    let nodes = Vec::from_iter(nodes);
-    let level = nodes.iter().map(|node| node.release.offered).min().unwrap_or_default();
-    let nodes = nodes.into_iter().zip(1..).map(|(node, number)| NodeRecord {
-        number: NodeNumber(number),
-        incarnation: node.incarnation,
-        address: node.address.to_string(),
-        zone: node.zone.clone(),
-        state: NodeState::Active,
-    });
-    Roster { level, ..Roster::of_founders(cluster, nodes.collect()) }.into()
-}
-
-/// Judges the survey of a waiting node. It has one answer for each of the `founders`, which include
-/// that node. `cluster` is a random ID for a new cluster.
-pub(crate) fn judge(
-    own: &Profile,
-    founders: &[Address],
-    survey: &[Result<Profile, Obstacle>],
-    cluster: u64,
-) -> Verdict {
-    assert_eq!(founders.len(), survey.len());
-    let (mut obstacles, mut running, mut is_requested) = (Vec::new(), Vec::new(), false);
-    for (listed, answer) in founders.iter().cloned().zip(survey) {
-        match answer.as_ref().map(|other| (&other.address, &other.standing)) {
-            Err(obstacle) => obstacles.push(obstacle.clone()),
-            Ok((_, Standing::Founded(roster))) => match member_with(roster, own.incarnation) {
-                Some(_) => return Verdict::Enter(Arc::clone(roster)),
-                None => running.push((listed, roster.cluster)),
-            },
-            Ok((advertised, _)) if *advertised != listed => {
-                obstacles.push(Obstacle::OtherAddress { listed, advertised: advertised.clone() });
-            }
-            Ok((_, Standing::Waiting { founders: theirs, has_init, .. })) => {
-                is_requested |= has_init;
-                // Another set could have another decider.
-                if BTreeSet::from_iter(theirs) != BTreeSet::from_iter(founders) {
-                    obstacles.push(Obstacle::OtherList(listed));
-                }
-            }
-        }
-    }
-    if let Some((first, cluster)) = running.first().cloned() {
-        return match running.iter().find(|(_, other)| *other != cluster) {
-            Some((second, _)) => Verdict::Wait(vec![Obstacle::TwoClusters(first, second.clone())]),
-            None => Verdict::Apply(running.into_iter().map(|(address, _)| address).collect()),
-        };
-    }
-    if is_requested && obstacles.is_empty() && decider(founders) == Some(&own.address) {
-        return Verdict::Enter(cluster_of(cluster, survey.iter().flatten()));
-    }
-    Verdict::Wait(obstacles)
-}
-
-pub(crate) fn decider(founders: &[Address]) -> Option<&Address> {
-    founders.iter().min()
-}
+#[cfg(test)]
+pub(crate) use founding::cluster_of;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -20,13 +20,14 @@ use std::{fs, io};
 use quorate_disk::RealDisk;
 use quorate_net::random_u64;
 use quorate_net::rate_limit::RateLimit;
+use quorate_range_cluster::founding::{self, APPLICATION_INTERVAL};
 use quorate_range_cluster::{HostError, Node};
 use quorate_range_host::SalvageError;
 use tokio::time::{Instant, sleep};
 
 use crate::admin::doctor::safe_to_stop;
 use crate::error::{NodeError, join};
-use crate::joining::{self, APPLICATION_INTERVAL};
+use crate::founding::Seeker;
 use crate::node_file::{HEALING_DAYS, HEALINGS_MAX, Successor};
 use crate::shared::{Data, Shared};
 use crate::tasks::{in_pool, unix_ms};
@@ -108,7 +109,7 @@ async fn replace_node(shared: &Arc<Shared>, damage: HostError) -> Result<(), Nod
 }
 
 /// The data must be closed.
-pub(crate) async fn apply_for_successor(shared: &Shared, damage: &str) {
+pub(crate) async fn apply_for_successor(shared: &Arc<Shared>, damage: &str) {
     let Some(successor) = shared.state().file.successor else { return };
     let show = |obstacle| Data::Damaged { damage: damage.to_owned(), obstacle };
     shared.state().data = show(None);
@@ -117,7 +118,7 @@ pub(crate) async fn apply_for_successor(shared: &Shared, damage: &str) {
     while (began.elapsed() < PATIENCE || shared.state().file.check().is_err())
         && let Some(sponsors) = Some(peers::contacts(shared)).filter(|it| !it.is_empty())
     {
-        match joining::apply(shared, successor.incarnation, sponsors).await {
+        match founding::apply(&Seeker::new(shared), successor.incarnation, sponsors).await {
             Ok(seat) => return shared.learn(&seat.roster),
             Err(obstacle) => {
                 if reports.report().is_some() {

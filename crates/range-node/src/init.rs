@@ -3,12 +3,13 @@
 use std::io::{self, Write as _};
 use std::time::Duration;
 
+use quorate_range_cluster::founding::decider;
 use quorate_range_placement::Roster;
 use tokio::time::{Instant, sleep};
 
 use crate::error::NodeError;
 use crate::flags::InitFlags;
-use crate::founding::{Obstacle, Standing, decider};
+use crate::founding::{Obstacle, Standing};
 use crate::hello::Request;
 
 const REQUEST_INTERVAL: Duration = Duration::from_millis(100);

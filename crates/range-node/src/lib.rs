@@ -31,7 +31,6 @@ mod health;
 mod hello;
 mod http;
 mod init;
-mod joining;
 mod lanes;
 mod link;
 mod log;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use quorate_net::rate_limit::RateLimit;
 use quorate_range_cluster::Node;
+use quorate_range_cluster::founding::APPLICATION_INTERVAL;
 use quorate_range_placement::Roster;
 use tokio::time::sleep;
 
 use crate::error::NodeError;
-use crate::joining::APPLICATION_INTERVAL;
 use crate::shared::{Shared, State};
 
 /// Lets the command that has finished a recovery receive its answer.

@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+pub(crate) use quorate_range_cluster::founding::{Seat, Stage, member_with};
 use quorate_range_placement::{FormatLevel, NodeNumber, NodeRecord, Roster};
 use serde::{Deserialize, Serialize};
 
@@ -32,26 +33,6 @@ pub(crate) struct NodeFile {
     /// Programs below this level refuse the directory. It rises before the level of the cluster.
     #[serde(skip)]
     pub(crate) required: FormatLevel,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Stage {
-    /// The node was started with `--join`. Other nodes may have seen the incarnation.
-    Waiting,
-    /// The same without `--join`: a cluster has dialled the node's address.
-    Recalled,
-    /// The node belongs to a cluster. Its first replicas may be incomplete, and have not served.
-    Entered(Seat),
-    /// The replicas may hold votes and data.
-    Serving(Seat),
-}
-
-/// A node's place in its cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Seat {
-    pub(crate) number: NodeNumber,
-    /// It may exclude the node.
-    pub(crate) roster: Arc<Roster>,
 }
 
 /// The new node that replaces a damaged one in the same directory.
@@ -85,18 +66,6 @@ pub(crate) enum Exclusion {
          it. To add this machine again, start it with --join and an empty --data-dir"
     )]
     Outdated { number: NodeNumber, address: String },
-}
-
-/// The member with this data directory. A number proves nothing: after a recovery, the abandoned
-/// nodes may hand out the same numbers as the survivors.
-pub(crate) fn member_with(roster: &Roster, incarnation: u64) -> Option<&NodeRecord> {
-    roster.members().find(|node| node.incarnation == incarnation)
-}
-
-impl Seat {
-    pub(crate) fn of(incarnation: u64, roster: &Arc<Roster>) -> Option<Self> {
-        Some(Self { number: member_with(roster, incarnation)?.number, roster: Arc::clone(roster) })
-    }
 }
 
 impl Predecessor {

@@ -21,9 +21,8 @@ use crate::admin::{self, Order};
 use crate::copies::admission;
 use crate::copies::claims::{Claims, MOVED_MAX, Rejection};
 use crate::driver::Event;
-use crate::founding::{Profile, other_clusters};
+use crate::founding::{Profile, Recall, other_clusters};
 use crate::hello::{self, Call, Connection, HelloError, Protection, Request};
-use crate::joining::Recall;
 use crate::link::{Closed, Link};
 use crate::node_file::member_with;
 use crate::port::Visitor;
@@ -135,8 +134,8 @@ async fn answer(shared: &Shared, visitor: Visitor) -> Result<(Request, Connectio
 async fn turn_away(shared: &Shared, other: &Profile, mut connection: Connection) -> LinkError {
     let own = shared.profile();
     let is_foreign = |theirs: &Roster| own.roster().is_none_or(|it| it.cluster != theirs.cluster);
-    if let Some(theirs) = other.roster().filter(|theirs| is_foreign(theirs)) {
-        meet_stranger(shared, &own, other, theirs);
+    if other.roster().is_some_and(|theirs| is_foreign(theirs)) {
+        meet_stranger(shared, &own, other);
     }
     let shown = if is_older_outsider(&own, other) { own.for_outsiders() } else { own };
     let _ = connection.welcome(shown).await;
@@ -301,7 +300,7 @@ async fn call(
 fn meet(shared: &Shared, other: &Profile) -> Result<NodeNumber, LinkError> {
     let (own, theirs) = (shared.profile(), other.roster().ok_or(LinkError::NotOpen)?);
     if own.roster().is_none_or(|ours| ours.cluster != theirs.cluster) {
-        meet_stranger(shared, &own, other, theirs);
+        meet_stranger(shared, &own, other);
         let ours = own.roster().ok_or(LinkError::NotOpen)?.cluster;
         return Err(LinkError::OtherCluster { ours, theirs: theirs.cluster });
     }
@@ -318,10 +317,9 @@ fn meet(shared: &Shared, other: &Profile) -> Result<NodeNumber, LinkError> {
 }
 
 /// Notes a node of a cluster to which this node does not belong.
-fn meet_stranger(shared: &Shared, own: &Profile, other: &Profile, theirs: &Roster) {
-    if other_clusters::claims(theirs, own) {
-        shared.state().recall =
-            Some(Recall { cluster: theirs.cluster, caller: other.address.clone() });
+fn meet_stranger(shared: &Shared, own: &Profile, other: &Profile) {
+    if let Some(recall) = Recall::by(other, own) {
+        shared.state().recall = Some(recall);
     }
     let news = shared.state().other_clusters.meet(own, other, Instant::now());
     if let Some(meeting) = news {

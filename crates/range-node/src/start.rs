@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_disk::{RealDisk, Reserve};
 use quorate_net::random_u64;
 use quorate_process::signals::stop_requested;
+use quorate_range_cluster::founding::{Opening, enter};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -18,13 +19,13 @@ use crate::copies::{self, Copies};
 use crate::directory::Directory;
 use crate::error::NodeError;
 use crate::flags::StartFlags;
-use crate::founding::{Profile, Standing};
+use crate::founding::{Profile, Seeker, Standing, await_forgotten_peers};
 use crate::hello::{HelloError, Request};
 use crate::metrics::Metrics;
 use crate::node_file::{Exclusion, NodeFile, Stage};
 use crate::port::Port;
 use crate::shared::{Shared, State};
-use crate::{NodeSettings, ServingLayer, http, joining, peers, service, systemd};
+use crate::{NodeSettings, ServingLayer, http, peers, service, systemd};
 
 /// How long a start looks for another process of this node.
 const COPY_TIMEOUT: Duration = Duration::from_millis(300);
@@ -57,7 +58,8 @@ pub(crate) async fn run(
     let reserve = Arc::new(Reserve::new(&flags.data_dir));
     let node_settings = NodeSettings::of(Arc::clone(&flags), Arc::clone(&reserve));
     Arc::clone(&serving_layer).listen(node_settings).await.map_err(|error| error.0)?;
-    let state = Mutex::new(identify(&flags, &directory, founders)?);
+    let (opening, file) = open(&flags, &directory)?;
+    let state = Mutex::new(identify(&flags, file, founders)?);
     tracing::info!(
         version = quorate_version::VERSION,
         commit = quorate_version::commit(),
@@ -88,7 +90,7 @@ pub(crate) async fn run(
     // Everything that was acknowledged is durable, so the exit need not wait for the disk.
     let stopped = tokio::spawn(hand_over_after(signal, Arc::clone(&shared)));
     tokio::select! {
-        Err(error) = live(&shared) => return Err(copies::record_failure(&shared, error).await),
+        Err(error) = live(&shared, opening) => return Err(copies::record_failure(&shared, error).await),
         _ = stopped => {}
     }
     copies::record_stop(&shared).await;
@@ -113,32 +115,32 @@ async fn hand_over_after(signal: impl Future<Output = &'static str>, shared: Arc
     }
 }
 
-/// Reads the node's file and compares it with the flags. Creates it for a node with `--join`.
+/// Reads the node's file, or makes a new one.
+fn open(flags: &StartFlags, directory: &Directory) -> Result<(Opening, NodeFile), NodeError> {
+    let stored = directory.read()?;
+    let opening = Opening::of(stored.as_ref().map(|file| &file.stage), &flags.join);
+    let new = || NodeFile::new(random_u64(), flags.advertised().clone(), Stage::Waiting);
+    let file = stored.unwrap_or_else(new);
+    match opening {
+        Opening::Refuse => return Err(NodeError::JoinMissing),
+        Opening::Enrol => directory.write(&file)?,
+        Opening::Resume | Opening::Listen => {}
+    }
+    Ok((opening, file))
+}
+
+/// Compares the node's file with the flags.
 fn identify(
     flags: &StartFlags,
-    directory: &Directory,
+    file: NodeFile,
     founders: Vec<Address>,
 ) -> Result<State, NodeError> {
-    let address = flags.advertised().clone();
-    let file = match directory.read()? {
-        Some(file) if file.stage == Stage::Waiting && flags.join.is_empty() => {
-            return Err(NodeError::JoinMissing);
-        }
-        Some(file) => file,
-        None => {
-            let file = NodeFile::new(random_u64(), address.clone(), Stage::Waiting);
-            if !flags.join.is_empty() {
-                directory.write(&file)?;
-            }
-            file
-        }
-    };
     // The node dials the stored addresses, whatever --join says.
     let members = file.seat().into_iter().flat_map(|seat| seat.roster.members());
     let peers = members.filter(|node| node.incarnation != file.incarnation);
     flags.security.peer_tls(&Vec::from_iter(peers.filter_map(|node| node.address.parse().ok())))?;
     let profile = Profile {
-        address,
+        address: flags.advertised().clone(),
         zone: flags.zone.clone().or_else(|| Some(file.record()?.zone.clone())).unwrap_or_default(),
         incarnation: file.incarnation,
         run: random_u64(),
@@ -150,23 +152,20 @@ fn identify(
     Ok(State::new(profile, file, copies))
 }
 
-async fn live(shared: &Arc<Shared>) -> Result<!, NodeError> {
+async fn live(shared: &Arc<Shared>, opening: Opening) -> Result<!, NodeError> {
     refuse_copy(shared).await?;
-    if shared.state().file.stage == Stage::Waiting && shared.flags.join.is_empty() {
-        joining::begin_alone(shared).await?;
-    }
     let Profile { address, standing, .. } = shared.profile();
     if let Standing::Founded(_) = standing {
         peers::greet(shared).await;
-        joining::await_forgotten_peers(shared).await;
+        await_forgotten_peers(shared).await;
     }
     // An outdated copy must not become valid by a start at the new address of its node.
     let is_outdated = matches!(shared.state().file.check(), Err(Exclusion::Outdated { .. }));
     if !is_outdated && !shared.state().file.addresses.contains(&address) {
         shared.store(move |file| file.claim(&address)).await?;
     }
-    if let Standing::Waiting { founders, .. } = standing {
-        joining::enter(shared, &founders).await?;
+    if let Standing::Waiting { .. } = standing {
+        enter(&Seeker::new(shared), opening).await?;
     }
     service::keep_serving(shared).await
 }

@@ -4,6 +4,12 @@
 /// The released name of a type, and its current one.
 const TYPES: &[(&str, &str)] = &[
     ("range_node::Finding", "process::Finding"),
+    ("range_node::Obstacle", "range_cluster::Obstacle<range_node::Address>"),
+    ("range_node::Profile", "range_cluster::Profile<range_node::Address,range_node::Postscript>"),
+    ("range_node::Refusal", "range_cluster::Refusal<range_node::Address>"),
+    ("range_node::Seat", "range_cluster::Seat"),
+    ("range_node::Stage", "range_cluster::Stage"),
+    ("range_node::Standing", "range_cluster::Standing<range_node::Address>"),
     ("range_placement::Witness", "range_placement::TermReport"),
     ("sql_schema::Listing", "sql_schema::PublicationEntry"),
     ("tagged::Listing", "tagged::PublicationEntry"),

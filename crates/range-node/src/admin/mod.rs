@@ -16,7 +16,8 @@ pub(crate) mod words;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_range_cluster::{AdminError, Node};
+use quorate_range_cluster::Node;
+use quorate_range_cluster::founding::{self, Sponsor};
 use quorate_range_placement::{NodeNumber, Roster, Survey};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -24,7 +25,6 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::address::Address;
-use crate::error::join;
 use crate::founding::Profile;
 use crate::health;
 use crate::hello::{self, Connection, Dialer, HelloError, Request};
@@ -54,32 +54,11 @@ pub(crate) enum Order {
 }
 
 /// Why a node has not carried out an order.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub(crate) enum Refusal {
-    #[error("the node at {address} does not serve: {}", join(reasons, "; "))]
-    Closed { address: Address, reasons: Vec<String> },
-    #[error("the node at {0} belongs to another cluster")]
-    OtherCluster(Address),
-    #[error("the cluster has no node {0}: `quorate sql nodes` lists their numbers")]
-    UnknownNode(NodeNumber),
-    #[error("it cannot reach this node at {address} ({reason}): check --advertise-address")]
-    NoWayBack { address: Address, reason: String },
-    #[error("`quorate sql recover` has not finished")]
-    Recovering,
-    /// A message that every release can show, such as that of an [`AdminError`].
-    #[error("{0}")]
-    Failed(String),
-}
+pub(crate) type Refusal = founding::Refusal<Address>;
 
 pub(crate) struct Reply<T> {
     pub(crate) from: Profile,
     pub(crate) result: Result<T, Refusal>,
-}
-
-impl From<AdminError> for Refusal {
-    fn from(error: AdminError) -> Self {
-        Self::Failed(error.to_string())
-    }
 }
 
 impl Order {
@@ -178,34 +157,19 @@ fn describe(shared: &Shared) -> Vec<u8> {
     hello::encode(&Ok::<_, Refusal>(doctor::Description::of(shared)))
 }
 
-/// Calls the applicant back first. With a wrong address it would be of no use, and could replace
-/// another node that is only down.
+/// Calls the applicant back, vets it, and proposes it.
 async fn admit(shared: &Shared, node: &Node, other: Profile) -> Result<Arc<Roster>, Refusal> {
-    // A recovery needs an answer of every node, which a new one cannot give yet.
-    let roster = node.roster();
-    if roster.recovered < roster.version.recoveries {
-        return Err(Refusal::Recovering);
-    }
-    let reason = match shared.dialer.call(&other.address, &Request::Survey).await {
-        Ok((found, _)) if found.run == other.run => {
-            let level = node.required_level();
-            if found.release.known < level {
-                return Err(Refusal::Failed(format!(
-                    "it needs format level {level}: upgrade this node"
-                )));
-            }
-            return Ok(node.admit(other.applicant()).await?);
-        }
-        Ok(_) => "another node answers there".to_owned(),
+    let found = match shared.dialer.call(&other.address, &Request::Survey).await {
         // The applicant prints this, so "the other side" would mislead.
         Err(HelloError::Unsupported) => {
             let step =
                 "it admits no release before 0.5.0: start this node with the cluster's release";
             return Err(Refusal::Failed(step.into()));
         }
-        Err(error) => error.to_string(),
+        answer => answer.map(|(found, _)| found).map_err(|error| error.to_string()),
     };
-    Err(Refusal::NoWayBack { address: other.address, reason })
+    let sponsor = Sponsor { roster: &node.roster(), required: node.required_level() };
+    Ok(node.admit(sponsor.vet(&other, found)?).await?)
 }
 
 /// While all nodes answer, a gap only shows that a range has split during the survey.

@@ -45,14 +45,6 @@ pub(crate) struct OtherClusters {
     pub(crate) yields_to: Option<Meeting>,
 }
 
-/// Whether the roster has a member with this node's address, but with another disk.
-pub(crate) fn claims(roster: &Roster, node: &Profile) -> bool {
-    let address = node.address.to_string();
-    roster
-        .members()
-        .any(|member| member.address == address && member.incarnation != node.incarnation)
-}
-
 impl Meeting {
     /// Whether the other node still runs.
     pub(crate) fn is_live(&self, now: Instant) -> bool {
@@ -74,7 +66,7 @@ impl OtherClusters {
     /// Notes a handshake between nodes of two clusters. Returns it if it is news.
     pub(crate) fn meet(&mut self, own: &Profile, other: &Profile, now: Instant) -> Option<Meeting> {
         let (ours, theirs) = (own.roster()?, other.roster()?);
-        let claimed = match (claims(ours, other), claims(theirs, own)) {
+        let claimed = match (other.is_claimed_by(ours), own.is_claimed_by(theirs)) {
             (true, _) => Claimed::OtherNode,
             (false, true) => Claimed::ThisNode,
             // Only `--join` is wrong.
