@@ -39,6 +39,8 @@ pub enum Checker {
     Removal,
     /// The format level never falls, and rises only when no member can go back.
     Levels,
+    /// Empty nodes found one cluster, and only when they may.
+    Founding,
     /// A term has one leader.
     Leaders,
     /// A node stops only after a fault of its disk, and never panics.

@@ -10,6 +10,7 @@ mod costs;
 mod crashes;
 mod damage;
 mod forks;
+mod founding;
 mod guards;
 mod idle;
 mod levels;

@@ -33,7 +33,7 @@ impl Clock {
         START_UNIX_MS + self.now() / MS
     }
 
-    pub(super) fn advance_to(&self, time: Micros) {
+    pub(crate) fn advance_to(&self, time: Micros) {
         self.0.fetch_max(time, Relaxed);
     }
 }

@@ -3,23 +3,24 @@
 use std::mem;
 use std::sync::Arc;
 
-use quorate_range_cluster::{AdminError, Input};
+use quorate_range_cluster::Input;
+use quorate_range_cluster::founding::{
+    Answer, Driver as _, Opening, Refusal, Seat, Sponsor, Stage, Standing,
+};
 use quorate_range_placement::{Applicant, NodeNumber, Release, Roster};
 
 use super::machine::Machine;
-use super::{Crash, MS, Micros, Pending, World, position};
+use super::newcomer::{Call, Newcomer, Profile, waiting};
+use super::{Crash, MS, Micros, World, position};
 use crate::checks::Checked;
+use crate::clients::Client;
 
 /// The time between two rounds. A crash within it loses the latest roster.
 pub(super) const UPKEEP: Micros = 47 * MS;
 /// The time that a node goes on after a recovery, before it opens its data again.
 const REOPEN: Micros = 300 * MS;
-
-/// An empty node that asks one member after another to admit it.
-pub(super) struct Joiner {
-    applicant: Applicant,
-    request: Option<Pending<Result<Arc<Roster>, AdminError>>>,
-}
+/// In how many of a thousand rounds an empty node crashes. It then gets the present `--join`.
+const JOINER_CRASHES: u64 = 30;
 
 impl World {
     /// Starts an empty node. It is one of [`Self::nodes`] once the cluster has admitted it.
@@ -122,29 +123,58 @@ impl World {
 
     fn apply_for(&mut self, address: String, zone: String) {
         let applicant = Applicant { incarnation: self.rng.number(), address, zone };
-        self.joiners.push(Joiner { applicant, request: None });
+        self.start_joiner(applicant);
     }
 
-    fn advance(&mut self, mut joiner: Joiner) {
-        match joiner.request.take_if(|it| !it.is_running()).and_then(|it| it.0.take()) {
-            Some(Ok(roster)) => return self.install(&joiner.applicant, roster),
-            Some(Err(error)) => self.journal.note(format_args!("a node cannot join: {error}")),
-            None if joiner.request.is_none() => {
-                let (member, applicant) = (self.any_node(), joiner.applicant.clone());
-                joiner.request =
-                    Some(self.spawn(member, async |it| it.node.admit(applicant).await));
+    fn start_joiner(&mut self, Applicant { incarnation, address, zone }: Applicant) {
+        let join = Vec::from_iter(self.roster().members().map(|node| node.address.clone()));
+        let profile = Profile { zone, ..waiting(address, incarnation, &join) };
+        let (clock, rng) = (self.clock.clone(), self.rng.split());
+        self.joiners.push(Newcomer::start(profile, Opening::Resume, clock, rng));
+    }
+
+    /// Carries out the calls of an empty node. A sponsor answers in its own time.
+    fn advance(&mut self, mut joiner: Newcomer) {
+        let own = joiner.memory.profile();
+        if self.rng.chance(JOINER_CRASHES) {
+            return self.start_joiner(own.applicant());
+        }
+        while let Some(call) = joiner.next_call() {
+            match call {
+                Call::Survey { to, reply } => {
+                    let Some(Seat { roster, .. }) = self.seat_at(&to) else { continue };
+                    let standing = Standing::Founded(roster);
+                    drop(reply.send(Profile { standing, ..waiting(to, 0, &[]) }));
+                }
+                Call::Apply { to, applicant, reply } => {
+                    let Some(Seat { number, roster }) = self.seat_at(&to) else { continue };
+                    let found = Ok(own.clone());
+                    self.spawn(number, async move |Client { node, .. }| {
+                        let sponsor = Sponsor { roster: &roster, required: node.required_level() };
+                        let result = match sponsor.vet(&applicant, found) {
+                            Ok(applicant) => node.admit(applicant).await.map_err(Refusal::from),
+                            Err(refusal) => Err(refusal),
+                        };
+                        drop(reply.send(Answer { shown: Some(roster), result }));
+                    });
+                }
+                Call::Store { stage: Stage::Entered(Seat { number, roster }), reply } => {
+                    reply.send(()).expect("the node waits for its disk");
+                    self.journal.note(format_args!("n{number} joins in zone {:?}", own.zone));
+                    self.journal.count("nodes: joined", 1);
+                    return self.found(number, roster);
+                }
+                Call::Store { .. } => unreachable!("a node with --join stores only its cluster"),
             }
-            None => {}
         }
         self.joiners.push(joiner);
     }
 
-    fn install(&mut self, applicant: &Applicant, roster: Arc<Roster>) {
-        let record = roster.nodes.iter().find(|it| it.incarnation == applicant.incarnation);
-        let node = record.expect("the roster names the admitted node").number;
-        self.journal.note(format_args!("n{node} joins in zone {:?}", applicant.zone));
-        self.journal.count("nodes: joined", 1);
-        self.found(node, roster);
+    /// The node that answers at an address, and the roster that it shows.
+    fn seat_at(&self, address: &str) -> Option<Seat> {
+        let number = self.roster().members().find(|node| node.address == address)?.number;
+        let process = self.process(number).filter(|it| it.paused_until <= self.now())?;
+        Some(Seat { number, roster: Arc::clone(&process.roster) })
     }
 
     /// Creates the data of a node, which starts with the next step.

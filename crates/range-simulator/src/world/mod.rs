@@ -7,6 +7,7 @@ mod handshakes;
 mod machine;
 mod membership;
 mod network;
+pub(crate) mod newcomer;
 mod operator;
 mod process;
 mod salvage;
@@ -19,19 +20,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use quorate_raft_founding::elections::Elections;
+use quorate_range_cluster::founding::cluster_of;
 use quorate_range_cluster::{
     Arrival, LinkEvent, News, Node, Outputs, Report, Sickness, describe_frame,
 };
-use quorate_range_placement::{NodeNumber, NodeRecord, NodeState, Policy, RangeId, Roster};
+use quorate_range_placement::{NodeNumber, Policy, RangeId};
 
 pub(crate) use self::copies::{Image, Twin};
 pub(crate) use self::executor::{Clock, Handle};
 pub use self::executor::{MS, Micros};
 pub(crate) use self::machine::Crash;
 use self::machine::Machine;
-use self::membership::{Joiner, UPKEEP};
+use self::membership::UPKEEP;
 pub(crate) use self::network::Weather;
 use self::network::{Network, Packet};
+use self::newcomer::{Newcomer, Profile, waiting};
 use self::process::{Effect, Frames, Process};
 pub(crate) use self::process::{Pace, Paces};
 pub(crate) use self::storage::open_engine;
@@ -115,7 +118,7 @@ pub(crate) struct World {
     policy: Policy,
     /// One for each number, also of the nodes that are gone.
     machines: Vec<Machine>,
-    joiners: Vec<Joiner>,
+    joiners: Vec<Newcomer>,
     /// The ranges whose logs have reported a repair.
     repaired: BTreeSet<RangeId>,
     /// Those of the system range.
@@ -128,14 +131,11 @@ pub(crate) struct World {
 impl World {
     /// Founds a cluster. Its nodes start with the first steps.
     pub(crate) fn new(settings: Settings, mut rng: Rng, detail: Detail) -> Self {
-        let record = |number: u32| NodeRecord {
-            number: NodeNumber(number),
-            incarnation: number.into(),
-            address: format!("node-{number}:1"),
-            zone: settings.zones[(number as usize - 1) % settings.zones.len()].to_owned(),
-            state: NodeState::Active,
-        };
-        let nodes = Vec::from_iter((1..=settings.paces.len() as u32).map(record));
+        let founders = Vec::from_iter((1..=settings.paces.len()).map(|number| Profile {
+            zone: settings.zones[(number - 1) % settings.zones.len()].to_owned(),
+            release: settings.cluster.release.clone(),
+            ..waiting(format!("node-{number}:1"), number as u64, &[])
+        }));
         let clock = Clock::default();
         let journal = Rc::new(Journal::new(clock.clone(), detail));
         let mut world = Self {
@@ -155,8 +155,7 @@ impl World {
             clock,
             rng,
         };
-        let level = world.settings.cluster.release.offered;
-        let roster = Arc::new(Roster { level, ..Roster::of_founders(1, nodes) });
+        let roster = cluster_of(1, &founders);
         roster.nodes.iter().for_each(|node| world.found(node.number, Arc::clone(&roster)));
         world
     }
