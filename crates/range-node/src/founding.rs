@@ -12,6 +12,7 @@ use quorate_range_cluster::founding::{self, Answer, Driver, Stage};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::address::Address;
+use crate::admin::doctor::Finding;
 use crate::admin::{self, Order, Reply};
 use crate::copies::claims::Postscript;
 use crate::error::{NodeError, join};
@@ -127,6 +128,18 @@ pub(crate) async fn await_forgotten_peers(shared: &Shared) {
 
 fn recall_patience(shared: &Shared) -> Duration {
     if shared.flags.advertised().is_loopback() { RECALL_ON_LOOPBACK } else { RECALL_ON_NETWORK }
+}
+
+/// A warning for a node that has peers, and would not wait for them with an empty disk.
+pub(crate) fn missing_join(shared: &Shared) -> Option<Finding> {
+    let profile = shared.profile();
+    let members = Vec::from_iter(profile.roster()?.members().take(3).map(|node| &node.address));
+    (shared.flags.join.is_empty() && members.len() > 1).then(|| {
+        Finding::warning(
+            "runs without --join, so it can found a second database after the loss of its disk",
+            format!("add `--join {}` to its command, and restart it", join(&members, ",")),
+        )
+    })
 }
 
 /// Why a node with these obstacles waits.

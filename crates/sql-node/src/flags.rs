@@ -16,9 +16,9 @@ use crate::{BackupFlags, BackupKeyFlags, BackupsFlags, RestoreFlags, ShellFlags}
 pub enum SqlCommand {
     /// Run one node of the database
     ///
-    /// Without --join, an empty node founds a cluster of one. With --join, it joins the cluster of
-    /// those nodes, or waits for `quorate sql init` if they have none yet. Addresses other than
-    /// loopback need certificates or --insecure.
+    /// Without --join, an empty node founds a cluster of one, which needs --join before it grows.
+    /// With --join, it joins the cluster of those nodes, or waits for `quorate sql init` if they
+    /// have none yet. Addresses other than loopback need certificates or --insecure.
     #[command(verbatim_doc_comment)]
     Start(Box<NodeFlags>),
     /// Found a cluster from the nodes that wait with --join

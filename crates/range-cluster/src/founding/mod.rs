@@ -24,7 +24,8 @@
 //! # Without `--join`
 //!
 //! Such a node founds a cluster of one without `init`. It first listens for former peers, whose calls
-//! [recall](Recall) it. But they may be down too.
+//! [recall](Recall) it. But they may be down too. So a cluster of one grows only after its node has
+//! got `--join` (`sponsor.rs`).
 
 mod profile;
 mod sponsor;

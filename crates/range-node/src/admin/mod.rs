@@ -168,7 +168,8 @@ async fn admit(shared: &Shared, node: &Node, other: Profile) -> Result<Arc<Roste
         }
         answer => answer.map(|(found, _)| found).map_err(|error| error.to_string()),
     };
-    let sponsor = Sponsor { roster: &node.roster(), required: node.required_level() };
+    let has_join = !shared.flags.join.is_empty();
+    let sponsor = Sponsor { roster: &node.roster(), required: node.required_level(), has_join };
     Ok(node.admit(sponsor.vet(&other, found)?).await?)
 }
 

@@ -224,7 +224,8 @@ impl Sites {
         let closed = Refusal::Closed { address: address(site), reasons: Vec::new() };
         let result = shown.as_ref().ok_or(closed).and_then(|roster| {
             let found = self.profile(site_at(&applicant.address)).ok_or_else(String::new);
-            let sponsor = Sponsor { roster, required: roster.level };
+            let has_join = !self.sites[site].join.is_empty();
+            let sponsor = Sponsor { roster, required: roster.level, has_join };
             let applicant = sponsor.vet(applicant, found)?;
             let mut roster = self.clusters[&roster.cluster].clone();
             if !self.has_quorum(&roster) {

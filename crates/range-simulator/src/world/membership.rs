@@ -150,7 +150,8 @@ impl World {
                     let Some(Seat { number, roster }) = self.seat_at(&to) else { continue };
                     let found = Ok(own.clone());
                     self.spawn(number, async move |Client { node, .. }| {
-                        let sponsor = Sponsor { roster: &roster, required: node.required_level() };
+                        let required = node.required_level();
+                        let sponsor = Sponsor { roster: &roster, required, has_join: true };
                         let result = match sponsor.vet(&applicant, found) {
                             Ok(applicant) => node.admit(applicant).await.map_err(Refusal::from),
                             Err(refusal) => Err(refusal),

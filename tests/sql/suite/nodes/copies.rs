@@ -379,6 +379,8 @@ async fn a_copy_from_before_the_cluster_grew_catches_up() {
     a.start();
     a.put("kept").await;
     let image = image_of(&mut a);
+    a.flags.push(format!("--join={}", a.peer));
+    a.start();
     for node in [&mut b, &mut c] {
         node.flags.push(format!("--join={}", a.peer));
         node.start();

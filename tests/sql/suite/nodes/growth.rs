@@ -51,6 +51,13 @@ async fn one_node_grows_to_three_and_then_leaves() {
     a.put("kept").await;
     assert_ended(&a.run("doctor").await, 0, "only one copy");
     let (b, c) = (join(&a), join(&a));
+    // Without the flag, the first node would found a second database on a new disk.
+    let flag = format!("--join {},{}", a.peer, b.peer);
+    b.until_health(503, &flag).await;
+    assert_eq!(column(&a.status().await["nodes"], "id"), json!([1]));
+    a.flags.extend(flag.split(' ').map(String::from));
+    a.start();
+    a.until_ready().await;
     a.until_held_by([1, 2, 3]).await;
     assert_ended(&a.run("decommission 9").await, 1, "has no node 9");
     assert_ended(&a.run("decommission 1").await, 1, "cannot move:");
@@ -83,6 +90,8 @@ async fn one_node_grows_to_three_and_then_leaves() {
 #[tokio::test]
 async fn a_wiped_first_node_returns_and_never_stays_a_cluster_of_its_own() {
     let [mut a, mut b, mut c] = three().await;
+    a.start();
+    b.until_diagnosed("runs without --join").await;
     b.kill();
     c.kill();
     wipe(&mut a);

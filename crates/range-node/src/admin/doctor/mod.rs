@@ -23,7 +23,7 @@ use super::words::{counted, listed};
 use super::{Order, Refusal, bundle, check_numbers};
 use crate::copies::advice;
 use crate::error::NodeError;
-use crate::founding::other_clusters;
+use crate::founding::{self, other_clusters};
 use crate::hello::HelloError;
 use crate::node_file::HEALING_DAYS;
 use crate::serving_layer::ServingLayer;
@@ -128,6 +128,7 @@ impl Description {
         findings.extend(node.iter().filter_map(own_sickness));
         findings.extend(node.iter().flat_map(own_time));
         findings.extend(low_level(shared));
+        findings.extend(founding::missing_join(shared));
         findings.extend(salvages(shared));
         findings.extend(advice::findings(shared));
         let warnings = shared.serving_layer.own_warnings().into_iter();
