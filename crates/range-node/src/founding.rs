@@ -80,6 +80,9 @@ impl Driver for Seeker<'_> {
     }
 
     async fn apply(&self, to: &Address, applicant: Profile) -> Result<Answer<Address>, String> {
+        if self.shared.state().withheld.contains(to) {
+            return Err("this node has a new address, and its --join does not lead there".into());
+        }
         let cluster = applicant.roster().map(|roster| roster.cluster);
         let order = Order::Admit(applicant.into());
         let reply = admin::ask(&self.shared.dialer, to, cluster, &order).await;

@@ -37,6 +37,7 @@ mod log;
 mod low_level;
 mod membership;
 mod metrics;
+mod moves;
 mod node_file;
 mod peers;
 mod port;

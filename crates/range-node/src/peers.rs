@@ -55,6 +55,8 @@ enum LinkError {
     OtherNode,
     #[error("one of the two nodes has not opened its data")]
     NotOpen,
+    #[error("--join does not lead to it")]
+    Withheld,
 }
 
 impl LinkError {
@@ -62,8 +64,11 @@ impl LinkError {
     fn is_mistake(&self) -> bool {
         match self {
             Self::Hello(error) => !error.is_absence(),
-            // An excluded node stops by itself.
-            Self::NotOpen | Self::Excluded(_) | Self::Rejected(Rejection::Later) => false,
+            // An excluded node stops by itself, and a withheld call has its own finding.
+            Self::NotOpen
+            | Self::Excluded(_)
+            | Self::Withheld
+            | Self::Rejected(Rejection::Later) => false,
             _ => true,
         }
     }
@@ -268,7 +273,17 @@ async fn contact(
 async fn knock(shared: &Shared, address: &Address) -> Result<Profile, LinkError> {
     // The claim depends on who answers there.
     let (found, _) = shared.dialer.call(address, &Request::Survey).await?;
-    let request = Request::Knock(shared.profile_for(found.incarnation));
+    let own = shared.profile_for(found.incarnation);
+    // Without the knock, only this answer shows that a recovery has given this node up.
+    let is_withheld = shared.state().withheld.contains(address);
+    if is_withheld
+        && let Some(theirs) = found.roster()
+        && theirs.version.recoveries > shared.roster().version.recoveries
+        && member_with(theirs, own.incarnation).is_none()
+    {
+        shared.learn(theirs);
+    }
+    let request = Request::Knock(own);
     let (other, _) = call(shared, address, &request).await?;
     meet(shared, &other).map(|_| other)
 }
@@ -280,6 +295,9 @@ async fn call(
     address: &Address,
     request: &Request,
 ) -> Result<(Profile, Connection), LinkError> {
+    if shared.state().withheld.contains(address) {
+        return Err(LinkError::Withheld);
+    }
     let answer = shared.dialer.call(address, request).await;
     if matches!(answer, Err(HelloError::Older)) {
         let (other, _) = shared.dialer.call(address, &Request::Survey).await?;
@@ -308,6 +326,7 @@ fn meet(shared: &Shared, other: &Profile) -> Result<NodeNumber, LinkError> {
     let roster = shared.roster();
     let record = member_with(&roster, other.incarnation);
     let record = record.ok_or_else(|| LinkError::Excluded(other.address.clone()))?;
+    shared.state().withheld.meet(other, record);
     if record.address != other.address.to_string() {
         shared.state().moved.insert(record.number, other.address.clone());
     } else {

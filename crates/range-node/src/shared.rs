@@ -23,6 +23,7 @@ use crate::founding::{Obstacle, Profile, Recall, Standing};
 use crate::healing::Salvages;
 use crate::hello::Dialer;
 use crate::metrics::Metrics;
+use crate::moves::Withheld;
 use crate::node_file::NodeFile;
 use crate::replacement::Replacement;
 use crate::serving_layer::ServingLayer;
@@ -61,6 +62,7 @@ pub(crate) struct State {
     /// Members that have shown another address than the roster's. The change of the roster needs a
     /// quorum, which may need them.
     pub(crate) moved: BTreeMap<NodeNumber, Address>,
+    pub(crate) withheld: Withheld,
     /// Members at whose address a release before 0.5.0 has answered the latest call.
     pub(crate) unsupported: BTreeSet<NodeNumber>,
     /// Set while the cluster is below the level that the serving layer needs.
@@ -102,6 +104,7 @@ impl State {
             recall,
             other_clusters,
             moved,
+            withheld: Withheld::default(),
             unsupported: BTreeSet::new(),
             level_too_low: None,
             copies,

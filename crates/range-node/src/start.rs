@@ -22,6 +22,7 @@ use crate::flags::StartFlags;
 use crate::founding::{Profile, Seeker, Standing, await_forgotten_peers};
 use crate::hello::{HelloError, Request};
 use crate::metrics::Metrics;
+use crate::moves::Withheld;
 use crate::node_file::{Exclusion, NodeFile, Stage};
 use crate::port::Port;
 use crate::shared::{Shared, State};
@@ -149,7 +150,8 @@ fn identify(
         standing: Standing::Waiting { founders, has_init: false, obstacles: Vec::new() },
     };
     let copies = Copies::open(flags, &file)?;
-    Ok(State::new(profile, file, copies))
+    let withheld = Withheld::at_start(&file, flags.advertised(), &flags.join);
+    Ok(State { withheld, ..State::new(profile, file, copies) })
 }
 
 async fn live(shared: &Arc<Shared>, opening: Opening) -> Result<!, NodeError> {

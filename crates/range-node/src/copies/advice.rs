@@ -19,7 +19,7 @@ pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
     let directory = shared.flags.data_dir.display().to_string();
     let copies = shared.state().copies.clone();
     let forks = copies.forks(&node);
-    let mut findings = Vec::new();
+    let mut findings = Vec::from_iter(crate::moves::finding(shared));
     if !forks.is_empty() {
         let ranges = Vec::from_iter(node.forks().into_keys());
         let place = if ranges.is_empty() {

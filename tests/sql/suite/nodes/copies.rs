@@ -7,6 +7,7 @@ use tempfile::TempDir;
 use testkit::DiskImage;
 use testkit::database::Node;
 use testkit::process::{self, Ended, assert_ended, until};
+use testkit::proxy::Proxy;
 
 use super::commands::file_flag;
 use super::{Keys as _, new_group, new_node, put_on_all};
@@ -345,6 +346,29 @@ with_and_without_tls!(
     a_separated_copy_runs_beside_its_original,
     one_separated_copy_recovers_beside_its_original,
 );
+
+#[tokio::test]
+async fn a_copy_takes_only_a_place_that_its_join_leads_to() {
+    let [a, b, mut c] = Site(None).three().await;
+    let [_, _, mut copy] = new_group();
+    image_of(&mut c).copy_to(&copy.data_directory());
+    // The original is down for a restart, so the copy finds no rival.
+    c.stop().await;
+    copy.start();
+    copy.until_logged("--join leads to no peer in place").await;
+    c.start();
+    c.put("later").await;
+    until_listed(&a, [&a, &b, &c]).await;
+
+    // Another name for a peer leads to the cluster.
+    c.kill();
+    let alias = process::free_address();
+    let _proxy = Proxy::start(&alias, &[&a.peer]).await;
+    copy.flags = vec![format!("--join={alias}")];
+    copy.start();
+    until_listed(&b, [&a, &b, &copy]).await;
+    assert!(copy.has("later").await);
+}
 
 #[tokio::test]
 async fn a_recovery_that_cannot_ask_the_lost_nodes_refuses() {

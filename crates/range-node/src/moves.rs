@@ -1,0 +1,111 @@
+//! Keeps a copy from taking a place that its own settings do not lead to.
+//!
+//! The directories of nodes 1 to 3 are restored for tests, at new addresses, with those addresses in
+//! `--join`. Their rosters still list the originals. If node 3 is just restarting, its copy finds no
+//! rival, and looks like node 3 after a move. A call to node 1 would then make it a part of production.
+//!
+//! So a node at a new address *withholds* its calls to the addresses in its roster, unless:
+//!
+//! - it has no `--join`, so that the roster is all that it can follow;
+//! - its `--join` names an address in the roster, or one that this node had earlier; or
+//! - it meets a member that is no such copy, for example through another name for that member.
+//!
+//! A cluster that has moved as a whole needs none of the old addresses.
+
+use quorate_process::doctor::Finding;
+use quorate_range_placement::NodeRecord;
+
+use crate::address::Address;
+use crate::founding::Profile;
+use crate::node_file::NodeFile;
+use crate::shared::Shared;
+
+/// The addresses at which this process must not show a claim, or apply. It may still survey them.
+#[derive(Clone, Default)]
+pub(crate) struct Withheld(Vec<Address>);
+
+impl Withheld {
+    pub(crate) fn at_start(file: &NodeFile, own: &Address, join: &[Address]) -> Self {
+        let (Some(seat), Some(record)) = (file.seat(), file.record()) else {
+            return Self::default();
+        };
+        let listed = Vec::from_iter(seat.roster.members().filter_map(|it| it.address.parse().ok()));
+        // The later entries are from starts that the cluster has not accepted, such as this one.
+        let mut former = file.addresses.iter().take_while(|it| it.to_string() != record.address);
+        let is_led = join.is_empty()
+            || join.iter().any(|address| listed.contains(address))
+            || former.any(|address| join.contains(address));
+        if is_led || record.address == own.to_string() { Self::default() } else { Self(listed) }
+    }
+
+    pub(crate) fn contains(&self, address: &Address) -> bool {
+        self.0.contains(address)
+    }
+
+    /// Notes a handshake with a member. Copies that have a quorum among themselves record their new
+    /// addresses too, but they stay unconfirmed.
+    pub(crate) fn meet(&mut self, other: &Profile, record: &NodeRecord) {
+        let is_confirmed = other.postscript.claim().is_some_and(|claim| !claim.is_unconfirmed);
+        let is_in_place = record.address == other.address.to_string();
+        if is_in_place && (is_confirmed || self.contains(&other.address)) {
+            self.0.clear();
+        }
+    }
+}
+
+/// A warning while the node misses a peer that it does not call.
+pub(crate) fn finding(shared: &Shared) -> Option<Finding> {
+    let node = shared.state().node()?.clone();
+    let (withheld, roster) = (shared.state().withheld.clone(), node.roster());
+    let is_missed = |peer: &&NodeRecord| {
+        peer.number != node.process().node
+            && node.peer(peer.number).is_none()
+            && peer.address.parse().is_ok_and(|address| withheld.contains(&address))
+    };
+    let address = &roster.members().find(is_missed)?.address;
+    Some(Finding::warning(
+        format!(
+            "has a new address, and does not call {address}, because --join leads to no peer in place"
+        ),
+        format!(
+            "if this node belongs with that one, restart it with `--join {address}`. If all nodes have \
+             moved, start them all. For a copy, run `quorate sql separate` (docs/runbooks/sql-copies.md)"
+        ),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::founding::cluster_of;
+    use crate::founding::tests::{address, waiting};
+    use crate::node_file::{Seat, Stage};
+
+    /// Node 3 has moved from address 9 to address 3, and now starts at `own`.
+    fn start(own: usize, join: &[usize]) -> (Withheld, Seat) {
+        let seat = Seat::of(3, &cluster_of(7, &[1, 2, 3].map(|node| waiting(node, &[])))).unwrap();
+        let mut file = NodeFile::new(3, address(9), Stage::Serving(seat.clone()));
+        [3, own].into_iter().for_each(|node| file.claim(&address(node)));
+        let join = Vec::from_iter(join.iter().copied().map(address));
+        (Withheld::at_start(&file, &address(own), &join), seat)
+    }
+
+    #[test]
+    fn only_a_new_address_with_a_foreign_join_withholds_calls() {
+        let withholds = |own, join: &[usize]| start(own, join).0.contains(&address(1));
+        assert!(withholds(13, &[11, 12, 13]) && withholds(13, &[13]));
+        assert!(!withholds(3, &[11]) && !withholds(13, &[]));
+        assert!([2, 3, 9].into_iter().all(|known| !withholds(13, &[known, 13])));
+    }
+
+    #[test]
+    fn only_a_peer_in_place_ends_that() {
+        let (mut withheld, seat) = start(13, &[11]);
+        let (record, copy) = (&seat.roster.nodes[0], waiting(11, &[]));
+        withheld.meet(&copy, record);
+        withheld.meet(&copy, &NodeRecord { address: copy.address.to_string(), ..record.clone() });
+        assert!(withheld.contains(&address(2)));
+        withheld.meet(&waiting(1, &[]), record);
+        assert!(!withheld.contains(&address(2)));
+    }
+}
