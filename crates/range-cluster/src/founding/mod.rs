@@ -97,9 +97,11 @@ pub struct Recall<A> {
 }
 
 impl<A: Clone + Display> Recall<A> {
-    /// Judges the call of a node whose cluster is not this node's.
+    /// Judges the call of a node whose cluster is not this node's. The member may be this very
+    /// directory, if it has crashed between its admission and its write.
     pub fn by<P>(caller: &Profile<A, P>, own: &Profile<A, P>) -> Option<Self> {
-        let theirs = caller.roster().filter(|theirs| own.is_claimed_by(theirs))?;
+        let (theirs, address) = (caller.roster()?, own.address.to_string());
+        theirs.members().find(|member| member.address == address)?;
         Some(Self { cluster: theirs.cluster, caller: caller.address.clone() })
     }
 }

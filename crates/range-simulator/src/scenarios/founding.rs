@@ -427,6 +427,30 @@ fn no_node_joins_the_second_database_of_a_node_without_join() {
         sites.disturb(|_, _| {})?;
         let mut later = sites.clusters.values().filter(|roster| roster.cluster != first);
         ensure!(later.all(|it| it.nodes.len() == 1), Founding, "a second database has grown");
+        // A recalled node must finish its return, also after a crash.
+        if sites.clusters.len() == 1 && sites.sites[0].disk.is_some() {
+            sites.settle(|_, _| {})?;
+        }
         Ok(())
     });
+}
+
+#[test]
+fn a_recalled_node_returns_after_a_crash_between_its_admission_and_its_write() -> Checked {
+    let mut sites = Sites::grown(Rng::new(0))?;
+    let cluster = sites.cluster_of(0).unwrap();
+    sites.sites[0].join.clear();
+    sites.lose_disk(0);
+    sites.start(0);
+    for _ in 0..PATIENCE {
+        if sites.clusters[&cluster].nodes.len() > 3 {
+            break;
+        }
+        sites.step()?;
+    }
+    // Both peers know of the admission, so neither has another disk at that address.
+    [1, 2].into_iter().for_each(|site| sites.learn(site, cluster));
+    assert_eq!(sites.clusters[&cluster].nodes.len(), 4);
+    assert_eq!(sites.sites[0].disk.as_ref().unwrap().stage, Stage::Recalled);
+    sites.settle(|_, _| {})
 }
