@@ -57,6 +57,7 @@ use crate::configuration::Configuration;
 use crate::node::Node;
 use crate::quorum::is_quorum;
 use crate::types::{EntryId, HardState, NodeId, Term};
+use crate::unstarted::Unstarted;
 
 /// Stands for the unrecorded incarnation of a member that has had a vote.
 const STARTED: u64 = u64::MAX;
@@ -180,7 +181,8 @@ impl Node {
                 member.clone()
             });
             // A founder can vote before any leader has recorded its incarnation.
-            if self.requires_incarnations && before.is_voter(id) && possible.is_unstarted(id) {
+            let seems_unstarted = before.is_voter(id) && possible.is_unstarted(id);
+            if seems_unstarted && self.unstarted != Unstarted::Ordinary {
                 possible.members.entry(id).and_modify(|member| member.incarnation = STARTED);
             }
         }
@@ -270,12 +272,11 @@ impl Node {
 
     /// Stops waiting for [unstarted](crate::unstarted) learners, if that is safe. Call it after each
     /// round of questions, but first give them time to answer: if the others are all rolled back, only
-    /// such a learner can report a later log. Does nothing unless the host
-    /// [records incarnations](Self::require_incarnations).
+    /// such a learner can report a later log. Does nothing without [`Unstarted::Skipped`].
     pub fn skip_unstarted(&mut self) -> Heard {
         let Some(doubt) = &mut self.doubt else { return Heard::Settled };
         let members = &doubt.configuration;
-        if !self.requires_incarnations || members.promise_holders() == members.replicas() {
+        if self.unstarted != Unstarted::Skipped || members.promise_holders() == members.replicas() {
             return Heard::Waiting;
         }
         doubt.skips_unstarted = true;

@@ -111,10 +111,13 @@ impl Node {
         let next = configuration.changed_by(change, self.config.members_max)?;
         for step in &change.steps {
             if let MemberChange::Promote { id } = step
-                && (!self.has_caught_up(*id) || self.awaits_record(*id))
+                && !self.has_caught_up(*id)
             {
                 return Err(ChangeRefusal::NotCaughtUp(*id));
             }
+        }
+        if let Some(id) = self.unstarted_voter(&next) {
+            return Err(ChangeRefusal::NotCaughtUp(id));
         }
         Ok(next)
     }

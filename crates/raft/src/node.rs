@@ -24,6 +24,7 @@ use crate::rng::Rng;
 use crate::types::{
     Entry, EntryId, HardState, LogIndex, Millis, NodeId, ReadId, RequestId, Term, WriteId,
 };
+use crate::unstarted::Unstarted;
 
 /// One member of a Raft group, as a deterministic state machine.
 ///
@@ -63,8 +64,7 @@ pub struct Node {
     pub(crate) loss: Option<Loss>,
     /// `None` unless its disk may be an outdated copy.
     pub(crate) doubt: Option<Box<Doubt>>,
-    /// Whether the host records incarnations, so that a learner without one is unstarted.
-    pub(crate) requires_incarnations: bool,
+    pub(crate) unstarted: Unstarted,
     hand_out_allowed: HandOut,
     /// Refuses proposals, forwarded ones included.
     pub(crate) overloaded: bool,
@@ -147,7 +147,7 @@ impl Node {
             reborn: BTreeSet::new(),
             loss: None,
             doubt: None,
-            requires_incarnations: false,
+            unstarted: Unstarted::default(),
             hand_out_allowed: HandOut::default(),
             overloaded: false,
             term_spread: 0,

@@ -10,9 +10,8 @@
 //! n4 if they can rule out a promotion. The configuration calls a learner *unstarted* while its
 //! [incarnation](crate::Member::incarnation) is 0, and two rules use that:
 //!
-//! 1. A leader promotes no unstarted learner ([`Node::require_incarnations`]). Its host first records
-//!    the learner's incarnation. Changes go one at a time, so that record is committed before any log
-//!    has the promotion.
+//! 1. A leader promotes no unstarted learner. Its host first records the learner's incarnation.
+//!    Changes go one at a time, so that record is committed before any log has the promotion.
 //! 2. A doubtful member skips the learners that the most up-to-date log calls unstarted
 //!    ([`Node::skip_unstarted`]). If a later answer has the record, it waits for that learner after
 //!    all, and begins its passes again.
@@ -21,29 +20,43 @@
 //!
 //! Until its record, a learner influences no voter. So the group behaves as if the entry with the
 //! record had added the learner, and the argument of the doubt applies unchanged: it asks no member
-//! that the most up-to-date log has not added. It also has the same limit. If all members with that
-//! entry are rolled back, no answer names the learner.
+//! that the most up-to-date log has not added. Likewise, a voter that is demoted before its record
+//! counts as removed.
 //!
-//! # Leaders without rule 1
+//! The limit is the same too. If all voters with the record are rolled back, no answer has it, and
+//! only n4 knows the later log. The voters cannot tell that from the example. It takes at least two
+//! rollbacks, because rule 2 does not apply to a sole voter, which commits the record alone.
 //!
-//! A leader of release 0.5.0 records an incarnation within a moment, but accepts a promotion before.
-//! No log shows which release a leader ran. Say that only n1 and n2 vote:
+//! # Rule 2 needs rule 1 on all members
+//!
+//! A leader of release 0.5.0 can promote a learner just before it would record it:
 //!
 //! ```text
-//!   n1 promotes the unstarted n4, and commits a write with it: they are two of three voters.
-//!   n1 is rolled back. It asks n2, which has missed both entries, and skips n4. The write is lost.
+//!   n1 promotes the unstarted n4, and only n4 gets that entry. n4 campaigns, and n1 votes for it.
+//!   n1 is rolled back. It asks n2 and n3, skips n4, and votes again in the same term.
 //! ```
 //!
-//! So rule 2 applies only to an odd number of voters. With one voter more, each quorum then contains a
-//! majority of the old voters. One of those remembers every commit and every won election, unless
-//! that whole majority is rolled back. Under such a leader, only an election of the learner that
-//! outlasts the start of the copy can go unseen.
+//! So a group takes up the rules in two steps, which [`Unstarted`] names. The store takes the second
+//! step with a format level.
 
 use alloc::collections::BTreeSet;
 
 use crate::configuration::Configuration;
 use crate::node::Node;
 use crate::types::NodeId;
+
+/// Which rules a member follows for a learner without a recorded incarnation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Unstarted {
+    /// Neither rule: it is a learner like any other.
+    #[default]
+    Ordinary,
+    /// Rule 1. The host must record the incarnation of each member that connects.
+    Unpromoted,
+    /// Both rules. Safe only once no member of the group can be [`Ordinary`](Self::Ordinary) again,
+    /// and an entry of a leader that follows rule 1 is committed.
+    Skipped,
+}
 
 impl Configuration {
     /// Whether this member is a learner without a recorded incarnation.
@@ -55,7 +68,7 @@ impl Configuration {
     /// The members that may hold a promise, which are all but the learners of rule 2.
     pub(crate) fn promise_holders(&self) -> BTreeSet<NodeId> {
         let mut holders = self.replicas();
-        if self.voters.len() % 2 == 1 && !self.is_joint() {
+        if self.voters.len() > 1 {
             holders.retain(|&id| !self.is_unstarted(id));
         }
         holders
@@ -63,15 +76,16 @@ impl Configuration {
 }
 
 impl Node {
-    /// Declares that the host records the incarnation of each member that connects. As a leader, this
-    /// member then refuses to promote a learner before that record is committed. Call it on all
-    /// members of a group or on none, before any input.
-    pub fn require_incarnations(&mut self) {
-        self.requires_incarnations = true;
+    /// Sets the rules for unstarted learners. Call it before any input.
+    pub fn treat_unstarted(&mut self, unstarted: Unstarted) {
+        self.unstarted = unstarted;
     }
 
-    /// Whether rule 1 delays the promotion of this learner.
-    pub(crate) fn awaits_record(&self, learner: NodeId) -> bool {
-        self.requires_incarnations && self.log.configuration().is_unstarted(learner)
+    /// A voter of the `next` configuration that rule 1 forbids, whichever steps have given it its vote.
+    pub(crate) fn unstarted_voter(&self, next: &Configuration) -> Option<NodeId> {
+        if self.unstarted == Unstarted::Ordinary {
+            return None;
+        }
+        next.voters.iter().copied().find(|&id| self.log.configuration().is_unstarted(id))
     }
 }

@@ -1,6 +1,7 @@
 //! The settings of a replica, with their units.
 
 use quorate_raft::Config;
+use quorate_raft::unstarted::Unstarted;
 
 /// Settings of a [`Replica`](crate::Replica).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +24,9 @@ pub struct ReplicaConfig {
     /// When to store the state and truncate the log. `None` if the state machine stores nothing:
     /// then the log keeps everything.
     pub flush: Option<FlushConfig>,
+    /// The rules for learners that have never started. With any but the default, the host must report
+    /// each peer with [`Host::peer_connected`](crate::Host::peer_connected), or no learner gets a vote.
+    pub unstarted: Unstarted,
 }
 
 /// When to store the state machine's state, how much log to keep, and how far applying may run
@@ -80,6 +84,7 @@ impl ReplicaConfig {
             leader_wait_ms,
             held_proposals_max: raft.proposals_max,
             flush: None,
+            unstarted: Unstarted::default(),
             raft,
         }
     }

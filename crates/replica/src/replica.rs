@@ -57,9 +57,12 @@ enum MachineUse {
 impl Replica {
     /// Starts as a follower, from what the log's recovery found.
     pub fn new(config: ReplicaConfig, recovered: Recovered, now: Millis) -> Self {
+        let flush_policy = config.flush.map(|flush| FlushPolicy::new(flush, &recovered));
+        let mut node = Node::new(config.raft.clone(), recovered, now);
+        node.treat_unstarted(config.unstarted);
         Self {
-            flush_policy: config.flush.map(|flush| FlushPolicy::new(flush, &recovered)),
-            node: Node::new(config.raft.clone(), recovered, now),
+            flush_policy,
+            node,
             core_read_last: ReadId(config.boot),
             config,
             now,

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use lexopt::{Arg, Parser, ValueExt};
+use quorate_raft::unstarted::Unstarted;
 use quorate_simulator::{Bounds, BoundsError, Checker, Exploration, explore};
 use thiserror::Error;
 
@@ -17,8 +18,7 @@ Usage: quorate-simulate explore [OPTIONS]
 
   --voters N           voters at the start, n1 to nN (3)
   --learners N         learners at the start, after the voters (0)
-  --unstarted HOW      a learner without a recorded incarnation is: awaited by copies; skipped by
-                       copies; or promoted, by leaders of 0.5.0, although copies skip it (awaited)
+  --skip-unstarted     leaders promote no learner without a recorded incarnation, and copies skip it
   --terms N            highest term in which members may campaign (2)
   --commands N         commands from clients, in total (3)
   --crashes N          crashes of each member (1)
@@ -67,7 +67,7 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
         match argument {
             Arg::Long("voters") => bounds.voters = parser.value()?.parse()?,
             Arg::Long("learners") => bounds.learners = parser.value()?.parse()?,
-            Arg::Long("unstarted") => bounds.unstarted = parser.value()?.string()?.parse()?,
+            Arg::Long("skip-unstarted") => bounds.unstarted = Unstarted::Skipped,
             Arg::Long("terms") => bounds.terms = parser.value()?.parse()?,
             Arg::Long("commands") => bounds.commands = parser.value()?.parse()?,
             Arg::Long("crashes") => bounds.crashes = parser.value()?.parse()?,

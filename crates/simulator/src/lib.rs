@@ -72,9 +72,7 @@ mod workload;
 
 pub use copies::run_copies_seed;
 pub use counters::{Counter, CounterKind, Counters};
-pub use explore::{
-    Bounds, BoundsError, Change, Exploration, MEMBERS_MAX, Start, Unstarted, explore,
-};
+pub use explore::{Bounds, BoundsError, Change, Exploration, MEMBERS_MAX, Start, explore};
 pub use focus::Focus;
 pub use founding::run_founding_seed;
 pub use in_memory::{Answer, Answering, Asked, Commands, InMemory};

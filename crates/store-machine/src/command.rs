@@ -17,7 +17,7 @@ use super::error::CommandError;
 /// Level 1 adds commands longer than [`LEVEL_0_COMMAND_BYTES_MAX`]. A new cluster starts at the
 /// level of its founders. Later, members publish a level only if the cluster needs it, because a
 /// cluster that uses a level cannot return to an earlier one.
-pub const FORMAT_LEVEL: u8 = HTTP_MESH_LEVEL;
+pub const FORMAT_LEVEL: u8 = UNSTARTED_LEVEL;
 
 /// The format level of users, roles and alarms.
 pub const USERS_LEVEL: u8 = 2;
@@ -34,6 +34,10 @@ pub const MESH_LEVEL: u8 = 5;
 
 /// The format level of HTTP, routing and gateways in the service mesh. It adds no command either.
 pub const HTTP_MESH_LEVEL: u8 = 6;
+
+/// The format level from which a copy may skip an [unstarted](quorate_raft::unstarted) learner. It adds
+/// no command: earlier programs would promote such a learner.
+pub const UNSTARTED_LEVEL: u8 = 7;
 
 /// Maximum bytes of a command at format level 0: the longest request and its encoding.
 pub const LEVEL_0_COMMAND_BYTES_MAX: usize = (10 << 20) + 4096;

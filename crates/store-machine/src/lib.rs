@@ -45,7 +45,8 @@ pub use alarms::{Alarm, AlarmAction, AlarmKind, Alarms};
 pub use author::Author;
 pub use command::{
     Command, FOLLOW_LEVEL, FORMAT_LEVEL, HTTP_MESH_LEVEL, LEVEL_0_COMMAND_BYTES_MAX, MESH_LEVEL,
-    MemberAttributes, Publication, REGISTRY_LEVEL, TOKEN_DIGEST_BYTES, Token, USERS_LEVEL,
+    MemberAttributes, Publication, REGISTRY_LEVEL, TOKEN_DIGEST_BYTES, Token, UNSTARTED_LEVEL,
+    USERS_LEVEL,
 };
 pub use database::{Applied, Database, DatabaseConfig};
 pub use error::{CommandError, MachineError};

@@ -53,6 +53,7 @@ use futures_util::FutureExt as _;
 use quorate_api::etcd::{ApiLimits, ClusterInfo, WatchLimits, until_outvoted};
 use quorate_kv::KvLimits;
 use quorate_net::threads::ClientThreads;
+use quorate_raft::unstarted::Unstarted;
 use quorate_raft::{Config, Configuration, ElectionTimeout, LeaseReads, NodeId};
 use quorate_raft_runtime::upkeep::{HistoryFile, Scrubber, is_quarantined};
 use quorate_replica::{FlushConfig, ReplicaConfig};
@@ -67,7 +68,7 @@ use quorate_store_group::transport::{
     Inbox, Links, PeerIdentity, PeerListener, PeerTransport, TransportConfig,
 };
 use quorate_store_service::Gate;
-use quorate_store_service::machine::KvMachine;
+use quorate_store_service::machine::{KvMachine, UNSTARTED_LEVEL};
 use quorate_store_service::metrics::{Facts, Metrics};
 use tokio::task::JoinSet;
 
@@ -401,6 +402,7 @@ async fn start_member(
     let raft = Config { quarantined, ..raft_config(config, member) };
     let mut replica = ReplicaConfig::new(raft, random_u64());
     replica.flush = Some(flush_config(config));
+    replica.unstarted = unstarted_rules(machine.format_level());
     if let Some(interposer) = &config.interposer {
         replica = interposer.configure(replica);
     }
@@ -440,6 +442,11 @@ async fn start_member(
     running.handle().set_reinstating(config.auto_rejoin);
     running.handle().hold_commit_notices();
     Ok(running)
+}
+
+/// Only a start can be doubtful, so the format level at the start decides.
+fn unstarted_rules(format_level: u8) -> Unstarted {
+    if format_level >= UNSTARTED_LEVEL { Unstarted::Skipped } else { Unstarted::Unpromoted }
 }
 
 fn raft_config(config: &ServerConfig, member: NodeId) -> Config {

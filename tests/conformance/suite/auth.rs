@@ -332,7 +332,7 @@ async fn users_and_the_quota_need_only_a_quorum_of_a_new_cluster() {
         cluster.kill(2);
         cluster.wait_until_it_serves(0).await;
         let variables = get(&cluster.client_address(0), "/debug/vars").await.body;
-        assert!(variables.contains(r#""used": 6"#), "{variables}");
+        assert!(variables.contains(r#""used": 7"#), "{variables}");
         add_user(&cluster, "", ALICE, ALICE_PASSWORD).await;
         let fill = async || cluster.kv(0).put(put("key".to_owned(), "x".repeat(10_000))).await;
         until("the quota to be used up", async || fill().await.is_err()).await;

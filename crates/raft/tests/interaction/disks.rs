@@ -3,6 +3,7 @@
 use std::error::Error;
 
 use quorate_raft::doubt::Heard;
+use quorate_raft::unstarted::Unstarted;
 use quorate_raft::{Entry, EntryId, HardState, Node, NodeId, Payload, Term};
 
 use crate::arguments::Id;
@@ -45,7 +46,9 @@ impl Cluster {
     }
 
     pub(crate) fn require_incarnations(&mut self, ids: &[u64]) {
-        ids.iter().for_each(|&id| self.with(NodeId(id), Node::require_incarnations));
+        for &id in ids {
+            self.with(NodeId(id), |node| node.treat_unstarted(Unstarted::Skipped));
+        }
     }
 
     fn report_doubt(&mut self, id: NodeId, event: &str, heard: Heard) {

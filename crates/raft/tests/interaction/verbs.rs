@@ -168,7 +168,7 @@ pub(crate) enum Verb {
     Vouch { node: u64 },
     /// Lets a doubtful member stop waiting for unstarted learners.
     Skip { node: u64 },
-    /// Makes these members require incarnations, until they stop.
+    /// Makes these members follow both rules for unstarted learners, until they stop.
     Require { nodes: Vec<u64> },
 
     /// Delivers the messages that are under way now.

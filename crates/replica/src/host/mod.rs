@@ -35,8 +35,7 @@ pub struct HostConfig {
     /// A random number drawn at each start. It distinguishes this run's requests from earlier ones.
     pub boot: u64,
     /// The number of this member's disk ([`Member::incarnation`]); 0 if the configuration should
-    /// not record it. Otherwise the host must report each peer's with [`Host::peer_connected`]: a
-    /// learner is promoted only after its record.
+    /// not record it.
     pub incarnation: u64,
     /// The latest configuration known to be committed at the start; without members if none is
     /// known.
@@ -113,10 +112,7 @@ pub struct Submitted {
 
 impl<P, R, S> Host<P, R, S> {
     /// For a replica that has not handled any event yet.
-    pub fn new(mut replica: Replica, config: HostConfig) -> Self {
-        if config.incarnation != 0 {
-            replica.node_mut().require_incarnations();
-        }
+    pub fn new(replica: Replica, config: HostConfig) -> Self {
         let status = replica.status();
         Self {
             member: status.id,

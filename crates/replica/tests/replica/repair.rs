@@ -6,6 +6,7 @@ mod doubt;
 use std::sync::Arc;
 
 use quorate_raft::repair::Remains;
+use quorate_raft::unstarted::Unstarted;
 use quorate_raft::{
     Config, Configuration, Entry, EntryId, EntryIds, Envelope, GroupId, HardState, Load, LogIndex,
     Message, Millis, NodeId, Payload, Recovered, Role, SnapshotMeta, Term,
@@ -68,10 +69,11 @@ struct Member {
 impl Member {
     /// With entries 1 to 3, of which none is known to be committed.
     fn of(voters: &[u64]) -> Self {
-        Self::on_disk(0, Configuration::of_voters(voters.iter().copied().map(NodeId)))
+        let configuration = Configuration::of_voters(voters.iter().copied().map(NodeId));
+        Self::with_rules(Unstarted::Ordinary, configuration)
     }
 
-    fn on_disk(incarnation: u64, configuration: Configuration) -> Self {
+    fn with_rules(unstarted: Unstarted, configuration: Configuration) -> Self {
         let recovered = Recovered {
             hard_state: HardState { term: Term(1), vote: None },
             snapshot: SnapshotMeta { last: id(0), configuration: configuration.clone() },
@@ -81,9 +83,10 @@ impl Member {
         };
         let mut config = ReplicaConfig::new(Config::new(NodeId(1), 1), 5);
         config.flush = Some(FlushConfig::default());
+        config.unstarted = unstarted;
         let of_host = HostConfig {
             boot: 5,
-            incarnation,
+            incarnation: 0,
             committed: configuration,
             promoted: |_| None,
             is_reborn: |_| false,

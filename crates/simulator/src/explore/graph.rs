@@ -2,6 +2,7 @@
 //! because members, messages and histories are stored once each. The effect of a step on a member
 //! is also computed once.
 
+use quorate_raft::unstarted::Unstarted;
 use quorate_raft::{Message, Role};
 
 use super::copies::Answer;
@@ -10,7 +11,7 @@ use super::history::{self, History};
 use super::index::{Distinct, Index};
 use super::member::{Member, What, id, place};
 use super::network::Network;
-use super::options::{Bounds, MEMBERS_MAX, Unstarted};
+use super::options::{Bounds, MEMBERS_MAX};
 use crate::checkers::Verdict;
 use crate::violation::Violation;
 
@@ -173,7 +174,7 @@ impl Graph {
         let numbers = &world.situation.members[..self.group];
         let doubtful = self.group_facts(world).filter(|facts| facts.is_doubtful);
         let doubtful: Members = doubtful.fold(0, |set, facts| set | 1 << facts.place);
-        let may_ask = doubtful != 0 && !self.has_unasked_candidate(world);
+        let may_ask = doubtful != 0 && !self.has_removed_candidate(world);
         for (place, &number) in numbers.iter().enumerate() {
             let Member { node, copies, .. } = self.member(number);
             let mut add = |what| actions.push(Action { place, what });
@@ -189,28 +190,24 @@ impl Graph {
             {
                 add(What::Hear(self.answer_of(peer)));
             }
-            if may_ask && node.is_doubtful() && self.bounds.unstarted != Unstarted::Awaited {
+            if may_ask && node.is_doubtful() && self.bounds.unstarted == Unstarted::Skipped {
                 add(What::Skip);
             }
         }
     }
 
-    /// Whether a member campaigns that a copy does not wait for: a removed one, or an unstarted one that
-    /// release 0.5.0 has promoted. Its candidacy must end first (`crates/raft-founding/design/copies.md`).
-    fn has_unasked_candidate(&self, world: &World) -> bool {
-        let is_unasked = |id| {
+    /// A copy does not ask such a member, whose candidacy must end first (`crates/raft-founding/design/copies.md`).
+    fn has_removed_candidate(&self, world: &World) -> bool {
+        let is_unlisted = |id| {
             let numbers = world.situation.members[..self.group].iter();
-            let answers = numbers.map(|&number| self.network.answers.get(self.answer_of(number)));
-            answers.map(|answer| &answer.members).any(|listed| match listed.members.get(&id) {
-                None => self.bounds.may_remove(id),
-                Some(member) => {
-                    let is_unstarted = member.incarnation == 0 && !listed.is_voter(id);
-                    is_unstarted && self.bounds.unstarted == Unstarted::Promoted
-                }
-            })
+            let mut answers =
+                numbers.map(|&number| self.network.answers.get(self.answer_of(number)));
+            answers.any(|answer| !answer.members.members.contains_key(&id))
         };
         let candidates = self.group_facts(world).filter(|facts| facts.role == Role::Candidate);
-        candidates.map(|facts| id(facts.place)).any(is_unasked)
+        candidates
+            .map(|facts| id(facts.place))
+            .any(|id| self.bounds.may_remove(id) && is_unlisted(id))
     }
 
     /// Returns the position of an event's effect on a member in `transitions`.

@@ -15,7 +15,7 @@ use quorate_raft::{
 
 use super::copies::Copies;
 use super::network::Network;
-use super::options::{Bounds, Unstarted};
+use super::options::Bounds;
 use crate::checkers::Verdict;
 use crate::violation::{Checker, Violation};
 
@@ -172,11 +172,7 @@ impl Member {
         configuration.learners = configuration.voters.split_off(&self::id(bounds.voters));
         let snapshot = SnapshotMeta { last: EntryId::default(), configuration };
         self.node = Node::new(config(id, bounds), self.disk.recovered(snapshot), CANONICAL_NOW);
-        match bounds.unstarted {
-            Unstarted::Awaited => {}
-            Unstarted::Promoted if !self.copies.is_doubtful => {}
-            Unstarted::Promoted | Unstarted::Skipped => self.node.require_incarnations(),
-        }
+        self.node.treat_unstarted(bounds.unstarted);
         if self.copies.is_doubtful {
             self.node.doubt();
         }

@@ -27,5 +27,5 @@ mod search;
 mod store;
 mod symmetry;
 
-pub use options::{Bounds, BoundsError, Change, MEMBERS_MAX, Start, Unstarted};
+pub use options::{Bounds, BoundsError, Change, MEMBERS_MAX, Start};
 pub use search::{Exploration, explore};

@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use quorate_raft::unstarted::Unstarted;
 use quorate_raft::{ConfigurationChange, Member, MemberChange, NodeId};
 use thiserror::Error;
 
@@ -15,17 +16,6 @@ pub enum Start {
     Empty,
     /// Member 1 leads in term 1. All members know that its first entry is committed.
     Led,
-}
-
-/// How members treat a learner without a recorded incarnation (`quorate_raft::unstarted`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unstarted {
-    /// Like any learner, because the host records no incarnations.
-    Awaited,
-    /// Copies may skip it, and leaders do not promote it.
-    Skipped,
-    /// Copies may skip it, but the other members run release 0.5.0, and promote it.
-    Promoted,
 }
 
 /// A change of the members, requested at most once: `+4`, `-1`, or several steps, `-1,+4`. `L4` adds
@@ -46,9 +36,6 @@ pub enum BoundsError {
     /// The first state is unknown.
     #[error("unknown first state `{0}`: use empty or led")]
     Start(String),
-    /// The treatment of unstarted learners is unknown.
-    #[error("unknown treatment `{0}`: use awaited, skipped or promoted")]
-    Unstarted(String),
     /// The group has no members, or too many.
     #[error("a group has 1 to {MEMBERS_MAX} members, including members that join")]
     Members,
@@ -99,7 +86,7 @@ impl Default for Bounds {
         Self {
             voters: 3,
             learners: 0,
-            unstarted: Unstarted::Awaited,
+            unstarted: Unstarted::Ordinary,
             terms: 2,
             commands: 3,
             crashes: 1,
@@ -173,19 +160,6 @@ impl FromStr for Start {
             "empty" => Ok(Self::Empty),
             "led" => Ok(Self::Led),
             _ => Err(BoundsError::Start(text.to_owned())),
-        }
-    }
-}
-
-impl FromStr for Unstarted {
-    type Err = BoundsError;
-
-    fn from_str(text: &str) -> Result<Self, BoundsError> {
-        match text {
-            "awaited" => Ok(Self::Awaited),
-            "skipped" => Ok(Self::Skipped),
-            "promoted" => Ok(Self::Promoted),
-            _ => Err(BoundsError::Unstarted(text.to_owned())),
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use quorate_raft::unstarted::Unstarted;
 use quorate_simulator::{
-    Bounds, Checker, Length, Start, TAIL_LINES, TraceMode, Unstarted, explore,
-    run_copies_seed,
+    Bounds, Checker, Length, Start, TAIL_LINES, TraceMode, explore, run_copies_seed,
 };
 
 #[test]
@@ -48,15 +48,16 @@ fn a_copy_is_safe_in_every_order_of_an_election_a_write_and_a_removal() {
     }
 }
 
-/// Elections take larger bounds: see `design/exploration.md`.
+/// A promotion without a record would let the copy vote twice in term 2.
 #[test]
 fn a_copy_may_skip_an_unstarted_learner_in_every_order_of_events() {
     let bounds = Bounds {
+        voters: 2,
         learners: 1,
         unstarted: Unstarted::Skipped,
-        changes: vec!["P4".parse().expect("a change")],
+        changes: vec!["P3".parse().expect("a change")],
         start: Start::Led,
-        terms: 1,
+        terms: 2,
         commands: 0,
         crashes: 0,
         copies: 1,

@@ -14,7 +14,7 @@ pub use leases::LeaseClock;
 pub use quorate_store_machine::{
     Alarm, AlarmAction, AlarmKind, Alarms, Applied, Author, Command, DatabaseConfig, FORMAT_LEVEL,
     HTTP_MESH_LEVEL, LEVEL_0_COMMAND_BYTES_MAX, MESH_LEVEL, MemberAttributes, Publication, Quota,
-    QuotaStep, RangeQuery, Token, USERS_LEVEL, WatchQuery,
+    QuotaStep, RangeQuery, Token, UNSTARTED_LEVEL, USERS_LEVEL, WatchQuery,
 };
 pub(crate) use registry::RegistryFeed;
 pub use registry::Subscription;

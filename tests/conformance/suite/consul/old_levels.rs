@@ -118,7 +118,7 @@ async fn logins_and_the_mesh_wait_for_the_last_server() {
     }
     root.put("acl/binding-rule", rule("m", "service")).await;
     log_in(&Client::at(CONSUL_PORT + 3), &Key(1), "m").await;
-    assert_eq!(cluster.level().await, 6);
+    assert_eq!(cluster.level().await, 7);
 }
 
 #[tokio::test]
@@ -148,7 +148,7 @@ async fn only_new_data_raises_the_level() {
     let later = snapshot_with_method().await;
     assert_eq!(cluster.level().await, 4);
     assert_eq!(root.exchange("PUT snapshot", &later).await.0, 200);
-    assert_eq!(cluster.level().await, 6);
+    assert_eq!(cluster.level().await, 7);
     log_in(guest, &Key(1), "m").await;
 }
 

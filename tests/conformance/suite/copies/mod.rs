@@ -256,6 +256,32 @@ async fn a_rolling_move_needs_no_operator_and_outdates_the_old_disks() {
     }
 }
 
+#[tokio::test]
+#[ignore = "slow"]
+async fn moved_disks_do_not_wait_for_a_learner_that_has_never_started() {
+    let mut machines = found(Machine::three(Kind::Etcd)).await;
+    let add = format!("member add m3 --learner --peer-urls http://127.0.0.1:{}", free_port());
+    until("the learner", async || {
+        machines[0].ask(&add).await;
+        machines[0].server.log().contains("voters=3 learners=1")
+    })
+    .await;
+    for machine in &machines {
+        // By now it has published its format level.
+        machine.server.until_logged("ready to serve client requests").await;
+        machine.write("acknowledged").await;
+    }
+    for machine in &mut machines {
+        machine.server.stop().await;
+        machine.load(&testkit::DiskImage::take(&machine.server.data_directory()));
+    }
+    machines.iter_mut().for_each(Machine::start);
+    for machine in &machines {
+        machine.until_trusted().await;
+        assert!(machine.has("acknowledged").await);
+    }
+}
+
 fn backups_in(target: &Path) -> BTreeSet<PathBuf> {
     let files = std::fs::read_dir(target).unwrap().map(|file| file.unwrap().path());
     files.filter(|path| path.extension().is_some_and(|end| end == "sha256")).collect()

@@ -141,11 +141,16 @@ fn with_learner(voters: &[u64], incarnation: u64) -> Configuration {
 
 #[test]
 fn a_copy_skips_a_silent_learner_only_if_that_is_known_to_be_unstarted() {
-    // A host without an incarnation of its own, such as that of ranges, records none.
-    for (own, learner, unheard) in [(11, 0, vec![]), (11, 44, vec![4]), (0, 0, vec![4])] {
+    let cases = [
+        (Unstarted::Skipped, 0, vec![]),
+        (Unstarted::Skipped, 44, vec![4]),
+        (Unstarted::Unpromoted, 0, vec![4]),
+        (Unstarted::Ordinary, 0, vec![4]),
+    ];
+    for (rules, learner, unheard) in cases {
         let members = with_learner(&[1, 2, 3], learner);
         let answer = changed(log(0, 3, &[]), |answer| answer.configuration = members.clone());
-        let mut member = Member::on_disk(own, members);
+        let mut member = Member::with_rules(rules, members);
         member.host.doubt();
         member.answer([answer.clone(), answer.clone()]);
         assert_eq!(member.unheard(), [4], "the learner gets time to answer");
@@ -163,19 +168,10 @@ fn a_copy_skips_a_silent_learner_only_if_that_is_known_to_be_unstarted() {
 }
 
 #[test]
-fn a_copy_of_the_only_voter_leads_without_its_unstarted_learner() {
-    let mut member = Member::on_disk(11, with_learner(&[1], 0));
+fn a_copy_of_the_only_voter_waits_for_its_unstarted_learner() {
+    let mut member = Member::with_rules(Unstarted::Skipped, with_learner(&[1], 0));
     member.host.doubt();
-    member.wait(1000);
+    member.wait(3 * PATIENCE_MS);
     assert_eq!(member.unheard(), [4]);
-    while member.host.replica().node().is_doubtful() {
-        assert!(member.now < 20_000, "it still waits");
-        // Not `wait`, because a sole voter rightly asks to be woken at the moment when it settles.
-        member.now += 100;
-        member.host.begin(Millis(member.now), false);
-        member.host.event(Event::Tick);
-        member.settle();
-    }
-    assert!(member.is_trusted());
-    assert_eq!(member.host.replica().node().leader(), Some(NodeId(1)));
+    assert!(!member.is_trusted());
 }
