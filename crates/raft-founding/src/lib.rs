@@ -5,6 +5,7 @@ pub mod admission;
 pub mod elections;
 pub mod first_start;
 pub mod history;
+pub mod life;
 pub mod mark;
 pub mod meeting;
 pub mod recovery;
