@@ -3,6 +3,7 @@
 //!
 //! | when | what |
 //! |---|---|
+//! | before a start | a [`Start`](start::Start) founds a cluster, joins one, or finds the member's log |
 //! | at a start | [`read_log`] and [`finish_log`] accept the damage that peers can repair |
 //! | while it runs | a [`Scrubber`] looks for damage, and a [`RepairLog`] reports it |
 //! | after a stop | a [`Healer`] chooses the [`Remedy`], such as a [`Rejoin`] |
@@ -24,6 +25,7 @@ mod scrub;
 mod separation;
 mod space;
 mod split;
+pub mod start;
 mod wording;
 
 pub use dry_disk::DryDisk;
