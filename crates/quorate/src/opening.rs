@@ -5,9 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_disk::{Disk as _, RealDisk};
-use quorate_net::description::Description;
-use quorate_net::identity::{ClusterId, Incarnation};
+use quorate_disk::RealDisk;
+use quorate_net::identity::Incarnation;
 use quorate_net::mark::OwnMark;
 use quorate_net::random_u64;
 use quorate_net::socket::Listener;
@@ -16,32 +15,30 @@ use quorate_net::transport::{
     Inbox, Inquiry, Links, PeerIdentity, PeerListener, PeerTransport, TransportConfig,
 };
 use quorate_net::url::Url;
-use quorate_raft::{Configuration, ElectionTimeout, NodeId, SnapshotMeta};
+use quorate_raft::{Configuration, ElectionTimeout, NodeId};
+use quorate_raft_runtime::upkeep::start::{self, Ready};
 use quorate_raft_runtime::upkeep::{
-    FoundState, HistoryFile, OpenedLog, RepairLog, Scrubber, finish_log, finish_recovery,
-    is_quarantined, read_log,
+    FoundState, HistoryFile, OpenedLog, RepairLog, Scrubber, finish_log, is_quarantined, read_log,
 };
 use quorate_raft_runtime::{Options, Parts, Running, RuntimeConfig};
 use quorate_replica::{FlushConfig, ReplicaConfig};
-use quorate_wal::{Identity, Wal, WalError};
+use quorate_wal::Identity;
 use tokio::sync::Notify;
 
 use crate::config::{Config, address_of};
 use crate::error::StartError;
-use crate::joining::{Found, Joining, founder};
+use crate::joining::{Joining, founder};
 use crate::machine::StateMachine;
 use crate::metrics::Metrics;
 use crate::replicated::{Replicated, Signals};
-use crate::snapshots::{Initial, Loaded, MachineError, Place, Snapshots};
+use crate::snapshots::{Initial, Loaded, Place, Snapshots};
 use crate::testing::Partitioned;
 use crate::wording::WORDING;
-use crate::{copies, entry, group, split};
+use crate::{copies, entry, group};
 
 const HEARTBEATS_PER_ELECTION: u64 = 10;
 /// How long a proposal waits for a leader before the call tries again.
 pub(crate) const LEADER_WAIT_MS: u64 = 250;
-/// How long a member with data waits for a later list of members.
-const ASKING_ONCE_MS: u64 = 300;
 /// Together, how long a start waits for an address that is in use.
 const BIND_RETRIES_MAX: usize = 20;
 const BIND_PAUSE: Duration = Duration::from_millis(50);
@@ -75,39 +72,8 @@ impl<M: StateMachine> Opener<M> {
     pub(crate) async fn start(&self, waits: &Notify) -> Result<Started<M>, StartError> {
         // Bind first: a member that fails to start must not leave data behind.
         let listeners = vec![PeerListener { listener: self.bind().await?, tls: self.tls.clone() }];
-        let timeout = self.config.join_timeout;
-        let joining = Joining { inquiry: &self.inquiry, listeners: &listeners, timeout, waits };
-        let earlier = split::prepare_to_join(&self.config)?;
-        let (owner, joined) = match self.owner()? {
-            Some(owner) => (owner, None),
-            None => {
-                let found = match earlier {
-                    Some(peers) => {
-                        Joining { inquiry: &Inquiry { peers, ..self.inquiry.clone() }, ..joining }
-                            .join(None)
-                            .await?
-                    }
-                    None => joining.found_or_join().await?,
-                };
-                self.create_log(found.identity, found.first).map_err(StartError::storage)?;
-                (found.identity, Some(found.known))
-            }
-        };
-        let (log, loaded) = self.open()?;
-        let logged = log.recovered.configuration();
-        let known = match (joined, logged.members.get(&NodeId(owner.member))) {
-            (Some(known), _) => known,
-            (None, Some(own))
-                if !Url::lead_to_same(&Description::of(own).peer_urls, &self.inquiry.own) =>
-            {
-                return Err(StartError::OtherMember(group::address(own)));
-            }
-            (None, Some(_)) => {
-                self.later_list(owner, logged).await.unwrap_or_else(|| logged.clone())
-            }
-            // The log has not reached the entry that added this member, or it was removed.
-            (None, None) => joining.join(Some(owner)).await?.known,
-        };
+        let Ready { data: (log, loaded), members: known } =
+            Joining { opener: self, waits }.run(&listeners).await?;
         let mark = copies::open_mark(&self.config, &log, &listeners).await?;
         self.start_threads(log, loaded, mark, known, listeners)
     }
@@ -125,28 +91,8 @@ impl<M: StateMachine> Opener<M> {
         bind_with_retries(&Url::new(local.ip().to_string(), local.port())).await.map_err(failed)
     }
 
-    /// The identity in the log. `None` if the member has no data.
-    fn owner(&self) -> Result<Option<Identity>, StartError> {
-        let paths = self.config.paths();
-        finish_recovery(&paths.log_parent).map_err(StartError::storage)?;
-        match paths.owner().map_err(StartError::storage)? {
-            None if RealDisk.exists(&paths.state()).map_err(StartError::storage)? => {
-                Err(StartError::storage(MachineError::NoLog { directory: paths.log() }))
-            }
-            owner => Ok(owner),
-        }
-    }
-
-    fn create_log(&self, identity: Identity, first: Configuration) -> Result<(), WalError> {
-        let directory = self.config.paths().log();
-        RealDisk.create_directory(&directory)?;
-        let snapshot = SnapshotMeta { configuration: first, ..SnapshotMeta::default() };
-        Wal::create(Arc::new(RealDisk), &directory, identity, &snapshot, self.config.wal_config())
-            .map(drop)
-    }
-
     /// Opens the log and the snapshot.
-    fn open(&self) -> Result<(OpenedLog, Loaded<M>), StartError> {
+    pub(crate) fn open(&self) -> Result<(OpenedLog, Loaded<M>), StartError> {
         let paths = self.config.paths();
         let log = read_log(&paths, self.config.wal_config()).map_err(StartError::storage)?;
         let cluster = log.identity().cluster;
@@ -159,18 +105,11 @@ impl<M: StateMachine> Opener<M> {
             replayed_after: loaded.damage.as_ref().map(ToString::to_string),
         };
         let founders = |owner: Identity| {
-            let Found { identity, first, .. } = founder(&self.inquiry)?;
-            (identity.cluster == owner.cluster && identity.member == owner.member).then_some(first)
+            let start::Place { identity, members, .. } = founder(&self.inquiry)?;
+            (identity.cluster == owner.cluster && identity.member == owner.member)
+                .then_some(members)
         };
         Ok((finish_log(log, found, founders).map_err(StartError::of_data)?, loaded))
-    }
-
-    /// All members in the log may have been replaced while this one was down.
-    async fn later_list(&self, owner: Identity, logged: &Configuration) -> Option<Configuration> {
-        let answers = self.inquiry.ask(Some(ClusterId(owner.cluster)), ASKING_ONCE_MS).await;
-        let list = answers.latest().ok()??.configuration;
-        (list.version > logged.version && list.members.contains_key(&NodeId(owner.member)))
-            .then_some(list)
     }
 
     fn start_threads(

@@ -1,13 +1,11 @@
 //! Continues with a member that has given way to an earlier founding of its group.
 
-use quorate_net::url::Url;
 use quorate_raft_runtime::upkeep::Superseded;
 
-use crate::config::{Config, address_of};
-use crate::entry::Entry;
-use crate::error::{Cause, StartError};
+use crate::config::Config;
+use crate::error::Cause;
 
-/// How a member continues after [`StartError::SecondGroup`].
+/// How a member continues after [`StartError::SecondGroup`](crate::StartError::SecondGroup).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Split {
@@ -29,22 +27,4 @@ impl Split {
         });
         chosen.map_err(Cause::new)
     }
-}
-
-/// Sets the data of such a member aside, and returns the URLs of the group to join. `None` for any
-/// other member.
-pub(crate) fn prepare_to_join(config: &Config) -> Result<Option<Vec<Url>>, StartError> {
-    let Some(member) = Superseded::find(&config.paths()).map_err(StartError::storage)? else {
-        return Ok(None);
-    };
-    // A series of tickets counts too, because the first group may have another of its number.
-    if member
-        .may_hold_writes(&mut |entry| !matches!(Entry::decode(entry), Some(Entry::Transfer(_))))
-    {
-        return Err(StartError::SecondGroup {
-            first: member.earlier().iter().map(address_of).collect(),
-        });
-    }
-    member.set_data_aside().map_err(StartError::storage)?;
-    Ok(Some(member.earlier().to_vec()))
 }
