@@ -29,7 +29,6 @@ use quorate_store_service::machine::KvMachine;
 use quorate_wal::{self as wal, Wal, WalConfig, WalError};
 use thiserror::Error;
 
-use super::joining::Joined;
 use super::reachability::any_leads_to_same;
 use crate::config::{Directories, ServerConfig, Url};
 
@@ -245,31 +244,6 @@ impl DataDirectory {
         Ok(has_log)
     }
 
-    /// Opens the member's log, or creates it for an initial member of a new cluster. An existing
-    /// log determines the member and its cluster, whatever the flags say.
-    ///
-    /// # Errors
-    /// The directory cannot be used.
-    pub fn open(config: &ServerConfig) -> Result<Self, DataDirectoryError> {
-        let directories = config.directories();
-        let owner = Wal::owner(&RealDisk, &directories.log_parent.join(LOG_DIRECTORY))?;
-        let from_flags = (config.cluster.0, config.member.0);
-        let (cluster, member) = owner.map_or(from_flags, |owner| (owner.cluster, owner.member));
-        let identity = wal::Identity { cluster, member, incarnation: Incarnation::fresh().0 };
-        Self::open_or_create_in(directories, identity, first_configuration(config))
-    }
-
-    /// Creates the log of a member that joins a running cluster. It is empty: even the member list
-    /// arrives with the entries from the leader.
-    ///
-    /// # Errors
-    /// The directory cannot be used.
-    pub fn join(config: &ServerConfig, joined: &Joined) -> Result<Self, DataDirectoryError> {
-        let (cluster, member) = (joined.cluster.0, joined.member.0);
-        let identity = wal::Identity { cluster, member, incarnation: joined.incarnation.0 };
-        Self::open_or_create_in(config.directories(), identity, Configuration::default())
-    }
-
     /// Rejects a directory whose URLs and name differ from the flags if another member has them.
     /// Otherwise the member may have moved. `published` has the names of members that were added
     /// later.
@@ -319,7 +293,7 @@ impl DataDirectory {
         Self::open_or_create_in(Directories::new(directory, None), identity, configuration)
     }
 
-    fn open_or_create_in(
+    pub(super) fn open_or_create_in(
         directories: Directories<'_>,
         identity: wal::Identity,
         configuration: Configuration,

@@ -1,154 +1,315 @@
-//! Checks before a member without data creates a cluster.
-//!
-//! A member that lost its disk is started with the same flags as a new one. If those list only this
-//! member, it would create an empty cluster, and clients would use that in place of their data. So
-//! it first waits for members that still know it. If the flags list others, it asks them, and
-//! `quorate_raft_founding::first_start` decides.
+//! The store's part in a [start](quorate_raft_runtime::upkeep::start): its flags, its files, and its
+//! errors. The members of `quorate server` and Consul's servers share it.
 
-use std::time::Duration;
+use quorate_net::transport::Inquiry;
+use quorate_raft::{Configuration, NodeId};
+use quorate_raft_founding::life::{Joins, Obstacle, Part, Settings};
+use quorate_raft_runtime::upkeep::start::{self, Heard, Host, Place, Ready, Start};
+use quorate_raft_runtime::upkeep::{SplitError, Superseded};
+use quorate_store::Trust;
+use quorate_store_group::identity::Incarnation;
+use quorate_store_group::transport::{Caller, Links, PeerListener, RosterError};
+use quorate_wal::Identity;
 
-use quorate_net::transport::{Answers, Founder, Surveyed};
-use quorate_raft_founding::first_start::{LOOKING_MS, Step};
-use quorate_store_group::transport::{
-    Caller, Links, PeerListener, Roster, TransportConfig, answer_during, wait_for_caller,
-};
-use tokio::time::{sleep, timeout};
+use crate::config::{InitialState, ServerConfig, Url};
+use crate::data_directory::{DataDirectory, DataDirectoryError, first_configuration};
+use crate::joining::{JoinError, StoredList, inquiry, load_joined, store_joined};
+use crate::opening::{self, Opened};
+use crate::own_certificate::{self, PeerUrls};
+use crate::reachability::warn_if_moved;
+use crate::{StartError, etcd_peers, recovery, split};
 
-use super::joining::{JoinError, inquiry};
-use crate::config::{ServerConfig, Url};
-use crate::etcd_peers;
-
-const ASKING_PAUSE: Duration = Duration::from_millis(100);
+/// Total time to find the member's ID. The other members may still be starting.
+const SEEKING_MS_MAX: u64 = 30_000;
 /// With fewer members, the others are no quorum.
 const REJOINING_MEMBERS_MIN: usize = 3;
 
-/// Whether this member belongs to the running cluster at the URLs in its flags, and must ask that
-/// for its ID: it has lost its data, or the others were restored without it.
-///
-/// # Errors
-/// A running cluster knows this member, and it cannot return by itself.
-pub(super) async fn must_rejoin(
+struct Member<'a> {
+    config: &'a ServerConfig,
+    consul: Option<&'a quorate_consul::Prepared>,
+    links: &'a Links,
+    trust: Trust,
+    /// Whether this start has created the log.
+    is_new: bool,
+}
+
+/// Opens the member's data, and first creates it if there is none.
+pub(super) async fn open_data(
     config: &ServerConfig,
+    consul: Option<&quorate_consul::Prepared>,
     listeners: &[PeerListener],
     links: &Links,
-) -> Result<bool, JoinError> {
-    let transport = TransportConfig::default();
-    if config.peers().next().is_none() {
-        let called = wait_for_caller(&transport, listeners);
-        return match timeout(Duration::from_millis(LOOKING_MS), called).await {
-            Ok(Caller { cluster, member, expects }) => {
-                Err(JoinError::Expected { cluster, by: member.0, member: expects.0 })
-            }
-            Err(_elapsed) => Ok(false),
-        };
+    trust: Trust,
+) -> Result<(Opened, Configuration), StartError> {
+    let (cluster, member) = (config.cluster.0, config.member.0);
+    let identity = Identity { cluster, member, incarnation: Incarnation::fresh().0 };
+    let founder = Some(Place { identity, members: first_configuration(config), is_founder: true });
+    let paths = &config.directories().paths();
+    let mut host = Member { config, consul, links, trust, is_new: false };
+    let Ready { data, members } =
+        Start { settings: settings(config), founder, paths, listeners }.run(&mut host).await?;
+    if !host.is_new {
+        let member = NodeId(data.data.log.identity().member);
+        own_certificate::check(config, PeerUrls::recorded(config, member, &members)).await?;
+        if !records_own_url(config) {
+            warn_if_moved(config, member, &members);
+        }
     }
-    // The other members of a new cluster ask this one as well.
-    answer_during(&transport, listeners, ask_peers(config, links)).await
+    Ok((data, members))
 }
 
-async fn ask_peers(config: &ServerConfig, links: &Links) -> Result<bool, JoinError> {
-    let inquiry = inquiry(config, links);
-    let mut reported = Vec::new();
-    loop {
-        let answers = inquiry.ask(None, LOOKING_MS).await;
-        let Surveyed { survey, latest, silent } = survey(config, &answers)?;
-        if latest.is_none() {
-            etcd_peers::check(&answers.failures, links).await?;
-        }
-        let step = survey.decide(config.founders);
-        if let Some(url) = answers.old_peer().filter(|_| latest.is_none() || step == Step::Wait) {
-            return Err(JoinError::OldPeer { url: url.clone() });
-        }
-        match step {
-            Step::Wait if silent == reported => {}
-            Step::Wait => {
-                let peers = Url::list(&silent);
-                let failure = answers.failures.iter().find(|(url, _)| silent.contains(url));
-                let error = failure.map(|(_, error)| error.to_string());
-                tracing::warn!(
-                    peers,
-                    error,
-                    "this member has no data, and waits until these peers answer"
-                );
-                reported = silent;
-            }
-            step => return follow(config, step, &latest.unwrap_or_default()),
-        }
-        sleep(ASKING_PAUSE).await;
-    }
-}
-
-fn survey(config: &ServerConfig, answers: &Answers) -> Result<Surveyed, JoinError> {
-    let urls = &config.peer_urls(config.member);
-    Ok(Founder { cluster: config.cluster, member: config.member, urls }.survey(answers)?)
-}
-
-/// Returns whether the step is to join the cluster of this list, as far as the flags allow that.
-fn follow(config: &ServerConfig, step: Step, roster: &Roster) -> Result<bool, JoinError> {
-    let own = config.peer_urls(config.member);
-    let member = roster.find(&own).map_or(config.member, |(id, _)| id).0;
-    let cluster = roster.cluster;
-    let urls = Url::list(&own);
+fn settings(config: &ServerConfig) -> Settings {
+    let part = match config.initial_state {
+        InitialState::Existing => Part::Joiner,
+        InitialState::New if config.peers().next().is_none() => Part::LoneFounder,
+        InitialState::New => Part::Founder(config.founders),
+    };
     let may_rejoin = config.auto_rejoin && config.members.len() >= REJOINING_MEMBERS_MIN;
-    match step {
-        Step::Found | Step::Wait => Ok(false),
-        Step::JoinRestored => Ok(true),
-        Step::DataLost if may_rejoin => Ok(true),
-        Step::DataLost => Err(JoinError::DataLost { cluster, member, urls }),
-        Step::Added => Err(JoinError::IsAdded { cluster, member, urls }),
-        Step::Removed => Err(JoinError::IsRemoved { cluster, urls }),
+    Settings {
+        part,
+        joins: if may_rejoin { Joins::Own } else { Joins::Restored },
+        seeking_ms_max: SEEKING_MS_MAX,
+        refreshes: part == Part::Joiner,
+    }
+}
+
+/// Such a server of Consul may start at any address, also at the former one of another member.
+fn records_own_url(config: &ServerConfig) -> bool {
+    config.consul_links.as_ref().is_some_and(|links| links.returns)
+}
+
+impl Host for Member<'_> {
+    type Data = Opened;
+    type Error = StartError;
+
+    fn explain_disk(error: SplitError) -> StartError {
+        error.into()
+    }
+
+    fn needs_choice(&self, member: &Superseded) -> bool {
+        !self.config.auto_rejoin || split::may_hold_writes(member)
+    }
+
+    async fn has_log(&mut self) -> Result<bool, StartError> {
+        let has_log = DataDirectory::has_log(self.config)?;
+        if !has_log {
+            own_certificate::check(self.config, PeerUrls::in_flags(self.config)).await?;
+        } else if self.config.force_new_cluster {
+            recovery::flag::force_new_cluster(self.config, self.links).await?;
+        }
+        Ok(has_log)
+    }
+
+    fn inquiry(&self, referred: &[Url]) -> Inquiry {
+        let mut inquiry = inquiry(self.config, self.links);
+        inquiry.peers.extend_from_slice(referred);
+        inquiry
+    }
+
+    async fn check_peers(&self, failures: &[(Url, RosterError)]) -> Result<(), StartError> {
+        Ok(etcd_peers::check(failures, self.links).await?)
+    }
+
+    fn report_silence(&self, peers: &[Url], error: Option<&RosterError>) {
+        tracing::warn!(
+            peers = Url::list(peers),
+            error = error.map(ToString::to_string),
+            "this member has no data, and waits until these peers answer"
+        );
+    }
+
+    fn create_log(&mut self, place: &Place) -> Result<(), StartError> {
+        if !place.is_founder {
+            store_joined(&self.config.data_directory, &place.members)
+                .map_err(DataDirectoryError::from)?;
+        }
+        let (directories, first) = (self.config.directories(), place.first_configuration());
+        drop(DataDirectory::open_or_create_in(directories, place.identity, first)?);
+        (self.is_new, self.trust) = (true, Trust::Full);
+        Ok(recovery::flag::use_up_if_set(self.config)?)
+    }
+
+    fn open(&mut self) -> Result<start::Opened<Opened>, StartError> {
+        let opened = opening::open(self.config, self.trust)?;
+        let Opened { data, machine, .. } = &opened;
+        let (owner, logged) = (data.log.identity(), data.recovered.configuration());
+        let member = NodeId(owner.member);
+        // With another member's node name too, a server has not moved, but has the wrong directory.
+        let named = self.consul.and_then(|consul| consul.member_with_own_name(machine.registry()));
+        if !records_own_url(self.config) || named.is_some_and(|named| named != member) {
+            data.check_owner(self.config, |id| Some(machine.member(id)?.name.clone()))?;
+        }
+        let members = if logged.members.contains_key(&member) {
+            Some(logged.clone())
+        } else {
+            match load_joined(&self.config.data_directory) {
+                // The log has not yet reached the entry that added this member, or it was removed.
+                StoredList::Found(list) => Some(list),
+                StoredList::Missing if logged.members.is_empty() => None,
+                // Initial members are in the log from the start, so this one was removed.
+                StoredList::Missing => Some(Configuration::of_voters([member])),
+                StoredList::Damaged => Some(logged.clone()),
+            }
+        };
+        Ok(start::Opened { data: opened, owner, members })
+    }
+
+    fn explain(&self, obstacle: Obstacle, heard: &mut Heard) -> StartError {
+        let (own, roster) = (self.config.peer_urls(self.config.member), heard.latest.as_ref());
+        let listed = roster.and_then(|roster| roster.find(&own));
+        let member = listed.map_or(self.config.member, |(id, _)| id).0;
+        let (cluster, urls) =
+            (roster.map_or(self.config.cluster, |it| it.cluster), Url::list(&own));
+        StartError::Join(match obstacle {
+            Obstacle::SecondCluster => return split::choice_needed(self.config, &heard.referred),
+            Obstacle::Expected => {
+                let Caller { cluster, member, expects } = heard.caller.expect("it was called");
+                JoinError::Expected { cluster, by: member.0, member: expects.0 }
+            }
+            Obstacle::TwoClusters | Obstacle::OtherFounders => JoinError::TwoClusters,
+            Obstacle::OldPeer => {
+                JoinError::OldPeer { url: heard.answers.old_peer().expect("it answered").clone() }
+            }
+            Obstacle::DataLost => JoinError::DataLost { cluster, member, urls },
+            Obstacle::Added => JoinError::IsAdded { cluster, member, urls },
+            Obstacle::Removed => JoinError::IsRemoved { cluster, urls },
+            Obstacle::Unlisted => JoinError::NotAdded { cluster, urls },
+            Obstacle::AllJoin => {
+                JoinError::NobodyRuns { waiting: Url::list(&Vec::from_iter(heard.seekers.clone())) }
+            }
+            Obstacle::NoPeers | Obstacle::NoAnswer => match heard.answers.failures.pop() {
+                Some((address, error)) => JoinError::NoAnswer { address, error },
+                None => JoinError::NobodyElse,
+            },
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_raft::{Configuration, Member, NodeId};
-    use quorate_raft_founding::first_start::Founders;
+    use std::sync::Arc;
+
+    use quorate_raft::{Envelope, Member};
     use quorate_store_group::description::Description;
-    use quorate_store_group::identity::ClusterId;
+    use quorate_store_group::transport::{
+        Admission, Delivery, Inbox, PeerIdentity, PeerTransport, SnapshotOffer, TransportConfig,
+    };
+    use tempfile::TempDir;
+    use tokio::net::TcpListener;
 
     use super::*;
     use crate::config::Flags;
 
-    const OWN: &str = "http://127.0.0.1:1";
+    /// Ignores everything.
+    struct NoInbox;
 
-    fn config() -> ServerConfig {
+    impl Inbox for NoInbox {
+        fn deliver(&self, _envelope: Envelope) {}
+        fn unreachable(&self, _peer: NodeId) {}
+        fn reborn(&self, _peer: NodeId) {}
+        fn snapshot_advanced(&self, _to: NodeId) {}
+        fn snapshot_sent(&self, _to: NodeId, _delivery: Delivery) {}
+        fn snapshot_offered(&self, _offer: &SnapshotOffer) -> Admission {
+            Admission::Unwanted
+        }
+    }
+
+    /// A configuration of members with these IDs and URLs.
+    fn configuration(version: u64, members: &[(u64, &Url)]) -> Configuration {
+        let members = members.iter().map(|&(id, url)| {
+            let description = Description { peer_urls: vec![url.clone()], ..Default::default() };
+            (NodeId(id), Member { incarnation: 0, context: description.encode() })
+        });
+        Configuration { version, members: members.collect(), ..Configuration::default() }
+    }
+
+    async fn port() -> (TcpListener, Url) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let port = listener.local_addr().expect("bound").port();
+        (listener, Url::new("127.0.0.1", port))
+    }
+
+    /// A URL that refuses connections.
+    fn dead_url() -> Url {
+        Url::new("127.0.0.1", testkit_core::free_port())
+    }
+
+    /// Starts a member of this cluster that answers with this configuration.
+    fn answers(
+        cluster: u64,
+        member: u64,
+        port: TcpListener,
+        known: &Configuration,
+    ) -> PeerTransport {
+        let (member, incarnation) = (NodeId(member), Incarnation(member));
+        let identity = PeerIdentity { cluster, member, incarnation };
+        let (inbox, listener): (Arc<dyn Inbox>, _) =
+            (Arc::new(NoInbox), PeerListener { listener: port.into(), tls: None });
+        let config = TransportConfig::default();
+        PeerTransport::start(&config, &Links::default(), identity, known, vec![listener], &inbox)
+    }
+
+    /// The member `a` at `own`. `others` continues its `--initial-cluster`.
+    fn config(directory: &TempDir, own: &Url, others: &str, state: &str) -> ServerConfig {
         let flags = [
-            "--name=a",
-            "--initial-advertise-peer-urls=http://127.0.0.1:1",
-            "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.2:1",
+            "--name=a".to_owned(),
+            format!("--data-dir={}", directory.path().display()),
+            format!("--initial-advertise-peer-urls={own}"),
+            format!("--initial-cluster=a={own},{others}"),
+            format!("--initial-cluster-state={state}"),
         ];
-        let flags = Flags::parse(flags.map(str::to_owned), []).expect("flags");
-        ServerConfig::from_flags(&flags).expect("good flags")
+        ServerConfig::from_flags(&Flags::parse(flags, []).expect("flags")).expect("good flags")
     }
 
-    /// The answer of a member of this cluster that knows a member at this URL.
-    fn check(cluster: ClusterId, id: NodeId, url: &str, incarnation: u64) -> Result<(), String> {
-        let peer_urls = vec![Url::parse(url).expect("a URL")];
-        let context = Description { peer_urls, ..Description::default() }.encode();
-        let members = [(id, Member { incarnation, context })].into();
-        let configuration = Configuration { members, ..Configuration::default() };
-        let answers =
-            Answers { rosters: vec![Roster { cluster, configuration }], failures: Vec::new() };
-        let step = survey(&config(), &answers).expect("one list").survey.decide(Founders::Majority);
-        let followed = follow(&config(), step, &answers.rosters[0]);
-        followed.map(|rejoins| assert!(!rejoins)).map_err(|error| error.to_string())
+    /// Returns the member's ID, and the version of its member list.
+    async fn start(config: &ServerConfig) -> Result<(u64, u64), String> {
+        let opened = open_data(config, None, &[], &Links::default(), Trust::Full).await;
+        let (opened, members) = opened.map_err(|error| error.to_string())?;
+        Ok((opened.data.log.identity().member, members.version))
     }
 
-    #[test]
-    fn a_member_of_a_running_cluster_creates_no_other_one() {
-        let (own, cluster) = (config().member, config().cluster);
-        let (other, elsewhere) = (NodeId(9), ClusterId(9));
-        assert_eq!(check(cluster, own, OWN, 0), Ok(()), "it starts a little later");
-        assert_eq!(check(elsewhere, other, "http://127.0.0.3:1", 7), Ok(()), "another cluster");
-        for (cluster, id, url, incarnation, words) in [
-            (cluster, own, OWN, 7, "lost its data"),
-            (elsewhere, other, OWN, 7, "lost its data"),
-            (cluster, other, OWN, 0, "--initial-cluster-state is new"),
-            (elsewhere, other, OWN, 0, "--initial-cluster-state is new"),
-            (cluster, other, "http://127.0.0.3:1", 7, "was removed"),
+    /// Member 3 was removed and member 4 has its URL. The only member in the flags does not know
+    /// that yet.
+    #[tokio::test]
+    async fn a_joining_member_takes_its_id_from_the_latest_configuration() {
+        let ((behind, behind_url), (ahead, ahead_url)) = (port().await, port().await);
+        let (directory, own) = (TempDir::new().expect("a directory"), dead_url());
+        let before = configuration(5, &[(1, &ahead_url), (2, &behind_url), (3, &own)]);
+        let after = configuration(7, &[(1, &ahead_url), (2, &behind_url), (4, &own)]);
+        let _members = (answers(1, 2, behind, &before), answers(1, 1, ahead, &after));
+        let config = config(&directory, &own, &format!("b={behind_url}"), "existing");
+        assert_eq!(start(&config).await, Ok((4, 7)));
+    }
+
+    #[tokio::test]
+    async fn a_member_of_a_running_cluster_creates_no_other_one() {
+        // Whether the peer has the cluster ID of the flags; the record's ID, if not that of the flags;
+        // whether the record has this member's URL; its incarnation; and the refusal.
+        for (is_own_cluster, id, is_here, incarnation, refusal) in [
+            (true, None, true, 0, None),
+            (false, Some(9), false, 7, None),
+            (true, None, true, 7, Some("lost its data")),
+            (false, Some(9), true, 7, Some("lost its data")),
+            (true, Some(9), true, 0, Some("--initial-cluster-state is new")),
+            (false, Some(9), true, 0, Some("--initial-cluster-state is new")),
+            (true, Some(9), false, 7, Some("was removed")),
         ] {
-            let refused = check(cluster, id, url, incarnation).expect_err(words);
+            let (directory, own) = (TempDir::new().expect("a directory"), dead_url());
+            let (peer, peer_url) = port().await;
+            let config = config(&directory, &own, &format!("b={peer_url}"), "new");
+            let id = id.unwrap_or(config.member.0);
+            let url = if is_here { &own } else { &peer_url };
+            let mut known = configuration(1, &[(id, url), (2, &peer_url)]);
+            known.members.get_mut(&NodeId(id)).expect("listed").incarnation = incarnation;
+            let peer = answers(if is_own_cluster { config.cluster.0 } else { 9 }, 2, peer, &known);
+            // Only its log tells a member which others have run.
+            quorate_store_group::transport::Transport::configure(&peer, &known);
+            let started = start(&config).await;
+            let Some(words) = refusal else {
+                assert_eq!(started, Ok((config.member.0, 0)));
+                continue;
+            };
+            let refused = started.expect_err(words);
             assert!(refused.contains(words), "{refused}");
             assert!(refused.contains("--initial-cluster-state existing"), "{refused}");
         }

@@ -57,7 +57,6 @@ use quorate_raft::unstarted::Unstarted;
 use quorate_raft::{Config, Configuration, ElectionTimeout, LeaseReads, NodeId};
 use quorate_raft_runtime::upkeep::{HistoryFile, Scrubber, is_quarantined};
 use quorate_replica::{FlushConfig, ReplicaConfig};
-use quorate_store::Trust;
 use quorate_store_group::description::Description;
 use quorate_store_group::identity::{ClusterId, Incarnation};
 use quorate_store_group::random_u64;
@@ -72,27 +71,26 @@ use quorate_store_service::machine::{KvMachine, UNSTARTED_LEVEL};
 use quorate_store_service::metrics::{Facts, Metrics};
 use tokio::task::JoinSet;
 
-use crate::config::{InitialState, LeaseMode, ServerConfig};
+use crate::config::{LeaseMode, ServerConfig};
 use authentication::authentication;
 use consul::{ConsulApi, Doors};
 pub use consul_agent::{discard_removed_member, find_cluster, run_agent};
 pub use data_directory::{DataDirectory, DataDirectoryError};
 pub use discovery::{DiscoveryError, DnsError, discover};
 pub use etcd_layout::{directory_for_etcdutl, will_have_data};
+use first_start::open_data;
 use healing::Healer;
 use host::RunningHost;
-pub use joining::{JoinError, Joined};
-use joining::{StoredList, ask_once, join, load_joined, store_joined};
+pub use joining::JoinError;
 use moves::Moves;
 use opening::Opened;
-use own_certificate::PeerUrls;
 use ports::{Bound, KeptPorts, Ports};
 pub use quorate_process::signals::{
     stop_or_hangup_requested, stop_requested, survive_file_size_limit,
 };
 pub use quorate_raft_runtime::upkeep::SplitError;
+use reachability::warn_if_not_listening;
 pub use reachability::{any_leads_to_same, is_served};
-use reachability::{warn_if_moved, warn_if_not_listening};
 pub use recovery::{Answer, KnownMember, Recovery, RecoveryError, Up};
 pub use recovery::{Inspection, LogInspection, LogRange};
 pub use remedy::{after_refusal, after_stop};
@@ -300,75 +298,6 @@ fn metrics(config: &ServerConfig, reserves: &Reserves, info: &ClusterInfo) -> Ar
     };
     let host = RunningHost { config: config.clone(), reserves: reserves.clone() };
     Arc::new(Metrics::with_host(Arc::new(host), &facts))
-}
-
-/// Opens the member's data. Also returns the member list to use until the log provides one.
-async fn open_data(
-    config: &ServerConfig,
-    consul: Option<&quorate_consul::Prepared>,
-    listeners: &[PeerListener],
-    links: &Links,
-    trust: Trust,
-) -> Result<(Opened, Configuration), StartError> {
-    let earlier = split::prepare_to_join(config)?;
-    let has_log = DataDirectory::has_log(config)?;
-    if !has_log {
-        own_certificate::check(config, PeerUrls::in_flags(config)).await?;
-        if !earlier.is_empty()
-            || config.initial_state == InitialState::Existing
-            || first_start::must_rejoin(config, listeners, links).await?
-        {
-            let joined = join(config, listeners, links, earlier).await?;
-            store_joined(&config.data_directory, &joined.configuration)
-                .map_err(DataDirectoryError::from)?;
-            drop(DataDirectory::join(config, &joined)?);
-            recovery::flag::use_up_if_set(config)?;
-            return Ok((opening::open(config, Trust::Full)?, joined.configuration));
-        }
-        drop(DataDirectory::open(config)?);
-        recovery::flag::use_up_if_set(config)?;
-    } else if config.force_new_cluster {
-        recovery::flag::force_new_cluster(config, links).await?;
-    }
-    let opened = opening::open(config, trust)?;
-    let Opened { data, machine, .. } = &opened;
-    // Such a server may start at any address, also at the former one of another member.
-    let records_own_url = config.consul_links.as_ref().is_some_and(|links| links.returns);
-    let member = NodeId(data.log.identity().member);
-    // With that member's node name too, it has not moved, but has the wrong directory.
-    let named = consul.and_then(|consul| consul.member_with_own_name(machine.registry()));
-    if !records_own_url || named.is_some_and(|named| named != member) {
-        data.check_owner(config, |id| Some(machine.member(id)?.name.clone()))?;
-    }
-    let mut known = data.recovered.configuration().clone();
-    if !known.members.contains_key(&member) {
-        known = match load_joined(&config.data_directory) {
-            // The log has not yet reached the entry that added this member, or the member was
-            // removed.
-            StoredList::Found(list) => list,
-            StoredList::Missing if known.members.is_empty() => {
-                join(config, listeners, links, earlier).await?.configuration
-            }
-            // Initial members are in the log from the start, so this one was removed.
-            StoredList::Missing => Configuration::of_voters([member]),
-            StoredList::Damaged => known,
-        };
-    }
-    if config.initial_state == InitialState::Existing
-        && let Some(latest) = ask_once(config, links, ClusterId(data.log.identity().cluster)).await
-        && latest.version > known.version
-        && latest.members.contains_key(&member)
-    {
-        // All members in the log may have been replaced while this one was down.
-        known = latest;
-    }
-    if has_log {
-        own_certificate::check(config, PeerUrls::recorded(config, member, &known)).await?;
-    }
-    if !records_own_url {
-        warn_if_moved(config, member, &known);
-    }
-    Ok((opened, known))
 }
 
 async fn start_member(

@@ -7,28 +7,10 @@ use quorate_store_machine::{Author, Command};
 use crate::StartError;
 use crate::config::{Directories, ServerConfig, Url};
 
-/// Sets the data of such a member aside, and returns the URLs of the cluster to join. Empty for any
-/// other member.
-///
-/// # Errors
-/// An operator must choose.
-pub(super) fn prepare_to_join(config: &ServerConfig) -> Result<Vec<Url>, StartError> {
-    let Some(superseded) = Superseded::find(&config.directories().paths())? else {
-        return Ok(Vec::new());
-    };
-    if superseded.has_data() {
-        let mut authorship = Authorship::default();
-        if !config.auto_rejoin
-            || superseded.may_hold_writes(&mut |command| is_write(&mut authorship, command))
-        {
-            return Err(choice_needed(config, &superseded));
-        }
-        tracing::warn!(
-            "this member belongs to a second cluster, and has no client's write; joining the first"
-        );
-        superseded.set_data_aside()?;
-    }
-    Ok(superseded.earlier().to_vec())
+/// Whether its data may hold a client's write.
+pub(super) fn may_hold_writes(member: &Superseded) -> bool {
+    let mut authorship = Authorship::default();
+    member.may_hold_writes(&mut |command| is_write(&mut authorship, command))
 }
 
 fn is_write(authorship: &mut Authorship, command: &[u8]) -> bool {
@@ -43,9 +25,10 @@ fn is_write(authorship: &mut Authorship, command: &[u8]) -> bool {
     }
 }
 
-fn choice_needed(config: &ServerConfig, superseded: &Superseded) -> StartError {
+/// `earlier` has the URLs of the first cluster.
+pub(super) fn choice_needed(config: &ServerConfig, earlier: &[Url]) -> StartError {
     let own = config.peer_urls(config.member);
-    let others = superseded.earlier().iter().filter(|url| !own.contains(url));
+    let others = earlier.iter().filter(|url| !own.contains(url));
     let log = config.wal_directory.as_ref().map(|log| format!(" --wal-dir {}", log.display()));
     StartError::Superseded {
         earlier: Url::list(&Vec::from_iter(others.cloned())),
