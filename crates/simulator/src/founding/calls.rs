@@ -88,8 +88,8 @@ fn call(world: &mut World, from: usize, expected: NodeId) {
         (State::Running(caller), State::Running(receiver)) => {
             greet(caller, expected, receiver, world.run.now_ms)
         }
-        (_, State::Looking { was_called, .. }) => {
-            *was_called = true;
+        (_, State::Starting(starting)) => {
+            starting.was_called = true;
             return;
         }
         _ => return,

@@ -11,6 +11,7 @@ use quorate_raft_founding::meeting::{Introduction, Quorum};
 use quorate_replica::{Action, Event, Host, HostConfig, Reinstatement, Replica, ReplicaConfig};
 
 use super::oracle::{Causes, Oracle};
+use super::start::Starting;
 use crate::instant_log::InstantLog;
 use crate::violation::{Checker, Violation};
 
@@ -41,11 +42,7 @@ pub(super) enum State {
         until_ms: u64,
         data: Option<Box<Data>>,
     },
-    /// It has no data, and decides at this time.
-    Looking {
-        until_ms: u64,
-        was_called: bool,
-    },
+    Starting(Box<Starting>),
     Running(Box<Member>),
     /// It keeps its data, and waits for an operator.
     Stopped,
@@ -102,6 +99,7 @@ impl Machine {
     pub(super) fn data(&self) -> Option<&Data> {
         match &self.state {
             State::Down { data, .. } => data.as_deref(),
+            State::Starting(starting) => starting.data.as_deref(),
             _ => self.member().map(|member| &*member.data),
         }
     }
@@ -109,7 +107,7 @@ impl Machine {
     pub(super) fn crash(&mut self, until_ms: u64) {
         let data = match std::mem::replace(&mut self.state, State::Stopped) {
             State::Down { data, .. } => data,
-            State::Looking { .. } => None,
+            State::Starting(starting) => starting.data,
             State::Running(member) => Some(member.data),
             State::Stopped => return,
         };

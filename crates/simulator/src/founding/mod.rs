@@ -1,8 +1,8 @@
 //! Runs the decisions of `quorate-raft-founding` with real replicas. Members start in any order, come
 //! late, crash, lose their disks and move, while their cluster is founded and grows.
 //!
-//! `start` mirrors a member's first start, and `calls` its handshakes. A write to a disk is instant,
-//! and so is a handshake, because other simulations cover their faults.
+//! `start` drives the shipped sequence of a member's start, and `calls` mirrors its handshakes. A write
+//! to a disk is instant, and so is a handshake, because other simulations cover their faults.
 
 mod calls;
 mod faults;
@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 
 use quorate_raft::NodeId;
 use quorate_raft_founding::first_start::Founders;
+use quorate_raft_founding::life::Joins;
 
 use crate::options::Length;
 use crate::scenario::{PilotReport, Run, catch_panic};
@@ -41,6 +42,8 @@ struct World {
     machines: Vec<Machine>,
     founders: usize,
     needed: Founders,
+    /// As in the store, or as in the library.
+    joins: Joins,
     /// Whether a certificate proves only a caller that the receiver lists.
     verifies_peers: bool,
     /// The pairs of machines that cannot reach each other, the lower first.
@@ -75,6 +78,7 @@ impl World {
             machines,
             founders,
             needed,
+            joins: if seed % 4 < 2 { Joins::Own } else { Joins::Any },
             verifies_peers: seed % 2 == 1,
             cuts: BTreeSet::new(),
             under_way: Vec::new(),
