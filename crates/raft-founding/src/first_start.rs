@@ -7,11 +7,11 @@
 pub const LOOKING_MS: u64 = 1000;
 
 /// Which founders a new cluster needs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Founders {
     /// A member does not wait for answers. So a member that lost its disk and one that has never
-    /// heard of it can found a second cluster.
-    #[default]
+    /// heard of it can found a second cluster. Only an operator chooses this, or a host that has
+    /// already heard from all founders.
     Majority,
     /// Every peer must confirm that this member has never run. A majority would not do: this member
     /// may have acknowledged writes together with the one that is silent now.

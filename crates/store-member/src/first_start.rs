@@ -114,7 +114,8 @@ impl Host for Member<'_> {
         tracing::warn!(
             peers = Url::list(peers),
             error = error.map(ToString::to_string),
-            "this member has no data, and waits until these peers answer"
+            "this member has no data, and waits until these peers answer, because they may have its \
+             cluster's data. To create a new cluster without them, set --initial-cluster-wait=false"
         );
     }
 
@@ -193,9 +194,11 @@ mod tests {
     use quorate_store_group::description::Description;
     use quorate_store_group::transport::{
         Admission, Delivery, Inbox, PeerIdentity, PeerTransport, SnapshotOffer, TransportConfig,
+        answer_during,
     };
     use tempfile::TempDir;
     use tokio::net::TcpListener;
+    use tokio::time::timeout;
 
     use super::*;
     use crate::config::Flags;
@@ -279,6 +282,19 @@ mod tests {
         let _members = (answers(1, 2, behind, &before), answers(1, 1, ahead, &after));
         let config = config(&directory, &own, &format!("b={behind_url}"), "existing");
         assert_eq!(start(&config).await, Ok((4, 7)));
+    }
+
+    /// The peer answers at one of its two URLs.
+    #[tokio::test]
+    async fn a_founder_needs_one_answer_from_each_peer() {
+        let (directory, (peer, peer_url)) = (TempDir::new().expect("a directory"), port().await);
+        let config =
+            config(&directory, &dead_url(), &format!("b={peer_url},b={}", dead_url()), "new");
+        let listeners = [PeerListener { listener: peer.into(), tls: None }];
+        let (transport, started) = (TransportConfig::default(), start(&config));
+        let started =
+            timeout(testkit_core::PATIENCE, answer_during(&transport, &listeners, started));
+        assert_eq!(started.await, Ok(Ok((config.member.0, 0))));
     }
 
     #[tokio::test]

@@ -4,8 +4,8 @@ mod founders;
 
 use std::fs;
 
-use testkit::cluster::Cluster;
 use testkit::cluster::proto::etcdserverpb::MemberAddRequest;
+use testkit::cluster::{Cluster, NO_WAIT};
 use testkit::origin::{restore, save};
 use testkit::process::{Ended, quorate, run, succeed, until};
 
@@ -327,18 +327,21 @@ async fn the_logs_of_two_foundings_stay_apart() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
-async fn founders_that_wait_for_all_found_no_second_cluster() {
+async fn by_default_founders_wait_for_all_and_found_no_second_cluster() {
     let mut cluster = without_third_founder().await;
-    let waits = ["--initial-cluster-wait".to_owned()];
+    let start = |cluster: &mut Cluster, index| {
+        let mut with_defaults = cluster.command(index);
+        cluster.server(index).spawn(&mut with_defaults);
+    };
     for index in [1, 2] {
-        cluster.start_member_with(index, &waits);
+        start(&mut cluster, index);
         cluster.server(index).until_logged("waits until these peers answer").await;
     }
+    assert!(cluster.log(2).contains(NO_WAIT), "the warning names the flag");
     assert_eq!(cluster.stop(2).await, Some(0));
     assert!(!cluster.data_directory(2).join("log").exists());
     for index in [2, 0] {
-        cluster.start_member_with(index, &waits);
+        start(&mut cluster, index);
     }
     for index in 0..3 {
         until_only(&cluster, index, "first").await;

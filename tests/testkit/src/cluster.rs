@@ -25,6 +25,9 @@ const PAGE: i64 = 10_000;
 /// Maximum size of an answer in bytes.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
+/// Lets a founder create its cluster while other founders are down.
+pub const NO_WAIT: &str = "--initial-cluster-wait=false";
+
 /// Flags for short timers. With still shorter ones, a busy machine causes elections.
 pub mod quick {
     /// The interval between heartbeats.
@@ -83,7 +86,11 @@ impl Cluster {
     pub async fn start_with(count: usize, flags: &[&'static str]) -> Self {
         let mut cluster = Self::prepare(count, flags);
         crate::origin::fill(&cluster).await;
-        (0..count).for_each(|index| cluster.start_member(index));
+        for index in 0..count {
+            let mut command = cluster.command(index);
+            command.args(cluster.thread_flag(index));
+            cluster.server(index).spawn(&mut command);
+        }
         cluster.leader().await;
         crate::origin::settle(&cluster).await;
         cluster
@@ -145,20 +152,28 @@ impl Cluster {
         self.members.iter().map(url).collect::<Vec<_>>().join(",")
     }
 
-    /// Starts a member with its existing data, if any.
+    /// Starts a member with its existing data, if any. A founder does not wait for the others, so that a
+    /// test can start only some. [`Cluster::command`] has the default, with which it waits.
     pub fn start_member(&mut self, index: usize) {
-        // Members on one machine divide its cores, so a small machine would test only one thread.
+        let threads = self.thread_flag(index);
+        self.start_member_with(index, threads.as_slice());
+    }
+
+    /// Members on one machine divide its cores, so a small machine would test only one thread.
+    fn thread_flag(&self, index: usize) -> Option<String> {
         let needs_threads = self.count() > 1
             && self.members[index].program.is_none()
             && !self.flags.iter().any(|flag| flag.starts_with("--client-threads"));
-        let threads = needs_threads.then(|| "--client-threads=2".to_owned());
-        self.start_member_with(index, threads.as_slice());
+        needs_threads.then(|| "--client-threads=2".to_owned())
     }
 
     /// Like [`Cluster::start_member`], with the default number of threads, and with flags that override
     /// the usual ones.
     pub fn start_member_with(&mut self, index: usize, flags: &[String]) {
         let mut command = self.command(index);
+        if self.members[index].program.is_none() {
+            command.arg(NO_WAIT);
+        }
         self.server(index).spawn(command.args(flags));
     }
 

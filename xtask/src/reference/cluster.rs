@@ -89,6 +89,8 @@ impl Cluster {
         command.arg("server").arg("--data-dir").arg(self.data(member)).args([
             format!("--name=m{member}"),
             format!("--initial-cluster={}", peers.join(",")),
+            // One member starts late.
+            "--initial-cluster-wait=false".to_owned(),
             format!("--listen-peer-urls=http://{peer}"),
             format!("--initial-advertise-peer-urls=http://{advertised}"),
             format!("--listen-client-urls={client_scheme}://{client}"),

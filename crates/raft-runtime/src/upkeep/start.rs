@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::Duration;
 
+use quorate_net::description::Description;
 use quorate_net::identity::{ClusterId, Incarnation};
 use quorate_net::transport::{
     ASKING_ROUND_MS_MAX, Answers, Caller, Founder, Inquiry, PeerListener, Roster, RosterError,
@@ -168,6 +169,11 @@ fn is_asking(action: Action) -> bool {
     matches!(action, Action::Survey | Action::AwaitFounders | Action::Seek | Action::Retry(_))
 }
 
+/// For a URL that was asked. A member without data answers that it knows no list.
+fn has_answered(answers: &Answers, url: &Url) -> bool {
+    answers.failures.iter().all(|(at, error)| at != url || matches!(error, RosterError::Unknown))
+}
+
 impl<H: Host> Starting<'_, H> {
     async fn ask(&mut self) -> Result<(), H::Error> {
         while is_asking(self.life.action()) {
@@ -231,18 +237,28 @@ impl<H: Host> Starting<'_, H> {
     }
 
     async fn survey(&mut self) -> Result<Option<Round>, H::Error> {
-        let Place { identity, .. } = self.start.founder.as_ref().expect("a founder has a place");
+        let Place { identity, members, .. } =
+            self.start.founder.as_ref().expect("a founder has a place");
         let inquiry = self.host.inquiry(&[]);
         let (cluster, member) = (ClusterId(identity.cluster), NodeId(identity.member));
         self.heard.answers = inquiry.ask(None, LOOKING_MS).await;
         let answers = &self.heard.answers;
         let founder = Founder { cluster, member, urls: &inquiry.own };
-        let Ok(Surveyed { survey, latest, silent }) = founder.survey(answers) else {
+        let Ok(Surveyed { mut survey, latest, mut silent }) = founder.survey(answers) else {
             return Ok(None);
         };
         if latest.is_none() {
             self.host.check_peers(&answers.failures).await?;
         }
+        // A peer with several URLs needs to answer at only one of them.
+        let listed = latest.iter().flat_map(|list| list.configuration.members.values());
+        for record in members.members.values().chain(listed) {
+            let urls = Description::of(record).peer_urls;
+            if urls.iter().any(|url| has_answered(answers, url) && !inquiry.own.contains(url)) {
+                silent.retain(|url| !urls.contains(url));
+            }
+        }
+        survey.silent = silent.len();
         let has_had_leader = latest.as_ref().is_some_and(|list| list.configuration.version > 0);
         (self.heard.latest, self.silent) = (latest, silent);
         Ok(Some(Round { survey, has_old_peer: answers.old_peer().is_some(), has_had_leader }))

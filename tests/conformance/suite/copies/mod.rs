@@ -485,6 +485,7 @@ async fn the_commands_name_what_is_wrong() {
     let separate = |list: &str| format!("separate --name=a --initial-cluster={list}");
     refuses(&machine, "vouch", "has no file `mark`").await;
     refuses(&machine, &separate("a=http://a:1"), "has no data").await;
+    machine.flags.push(testkit::cluster::NO_WAIT.to_owned());
     machine.start();
     machine.server.until_logged("role changed").await;
     for (words, expected) in [

@@ -4,7 +4,7 @@
 use std::fs::File;
 
 use quorate_etcd_file::{Error, KeyRecord, KeyValue, Layout, Metadata, Revision, Writer};
-use testkit::cluster::Cluster;
+use testkit::cluster::{Cluster, NO_WAIT};
 use testkit::origin::restore;
 use testkit::process::{quorate, succeed};
 
@@ -54,7 +54,7 @@ async fn founders_that_discover_each_other_outlast_a_lost_disk() {
         let listed = arguments.iter().position(|flag| *flag == "--initial-cluster").expect("usual");
         arguments.drain(listed..listed + 2);
         let mut command = quorate();
-        command.args(arguments).arg("--discovery-token=new");
+        command.args(arguments).args(["--discovery-token=new", NO_WAIT]);
         command.args(["--discovery-endpoints", &registry.client_url(0)]);
         cluster.server(index).spawn(&mut command);
     };

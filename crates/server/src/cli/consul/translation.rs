@@ -64,8 +64,11 @@ pub(super) fn member_flags(
             Vec::from_iter(members.iter().map(|url| format!("{}={url}", name_of(url)))).join(","),
         );
         add("initial-cluster-token", links.cluster_token.clone());
-        if admission.is_some_and(|it| !it.is_founder) {
-            add("initial-cluster-state", "existing".to_owned());
+        match admission.map(|it| it.is_founder) {
+            // All founders have answered already, and a slower one needs this member's answer now.
+            Some(true) => add("initial-cluster-wait", "false".to_owned()),
+            Some(false) => add("initial-cluster-state", "existing".to_owned()),
+            None => {}
         }
         if links.security.verifies_members {
             add("peer-verify-identity", "true".to_owned());

@@ -114,7 +114,7 @@ const FLAGS: &[Flag] = &[
     ),
     text("initial-cluster-state", "new", "new, or existing to join a cluster"),
     text("initial-cluster-token", "etcd-cluster", "unique name of the cluster"),
-    switch("initial-cluster-wait", "false", "create the cluster only after all members answer"),
+    switch("initial-cluster-wait", "true", "create the cluster only after all members answer"),
     switch("doubt-every-start", "false", "treat the data as an outdated copy at each start"),
     switch("force-new-cluster", "false", "remove all other members once, as `quorate recover`"),
     text("discovery-srv", "", "domain with SRV records of the initial members"),
