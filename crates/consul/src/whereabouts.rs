@@ -2,6 +2,9 @@
 //!
 //! A member speaks only for itself, and only on a link that proves it to be a server. The URLs that
 //! it names for others are merely further places to ask.
+//!
+//! A server at a new address may be a copy. It is [astray](search_if_astray) until its join addresses
+//! lead to a peer that has stayed in place. Until then, it neither calls nor suggests a recorded URL.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -15,6 +18,7 @@ use quorate_net::identity::ClusterId;
 use quorate_net::transport::Roster;
 use quorate_net::url::Url;
 use quorate_raft::{Configuration, Member, NodeId};
+use quorate_raft_founding::moves::{Course, Found, Peer, Search};
 use tokio::time::timeout;
 
 use crate::consul::{Consul, lock};
@@ -24,6 +28,9 @@ use crate::remote::calls::{ask, dial, other_cluster, unreachable};
 const MEETING_MAX: Duration = Duration::from_secs(3);
 /// Longer than a round of a member that seeks its peers, with its pause.
 const SIGHTING_AGE_MAX: Duration = Duration::from_secs(15);
+/// How long a doubtful server at a new address waits for all peers before it follows some. By then, an
+/// original that runs has answered. After `copy vouch`, the peers that it has found must be enough.
+const MISSING_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Where members have lately said that they run.
 #[derive(Default)]
@@ -58,6 +65,16 @@ impl Sightings {
         self.has_met_copy.load(Ordering::Relaxed)
     }
 
+    /// The scheme does not count, because a switch to TLS is no move.
+    fn find(&self, member: NodeId, recorded: &[Url]) -> Found {
+        let is_at = |a: &Url, b: &Url| (a.host(), a.port()) == (b.host(), b.port());
+        match lock(&self.peers).get(&member).filter(|seen| seen.is_recent()) {
+            Some(seen) if recorded.iter().any(|it| is_at(it, &seen.url)) => Found::InPlace,
+            Some(_) => Found::Elsewhere,
+            None => Found::Nowhere,
+        }
+    }
+
     pub(crate) fn is_elsewhere(&self, member: NodeId, url: &Url) -> bool {
         lock(&self.peers).get(&member).is_some_and(|seen| seen.is_recent() && seen.url != *url)
     }
@@ -76,11 +93,39 @@ pub(crate) fn has_moved(consul: &Consul, configuration: &Configuration) -> bool 
     })
 }
 
-/// All URLs at which this server knows that a member may run.
+/// What this server has found, if it has a new address and its settings have not led to its cluster.
+pub(crate) fn search_if_astray(consul: &Consul, configuration: &Configuration) -> Option<Search> {
+    let (own, handle) = (consul.store().backend.info().member_id, consul.store().backend.handle());
+    let mark = handle.mark()?;
+    // Only a peer that knows its address can confirm it, and lead it.
+    let is_accepted = consul.store().knows_leader() && !mark.read(|mark| mark.is_unconfirmed);
+    if is_accepted || !has_moved(consul, configuration) {
+        return None;
+    }
+    // The transport always dials the recorded URLs, but reports no address there.
+    let (connected, elsewhere) = (handle.connected_peers(), handle.peers_found_elsewhere());
+    let sightings = &consul.server().sightings;
+    let peers =
+        configuration.members.iter().filter(|(id, _)| **id != own).map(|(&id, record)| Peer {
+            found: sightings.find(id, &Description::of(record).peer_urls),
+            has_run: record.incarnation != 0,
+        });
+    let search = Search {
+        has_addresses: !consul.links().network.seeds.is_empty(),
+        peers: peers.collect(),
+        has_met_original: connected.iter().any(|id| !elsewhere.contains(id)),
+        is_doubtful: mark.read(|mark| mark.is_doubtful)
+            && consul.server().leaderless_for() <= Some(MISSING_WAIT_MAX),
+    };
+    (!search.leads_home()).then_some(search)
+}
+
+/// All URLs at which this server may look for a member.
 pub(crate) fn known_urls(consul: &Consul, configuration: &Configuration) -> Vec<Url> {
-    let sightings = lock(&consul.server().sightings.peers);
-    let members = configuration.members.values();
+    let is_home = search_if_astray(consul, configuration).is_none();
+    let members = configuration.members.values().filter(|_| is_home);
     let recorded = members.flat_map(|member| Description::of(member).peer_urls);
+    let sightings = lock(&consul.server().sightings.peers);
     recorded.chain(sightings.values().map(|sighting| sighting.url.clone())).collect()
 }
 
@@ -88,8 +133,8 @@ pub(crate) fn known_urls(consul: &Consul, configuration: &Configuration) -> Vec<
 pub(crate) async fn meet(consul: &Consul, address: &Url) -> Result<Whereabouts, Refusal> {
     let exchange = async {
         let connection = dial(consul, address).await?;
-        let own = own_whereabouts(consul).await?;
-        let own_roster = roster(&own);
+        let members = configuration(consul).await?;
+        let own = own_whereabouts(consul, &members)?;
         let theirs: Whereabouts = ask(&connection, &Message::Meet(own)).await?;
         let (url, security) =
             (Url::parse(&theirs.url).map_err(Refusal::bad)?, &consul.links().security);
@@ -99,7 +144,7 @@ pub(crate) async fn meet(consul: &Consul, address: &Url) -> Result<Whereabouts, 
         {
             return Err(Refusal::forbidden("its certificate is not that of a server"));
         }
-        learn(consul, &own_roster, &theirs, url).map(|()| theirs)
+        learn(consul, &members, &theirs, url).map(|()| theirs)
     };
     timeout(MEETING_MAX, exchange).await.unwrap_or_else(|_| Err(unreachable("timed out")))
 }
@@ -124,11 +169,21 @@ pub(crate) async fn answer(
     theirs: &Whereabouts,
     url: Url,
 ) -> Result<Whereabouts, Refusal> {
-    let own = own_whereabouts(consul).await?;
-    learn(consul, &roster(&own), theirs, url).map(|()| own)
+    let members = configuration(consul).await?;
+    let own = own_whereabouts(consul, &members)?;
+    learn(consul, &members, theirs, url).map(|()| own)
 }
 
-fn learn(consul: &Consul, own: &Roster, theirs: &Whereabouts, url: Url) -> Result<(), Refusal> {
+fn learn(
+    consul: &Consul,
+    members: &Configuration,
+    theirs: &Whereabouts,
+    url: Url,
+) -> Result<(), Refusal> {
+    let own = Roster {
+        cluster: consul.store().backend.info().cluster_id,
+        configuration: members.clone(),
+    };
     if own.contradicts(&roster(theirs)) {
         return Err(other_cluster());
     }
@@ -138,7 +193,10 @@ fn learn(consul: &Consul, own: &Roster, theirs: &Whereabouts, url: Url) -> Resul
     let (backend, member) = (&consul.store().backend, NodeId(theirs.member));
     if member != backend.info().member_id {
         consul.server().sightings.note(member, url.clone());
-        backend.handle().seek_peer_at(member, url);
+        // A server that is astray meets its peers again and again, so it can wait.
+        if search_if_astray(consul, members).is_none_or(|it| it.course() == Course::Follow) {
+            backend.handle().seek_peer_at(member, url);
+        }
     } else if !consul.links().is_at(&url)
         && !consul.server().sightings.has_met_copy.swap(true, Ordering::Relaxed)
     {
@@ -147,10 +205,10 @@ fn learn(consul: &Consul, own: &Roster, theirs: &Whereabouts, url: Url) -> Resul
     Ok(())
 }
 
-async fn own_whereabouts(consul: &Consul) -> Result<Whereabouts, Refusal> {
-    let (configuration, info) = (configuration(consul).await?, consul.store().backend.info());
+fn own_whereabouts(consul: &Consul, configuration: &Configuration) -> Result<Whereabouts, Refusal> {
+    let info = consul.store().backend.info();
     // Peers that reach different copies could form two majorities. So only a leader may move this one.
-    if consul.server().sightings.has_met_copy() && has_moved(consul, &configuration) {
+    if consul.server().sightings.has_met_copy() && has_moved(consul, configuration) {
         return Err(Refusal::failed("a copy of a running server does not report its address"));
     }
     let members = configuration.members.iter();
@@ -160,7 +218,7 @@ async fn own_whereabouts(consul: &Consul) -> Result<Whereabouts, Refusal> {
         url: consul.links().own_url().to_string(),
         version: configuration.version,
         incarnations: members.map(|(id, member)| (id.0, member.incarnation)).collect(),
-        others: known_urls(consul, &configuration).iter().map(Url::to_string).collect(),
+        others: known_urls(consul, configuration).iter().map(Url::to_string).collect(),
     })
 }
 

@@ -8,6 +8,7 @@ pub mod history;
 pub mod life;
 pub mod mark;
 pub mod meeting;
+pub mod moves;
 pub mod recovery;
 #[cfg(test)]
 mod tests;

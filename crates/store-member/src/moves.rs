@@ -4,7 +4,7 @@
 //!
 //! 1. It asks who answers at the URLs in `--initial-cluster`.
 //! 2. It checks that its peers have abandoned their old addresses. Otherwise it belongs to a clone,
-//!    whose members must not help each other into the places of their originals.
+//!    and [stays out](quorate_raft_founding::moves).
 //! 3. It connects to its peers where they have answered, and they elect a leader.
 //! 4. It records the URLs of each peer that it has reached there. No member records its own URLs,
 //!    because it cannot know whether others reach it at them.
@@ -16,8 +16,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_net::transport::{Links, TransportConfig, identify};
-use quorate_raft::{Node, NodeId};
+use quorate_raft::{Member, Node, NodeId};
 use quorate_raft_founding::mark::Mark;
+use quorate_raft_founding::moves::{Course, Found, Peer, Search};
 use quorate_store_group::description::Description;
 use quorate_store_machine::Author;
 use quorate_store_service::Gate;
@@ -30,8 +31,8 @@ const POLL: Duration = Duration::from_millis(500);
 /// How long a member seeks before it tells the operator what is missing.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The URLs of each peer in the configuration.
-type Recorded = BTreeMap<NodeId, Vec<Url>>;
+/// The peers in the configuration.
+type Recorded = BTreeMap<NodeId, Member>;
 
 /// The search for the peers of one member.
 pub(super) struct Moves {
@@ -99,26 +100,38 @@ impl Moves {
         let read = |core: &Node| core.configuration().members.clone();
         let mut members = self.gate.handle().inspect(read).await?;
         members.remove(&self.gate.info().member_id);
-        Some(members.iter().map(|(&id, member)| (id, Description::of(member).peer_urls)).collect())
+        Some(members)
     }
 
     /// Takes the first three steps. Fails with a peer that runs at an address which the list gives up.
     async fn seek(&mut self, recorded: &Recorded) -> Result<(), Sighting> {
         let listed = self.listed.concat();
         let sightings = self.ask(listed.clone(), recorded).await;
-        let is_recorded = |found: &Sighting| recorded[&found.member].contains(&found.url);
-        // A doubtful member needs all peers anyway. If it waits for them here, a part of a clone cannot
-        // complete itself with an original that starts later.
-        let is_answering = |id: &NodeId| sightings.iter().any(|sighting| sighting.member == *id);
-        if sightings.iter().all(is_recorded)
-            || (self.has_mark(|mark| mark.is_doubtful) && !recorded.keys().all(is_answering))
-        {
+        let urls = |member: &Member| Description::of(member).peer_urls;
+        let is_recorded = |found: &Sighting| urls(&recorded[&found.member]).contains(&found.url);
+        let peer = |(id, record): (&NodeId, &Member)| {
+            let found = match sightings.iter().find(|sighting| sighting.member == *id) {
+                Some(sighting) if is_recorded(sighting) => Found::InPlace,
+                Some(_) => Found::Elsewhere,
+                None => Found::Nowhere,
+            };
+            Peer { found, has_run: record.incarnation != 0 }
+        };
+        let search = Search {
+            has_addresses: !listed.is_empty(),
+            peers: recorded.iter().map(peer).collect(),
+            has_met_original: false,
+            is_doubtful: self.has_mark(|mark| mark.is_doubtful),
+        };
+        // The old addresses may time out, so they are asked only if nothing else is in the way.
+        if sightings.iter().all(is_recorded) || search.course() != Course::Follow {
             return Ok(());
         }
-        let mut abandoned = Vec::from_iter(recorded.values().flatten().cloned());
+        let mut abandoned = Vec::from_iter(recorded.values().flat_map(urls));
         abandoned.retain(|url| !listed.contains(url));
-        if let Some(original) = self.ask(abandoned, recorded).await.into_iter().find(is_recorded) {
-            return Err(original);
+        let original = self.ask(abandoned, recorded).await.into_iter().find(is_recorded);
+        if (Search { has_met_original: original.is_some(), ..search }).course() != Course::Follow {
+            return original.map_or(Ok(()), Err);
         }
         for Sighting { member, url } in sightings.iter().filter(|found| !is_recorded(found)) {
             self.gate.handle().seek_peer_at(*member, url.clone());

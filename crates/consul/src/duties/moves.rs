@@ -4,6 +4,9 @@
 //! A server accepts a new address only from a server of its own cluster that has the key or
 //! certificate, if one is in use. A cluster's ID comes from its datacenter and its founders'
 //! addresses. The servers of two clusters with the same ID still stay apart.
+//!
+//! A server at a new address turns to its recorded peers only if its own join addresses lead to one of
+//! them. `quorate_raft_founding::moves` explains why.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,8 +15,10 @@ use std::time::Duration;
 use quorate_consul_catalog::refusal::Refusal;
 use quorate_consul_pilot::formation::KNOWN_MAX;
 use quorate_net::description::Description;
+use quorate_net::rate_limit::RateLimit;
 use quorate_net::url::Url;
 use quorate_raft::Configuration;
+use quorate_raft_founding::moves::Course;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -21,7 +26,9 @@ use crate::consul::Consul;
 use crate::links::{resolve, urls};
 use crate::messages::Message;
 use crate::remote::calls::{ask, dial, is_other_cluster};
-use crate::whereabouts::{configuration, has_moved, known_urls, meet, seek_missing_at};
+use crate::whereabouts::{
+    configuration, has_moved, known_urls, meet, search_if_astray, seek_missing_at,
+};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Between two searches of a server that has a leader. A peer may be down for days.
@@ -82,11 +89,11 @@ async fn meet_all(consul: &Arc<Consul>, addresses: BTreeSet<Url>) -> BTreeSet<Ur
 /// Checks the URL only after a time without a leader, so that it does not undo the
 /// `member update` that precedes a planned move.
 async fn keep_own_url(consul: &Consul) {
-    let mut is_checked = false;
+    let (mut is_checked, warnings) = (false, RateLimit::default());
     loop {
         let outcome = if !consul.store().knows_leader() {
             is_checked = false;
-            ask_to_move(consul).await
+            ask_to_move(consul, &warnings).await
         } else if is_checked {
             Ok(())
         } else {
@@ -124,10 +131,21 @@ async fn record_own_url(consul: &Consul) -> Result<(), Refusal> {
 }
 
 /// The way to move if this server's certificate names only its new host.
-async fn ask_to_move(consul: &Consul) -> Result<(), Refusal> {
+async fn ask_to_move(consul: &Consul, warnings: &RateLimit) -> Result<(), Refusal> {
     let (info, links) = (consul.store().backend.info(), consul.links());
     let members = configuration(consul).await?;
     if consul.server().leaderless_for() <= Some(MOVE_AFTER) || !has_moved(consul, &members) {
+        return Ok(());
+    }
+    if let Some(search) = search_if_astray(consul, &members) {
+        if search.course() != Course::Follow && warnings.report().is_some() {
+            tracing::warn!(
+                "this server has a new address, and its join addresses lead to no server that has \
+                 stayed. If it has only moved, run `consul join` with such a server's address. If all \
+                 have moved, stop the originals. For a cluster from copies, run \
+                 `quorate copy separate`"
+            );
+        }
         return Ok(());
     }
     let message = Message::Move {

@@ -432,6 +432,49 @@ async fn outdated_flags_change_no_address_after_a_restore() {
     assert!(machines.iter().all(|machine| !machine.server.log().contains("moved peer")));
 }
 
+/// The copy's settings name only staging's addresses, and its original is down for a moment.
+async fn staging_beside_a_restart(kind: Kind, warning: &str) {
+    let mut production = found(Machine::three(kind)).await;
+    let [.., mut copy] = clone_of(kind, &mut production);
+    production[2].server.kill();
+    copy.start();
+    until("the copy to stay out", async || {
+        let listed = production[0].ask("member list").await;
+        assert!(!listed.lines().any(|line| copy.is_described_by(line)), "it has taken the place");
+        copy.server.log().contains(warning)
+    })
+    .await;
+    production[2].start();
+    production[2].write("production").await;
+}
+
+#[tokio::test]
+async fn a_staging_server_does_not_replace_its_restarting_original() {
+    staging_beside_a_restart(Kind::Consul, "consul join").await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_staging_member_does_not_replace_its_restarting_original() {
+    staging_beside_a_restart(Kind::Etcd, "no quorum yet").await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_part_of_a_clone_of_consul_does_not_join_the_last_running_original() {
+    let mut production = found(Machine::three(Kind::Consul)).await;
+    let mut staging = clone_of(Kind::Consul, &mut production);
+    kill_all(&mut production[..2]);
+    staging[..2].iter_mut().for_each(Machine::start);
+    for copy in &staging[..2] {
+        copy.server.until_logged("consul join").await;
+        copy.decide("vouch").await;
+    }
+    for copy in &staging[..2] {
+        assert_eq!(copy.look_for("early").await, None);
+    }
+}
+
 #[tokio::test]
 async fn staging_copies_exit_until_they_are_separated() {
     staging(Kind::Etcd).await;

@@ -25,7 +25,7 @@ use crate::node_health::agents;
 use crate::remote::calls::{UNREACHABLE, dial, unreachable};
 use crate::roll::{Checked, Host};
 use crate::settings::{JOIN_PORT, Settings};
-use crate::whereabouts::meet;
+use crate::whereabouts::{configuration, meet, search_if_astray};
 
 /// The states of a member in Consul's gossip.
 const ALIVE: u8 = 1;
@@ -187,6 +187,7 @@ pub(crate) async fn join(call: &Call) -> Answer {
     let is_named = |url: &Url| url.host() == call.name || url.address().to_string() == call.name;
     if consul.is_server()
         && call.store().backend.members().await?.iter().any(|it| it.peer_urls.iter().any(is_named))
+        && !is_astray(consul).await?
     {
         return Ok(Reply::empty());
     }
@@ -209,6 +210,11 @@ pub(crate) async fn join(call: &Call) -> Answer {
         }
     }
     Err(failure)
+}
+
+/// Such a server lists its peers, but turns to them only after it has met one.
+async fn is_astray(consul: &Consul) -> Result<bool, Refusal> {
+    Ok(consul.links.is_some() && search_if_astray(consul, &configuration(consul).await?).is_some())
 }
 
 async fn join_at(consul: &Consul, url: Url) -> Result<(), Refusal> {

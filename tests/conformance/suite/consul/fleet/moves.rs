@@ -151,6 +151,20 @@ async fn the_command_join_brings_moved_servers_together() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn a_server_with_outdated_join_addresses_moves_after_the_command_join() {
+    let mut servers = three_servers("").await;
+    until_written(&servers[0], "kv/k").await;
+    let outdated = format!("{EXPECT_THREE}{}", servers[2].join());
+    servers[2].peer_port = free_port();
+    servers[2].start_with(&outdated);
+    servers[2].until_logged("run `consul join`").await;
+    let join = format!("join {}", servers[0].address());
+    assert_eq!(servers[2].command(&join).await.status, Some(0));
+    until_settled(&servers).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn a_lone_server_moves_and_its_agent_follows() {
     let mut server = Host::alone("").await;
     let (old, new) = (server.address(), free_port());
