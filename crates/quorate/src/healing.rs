@@ -7,7 +7,7 @@ use quorate_disk::DiskError;
 use quorate_net::transport::Inquiry;
 use quorate_raft_runtime::StopReason;
 use quorate_raft_runtime::upkeep::{
-    self, DataPaths, LostWrites, Problem, Rejoin, Remedy, Superseded, wait_for_room,
+    self, DataPaths, LostWrites, Problem, Rejoin, Remedy, wait_for_room,
 };
 
 use crate::config::Config;
@@ -33,12 +33,8 @@ impl Healer {
     /// Removes the reason for the end if it can. Returns whether to start again.
     pub(crate) async fn heal(&mut self, config: &Config, inquiry: &Inquiry, ended: &Ended) -> bool {
         let paths = &config.paths();
-        if matches!(ended, Ok(StopReason::Forgotten)) && Superseded::require(paths).is_ok() {
-            // The start joins the earlier group, or asks for a choice.
-            return true;
-        }
-        let problem = ended.as_ref().map_or_else(problem_of_start, problem_of_stop);
-        let Some(remedy) = problem.and_then(|problem| self.remedies.remedy(problem, paths)) else {
+        let problem = ended.as_ref().map_or_else(problem_of_start, problem_of_state);
+        let Some(remedy) = upkeep::remedy(&mut self.remedies, ended, problem, paths) else {
             return false;
         };
         let cause = ended.as_ref().map_or_else(ToString::to_string, ToString::to_string);
@@ -52,7 +48,7 @@ impl Healer {
                 self.repairs += 1;
                 let rejoin =
                     Rejoin { paths, inquiry, patience: config.join_timeout, wording: &WORDING };
-                rejoin.give_up_data(&cause, old).await
+                rejoin.give_up_data(&cause, old.into()).await
             }
         }
     }
@@ -63,22 +59,14 @@ fn problem_of_start(error: &StartError) -> Option<Problem> {
     match cause.downcast_ref() {
         Some(MachineError::NoLog { .. }) => Some(Problem::ShortLog),
         Some(MachineError::BeyondLog { .. }) => Some(Problem::StateBeyondLog),
-        _ => cause.downcast_ref().and_then(Problem::of_refused_log),
+        _ => cause.downcast_ref().and_then(upkeep::problem_of_refused_log),
     }
 }
 
-fn problem_of_stop(reason: &StopReason) -> Option<Problem> {
-    match reason {
-        StopReason::Log(error) => Problem::of_failed_log(error),
-        StopReason::Machine(failure) => match failure.downcast_ref()? {
-            MachineError::Disk(DiskError::NoSpace { .. }) => Some(Problem::DiskFull),
-            _ => None,
-        },
-        StopReason::Fault(fault) => Problem::of_fault(fault),
-        StopReason::Copy(verdict) => Problem::of_copy(*verdict),
-        StopReason::Forgotten => Some(Problem::Forgotten),
-        _ => None,
-    }
+fn problem_of_state(reason: &StopReason) -> Option<Problem> {
+    let StopReason::Machine(failure) = reason else { return None };
+    matches!(failure.downcast_ref()?, MachineError::Disk(DiskError::NoSpace { .. }))
+        .then_some(Problem::DiskFull)
 }
 
 /// If this member has discarded committed commands, raises `alarm` until an operator has deleted the

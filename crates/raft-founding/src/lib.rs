@@ -4,6 +4,7 @@
 pub mod admission;
 pub mod elections;
 pub mod first_start;
+pub mod healing;
 pub mod history;
 pub mod life;
 pub mod mark;

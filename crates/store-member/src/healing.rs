@@ -20,7 +20,6 @@ use super::joining::inquiry;
 use super::ports::KeptPorts;
 use super::remedy::WORDING;
 use super::space::Reserves;
-use super::split::superseded;
 use super::stop_reason::{describe_stop, is_difference, machine_error};
 use crate::config::{ClusterMember, InitialState, ServerConfig};
 
@@ -45,8 +44,6 @@ pub(super) struct Healer {
     /// The member list of the latest start.
     pub(super) known: Configuration,
     pub(super) reserves: Reserves,
-    /// Whether the latest start followed a wait for room.
-    was_full: bool,
     remedies: upkeep::Healer,
 }
 
@@ -55,7 +52,7 @@ fn problem_of_start(error: &StartError) -> Option<Problem> {
     match error {
         _ if error.is_no_space() => Some(Problem::DiskFull),
         DataDirectoryError::LogMissing { .. } => Some(Problem::ShortLog),
-        DataDirectoryError::Log(error) => Problem::of_refused_log(error),
+        DataDirectoryError::Log(error) => upkeep::problem_of_refused_log(error),
         DataDirectoryError::Store(MachineError::Store(StoreError::BeyondLog { .. })) => {
             Some(Problem::StateBeyondLog)
         }
@@ -63,9 +60,8 @@ fn problem_of_start(error: &StartError) -> Option<Problem> {
     }
 }
 
-fn problem_of_stop(reason: &StopReason) -> Option<Problem> {
+fn problem_of_state(reason: &StopReason) -> Option<Problem> {
     match reason {
-        StopReason::Log(error) => Problem::of_failed_log(error),
         StopReason::Machine(error) | StopReason::Apply { error, .. } => match machine_error(error)?
         {
             MachineError::Store(cause) if cause.is_no_space() => Some(Problem::DiskFull),
@@ -73,10 +69,7 @@ fn problem_of_stop(reason: &StopReason) -> Option<Problem> {
             MachineError::History(_) => Some(Problem::DamagedState),
             _ => None,
         },
-        StopReason::Fault(fault) => Problem::of_fault(fault),
         StopReason::Reported(failure) if is_difference(failure) => Some(Problem::Differs),
-        StopReason::Copy(verdict) => Problem::of_copy(*verdict),
-        StopReason::Forgotten => Some(Problem::Forgotten),
         _ => None,
     }
 }
@@ -85,7 +78,6 @@ impl Healer {
     pub(super) fn new(config: ServerConfig) -> Self {
         Self {
             reserves: Reserves::new(config.directories()),
-            was_full: false,
             config,
             links: Links::default(),
             ports: KeptPorts::default(),
@@ -102,28 +94,13 @@ impl Healer {
     pub(super) async fn heal(&mut self, ended: &Result<StopReason, StartError>) -> bool {
         // That flag was meant for the start by the operator only.
         self.config.force_new_cluster = false;
-        if matches!(ended, Ok(StopReason::Forgotten))
-            && superseded(self.config.directories()).is_ok()
-        {
-            // The start joins the earlier cluster, or asks the operator.
-            return true;
-        }
-        let problem = ended.as_ref().map_or_else(problem_of_start, problem_of_stop);
-        let is_full = problem == Some(Problem::DiskFull);
-        if !std::mem::replace(&mut self.was_full, is_full) && is_full && ended.is_err() {
-            // The operator who starts a member should see at once why it does not serve.
-            return false;
-        }
-        let Some(problem) =
-            problem.filter(|problem| self.config.auto_repair || *problem == Problem::OutdatedCopy)
-        else {
-            return false;
-        };
-        if problem == Problem::DamagedState {
+        self.remedies.leaves_damage = !self.config.auto_repair;
+        let problem = ended.as_ref().map_or_else(problem_of_start, problem_of_state);
+        if problem == Some(Problem::DamagedState) {
             self.trust = Trust::Damaged;
         }
         let paths = self.config.directories().paths();
-        match self.remedies.remedy(problem, &paths) {
+        match upkeep::remedy(&mut self.remedies, ended, problem, &paths) {
             None => false,
             Some(Remedy::Restart) => true,
             Some(Remedy::WaitForRoom) => {
@@ -133,8 +110,8 @@ impl Healer {
             }
             Some(Remedy::Rejoin(old)) => {
                 let cause = ended.as_ref().map_or_else(ToString::to_string, describe_stop);
-                (self.config.auto_rejoin && self.rejoin(&cause, old).await)
-                    || (problem == Problem::Differs && self.discard_store())
+                (self.config.auto_rejoin && self.rejoin(&cause, old.into()).await)
+                    || (problem == Some(Problem::Differs) && self.discard_store())
             }
         }
     }

@@ -30,7 +30,7 @@ mod wording;
 
 pub use dry_disk::DryDisk;
 pub use fresh_log::finish as finish_recovery;
-pub use healing::{Healer, Problem, Remedy};
+pub use healing::{problem_of_refused_log, remedy};
 pub(crate) use history_file::HistoryKeeper;
 pub use history_file::{HISTORY_FILE, HistoryFile};
 pub use lost_writes::LostWrites;
@@ -38,6 +38,7 @@ pub use opening::{
     Findings, FoundState, OpenError, OpenedLog, finish_log, is_quarantined, read_log,
 };
 pub use paths::{DataPaths, LOG_DIRECTORY, replace_file};
+pub use quorate_raft_founding::healing::{Healer, Problem, Remedy};
 pub use quorate_raft_founding::recovery::{Answer, Refusal, Up};
 pub use recovery::{KnownMember, Survivor, replay};
 pub use rejoin::Rejoin;

@@ -1,6 +1,7 @@
 //! Connects members by handshakes, and carries their messages.
 
 use quorate_raft::{Envelope, NodeId};
+use quorate_raft_founding::healing::Problem;
 use quorate_raft_founding::meeting::{GivesWay, Meeting};
 use quorate_replica::Event;
 
@@ -109,12 +110,7 @@ fn call(world: &mut World, from: usize, expected: NodeId) {
             }
         }
         Outcome::CallerForgotten => {
-            let machine = &mut world.machines[from];
-            machine.state =
-                match machine.member().is_some_and(|member| member.data.log.entries.is_empty()) {
-                    true => State::Down { until_ms: world.run.now_ms, data: None },
-                    false => State::Stopped,
-                };
+            world.machines[from].stop(Problem::Forgotten, world.run.now_ms);
             world.run.note("a member learns that it has lost its disk", id_of(from));
         }
     }
@@ -195,7 +191,7 @@ fn give_way(world: &mut World, place: usize, who: GivesWay, earlier: &[usize]) {
         |&peer: &usize| who == GivesWay::History && connection(world, place, id_of(peer)).is_some();
     let told = Vec::from_iter((0..world.machines.len()).filter(is_told));
     world.machines[place].superseded_by = earlier.to_vec();
-    world.machines[place].crash(world.run.now_ms);
+    world.machines[place].stop(Problem::GaveWay, world.run.now_ms);
     world.run.note("a member gives way", format_args!("{} {who:?}", id_of(place)));
     for peer in told {
         give_way(world, peer, who, earlier);

@@ -6,6 +6,7 @@ use quorate_raft::{
     Config, Configuration, ConfigurationChange, Envelope, MemberChange, Millis, NodeId, Payload,
     Role,
 };
+use quorate_raft_founding::healing::{End, Healer, Problem, Remedy};
 use quorate_raft_founding::history::{Disk, Disks, History};
 use quorate_raft_founding::meeting::{Introduction, Quorum};
 use quorate_replica::{Action, Event, Host, HostConfig, Reinstatement, Replica, ReplicaConfig};
@@ -101,6 +102,17 @@ impl Machine {
             State::Down { data, .. } => data.as_deref(),
             State::Starting(starting) => starting.data.as_deref(),
             _ => self.member().map(|member| &*member.data),
+        }
+    }
+
+    /// Its member stops, and the shipped healer chooses the remedy. A supervisor would restart a process
+    /// that has used up its restarts, so each stop gets a new healer.
+    pub(super) fn stop(&mut self, problem: Problem, now_ms: u64) {
+        let is_log_empty = self.data().is_some_and(|data| data.log.entries.is_empty());
+        match Healer::default().remedy(End { problem, has_run: true, is_log_empty }) {
+            Some(Remedy::Restart | Remedy::WaitForRoom) => self.crash(now_ms),
+            Some(Remedy::Rejoin(_)) => self.state = State::Down { until_ms: now_ms, data: None },
+            None => self.state = State::Stopped,
         }
     }
 
