@@ -56,6 +56,9 @@ pub struct Remains {
     pub ids: EntryIds,
     /// The commit index that the old log knew.
     pub commit: LogIndex,
+    /// The last entry that was written completely, and so may have been acknowledged. A power failure
+    /// explains only the loss of later ones. 0 if that is unknown.
+    pub written: LogIndex,
     /// Intact entries that are not in the log, because one before them is lost.
     pub entries: Vec<Entry>,
 }
@@ -63,7 +66,8 @@ pub struct Remains {
 impl Remains {
     /// For a log that ended with these entries, of which nothing else is known.
     pub fn new(ids: EntryIds) -> Self {
-        Self { owed: ids.last(), ids, commit: LogIndex(0), entries: Vec::new() }
+        let (commit, written) = Default::default();
+        Self { owed: ids.last(), ids, commit, written, entries: Vec::new() }
     }
 }
 

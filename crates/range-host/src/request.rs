@@ -278,7 +278,10 @@ fn describe(report: &Report) -> String {
             )
         }
         Report::CommittedEntryLost(index) => {
-            format!("no node has an intact copy of the committed entry {index}; the range stops")
+            format!(
+                "no node has an intact copy of the committed entry {index}, so the range stops. Restore a \
+                 backup, or give the entry up with `quorate sql recover --damaged`"
+            )
         }
         other => format!("{other:?}"),
     }

@@ -65,6 +65,13 @@ pub enum WalError {
         directory.display()
     )]
     EndUnknown { directory: PathBuf },
+    /// The only member of a group has lost an entry that it may have acknowledged.
+    #[error(
+        "{cause}. No other member has that entry, so keep this directory: it may hold the last copy of \
+         a write. Restore a backup, or give the write up with `quorate recover --data-dir DIR` (in a \
+         program: `quorate::Recovery`)"
+    )]
+    LastCopyDamaged { cause: Box<WalError> },
     /// A record is longer than the configuration allows.
     #[error("a record of {bytes} bytes exceeds the limit of {bytes_max}")]
     RecordTooLarge {

@@ -88,7 +88,7 @@ pub(crate) fn encode_replaced(
         records.extend(encode_record(entry.id, sum, &bytes));
         ids.end_with(entry.id);
     }
-    let summaries = Summary { owed: ids.last(), ids, commit }.encode(identity).repeat(2);
+    let summaries = Summary::new(ids, commit).encode(identity).repeat(2);
     [summaries, records].concat()
 }
 

@@ -355,18 +355,8 @@ impl SegmentScan<'_> {
         })
     }
 
-    /// Whether a sector of the body never arrived. The directories do not matter, because one of
-    /// them is valid.
     fn is_torn(&self, directory: &BatchDirectory) -> bool {
-        let body = self.body_sectors(directory);
-        (sector_checksums(body).iter().zip(&directory.sector_checksums))
-            .zip(body.chunks(SECTOR_BYTES))
-            .any(|((found, expected), sector)| found != expected && is_unwritten(sector))
-    }
-
-    fn body_sectors(&self, directory: &BatchDirectory) -> &[u8] {
-        let bytes = (directory.body_bytes as usize).next_multiple_of(SECTOR_BYTES);
-        &self.bytes[directory.body_start()..][..bytes]
+        lacks_sector(self.bytes, directory)
     }
 
     fn record_bytes(&self, directory: &BatchDirectory, record: &RecordHeader) -> &[u8] {
@@ -531,6 +521,23 @@ pub(crate) fn lost_directory(
     let ((at, magic), (other, _)) =
         [(head, tail), (tail, head)].into_iter().find(|&(copy, _)| is_lost(copy))?;
     Some((at, [&magic, &bytes[other..][magic.len()..batch.body_offset as usize]].concat()))
+}
+
+/// Whether a sector of the body never arrived. The directories do not matter, because one of them is
+/// valid.
+pub(crate) fn lacks_sector(bytes: &[u8], batch: &BatchDirectory) -> bool {
+    let length = (batch.body_bytes as usize).next_multiple_of(SECTOR_BYTES);
+    let body = &bytes[batch.body_start()..][..length];
+    (sector_checksums(body).iter().zip(&batch.sector_checksums))
+        .zip(body.chunks(SECTOR_BYTES))
+        .any(|((found, expected), sector)| found != expected && is_unwritten(sector))
+}
+
+/// Whether no power failure explains that the batch at `at` has no readable directory.
+pub(crate) fn is_garbled(bytes: &[u8], at: usize) -> bool {
+    let first = bytes.get(at..).and_then(|rest| rest.get(..SECTOR_BYTES));
+    first.is_some_and(|it| !is_unwritten(it) && !it.starts_with(&HEAD_MAGIC))
+        || is_damaged_head(bytes, at)
 }
 
 /// Whether all sectors of a head arrived here, and all of its tail where the head says, although

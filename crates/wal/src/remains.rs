@@ -5,7 +5,8 @@
 //! file     summary | the same summary again | record | record | ...
 //!          0         4096                     8192
 //! summary  "QRTREMNS" | format u32 (1) | checksum u32 | owed term u64 | owed index u64 |
-//!          commit u64 | last index u64 | count u32 | (term u64 | first index u64) ... | zeros
+//!          commit u64 | last index u64 | count u32 | (term u64 | first index u64) ... |
+//!          written u64 | zeros
 //! record   term u64 | index u64 | checksum u32 | bytes u32 | content
 //! ```
 //!
@@ -43,9 +44,16 @@ pub(crate) struct Summary {
     pub(crate) owed: EntryId,
     pub(crate) ids: EntryIds,
     pub(crate) commit: LogIndex,
+    /// See [`Remains::written`]. Release 0.5.0 ignores it, and a shared log does not store it.
+    pub(crate) written: LogIndex,
 }
 
 impl Summary {
+    /// For a log that ended with these entries.
+    pub(crate) fn new(ids: EntryIds, commit: LogIndex) -> Self {
+        Self { owed: ids.last(), ids, commit, written: LogIndex(0) }
+    }
+
     /// Joins the summaries of two losses. The later end contains all that the earlier one promised.
     pub(crate) fn with(self, other: Self) -> Self {
         if self.owed >= other.owed { self } else { other }
@@ -60,6 +68,7 @@ impl Summary {
         body.extend(
             runs.iter().flat_map(|run| [run.term.0, run.index.0]).flat_map(u64::to_le_bytes),
         );
+        body.extend(self.written.0.to_le_bytes());
         body.resize(BLOCK_BYTES - MAGIC.len() - size_of::<u32>(), 0);
         [&MAGIC[..], &checksum(identity, &body).to_le_bytes(), &body].concat()
     }
@@ -76,7 +85,8 @@ impl Summary {
         let (commit, last) = (LogIndex(decoder.u64()?), LogIndex(decoder.u64()?));
         let runs = (0..decoder.count()?).map(|_| Ok(EntryId::new(decoder.u64()?, decoder.u64()?)));
         let ids = EntryIds::from_runs(runs.collect::<Result<_, DecodeError>>()?, last);
-        Ok(ids.map(|ids| Self { owed, ids, commit }))
+        let written = LogIndex(decoder.u64()?);
+        Ok(ids.map(|ids| Self { owed, ids, commit, written }))
     }
 }
 
@@ -105,8 +115,7 @@ impl RemainsFile {
         let mut blocks = self.0.chunks(BLOCK_BYTES).take(SUMMARIES_BYTES / BLOCK_BYTES);
         blocks.find_map(|block| Summary::decode(block, identity).ok()?).unwrap_or(Summary {
             owed: EntryId::new(u64::MAX, u64::MAX),
-            ids: EntryIds::of(EntryId::default()),
-            commit: LogIndex(0),
+            ..Summary::new(EntryIds::of(EntryId::default()), LogIndex(0))
         })
     }
 
@@ -128,9 +137,10 @@ impl RemainsFile {
         intact.filter_map(|(id, _, bytes)| decode_entry(id, bytes).ok()).collect()
     }
 
-    pub(crate) fn into_remains(self, Summary { owed, ids, commit }: Summary) -> Remains {
+    pub(crate) fn into_remains(self, Summary { owed, ids, commit, written }: Summary) -> Remains {
         let mut remains = Remains::new(ids);
-        (remains.owed, remains.commit, remains.entries) = (owed, commit, self.entries());
+        (remains.owed, remains.commit, remains.written) = (owed, commit, written);
+        remains.entries = self.entries();
         remains
     }
 }
@@ -239,7 +249,7 @@ mod tests {
         disk.create_directory(directory).unwrap();
         let mut writer = RemainsWriter::begin(&disk, directory, IDENTITY).unwrap();
         writer.push(id, record_checksum(RecordKind::Entry, GROUP, id, &[0]), &[0]).unwrap();
-        writer.finish(Summary { owed: id, ids: EntryIds::of(id), commit: LogIndex(2) }).unwrap();
+        writer.finish(Summary::new(EntryIds::of(id), LogIndex(2))).unwrap();
         RemainsFile::read(&disk, directory).unwrap().unwrap().0
     }
 

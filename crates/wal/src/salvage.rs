@@ -30,7 +30,9 @@ use crate::history::History;
 use crate::index::Location;
 use crate::marks::{Echo, is_continued};
 use crate::record::{Base, RecordKind, decode_base, decode_entry_configuration, record_checksum};
-use crate::recovery::{is_damaged_head, location, readable_batches, segment_owner};
+use crate::recovery::{
+    is_damaged_head, is_garbled, lacks_sector, location, readable_batches, segment_owner,
+};
 use crate::remains::{RemainsWriter, Summary};
 use crate::segment::push_base;
 use crate::segment_files::SegmentFiles;
@@ -50,6 +52,8 @@ pub(crate) struct Salvage {
     /// The link that the next batch has if none is lost.
     next: Option<ChainLink>,
     history: History,
+    /// The last entry that was written completely. Only the last batch can be torn.
+    written: LogIndex,
     /// The records of entries, by index first, so that a base can remove the earlier ones.
     records: BTreeMap<(LogIndex, EntryId), Record>,
 }
@@ -78,6 +82,7 @@ impl Salvage {
             hard_state: HardStateCopy::default(),
             next: None,
             history: History::new(),
+            written: LogIndex(0),
             records: BTreeMap::new(),
         };
         for &segment in segments {
@@ -96,7 +101,12 @@ impl Salvage {
                 if is_continued(&bytes, &place) || (echo.is_none() && !shows_end(&bytes, end)) {
                     return Err(end_unknown());
                 }
-                echo.into_iter().for_each(|echo| salvage.take_echo(echo));
+                if let Some(echo) = echo {
+                    salvage.take_echo(echo);
+                    if is_garbled(&bytes, end) {
+                        salvage.written = echo.last.index;
+                    }
+                }
             }
         }
         Ok(salvage)
@@ -135,7 +145,12 @@ impl Salvage {
                 },
             }
         }
-        let commit = batch.uncommitted.commit(self.history.end().last().index);
+        let last = self.history.end().last().index;
+        self.written = match batch.records.iter().find(|record| record.kind == RecordKind::Entry) {
+            Some(first) if lacks_sector(bytes, batch) => first.id.index.previous(),
+            _ => last,
+        };
+        let commit = batch.uncommitted.commit(last);
         if let Some(commit) = commit.filter(|_| !self.history.is_end_hidden()) {
             self.history.commit_to(commit);
         }
@@ -153,7 +168,13 @@ impl Salvage {
         let latest_possible =
             EntryId { term: self.hard_state.state.term, index: LogIndex(u64::MAX) };
         let owed = if self.history.is_end_hidden() { latest_possible } else { ids.last() };
-        Summary { owed, ids, commit: self.history.commit }
+        Summary { owed, ids, commit: self.history.commit, written: self.written }
+    }
+
+    /// Whether the entry at this index was written completely, and has no intact record.
+    pub(crate) fn has_damaged(&self, index: LogIndex) -> bool {
+        let at_index = (index, EntryId::default())..(index.next(), EntryId::default());
+        index <= self.written && !self.records.range(at_index).any(|(_, record)| record.is_intact)
     }
 
     /// The intact entries after `root` in `ids`, up to the first lost one.

@@ -121,15 +121,14 @@ impl LogStart {
         self.problem().is_some_and(|problem| !problem.is_doubtful_end())
     }
 
-    /// Whether the log would lack an entry that is known to be committed, if it continued with this
-    /// state.
-    pub fn lacks_committed(&self, state: Option<&SnapshotMeta>) -> bool {
-        let last = match &self.content {
-            Content::Whole(_) => self.recovered.last,
-            Content::Damaged { salvage, .. } => salvage.last_after_rewrite(state).index,
-        };
+    /// Whether the log would lack an entry that was written completely, if it continued with this
+    /// state. A member without peers has then lost a write that it may have acknowledged.
+    pub fn lacks_written(&self, state: Option<&SnapshotMeta>) -> bool {
+        let Content::Damaged { salvage, .. } = &self.content else { return false };
+        let last = salvage.last_after_rewrite(state).index;
         let last = state.map_or(last, |state| last.max(state.last.index));
         self.summary.as_ref().is_some_and(|summary| last < summary.commit)
+            || salvage.has_damaged(last.next())
     }
 
     /// Gives up the start, and returns the log's [problem](Self::problem).

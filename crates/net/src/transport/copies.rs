@@ -116,6 +116,7 @@ fn encode_answer(answer: Answer) -> wire::CopiesAnswer {
             last: log.ids.last().index.0,
             configuration: configuration_to_wire(&log.configuration),
             searching: log.is_searching,
+            damaged: log.damaged.as_ref().map(run),
             entries: log.entries.iter().map(entry_to_wire).collect(),
         })),
         Answer::State(bytes) => Some(WireAnswer::State(Bytes::from_owner(bytes))),
@@ -134,6 +135,7 @@ fn decode_answer(answer: wire::CopiesAnswer) -> Option<Answer> {
             let mut log = LogAnswer::new(Term(wire.term), ids);
             (log.leads, log.is_searching) = (wire.leads, wire.searching);
             log.commit = LogIndex(wire.commit);
+            log.damaged = wire.damaged.map(|id| EntryId::new(id.term, id.index));
             log.configuration = configuration_from_wire(&wire.configuration).ok()?;
             log.entries =
                 wire.entries.into_iter().map(entry_from_wire).collect::<Result<_, _>>().ok()?;
@@ -171,6 +173,14 @@ mod tests {
         let answer = Answer::Log(Box::new(log));
         assert_eq!(encode_answer(answer.clone()).encode_to_vec(), ANSWER);
         assert_eq!(decode_answer(wire::CopiesAnswer::decode(&ANSWER[..]).unwrap()), Some(answer));
+    }
+
+    #[test]
+    fn an_answer_names_a_damaged_entry() {
+        let mut log = LogAnswer::new(Term(2), EntryIds::of(EntryId::new(2, 3)));
+        log.damaged = Some(EntryId::new(2, 4));
+        let answer = Answer::Log(Box::new(log));
+        assert_eq!(decode_answer(encode_answer(answer.clone())), Some(answer));
     }
 
     #[test]

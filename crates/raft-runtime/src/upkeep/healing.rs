@@ -15,7 +15,8 @@ use crate::old_data::OldData;
 
 /// The problem of a log that cannot be opened.
 pub fn problem_of_refused_log(error: &WalError) -> Option<Problem> {
-    matches!(error, WalError::EndUnknown { .. } | WalError::Corrupt { .. })
+    use WalError::{Corrupt, EndUnknown, LastCopyDamaged};
+    matches!(error, EndUnknown { .. } | Corrupt { .. } | LastCopyDamaged { .. })
         .then_some(Problem::ShortLog)
 }
 

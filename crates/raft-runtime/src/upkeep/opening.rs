@@ -77,8 +77,9 @@ pub fn finish_log<E>(
     let of_state = meta.map(|meta| &meta.configuration).into_iter();
     if of_state.chain([start.recovered().configuration()]).all(|list| list.members.len() == 1) {
         // No peer can help.
-        if start.is_damaged() && start.lacks_committed(meta) {
-            return Err(OpenError::Log(start.into_problem().expect("a damaged log has a problem")));
+        if start.lacks_written(meta) {
+            let cause = start.into_problem().expect("a damaged log has a problem").into();
+            return Err(OpenError::Log(WalError::LastCopyDamaged { cause }));
         }
         if let Some(damage) = lost_by {
             return Err(OpenError::State(damage));

@@ -87,8 +87,8 @@ impl Reporter {
                 after = %kept,
                 through = %owed,
                 remains = %remains.display(),
-                "dropped entries of which no member has an intact copy. After a power failure, they \
-                 were never acknowledged; after damage to the disk, they may have been"
+                "dropped entries of which no member has an intact copy. No quorum had written them \
+                 completely, so they were never acknowledged, unless a disk has lost whole sectors"
             ),
             RepairNews::Doubtful { unheard, directory } => tracing::error!(
                 members = self.list(unheard),

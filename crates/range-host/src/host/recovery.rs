@@ -48,6 +48,7 @@ impl Host {
                 _ if self.awaits_silent_nodes(group) => LogState::Blocked,
                 _ if group.node().is_doubtful() => LogState::Repairing,
                 None => LogState::Whole,
+                Some(_) if repair.needs_recovery => LogState::Blocked,
                 Some(_) if repair.waits_for.is_empty() => LogState::Repairing,
                 Some(_) => LogState::Blocked,
             };

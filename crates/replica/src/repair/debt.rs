@@ -2,6 +2,10 @@
 //!
 //! The IDs of the old log say which entries to look for. A copy with the right ID is the right entry,
 //! on any member. Where the damage hides IDs, any log with a later one of the IDs reveals them.
+//!
+//! Suppose that n1 and n2 have both lost entry 7, and n3 never had it. If a power failure tore the write
+//! on n1 or n2, no quorum has had the entry, and they drop it. If both had written it completely, a client
+//! may have been told of its success. They then wait for an operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -30,6 +34,8 @@ pub(super) struct Debt {
     leader_term: Term,
     /// The commit index of the old log.
     commit: LogIndex,
+    /// The last entry of `ids` that this member had written completely.
+    written: LogIndex,
     copies: BTreeMap<EntryId, Entry>,
     /// The latest configuration in the remains and in the answers.
     configuration: Configuration,
@@ -66,6 +72,7 @@ impl Debt {
             ids: remains.ids,
             leader_term: Term(0),
             commit: remains.commit,
+            written: remains.written,
             copies: remains.entries.into_iter().map(|entry| (entry.id, entry)).collect(),
             inquiry: Inquiry::default(),
             answers: BTreeMap::new(),
@@ -80,7 +87,13 @@ impl Debt {
     /// Restores this log from now on, which is at least as up to date as the old one. The own log
     /// may name none of its members.
     pub(super) fn seek(&mut self, ids: EntryIds, configuration: Configuration) {
-        (self.ids, self.configuration) = (ids, configuration);
+        self.replace_ids(ids);
+        self.configuration = configuration;
+    }
+
+    fn replace_ids(&mut self, ids: EntryIds) {
+        self.written = self.written.min(self.ids.last_common(&ids).unwrap_or_default().index);
+        self.ids = ids;
     }
 
     pub(super) fn wanted_state(&self) -> Option<&Wanted> {
@@ -92,6 +105,10 @@ impl Debt {
             Some(Report::WaitsFor { members, .. }) => members.clone(),
             _ => BTreeSet::new(),
         }
+    }
+
+    pub(super) fn needs_recovery(&self) -> bool {
+        matches!(self.reported, Some(Report::CommittedEntryLost(_)))
     }
 
     pub(super) fn next_deadline(&self) -> Option<Millis> {
@@ -106,6 +123,8 @@ impl Debt {
     pub(super) fn describe(&self, from: LogIndex, to: LogIndex, answer: &mut LogAnswer) {
         answer.commit = answer.commit.max(self.commit);
         answer.is_searching = !self.is_exhausted;
+        let is_damaged = |id: &EntryId| id.index <= self.written && !answer.ids.contains(*id);
+        answer.damaged = self.ids.at(from).filter(is_damaged);
         let mut copies: Vec<&Entry> =
             self.copies.values().filter(|entry| (from..=to).contains(&entry.id.index)).collect();
         copies.sort_by_key(|entry| entry.id.index);
@@ -125,7 +144,8 @@ impl Debt {
         if answer.leads && answer.term >= node.term() {
             // This member has acknowledged nothing in a later term. So the leader has every entry
             // that can be committed with its help.
-            (self.ids, self.leader_term) = (answer.ids.clone(), answer.term);
+            self.replace_ids(answer.ids.clone());
+            self.leader_term = answer.term;
             node.forgive(answer.ids.last());
         }
         self.ids.extend_back(&answer.ids);
@@ -204,7 +224,7 @@ impl Debt {
         let entries = up_to_answer_bytes(copies).collect();
         if !node.restore_entries(self.leader_term, previous, entries) {
             // A later leader has replaced those entries.
-            self.ids = node.entry_ids();
+            self.replace_ids(node.entry_ids());
         }
     }
 
@@ -249,18 +269,35 @@ impl Debt {
         let kept = answers.iter().map(|answer| answer.ids.last()).fold(own, EntryId::max);
         let commit = answers.iter().map(|answer| answer.commit).fold(self.commit, LogIndex::max);
         let Some(owed) = node.owed().filter(|owed| kept < *owed) else { return };
-        if kept.index < commit || (need.id.is_some() && need.index <= self.commit) {
+        let is_committed = kept.index < commit || (need.id.is_some() && need.index <= self.commit);
+        if is_committed || self.was_on_quorum(node, need) {
             return self.report_once(context, Some(Report::CommittedEntryLost(need.index)));
         }
         context.request(RepairAction::KeepRemains { kept, owed });
         context.replica.node_mut().forgive(kept);
     }
 
-    /// The voters without an answer in this round. `None` if the voters are unknown.
-    fn silent_voters(&self, node: &Node) -> Option<BTreeSet<NodeId>> {
+    /// Whether a quorum had written the entry completely, so that it may have been acknowledged.
+    fn was_on_quorum(&self, node: &Node, need: Need) -> bool {
+        let had_it = |id: &&NodeId| match self.answers.get(id) {
+            Some(answer) => need.id.is_some() && answer.damaged == need.id,
+            None => **id == node.id() && need.index <= self.written,
+        };
+        let is_majority =
+            |half: &BTreeSet<NodeId>| half.iter().filter(had_it).count() > half.len() / 2;
+        let Configuration { voters, outgoing, .. } = self.latest_configuration(node);
+        is_majority(voters) && (outgoing.is_empty() || is_majority(outgoing))
+    }
+
+    fn latest_configuration<'a>(&'a self, node: &'a Node) -> &'a Configuration {
         let own = node.configuration();
         let is_own_latest = own.version >= self.configuration.version && !own.voters.is_empty();
-        let latest = if is_own_latest { own } else { &self.configuration };
+        if is_own_latest { own } else { &self.configuration }
+    }
+
+    /// The voters without an answer in this round. `None` if the voters are unknown.
+    fn silent_voters(&self, node: &Node) -> Option<BTreeSet<NodeId>> {
+        let latest = self.latest_configuration(node);
         let is_silent = |id: &NodeId| *id != node.id() && !self.answers.contains_key(id);
         let silent = latest.voters.union(&latest.outgoing).copied().filter(is_silent);
         (!latest.voters.is_empty()).then(|| silent.collect())

@@ -58,6 +58,8 @@ pub struct LogAnswer {
     /// Whether it owes entries, and may still find copies of some; or
     /// [may have an original](quorate_raft::Node::may_have_original) that knows more.
     pub is_searching: bool,
+    /// The first requested entry, if the member had written it completely, and has lost it since.
+    pub damaged: Option<EntryId>,
     /// Copies of some of the requested entries, in any order.
     pub entries: Vec<Entry>,
 }
@@ -72,6 +74,7 @@ impl LogAnswer {
             ids,
             configuration: Configuration::default(),
             is_searching: false,
+            damaged: None,
             entries: Vec::new(),
         }
     }
@@ -138,7 +141,8 @@ pub enum Report {
     LogRestored,
     /// No member that answers has this entry. One of these, which do not answer, may have it.
     WaitsFor { index: LogIndex, members: BTreeSet<NodeId> },
-    /// All voters answer, and none has this entry, although it was committed.
+    /// All voters answer, and none has this entry, although it was committed, or a quorum had written
+    /// it. Only an operator's recovery gives it up.
     CommittedEntryLost(LogIndex),
     /// A copy has replaced a damaged entry.
     EntryMended(EntryId),
@@ -160,6 +164,8 @@ pub struct RepairStatus {
     pub owed: Option<EntryId>,
     /// The voters that may have those entries, and do not answer.
     pub waits_for: BTreeSet<NodeId>,
+    /// Whether it has reported [`Report::CommittedEntryLost`], and waits for an operator.
+    pub needs_recovery: bool,
     /// Unreadable entries of its log.
     pub damaged_entries: Vec<EntryId>,
     /// The condition of its state machine.

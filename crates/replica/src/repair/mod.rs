@@ -9,7 +9,7 @@
 //!
 //!    owes ---- copies, from the remains or from peers ---------------------------> paid
 //!     | |----- a leader's entries, elected by a quorum without the lost ones ----> paid
-//!     | `----- all voters answer, and none has a copy: keep the remains, warn ---> paid
+//!     | `----- no voter has a copy, and no quorum wrote it: keep the remains ----> paid
 //!     `------- a peer has compacted the entry ---------------------------.
 //!                                                                        |
 //!  A read found a damaged entry                                          |
@@ -257,6 +257,7 @@ impl Repair {
             is_doubtful: self.doubt.is_some(),
             unheard: replica.node().unheard_members(),
             waits_for: debt.map(Debt::waits_for).unwrap_or_default(),
+            needs_recovery: debt.is_some_and(Debt::needs_recovery),
             damaged_entries: self.holes.entries(),
             state: match replica.lacks_state() {
                 true => Condition::Missing,

@@ -311,6 +311,35 @@ fn a_committed_entry_is_never_dropped() {
     }
 }
 
+/// A member of these voters that had written entry 4 completely, and has lost it.
+fn with_damaged_last_write(voters: &[u64]) -> Member {
+    let (mut member, mut remains) = (Member::of(voters), Remains::new(ids(0, 4)));
+    remains.written = LogIndex(4);
+    member.host.owe(remains);
+    member.settle();
+    member
+}
+
+#[test]
+fn an_entry_that_a_quorum_had_written_waits_for_an_operator() {
+    let lost = [RepairAction::Report(Report::CommittedEntryLost(LogIndex(4)))];
+    let mut alone = with_damaged_last_write(&[1]);
+    alone.wait(10);
+    assert_eq!((alone.owed(), alone.take()), (Some(id(4)), lost.to_vec()));
+    assert!(alone.host.repair_status().needs_recovery);
+
+    let mut member = with_damaged_last_write(&[1, 2, 3]);
+    assert_eq!(member.host.describe_log(LogIndex(4), LogIndex(4)).damaged, Some(id(4)));
+    let damaged = |entry| changed(log(0, 3, &[]), move |it| it.damaged = Some(entry));
+    member.keep_answering(&[log(0, 3, &[]), damaged(id(4))]);
+    assert_eq!((member.owed(), member.take()), (Some(id(4)), lost.to_vec()));
+
+    // No quorum has had either of two different entries.
+    let mut member = with_damaged_last_write(&[1, 2, 3]);
+    member.answer([log(0, 3, &[]), damaged(EntryId::new(2, 4))]);
+    assert_eq!(member.owed(), None);
+}
+
 #[test]
 fn a_sole_voter_drops_a_doubtful_end_and_leads() {
     let mut member = Member::of(&[1]).owing(0);

@@ -5,7 +5,8 @@
 //!
 //! - A member that uses a broken state may flush entries to it, and compact its log. So its entries
 //!   do not count, and every quorum needs another member.
-//! - Entries that are on a quorum's disks may be committed, even if no member knows yet.
+//! - Entries that are on a quorum's disks may be committed, even if no member knows yet. Only an operator
+//!   could give them up.
 
 use std::collections::BTreeSet;
 
@@ -29,6 +30,8 @@ pub(super) struct Atlas(Vec<Holding>);
 struct Holding {
     /// The intact entries of its log and its remains.
     entries: BTreeSet<EntryId>,
+    /// The entries that its log has lost after writing them completely, even without an acknowledgement.
+    damaged: BTreeSet<EntryId>,
     state: StateCopy,
     /// Whether it applies entries to its state, or will after a start.
     uses_state: bool,
@@ -110,6 +113,7 @@ impl<W: Workload> Simulation<W> {
         let image = &self.checkers.recovery.images[place];
         Holding {
             entries: image.ids_after(image.base.last.index).collect(),
+            damaged: BTreeSet::new(),
             state: StateCopy::Intact(self.checkers.store_position.durable(place)),
             uses_state: true,
             has_no_vote: self.members[place].may_be_quarantined(),
@@ -149,8 +153,13 @@ impl<W: Workload> Simulation<W> {
         let lacks_state = member.life.as_ref().map(|life| life.repair.lacks_state());
         let (recovery, hard_state) = (&self.checkers.recovery, recovered.hard_state);
         let applied = self.checkers.state_machine_safety.entries();
+        let damaged = remains.iter().flat_map(|remains| {
+            let indexes = recovered.last.next().0..=remains.written.0;
+            indexes.filter_map(|index| remains.ids.at(LogIndex(index)))
+        });
         Ok(Holding {
             entries: entries.map(|entry| entry.id).collect(),
+            damaged: damaged.collect(),
             state: match &wounds.holes {
                 _ if is_intact => StateCopy::Intact(found.position()),
                 Some(holes) => StateCopy::Holed(holes.clone()),
@@ -268,8 +277,12 @@ impl<W: Workload> Simulation<W> {
             endangered > 0 || (0..self.members.len()).filter(holds).count() >= majority
         };
         let open = recovery.images.iter().flat_map(|image| image.ids_after(LogIndex(committed)));
-        let mut needed =
-            self.checkers.committed_after(position).chain(open.filter(may_be_committed));
+        let was_on_quorum =
+            |id: &&EntryId| atlas.0.iter().filter(|it| it.damaged.contains(id)).count() >= majority;
+        let damaged = atlas.0.iter().flat_map(|holding| &holding.damaged).filter(was_on_quorum);
+        let mut needed = (self.checkers.committed_after(position))
+            .chain(open.filter(may_be_committed))
+            .chain(damaged.copied().filter(|id| id.index > position));
         voters >= majority && endangered < majority && needed.all(|id| copies.contains(&id))
     }
 }

@@ -133,7 +133,7 @@ fn log(input: &mut Decoder<'_>) -> Option<Summary> {
     let runs = (0..number::<u64>(input)?).map(|_| entry_id(input)).collect::<Option<_>>()?;
     let ids = EntryIds::from_runs(runs, LogIndex(number(input)?))?;
     let commit = ids.at(LogIndex(number(input)?))?.index;
-    Some(Summary { owed: ids.last(), ids, commit })
+    Some(Summary::new(ids, commit))
 }
 
 fn put_optional<T>(out: &mut Vec<u8>, value: Option<T>, put: impl FnOnce(&mut Vec<u8>, T)) {

@@ -68,7 +68,7 @@ impl Outline {
 
     /// Ends the log with `last`, and owes the entries after it.
     pub(super) fn lose_after(&mut self, last: EntryId) {
-        let loss = Summary { owed: self.ids.last(), ids: self.ids.clone(), commit: self.commit };
+        let loss = Summary::new(self.ids.clone(), self.commit);
         let mut debt = self.debt.take().into_iter().fold(loss, Summary::with);
         // The commit index may have risen since an earlier loss.
         if self.ids.at(self.commit).is_some_and(|committed| debt.ids.contains(committed)) {

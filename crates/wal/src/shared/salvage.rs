@@ -115,6 +115,9 @@ impl Salvage {
 
         // The log ends before its first lost entry. Intact entries after it become remains.
         if let Some(lost) = self.first_lost(&outline) {
+            if self.is_committed_alone(&base, lost) {
+                outline.commit = outline.commit.max(lost);
+            }
             outline.lose_after(outline.ids.at(lost.previous())?);
         }
         let mut group = Group::new(base, stated_in);
@@ -129,6 +132,16 @@ impl Salvage {
             }
         }
         Some(group)
+    }
+
+    /// Whether the group's only member had written this lost entry completely. That committed the entry,
+    /// although the log learns of a commit only with its next write.
+    fn is_committed_alone(&self, base: &SnapshotMeta, lost: LogIndex) -> bool {
+        let earlier =
+            self.listed().filter(|(id, _)| (base.last.index.next()..lost).contains(&id.index));
+        let latest = earlier.filter_map(|(id, _)| self.configurations.get(&id)).last();
+        latest.unwrap_or(&base.configuration).members.len() == 1
+            && self.listed().any(|(id, it)| id.index == lost && it.condition == Condition::Damaged)
     }
 
     fn first_lost(&self, outline: &Outline) -> Option<LogIndex> {

@@ -465,9 +465,27 @@ fn a_power_failure_is_no_damage_and_loses_no_acknowledged_entry() {
         let read = read(&disk).unwrap();
         assert!(!read.is_damaged(), "{:?}", read.problem());
         doubts += usize::from(read.problem().is_some());
-        assert!(read.finish(None).unwrap().recovered.last >= LogIndex(5));
+        assert!(!read.lacks_written(None));
+        let StartedLog { recovered, remains, .. } = read.finish(None).unwrap();
+        assert!(recovered.last >= LogIndex(5));
+        assert!(remains.is_none_or(|remains| remains.written == LogIndex(5)));
     }
     assert!(doubts > 10);
+}
+
+/// It was dropped like a torn one, because only the next write records its commit.
+#[test]
+fn a_damaged_last_write_counts_as_written_at_every_start() {
+    let sample = five_entries();
+    let block = sample.places[&EntryId::new(1, 5)].directories[0].1.start;
+    for harm in [lose(&sample, 5), Harm::Fill(Span(1, block..block + BLOCK), 0xA5)] {
+        let disk = sample.harmed(&[harm]);
+        assert!(read(&disk).unwrap().lacks_written(None));
+        assert!(!read(&disk).unwrap().lacks_written(Some(&snapshot(1, 5))));
+        for _ in 0..2 {
+            assert_eq!(start(&disk, None).unwrap().remains.unwrap().written, LogIndex(5));
+        }
+    }
 }
 
 #[test]
@@ -518,8 +536,8 @@ fn a_state_stands_in_for_the_lost_entries_that_it_contains() {
     let block = sample.places[&EntryId::new(1, 2)].directories[0].1.start;
     for harm in [lose(&sample, 2), Harm::Fill(Span(1, block..block + BLOCK), 0)] {
         let read = read(&sample.harmed(&[harm])).unwrap();
-        assert!(read.is_damaged() && read.lacks_committed(Some(&snapshot(1, 1))));
-        assert!(!read.lacks_committed(Some(&snapshot(1, 2))));
+        assert!(read.is_damaged() && read.lacks_written(Some(&snapshot(1, 1))));
+        assert!(!read.lacks_written(Some(&snapshot(1, 2))));
         let StartedLog { recovered, log, .. } = read.finish(Some(&snapshot(1, 2))).unwrap();
         assert_eq!((recovered.snapshot, recovered.last), (snapshot(1, 2), LogIndex(5)));
         assert_eq!(log.commit(), LogIndex(3));

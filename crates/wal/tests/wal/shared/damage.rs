@@ -207,3 +207,23 @@ fn a_segment_that_is_lost_during_use_is_restated_from_memory() {
         assert_eq!((found.recovered.last.0, found.remains.unwrap().owed.index.0), (kept, 6));
     }
 }
+
+/// A damaged last write was dropped like a torn one, because only the next write records its commit.
+#[test]
+fn the_complete_write_of_an_only_member_counts_as_committed() {
+    let intact = MemoryDisk::new(1);
+    let configuration = quorate_raft::Configuration::of_voters([quorate_raft::NodeId(1)]);
+    let base = SnapshotMeta { configuration, ..SnapshotMeta::default() };
+    let alone = GroupWrite::Create { group: A, hard_state: HardState::default(), base };
+    new_log(&intact).append(&[alone, create(B), put(A, 1..=1), put(B, 1..=1)]).unwrap();
+    let commit = |disk, group| open(disk).unwrap().groups[&group].remains.as_ref().unwrap().commit;
+
+    let damaged = intact.fork();
+    [A, B].into_iter().for_each(|group| damage(&damaged, 1, group, 1));
+    for _ in 0..2 {
+        assert_eq!([A, B].map(|group| commit(&damaged, group)), [1, 0].map(LogIndex));
+    }
+    let at = find(&content(&intact, &segment(1)), &data(A, 1)).unwrap();
+    overwrite(&intact, &segment(1), at / 512 * 512, &[0; 512]);
+    assert_eq!(commit(&intact, A), LogIndex(0), "a power failure explains it");
+}
