@@ -12,6 +12,7 @@ use quorate_raft_runtime::upkeep::{OpenedLog, Separation};
 
 use crate::config::{Addresses, Config};
 use crate::error::{Cause, StartError};
+use crate::recovery::stored_state;
 
 /// Lets the member in this directory continue without the members that are down.
 ///
@@ -46,7 +47,7 @@ pub fn separate(config: &Config) -> Result<(), StartError> {
     let separation =
         Separation { paths: &config.paths(), first: &describe(&peers[0]), others: &others };
     let done = if place == 0 {
-        separation.keep_data(config.wal_config())
+        separation.keep_data(config.wal_config(), |log| stored_state(config, log))
     } else {
         separation.join_first()
     };

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use quorate_net::description::Description;
 use quorate_net::transport::Links;
 use quorate_net::url::Url;
-use quorate_raft::{LogIndex, NodeId};
+use quorate_raft::{LogIndex, NodeId, SnapshotMeta};
 use quorate_raft_runtime::upkeep::{DryDisk, Refusal, Survivor, replay};
+use quorate_wal::LogStart;
 use thiserror::Error;
 
 use crate::config::{Config, address_of};
@@ -99,10 +100,11 @@ impl<M: StateMachine> Recovery<M> {
     ) -> Result<Self, RecoveryError> {
         let own = config.check()?.own;
         let (_, tls) = config.open_tls()?.unzip();
-        let survivor = Survivor::open(&config.paths(), config.wal_config())
-            .map_err(StartError::storage)?
-            .filter(|survivor| !survivor.is_empty())
-            .ok_or_else(|| RecoveryError::NoData(config.directory.clone()))?;
+        let survivor =
+            Survivor::open(&config.paths(), config.wal_config(), |log| stored_state(config, log))
+                .map_err(StartError::storage)?
+                .filter(|survivor| !survivor.is_empty())
+                .ok_or_else(|| RecoveryError::NoData(config.directory.clone()))?;
         let id = NodeId(survivor.log.identity().member);
         // Without a record, the recovered group would not know the address of its only member.
         let record = survivor.recovered.configuration().members.get(&id);
@@ -171,6 +173,13 @@ impl<M: StateMachine> std::fmt::Debug for Recovery<M> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_tuple("Recovery").field(&self.position()).finish()
     }
+}
+
+/// The member's latest own snapshot, unless the log begins after it.
+pub(crate) fn stored_state(config: &Config, log: &LogStart) -> Option<SnapshotMeta> {
+    let disk = Arc::new(DryDisk::default());
+    let place = Place { disk, directory: config.paths().state(), cluster: log.identity().cluster };
+    place.latest_own().filter(|own| own.last.index >= log.recovered().snapshot.last.index)
 }
 
 /// The state after the whole log. Changes no snapshot.

@@ -23,7 +23,7 @@ pub enum Problem {
     Differs,
     /// The log is gone, or has lost its end without a trace, and with it the member's promises.
     ShortLog,
-    /// As `ShortLog`, and the state has entries that the log has lost.
+    /// As `ShortLog`, and a damaged state has entries that the log has lost.
     StateBeyondLog,
     /// The leader lacks this committed entry.
     RolledBack(EntryId),

@@ -34,7 +34,8 @@ impl<H: Hooks> Database<H> {
     /// fail the start: see [`StoredKv::open_mending`].
     ///
     /// # Errors
-    /// The store belongs to another member or a later version, is ahead of the log, or its disk fails.
+    /// The store belongs to another member or a later version, is both damaged and ahead of the log, or
+    /// its disk fails.
     pub fn open_mending(
         disk: Arc<dyn Disk>,
         root: &Path,

@@ -29,6 +29,7 @@ use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY};
 use crate::config::{Directories, Url};
 pub use inspection::{Inspection, LogInspection};
 use preview::Preview;
+pub(crate) use preview::stored_state;
 pub use quorate_raft_runtime::upkeep::{Answer, KnownMember, Up};
 pub use quorate_store_service::doctor::LogRange;
 
@@ -132,7 +133,8 @@ impl Recovery {
     /// The member is running, or its data cannot be used.
     pub fn open(directories: Directories<'_>, last_survivor: bool) -> Result<Self, RecoveryError> {
         let paths = directories.paths();
-        let Some(survivor) = Survivor::open(&paths, WalConfig::default())? else {
+        let state_of = |log: &_| stored_state(&paths.state(), log);
+        let Some(survivor) = Survivor::open(&paths, WalConfig::default(), state_of)? else {
             return Err(RecoveryError::NoLog { directory: paths.log_parent.display().to_string() });
         };
         if survivor.is_reborn() && !last_survivor {
@@ -163,6 +165,11 @@ impl Recovery {
     /// The last entry of its log. If several members survive, recover the one with the latest.
     pub fn last(&self) -> EntryId {
         self.survivor.recovered.last_id()
+    }
+
+    /// Whether its log has lost entries that may have been acknowledged. A recovery gives them up.
+    pub fn has_lost_entries(&self) -> bool {
+        self.survivor.has_lost_entries
     }
 
     /// Lists all members, and asks the others concurrently whether they are running. An https

@@ -29,7 +29,8 @@ pub(super) const WORDING: Wording = Wording {
 
 const WITHOUT_ITS_DATA: &str = "; keep this directory: it may hold the last copy of a write. If \
      quorate doctor shows that the other members serve, move it away and start the member with an \
-     empty one and --initial-cluster-state existing (docs/runbooks/store-recovery.md)";
+     empty one and --initial-cluster-state existing. If none serves, run quorate recover --data-dir DIR \
+     (docs/runbooks/store-recovery.md)";
 const WITHOUT_ITS_STORE: &str = "; run quorate recover --data-dir DIR: it says whether moving DIR/store \
      away is enough. If not, keep the directory: it may hold the last copy of a write. If quorate \
      doctor shows that the other members serve, move it away and start the member with an empty one \

@@ -7,6 +7,7 @@ use thiserror::Error;
 
 use crate::config::{ConfigError, Directories, InitialState, members_by_name};
 use crate::consul_agent;
+use crate::recovery::stored_state;
 
 /// What has become of a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +62,8 @@ pub fn separate(
     let (first, others) = listed.ok_or_else(|| SeparationError::NotListed(name.to_owned()))?;
     let separation = Separation { paths: &directories.paths(), first, others };
     let separated = if first.name == name {
-        separation.keep_data(WalConfig::default()).map(|()| Separated::KeepsData)?
+        let state_of = |log: &_| stored_state(&directories.paths().state(), log);
+        separation.keep_data(WalConfig::default(), state_of).map(|()| Separated::KeepsData)?
     } else {
         separation.join_first().map(|()| Separated::Joins(first.name.clone()))?
     };

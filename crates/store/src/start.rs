@@ -1,6 +1,10 @@
 //! Chooses the state that a start uses. After a crash there may be two: the old state and a
 //! received snapshot that was to replace it. The log decides, because a single record of the log is
 //! the commit point of an install.
+//!
+//! A restore can also bring a state that is ahead of its log. Suppose that a backup copies the log at
+//! entry 40, and some seconds later the state at entry 90. A state holds only committed entries, so it
+//! is as good as a leader's snapshot, and a [mending start](crate::StoredKv::open_mending) uses it.
 
 use std::sync::Arc;
 
@@ -23,6 +27,15 @@ pub struct LogExtent<'a> {
     pub term_of: &'a dyn Fn(u64) -> Option<u64>,
 }
 
+/// Which states a start accepts.
+#[derive(Clone, Copy)]
+pub(crate) enum Accept {
+    /// Only a state whose last entry is in the log.
+    InLog,
+    /// Also a state among the entries that the log has lost, and a state that is ahead of the log.
+    Mending { lost_through: u64 },
+}
+
 /// A state that could be used.
 struct Candidate {
     name: StateName,
@@ -30,13 +43,12 @@ struct Candidate {
     position: Position,
 }
 
-/// Returns the latest state whose position is in the log, or `None` if there is no state and the
-/// log has all entries. The log had entries up to `lost_through`, whose terms are unknown.
+/// Returns the latest acceptable state, or `None` if there is no state and the log has all entries.
 pub(crate) fn choose(
     Home { directory, identity, config, .. }: &Home,
     names: &[StateName],
     log: &LogExtent<'_>,
-    lost_through: u64,
+    accept: Accept,
 ) -> Result<Option<(StateName, Arc<Store>)>, StoreError> {
     if names.is_empty() {
         if log.first == 0 {
@@ -55,16 +67,20 @@ pub(crate) fn choose(
         }
     }
     candidates.sort_by_key(|candidate| candidate.position.index);
-    let was_held = |position: &Position| (log.first + 1..=lost_through).contains(&position.index);
-    let fits = |it: &Candidate| log.holds(&it.position) || was_held(&it.position);
-    let valid = candidates.iter().rposition(fits);
-    if let Some(valid) = valid {
+    let is_valid = |Candidate { name, position, .. }: &Candidate| match accept {
+        Accept::InLog => log.holds(position),
+        // A state that is still at the entry of its name may be an install that a crash interrupted.
+        Accept::Mending { lost_through } => {
+            log.has_held(position, lost_through) || position.index > name.index.max(log.first)
+        }
+    };
+    if let Some(valid) = candidates.iter().rposition(is_valid) {
         let chosen = candidates.swap_remove(valid);
         return Ok(Some((chosen.name, chosen.store)));
     }
     let nearest = candidates.pop();
     Err(damaged
-        .or_else(|| nearest.map(|nearest| log.refuse(&nearest)))
+        .or_else(|| nearest.map(|nearest| log.refuse(&nearest.store)))
         .expect("a state that cannot be used is damaged or does not fit the log"))
 }
 
@@ -89,9 +105,14 @@ impl LogExtent<'_> {
         within && (self.term_of)(position.index) == Some(position.term)
     }
 
-    fn refuse(&self, nearest: &Candidate) -> StoreError {
-        let file = nearest.store.file().into();
-        let Position { index, term, .. } = nearest.position;
+    /// The log had entries up to `lost_through`, whose terms are unknown.
+    pub(crate) fn has_held(&self, position: &Position, lost_through: u64) -> bool {
+        self.holds(position) || (self.first + 1..=lost_through).contains(&position.index)
+    }
+
+    /// The error for a state that does not fit.
+    pub(crate) fn refuse(&self, store: &Store) -> StoreError {
+        let (file, Position { index, term, .. }) = (store.file().into(), store.position());
         if index < self.first {
             return StoreError::BehindLog { file, index, first: self.first };
         }

@@ -65,6 +65,13 @@ pub enum WalError {
         directory.display()
     )]
     EndUnknown { directory: PathBuf },
+    /// The state that a log was to continue with contradicts what the log knows to be committed.
+    #[error(
+        "the log in {} and the state at entry {state} belong to different histories; restore both \
+         from the same copy",
+        directory.display()
+    )]
+    OtherHistory { directory: PathBuf, state: EntryId },
     /// The only member of a group has lost an entry that it may have acknowledged.
     #[error(
         "{cause}. No other member has that entry, so keep this directory: it may hold the last copy of \

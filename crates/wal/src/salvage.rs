@@ -48,6 +48,8 @@ pub(crate) struct Salvage {
     directory: PathBuf,
     pub(crate) identity: Identity,
     last_segment: u32,
+    /// Whether the last segment says that a later one was begun.
+    pub(crate) is_cut: bool,
     hard_state: HardStateCopy,
     /// The link that the next batch has if none is lost.
     next: Option<ChainLink>,
@@ -79,6 +81,7 @@ impl Salvage {
             directory: directory.to_owned(),
             identity,
             last_segment: *segments.last().ok_or_else(end_unknown)?,
+            is_cut: false,
             hard_state: HardStateCopy::default(),
             next: None,
             history: History::new(),
@@ -98,7 +101,8 @@ impl Salvage {
             }
             if segment == salvage.last_segment {
                 let echo = Echo::latest(&bytes, end, &place);
-                if is_continued(&bytes, &place) || (echo.is_none() && !shows_end(&bytes, end)) {
+                salvage.is_cut = is_continued(&bytes, &place);
+                if echo.is_none() && !shows_end(&bytes, end) {
                     return Err(end_unknown());
                 }
                 if let Some(echo) = echo {

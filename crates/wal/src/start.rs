@@ -1,15 +1,24 @@
-//! Opens a log that may be damaged, for a member that repairs it from its peers.
+//! Opens a log that may be damaged or outdated, for a member that repairs it from its peers.
+//!
+//! A backup of a running member copies one file after another. Suppose that it copies the log at entry
+//! 40 of term 2, and later the state at entry 90 of term 3. After a restore, the log is *outdated*:
+//!
+//! - It lacks entries 41 to 90. The state replaces them, like a snapshot, and also names the members.
+//! - It lacks the vote of term 3, and whatever the member promised after entry 90. No file has those
+//!   promises, so the member must ask its peers (`quorate_raft::doubt`).
+//!
+//! The new log no longer shows that it was outdated. So the host stores its doubt first.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_disk::{Disk, Lock};
+use quorate_disk::{Disk, Lock, OpenOptions};
 use quorate_raft::repair::Remains;
 use quorate_raft::{EntryId, HardState, LogIndex, Persist, Recovered, SnapshotMeta, WriteId};
 
 use crate::config::{Identity, WalConfig};
 use crate::error::WalError;
-use crate::file_names::LogFiles;
+use crate::file_names::{LogFiles, segment_path};
 use crate::recovery::{DoubtfulEnd, check_identity};
 use crate::remains::{self, RemainsFile, Summary};
 use crate::salvage::Salvage;
@@ -19,9 +28,11 @@ use crate::wal::{Wal, lock_log};
 /// may have been acknowledged, and it accepts damage.
 ///
 /// 1. [`read`](Self::read) the log.
-/// 2. Open the state machine. Its state may end anywhere in the [intact log](Self::recovered), or
-///    at a [lost entry](Self::lost_through).
-/// 3. [`finish`](Self::finish) with that state, and give the remains to the replica.
+/// 2. Open the state machine. Its state may end anywhere in the [intact log](Self::recovered), at a
+///    [lost entry](Self::lost_through), or later.
+/// 3. If the log [is outdated](Self::is_outdated), store the member's doubt, and
+///    [keep a copy](Self::keep_aside).
+/// 4. [`finish`](Self::finish) with that state, and give the remains to the replica.
 pub struct LogStart {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
@@ -55,6 +66,26 @@ impl LogStart {
     /// As [`Wal::open`], except for [`WalError::Corrupt`]. [`WalError::EndUnknown`] if the damage
     /// hides what the member has promised.
     pub fn read(
+        disk: Arc<dyn Disk>,
+        directory: &Path,
+        cluster: u64,
+        member: u64,
+        config: WalConfig,
+    ) -> Result<Self, WalError> {
+        let start = Self::read_copy(disk, directory, cluster, member, config)?;
+        if start.is_cut() {
+            Err(WalError::EndUnknown { directory: start.directory })
+        } else {
+            Ok(start)
+        }
+    }
+
+    /// As [`read`](Self::read), for a log that is known to be a copy. It may lack its last segments,
+    /// because the member began them after the backup had listed the files.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn read_copy(
         disk: Arc<dyn Disk>,
         directory: &Path,
         cluster: u64,
@@ -98,6 +129,11 @@ impl LogStart {
         }
     }
 
+    /// The directory of the log.
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
     /// The log up to its first lost entry.
     pub fn recovered(&self) -> &Recovered {
         &self.recovered
@@ -131,6 +167,61 @@ impl LogStart {
             || salvage.has_damaged(last.next())
     }
 
+    /// Whether the member went on after this log's end, and so may have forgotten votes and entries.
+    pub fn is_outdated(&self, state: Option<&SnapshotMeta>) -> bool {
+        self.is_cut() || state.is_some_and(|state| self.is_behind(state.last))
+    }
+
+    fn is_cut(&self) -> bool {
+        matches!(&self.content, Content::Damaged { salvage, .. } if salvage.is_cut)
+    }
+
+    /// Whether the log has never had this committed entry.
+    fn is_behind(&self, entry: EntryId) -> bool {
+        let Recovered { snapshot, terms, last, .. } = &self.recovered;
+        let run = terms.iter().rfind(|first| first.index <= entry.index);
+        let is_in_log = entry.index <= *last && run.is_some_and(|first| first.term == entry.term);
+        !is_in_log && entry.index > snapshot.last.index.max(self.lost_through())
+    }
+
+    /// Refuses a state that cannot be a later moment of this log's history.
+    fn check_history(&self, state: &SnapshotMeta) -> Result<(), WalError> {
+        let commit = match &self.content {
+            Content::Whole(log) => log.commit(),
+            Content::Damaged { .. } => LogIndex(0),
+        };
+        let was_given_up =
+            state.configuration.recoveries() < self.recovered.configuration().recoveries();
+        if self.is_behind(state.last) && (state.last.index <= commit || was_given_up) {
+            return Err(WalError::OtherHistory {
+                directory: self.directory.clone(),
+                state: state.last,
+            });
+        }
+        Ok(())
+    }
+
+    /// Durably copies the segments to a directory beside the log, and returns its path. Its name has
+    /// the log's last entry, so a repeated call makes no second copy.
+    ///
+    /// # Errors
+    /// [`WalError::Disk`].
+    pub fn keep_aside(&self) -> Result<PathBuf, WalError> {
+        let (disk, EntryId { term, index }) = (&self.disk, self.recovered.last_id());
+        let kept = self.directory.with_added_extension(format!("outdated-{term}-{index}"));
+        disk.create_directory(&kept)?;
+        for segment in LogFiles::read(&**disk, &self.directory)?.segments {
+            let old = disk.open(&segment_path(&self.directory, segment), OpenOptions::ReadOnly)?;
+            let mut bytes = vec![0; old.length()?.min(u64::from(u32::MAX)) as usize];
+            old.read_at(0, &mut bytes)?;
+            let copy = disk.open(&segment_path(&kept, segment), OpenOptions::Create)?;
+            copy.write_at(0, &bytes)?;
+            copy.sync()?;
+        }
+        disk.sync_directory(&kept)?;
+        Ok(kept)
+    }
+
     /// Gives up the start, and returns the log's [problem](Self::problem).
     pub fn into_problem(self) -> Option<WalError> {
         match self.content {
@@ -140,11 +231,14 @@ impl LogStart {
     }
 
     /// Replaces a damaged log by its intact beginning, and saves the rest as its remains. Lost
-    /// entries that `state` contains need no copies: the log then begins after that state.
+    /// entries that `state` contains need no copies: the log then begins after that state. So does a
+    /// log that is behind the state.
     ///
     /// # Errors
-    /// [`WalError::Disk`], for example if the disk has no room for a copy of the log.
+    /// [`WalError::OtherHistory`]. [`WalError::Disk`], for example if the disk has no room for a copy
+    /// of the log.
     pub fn finish(self, state: Option<&SnapshotMeta>) -> Result<StartedLog, WalError> {
+        state.map_or(Ok(()), |state| self.check_history(state))?;
         let Identity { cluster, member, .. } = self.identity();
         let Self { disk, directory, config, recovered, summary, content } = self;
         let reopen = |lock| {

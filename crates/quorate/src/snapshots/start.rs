@@ -1,5 +1,8 @@
 //! Chooses the snapshot from which a member continues. After a crash there may be several. The log
 //! decides, because one of its records is the commit point of an install.
+//!
+//! The member's own snapshot counts even if it is ahead of the log, as after a restore of files that were
+//! copied one after another. It holds only committed entries, and the log begins again after it.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -9,7 +12,7 @@ use quorate_disk::{Disk, OpenOptions};
 use quorate_raft::{EntryId, LogIndex, Recovered, SnapshotMeta};
 
 use super::blocks::{BlockReader, Blocks};
-use super::{Directory, Initial, Latest, MachineError, OWN, PARTIAL, RECEIVED, Snapshots};
+use super::{Directory, Header, Initial, Latest, MachineError, OWN, PARTIAL, RECEIVED, Snapshots};
 use crate::machine::StateMachine;
 use crate::replicated::State;
 
@@ -59,8 +62,18 @@ impl Place {
         Ok(files)
     }
 
-    /// Loads the latest snapshot that agrees with the log. That had entries up to `lost_through`,
-    /// whose terms are unknown.
+    /// The last entry of the member's latest own snapshot. `None` without a readable one.
+    pub(crate) fn latest_own(&self) -> Option<SnapshotMeta> {
+        let Named { index, path, .. } =
+            self.list().ok()?.into_iter().rfind(|it| it.extension == OWN)?;
+        let blocks =
+            Blocks { file: self.disk.open(&path, OpenOptions::ReadOnly).ok()?, path, index };
+        let header = Header::read(&mut BlockReader::new(&blocks)).ok()?;
+        (header.cluster == self.cluster).then_some(header.meta)
+    }
+
+    /// Loads the latest snapshot that agrees with the log, or is ahead of it. The log had entries up to
+    /// `lost_through`, whose terms are unknown.
     pub(crate) fn load<M: StateMachine>(
         self,
         initial: Initial<M>,
@@ -87,15 +100,20 @@ impl Place {
         let first = log.snapshot.last.index;
         let (mut chosen, mut damage) = (None, None);
         for file in files.iter().rev().filter(|it| it.extension != PARTIAL && it.index >= first) {
-            let was_held = file.index > first && file.index <= lost_through;
-            match snapshots.load_if(file, |last| was_held || has_entry(log, last)) {
+            let is_own = file.extension == OWN;
+            let needs_no_entry = file.index > first && (is_own || file.index <= lost_through);
+            let is_ahead = is_own && file.index > log.last.max(lost_through);
+            let beyond_log = || MachineError::BeyondLog { file: file.path.clone() };
+            match snapshots.load_if(file, |last| needs_no_entry || has_entry(log, last)) {
                 Ok(Some((state, meta))) => {
                     chosen = Some((file, state, meta));
                     break;
                 }
                 // The member crashed before its log referred to it.
                 Ok(None) if file.extension == RECEIVED => {}
-                Ok(None) => return Err(MachineError::BeyondLog { file: file.path.clone() }),
+                Ok(None) => return Err(beyond_log()),
+                // With an earlier state, the member would not learn that its log is outdated.
+                Err(error) if error.is_damage() && is_ahead => return Err(beyond_log()),
                 Err(error) if error.is_damage() => damage = Some(error),
                 Err(error) => return Err(error),
             }

@@ -131,12 +131,15 @@ fn a_shortened_or_changed_file_is_never_used() {
 }
 
 #[test]
-fn an_own_snapshot_shows_that_the_log_has_lost_entries() {
+fn only_an_intact_own_snapshot_may_be_ahead_of_the_log() {
     let mut other_term = log(0, 5);
     other_term.terms = vec![EntryId::new(2, 1)];
     for log in [log(0, 4), other_term] {
-        assert!(matches!(load(&saved(5, b""), &log), Err(MachineError::BeyondLog { .. })));
+        assert_eq!(load(&saved(5, b""), &log).unwrap().meta, Some(header(5).meta));
     }
+    let disk = saved(5, b"");
+    only_file(&disk).set_length(10).unwrap();
+    assert!(matches!(load(&disk, &log(0, 4)), Err(MachineError::BeyondLog { .. })));
 }
 
 #[test]

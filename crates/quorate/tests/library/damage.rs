@@ -150,3 +150,28 @@ fn a_sole_member_refuses_to_start_without_its_state() {
     assert!(matches!(error, StartError::Storage(_)), "{error}");
     assert!(error.to_string().ends_with(".snapshot is damaged"), "{error}");
 }
+
+fn copy_files(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for file in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), to.join(file.file_name())).unwrap();
+    }
+}
+
+/// A backup of a running member copies its log before its snapshots.
+#[test]
+fn a_member_continues_from_a_snapshot_that_is_ahead_of_its_log() {
+    let mut cluster = Cluster::start(1, Counter::default);
+    let (directory, backup) = (cluster.directory(0).to_owned(), tempfile::tempdir().unwrap());
+    increment(&cluster.member(0), 1);
+    cluster.stop(0);
+    copy_files(&directory.join("log"), backup.path());
+    cluster.restart(0);
+    increment(&cluster.member(0), 150);
+    until("a snapshot", || !snapshots(&directory).is_empty());
+    cluster.stop(0);
+    fs::remove_dir_all(directory.join("log")).unwrap();
+    copy_files(backup.path(), &directory.join("log"));
+    cluster.restart(0);
+    assert!(count(&cluster.member(0)) > 1);
+}

@@ -15,9 +15,12 @@ use crate::old_data::OldData;
 
 /// The problem of a log that cannot be opened.
 pub fn problem_of_refused_log(error: &WalError) -> Option<Problem> {
-    use WalError::{Corrupt, EndUnknown, LastCopyDamaged};
-    matches!(error, EndUnknown { .. } | Corrupt { .. } | LastCopyDamaged { .. })
-        .then_some(Problem::ShortLog)
+    use WalError::{Corrupt, EndUnknown, LastCopyDamaged, OtherHistory};
+    matches!(
+        error,
+        EndUnknown { .. } | Corrupt { .. } | LastCopyDamaged { .. } | OtherHistory { .. }
+    )
+    .then_some(Problem::ShortLog)
 }
 
 /// Counts a restart, and returns its remedy. `None` if the member must stay down. `of_host` is the

@@ -1,14 +1,17 @@
 //! Opens the log and the state of a member together, because each decides how much of the other
 //! counts. Damage in either does not fail the start if peers could mend it: the member then runs with
-//! what is intact, and repairs the rest.
+//! what is intact, and repairs the rest. Nor does a log that a restore has left behind its state: the
+//! member then continues from the state, and is doubtful (see [`LogStart`]).
 
 use std::sync::Arc;
 
 use quorate_disk::{DiskError, Operation, RealDisk};
 use quorate_net::identity::Incarnation;
-use quorate_net::mark::keep_evidence;
+use quorate_net::mark::{Doubting, FoundMark, MARK_FILE, Opening, OwnMark, keep_evidence};
+use quorate_net::random_u64;
 use quorate_raft::repair::Remains;
 use quorate_raft::{Configuration, NodeId, Recovered, SnapshotMeta};
+use quorate_raft_founding::mark::Files;
 use quorate_wal::{Identity, LogStart, StartedLog, Wal, WalConfig, WalError};
 
 use super::paths::DataPaths;
@@ -55,8 +58,12 @@ pub enum OpenError<E> {
 pub fn read_log(paths: &DataPaths, config: WalConfig) -> Result<LogStart, WalError> {
     paths.secure_names()?;
     let owner = paths.owner()?.ok_or_else(|| WalError::NoLog { directory: paths.log() })?;
-    let start =
-        LogStart::read(Arc::new(RealDisk), &paths.log(), owner.cluster, owner.member, config)?;
+    // The start reports a mark that cannot be read.
+    let is_copy = FoundMark::read(&paths.log_parent).ok().flatten().is_some_and(|found| {
+        found.owner == owner.incarnation && (found.files == Files::Copied || found.mark.is_doubtful)
+    });
+    let read = if is_copy { LogStart::read_copy } else { LogStart::read };
+    let start = read(Arc::new(RealDisk), &paths.log(), owner.cluster, owner.member, config)?;
     if start.problem().is_some() {
         keep_evidence(&paths.log_parent).map_err(|error| DiskError::Io {
             operation: Operation::Open,
@@ -85,7 +92,17 @@ pub fn finish_log<E>(
             return Err(OpenError::State(damage));
         }
     }
-    let log_damage = start.problem().filter(|_| start.is_damaged()).map(describe);
+    let is_outdated = start.is_outdated(meta);
+    if is_outdated {
+        store_doubt(&start, meta).map_err(|error| OpenError::Log(error.into()))?;
+        let kept = start.keep_aside().map_err(OpenError::Log)?;
+        tracing::warn!(
+            kept = %kept.display(),
+            "the log is older than the other files, as after a restore of a running member's files. \
+             This member continues from what they have, and asks its peers for later writes"
+        );
+    }
+    let log_damage = start.problem().filter(|_| start.is_damaged() && !is_outdated).map(describe);
     // Without its first configuration and without a state, a founder would know no peers.
     let lacks_first = start.is_damaged() && start.recovered().snapshot == SnapshotMeta::default();
     let first = lacks_first.then_some(start.identity()).and_then(founders);
@@ -94,6 +111,28 @@ pub fn finish_log<E>(
         start.finish(meta.or(first.as_ref())).map_err(OpenError::Log)?;
     recovered.applied = meta.unwrap_or(&recovered.snapshot).last.index;
     Ok(OpenedLog { log, recovered, findings: Findings { remains, log_damage, replayed_after } })
+}
+
+/// Makes this start and the next ones doubtful, until the member remembers its promises again.
+fn store_doubt(start: &LogStart, state: Option<&SnapshotMeta>) -> Result<(), DiskError> {
+    let directory = start.directory().parent().expect("a log is in a data directory");
+    let term = start.recovered().hard_state.term;
+    let opening = Opening {
+        directory,
+        owner: start.identity().incarnation,
+        address: "",
+        doubting: Doubting::OnEvidence,
+        term: state.map_or(term, |state| term.max(state.last.term)),
+    };
+    let stored = OwnMark::open(opening).map_err(std::io::Error::other).and_then(|own| {
+        own.edit(|mark| {
+            mark.overtake(mark.epoch, random_u64());
+            mark.is_unconfirmed = true;
+        });
+        own.store()
+    });
+    let path = directory.join(MARK_FILE);
+    stored.map_err(|source| DiskError::Io { operation: Operation::Write, path, source })
 }
 
 /// Whether the owner of this log has lost its data, and not regained its vote.
@@ -108,5 +147,34 @@ pub(super) fn describe(error: &WalError) -> String {
             format!("{} is damaged at byte {offset}: {why}", file.display())
         }
         other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_raft::EntryId;
+
+    use super::*;
+
+    /// Without the mark, a crash after the first start would end the doubt.
+    #[test]
+    fn a_state_ahead_of_its_log_makes_the_member_doubtful_for_later_starts_too() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().to_owned();
+        let paths = DataPaths { log_parent: root.clone(), state_parent: root, state_name: "state" };
+        let config = WalConfig { segment_bytes: 1 << 20, ..WalConfig::default() };
+        let owner = Identity { cluster: 1, member: 1, incarnation: 7 };
+        Wal::create(Arc::new(RealDisk), &paths.log(), owner, &SnapshotMeta::default(), config)
+            .unwrap();
+        let configuration = Configuration::of_voters([1, 2, 3].map(NodeId));
+        let state = SnapshotMeta { last: EntryId::new(3, 90), configuration };
+        for _ in 0..2 {
+            let found =
+                FoundState::<()> { meta: Some(&state), lost_by: None, replayed_after: None };
+            let opened = finish_log(read_log(&paths, config).unwrap(), found, |_| None).unwrap();
+            assert_eq!(opened.recovered.snapshot, state);
+            assert!(FoundMark::read(directory.path()).unwrap().unwrap().mark.is_doubtful);
+        }
+        assert!(directory.path().join("log.outdated-0-0").exists());
     }
 }

@@ -3,12 +3,15 @@
 //! lost.
 //!
 //! The host must first check that the member could serve afterwards, by opening its state on a
-//! [`DryDisk`](super::DryDisk) and applying the log.
+//! [`DryDisk`] and applying the log.
+//!
+//! A recovery is also how an operator gives up what a log has lost. So it accepts every log that a start
+//! would repair, and continues from the entries before the first lost one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_disk::RealDisk;
+use quorate_disk::{Disk, RealDisk};
 use quorate_net::description::Description;
 use quorate_net::identity::{ClusterId, Incarnation};
 use quorate_net::mark::{Doubting, Opening, OwnMark};
@@ -16,14 +19,16 @@ use quorate_net::socket::Socket;
 use quorate_net::transport::{Links, RosterError, TransportConfig, ask_roster};
 use quorate_net::url::Url;
 use quorate_raft::{
-    Configuration, Entry, EntryId, LogIndex, NodeId, Payload, Persist, Recovered, Term,
+    Configuration, Entry, EntryId, LogIndex, NodeId, Payload, Persist, Recovered, SnapshotMeta,
+    Term,
 };
 use quorate_raft_founding::recovery::{Answer, Candidate, Refusal, Reply, Up, answer_of};
 use quorate_replica::StateMachine;
-use quorate_wal::{Identity, Wal, WalConfig, WalError};
+use quorate_wal::{Identity, LogStart, StartedLog, Wal, WalConfig, WalError};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
+use super::dry_disk::DryDisk;
 use super::fresh_log;
 use super::history_file::HistoryFile;
 use super::opening::{OpenError, is_quarantined};
@@ -37,9 +42,15 @@ const READ_BYTES: usize = 8 << 20;
 /// The log of a stopped member. It is locked, so that the member cannot start meanwhile.
 pub struct Survivor {
     paths: DataPaths,
+    config: WalConfig,
+    /// The stored state, with which the log continues.
+    state: Option<SnapshotMeta>,
+    /// The log as a start would leave it, on a [`DryDisk`].
     pub log: Wal,
     /// Its content.
     pub recovered: Recovered,
+    /// Whether it has lost entries that the member may have acknowledged. A recovery gives them up.
+    pub has_lost_entries: bool,
 }
 
 /// A member of the cluster, according to the log and its own answer.
@@ -54,13 +65,38 @@ pub struct KnownMember {
 }
 
 impl Survivor {
-    /// Opens the log. `None` if there is none.
-    pub fn open(paths: &DataPaths, config: WalConfig) -> Result<Option<Self>, WalError> {
+    /// Opens the log, and changes nothing. `None` if there is none. `state_of` returns the last entry
+    /// and the members of the state that a start would use with this log, if there is a readable one.
+    pub fn open(
+        paths: &DataPaths,
+        config: WalConfig,
+        state_of: impl FnOnce(&LogStart) -> Option<SnapshotMeta>,
+    ) -> Result<Option<Self>, WalError> {
         fresh_log::finish(&paths.log_parent)?;
-        let Some(Identity { cluster, member, .. }) = paths.owner()? else { return Ok(None) };
-        let (log, recovered) =
-            Wal::open(Arc::new(RealDisk), &paths.log(), cluster, member, config)?;
-        Ok(Some(Self { paths: paths.clone(), log, recovered }))
+        let Some(owner) = paths.owner()? else { return Ok(None) };
+        let start = read(Arc::new(DryDisk::with_locks()), paths, owner, config)?;
+        let state = state_of(&start);
+        let is_outdated = start.is_outdated(state.as_ref());
+        let StartedLog { log, recovered, remains, .. } = start.finish(state.as_ref())?;
+        let has_lost_entries =
+            is_outdated || remains.is_some_and(|it| recovered.last < it.written.max(it.commit));
+        Ok(Some(Self { paths: paths.clone(), config, state, log, recovered, has_lost_entries }))
+    }
+
+    /// Repeats the opening on the real disk.
+    pub(super) fn make_real(self) -> Result<Self, WalError> {
+        let owner = self.log.identity();
+        drop(self.log);
+        let start = read(Arc::new(RealDisk), &self.paths, owner, self.config)?;
+        if start.is_outdated(self.state.as_ref()) {
+            start.keep_aside()?;
+        }
+        let StartedLog { log, recovered, .. } = start.finish(self.state.as_ref())?;
+        // The log was unlocked for a moment.
+        if recovered != self.recovered {
+            return Err(WalError::InUse { directory: self.paths.log() });
+        }
+        Ok(Self { log, ..self })
     }
 
     /// Whether the member lost its data once, so that its log may lack acknowledged entries.
@@ -104,7 +140,15 @@ impl Survivor {
             configuration: self.recovered.configuration(),
             has_lost_data: self.is_reborn(),
         };
-        candidate.check(members.iter().map(|member| (member.id, member.answer)))
+        match candidate.check(members.iter().map(|member| (member.id, member.answer))) {
+            // No other voter could supply the entries after a start.
+            Err(Refusal::MajorityIsThere { voters: 1, .. })
+                if self.has_lost_entries && candidate.configuration.is_sole_voter(candidate.id) =>
+            {
+                Ok(())
+            }
+            checked => checked,
+        }
     }
 
     /// Makes this member the only one of its cluster. Durable when it returns. Call
@@ -113,6 +157,7 @@ impl Survivor {
     /// # Errors
     /// The log cannot be written.
     pub fn force(mut self) -> Result<EntryId, WalError> {
+        self = self.make_real()?;
         // The forced entry ends the debt of a damaged log, and the next start would remove its remains.
         self.log.reader().keep_remains(self.recovered.last_id())?;
         // The next start reports a file that cannot be read.
@@ -142,6 +187,15 @@ impl Survivor {
         forget_elections(&self.paths, identity);
         Ok(written)
     }
+}
+
+fn read(
+    disk: Arc<dyn Disk>,
+    paths: &DataPaths,
+    Identity { cluster, member, .. }: Identity,
+    config: WalConfig,
+) -> Result<LogStart, WalError> {
+    LogStart::read_copy(disk, &paths.log(), cluster, member, config)
 }
 
 /// The forced entry may have the term of an election that the survivor has only heard of, which would
@@ -238,11 +292,11 @@ async fn listens_with_tls(address: &Url) -> bool {
 #[cfg(test)]
 mod tests {
     use quorate_net::mark::FoundMark;
-    use quorate_raft::SnapshotMeta;
     use quorate_raft_founding::elections::Elections;
     use testkit_core::free_port;
 
     use super::*;
+    use crate::upkeep::{FoundState, finish_log, read_log};
 
     /// The survivor will lead the term of that election, and its mark must not name another leader.
     #[test]
@@ -266,7 +320,7 @@ mod tests {
         mark.elected(Term(1), EntryId::default());
         mark.store().unwrap();
 
-        let survivor = Survivor::open(&paths, WalConfig::default()).unwrap().unwrap();
+        let survivor = Survivor::open(&paths, WalConfig::default(), |_| None).unwrap().unwrap();
         assert_eq!(survivor.force().unwrap().term, Term(1));
         let found = FoundMark::read(directory.path()).unwrap().unwrap();
         assert_eq!(found.mark.elections, Elections::default());
@@ -276,6 +330,59 @@ mod tests {
         std::fs::create_dir(paths.log()).unwrap();
         let restored = FoundMark::read(directory.path()).unwrap().unwrap();
         assert_eq!(restored.files, quorate_raft_founding::mark::Files::Copied);
+    }
+
+    /// The log of an only member, with the command `acknowledged` as entry 1.
+    fn only_member(root: &std::path::Path) -> (DataPaths, WalConfig, SnapshotMeta) {
+        let paths =
+            DataPaths { log_parent: root.into(), state_parent: root.into(), state_name: "state" };
+        let config = WalConfig { segment_bytes: 1 << 18, ..WalConfig::default() };
+        let identity = Identity { cluster: 1, member: 1, incarnation: 7 };
+        let configuration = Configuration::of_voters([NodeId(1)]);
+        let first = SnapshotMeta { configuration, ..SnapshotMeta::default() };
+        let mut log =
+            Wal::create(Arc::new(RealDisk), &paths.log(), identity, &first, config).unwrap();
+        let request = quorate_raft::RequestId { member: NodeId(1), boot: 1, sequence: 1 };
+        let payload = Payload::Command { request, data: b"acknowledged".as_slice().into() };
+        let entries = vec![Entry { id: EntryId::new(1, 1), payload }];
+        let hard_state = Some(quorate_raft::HardState { term: Term(1), vote: Some(NodeId(1)) });
+        let write = quorate_raft::WriteId(0);
+        log.append(&[Persist { write, hard_state, snapshot: None, entries }]).unwrap();
+        (paths, config, first)
+    }
+
+    #[test]
+    fn only_a_recovery_gives_up_a_damaged_last_write() {
+        let directory = tempfile::tempdir().unwrap();
+        let (paths, config, _) = only_member(directory.path());
+        let open = || Survivor::open(&paths, config, |_| None).unwrap().unwrap();
+        assert!(matches!(open().check(&[]), Err(Refusal::MajorityIsThere { .. })));
+        let segment = paths.log().join("00000001.segment");
+        let mut bytes = std::fs::read(&segment).unwrap();
+        let at = bytes.windows(12).position(|it| it == b"acknowledged").unwrap();
+        bytes[at] ^= 1;
+        std::fs::write(&segment, &bytes).unwrap();
+
+        let start = || {
+            let found = FoundState::<()> { meta: None, lost_by: None, replayed_after: None };
+            finish_log(read_log(&paths, config).unwrap(), found, |_| None)
+        };
+        assert!(matches!(start(), Err(OpenError::Log(WalError::LastCopyDamaged { .. }))));
+        let survivor = open();
+        assert_eq!(survivor.check(&[]), Ok(()));
+        assert!(std::fs::read(&segment).unwrap() == bytes, "nothing has changed so far");
+        assert_eq!(survivor.force().unwrap(), EntryId::new(2, 1));
+        assert_eq!(start().unwrap().recovered.last_id(), EntryId::new(2, 1));
+    }
+
+    #[test]
+    fn a_recovery_continues_from_a_state_that_is_ahead_of_the_log() {
+        let directory = tempfile::tempdir().unwrap();
+        let (paths, config, first) = only_member(directory.path());
+        let state = SnapshotMeta { last: EntryId::new(3, 90), ..first };
+        let survivor = Survivor::open(&paths, config, |_| Some(state.clone())).unwrap().unwrap();
+        assert_eq!(survivor.force().unwrap(), EntryId::new(4, 91));
+        assert_eq!(read_log(&paths, config).unwrap().recovered().snapshot, state);
     }
 
     /// A paused member may have more data, so a failure at its next URL must not hide it.

@@ -7,9 +7,9 @@
 use quorate_net::description::Description;
 use quorate_net::identity::{Incarnation, member_id};
 use quorate_net::transport::StoredHistory;
-use quorate_raft::{Configuration, Member, NodeId, Payload};
+use quorate_raft::{Configuration, Member, NodeId, Payload, SnapshotMeta};
 use quorate_raft_founding::history::History;
-use quorate_wal::{Identity, WalConfig};
+use quorate_wal::{Identity, LogStart, WalConfig};
 
 use super::fresh_log;
 use super::history_file::HistoryFile;
@@ -30,10 +30,15 @@ pub struct Separation<'a> {
 }
 
 impl Separation<'_> {
-    /// Prepares the copy of the first member. All entries in its log count as committed.
-    pub fn keep_data(&self, config: WalConfig) -> Result<(), SplitError> {
-        let copy = Survivor::open(self.paths, config)?.filter(|copy| !copy.is_empty());
-        let Survivor { log, recovered, .. } = copy.ok_or_else(|| self.no_data())?;
+    /// Prepares the copy of the first member. All entries in its log count as committed. `state_of` is as
+    /// for [`Survivor::open`].
+    pub fn keep_data(
+        &self,
+        config: WalConfig,
+        state_of: impl FnOnce(&LogStart) -> Option<SnapshotMeta>,
+    ) -> Result<(), SplitError> {
+        let copy = Survivor::open(self.paths, config, state_of)?.filter(|copy| !copy.is_empty());
+        let Survivor { log, recovered, .. } = copy.ok_or_else(|| self.no_data())?.make_real()?;
         let identity = Identity { incarnation: Incarnation::fresh().0, ..log.identity() };
         let mut forced = recovered.force_sole_voter(NodeId(identity.member));
         for entry in &mut forced.entries {

@@ -65,6 +65,11 @@ pub(super) fn run(arguments: &RecoverArguments) -> Result<(), RecoveryError> {
             say("    Note: a learner may lack more acknowledged writes than a voter.\n");
         }
     }
+    if recovery.has_lost_entries() {
+        say(
+            "\nThe log has lost its end. A recovery gives up all writes after its last entry above.\n",
+        );
+    }
     if !arguments.force {
         // Report now what would make --force fail.
         recovery.check(&members)?;

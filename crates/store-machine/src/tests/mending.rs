@@ -84,9 +84,18 @@ fn a_state_may_be_among_the_entries_that_the_log_has_lost() {
     // The log cannot replace it, so it must stay.
     let opened = start(&damaged("in a record"), &log(0, 2), lossy);
     assert!(opened.database.mender().unwrap().lacks_state());
+}
 
-    lossy.lost_through = 4;
-    let log = log(0, 2);
-    let refused = Machine::open_mending(Arc::new(saved()), &root(), IDENTITY, &log, lossy, cold());
-    assert!(matches!(refused, Err(MachineError::Store(StoreError::BeyondLog { .. }))));
+/// A backup has copied the log first.
+#[test]
+fn only_an_intact_state_may_be_ahead_of_the_log() {
+    let plain = MendingStart::default();
+    for log in [log(0, 2), log(1, 2)] {
+        assert_eq!(start(&saved(), &log, plain).state, Some(meta(5)));
+        for text in ["in a record", "in an item"] {
+            let disk = Arc::new(damaged(text));
+            let refused = Machine::open_mending(disk, &root(), IDENTITY, &log, plain, cold());
+            assert!(matches!(refused, Err(MachineError::Store(StoreError::BeyondLog { .. }))));
+        }
+    }
 }

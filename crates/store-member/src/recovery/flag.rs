@@ -33,7 +33,7 @@ pub(crate) fn renew_if_unset(config: &ServerConfig) -> Result<(), RecoveryError>
     Ok(())
 }
 
-/// Recovers the member, unless it is already the only one, or the flag is used up.
+/// Recovers the member, unless it is already the only one and its log is whole, or the flag is used up.
 ///
 /// # Errors
 /// A recovery is unnecessary, unsafe or impossible.
@@ -50,7 +50,7 @@ pub(crate) async fn force_new_cluster(
     }
     let recovery = Recovery::open(config.directories(), false)?;
     let members = recovery.ask_members(links).await;
-    if members.len() > 1 {
+    if members.len() > 1 || recovery.has_lost_entries() {
         let own = recovery.identity().member;
         recovery.force(&members)?;
         let removed = members.iter().filter(|member| member.id.0 != own);

@@ -8,9 +8,9 @@ use quorate_raft::{LogIndex, NodeId};
 use quorate_raft_runtime::upkeep::DryDisk;
 use quorate_store_group::description::Description;
 use quorate_store_service::doctor::LogRange;
-use quorate_wal::{Identity, LogStart, Wal, WalConfig};
+use quorate_wal::{Identity, LogStart, StartedLog, Wal, WalConfig};
 
-use super::{LOG_DIRECTORY, Preview, RecoveryError, STORE_DIRECTORY};
+use super::{LOG_DIRECTORY, Preview, RecoveryError, STORE_DIRECTORY, stored_state};
 use crate::config::Directories;
 
 /// What the data of a member says, with its whole log applied.
@@ -40,7 +40,11 @@ impl Inspection {
         let directory = log_parent.join(LOG_DIRECTORY);
         let owner = owner(directories)?;
         let (disk, config) = (Arc::new(DryDisk::with_locks()), WalConfig::default());
-        let (log, recovered) = Wal::open(disk, &directory, owner.cluster, owner.member, config)?;
+        // This refuses damage, and drops a torn write.
+        drop(Wal::open(disk.clone(), &directory, owner.cluster, owner.member, config)?);
+        let start = LogStart::read(disk, &directory, owner.cluster, owner.member, config)?;
+        let state = stored_state(&data.join(STORE_DIRECTORY), &start);
+        let StartedLog { log, recovered, .. } = start.finish(state.as_ref())?;
         let Preview { keys, revision, mut names, client_urls, used_bytes, registry_bytes } =
             Preview::of(&data.join(STORE_DIRECTORY), &log, &recovered)?;
         let members = recovered.configuration().members.iter().map(|(id, member)| {

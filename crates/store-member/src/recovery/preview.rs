@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_raft::{NodeId, Recovered};
+use quorate_raft::{NodeId, Recovered, SnapshotMeta};
 use quorate_raft_runtime::upkeep::{DryDisk, OpenError, replay};
+use quorate_store::MendingStart;
 use quorate_store_group::runtime::MachineError;
 use quorate_store_service::machine::{DatabaseConfig, KvMachine};
-use quorate_wal::{self as wal, Wal};
+use quorate_wal::{self as wal, LogStart, Wal};
 
 use super::RecoveryError;
 
@@ -26,6 +27,16 @@ pub(super) struct Preview {
     pub(super) client_urls: Vec<String>,
     /// Bytes that count towards the quota.
     pub(super) used_bytes: u64,
+}
+
+/// The last entry of the state that a start would use with this log. `None` without a readable state.
+pub(crate) fn stored_state(store: &Path, log: &LogStart) -> Option<SnapshotMeta> {
+    let wal::Identity { cluster, member, .. } = log.identity();
+    let identity = quorate_store::Identity { cluster, member };
+    let (disk, config) = (Arc::new(DryDisk::default()), DatabaseConfig::default());
+    let mut start = MendingStart::default();
+    start.lost_through = log.lost_through().0;
+    KvMachine::open_mending(disk, store, identity, log.recovered(), start, config).ok()?.state
 }
 
 impl Preview {

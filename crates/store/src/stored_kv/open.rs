@@ -15,7 +15,7 @@ use crate::load::{Loaded, load};
 use crate::lock;
 use crate::mender::{Mender, Subject};
 use crate::position::{Identity, PositionRow};
-use crate::start::{LogExtent, choose};
+use crate::start::{Accept, LogExtent, choose};
 use crate::store::{Store, Written};
 
 /// The name of a stand-in, which has no file.
@@ -67,7 +67,7 @@ impl StoredKv {
         config.check();
         let (directory, listing) = Directory::open(disk, root, OnDamageDo::Fail)?;
         let home = Home { directory, identity, config, kv_config };
-        let chosen = choose(&home, &listing.states, log, 0)?;
+        let chosen = choose(&home, &listing.states, log, Accept::InLog)?;
         home.load(chosen, &listing)
     }
 
@@ -78,8 +78,12 @@ impl StoredKv {
     /// Otherwise it is an empty stand-in ([`Mender::lacks_state`]), to which the host must apply
     /// nothing. The damaged files stay until a state is installed.
     ///
+    /// An intact state may be ahead of the log. The host must then doubt its promises, and begin its
+    /// log again after that state.
+    ///
     /// # Errors
-    /// As there, except for damage and [`StoreError::BehindLog`].
+    /// As there, except for damage and [`StoreError::BehindLog`]. [`StoreError::BeyondLog`] if a state
+    /// is both damaged and ahead of the log.
     ///
     /// # Panics
     /// As there.
@@ -95,9 +99,13 @@ impl StoredKv {
         config.check();
         let (directory, listing) = Directory::open(disk, root, OnDamageDo::Mend)?;
         let home = Home { directory, identity, config, kv_config };
-        let chosen = choose(&home, &listing.states, log, start.lost_through)
+        let lost_through = start.lost_through;
+        let chosen = choose(&home, &listing.states, log, Accept::Mending { lost_through })
             .map_err(|error| without_unrecorded_state(error, &listing));
-        let state = chosen.clone().ok().flatten().filter(|_| start.trust != Trust::Wrong);
+        let state = chosen.clone().ok().flatten();
+        let ahead = state.as_ref().filter(|(_, it)| !log.has_held(&it.position(), lost_through));
+        let beyond_log = ahead.map(|(_, store)| log.refuse(store));
+        let state = state.filter(|_| start.trust != Trust::Wrong);
         let distrusted =
             StoreError::Corrupt { file: root.into(), part: Part::File, damage: Damage::Reported };
         let loaded = chosen.and_then(|chosen| match start.trust {
@@ -110,6 +118,8 @@ impl StoredKv {
             Err(cause) if !cause.is_corrupt() && !matches!(cause, StoreError::BehindLog { .. }) => {
                 return Err(cause);
             }
+            // A stand-in has no position, so the host would not learn that its log is outdated.
+            Err(_) if let Some(error) = beyond_log => return Err(error),
             Err(cause) if is_in_log && start.trust != Trust::Wrong => {
                 drop(state);
                 listing.states.iter().try_for_each(|name| home.directory.remove_state(*name))?;
