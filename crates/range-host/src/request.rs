@@ -118,6 +118,8 @@ pub struct RangeStatus {
     pub is_fenced: bool,
     /// Whether it may have forgotten a later term.
     pub is_doubtful: bool,
+    /// Whether it waits for an operator to give up a committed entry that no node has any more.
+    pub needs_recovery: bool,
 }
 
 impl RangeStatus {
@@ -280,7 +282,7 @@ fn describe(report: &Report) -> String {
         Report::CommittedEntryLost(index) => {
             format!(
                 "no node has an intact copy of the committed entry {index}, so the range stops. Restore a \
-                 backup, or give the entry up with `quorate sql recover --damaged`"
+                 backup, or give the entry up with `quorate sql recover --damaged` against this node"
             )
         }
         other => format!("{other:?}"),

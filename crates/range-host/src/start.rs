@@ -10,7 +10,8 @@
 //! | a log without a record, and a snapshot's file | the same, for a new replica | the same |
 //! | a log without a record, and a tombstone | a removal was flushed | drops the log |
 //! | any other log without a record | a split was not flushed | keeps the log dormant |
-//! | a record without a log, or a log with a lower count of flushes | damage, or a partial copy | fails |
+//! | a record without a log, or a log with a lower count of flushes | damage | fails |
+//! | the same on a doubtful node | a backup copied the log before the engine | begins those logs again at their records |
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -22,7 +23,7 @@ use quorate_range_engine::{Engine, Flusher};
 use quorate_range_mvcc::Journal;
 use quorate_range_mvcc::RangeState;
 use quorate_range_placement::{Process, RangeId, ReplicaId, Roster, system};
-use quorate_wal::shared::{GroupLog, GroupWrite, SharedWal};
+use quorate_wal::shared::{GroupLog, GroupWrite, Opened, SharedWal};
 use quorate_wal::{Identity, WalError};
 
 use crate::config::Config;
@@ -135,6 +136,9 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
             Err(WalError::NoLog { .. }) => return Err(HostError::LogLost(log)),
             opened => opened?,
         };
+    if setup.origin.is_doubtful {
+        catch_up_with_engine(&mut opened, &applier)?;
+    }
     let count = opened.groups.remove(&flush_count::GROUP).as_ref().map(FlushCount::of_log);
     applier.flush_count =
         count.filter(|count| *count >= applier.flush_count).ok_or(HostError::LogLost(log))?;
@@ -181,6 +185,25 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
         workers: Worker::all(opened.log, applier, flusher, count_file, files),
         states,
     })
+}
+
+/// Makes the engine of a copy the snapshot of an older log. The engine holds only committed entries, and
+/// the node's doubt covers the votes and entries that the log has missed.
+fn catch_up_with_engine(opened: &mut Opened, applier: &Applier) -> Result<(), HostError> {
+    let count = opened.groups.get(&flush_count::GROUP).map(FlushCount::of_log);
+    if count.is_none_or(|count| count >= applier.flush_count) {
+        return Ok(());
+    }
+    // The opening has moved the known ranges up to their records. Splits and snapshots have added others.
+    let unknown = applier.records().filter(|it| !opened.groups.contains_key(&GroupId(it.id().0)));
+    let mut writes = Vec::from_iter(unknown.map(Record::create_log));
+    // The count comes last, so that a start after a crash repeats all this.
+    writes.push(applier.flush_count.write_to_log());
+    opened.log.append(&writes)?;
+    for group in writes.iter().map(GroupWrite::group) {
+        opened.groups.extend(opened.log.group(group).map(|log| (group, log)));
+    }
+    Ok(())
 }
 
 /// Whether a tombstone was flushed, and the log had not dropped that replica yet.

@@ -211,6 +211,7 @@ impl Group {
             is_suspended: self.is_suspended,
             is_fenced: self.is_fenced,
             is_doubtful: self.node().is_doubtful(),
+            needs_recovery: self.raft.repair_status().needs_recovery,
         };
         if self.reported.as_ref() == Some(&status) {
             return;

@@ -53,12 +53,13 @@ pub(super) async fn serve(
     // A recovery ends the fences.
     let mut fenced = fenced_replicas(shared, &roster, &lost).await;
     let is_interrupted = roster.recovered < roster.version.recoveries;
-    let is_intact = lost.is_empty() && fenced.values().flatten().all(Vec::is_empty);
+    let lacks_entry = node.status().replicas.iter().any(|replica| replica.needs_recovery);
+    let is_intact = !lacks_entry && lost.is_empty() && fenced.values().flatten().all(Vec::is_empty);
     let losses = match action {
         // While all nodes answer, a survey of ranges that are moving must not suggest a loss.
         Action::Plan if is_intact => Vec::new(),
         Action::Apply if is_intact && !is_interrupted => Vec::new(),
-        Action::Plan if lost.is_empty() => {
+        Action::Plan if lost.is_empty() && !lacks_entry => {
             let mut losses = node.plan_recovery(&lost).await?;
             losses.retain(|loss| matches!(loss.condition, Condition::Incomplete(_)));
             losses

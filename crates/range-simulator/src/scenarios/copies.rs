@@ -336,3 +336,25 @@ fn the_doubt_ends_with_several_pages_of_ranges() -> Checked {
     assert_eq!(world.status(N2).replicas.len(), RANGES + 1);
     world.await_rest()
 }
+
+/// Each log is older than its engine, and does not know the right half of the split.
+#[test]
+fn nodes_continue_from_engines_that_were_copied_after_their_logs() -> Checked {
+    for count in [1, 3] {
+        let mut scene = Scene::new(count)?;
+        scene.put(N1, &["a"])?;
+        let logs = Vec::from_iter(scene.nodes().into_iter().map(|node| scene.copy_disk(node)));
+        scene.split("m")?;
+        scene.put(N1, &["a", "x"])?;
+        let mut images = Vec::new();
+        for log in &logs {
+            scene.await_flush()?;
+            images.push(scene.copy_with_log_of(log));
+        }
+        images.into_iter().for_each(|image| scene.restore(image));
+        scene.await_trust()?;
+        scene.insist(N1, &get("x"))?;
+        scene.finish()?;
+    }
+    Ok(())
+}

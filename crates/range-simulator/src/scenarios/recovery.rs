@@ -144,3 +144,21 @@ fn a_recovery_frees_a_log_that_only_the_lost_node_could_repair() -> Checked {
     assert_eq!(scene.restart_history()?, ["a", "b", "c"]);
     scene.finish()
 }
+
+/// The node dropped the write like a torn one, and served without it.
+#[test]
+fn only_a_recovery_gives_up_the_damaged_last_write_of_a_single_node() -> Checked {
+    let mut scene = Scene::with(large_log(1), 0)?;
+    scene.put(N1, &["a"])?;
+    scene.await_flush()?;
+    scene.stall(N1, Lane::Flush, LONG);
+    scene.put(N1, &["the last write"])?;
+    scene.lose(&[])?;
+    scene.kill(N1);
+    scene.storage(N1).rot_last_in_log(b"the last write");
+    scene.start(N1)?;
+    scene.run_for(4000 * MS)?;
+    assert_eq!(scene.leader(FIRST), None);
+    assert!(scene.replica(N1, FIRST).unwrap().needs_recovery);
+    scene.recover_with(&[r"[, \xff) from n1"], &["a"])
+}

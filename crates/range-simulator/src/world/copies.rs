@@ -41,6 +41,29 @@ impl World {
         }
     }
 
+    /// Copies a running node as a backup tool does: the log as in `earlier`, and all other files now.
+    #[cfg(test)]
+    pub(crate) fn copy_with_log_of(&mut self, earlier: &Image) -> Image {
+        use quorate_disk::{Disk as _, OpenOptions};
+        const WELL: &str = "no failure of a copy is pending";
+        let (image, log) = (
+            self.copy_disk(earlier.node),
+            std::path::Path::new(super::storage::DIRECTORY).join("log"),
+        );
+        for name in image.disk.list(&log).expect(WELL) {
+            image.disk.remove(&log.join(name)).expect(WELL);
+        }
+        for path in earlier.disk.list(&log).expect(WELL).iter().map(|name| log.join(name)) {
+            let old = earlier.disk.open(&path, OpenOptions::ReadOnly).expect(WELL);
+            let mut bytes = vec![0; old.length().expect(WELL) as usize];
+            old.read_at(0, &mut bytes).expect(WELL);
+            let copy = image.disk.open(&path, OpenOptions::CreateNew).expect(WELL);
+            copy.write_at(0, &bytes).and_then(|()| copy.sync()).expect(WELL);
+        }
+        image.disk.sync_directory(&log).expect(WELL);
+        image
+    }
+
     /// Lets the copy take its node's place, and returns the original. `files` is what its start sees.
     pub(crate) fn start_copy(&mut self, image: Image, files: Files) -> Twin {
         let Image { node, disk, roster, release, mut mark } = image;

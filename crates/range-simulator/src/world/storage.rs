@@ -86,6 +86,15 @@ impl Storage {
         }
     }
 
+    /// Damages the last entry that has these bytes.
+    #[cfg(test)]
+    pub(crate) fn rot_last_in_log(&mut self, bytes: &[u8]) {
+        let (path, content) = self.files("log", ".segment").pop().expect("a log has a segment");
+        let offset = content.windows(bytes.len()).rposition(|window| window == bytes);
+        self.flip(&path, offset.expect("the last segment has the entry"));
+        self.rotten_segments.insert(path);
+    }
+
     /// Damages one table of the engine, until [`Self::restore_engine`].
     pub(crate) fn rot_engine(&mut self, rng: &mut Rng) {
         let tables = self.files("data", ".table");
