@@ -23,17 +23,21 @@ pub enum Focus {
     EverySector,
     /// Peers connect to a starting member before its first step, and members never restart.
     EarlyPeers,
+    /// In the end, members are restored from backups that have copied each file at another moment.
+    /// Then all copies of the last write are damaged.
+    Restores,
 }
 
 impl Focus {
     /// All situations, with their names on the command line.
-    pub const ALL: [(&str, Self); 6] = [
+    pub const ALL: [(&str, Self); 7] = [
         ("heartbeats", Self::Heartbeats),
         ("late-messages", Self::LateMessages),
         ("lost-majorities", Self::LostMajorities),
         ("repairs", Self::Repairs),
         ("every-sector", Self::EverySector),
         ("early-peers", Self::EarlyPeers),
+        ("restores", Self::Restores),
     ];
 
     /// Adjusts the options of a seed.
@@ -82,6 +86,15 @@ impl Focus {
                 storage.flush.flush_bytes = storage.flush.flush_bytes.max(4096);
                 storage.flush.flush_interval_ms = storage.flush.flush_interval_ms.max(2000);
                 options.wal.segment_bytes = options.wal.segment_bytes.min(1 << 17);
+            }
+            Self::Restores => {
+                (options.first_members, options.loses_majorities) = (options.members, false);
+                let keeps_members = |kind: &FaultKind| {
+                    !matches!(kind, FaultKind::ChangeMembers | FaultKind::WipeMember)
+                };
+                options.faults.kinds.retain(keeps_members);
+                // Small segments change while a backup runs.
+                options.wal.segment_bytes = WalConfig::SEGMENT_BYTES_MIN;
             }
             Self::EverySector => {
                 (options.members, options.first_members, options.loses_majorities) = (3, 3, false);

@@ -71,7 +71,9 @@ impl<W: Workload> Simulation<W> {
         life.host.begin(local, log_is_behind);
         let mut rejected = Vec::new();
         let mut reads = 0;
-        let has_heartbeat = life.inbox.iter().any(|input| input.is_heartbeat_for(id));
+        // A doubtful member ignores all messages.
+        let has_heartbeat = !life.replica().node().is_doubtful()
+            && life.inbox.iter().any(|input| input.is_heartbeat_for(id));
         for input in std::mem::take(&mut life.inbox) {
             match input {
                 Input::Event(event) => {

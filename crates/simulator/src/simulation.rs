@@ -181,8 +181,13 @@ impl<W: Workload> Simulation<W> {
         if self.workload.focus() == Some(Focus::EverySector) {
             self.damage_every_sector()?;
         }
+        let restores = self.workload.focus() == Some(Focus::Restores) && self.has_menders;
+        if restores {
+            self.restore_backups()?;
+        }
         self.audit()?;
-        self.checkers.outcomes.check(&self.checkers.state_machine_safety)
+        self.checkers.outcomes.check(&self.checkers.state_machine_safety)?;
+        if restores { self.damage_last_write() } else { Ok(()) }
     }
 
     /// Checks the clients' history, and returns the model after all applied entries.

@@ -29,6 +29,8 @@ pub(crate) struct Found<M> {
     pub(crate) recovered: Recovered,
     pub(crate) remains: Option<Remains>,
     pub(crate) problem: Option<LogProblem>,
+    /// Whether the log was older than the other files, so that the member must be doubtful.
+    pub(crate) is_outdated: bool,
     pub(crate) opened: Opened<M>,
 }
 
@@ -91,6 +93,8 @@ impl<W: Workload> Simulation<W> {
             found.recovered.last,
             found.opened.position.as_ref().map(|position| position.last.index.0)
         ));
+        self.members[place].wounds.is_doubtful |= found.is_outdated;
+        self.counters.add(Counter::LogsOutdated, found.is_outdated.into());
         self.check_log(place, &found)?;
         self.check_state(place, &found)?;
         self.members[place].wounds.started();
@@ -113,7 +117,9 @@ impl<W: Workload> Simulation<W> {
         disk: &MemoryDisk,
     ) -> Result<LogStart, WalError> {
         let (disk, member) = (Arc::new(disk.clone()), self.id_of(place).0);
-        LogStart::read(disk, Path::new(LOG_DIRECTORY), CLUSTER, member, self.options.wal)
+        let is_copy = self.members[place].wounds.is_doubtful;
+        let read = if is_copy { LogStart::read_copy } else { LogStart::read };
+        read(disk, Path::new(LOG_DIRECTORY), CLUSTER, member, self.options.wal)
     }
 
     pub(crate) fn open_disk_with(
@@ -136,6 +142,13 @@ impl<W: Workload> Simulation<W> {
         let (lost_through, is_state_damaged) = (start.lost_through(), member.wounds.failed_apply);
         let losses = Losses { lost_through, is_state_damaged };
         let opened = self.open_machine(place, disk, start.recovered(), losses, storage)?;
+        let is_outdated = start.is_outdated(opened.position.as_ref());
+        if is_outdated {
+            Checker::StorePosition.require(member.wounds.is_restored, || {
+                format!("{} has a store beyond its log, without a restore", member.id)
+            })?;
+            start.keep_aside().map_err(|error| broken(place, "keep its old log", &error))?;
+        }
         // A log that has lost its first snapshot lacks the members, which the flags still name.
         let lacks_members =
             problem.is_some() && start.recovered().snapshot == SnapshotMeta::default();
@@ -143,7 +156,7 @@ impl<W: Workload> Simulation<W> {
         let StartedLog { log: wal, recovered, remains, .. } = start
             .finish(opened.position.as_ref().or(founders))
             .map_err(|error| broken(place, "replace its log", &error))?;
-        Ok(Some(Found { wal, recovered, remains, problem, opened }))
+        Ok(Some(Found { wal, recovered, remains, problem, is_outdated, opened }))
     }
 
     pub(crate) fn open_machine(
@@ -176,6 +189,16 @@ impl<W: Workload> Simulation<W> {
     fn check_log(&mut self, place: Place, found: &Found<W::Machine>) -> Verdict {
         let (id, wounds) = (self.id_of(place), &self.members[place].wounds);
         let Found { wal, recovered, remains, problem, .. } = found;
+        if wounds.is_restored {
+            Checker::DurablePromises.require(wounds.is_doubtful, || {
+                format!("{id} has forgotten promises, and starts without a doubt")
+            })?;
+            return self.checkers.restored(
+                place,
+                recovered,
+                &Self::read_log(place, wal, recovered)?,
+            );
+        }
         let is_damaged = wounds.in_log > 0;
         if problem.is_none() && remains.is_none() && !is_damaged && !wounds.cut_start {
             return self.check_recovery(place, wal, recovered);
@@ -259,6 +282,9 @@ impl<W: Workload> Simulation<W> {
             host.set_reinstating(true);
         }
         remains.into_iter().for_each(|remains| host.owe(remains));
+        if self.members[place].wounds.is_doubtful {
+            host.doubt();
+        }
         if lacks_state {
             host.lack_state();
         }

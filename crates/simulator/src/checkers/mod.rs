@@ -200,6 +200,30 @@ impl Checkers {
         Ok(())
     }
 
+    /// A member started with a log from a backup. It must vote as if it had all its earlier entries.
+    pub(crate) fn restored(
+        &mut self,
+        place: usize,
+        found: &Recovered,
+        entries: &[Entry],
+    ) -> Verdict {
+        let base = &found.snapshot;
+        if base.last.index > LogIndex(0) {
+            self.check_snapshot(place, "begins its log with", base)?;
+        }
+        Checker::Recovery
+            .require(entries.iter().all(|entry| self.log_matching.knows(entry)), || {
+                format!("{} has restored an entry that no member has written", first_id_of(place))
+            })?;
+        let lost = self.recovery.images[place].ids_after(LogIndex(0)).collect::<Vec<_>>();
+        self.disk_lost(place, base);
+        self.recovery.images[place] =
+            DiskImage::of(found, entries, self.state_machine_safety.entries());
+        self.debts.lost(place, lost.into_iter());
+        self.debts.reached(place, found.last_id());
+        Ok(())
+    }
+
     /// A member owes nothing after this entry any more, because no member has a copy.
     pub(crate) fn forgiven(&mut self, place: usize, kept: EntryId) -> Verdict {
         self.durable_promises.disk_lost(place);

@@ -44,6 +44,14 @@ impl DiskImage {
         Self { base, ..Self::default() }
     }
 
+    /// The log that a start has found. The entries before its base are taken from `applied`.
+    pub(crate) fn of(found: &Recovered, entries: &[Entry], applied: &[AppliedEntry]) -> Self {
+        let mut image = Self { hard_state: found.hard_state, ..Self::default() };
+        image.begin_anew(&found.snapshot, applied);
+        image.log.extend(entries.iter().map(identity));
+        image
+    }
+
     /// Applies completed work. The entries that a snapshot replaces are taken from `applied`.
     pub(crate) fn take_in(&mut self, work: &LogWork, applied: &[AppliedEntry]) {
         match work {
@@ -196,9 +204,7 @@ impl Recovery {
         was_written: impl Fn(&Entry) -> bool,
     ) -> Result<Vec<EntryId>, Violation> {
         let &Salvaged { recovered, entries, end, is_damaged } = found;
-        let mut image = DiskImage { hard_state: recovered.hard_state, ..DiskImage::default() };
-        image.begin_anew(&recovered.snapshot, applied);
-        image.log.extend(entries.iter().map(identity));
+        let image = DiskImage::of(recovered, entries, applied);
         let (before, versions) = (&self.images[place], self.versions(place, interrupted, applied));
         let lacks = |image: &DiskImage, id: &EntryId| image.term(id.index.0) != Some(id.term);
         let ids = before.ids_after(recovered.snapshot.last.index);

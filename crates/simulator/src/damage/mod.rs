@@ -4,6 +4,7 @@
 mod atlas;
 mod blows;
 mod ending;
+mod restores;
 mod trials;
 pub(crate) mod wounds;
 

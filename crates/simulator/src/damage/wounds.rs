@@ -17,6 +17,12 @@ pub(crate) struct Wounds {
     pub(crate) failed_apply: bool,
     /// Whether a crash has interrupted a start, which may have replaced the log.
     pub(crate) cut_start: bool,
+    /// Whether its files come from a backup, and it has not started on them yet.
+    pub(crate) is_restored: bool,
+    /// Stands for its mark: whether it is doubtful at each start.
+    pub(crate) is_doubtful: bool,
+    /// Whether all copies of the last write are damaged.
+    pub(crate) in_last_write: bool,
 }
 
 /// The readable records of a damaged state.
@@ -30,6 +36,7 @@ pub(super) struct Holes {
 impl Wounds {
     pub(crate) fn started(&mut self) {
         (self.in_log, self.failed_apply, self.cut_start) = (0, false, false);
+        self.is_restored = false;
     }
 
     pub(super) fn is_any(&self) -> bool {

@@ -84,6 +84,13 @@ impl<W: Workload> Simulation<W> {
             Report::WaitsFor { .. } => Counter::DebtsWaited,
             Report::EntryMended(_) => Counter::HolesMended,
             Report::EntriesCovered(_) => Counter::HolesCovered,
+            Report::Trusted => {
+                self.members[place].wounds.is_doubtful = false;
+                return Ok(());
+            }
+            Report::CommittedEntryLost(_) if self.members[place].wounds.in_last_write => {
+                Counter::LastWritesKept
+            }
             Report::CommittedEntryLost(index) => {
                 let evidence = format!("{id} finds no copy of the committed entry {index}");
                 return Err(Violation::new(Checker::Recovery, evidence));

@@ -107,3 +107,19 @@ fn repaired_members_keep_every_promise() {
     }
     assert!(matches!(Runner::new(make).length(length).compare_twice(2), Comparison::Same { .. }));
 }
+
+#[test]
+#[ignore = "slow"]
+fn restores_of_running_members_lose_nothing_and_a_damaged_last_write_stays() {
+    let (length, mut counters) =
+        (Length { duration_ms_min: 2000, operations_min: 20 }, Counters::default());
+    for seed in 1..=4 {
+        let workload = KvWorkload::default().focused(Some(Focus::Restores));
+        let report = run_seed_of(seed, length, TraceMode::Off, workload);
+        assert_eq!(report.violation, None, "seed {seed}");
+        counters.merge(&report.counters);
+    }
+    for counter in [Counter::LogsOutdated, Counter::LastWritesKept] {
+        assert!(counters.value(counter) > 0, "{} was reached", counter.name());
+    }
+}
