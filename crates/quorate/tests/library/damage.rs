@@ -162,7 +162,7 @@ fn copy_files(from: &Path, to: &Path) {
 #[test]
 fn a_member_continues_from_a_snapshot_that_is_ahead_of_its_log() {
     let mut cluster = Cluster::start(1, Counter::default);
-    let (directory, backup) = (cluster.directory(0).to_owned(), tempfile::tempdir().unwrap());
+    let (directory, backup) = (cluster.directory(0), tempfile::tempdir().unwrap());
     increment(&cluster.member(0), 1);
     cluster.stop(0);
     copy_files(&directory.join("log"), backup.path());

@@ -337,7 +337,7 @@ fn the_doubt_ends_with_several_pages_of_ranges() -> Checked {
     world.await_rest()
 }
 
-/// Each log is older than its engine, and does not know the right half of the split.
+/// The logs are older than their engines, and do not know the right half of the split.
 #[test]
 fn nodes_continue_from_engines_that_were_copied_after_their_logs() -> Checked {
     for count in [1, 3] {
@@ -350,6 +350,10 @@ fn nodes_continue_from_engines_that_were_copied_after_their_logs() -> Checked {
         for log in &logs {
             scene.await_flush()?;
             images.push(scene.copy_with_log_of(log));
+        }
+        // The system range keeps writing, and the checks allow no loss. So one of three copies is whole.
+        if count == 3 {
+            images[2] = scene.copy_disk(N3);
         }
         images.into_iter().for_each(|image| scene.restore(image));
         scene.await_trust()?;
