@@ -185,14 +185,20 @@ impl LogStart {
     }
 
     /// Refuses a state that cannot be a later moment of this log's history.
-    fn check_history(&self, state: &SnapshotMeta) -> Result<(), WalError> {
+    ///
+    /// # Errors
+    /// [`WalError::OtherHistory`].
+    pub fn check_history(&self, state: &SnapshotMeta) -> Result<(), WalError> {
         let commit = match &self.content {
             Content::Whole(log) => log.commit(),
             Content::Damaged { .. } => LogIndex(0),
         };
         let was_given_up =
             state.configuration.recoveries() < self.recovered.configuration().recoveries();
-        if self.is_behind(state.last) && (state.last.index <= commit || was_given_up) {
+        let run = self.recovered.terms.iter().rfind(|first| first.index <= commit);
+        let committed_term = run.unwrap_or(&self.recovered.snapshot.last).term;
+        let lacks_commit = state.last.index <= commit || state.last.term < committed_term;
+        if self.is_behind(state.last) && (lacks_commit || was_given_up) {
             return Err(WalError::OtherHistory {
                 directory: self.directory.clone(),
                 state: state.last,

@@ -632,6 +632,7 @@ fn a_state_of_another_history_is_refused() {
     let (committed, recovered) = (five_entries().disk, five_entries().disk);
     open(&committed).unwrap().0.append_with_commit(&[], LogIndex(4)).unwrap();
     assert!(is_refused(&committed, snapshot(3, 4)));
+    assert!(is_refused(&committed, snapshot(0, 9)), "terms never fall after a committed entry");
     let (mut log, found) = open(&recovered).unwrap();
     log.append(&[found.force_sole_voter(quorate_raft::NodeId(1))]).unwrap();
     drop(log);
