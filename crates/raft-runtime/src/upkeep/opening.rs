@@ -3,6 +3,7 @@
 //! what is intact, and repairs the rest. Nor does a log that a restore has left behind its state: the
 //! member then continues from the state, and is doubtful (see [`LogStart`]).
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_disk::{DiskError, Operation, RealDisk};
@@ -64,14 +65,20 @@ pub fn read_log(paths: &DataPaths, config: WalConfig) -> Result<LogStart, WalErr
     });
     let read = if is_copy { LogStart::read_copy } else { LogStart::read };
     let start = read(Arc::new(RealDisk), &paths.log(), owner.cluster, owner.member, config)?;
-    if start.problem().is_some() {
-        keep_evidence(&paths.log_parent).map_err(|error| DiskError::Io {
-            operation: Operation::Open,
-            path: paths.log(),
-            source: std::io::Error::other(error),
-        })?;
-    }
+    keep_evidence_of(&start, paths)?;
     Ok(start)
+}
+
+/// A repair replaces the segments, which may be the only evidence of a restore.
+pub(super) fn keep_evidence_of(start: &LogStart, paths: &DataPaths) -> Result<(), DiskError> {
+    if start.problem().is_none() {
+        return Ok(());
+    }
+    keep_evidence(&paths.log_parent).map_err(|error| DiskError::Io {
+        operation: Operation::Open,
+        path: paths.log(),
+        source: std::io::Error::other(error),
+    })
 }
 
 /// Continues the log with this state. `founders` returns the first configuration, if the host's
@@ -94,8 +101,7 @@ pub fn finish_log<E>(
     }
     let is_outdated = start.is_outdated(meta);
     if is_outdated {
-        store_doubt(&start, meta).map_err(|error| OpenError::Log(error.into()))?;
-        let kept = start.keep_aside().map_err(OpenError::Log)?;
+        let kept = keep_outdated(&start, meta).map_err(OpenError::Log)?;
         tracing::warn!(
             kept = %kept.display(),
             "the log is older than the other files, as after a restore of a running member's files. \
@@ -111,6 +117,17 @@ pub fn finish_log<E>(
         start.finish(meta.or(first.as_ref())).map_err(OpenError::Log)?;
     recovered.applied = meta.unwrap_or(&recovered.snapshot).last.index;
     Ok(OpenedLog { log, recovered, findings: Findings { remains, log_damage, replayed_after } })
+}
+
+/// Call it before an outdated log begins again, because the new log does not show what the member has
+/// forgotten. Returns the path of the old log's copy.
+pub(super) fn keep_outdated(
+    start: &LogStart,
+    state: Option<&SnapshotMeta>,
+) -> Result<PathBuf, WalError> {
+    state.map_or(Ok(()), |state| start.check_history(state))?;
+    store_doubt(start, state)?;
+    start.keep_aside()
 }
 
 /// Makes this start and the next ones doubtful, until the member remembers its promises again.

@@ -31,7 +31,7 @@ use tokio::time::timeout;
 use super::dry_disk::DryDisk;
 use super::fresh_log;
 use super::history_file::HistoryFile;
-use super::opening::{OpenError, is_quarantined};
+use super::opening::{OpenError, is_quarantined, keep_evidence_of, keep_outdated};
 use super::paths::DataPaths;
 
 /// Timeout for each member's answer.
@@ -83,18 +83,24 @@ impl Survivor {
         Ok(Some(Self { paths: paths.clone(), config, state, log, recovered, has_lost_entries }))
     }
 
-    /// Repeats the opening on the real disk.
+    /// Repeats the opening on the real disk. After a crash, an ordinary start may follow. So the mark
+    /// gets what a start would have stored.
     pub(super) fn make_real(self) -> Result<Self, WalError> {
         let owner = self.log.identity();
         drop(self.log);
         let start = read(Arc::new(RealDisk), &self.paths, owner, self.config)?;
+        keep_evidence_of(&start, &self.paths)?;
         if start.is_outdated(self.state.as_ref()) {
-            start.keep_aside()?;
+            keep_outdated(&start, self.state.as_ref())?;
         }
         let StartedLog { log, recovered, .. } = start.finish(self.state.as_ref())?;
         // The log was unlocked for a moment.
         if recovered != self.recovered {
             return Err(WalError::InUse { directory: self.paths.log() });
+        }
+        if self.has_lost_entries {
+            let after = recovered.last_id();
+            tracing::warn!(%after, "the log has lost its end; giving up all later writes");
         }
         Ok(Self { log, ..self })
     }
@@ -383,6 +389,46 @@ mod tests {
         let survivor = Survivor::open(&paths, config, |_| Some(state.clone())).unwrap().unwrap();
         assert_eq!(survivor.force().unwrap(), EntryId::new(4, 91));
         assert_eq!(read_log(&paths, config).unwrap().recovered().snapshot, state);
+    }
+
+    /// The member then started with a whole log and no doubt, and could vote twice in term 3.
+    #[test]
+    fn an_interrupted_recovery_leaves_an_outdated_member_doubtful() {
+        let directory = tempfile::tempdir().unwrap();
+        let (paths, config, first) = only_member(directory.path());
+        let state = SnapshotMeta { last: EntryId::new(3, 90), ..first };
+        let survivor = Survivor::open(&paths, config, |_| Some(state)).unwrap().unwrap();
+        assert!(FoundMark::read(directory.path()).unwrap().is_none());
+        drop(survivor.make_real().unwrap());
+        assert!(FoundMark::read(directory.path()).unwrap().unwrap().mark.is_doubtful);
+    }
+
+    /// The repair removes the only file that the restore has replaced.
+    #[test]
+    fn a_recovery_keeps_the_evidence_of_a_restored_segment() {
+        let directory = tempfile::tempdir().unwrap();
+        let (paths, config, _) = only_member(directory.path());
+        let opening = Opening {
+            directory: directory.path(),
+            owner: 7,
+            address: "",
+            doubting: Doubting::OnEvidence,
+            term: Term(1),
+        };
+        drop(OwnMark::open(opening).unwrap());
+        let (segment, copy) = (paths.log().join("00000001.segment"), directory.path().join("copy"));
+        let mut bytes = std::fs::read(&segment).unwrap();
+        let at = bytes.windows(12).position(|it| it == b"acknowledged").unwrap();
+        bytes[at] ^= 1;
+        std::fs::write(&copy, &bytes).unwrap();
+        std::fs::rename(&copy, &segment).unwrap();
+
+        Survivor::open(&paths, config, |_| None).unwrap().unwrap().force().unwrap();
+        assert!(!segment.exists());
+        // One start uses the evidence up.
+        assert!(OwnMark::open(opening).unwrap().read(|mark| mark.is_doubtful));
+        let found = FoundMark::read(directory.path()).unwrap().unwrap();
+        assert_eq!(found.files, quorate_raft_founding::mark::Files::Same);
     }
 
     /// A paused member may have more data, so a failure at its next URL must not hide it.
