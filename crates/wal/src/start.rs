@@ -211,21 +211,32 @@ impl LogStart {
     /// the log's last entry, so a repeated call makes no second copy.
     ///
     /// # Errors
-    /// [`WalError::Disk`].
+    /// [`WalError::Disk`]. The incomplete copy is then removed, so that it does not keep a disk full.
     pub fn keep_aside(&self) -> Result<PathBuf, WalError> {
         let (disk, EntryId { term, index }) = (&self.disk, self.recovered.last_id());
         let kept = self.directory.with_added_extension(format!("outdated-{term}-{index}"));
         disk.create_directory(&kept)?;
-        for segment in LogFiles::read(&**disk, &self.directory)?.segments {
+        let segments = LogFiles::read(&**disk, &self.directory)?.segments;
+        if let Err(error) = self.copy_segments(&segments, &kept) {
+            for &segment in &segments {
+                let _ = disk.remove(&segment_path(&kept, segment));
+            }
+            return Err(error);
+        }
+        Ok(kept)
+    }
+
+    fn copy_segments(&self, segments: &[u32], to: &Path) -> Result<(), WalError> {
+        let disk = &self.disk;
+        for &segment in segments {
             let old = disk.open(&segment_path(&self.directory, segment), OpenOptions::ReadOnly)?;
             let mut bytes = vec![0; old.length()?.min(u64::from(u32::MAX)) as usize];
             old.read_at(0, &mut bytes)?;
-            let copy = disk.open(&segment_path(&kept, segment), OpenOptions::Create)?;
+            let copy = disk.open(&segment_path(to, segment), OpenOptions::Create)?;
             copy.write_at(0, &bytes)?;
             copy.sync()?;
         }
-        disk.sync_directory(&kept)?;
-        Ok(kept)
+        Ok(disk.sync_directory(to)?)
     }
 
     /// Gives up the start, and returns the log's [problem](Self::problem).

@@ -626,6 +626,17 @@ fn a_log_that_is_behind_its_state_begins_again_there() {
 }
 
 #[test]
+fn an_incomplete_copy_of_an_outdated_log_does_not_keep_the_disk_full() {
+    let disk = five_entries().disk;
+    let outdated = read(&disk).unwrap();
+    disk.fail_write_for_space(0);
+    assert!(matches!(outdated.keep_aside(), Err(WalError::Disk(_))));
+    let kept = directory().with_added_extension("outdated-1-5");
+    assert_eq!(disk.list(&kept).unwrap(), Vec::<String>::new());
+    assert_eq!(outdated.keep_aside().unwrap(), kept);
+}
+
+#[test]
 fn a_state_of_another_history_is_refused() {
     let is_refused =
         |disk, state| matches!(start(disk, Some(&state)), Err(WalError::OtherHistory { .. }));
