@@ -150,7 +150,9 @@ impl Salvage {
             }
         }
         let last = self.history.end().last().index;
-        self.written = match batch.records.iter().find(|record| record.kind == RecordKind::Entry) {
+        // A later write in the same batch may replace entries before its first one.
+        let entries = batch.records.iter().filter(|record| record.kind == RecordKind::Entry);
+        self.written = match entries.min_by_key(|record| record.id.index) {
             Some(first) if lacks_sector(bytes, batch) => first.id.index.previous(),
             _ => last,
         };

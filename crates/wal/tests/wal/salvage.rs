@@ -473,6 +473,17 @@ fn a_power_failure_is_no_damage_and_loses_no_acknowledged_entry() {
     assert!(doubts > 10);
 }
 
+/// The batch begins with entry 6, and a new leader's entry 5 follows.
+#[test]
+fn no_entry_of_a_torn_batch_counts_as_written() {
+    let disk = five_entries().disk;
+    let replacing = Persist { entries: vec![marked(2, 5, 3000)], ..vote(2, 3) };
+    open(&disk).unwrap().0.append(&[persist(vec![marked(1, 6, 100)]), replacing]).unwrap();
+    let at = content(&disk, &segment(1)).windows(5).position(|it| it == b"<2/5>").unwrap();
+    overwrite(&disk, &segment(1), at.next_multiple_of(SECTOR), &[0; SECTOR]);
+    assert_eq!(start(&disk, None).unwrap().remains.unwrap().written, LogIndex(4));
+}
+
 /// It was dropped like a torn one, because only the next write records its commit.
 #[test]
 fn a_damaged_last_write_counts_as_written_at_every_start() {
