@@ -10,7 +10,8 @@
 //! - its `--join` names an address in the roster, or one that this node had earlier; or
 //! - it meets a member that is no such copy, for example through another name for that member.
 //!
-//! A cluster that has moved as a whole needs none of the old addresses.
+//! A cluster that has moved as a whole needs an old address only if another of its nodes has got it,
+//! as pods do. That address no longer leads to an original, so it is released alone.
 
 use quorate_process::doctor::Finding;
 use quorate_range_placement::NodeRecord;
@@ -50,6 +51,8 @@ impl Withheld {
         if is_in_place && (is_confirmed || self.contains(&other.address)) {
             self.0.clear();
         }
+        let taken = &other.postscript.moved;
+        self.0.retain(|address| *address != other.address && !taken.contains(address));
     }
 }
 
@@ -107,5 +110,18 @@ mod tests {
         assert!(withheld.contains(&address(2)));
         withheld.meet(&waiting(1, &[]), record);
         assert!(!withheld.contains(&address(2)));
+    }
+
+    #[test]
+    fn an_address_that_another_member_has_got_is_released_alone() {
+        let (mut withheld, seat) = start(13, &[11]);
+        let (record, mut peer) = (&seat.roster.nodes[0], waiting(3, &[]));
+        // Node 1 now has the former address of node 3.
+        withheld.meet(&peer, record);
+        assert_eq!(withheld.0, [address(1), address(2)]);
+        // It has met node 2 at its own former address.
+        peer.postscript.moved.push(address(1));
+        withheld.meet(&peer, record);
+        assert_eq!(withheld.0, [address(2)]);
     }
 }
