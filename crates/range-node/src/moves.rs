@@ -60,10 +60,13 @@ impl Withheld {
 pub(crate) fn finding(shared: &Shared) -> Option<Finding> {
     let node = shared.state().node()?.clone();
     let (withheld, roster) = (shared.state().withheld.clone(), node.roster());
+    // A separated copy must not be led back to its original.
+    let is_only_withheld =
+        |address: &Address| withheld.contains(address) && !shared.dialer.barred.contains(address);
     let is_missed = |peer: &&NodeRecord| {
         peer.number != node.process().node
             && node.peer(peer.number).is_none()
-            && peer.address.parse().is_ok_and(|address| withheld.contains(&address))
+            && peer.address.parse().is_ok_and(|address| is_only_withheld(&address))
     };
     let address = &roster.members().find(is_missed)?.address;
     Some(Finding::warning(

@@ -308,6 +308,13 @@ async fn one_separated_copy_recovers_beside_its_original(site: Site) {
     let image = image_of(&mut a);
     let mut copy = copy_of(&a, &image);
     assert_ended(&separate(&copy).await, 0, "is now node 1");
+    // With its own `--join`, it gets no advice to join its original.
+    let own_join = [site.flags(), vec![format!("--join={}", copy.peer)]].concat();
+    let flags = std::mem::replace(&mut copy.flags, own_join);
+    copy.start();
+    copy.until_logged(VOUCH).await;
+    assert!(!copy.log().contains("--join leads to no peer in place"));
+    copy.flags = flags;
     copy.start();
     copy.until_health(503, "no quorum").await;
     site.until_diagnosed(&copy, "--reuse-addresses").await;
