@@ -213,6 +213,20 @@ async fn all_nodes_change_address_and_zone_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
+async fn a_lost_node_with_a_new_address_and_its_own_join_learns_of_the_recovery() {
+    let [mut a, mut b, c] = three().await;
+    a.kill();
+    b.kill();
+    c.until_health(503, "no quorum").await;
+    assert_ended(&c.run("recover 1 2 --accept-data-loss").await, 0, "continues from node 3");
+    a.peer = free_address();
+    a.flags.push(format!("--join={}", a.peer));
+    a.start();
+    a.until_stopped_for_good(REMOVED).await;
+}
+
+#[tokio::test]
 async fn a_survivor_recovers_and_the_lost_nodes_never_serve_again() {
     let [mut a, mut b, c] = three().await;
     assert_ended(&c.run("recover").await, 0, "nothing to recover");
