@@ -12,6 +12,9 @@
 //!
 //! A cluster that has moved as a whole needs an old address only if another of its nodes has got it,
 //! as pods do. That address no longer leads to an original, so it is released alone.
+//!
+//! Only `quorate sql separate` protects for good. Copies that reach a quorum record their addresses, and
+//! then look like nodes in place. After their next start, they call each original that has no copy.
 
 use quorate_process::doctor::Finding;
 use quorate_range_placement::NodeRecord;
