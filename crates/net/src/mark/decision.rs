@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use quorate_raft_founding::mark::{Epoch, Files, Mark};
 use thiserror::Error;
 
+use super::OwnMark;
 use super::file::{FoundMark, MarkError};
 
 /// An operator's decision.
@@ -34,6 +35,14 @@ pub enum DecisionError {
     NotNeeded,
     #[error(transparent)]
     File(#[from] MarkError),
+}
+
+impl OwnMark {
+    /// Whether the member is doubtful, and no operator has vouched for it. May look for a file.
+    pub fn needs_all_peers(&self) -> bool {
+        self.read(|mark| mark.is_doubtful)
+            && !Decision::Vouch.path(&self.directory, self.epoch).exists()
+    }
 }
 
 impl Decision {
