@@ -28,9 +28,6 @@ use crate::remote::calls::{ask, dial, other_cluster, unreachable};
 const MEETING_MAX: Duration = Duration::from_secs(3);
 /// Longer than a round of a member that seeks its peers, with its pause.
 const SIGHTING_AGE_MAX: Duration = Duration::from_secs(15);
-/// How long a doubtful server at a new address waits for all peers before it follows some. By then, an
-/// original that runs has answered. After `copy vouch`, the peers that it has found must be enough.
-const MISSING_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Where members have lately said that they run.
 #[derive(Default)]
@@ -114,8 +111,7 @@ pub(crate) fn search_if_astray(consul: &Consul, configuration: &Configuration) -
         has_addresses: !consul.links().network.seeds.is_empty(),
         peers: peers.collect(),
         has_met_original: connected.iter().any(|id| !elsewhere.contains(id)),
-        is_doubtful: mark.read(|mark| mark.is_doubtful)
-            && consul.server().leaderless_for() <= Some(MISSING_WAIT_MAX),
+        needs_all_peers: mark.needs_all_peers(),
     };
     (!search.leads_home()).then_some(search)
 }

@@ -23,8 +23,9 @@ pub struct Search {
     pub peers: Vec<Peer>,
     /// Whether a peer runs at a recorded address to which the settings have not led.
     pub has_met_original: bool,
-    /// See [`Mark::is_doubtful`](crate::mark::Mark::is_doubtful).
-    pub is_doubtful: bool,
+    /// Whether it is [doubtful](crate::mark::Mark::is_doubtful), and no operator has vouched for it.
+    /// A vouch needs the answers of a quorum, so it must let the member follow the peers that run.
+    pub needs_all_peers: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +66,7 @@ impl Search {
         let is_missing = |peer: &Peer| peer.has_run && peer.found == Found::Nowhere;
         if self.has_met_original {
             Course::StayOut
-        } else if self.is_doubtful && self.peers.iter().any(is_missing) {
+        } else if self.needs_all_peers && self.peers.iter().any(is_missing) {
             // A doubtful member needs these peers anyway. If it waits for them here, a part of a clone
             // cannot complete itself with an original that starts later.
             Course::Wait
@@ -82,7 +83,7 @@ mod tests {
 
     fn search(found: [Found; 2]) -> Search {
         let peers = found.map(|found| Peer { found, has_run: true }).into();
-        Search { has_addresses: true, peers, has_met_original: false, is_doubtful: true }
+        Search { has_addresses: true, peers, has_met_original: false, needs_all_peers: true }
     }
 
     #[test]
@@ -105,7 +106,7 @@ mod tests {
     fn a_doubtful_member_waits_for_each_peer_that_has_run() {
         let mut partial = search([Elsewhere, Nowhere]);
         assert_eq!(partial.course(), Course::Wait);
-        assert_eq!(Search { is_doubtful: false, ..partial.clone() }.course(), Course::Follow);
+        assert_eq!(Search { needs_all_peers: false, ..partial.clone() }.course(), Course::Follow);
         partial.peers[1].has_run = false;
         assert_eq!(partial.course(), Course::Follow);
     }

@@ -121,7 +121,7 @@ impl Moves {
             has_addresses: !listed.is_empty(),
             peers: recorded.iter().map(peer).collect(),
             has_met_original: false,
-            is_doubtful: self.has_mark(|mark| mark.is_doubtful),
+            needs_all_peers: self.gate.handle().mark().is_some_and(|mark| mark.needs_all_peers()),
         };
         // The old addresses may time out, so they are asked only if nothing else is in the way.
         if sightings.iter().all(is_recorded) || search.course() != Course::Follow {

@@ -21,7 +21,7 @@ pub(super) fn warn_if_moved(config: &ServerConfig, member: NodeId, known: &Confi
             own_peer_urls = own,
             "the peer URLs in this member's flags differ from those that the other members use: \
              correct --initial-advertise-peer-urls, or update the cluster (quorate member update \
-             {id} --peer-urls={own})"
+             {id} --peer-urls={own}). Without a quorum, see docs/runbooks/store-copies.md"
         );
     }
 }

@@ -387,6 +387,33 @@ async fn move_with_tls_and_consul() {
     }
 }
 
+/// Two copies that knew each other would end their doubt as soon as the third original started.
+async fn move_without_the_third(kind: Kind) {
+    let mut originals = found(Machine::three(kind)).await;
+    let mut moved = clone_of(kind, &mut originals);
+    kill_all(&mut originals);
+    moved[..2].iter_mut().for_each(Machine::start);
+    for machine in &moved[..2] {
+        machine.server.until_logged(VOUCH).await;
+        assert!(!machine.server.log().contains("connected to peer"), "it did not wait");
+    }
+    for machine in &moved[..2] {
+        machine.decide("vouch").await;
+    }
+    assert!(moved[0].has("early").await);
+    moved[1].write("moved").await;
+}
+
+#[tokio::test]
+async fn two_moved_members_follow_each_other_only_after_a_vouch() {
+    move_without_the_third(Kind::Etcd).await;
+}
+
+#[tokio::test]
+async fn two_moved_servers_follow_each_other_only_after_a_vouch() {
+    move_without_the_third(Kind::Consul).await;
+}
+
 #[tokio::test]
 #[ignore = "slow"]
 async fn members_exchange_their_addresses() {
