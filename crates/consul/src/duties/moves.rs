@@ -18,7 +18,6 @@ use quorate_net::description::Description;
 use quorate_net::rate_limit::RateLimit;
 use quorate_net::url::Url;
 use quorate_raft::Configuration;
-use quorate_raft_founding::moves::Course;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -137,12 +136,13 @@ async fn ask_to_move(consul: &Consul, warnings: &RateLimit) -> Result<(), Refusa
     if consul.server().leaderless_for() <= Some(MOVE_AFTER) || !has_moved(consul, &members) {
         return Ok(());
     }
-    if let Some(search) = search_if_astray(consul, &members) {
-        if search.course() != Course::Follow && warnings.report().is_some() {
+    if search_if_astray(consul, &members).is_some() {
+        // Also if no original is seen: the peers may refuse this server's calls from its new host.
+        if warnings.report().is_some() {
             tracing::warn!(
                 "this server has a new address, and its join addresses lead to no server that has \
                  stayed. If it has only moved, run `consul join` with such a server's address. If all \
-                 have moved, stop the originals. For a cluster from copies, run \
+                 have moved, start them all, and stop the originals. For a cluster from copies, run \
                  `quorate copy separate`"
             );
         }

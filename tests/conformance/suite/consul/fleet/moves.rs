@@ -163,6 +163,20 @@ async fn a_server_with_outdated_join_addresses_moves_after_the_command_join() {
     until_settled(&servers).await;
 }
 
+/// After a clean stop it is not doubtful, so no other warning names a command.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_moved_server_that_reaches_no_peer_names_the_command_join() {
+    let mut servers = three_servers("").await;
+    until_written(&servers[2], "kv/k").await;
+    servers[2].stop().await;
+    servers[..2].iter_mut().for_each(Host::kill);
+    let outdated = format!("{EXPECT_THREE}{}", servers[2].join());
+    servers[2].peer_port = free_port();
+    servers[2].start_with(&outdated);
+    servers[2].until_logged("run `consul join`").await;
+}
+
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_lone_server_moves_and_its_agent_follows() {
