@@ -61,9 +61,9 @@ pub(crate) struct Authorship {
 /// The backups of a cluster's present series at one location, by their authors.
 #[derive(Default)]
 pub(crate) struct Authors {
-    /// Those that another cluster has written or begun, oldest first.
+    /// The backups that another cluster has written or begun, oldest first.
     pub(crate) foreign: Vec<Name>,
-    /// Those that this cluster has begun, and not finished.
+    /// The backups that this cluster has begun, and not finished.
     pub(crate) own_unfinished: Vec<Name>,
 }
 

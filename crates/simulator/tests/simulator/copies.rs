@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_raft::unstarted::Unstarted;
-use quorate_simulator::{
-    Bounds, Checker, Length, Start, TAIL_LINES, TraceMode, explore, run_copies_seed,
-};
+use quorate_simulator::{Bounds, Length, Start, TAIL_LINES, TraceMode, explore, run_copies_seed};
 
 #[test]
 #[ignore = "slow"]
