@@ -37,7 +37,7 @@ async fn one_port_speaks_grpc_and_http() {
     let answer = get(&address, "/debug/vars").await;
     assert_eq!(answer.status, 200);
     assert!(answer.body.contains("\"raft.status\""), "{}", answer.body);
-    assert!(answer.body.contains("\"known\": 6"), "{}", answer.body);
+    assert!(answer.body.contains("\"known\": 7"), "{}", answer.body);
     let json = |text: &str| serde_json::from_str::<serde_json::Value>(text).expect("JSON");
     let log = cluster.log(0);
     let first_line = json(log.lines().next().expect("a line"));
