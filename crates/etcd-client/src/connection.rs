@@ -358,7 +358,7 @@ impl Client {
             Err(_elapsed) => Err(EndpointError::of_text(
                 endpoint.clone(),
                 "accepts connections but does not answer; a starting member waits a few seconds for a \
-                 majority",
+                 majority, and a new cluster for all its founders",
             )),
         }
     }
