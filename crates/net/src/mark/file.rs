@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use quorate_raft_founding::mark::{FileIdentity, Files, Inventory, LogFiles, Mark};
 use thiserror::Error;
@@ -95,7 +96,20 @@ fn replace(directory: &Path, content: impl FnOnce(FileIdentity) -> StoredMark) -
     let mut file =
         File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
     file.write_all(&sealed::encode(&content(identity::of_file(&file))))?;
+    date_after(&file, &directory.join(MARK_FILE));
     file.sync_all()?;
     fs::rename(new, directory.join(MARK_FILE))?;
     File::open(directory)?.sync_all()
+}
+
+/// Gives a mark a later second than the one before it, even if that is in the future.
+///
+/// rsync skips a file with the same size and the same second. Suppose that the log begins a segment just
+/// after a backup has listed its files. The restore deletes that segment, and may skip all other files.
+/// Unless it replaces the mark, the log then looks damaged.
+fn date_after(file: &File, former: &Path) {
+    let former = fs::metadata(former).and_then(|former| former.modified()).ok();
+    let earliest = former.and_then(|time| time.checked_add(Duration::from_secs(1)));
+    // Not every file system lets a process set times.
+    let _ = file.set_modified(earliest.unwrap_or(SystemTime::UNIX_EPOCH).max(SystemTime::now()));
 }

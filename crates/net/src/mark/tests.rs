@@ -91,6 +91,22 @@ fn a_start_records_the_segments_that_the_last_run_has_missed() {
     assert!(is_doubtful(opening(directory.path())));
 }
 
+/// Otherwise rsync would not restore the earlier one.
+#[test]
+fn no_two_marks_have_the_same_second() {
+    let (directory, own) = running();
+    let second = || {
+        std::os::unix::fs::MetadataExt::mtime(&directory.path().join(MARK_FILE).metadata().unwrap())
+    };
+    for number in 2..5 {
+        let before = second();
+        fs::write(segment(&directory, number), "").unwrap();
+        own.note_new_segment();
+        own.store().unwrap();
+        assert!(second() > before);
+    }
+}
+
 #[test]
 fn a_failed_write_leaves_the_new_segment_to_the_next() {
     let (directory, own) = running();

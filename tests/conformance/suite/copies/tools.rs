@@ -33,8 +33,11 @@ impl Tool {
     /// Replaces the backup beside the directory. Its process may be running.
     pub(super) async fn back_up(self, data: &Path) {
         let script = match self {
-            // These two statuses mean that a file has vanished or changed meanwhile.
-            Self::Rsync => "rsync -a --delete $1/ $1.backup/ || [ $? = 24 ]",
+            // 24 and 1 mean that a file has vanished or changed meanwhile. rsync takes a file that has
+            // shrunk, as a recycled segment can, for any other error, so an operator repeats it.
+            Self::Rsync => {
+                "copy() { rsync -a --delete $1/ $1.backup/ || [ $? = 24 ]; }; copy $1 || copy $1"
+            }
             Self::Tar => "tar -cf $1.backup -C $1 . || [ $? = 1 ]",
             // cp has one status for all errors, so an operator repeats it.
             Self::Cp => {
