@@ -6,7 +6,7 @@
 use quorate_raft::{LogIndex, Millis, NodeId};
 
 use super::Context;
-use super::messages::RepairAction;
+use super::messages::{RepairAction, Report};
 
 /// Milliseconds for which peers are asked in turn. They flush every few seconds.
 const TRYING_MS_MAX: u64 = 5000;
@@ -39,6 +39,10 @@ pub(super) struct Fetch {
     due: Millis,
     /// Chooses the next peer.
     attempts: usize,
+    /// Whether the latest request brought no state.
+    has_failed: bool,
+    /// Whether the operator knows that no peer sends the state that this member lacks.
+    has_warned: bool,
 }
 
 impl Fetch {
@@ -57,11 +61,12 @@ impl Fetch {
 
     pub(super) fn failed(&mut self, now: Millis) {
         (self.is_receiving, self.due) = (false, now.after(RETRY_MS));
+        self.has_failed = true;
     }
 
     /// The state has arrived. It is installed before the next request could begin.
     pub(super) fn ended(&mut self, now: Millis) {
-        self.is_receiving = false;
+        (self.is_receiving, self.has_failed) = (false, false);
         self.trying_until = self.trying_until.map(|_| now);
     }
 
@@ -73,6 +78,10 @@ impl Fetch {
         if self.trying_until.take_if(|until| wanted.is_none() || *until <= now).is_some() {
             self.due = now.after(REST_MS);
             context.replica.resume_applying();
+            let is_stuck = wanted.is_some() && self.has_failed && context.replica.lacks_state();
+            if is_stuck && !std::mem::replace(&mut self.has_warned, true) {
+                context.report(Report::StateWaits);
+            }
         }
         let Some(Wanted { peers, at_least }) = wanted.filter(|_| self.due <= now) else { return };
         self.trying_until.get_or_insert(now.after(TRYING_MS_MAX));

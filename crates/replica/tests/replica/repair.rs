@@ -499,6 +499,20 @@ fn a_member_without_a_state_appends_but_applies_nothing_until_it_has_one() {
 }
 
 #[test]
+fn a_state_that_no_peer_sends_is_reported_once() {
+    let mut member = Member::new();
+    member.host.lack_state();
+    member.wait(1);
+    member.report(RepairEvent::StateWorked(Mending::Lost));
+    for _ in 0..100 {
+        member.report(RepairEvent::FetchFailed);
+        member.wait(300);
+    }
+    let is_report = |action: &RepairAction| *action == RepairAction::Report(Report::StateWaits);
+    assert_eq!(member.take().into_iter().filter(is_report).count(), 1);
+}
+
+#[test]
 fn a_waiting_mender_is_not_called_for_each_report_of_its_damage() {
     let mut member = with_damaged_state();
     member.report(RepairEvent::StateDamaged);
