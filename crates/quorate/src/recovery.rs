@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_net::description::Description;
 use quorate_net::transport::Links;
 use quorate_net::url::Url;
-use quorate_raft::{LogIndex, NodeId, SnapshotMeta};
+use quorate_raft::{EntryId, NodeId, SnapshotMeta};
 use quorate_raft_runtime::upkeep::{DryDisk, Refusal, Survivor, replay};
 use quorate_wal::LogStart;
 use thiserror::Error;
@@ -25,6 +25,9 @@ use crate::timers::{Timers, block_on};
 /// **A recovery can lose acknowledged commands**: those that this member had not received. It also
 /// applies every command in this member's log, even if its outcome was unknown. Let a person decide
 /// on it. A program cannot tell lost members from unreachable ones, which would continue on their own.
+///
+/// A recovery also helps if the snapshots of all members end before their logs begin, as they can in a
+/// backup of running members. It then gives up the commands from the first missing one on.
 ///
 /// The methods block. The member cannot start until this value is dropped.
 ///
@@ -175,11 +178,11 @@ impl<M: StateMachine> std::fmt::Debug for Recovery<M> {
     }
 }
 
-/// The member's latest own snapshot, unless the log begins after it.
+/// The snapshot from which a recovery continues.
 pub(crate) fn stored_state(config: &Config, log: &LogStart) -> Option<SnapshotMeta> {
     let disk = Arc::new(DryDisk::default());
     let place = Place { disk, directory: config.paths().state(), cluster: log.identity().cluster };
-    place.latest_own().filter(|own| own.last.index >= log.recovered().snapshot.last.index)
+    place.latest_for(log.recovered())
 }
 
 /// The state after the whole log. Changes no snapshot.
@@ -190,7 +193,8 @@ fn preview<M: StateMachine>(
 ) -> Result<M, StartError> {
     let disk = Arc::new(DryDisk::default());
     let place = Place { disk, directory: config.paths().state(), cluster: log.identity().cluster };
-    let loaded = place.load(initial, recovered, LogIndex(0)).map_err(StartError::of_state)?;
+    let loaded =
+        place.load(initial, recovered, EntryId::default()).map_err(StartError::of_state)?;
     if let Some(damage) = loaded.damage.filter(|_| loaded.snapshots.is_lost()) {
         return Err(StartError::of_state(damage));
     }

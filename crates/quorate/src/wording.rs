@@ -8,5 +8,6 @@ pub(crate) const WORDING: Wording = Wording {
     after_lost_majority: "recover the group from a surviving member",
     after_lost_entry: "recover the group from one member, or found a new group from a backup",
     state_waits: "no running peer has offered a snapshot yet; start the members that are down, and \
-         keep all directories as they are",
+         keep all directories as they are. If all run, stop them, and continue from an earlier snapshot \
+         with quorate::Recovery",
 };

@@ -294,8 +294,8 @@ pub struct Home<'a> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Losses {
-    /// The log has lost entries up to this index, so the state may end at any of them.
-    pub lost_through: LogIndex,
+    /// The log has lost entries up to this one, so the state may end at any of them.
+    pub lost_through: EntryId,
     /// Whether the last life ended at damage in the state, which a start may not see.
     pub is_state_damaged: bool,
 }

@@ -6,12 +6,12 @@ use std::time::Instant;
 use quorate_disk::RealDisk;
 use quorate_net::mark::{Opening, OwnMark};
 use quorate_net::transport::{PeerListener, is_outgrown};
-use quorate_raft::SnapshotMeta;
+use quorate_raft::{EntryId, SnapshotMeta};
 use quorate_raft_runtime::upkeep::{
     Findings, FoundState, OpenError, OpenedLog, finish_log, read_log,
 };
 use quorate_replica::StateMachine as _;
-use quorate_store::{MendingStart, StoreError, Trust};
+use quorate_store::{LostEnd, MendingStart, StoreError, Trust};
 use quorate_store_group::identity::{ClusterId, Incarnation};
 use quorate_store_service::machine::{DatabaseConfig, KvMachine};
 use quorate_wal::{LogStart, WalConfig};
@@ -93,6 +93,13 @@ pub(super) async fn mark(
     Ok(mark)
 }
 
+/// For a log that has lost entries up to this one.
+pub(crate) fn mending_start(EntryId { term, index }: EntryId) -> MendingStart {
+    let mut start = MendingStart::default();
+    start.lost_through = LostEnd { term: term.0, index: index.0 };
+    start
+}
+
 fn open_store(
     config: &ServerConfig,
     log: &LogStart,
@@ -108,13 +115,13 @@ fn open_store(
     if !config.auto_repair {
         let (machine, applied, warnings) =
             KvMachine::open(disk, &root, identity, log.recovered(), limits)?;
-        let last = quorate_raft::EntryId::new(machine.store().position().term, applied.0);
+        let last = EntryId::new(machine.store().position().term, applied.0);
         let configuration = machine.configuration().clone();
         let state = (applied.0 > 0).then_some(SnapshotMeta { last, configuration });
         return Ok(Store { machine, state, warnings, replayed_after: None });
     }
-    let mut start = MendingStart::default();
-    (start.lost_through, start.trust) = (log.lost_through().0, trust);
+    let mut start = mending_start(log.lost_through());
+    start.trust = trust;
     let opened = KvMachine::open_mending(disk, &root, identity, log.recovered(), start, limits)?;
     let (machine, state) = (opened.database, opened.state);
     Ok(Store { machine, state, warnings: opened.warnings, replayed_after: opened.replayed_after })

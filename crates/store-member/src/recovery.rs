@@ -20,12 +20,13 @@ use std::path::PathBuf;
 use quorate_disk::DiskError;
 use quorate_raft::EntryId;
 use quorate_raft_runtime::upkeep::{Refusal, Survivor};
+use quorate_store::StoreError;
 use quorate_store_group::runtime::MachineError;
 use quorate_store_group::transport::Links;
 use quorate_wal::{self as wal, WalConfig, WalError};
 use thiserror::Error;
 
-use super::data_directory::{LOG_DIRECTORY, STORE_DIRECTORY};
+use super::data_directory::STORE_DIRECTORY;
 use crate::config::{Directories, Url};
 pub use inspection::{Inspection, LogInspection};
 use preview::Preview;
@@ -123,6 +124,13 @@ pub enum RecoveryError {
     /// The data directory cannot be accessed.
     #[error("data directory: {0}")]
     Disk(#[from] DiskError),
+}
+
+impl RecoveryError {
+    /// Whether the store is missing, or ends before the log begins.
+    pub fn is_store_behind_log(&self) -> bool {
+        matches!(self, Self::Unusable { error: MachineError::Store(StoreError::BehindLog { .. }) })
+    }
 }
 
 impl Recovery {

@@ -24,7 +24,8 @@ pub(super) const WORDING: Wording = Wording {
     after_lost_entry: "restore a backup or run quorate recover",
     state_waits: "no running peer has sent the damaged records, so reads of them fail; start the \
          members that are down, and keep all data directories as they are. If all run, see \
-         docs/runbooks/store-repair.md",
+         docs/runbooks/store-repair.md. If all were restored, stop them and run: quorate recover \
+         --data-dir DIR",
 };
 
 const WITHOUT_ITS_DATA: &str = "; keep this directory: it may hold the last copy of a write. If \

@@ -109,7 +109,7 @@ pub use jobs::{StoreDone, StoreJob};
 pub use mender::{Mended, Mender};
 pub use position::{FORMAT_VERSION, Identity, Position};
 pub use snapshot::{SnapshotChunk, SnapshotReader, SnapshotWriter};
-pub use start::LogExtent;
+pub use start::{LogExtent, LostEnd};
 pub use store::Store;
 pub use stored_kv::{Background, Home, MendingStart, Opened, StagedKv, StoredKv, Trust};
 

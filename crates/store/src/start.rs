@@ -27,13 +27,22 @@ pub struct LogExtent<'a> {
     pub term_of: &'a dyn Fn(u64) -> Option<u64>,
 }
 
+/// The last entry that the log had before damage took its end; zeros if it has lost nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LostEnd {
+    /// No lost entry had a later term.
+    pub term: u64,
+    /// No lost entry had a greater index.
+    pub index: u64,
+}
+
 /// Which states a start accepts.
 #[derive(Clone, Copy)]
 pub(crate) enum Accept {
     /// Only a state whose last entry is in the log.
     InLog,
     /// Also a state among the entries that the log has lost, and a state that is ahead of the log.
-    Mending { lost_through: u64 },
+    Mending { lost_through: LostEnd },
 }
 
 /// A state that could be used.
@@ -105,9 +114,10 @@ impl LogExtent<'_> {
         within && (self.term_of)(position.index) == Some(position.term)
     }
 
-    /// The log had entries up to `lost_through`, whose terms are unknown.
-    pub(crate) fn has_held(&self, position: &Position, lost_through: u64) -> bool {
-        self.holds(position) || (self.first + 1..=lost_through).contains(&position.index)
+    /// Whether the state's last entry is in the log, or can be among its lost entries.
+    pub(crate) fn has_held(&self, position: &Position, lost_through: LostEnd) -> bool {
+        let has_lost_index = (self.first + 1..=lost_through.index).contains(&position.index);
+        self.holds(position) || (has_lost_index && position.term <= lost_through.term)
     }
 
     /// The error for a state that does not fit.

@@ -50,6 +50,8 @@ pub(crate) struct Salvage {
     last_segment: u32,
     /// Whether the last segment says that a later one was begun.
     pub(crate) is_cut: bool,
+    /// The last entry before the first place that a copy may have read before it was written.
+    pub(crate) tear: Option<LogIndex>,
     hard_state: HardStateCopy,
     /// The link that the next batch has if none is lost.
     next: Option<ChainLink>,
@@ -67,11 +69,13 @@ struct Record {
 }
 
 impl Salvage {
-    /// Reads the segments, and changes nothing. The caller holds the lock.
+    /// Reads the segments, and changes nothing. The caller holds the lock. With a `root`, it ignores
+    /// the compactions after that state.
     pub(crate) fn read(
         disk: &Arc<dyn Disk>,
         directory: &Path,
         segments: &[u32],
+        root: Option<&SnapshotMeta>,
     ) -> Result<Self, WalError> {
         let end_unknown = || WalError::EndUnknown { directory: directory.to_owned() };
         let owner = |&segment: &u32| segment_owner(&**disk, &segment_path(directory, segment)).ok();
@@ -82,6 +86,7 @@ impl Salvage {
             identity,
             last_segment: *segments.last().ok_or_else(end_unknown)?,
             is_cut: false,
+            tear: None,
             hard_state: HardStateCopy::default(),
             next: None,
             history: History::new(),
@@ -95,11 +100,27 @@ impl Salvage {
             file.read_at(0, &mut bytes)?;
             let place = Place { identity, segment };
             let mut end = SEGMENT_HEADER_BYTES;
-            for batch in readable_batches(&bytes, &place) {
-                salvage.take_batch(&bytes, segment, &batch);
+            let is_last = segment == salvage.last_segment;
+            // The next batch overwrites an echo, so no decay of a disk leaves one in its place.
+            let has_echo = |at| is_last && Echo::parse(&bytes, at, &place).is_some();
+            let mut batches = readable_batches(&bytes, &place).peekable();
+            while let Some(batch) = batches.next() {
+                let is_after_gap = batch.batch_offset as usize > end;
+                let is_torn = match has_echo(end) {
+                    true => is_after_gap || lacks_sector(&bytes, &batch),
+                    false if !is_last || is_after_gap || batches.peek().is_some() => false,
+                    false => lacks_sector(&bytes, &batch),
+                };
+                if is_torn {
+                    salvage.note_tear();
+                }
+                salvage.take_batch(&bytes, segment, &batch, root);
                 end = batch.end();
             }
-            if segment == salvage.last_segment {
+            if has_echo(end) && Echo::latest(&bytes, end + BLOCK_BYTES, &place).is_some() {
+                salvage.note_tear();
+            }
+            if is_last {
                 let echo = Echo::latest(&bytes, end, &place);
                 salvage.is_cut = is_continued(&bytes, &place);
                 if echo.is_none() && !shows_end(&bytes, end) {
@@ -116,7 +137,17 @@ impl Salvage {
         Ok(salvage)
     }
 
-    fn take_batch(&mut self, bytes: &[u8], segment: u32, batch: &BatchDirectory) {
+    fn note_tear(&mut self) {
+        self.tear.get_or_insert(self.history.end().last().index);
+    }
+
+    fn take_batch(
+        &mut self,
+        bytes: &[u8],
+        segment: u32,
+        batch: &BatchDirectory,
+        root: Option<&SnapshotMeta>,
+    ) {
         if self.next.replace(ChainLink::after(batch)) != Some(batch.link) {
             self.history.lose_batch();
         }
@@ -140,8 +171,11 @@ impl Salvage {
                     }
                 }
                 RecordKind::Base => match intact.and_then(|it| decode_base(record.id, it).ok()) {
-                    Some(base) => {
-                        let first = (record.id.index.next(), EntryId::default());
+                    Some(mut base) => {
+                        if let Some(root) = root.filter(|root| root.last.index < record.id.index) {
+                            base.snapshot = root.clone();
+                        }
+                        let first = (base.snapshot.last.index.next(), EntryId::default());
                         self.records = self.records.split_off(&first);
                         self.history.rebase(base);
                     }

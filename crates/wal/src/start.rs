@@ -8,6 +8,10 @@
 //!   promises, so the member must ask its peers (`quorate_raft::doubt`).
 //!
 //! The new log no longer shows that it was outdated. So the host stores its doubt first.
+//!
+//! Such a backup can also *tear* the last segment. It reads the segment's end at entry 40, and the zeros
+//! after it. It pauses, and then finds entries 60 to 90 further on. Entries 41 to 59 seem to be committed
+//! and lost, perhaps on all members. But this is just the log at entry 40, so a copy owes nothing for them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +21,7 @@ use quorate_raft::repair::Remains;
 use quorate_raft::{EntryId, HardState, LogIndex, Persist, Recovered, SnapshotMeta, WriteId};
 
 use crate::config::{Identity, WalConfig};
-use crate::error::WalError;
+use crate::error::{Damage, WalError};
 use crate::file_names::{LogFiles, segment_path};
 use crate::recovery::{DoubtfulEnd, check_identity};
 use crate::remains::{self, RemainsFile, Summary};
@@ -40,6 +44,9 @@ pub struct LogStart {
     recovered: Recovered,
     /// Of this loss and of earlier ones that are not repaired yet.
     summary: Option<Summary>,
+    /// Whether an earlier loss is not repaired yet.
+    has_remains: bool,
+    is_copy: bool,
     content: Content,
 }
 
@@ -76,12 +83,13 @@ impl LogStart {
         if start.is_cut() {
             Err(WalError::EndUnknown { directory: start.directory })
         } else {
-            Ok(start)
+            Ok(Self { is_copy: false, ..start })
         }
     }
 
-    /// As [`read`](Self::read), for a log that is known to be a copy. It may lack its last segments,
-    /// because the member began them after the backup had listed the files.
+    /// As [`read`](Self::read), for a log that is known to be a copy, so that its member is doubtful. It
+    /// may [be torn](Self::is_torn_copy). It may also lack its last segments, because the member began
+    /// them after the backup had listed the files.
     ///
     /// # Errors
     /// As there.
@@ -102,23 +110,60 @@ impl LogStart {
             }
             Err(cause @ WalError::Corrupt { .. }) => {
                 let segments = LogFiles::read(&*disk, directory)?.segments;
-                let salvage = Box::new(Salvage::read(&disk, directory, &segments)?);
+                let salvage = Box::new(Salvage::read(&disk, directory, &segments, None)?);
                 check_identity(salvage.identity, directory, cluster, member)?;
                 let recovered = salvage.recovered();
                 (Content::Damaged { salvage, cause, lock }, recovered)
             }
             Err(error) => return Err(error),
         };
-        let directory = directory.to_owned();
-        let mut start = Self { disk, directory, config, recovered, summary: None, content };
-        let earlier = RemainsFile::read(&*start.disk, &start.directory)?;
-        let earlier = earlier.map(|file| file.summary(start.identity()));
-        let current = match &start.content {
-            Content::Damaged { salvage, .. } => Some(salvage.summary()),
-            Content::Whole(_) => None,
+        let earlier = RemainsFile::read(&*disk, directory)?;
+        let (identity, current) = match &content {
+            Content::Damaged { salvage, .. } => (salvage.identity, Some(salvage.summary())),
+            Content::Whole(log) => (log.identity(), None),
         };
-        start.summary = current.into_iter().chain(earlier).reduce(Summary::with);
-        Ok(start)
+        let earlier = earlier.map(|file| file.summary(identity));
+        let (directory, has_remains) = (directory.to_owned(), earlier.is_some());
+        let summary = current.into_iter().chain(earlier).reduce(Summary::with);
+        Ok(Self {
+            disk,
+            directory,
+            config,
+            recovered,
+            summary,
+            has_remains,
+            is_copy: true,
+            content,
+        })
+    }
+
+    /// Lets the log begin after a state from before its first entry, as a backup has if it copied the
+    /// state first. Compacted entries return as far as the segments still have them. The log has then
+    /// lost all entries after the first gap, so only a recovery should do this. Changes no file yet.
+    ///
+    /// # Errors
+    /// [`WalError::OtherHistory`] if the group was recovered after that state. Otherwise as
+    /// [`read`](Self::read).
+    pub fn rewind_to(mut self, state: &SnapshotMeta) -> Result<Self, WalError> {
+        let (directory, to) = (&self.directory, self.recovered.snapshot.last.index);
+        if state.configuration.recoveries() < self.recovered.configuration().recoveries() {
+            return Err(WalError::OtherHistory { directory: self.directory, state: state.last });
+        }
+        drop(self.content);
+        let lock = lock_log(&*self.disk, directory)?;
+        let segments = LogFiles::read(&*self.disk, directory)?.segments;
+        let salvage = Box::new(Salvage::read(&self.disk, directory, &segments, Some(state))?);
+        let why = Damage::SegmentMissing { from: state.last.index.next(), to };
+        let cause = WalError::Corrupt { file: directory.clone(), offset: 0, why };
+        self.recovered = salvage.recovered();
+        self.summary = self.summary.into_iter().chain([salvage.summary()]).reduce(Summary::with);
+        self.content = Content::Damaged { salvage, cause, lock };
+        Ok(self)
+    }
+
+    /// Whether it was [read as a copy](Self::read_copy).
+    pub fn is_copy(&self) -> bool {
+        self.is_copy
     }
 
     /// The owner of the log.
@@ -139,9 +184,11 @@ impl LogStart {
         &self.recovered
     }
 
-    /// The last index of the log before its loss; 0 if it has lost nothing.
-    pub fn lost_through(&self) -> LogIndex {
-        self.summary.as_ref().map_or(LogIndex(0), |summary| summary.owed.index)
+    /// The last entry of the log before its loss; zeros if it has lost nothing. No lost entry had a
+    /// greater index, or a later term.
+    pub fn lost_through(&self) -> EntryId {
+        let owed = self.summary.as_ref().map(|summary| summary.owed).unwrap_or_default();
+        EntryId { term: owed.term.min(self.recovered.hard_state.term), ..owed }
     }
 
     /// The first problem in the log, if there is one.
@@ -163,8 +210,16 @@ impl LogStart {
         let Content::Damaged { salvage, .. } = &self.content else { return false };
         let last = salvage.last_after_rewrite(state).index;
         let last = state.map_or(last, |state| last.max(state.last.index));
-        self.summary.as_ref().is_some_and(|summary| last < summary.commit)
-            || salvage.has_damaged(last.next())
+        let lacks_commit = self.summary.as_ref().is_some_and(|summary| last < summary.commit);
+        (lacks_commit || salvage.has_damaged(last.next())) && !self.is_torn_copy(state)
+    }
+
+    /// Whether a copy, with this state, has all entries up to a place that the backup has read too early.
+    /// It owes no later ones: its member is doubtful, and gets them if any peer has them.
+    pub fn is_torn_copy(&self, state: Option<&SnapshotMeta>) -> bool {
+        let Content::Damaged { salvage, .. } = &self.content else { return false };
+        let reaches = |tear| salvage.last_after_rewrite(state).index >= tear;
+        self.is_copy && !self.has_remains && salvage.tear.is_some_and(reaches)
     }
 
     /// Whether the member went on after this log's end, and so may have forgotten votes and entries.
@@ -181,7 +236,9 @@ impl LogStart {
         let Recovered { snapshot, terms, last, .. } = &self.recovered;
         let run = terms.iter().rfind(|first| first.index <= entry.index);
         let is_in_log = entry.index <= *last && run.is_some_and(|first| first.term == entry.term);
-        !is_in_log && entry.index > snapshot.last.index.max(self.lost_through())
+        let lost = self.lost_through();
+        let may_be_lost = entry.index <= lost.index && entry.term <= lost.term;
+        !is_in_log && !may_be_lost && entry.index > snapshot.last.index
     }
 
     /// Refuses a state that cannot be a later moment of this log's history.
@@ -257,7 +314,8 @@ impl LogStart {
     pub fn finish(self, state: Option<&SnapshotMeta>) -> Result<StartedLog, WalError> {
         state.map_or(Ok(()), |state| self.check_history(state))?;
         let Identity { cluster, member, .. } = self.identity();
-        let Self { disk, directory, config, recovered, summary, content } = self;
+        let is_torn_copy = self.is_torn_copy(state);
+        let Self { disk, directory, config, recovered, summary, content, .. } = self;
         let reopen = |lock| {
             let replayed = Wal::replay(&*disk, &directory, cluster, member, DoubtfulEnd::Report)?;
             Wal::resume(Arc::clone(&disk), &directory, config, replayed, lock)
@@ -281,6 +339,10 @@ impl LogStart {
                 entries: Vec::new(),
             }])?;
             recovered = log.recovered();
+        }
+        if is_torn_copy {
+            remains::keep(&*disk, &directory, recovered.last_id())?;
+            remains::remove(&*disk, &directory)?;
         }
         let file = RemainsFile::read(&*disk, &directory)?;
         let mut remains = file.zip(summary).map(|(file, summary)| file.into_remains(summary));

@@ -6,8 +6,10 @@
 //!   INDEX-SERIAL.received   from a peer; it counts only once the log refers to it
 //! ```
 //!
-//! A file gets its final name when it is durable, and the one before it is then removed. The serial
-//! number keeps two files of one index apart.
+//! A file gets its final name when it is durable. The serial number keeps two files of one index apart.
+//!
+//! The snapshot before it stays until the member begins the next, which takes no more room at the peak.
+//! A backup may have listed only that file, and would otherwise have no snapshot at all.
 
 mod blocks;
 mod header;
@@ -57,6 +59,12 @@ pub(crate) enum MachineError {
     Damaged { file: PathBuf },
     #[error("{} has no snapshot for the entries before the log", directory.display())]
     Missing { directory: PathBuf },
+    #[error(
+        "{} ends before the log begins. If no member has a later snapshot, continue from it with \
+         quorate::Recovery",
+        file.display()
+    )]
+    BeforeLog { file: PathBuf },
     #[error("{} has entries that the log has lost", file.display())]
     BeyondLog { file: PathBuf },
     #[error("{} has no log, although this member has run before", directory.display())]
@@ -99,6 +107,8 @@ struct Directory<M> {
     next_serial: AtomicU64,
     latest: Mutex<Latest>,
     latest_bytes: AtomicU64,
+    /// The file that the last saved snapshot has replaced.
+    former: Mutex<Option<PathBuf>>,
     /// Whether a snapshot should be taken although it is not due.
     is_wanted: AtomicBool,
     wanted: Notify,
@@ -191,8 +201,11 @@ impl<M: StateMachine> Snapshots<M> {
         self.0.wanted.notify_one();
     }
 
-    /// Writes a snapshot durably, and removes the one before it.
+    /// Writes a snapshot durably, in place of the one before the latest.
     pub(crate) fn save(&self, header: &Header, snapshot: Snapshot) -> Result<(), MachineError> {
+        let mut former = self.0.former.lock().unwrap_or_else(PoisonError::into_inner);
+        // The next start removes what is left.
+        let _ = former.take().map(|path| self.0.place.disk.remove(&path));
         let (mut blocks, mut file) = self.create(header.meta.last.index)?;
         let mut output = BlockWriter::new(&blocks);
         let written = output.write_all(&header.encode()).and_then(|()| snapshot.0(&mut output));
@@ -200,7 +213,7 @@ impl<M: StateMachine> Snapshots<M> {
         written.map_err(MachineError::Save)?;
         self.publish(&mut blocks, &mut file, OWN)?;
         tracing::info!(index = blocks.index.0, bytes = file.bytes, "saved a snapshot");
-        drop(self.keep(file, header.meta.clone()));
+        *former = self.keep(file, header.meta.clone()).path.take_if(|path| *path != blocks.path);
         Ok(())
     }
 

@@ -62,23 +62,28 @@ impl Place {
         Ok(files)
     }
 
-    /// The last entry of the member's latest own snapshot. `None` without a readable one.
-    pub(crate) fn latest_own(&self) -> Option<SnapshotMeta> {
-        let Named { index, path, .. } =
-            self.list().ok()?.into_iter().rfind(|it| it.extension == OWN)?;
-        let blocks =
-            Blocks { file: self.disk.open(&path, OpenOptions::ReadOnly).ok()?, path, index };
-        let header = Header::read(&mut BlockReader::new(&blocks)).ok()?;
-        (header.cluster == self.cluster).then_some(header.meta)
+    /// The last entry of the snapshot from which a recovery continues, even if that is before the log.
+    /// `None` without a readable one.
+    pub(crate) fn latest_for(&self, log: &Recovered) -> Option<SnapshotMeta> {
+        let mut files = self.list().ok()?.into_iter().rev().filter(|it| it.extension != PARTIAL);
+        let counted = |Named { index, extension, path, .. }| {
+            let file = self.disk.open(&path, OpenOptions::ReadOnly).ok()?;
+            let Header { cluster, meta, .. } =
+                Header::read(&mut BlockReader::new(&Blocks { file, path, index })).ok()?;
+            let counts =
+                extension == OWN || index < log.snapshot.last.index || has_entry(log, meta.last);
+            (cluster == self.cluster && counts).then_some(meta)
+        };
+        files.find_map(counted)
     }
 
-    /// Loads the latest snapshot that agrees with the log, or is ahead of it. The log had entries up to
-    /// `lost_through`, whose terms are unknown.
+    /// Loads the latest snapshot that agrees with the log, or is ahead of it. The log has lost entries up
+    /// to `lost_through`.
     pub(crate) fn load<M: StateMachine>(
         self,
         initial: Initial<M>,
         log: &Recovered,
-        lost_through: LogIndex,
+        lost_through: EntryId,
     ) -> Result<Loaded<M>, MachineError> {
         let (files, disk, directory) =
             (self.list()?, Arc::clone(&self.disk), self.directory.clone());
@@ -93,6 +98,7 @@ impl Place {
                 .into(),
             latest: Mutex::new(Latest::None),
             latest_bytes: 0.into(),
+            former: Mutex::default(),
             is_wanted: false.into(),
             wanted: Default::default(),
             on_damage: Default::default(),
@@ -101,10 +107,9 @@ impl Place {
         let (mut chosen, mut damage) = (None, None);
         for file in files.iter().rev().filter(|it| it.extension != PARTIAL && it.index >= first) {
             let is_own = file.extension == OWN;
-            let needs_no_entry = file.index > first && (is_own || file.index <= lost_through);
-            let is_ahead = is_own && file.index > log.last.max(lost_through);
+            let is_ahead = is_own && file.index > log.last.max(lost_through.index);
             let beyond_log = || MachineError::BeyondLog { file: file.path.clone() };
-            match snapshots.load_if(file, |last| needs_no_entry || has_entry(log, last)) {
+            match snapshots.load_if(file, |last| counts(file, last, log, lost_through)) {
                 Ok(Some((state, meta))) => {
                     chosen = Some((file, state, meta));
                     break;
@@ -146,7 +151,11 @@ impl Place {
                 _ => None,
             };
             *snapshots.latest() = Latest::Lost { needed: first, is_offered: false, damaged };
-            damage.get_or_insert(MachineError::Missing { directory });
+            let earlier = files.iter().rfind(|it| it.extension != PARTIAL && it.index < first);
+            damage.get_or_insert(match earlier {
+                Some(earlier) => MachineError::BeforeLog { file: earlier.path.clone() },
+                None => MachineError::Missing { directory },
+            });
         }
         let state = State::initial((snapshots.0.initial)());
         Ok(Loaded { snapshots, state, meta: None, damage })
@@ -174,6 +183,13 @@ impl<M: StateMachine> Snapshots<M> {
         self.0.latest_bytes.store(blocks.file.length()?, Ordering::Relaxed);
         Ok(Some((state, meta)))
     }
+}
+
+/// Whether a start may use a file that ends with `last`.
+fn counts(file: &Named, last: EntryId, log: &Recovered, lost_through: EntryId) -> bool {
+    let may_be_lost = last.index <= lost_through.index && last.term <= lost_through.term;
+    has_entry(log, last)
+        || (last.index > log.snapshot.last.index && (file.extension == OWN || may_be_lost))
 }
 
 /// Whether the log has this entry, or begins right after it.

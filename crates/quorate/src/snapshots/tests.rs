@@ -51,7 +51,7 @@ fn log(first: u64, last: u64) -> Recovered {
 
 fn load(disk: &MemoryDisk, log: &Recovered) -> Result<Loaded<Blob>, MachineError> {
     let place = Place { disk: Arc::new(disk.clone()), directory: "s".into(), cluster: CLUSTER };
-    place.load(Arc::new(Blob::default), log, LogIndex(0))
+    place.load(Arc::new(Blob::default), log, EntryId::default())
 }
 
 fn saved(index: u64, bytes: &[u8]) -> MemoryDisk {
@@ -153,6 +153,31 @@ fn a_received_snapshot_counts_once_the_log_refers_to_it() {
         assert_eq!(load(&disk, &log).unwrap().state.machine.0, expected.as_bytes());
         assert_eq!(names(&disk).len(), 1);
     }
+}
+
+/// It would make the member doubtful, although its log has only lost an end.
+#[test]
+fn a_received_snapshot_is_no_lost_entry_of_an_earlier_term() {
+    let leader = load(&saved(9, b"new"), &log(9, 9)).unwrap().snapshots;
+    for (lost_term, expected) in [(0, "old"), (1, "new")] {
+        let disk = saved(5, b"old");
+        let follower = load(&disk, &log(0, 6)).unwrap().snapshots;
+        std::mem::forget(receive(&follower, &leader, u64::MAX).unwrap());
+        let place = Place { disk: Arc::new(disk), directory: "s".into(), cluster: CLUSTER };
+        let loaded = place.load(Arc::new(Blob::default), &log(0, 6), EntryId::new(lost_term, 20));
+        assert_eq!(loaded.unwrap().state.machine.0, expected.as_bytes());
+    }
+}
+
+/// A backup that has listed the latest snapshot still finds it after the next.
+#[test]
+fn a_snapshot_stays_until_the_second_after_it() {
+    let disk = saved(3, b"");
+    let snapshots = load(&disk, &log(0, 9)).unwrap().snapshots;
+    snapshots.save(&header(5), Blob::default().snapshot()).unwrap();
+    assert_eq!(names(&disk), ["3-0.snapshot", "5-1.snapshot"]);
+    snapshots.save(&header(7), Blob::default().snapshot()).unwrap();
+    assert_eq!(names(&disk), ["5-1.snapshot", "7-2.snapshot"]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use quorate::blocking::Member;
 use quorate::testing::Cluster;
-use quorate::{Config, Error, StartError};
+use quorate::{Config, Error, Recovery, StartError};
 
 use crate::{Counter, count, increment, snapshots, until};
 
@@ -156,6 +156,31 @@ fn copy_files(from: &Path, to: &Path) {
     for file in fs::read_dir(from).unwrap().map(Result::unwrap) {
         fs::copy(file.path(), to.join(file.file_name())).unwrap();
     }
+}
+
+/// A backup of a running member copies its snapshots before its log.
+#[test]
+fn a_recovery_continues_from_a_snapshot_that_is_behind_its_log() {
+    let (root, [own]) = (tempfile::tempdir().unwrap(), crate::free_addresses());
+    let [directory, backup] = ["data", "backup"].map(|name| root.path().join(name));
+    let config = Config::new(&directory, &own, [&own]).snapshot_after_bytes(2048);
+    let start = || Member::start(config.clone(), Counter::default);
+    let member = start().unwrap();
+    increment(&member, 50);
+    until("a snapshot", || snapshots(&directory).iter().any(|name| name.ends_with(".snapshot")));
+    member.stop();
+    copy_files(&directory.join("snapshots"), &backup);
+    let member = start().unwrap();
+    increment(&member, 100);
+    member.stop();
+    fs::remove_dir_all(directory.join("snapshots")).unwrap();
+    copy_files(&backup, &directory.join("snapshots"));
+
+    let error = start().unwrap_err().to_string();
+    assert!(error.contains("quorate::Recovery"), "{error}");
+    Recovery::open(&config, Counter::default).unwrap().force().unwrap();
+    // The first segment still has the compacted commands.
+    assert_eq!(count(&start().unwrap()), 150);
 }
 
 /// A backup of a running member copies its log before its snapshots.

@@ -35,7 +35,7 @@ pub(crate) use history_file::HistoryKeeper;
 pub use history_file::{HISTORY_FILE, HistoryFile};
 pub use lost_writes::LostWrites;
 pub use opening::{
-    Findings, FoundState, OpenError, OpenedLog, finish_log, is_quarantined, read_log,
+    Findings, FoundState, OpenError, OpenedLog, finish_log, is_quarantined, preview_log, read_log,
 };
 pub use paths::{DataPaths, LOG_DIRECTORY, replace_file};
 pub use quorate_raft_founding::healing::{Healer, Problem, Remedy};

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_disk::{DiskError, Operation, RealDisk};
+use quorate_disk::{Disk, DiskError, Operation, RealDisk};
 use quorate_net::identity::Incarnation;
 use quorate_net::mark::{Doubting, FoundMark, MARK_FILE, Opening, OwnMark, keep_evidence};
 use quorate_net::random_u64;
@@ -15,6 +15,7 @@ use quorate_raft::{Configuration, NodeId, Recovered, SnapshotMeta};
 use quorate_raft_founding::mark::Files;
 use quorate_wal::{Identity, LogStart, StartedLog, Wal, WalConfig, WalError};
 
+use super::dry_disk::DryDisk;
 use super::paths::DataPaths;
 
 /// The state that a host has opened beside a log.
@@ -58,15 +59,28 @@ pub enum OpenError<E> {
 /// Reads the log. The host then opens its state, and calls [`finish_log`].
 pub fn read_log(paths: &DataPaths, config: WalConfig) -> Result<LogStart, WalError> {
     paths.secure_names()?;
+    let start = read_on(Arc::new(RealDisk), paths, config)?;
+    keep_evidence_of(&start, paths)?;
+    Ok(start)
+}
+
+/// Reads the log as a start would, but on a [`DryDisk`], so that no later step changes a file.
+pub fn preview_log(paths: &DataPaths, config: WalConfig) -> Result<LogStart, WalError> {
+    read_on(Arc::new(DryDisk::with_locks()), paths, config)
+}
+
+pub(super) fn read_on(
+    disk: Arc<dyn Disk>,
+    paths: &DataPaths,
+    config: WalConfig,
+) -> Result<LogStart, WalError> {
     let owner = paths.owner()?.ok_or_else(|| WalError::NoLog { directory: paths.log() })?;
     // The start reports a mark that cannot be read.
     let is_copy = FoundMark::read(&paths.log_parent).ok().flatten().is_some_and(|found| {
         found.owner == owner.incarnation && (found.files == Files::Copied || found.mark.is_doubtful)
     });
     let read = if is_copy { LogStart::read_copy } else { LogStart::read };
-    let start = read(Arc::new(RealDisk), &paths.log(), owner.cluster, owner.member, config)?;
-    keep_evidence_of(&start, paths)?;
-    Ok(start)
+    read(disk, &paths.log(), owner.cluster, owner.member, config)
 }
 
 /// A repair replaces the segments, which may be the only evidence of a restore.
@@ -89,7 +103,9 @@ pub fn finish_log<E>(
     founders: impl FnOnce(Identity) -> Option<Configuration>,
 ) -> Result<OpenedLog, OpenError<E>> {
     let of_state = meta.map(|meta| &meta.configuration).into_iter();
-    if of_state.chain([start.recovered().configuration()]).all(|list| list.members.len() == 1) {
+    let is_alone =
+        of_state.chain([start.recovered().configuration()]).all(|list| list.members.len() == 1);
+    if is_alone {
         // No peer can help.
         if start.lacks_written(meta) {
             let cause = start.into_problem().expect("a damaged log has a problem").into();
@@ -108,7 +124,15 @@ pub fn finish_log<E>(
              This member continues from what they have, and asks its peers for later writes"
         );
     }
-    let log_damage = start.problem().filter(|_| start.is_damaged() && !is_outdated).map(describe);
+    // A move and a restore leave the same evidence, and both are an operator's choice.
+    if is_alone && (is_outdated || start.is_copy()) {
+        tracing::warn!(
+            "the only member starts on copied or restored files, and has no peer to ask. If its log is \
+             an outdated copy, acknowledged writes may be lost"
+        );
+    }
+    let is_explained = is_outdated || start.is_torn_copy(meta);
+    let log_damage = start.problem().filter(|_| start.is_damaged() && !is_explained).map(describe);
     // Without its first configuration and without a state, a founder would know no peers.
     let lacks_first = start.is_damaged() && start.recovered().snapshot == SnapshotMeta::default();
     let first = lacks_first.then_some(start.identity()).and_then(founders);

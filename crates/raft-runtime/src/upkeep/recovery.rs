@@ -6,7 +6,8 @@
 //! [`DryDisk`] and applying the log.
 //!
 //! A recovery is also how an operator gives up what a log has lost. So it accepts every log that a start
-//! would repair, and continues from the entries before the first lost one.
+//! would repair, and continues from the entries before the first lost one. It also accepts a state from
+//! before the log's first entry, and [continues from there](LogStart::rewind_to).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +32,7 @@ use tokio::time::timeout;
 use super::dry_disk::DryDisk;
 use super::fresh_log;
 use super::history_file::HistoryFile;
-use super::opening::{OpenError, is_quarantined, keep_evidence_of, keep_outdated};
+use super::opening::{OpenError, is_quarantined, keep_evidence_of, keep_outdated, read_on};
 use super::paths::DataPaths;
 
 /// Timeout for each member's answer.
@@ -66,7 +67,8 @@ pub struct KnownMember {
 
 impl Survivor {
     /// Opens the log, and changes nothing. `None` if there is none. `state_of` returns the last entry
-    /// and the members of the state that a start would use with this log, if there is a readable one.
+    /// and the members of the state that a start would use with this log, or else of one from before the
+    /// log, if there is a readable one.
     pub fn open(
         paths: &DataPaths,
         config: WalConfig,
@@ -74,9 +76,13 @@ impl Survivor {
     ) -> Result<Option<Self>, WalError> {
         fresh_log::finish(&paths.log_parent)?;
         let Some(owner) = paths.owner()? else { return Ok(None) };
-        let start = read(Arc::new(DryDisk::with_locks()), paths, owner, config)?;
+        let mut start = read(Arc::new(DryDisk::with_locks()), paths, owner, config)?;
         let state = state_of(&start);
-        let is_outdated = start.is_outdated(state.as_ref());
+        let earlier = state.as_ref().filter(|state| is_before(state, &start));
+        if let Some(earlier) = earlier {
+            start = start.rewind_to(earlier)?;
+        }
+        let is_outdated = earlier.is_some() || start.is_outdated(state.as_ref());
         let StartedLog { log, recovered, remains, .. } = start.finish(state.as_ref())?;
         let has_lost_entries =
             is_outdated || remains.is_some_and(|it| recovered.last < it.written.max(it.commit));
@@ -88,7 +94,10 @@ impl Survivor {
     pub(super) fn make_real(self) -> Result<Self, WalError> {
         let owner = self.log.identity();
         drop(self.log);
-        let start = read(Arc::new(RealDisk), &self.paths, owner, self.config)?;
+        let mut start = read(Arc::new(RealDisk), &self.paths, owner, self.config)?;
+        if let Some(earlier) = self.state.as_ref().filter(|state| is_before(state, &start)) {
+            start = start.rewind_to(earlier)?;
+        }
         keep_evidence_of(&start, &self.paths)?;
         if start.is_outdated(self.state.as_ref()) {
             keep_outdated(&start, self.state.as_ref())?;
@@ -195,13 +204,23 @@ impl Survivor {
     }
 }
 
+fn is_before(state: &SnapshotMeta, log: &LogStart) -> bool {
+    state.last.index < log.recovered().snapshot.last.index
+}
+
+/// Reads the log as a start does, but accepts the loss of its last segments without evidence of a copy.
 fn read(
     disk: Arc<dyn Disk>,
     paths: &DataPaths,
     Identity { cluster, member, .. }: Identity,
     config: WalConfig,
 ) -> Result<LogStart, WalError> {
-    LogStart::read_copy(disk, &paths.log(), cluster, member, config)
+    match read_on(Arc::clone(&disk), paths, config) {
+        Err(WalError::EndUnknown { .. }) => {
+            LogStart::read_copy(disk, &paths.log(), cluster, member, config)
+        }
+        read => read,
+    }
 }
 
 /// The forced entry may have the term of an election that the survivor has only heard of, which would

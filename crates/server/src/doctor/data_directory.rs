@@ -20,6 +20,10 @@ const REPAIRS_ITSELF: &str = "start this member: it repairs itself if its own fi
 const MUST_REJOIN: &str = "this member can only rejoin, which it does at a start if the others are a \
      quorum. If they are not, keep this directory and recover the cluster \
      (docs/runbooks/store-recovery.md)";
+const CATCHES_UP: &str = "after a restore, start this member: it gets later writes from its peers, if \
+     they have them. Without a restore, check the disk (docs/runbooks/store-repair.md)";
+const NEEDS_A_STORE: &str = "start this member: it copies the store of a peer. If no member has a \
+     usable one, run `quorate recover` (docs/runbooks/store-repair.md)";
 const CHOOSE_A_CLUSTER: &str = "choose with `quorate split join` or `quorate split continue` \
      (docs/runbooks/two-clusters.md)";
 const SEE_THE_MANUAL: &str =
@@ -56,6 +60,10 @@ pub(crate) fn examine_directory(settings: &Settings) -> (String, Vec<Finding>) {
     let summary = match data {
         Ok(Some(data)) => {
             findings.extend(flags::examine(&given, &config, &data));
+            if data.is_outdated {
+                findings
+                    .push(Finding::warning("the log is older than the other files", CATCHES_UP));
+            }
             let (id, keys) = (data.member.0, counted(data.keys, "key"));
             let consul = crate::cli::consul_data(data.registry_bytes);
             format!(
@@ -96,13 +104,14 @@ fn inspect(config: &ServerConfig) -> Result<Option<Inspection>, Finding> {
         Err(RecoveryError::Log(WalError::InUse { .. })) => return Ok(None),
         Err(error) => error,
     };
-    let is_damage = match &error {
-        RecoveryError::Log(WalError::Corrupt { .. }) => true,
+    let remedy = match &error {
+        RecoveryError::Log(WalError::Corrupt { .. }) => REPAIRS_ITSELF,
+        _ if error.is_store_behind_log() => NEEDS_A_STORE,
         RecoveryError::Unusable { error: MachineError::Store(cause) }
         | RecoveryError::StoreCanBeMadeAnew { error: MachineError::Store(cause), .. } => {
-            cause.is_corrupt()
+            if cause.is_corrupt() { REPAIRS_ITSELF } else { SEE_THE_MANUAL }
         }
-        _ => false,
+        _ => SEE_THE_MANUAL,
     };
     let problem = match error {
         // A start knows the usual causes: a wrong --wal-dir, or a directory of etcd.
@@ -113,5 +122,5 @@ fn inspect(config: &ServerConfig) -> Result<Option<Inspection>, Finding> {
         RecoveryError::Unusable { error } => format!("the store is unusable: {error}"),
         error => error.to_string(),
     };
-    Err(Finding::failure(problem, if is_damage { REPAIRS_ITSELF } else { SEE_THE_MANUAL }))
+    Err(Finding::failure(problem, remedy))
 }

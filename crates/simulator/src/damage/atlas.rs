@@ -248,7 +248,7 @@ impl<W: Workload> Simulation<W> {
     fn is_disguised(&self, place: Place, disk: &MemoryDisk) -> bool {
         let acknowledged = LogIndex(self.checkers.recovery.images[place].last());
         match self.read_log_start(place, disk) {
-            Ok(start) => start.recovered().last.max(start.lost_through()) < acknowledged,
+            Ok(start) => start.recovered().last.max(start.lost_through().index) < acknowledged,
             Err(error) => matches!(error, WalError::NewerFormat { .. }),
         }
     }

@@ -120,7 +120,7 @@ impl<W: Workload> Simulation<W> {
             // The mark shows no copy if the store alone proves the rollback.
             let end = self
                 .read_log_start(place, &disk.fork())
-                .map(|log| log.recovered().last.max(log.lost_through()));
+                .map(|log| log.recovered().last.max(log.lost_through().index));
             let is_proved = store == Store::Latest
                 && end.is_ok_and(|end| end.0 < self.checkers.committed() as u64);
             self.members[place].wounds.is_doubtful = !is_proved;

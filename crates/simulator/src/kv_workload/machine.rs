@@ -9,7 +9,7 @@ use quorate_kv::{
 };
 use quorate_raft::EntryId;
 use quorate_replica::{Query, Step};
-use quorate_store::{Identity, MendingStart, StoreConfig, StoredKv, Trust};
+use quorate_store::{Identity, LostEnd, MendingStart, StoreConfig, StoredKv, Trust};
 use quorate_store_machine::{Applied, Database, DatabaseConfig, Hooks, MachineError, RangeQuery};
 
 use super::leasing::Leasing;
@@ -77,7 +77,8 @@ pub(crate) fn open_database<H: Hooks>(
     let mut reached = reached(home);
     let (disk, config) = (Arc::clone(&home.disk), config(home.storage));
     let mut start = MendingStart::default();
-    start.lost_through = home.losses.lost_through.0;
+    let lost = home.losses.lost_through;
+    start.lost_through = LostEnd { term: lost.term.0, index: lost.index.0 };
     start.trust = if home.losses.is_state_damaged { Trust::Damaged } else { Trust::Full };
     let opened =
         Database::<H>::open_mending(disk, home.directory, identity, home.recovered, start, config)?;

@@ -3,7 +3,7 @@
 use quorate_disk::OpenOptions;
 use quorate_registry::{Command as RegistryCommand, Entry, Operation, Verb};
 use quorate_replica::repair::Mending;
-use quorate_store::{MendingStart, Trust};
+use quorate_store::{LostEnd, MendingStart, Trust};
 
 use super::*;
 use crate::OpenedDatabase;
@@ -79,11 +79,16 @@ fn a_log_with_all_entries_replaces_a_damaged_store_but_not_a_wrong_one() {
 #[test]
 fn a_state_may_be_among_the_entries_that_the_log_has_lost() {
     let mut lossy = MendingStart::default();
-    lossy.lost_through = 5;
+    lossy.lost_through = LostEnd { term: meta(5).last.term.0, index: 5 };
     assert_eq!(start(&saved(), &log(0, 2), lossy).state, Some(meta(5)));
     // The log cannot replace it, so it must stay.
     let opened = start(&damaged("in a record"), &log(0, 2), lossy);
     assert!(opened.database.mender().unwrap().lacks_state());
+    // A state of a later term is ahead of the log, and a stand-in would hide that.
+    lossy.lost_through.term -= 1;
+    let (disk, log) = (Arc::new(damaged("in a record")), log(0, 2));
+    let refused = Machine::open_mending(disk, &root(), IDENTITY, &log, lossy, cold());
+    assert!(matches!(refused, Err(MachineError::Store(StoreError::BeyondLog { .. }))));
 }
 
 /// A backup has copied the log first.

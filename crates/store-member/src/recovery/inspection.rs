@@ -1,16 +1,15 @@
 //! Reads the data of a stopped member as a start would, but repairs nothing.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use quorate_disk::RealDisk;
 use quorate_raft::{LogIndex, NodeId};
-use quorate_raft_runtime::upkeep::DryDisk;
+use quorate_raft_runtime::upkeep::preview_log;
 use quorate_store_group::description::Description;
 use quorate_store_service::doctor::LogRange;
-use quorate_wal::{Identity, LogStart, StartedLog, Wal, WalConfig};
+use quorate_wal::{LogStart, StartedLog, WalConfig, WalError};
 
-use super::{LOG_DIRECTORY, Preview, RecoveryError, STORE_DIRECTORY, stored_state};
+use super::preview::state_of_start;
+use super::{Preview, RecoveryError, STORE_DIRECTORY};
 use crate::config::Directories;
 
 /// What the data of a member says, with its whole log applied.
@@ -28,6 +27,8 @@ pub struct Inspection {
     pub revision: i64,
     /// Bytes that count towards the quota.
     pub used_bytes: u64,
+    /// Whether the member went on after the end of its log.
+    pub is_outdated: bool,
 }
 
 impl Inspection {
@@ -36,23 +37,31 @@ impl Inspection {
     /// # Errors
     /// They are missing, in use, or cannot be read.
     pub fn of(directories: Directories<'_>) -> Result<Self, RecoveryError> {
-        let Directories { data, log_parent } = directories;
-        let directory = log_parent.join(LOG_DIRECTORY);
-        let owner = owner(directories)?;
-        let (disk, config) = (Arc::new(DryDisk::with_locks()), WalConfig::default());
-        // This refuses damage, and drops a torn write.
-        drop(Wal::open(disk.clone(), &directory, owner.cluster, owner.member, config)?);
-        let start = LogStart::read(disk, &directory, owner.cluster, owner.member, config)?;
-        let state = stored_state(&data.join(STORE_DIRECTORY), &start);
+        let start = read(directories)?;
+        let (owner, store) = (start.identity(), directories.data.join(STORE_DIRECTORY));
+        let state = state_of_start(&store, &start);
+        let is_outdated = start.is_outdated(state.as_ref());
+        if start.is_damaged() && !is_outdated && !start.is_torn_copy(state.as_ref()) {
+            return Err(start.into_problem().expect("a damaged log has a problem").into());
+        }
         let StartedLog { log, recovered, .. } = start.finish(state.as_ref())?;
         let Preview { keys, revision, mut names, client_urls, used_bytes, registry_bytes } =
-            Preview::of(&data.join(STORE_DIRECTORY), &log, &recovered)?;
+            Preview::of(&store, &log, &recovered)?;
         let members = recovered.configuration().members.iter().map(|(id, member)| {
             let described = Description::of(member);
             (*id, Description { name: names.remove(id).unwrap_or(described.name), ..described })
         });
         let (member, members) = (NodeId(owner.member), members.collect());
-        Ok(Self { member, members, client_urls, keys, registry_bytes, revision, used_bytes })
+        Ok(Self {
+            member,
+            members,
+            client_urls,
+            keys,
+            registry_bytes,
+            revision,
+            used_bytes,
+            is_outdated,
+        })
     }
 }
 
@@ -71,17 +80,18 @@ impl LogInspection {
     /// # Errors
     /// They are missing, in use, or cannot be read.
     pub fn of(directories: Directories<'_>) -> Result<Self, RecoveryError> {
-        let directory = directories.log_parent.join(LOG_DIRECTORY);
-        let owner = owner(directories)?;
-        let (disk, config) = (Arc::new(DryDisk::with_locks()), WalConfig::default());
-        let start = LogStart::read(disk, &directory, owner.cluster, owner.member, config)?;
+        let start = read(directories)?;
         let log = start.recovered();
         let intact = LogRange { first: log.snapshot.last.index.next(), last: log.last_id() };
-        Ok(Self { intact, lost_through: start.lost_through() })
+        Ok(Self { intact, lost_through: start.lost_through().index })
     }
 }
 
-fn owner(Directories { log_parent, .. }: Directories<'_>) -> Result<Identity, RecoveryError> {
-    let owner = Wal::owner(&RealDisk, &log_parent.join(LOG_DIRECTORY))?;
-    owner.ok_or_else(|| RecoveryError::NoLog { directory: log_parent.display().to_string() })
+fn read(directories: Directories<'_>) -> Result<LogStart, RecoveryError> {
+    preview_log(&directories.paths(), WalConfig::default()).map_err(|error| match error {
+        WalError::NoLog { .. } => {
+            RecoveryError::NoLog { directory: directories.log_parent.display().to_string() }
+        }
+        error => error.into(),
+    })
 }

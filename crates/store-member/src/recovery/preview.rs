@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_raft::{NodeId, Recovered, SnapshotMeta};
+use quorate_raft::{EntryId, NodeId, Recovered, SnapshotMeta};
 use quorate_raft_runtime::upkeep::{DryDisk, OpenError, replay};
-use quorate_store::MendingStart;
 use quorate_store_group::runtime::MachineError;
 use quorate_store_service::machine::{DatabaseConfig, KvMachine};
 use quorate_wal::{self as wal, LogStart, Wal};
 
 use super::RecoveryError;
+use crate::opening::mending_start;
 
 /// The state of a member after a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,13 +30,29 @@ pub(super) struct Preview {
 }
 
 /// The last entry of the state that a start would use with this log. `None` without a readable state.
+pub(super) fn state_of_start(store: &Path, log: &LogStart) -> Option<SnapshotMeta> {
+    read_state(store, log.identity(), log.recovered(), log.lost_through())
+}
+
+/// The same for a recovery, which also accepts a state from before the log's first entry.
 pub(crate) fn stored_state(store: &Path, log: &LogStart) -> Option<SnapshotMeta> {
-    let wal::Identity { cluster, member, .. } = log.identity();
+    let base = log.recovered().snapshot.last;
+    state_of_start(store, log).or_else(|| {
+        let earlier = read_state(store, log.identity(), &Recovered::default(), base);
+        earlier.filter(|state| state.last.index < base.index)
+    })
+}
+
+fn read_state(
+    store: &Path,
+    wal::Identity { cluster, member, .. }: wal::Identity,
+    log: &Recovered,
+    lost_through: EntryId,
+) -> Option<SnapshotMeta> {
     let identity = quorate_store::Identity { cluster, member };
     let (disk, config) = (Arc::new(DryDisk::default()), DatabaseConfig::default());
-    let mut start = MendingStart::default();
-    start.lost_through = log.lost_through().0;
-    KvMachine::open_mending(disk, store, identity, log.recovered(), start, config).ok()?.state
+    let start = mending_start(lost_through);
+    KvMachine::open_mending(disk, store, identity, log, start, config).ok()?.state
 }
 
 impl Preview {

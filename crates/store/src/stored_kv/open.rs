@@ -15,7 +15,7 @@ use crate::load::{Loaded, load};
 use crate::lock;
 use crate::mender::{Mender, Subject};
 use crate::position::{Identity, PositionRow};
-use crate::start::{Accept, LogExtent, choose};
+use crate::start::{Accept, LogExtent, LostEnd, choose};
 use crate::store::{Store, Written};
 
 /// The name of a stand-in, which has no file.
@@ -25,8 +25,8 @@ const STAND_IN: StateName = StateName { index: u64::MAX, term: u64::MAX };
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MendingStart {
-    /// The log has lost entries up to this index, so a state may be at any of them.
-    pub lost_through: u64,
+    /// The log has lost entries up to this one, so a state may be at any of them.
+    pub lost_through: LostEnd,
     /// What the host knows about the store.
     pub trust: Trust,
 }

@@ -2,6 +2,7 @@
 
 mod kinds;
 mod machine;
+mod moments;
 mod restores;
 mod tools;
 

@@ -2,6 +2,11 @@
 
 use super::*;
 
+fn read_copy(disk: &MemoryDisk) -> LogStart {
+    LogStart::read_copy(shared(disk), directory(), IDENTITY.cluster, IDENTITY.member, config())
+        .unwrap()
+}
+
 /// A backup has copied the log first, and the state later.
 #[test]
 fn a_log_that_is_behind_its_state_begins_again_there() {
@@ -10,6 +15,7 @@ fn a_log_that_is_behind_its_state_begins_again_there() {
     let lossy = read(&sample.harmed(&[lose(&sample, 4)])).unwrap();
     assert!(!lossy.is_outdated(Some(&snapshot(1, 5))), "damage is no rollback");
     assert!(lossy.is_outdated(Some(&snapshot(1, 6))));
+    assert!(lossy.is_outdated(Some(&snapshot(3, 4))), "the log has never had an entry of term 3");
 
     // The state has later entries, or a later leader's in place of the log's.
     for (term, index) in [(1, 9), (3, 9), (3, 4)] {
@@ -59,8 +65,66 @@ fn only_a_copy_may_lack_its_last_segment() {
     let sample = Sample::of((1..=3).map(|index| persist(vec![marked(0, index, 30_000)])));
     let disk = sample.harmed(&[Harm::Remove(3)]);
     assert!(matches!(read(&disk), Err(WalError::EndUnknown { .. })));
-    let (cluster, member) = (IDENTITY.cluster, IDENTITY.member);
-    let copy = LogStart::read_copy(shared(&disk), directory(), cluster, member, config()).unwrap();
+    let copy = read_copy(&disk);
     assert!(copy.is_outdated(None));
     assert_eq!(copy.finish(None).unwrap().recovered.last, LogIndex(2));
+}
+
+/// A backup reads a segment up to any sector when the log has entry 2, and the rest when it has entry 5.
+#[test]
+fn a_copy_owes_nothing_after_its_tear() {
+    let log = |last| {
+        let entries = (1..=last).map(|index| persist(vec![marked(1, index, 5000)]));
+        Sample::of([vote(1, 2)].into_iter().chain(entries))
+    };
+    let (early, late) = (log(2), log(5));
+    let mut tears = 0;
+    for pause in (0..late.files[&1].len()).step_by(SECTOR) {
+        let disk = late.disk.fork();
+        let file = disk.open(&segment(1), OpenOptions::ReadWrite).unwrap();
+        file.write_durable_at(0, &early.files[&1][..pause]).unwrap();
+        assert!(!read(&disk.fork()).unwrap().is_torn_copy(None), "without a copy, it is damage");
+        let copy = read_copy(&disk);
+        tears += usize::from(copy.is_torn_copy(None));
+        assert!(!copy.lacks_written(None), "a pause at byte {pause}");
+        let StartedLog { recovered, remains, .. } = copy.finish(None).unwrap();
+        assert!(remains.is_none_or(|it| it.owed <= recovered.last_id()), "a pause at byte {pause}");
+        assert!(recovered.last >= LogIndex(2));
+    }
+    assert!(tears > 0);
+}
+
+#[test]
+fn a_copy_still_owes_what_damage_has_taken() {
+    let sample = five_entries();
+    let Span(number, record) = sample.places[&EntryId::new(1, 3)].record.clone();
+    let block = record.start / BLOCK * BLOCK;
+    for harm in
+        [lose(&sample, 3), lose(&sample, 5), Harm::Fill(Span(number, block..block + BLOCK), 0)]
+    {
+        let remains = read_copy(&sample.harmed(&[harm])).finish(None).unwrap().remains;
+        assert_eq!(remains.unwrap().owed, EntryId::new(1, 5));
+    }
+}
+
+/// A backup has copied the state at entry 1, and then a log that was compacted up to entry 3 or 7.
+#[test]
+fn a_rewound_log_regains_the_entries_that_its_segments_still_have() {
+    for (entry_bytes, compacted, expected) in [(100, 3, 8), (30_000, 7, 1)] {
+        let (disk, state) = (MemoryDisk::new(0), snapshot(1, 1));
+        let mut log = create(&disk);
+        log.append(&[vote(1, 2)]).unwrap();
+        for index in 1..=8 {
+            log.append(&[persist(vec![marked(1, index, entry_bytes)])]).unwrap();
+        }
+        log.compact(&snapshot(1, compacted)).unwrap();
+        while log.prepare().unwrap() != quorate_wal::Prepared::Ready {}
+        drop(log);
+        let rewound = read(&disk).unwrap().rewind_to(&state).unwrap();
+        let StartedLog { recovered, remains, .. } = rewound.finish(Some(&state)).unwrap();
+        assert_eq!((&recovered.snapshot, recovered.last), (&state, LogIndex(expected)));
+        // A recovery that is interrupted here leaves all promises.
+        assert_eq!(Some(recovered.hard_state), vote(1, 2).hard_state);
+        assert_eq!(remains.unwrap().owed, EntryId::new(1, 8));
+    }
 }

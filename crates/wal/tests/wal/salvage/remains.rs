@@ -36,7 +36,7 @@ fn the_remains_end_when_the_log_is_as_up_to_date_again() {
     let disk = sample.harmed(&[lose(&sample, 4)]);
     start(&disk, None).unwrap().log.append(&[persist(vec![marked(1, 4, 100)])]).unwrap();
     let owing = read(&disk).unwrap();
-    assert_eq!((owing.problem().is_none(), owing.lost_through()), (true, LogIndex(5)));
+    assert_eq!((owing.problem().is_none(), owing.lost_through().index), (true, LogIndex(5)));
     owing.finish(None).unwrap().log.append(&[persist(vec![marked(1, 5, 100)])]).unwrap();
     start(&disk, None).unwrap();
     assert!(start(&disk, None).unwrap().remains.is_none());
