@@ -22,7 +22,7 @@ const WORKLOADS: [(&str, u32); 9] = [
 ];
 
 /// Bounds that the explorer covers completely within seconds.
-const EXPLORED: [&str; 10] = [
+const EXPLORED: [&str; 12] = [
     "--terms 1 --commands 1 --crashes 0",
     "--terms 1 --commands 0 --crashes 1",
     "--terms 3 --commands 0 --crashes 0 --fast-disks --start led",
@@ -33,6 +33,8 @@ const EXPLORED: [&str; 10] = [
     "--copies 1 --terms 2 --commands 0 --crashes 0 --fast-disks --start led --change -1",
     "--copies 1 --terms 2 --commands 0 --crashes 0 --fast-disks --start led --change -3",
     "--copies 1 --terms 1 --commands 0 --crashes 0 --fast-disks --start led --voters 2 --change L3 --change P3",
+    "--copies 1 --terms 2 --commands 0 --crashes 0 --fast-disks --start led --skip-unstarted --change -3",
+    "--copies 1 --terms 2 --commands 0 --crashes 0 --fast-disks --start led --skip-unstarted --voters 2 --learners 1 --change P3",
 ];
 
 pub(crate) fn store(profile: Profile, rounds: u32) -> Result<()> {

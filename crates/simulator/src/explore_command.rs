@@ -34,7 +34,7 @@ Usage: quorate-simulate explore [OPTIONS]
   --start STATE        empty, or led: n1 leads in term 1, and all members know it (empty)
   --states-max N       stop after this many distinct states
   --depth-max N        stop at this many steps from the first state
-  --expect CHECKER     succeed only if this checker fires
+  --expect CHECKER     succeed only if this checker fires, and ignore the others
   --progress           print the progress at each greater distance from the first state
   --help               print this help
 
@@ -44,7 +44,6 @@ Exit status: 0 no violation, or the expected one; 1 otherwise; 2 invalid command
 #[derive(Debug, Default)]
 pub(crate) struct Arguments {
     bounds: Bounds,
-    expect: Option<Checker>,
     progress: bool,
 }
 
@@ -84,7 +83,7 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
             Arg::Long("expect") => {
                 let name = parser.value()?.string()?;
                 let checker = Checker::from_name(&name);
-                arguments.expect = Some(checker.ok_or(ArgumentError::Checker(name))?);
+                bounds.sought = Some(checker.ok_or(ArgumentError::Checker(name))?);
             }
             Arg::Long("progress") => arguments.progress = true,
             Arg::Long("help") | Arg::Short('h') => help = true,
@@ -96,7 +95,8 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
 }
 
 /// Explores the states, and returns whether the result is as expected.
-pub(crate) fn run(Arguments { bounds, expect, progress }: Arguments) -> bool {
+pub(crate) fn run(Arguments { bounds, progress }: Arguments) -> bool {
+    let expect = bounds.sought;
     // Failed assertions are reported as violations, with the steps that led to them.
     std::panic::set_hook(Box::new(|_| {}));
     #[expect(clippy::disallowed_methods, reason = "measures real time")]
@@ -153,7 +153,7 @@ mod tests {
         let arguments = parsed("--voters 4 --change +5 --change -1 --expect fault").unwrap();
         assert_eq!(arguments.bounds.voters, 4);
         assert_eq!(arguments.bounds.changes.len(), 2);
-        assert_eq!(arguments.expect, Some(Checker::Fault));
+        assert_eq!(arguments.bounds.sought, Some(Checker::Fault));
     }
 
     #[test]

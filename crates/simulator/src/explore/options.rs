@@ -6,6 +6,8 @@ use quorate_raft::unstarted::Unstarted;
 use quorate_raft::{ConfigurationChange, Member, MemberChange, NodeId};
 use thiserror::Error;
 
+use crate::violation::Checker;
+
 /// The maximum number of members, including members that join.
 pub const MEMBERS_MAX: usize = 5;
 
@@ -79,6 +81,9 @@ pub struct Bounds {
     pub states_max: u32,
     /// The distance from the first state at which the exploration stops.
     pub depth_max: u32,
+    /// Only this checker ends the search. Broken code often violates several invariants, and any change
+    /// of the search can alter which comes first.
+    pub sought: Option<Checker>,
 }
 
 impl Default for Bounds {
@@ -100,6 +105,7 @@ impl Default for Bounds {
             start: Start::Empty,
             states_max: u32::MAX - 1,
             depth_max: u32::MAX,
+            sought: None,
         }
     }
 }
@@ -112,6 +118,11 @@ impl Bounds {
 
     pub(crate) fn may_remove(&self, id: NodeId) -> bool {
         self.changes.iter().any(|change| change.change.steps.contains(&MemberChange::Remove { id }))
+    }
+
+    /// Whether a violation of this checker ends the search.
+    pub(crate) fn seeks(&self, checker: Checker) -> bool {
+        self.sought.is_none_or(|sought| sought == checker)
     }
 
     /// The number of members at the start.

@@ -1,4 +1,4 @@
-//! Visits all states, breadth first. So the first violation has the fewest steps.
+//! Visits all states, breadth first. So the first violation has few steps.
 
 use super::describe::described;
 use super::graph::{Action, Graph, World};
@@ -6,6 +6,7 @@ use super::member::What;
 use super::options::{Bounds, Start};
 use super::store::Store;
 use super::symmetry::Symmetry;
+use crate::checkers::Verdict;
 use crate::violation::Violation;
 
 /// The result of an exploration.
@@ -136,17 +137,32 @@ impl Search<'_> {
     /// Tries all steps from a state.
     fn expand(&mut self, parent: u32, world: &World) -> Result<(), Broken> {
         let (mut actions, mut after) = (Vec::new(), World::default());
-        let broken = |violation| (violation, parent);
         self.graph.actions(world, &mut actions);
         for action in actions {
-            if !self.graph.apply(world, action, &mut after).map_err(broken)? {
-                continue;
+            if let Err(violation) = self.try_step(parent, world, action, &mut after)
+                && self.graph.bounds.seeks(violation.checker)
+            {
+                return Err((violation, parent));
             }
-            self.report.steps += 1;
-            self.symmetry.settle(&mut self.graph, &mut after);
-            if self.store.keep(&after, Some(parent)) == Some(true) {
-                self.graph.check(&after).map_err(broken)?;
-            }
+        }
+        Ok(())
+    }
+
+    /// Keeps and checks the state after one step.
+    fn try_step(
+        &mut self,
+        parent: u32,
+        world: &World,
+        action: Action,
+        after: &mut World,
+    ) -> Verdict {
+        if !self.graph.apply(world, action, after)? {
+            return Ok(());
+        }
+        self.report.steps += 1;
+        self.symmetry.settle(&mut self.graph, after);
+        if self.store.keep(after, Some(parent)) == Some(true) {
+            self.graph.check(after)?;
         }
         Ok(())
     }
@@ -203,7 +219,9 @@ impl Search<'_> {
         graph.actions(&world, &mut actions);
         for action in actions {
             let changed = graph.apply(&world, action, &mut after);
-            if let Err(violation) = changed.and_then(|_| graph.check(&after)) {
+            if let Err(violation) = changed.and_then(|_| graph.check(&after))
+                && graph.bounds.seeks(violation.checker)
+            {
                 lines.push(described(graph, &world, action, None));
                 return (lines, Some(violation));
             }
