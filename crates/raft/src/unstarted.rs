@@ -37,7 +37,7 @@
 //! ```
 //!
 //! So a group takes up the rules in two steps, which [`Unstarted`] names. The store takes the second
-//! step with a format level.
+//! step after a command at which that release stops.
 
 use alloc::collections::BTreeSet;
 

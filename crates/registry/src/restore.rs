@@ -68,7 +68,7 @@ impl Registry {
     }
 
     /// Skips this many indexes, and gives every row a new one, as a restore does. For the rows of a
-    /// backup, before any command. The result depends only on them and on `count`.
+    /// backup, or after a recovery by force. The result depends only on the rows and on `count`.
     pub fn skip_indexes(&mut self, count: u64) {
         self.now = self.index().saturating_add(count).min(INDEX_MAX).max(self.index() + 1);
         let rows = self.rows.below(String::new());

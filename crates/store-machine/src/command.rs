@@ -35,8 +35,8 @@ pub const MESH_LEVEL: u8 = 5;
 /// The format level of HTTP, routing and gateways in the service mesh. It adds no command either.
 pub const HTTP_MESH_LEVEL: u8 = 6;
 
-/// The format level from which a copy may skip an [unstarted](quorate_raft::unstarted) learner. It adds
-/// no command: earlier programs would promote such a learner.
+/// The format level from which a copy may skip an [unstarted](quorate_raft::unstarted) learner, which
+/// earlier programs would promote. It adds [`Command::RequireLevel`] and [`Command::SkipRevisions`].
 pub const UNSTARTED_LEVEL: u8 = 7;
 
 /// Maximum bytes of a command at format level 0: the longest request and its encoding.
@@ -84,6 +84,13 @@ pub enum Command {
         /// An encoded [`Step`](crate::follow::Step). A malformed one is refused, and stops no member.
         step: Vec<u8>,
     },
+    /// Stops every program that lacks this format level. The rise of a level does not wait for a member
+    /// that has never published, and such a member would notice it only at its next start.
+    RequireLevel(u8),
+    /// Skips this many revisions and indexes of the registry, because lost writes may have used them.
+    /// A recovery by force writes it to the log of its only member, so it needs no earlier rise of the
+    /// format level, and makes that rise itself.
+    SkipRevisions(u64),
 }
 
 /// A token of a user. Only its digest is replicated, so what is on the disks cannot be used to sign
@@ -143,8 +150,10 @@ const KIND_ALARM: u8 = 5;
 const KIND_TOKEN: u8 = 6;
 const KIND_REGISTRY: u8 = 7;
 const KIND_FOLLOW: u8 = 8;
+const KIND_REQUIRE_LEVEL: u8 = 9;
+const KIND_SKIP_REVISIONS: u8 = 10;
 /// Kinds are only added, so this is also the version of the format.
-const KIND_MAX: u8 = KIND_FOLLOW;
+const KIND_MAX: u8 = KIND_SKIP_REVISIONS;
 
 const ACTIVATE: u8 = 1;
 const DEACTIVATE: u8 = 2;
@@ -169,6 +178,8 @@ impl Command {
             }
             Self::Registry(_) => REGISTRY_LEVEL,
             Self::Follow { .. } => FOLLOW_LEVEL,
+            Self::RequireLevel(level) => UNSTARTED_LEVEL.max(*level),
+            Self::SkipRevisions(_) => UNSTARTED_LEVEL,
         }
     }
 
@@ -220,6 +231,10 @@ impl Command {
                 requester.encode(&mut bytes);
                 bytes.extend(digest);
                 bytes
+            }
+            Self::RequireLevel(level) => vec![KIND_REQUIRE_LEVEL, *level],
+            Self::SkipRevisions(count) => {
+                [&[KIND_SKIP_REVISIONS][..], &count.to_le_bytes()].concat()
             }
         }
     }
@@ -281,6 +296,14 @@ impl Command {
             Some((&KIND_FOLLOW, bytes)) => {
                 let (author, step) = Author::decode(bytes)?;
                 Ok(Self::Follow { author, step: step.to_vec() })
+            }
+            Some((&KIND_REQUIRE_LEVEL, &[found])) if found > FORMAT_LEVEL => {
+                Err(CommandError::Newer { found, known: FORMAT_LEVEL })
+            }
+            Some((&KIND_REQUIRE_LEVEL, &[level])) => Ok(Self::RequireLevel(level)),
+            Some((&KIND_SKIP_REVISIONS, bytes)) => {
+                let count = bytes.try_into().map_err(|_| CommandError::Malformed)?;
+                Ok(Self::SkipRevisions(u64::from_le_bytes(count)))
             }
             Some((&kind, _)) if kind > KIND_MAX => {
                 Err(CommandError::Newer { found: kind, known: KIND_MAX })

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_disk::Disk;
 use quorate_kv::auth::Auth;
-use quorate_kv::{Command as StoreCommand, HistoryError, Kv, KvConfig, KvError, Revision};
+use quorate_kv::{Command as StoreCommand, Copied, HistoryError, Kv, KvConfig, KvError, Revision};
 use quorate_raft::{Configuration, EntryId, LogIndex, NodeId, Recovered, RequestId, SnapshotMeta};
 use quorate_registry::{Command as RegistryCommand, Failure, Registry};
 use quorate_replica::repair::Mender;
@@ -18,7 +18,8 @@ use quorate_store::{
 
 use super::alarms::{Alarm, Alarms};
 use super::author::Author;
-use super::command::{Command, MemberAttributes, Publication};
+use super::backup::RAISED_REVISION_MAX;
+use super::command::{Command, MemberAttributes, Publication, UNSTARTED_LEVEL};
 use super::error::MachineError;
 use super::fingerprints::{Checksums, Fingerprints};
 use super::guard::Guard;
@@ -70,6 +71,8 @@ pub enum Applied {
     Alarm(Option<Alarm>),
     /// The response of the registry.
     Registry(quorate_registry::Outcome),
+    /// The command has no result.
+    Done,
 }
 
 /// The limits of a database.
@@ -216,6 +219,11 @@ impl<H: Hooks> Database<H> {
         self.members.format_level
     }
 
+    /// The latest level of a [`Command::RequireLevel`]. No earlier program can apply the log this far.
+    pub fn required_level(&self) -> u8 {
+        self.members.required_level
+    }
+
     /// The format level as of the last finished flush. Programs below it refuse the store.
     pub fn stored_format_level(&self) -> u8 {
         Members::read(&self.store().system()).map_or(0, |members| members.format_level)
@@ -339,6 +347,29 @@ impl<H: Hooks> Database<H> {
         Ok(Ok(Applied::Registry(outcome)))
     }
 
+    /// Applies a [`Command::SkipRevisions`]. No alarm refuses it.
+    fn skip_revisions(&mut self, entry: EntryId, count: u64) {
+        self.require_level(UNSTARTED_LEVEL);
+        // While the cluster follows, etcd has numbered the lost revisions, and sends them again.
+        if !self.following().is_active() {
+            let current = self.kv().revision();
+            let raised = current.0.saturating_add_unsigned(count).min(RAISED_REVISION_MAX);
+            if raised > current.0 {
+                let revision = Revision(raised);
+                let gap = Copied::Records { events: Vec::new(), revision, compacted: revision };
+                self.stored.apply_copy(entry.index.0, gap).expect("a compacted gap can follow");
+                self.recent.clear(revision);
+                self.hooks.copied(self.stored.kv());
+            }
+        }
+        // A store that has never served Consul's API gets no row.
+        if self.registry.stored_bytes() > 0 {
+            self.registry.skip_indexes(count);
+            self.hooks.registry_loaded(&self.registry);
+        }
+        self.record_checksums(entry);
+    }
+
     pub(super) fn record_checksums(&mut self, entry: EntryId) {
         let checksums = Checksums::of(self.kv(), &self.registry, &self.guard);
         self.fingerprints.record(entry.index, checksums);
@@ -359,6 +390,13 @@ impl<H: Hooks> Database<H> {
 
     fn raise_format_level(&mut self) {
         if self.members.raise_format_level(&self.configuration) {
+            self.members_changed = true;
+            self.level_has_risen = true;
+        }
+    }
+
+    fn require_level(&mut self, level: u8) {
+        if self.members.require_level(level) {
             self.members_changed = true;
             self.level_has_risen = true;
         }
@@ -446,6 +484,14 @@ impl<H: Hooks> StateMachine for Database<H> {
                     self.hooks.token_made(entry, token);
                 }
                 checked.map(|()| Applied::Auth).map_err(KvError::Auth)
+            }
+            Command::RequireLevel(level) => {
+                self.require_level(level);
+                Ok(Applied::Done)
+            }
+            Command::SkipRevisions(count) => {
+                self.skip_revisions(entry, count);
+                Ok(Applied::Done)
             }
         };
         Ok(result.into())

@@ -34,7 +34,8 @@ pub trait Hooks: Sized + 'static {
         let _ = (stored, entry, command, applied);
     }
 
-    /// Called after the database was opened, and after a snapshot has replaced the registry.
+    /// Called after the database was opened, and after a snapshot or a recovery has changed all of the
+    /// registry.
     fn registry_loaded(&mut self, registry: &Registry) {
         let _ = registry;
     }
@@ -60,7 +61,7 @@ pub trait Hooks: Sized + 'static {
         let _ = following;
     }
 
-    /// Called after records or leases of etcd were added.
+    /// Called after records or leases of etcd were added, or a recovery has skipped revisions.
     fn copied(&mut self, kv: &Kv) {
         let _ = kv;
     }

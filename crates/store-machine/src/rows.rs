@@ -4,7 +4,8 @@
 //! For users, roles and alarms, see [`shared_row`](super::shared_row).
 //!
 //! ```text
-//!   members row         version | JSON: {"digest": number, "members": [attributes ...], "format_level": number}
+//!   members row         version | JSON: {"digest": number, "members": [attributes ...], "format_level": number,
+//!                                        "required_level": number}
 //!   configuration       1 | as in `configuration.rs`
 //! ```
 
@@ -35,6 +36,8 @@ pub(super) struct Members {
     pub(super) levels: BTreeMap<NodeId, u8>,
     /// The format level of the cluster. It never falls.
     pub(super) format_level: u8,
+    /// The log has a command at which programs below this level stop. At most `format_level`.
+    pub(super) required_level: u8,
     /// Covers all published commands in order.
     pub(super) digest: u32,
 }
@@ -46,6 +49,8 @@ struct MembersRow {
     members: Vec<Publication>,
     #[serde(default, skip_serializing_if = "is_zero")]
     format_level: u8,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    required_level: u8,
 }
 
 impl Members {
@@ -87,6 +92,14 @@ impl Members {
         self.format_level > before
     }
 
+    /// Records that programs below `level` have stopped. Returns whether that is new.
+    pub(super) fn require_level(&mut self, level: u8) -> bool {
+        let before = self.required_level;
+        self.required_level = before.max(level);
+        self.format_level = self.format_level.max(level);
+        self.required_level > before
+    }
+
     /// Removes the attributes of removed members. Returns whether there were any.
     pub(super) fn keep(&mut self, configuration: &Configuration) -> bool {
         let before = self.attributes.len();
@@ -114,8 +127,8 @@ impl Members {
     }
 
     fn from_row(row: MembersRow) -> Self {
-        let MembersRow { digest, members, format_level } = row;
-        let mut decoded = Self { digest, format_level, ..Self::default() };
+        let MembersRow { digest, members, format_level, required_level } = row;
+        let mut decoded = Self { digest, format_level, required_level, ..Self::default() };
         members.into_iter().for_each(|member| decoded.insert(member));
         decoded
     }
@@ -127,7 +140,8 @@ impl Members {
             asks_for_levels: false,
         };
         let members = self.attributes.iter().map(publication).collect();
-        MembersRow { digest: self.digest, members, format_level: self.format_level }
+        let Self { digest, format_level, required_level, .. } = *self;
+        MembersRow { digest, members, format_level, required_level }
     }
 
     /// Encodes the row. `is_guarded` if the store also has users, alarms or a registry.

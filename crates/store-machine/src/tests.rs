@@ -6,6 +6,7 @@ mod follow;
 mod guard;
 mod mending;
 mod recent;
+mod recovery;
 mod registry;
 
 use std::path::PathBuf;
@@ -239,7 +240,7 @@ fn commands_that_are_not_known_are_refused_before_they_are_applied() {
         Err(MachineError::Command(error)) => error,
         other => panic!("{other:?}"),
     };
-    assert_eq!(refused(&[9, 1, 2]), CommandError::Newer { found: 9, known: 8 });
+    assert_eq!(refused(&[11, 1, 2]), CommandError::Newer { found: 11, known: 10 });
     let found = quorate_kv::COMMAND_VERSION + 1;
     let newer = CommandError::Newer { found, known: quorate_kv::COMMAND_VERSION };
     assert_eq!(refused(&[1, found]), newer);
@@ -529,6 +530,8 @@ fn fuzz_commands() {
         put("key", "value"),
         compact(3),
         publish("name"),
+        Command::RequireLevel(7),
+        Command::SkipRevisions(1000),
         Command::KvAs { author: super::Author::Anonymous, command: txn },
         Command::Auth { author: super::Author::Member, command: grant },
         Command::Token(Token { requester, digest: [1; TOKEN_DIGEST_BYTES] }),

@@ -331,7 +331,7 @@ async fn start_member(
     let raft = Config { quarantined, ..raft_config(config, member) };
     let mut replica = ReplicaConfig::new(raft, random_u64());
     replica.flush = Some(flush_config(config));
-    replica.unstarted = unstarted_rules(machine.format_level());
+    replica.unstarted = unstarted_rules(machine.required_level());
     if let Some(interposer) = &config.interposer {
         replica = interposer.configure(replica);
     }
@@ -373,9 +373,10 @@ async fn start_member(
     Ok(running)
 }
 
-/// Only a start can be doubtful, so the format level at the start decides.
-fn unstarted_rules(format_level: u8) -> Unstarted {
-    if format_level >= UNSTARTED_LEVEL { Unstarted::Skipped } else { Unstarted::Unpromoted }
+/// Only a start can be doubtful, so the level at the start decides. Until it is required, a member may
+/// still run an earlier program.
+fn unstarted_rules(required_level: u8) -> Unstarted {
+    if required_level >= UNSTARTED_LEVEL { Unstarted::Skipped } else { Unstarted::Unpromoted }
 }
 
 fn raft_config(config: &ServerConfig, member: NodeId) -> Config {

@@ -8,6 +8,8 @@ use quorate_api::etcd::{ClusterInfo, Health, follow_upgrade, publish, support_la
 use quorate_process::notify::{self, Notice};
 use quorate_replica::{QUORUM_WAIT_MS, Readiness};
 use quorate_store_group::runtime::Handle;
+use quorate_store_service::Gate;
+use quorate_store_service::format_level::require_latest_format;
 use quorate_store_service::machine::{FORMAT_LEVEL, KvMachine, MemberAttributes, Publication};
 
 use crate::config::{InitialState, ServerConfig, Url};
@@ -30,6 +32,8 @@ pub(super) async fn announce(
     let published = async {
         let publication = choose_level(&config, &handle, attributes).await;
         publish(handle.clone(), Arc::clone(&info), publication.clone()).await;
+        // A new cluster should refuse earlier programs before it reports that it is ready.
+        require_latest_format(&Gate::new(handle.clone(), Arc::clone(&info))).await;
         publication
     };
     let (publication, ()) = tokio::join!(published, warn_without_quorum(&handle));

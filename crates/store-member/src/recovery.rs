@@ -8,6 +8,10 @@
 //!   operator who has already deleted the other data directories could lose everything.
 //! - no majority would be available if the stopped members were started again.
 //!
+//! The lost writes had revisions, which their clients still know. Suppose that the survivor is at
+//! revision 100, and the cluster was lost at 130. If it continued with 101, a watch that resumes at 130
+//! would miss 30 changes. So `quorate recover` skips revisions, as a restore does.
+//!
 //! `--force-new-cluster` asks the other members with this member's certificates. `quorate recover` has
 //! none, so it counts every https address that accepts a connection as a running member.
 
@@ -23,6 +27,7 @@ use quorate_raft_runtime::upkeep::{Refusal, Survivor};
 use quorate_store::StoreError;
 use quorate_store_group::runtime::MachineError;
 use quorate_store_group::transport::Links;
+use quorate_store_machine::Command;
 use quorate_wal::{self as wal, WalConfig, WalError};
 use thiserror::Error;
 
@@ -219,12 +224,18 @@ impl Recovery {
         })
     }
 
-    /// Makes this member the only one of its cluster. Durable when it returns.
+    /// Makes this member the only one of its cluster. Durable when it returns. Unless `skipped_revisions`
+    /// is 0, the cluster begins with a [`Command::SkipRevisions`].
     ///
     /// # Errors
     /// [`Recovery::check`] fails, or the log cannot be written.
-    pub fn force(self, members: &[KnownMember]) -> Result<EntryId, RecoveryError> {
+    pub fn force(
+        self,
+        members: &[KnownMember],
+        skipped_revisions: u64,
+    ) -> Result<EntryId, RecoveryError> {
         self.check(members)?;
-        Ok(self.survivor.force()?)
+        let skip = (skipped_revisions > 0).then_some(Command::SkipRevisions(skipped_revisions));
+        Ok(self.survivor.force_with(skip.map(|command| command.encode().into()))?)
     }
 }

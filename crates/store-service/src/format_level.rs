@@ -3,6 +3,9 @@
 //!
 //! A member asks by publishing its level, and the others answer with theirs. A request that not all
 //! answer is withdrawn, so that it does not raise the level when the last member returns.
+//!
+//! A rise does not wait for members that have never published, such as a late founder. So a
+//! [`Command::RequireLevel`] follows it, at which an earlier program stops.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +17,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use crate::error::ServiceError;
 use crate::gate::{Consistency, Gate};
 use crate::info::ClusterInfo;
-use crate::machine::{Command, FORMAT_LEVEL, KvMachine, MemberAttributes, Publication};
+use crate::machine::{
+    Command, FORMAT_LEVEL, KvMachine, MemberAttributes, Publication, UNSTARTED_LEVEL,
+};
 
 /// How long a request waits for the other members, in milliseconds.
 const PATIENCE_MS: u64 = 4000;
@@ -116,8 +121,33 @@ pub async fn use_format(gate: &Gate, needed: u8) -> Result<Option<String>, Servi
     }
 }
 
+/// Lets copies skip a member that was just added, in case it never starts. The addition does not need
+/// that, so this runs in the background, and the level stays if a member is down or not upgraded.
+pub fn raise_for_added_member(gate: Arc<Gate>) {
+    tokio::spawn(async move {
+        let used = gate.read(Consistency::Stale, KvMachine::format_level).await;
+        if used.is_ok_and(|used| used < UNSTARTED_LEVEL)
+            && let Ok(Some(members)) = use_format(&gate, UNSTARTED_LEVEL).await
+        {
+            tracing::info!(
+                members,
+                "the format level stays: some members are down or not upgraded"
+            );
+        }
+    });
+}
+
+/// Stops the members that run an earlier program, if the cluster uses the latest format. Returns
+/// whether the log has the command for that.
+pub async fn require_latest_format(gate: &Gate) -> bool {
+    let required = gate.read(Consistency::Stale, KvMachine::required_level).await;
+    // The gate refuses the command below its level.
+    required.is_ok_and(|level| level >= FORMAT_LEVEL)
+        || gate.propose(&Command::RequireLevel(FORMAT_LEVEL)).await.is_ok()
+}
+
 /// Publishes that this member supports the latest format as soon as another member needs it. Ends
-/// when the cluster uses it.
+/// when the cluster uses and requires it.
 pub async fn support_latest_format(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) {
     let gate = Gate::new(handle, info);
     let mut pace = interval(Duration::from_millis(FOLLOW_MS));
@@ -137,7 +167,12 @@ pub async fn support_latest_format(handle: Handle<KvMachine>, info: Arc<ClusterI
         unanswered = if is_waiting { unanswered + 1 } else { 0 };
         // If a proposal fails, a later look repeats it.
         match seen {
-            Ok(Support { used: FORMAT_LEVEL.., .. }) => break,
+            Ok(Support { used: FORMAT_LEVEL.., .. }) => {
+                if require_latest_format(&gate).await {
+                    break;
+                }
+                continue;
+            }
             // An earlier program on this member may have dropped some levels. So its first answer
             // asks again: all members must count the same publications.
             Ok(Support { is_asked_for: true, unpublished: Some(attributes), .. }) => {
@@ -195,6 +230,21 @@ mod tests {
         assert!(use_format(&gate, FORMAT_LEVEL).await.expect("it leads").is_some());
         publish(&gate, OTHER, FORMAT_LEVEL).await;
         assert_eq!(current(&gate).await.used, 0);
+    }
+
+    #[tokio::test]
+    async fn a_level_is_required_only_after_its_rise() {
+        let running = start_member();
+        let gate = upgraded(running.handle()).await;
+        let required = async || gate.read(Consistency::Stale, KvMachine::required_level).await;
+        publish(&gate, OWN, FORMAT_LEVEL).await;
+        assert!(!require_latest_format(&gate).await);
+        assert_eq!((current(&gate).await.used, required().await), (0, Ok(0)));
+
+        publish(&gate, OTHER, FORMAT_LEVEL).await;
+        let follow = support_latest_format(running.handle().clone(), cluster_info());
+        timeout(PATIENCE, follow).await.expect("in time");
+        assert_eq!(required().await, Ok(FORMAT_LEVEL));
     }
 
     #[tokio::test]

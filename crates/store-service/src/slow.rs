@@ -166,6 +166,8 @@ pub(crate) fn describe(command: &Command) -> String {
         Command::Registry(_) => return "change of the service registry".to_owned(),
         Command::Token(_) => return "authentication".to_owned(),
         Command::Follow { .. } => return "follow etcd".to_owned(),
+        Command::RequireLevel(level) => return format!("require format level {level}"),
+        Command::SkipRevisions(count) => return format!("skip {count} revisions"),
     };
     match command {
         StoreCommand::Put(put) => {

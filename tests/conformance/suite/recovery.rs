@@ -13,11 +13,14 @@ use quorate_disk::RealDisk;
 use quorate_raft::{Entry, EntryId, Payload, Persist, RequestId, WriteId};
 use quorate_wal::{Wal, WalConfig};
 use testkit::cluster::Cluster;
-use testkit::cluster::proto::etcdserverpb::{MemberAddRequest, MemberListRequest};
+use testkit::cluster::proto::etcdserverpb::{
+    MemberAddRequest, MemberListRequest, WatchCreateRequest,
+};
 use testkit::cluster::quick::{ELECTION, HEARTBEAT};
 use testkit::process::{quorate, run, succeed, until};
 
 use crate::bad_input::{assert_no_panic, contents};
+use crate::watch::{Watch, key};
 
 const QUICK: &[&str] = &[HEARTBEAT, ELECTION];
 
@@ -121,6 +124,46 @@ async fn the_last_disk_restores_the_data_and_lost_members_are_rejected() {
     cluster.kill(survivor);
     cluster.put(dead[0], "without it", "value").await;
     assert_no_panic(&cluster);
+}
+
+/// Member 0 has the revision 2, and the stopped others have 4.
+async fn with_lost_writes() -> Cluster {
+    let mut cluster = Cluster::start_with(3, QUICK).await;
+    cluster.put(0, "key", "kept").await;
+    cluster.kill(0);
+    cluster.wait_until_it_serves(1).await;
+    for value in ["lost", "lost too"] {
+        cluster.put(1, "key", value).await;
+    }
+    (1..3).for_each(|index| cluster.kill(index));
+    cluster
+}
+
+#[tokio::test]
+async fn a_watcher_of_lost_writes_must_read_again() {
+    let mut cluster = with_lost_writes().await;
+    succeed(recover(&cluster.data_directory(0), &["--force"])).await;
+    // The second start must not raise the revision again.
+    for revision in [1_000_000_002, 1_000_000_003] {
+        cluster.start_member(0);
+        cluster.wait_until_it_serves(0).await;
+        assert_eq!(cluster.revision(0).await, revision);
+        let mut watch = Watch::open(&cluster, 0).await;
+        watch.create(WatchCreateRequest { start_revision: 5, ..key("key") }).await;
+        assert_eq!(watch.next().await.expect("an answer").compact_revision, 1_000_000_002);
+        cluster.put(0, "key", "later").await;
+        cluster.kill(0);
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_recovery_keeps_the_revision_on_request() {
+    let mut cluster = with_lost_writes().await;
+    succeed(recover(&cluster.data_directory(0), &["--force", "--bump-revision=0"])).await;
+    cluster.start_member(0);
+    cluster.wait_until_it_serves(0).await;
+    assert_eq!(cluster.revision(0).await, 2);
 }
 
 /// Checks that a recovery is refused, with and without `--force`.
@@ -264,6 +307,7 @@ async fn force_new_cluster_recovers_a_member_once() {
         cluster.wait_until_it_serves(survivor).await;
         let kept = cluster.get(survivor, "kept").await.expect("served");
         assert_eq!(kept, Some(b"value".to_vec()));
+        assert_eq!(cluster.revision(survivor).await, 2, "as in etcd");
         let listed = cluster.cluster(survivor).member_list(MemberListRequest::default()).await;
         assert_eq!(listed.expect("served").into_inner().members.len(), 1);
         assert_eq!(cluster.stop(survivor).await, Some(0));

@@ -11,7 +11,7 @@ use quorate_raft::{Entry, EntryId, Payload, Persist, RequestId, WriteId};
 use quorate_wal::{Wal, WalConfig};
 use serde_json::json;
 use testkit::cluster::Cluster;
-use testkit::cluster::proto::etcdserverpb::MemberUpdateRequest;
+use testkit::cluster::proto::etcdserverpb::{MemberAddRequest, MemberUpdateRequest};
 use testkit::http_client::ask;
 use testkit::process::{free_port, until};
 
@@ -171,10 +171,13 @@ async fn members_go_back_while_they_serve() {
 async fn members_of_two_versions_repair_each_other() {
     let released = released();
     for (damaged, others) in [(None, Some(&*released)), (Some(&*released), None)] {
-        let mut cluster = Cluster::prepare(MEMBERS.len(), &[]);
+        // Two founders of this build could choose a format level that the release refuses.
+        let mut cluster = start_with_way_back().await;
         for member in MEMBERS {
+            cluster.stop(member).await;
             cluster.install(member, if member == 0 { damaged } else { others });
             cluster.start_member(member);
+            cluster.wait_until_it_serves(member).await;
         }
         cluster.leader().await;
         let is_flushed = async || cluster.status(0).await.is_ok_and(|it| it.db_size_in_use > 5000);
@@ -226,6 +229,38 @@ async fn members_of_two_versions_share_users_and_the_registry() {
     for log in MEMBERS.map(|member| cluster.log(member)) {
         assert!(!log.contains("CORRUPT") && !log.contains("different histories"), "{log}");
     }
+}
+
+/// The log is short, so the added member gets no snapshot in which it would find the level.
+#[tokio::test]
+#[ignore = "needs the program of the latest release: cargo xtask upgrade"]
+async fn a_new_cluster_stops_a_released_member() {
+    let mut cluster = start(None).await;
+    let late = cluster.prepare_another();
+    let request = MemberAddRequest { peer_urls: vec![cluster.peer_url(late)], is_learner: true };
+    until("the addition", async || cluster.cluster(0).member_add(request.clone()).await.is_ok())
+        .await;
+    cluster.install(late, Some(&released()));
+    cluster.start_member_with(late, &["--initial-cluster-state=existing".to_owned()]);
+    assert_eq!(cluster.ended(late).await, Some(3), "{}", cluster.log(late));
+    assert!(cluster.log(late).contains("the version of quorate that the others run"));
+}
+
+#[tokio::test]
+#[ignore = "needs the program of the latest release: cargo xtask upgrade"]
+async fn a_cluster_of_two_versions_adds_a_member_and_keeps_its_level() {
+    let mut cluster = start_with_way_back().await;
+    cluster.stop(2).await;
+    cluster.install(2, Some(&released()));
+    cluster.start_member(2);
+    cluster.wait_until_it_serves(2).await;
+    let peer_urls = vec![format!("http://127.0.0.1:{}", free_port())];
+    let request = MemberAddRequest { peer_urls, is_learner: true };
+    until("the addition", async || cluster.cluster(0).member_add(request.clone()).await.is_ok())
+        .await;
+    cluster.server(0).until_logged("the format level stays").await;
+    assert_eq!(format_level(&cluster.client_address(0)).await, 6);
+    cluster.put(2, "key", "value").await;
 }
 
 /// Appends an entry to the log of a stopped member, then marks it as committed.

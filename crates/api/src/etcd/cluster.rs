@@ -6,6 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use quorate_kv::Revision;
 use quorate_raft::{ChangeRefusal, NodeId};
 use quorate_store_group::url::Url;
+use quorate_store_service::format_level::raise_for_added_member;
 use quorate_store_service::members::{ClusterMember, Members, NewMember};
 use quorate_store_service::{Consistency, Gate, Limit, ServiceError};
 use tonic::{Request, Response};
@@ -100,6 +101,7 @@ impl ClusterService {
         };
         let members =
             members_to_wire(&self.gate.change_members(&author, add).await.map_err(to_status)?);
+        raise_for_added_member(Arc::clone(&self.gate));
         let member = members.iter().find(|member| Some(NodeId(member.id)) == added).cloned();
         Ok(Response::new(wire::MemberAddResponse { header: self.header(), member, members }))
     }

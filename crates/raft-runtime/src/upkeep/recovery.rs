@@ -20,8 +20,8 @@ use quorate_net::socket::Socket;
 use quorate_net::transport::{Links, RosterError, TransportConfig, ask_roster};
 use quorate_net::url::Url;
 use quorate_raft::{
-    Configuration, Entry, EntryId, LogIndex, NodeId, Payload, Persist, Recovered, SnapshotMeta,
-    Term,
+    Configuration, Entry, EntryId, LogIndex, NodeId, Payload, Persist, Recovered, RequestId,
+    SnapshotMeta, Term,
 };
 use quorate_raft_founding::recovery::{Answer, Candidate, Refusal, Reply, Up, answer_of};
 use quorate_replica::StateMachine;
@@ -171,7 +171,16 @@ impl Survivor {
     ///
     /// # Errors
     /// The log cannot be written.
-    pub fn force(mut self) -> Result<EntryId, WalError> {
+    pub fn force(self) -> Result<EntryId, WalError> {
+        self.force_with(None)
+    }
+
+    /// As [`force`](Self::force), and makes `command` the first one of the recovered cluster. One write
+    /// has both, so no client's command can come between them.
+    ///
+    /// # Errors
+    /// The log cannot be written.
+    pub fn force_with(mut self, command: Option<Arc<[u8]>>) -> Result<EntryId, WalError> {
         self = self.make_real()?;
         // The forced entry ends the debt of a damaged log, and the next start would remove its remains.
         self.log.reader().keep_remains(self.recovered.last_id())?;
@@ -181,6 +190,10 @@ impl Survivor {
         let survivor = NodeId(identity.member);
         let mut forced = self.recovered.force_sole_voter(survivor);
         let written = forced.entries.last().expect("a recovery writes an entry").id;
+        forced.entries.extend(command.map(|data| Entry {
+            id: EntryId { index: written.index.next(), ..written },
+            payload: Payload::Command { request: RequestId::default(), data },
+        }));
         if self.is_reborn() {
             // The member may vote again: in the recovered cluster, its forgotten votes do not
             // matter.

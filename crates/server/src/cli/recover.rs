@@ -6,7 +6,11 @@ use clap::Args;
 use quorate_store_member::config::{Directories, Url};
 use quorate_store_member::{Answer, KnownMember, Recovery, RecoveryError};
 
+use super::snapshot::REVISION_BUMP;
 use super::{counted, say};
+
+/// Leaves room for later writes and recoveries, also in Consul's indexes.
+const BUMP_MAX: u64 = 1_000_000_000_000_000;
 
 #[derive(Debug, Args)]
 pub(super) struct RecoverArguments {
@@ -28,6 +32,13 @@ pub(super) struct RecoverArguments {
     /// that this one lacks.
     #[arg(long, verbatim_doc_comment)]
     last_survivor: bool,
+    /// Raise the revision by this number, and count all earlier revisions as compacted
+    ///
+    /// Clients that have seen lost writes then notice that they have to read again. Consul's
+    /// indexes rise by as much. 0 keeps both, the history and the format level.
+    #[arg(long, value_name = "NUMBER", default_value_t = REVISION_BUMP, verbatim_doc_comment,
+          value_parser = clap::value_parser!(u64).range(..=BUMP_MAX))]
+    bump_revision: u64,
 }
 
 pub(super) fn run(arguments: &RecoverArguments) -> Result<(), RecoveryError> {
@@ -73,15 +84,10 @@ pub(super) fn run(arguments: &RecoverArguments) -> Result<(), RecoveryError> {
     if !arguments.force {
         // Report now what would make --force fail.
         recovery.check(&members)?;
-        say("\nNothing was changed. With --force:\n\
-             - This member becomes the only member of the cluster.\n\
-             - All entries in its log count as committed.\n\
-             - Acknowledged writes that its log lacks are lost for good.\n\
-             - The other members can never rejoin the cluster with their current data.\n\
-             Keep their data directories until this member serves.\n");
+        say_consequences(arguments.bump_revision);
         return Ok(());
     }
-    let written = recovery.force(&members)?;
+    let written = recovery.force(&members, arguments.bump_revision)?;
     say(format_args!(
         "\nRecovered: this member is now the only member of the cluster (log entry {}, term {}).\n\n\
          Next steps:\n\
@@ -99,7 +105,27 @@ pub(super) fn run(arguments: &RecoverArguments) -> Result<(), RecoveryError> {
         say(format_args!("     quorate member add {name} --peer-urls={urls}\n"));
     }
     say("   Start each with an empty data directory and --initial-cluster-state existing.\n");
+    if arguments.bump_revision > 0 {
+        say("All members must run this version of quorate, or a later one.\n");
+    }
     Ok(())
+}
+
+fn say_consequences(bump: u64) {
+    say("\nNothing was changed. With --force:\n\
+         - This member becomes the only member of the cluster.\n\
+         - All entries in its log count as committed.\n\
+         - Acknowledged writes that its log lacks are lost for good.\n");
+    if bump == 0 {
+        say("- The revisions of those writes are used again, so watchers can miss changes.\n");
+    } else {
+        say(format_args!(
+            "- The revision rises by {bump}, and all history is compacted, so that watchers read again.\n\
+             - All members must run this version of quorate, or a later one.\n"
+        ));
+    }
+    say("- The other members can never rejoin the cluster with their current data.\n\
+         Keep their data directories until this member serves.\n");
 }
 
 fn describe(member: &KnownMember) -> String {

@@ -28,7 +28,7 @@ use source::SecondReader;
 const ETCDUTL_TOKEN: &str = "etcd-cluster";
 /// The default of `--bump-revision`: a day of 10,000 writes a second. It depends on no clock, because
 /// all members must get the same revision.
-const REVISION_BUMP: u64 = 1_000_000_000;
+pub(super) const REVISION_BUMP: u64 = 1_000_000_000;
 
 /// The commands of `quorate snapshot` that need no cluster.
 #[derive(Debug, Subcommand)]

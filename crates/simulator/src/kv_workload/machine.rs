@@ -252,7 +252,7 @@ impl From<Result<Applied, KvError>> for KvAnswer {
     fn from(result: Result<Applied, KvError>) -> Self {
         match result {
             Ok(Applied::Kv(response)) => answer_to_command(response),
-            Ok(Applied::MemberPublished | Applied::Auth | Applied::Registry(_)) => {
+            Ok(Applied::MemberPublished | Applied::Auth | Applied::Registry(_) | Applied::Done) => {
                 Self { succeeded: true, ..Self::default() }
             }
             Ok(Applied::Alarm(alarm)) => Self { succeeded: alarm.is_some(), ..Self::default() },

@@ -28,7 +28,7 @@ const FIRST_REVISION: i64 = 1;
 /// Memory for values while the entries of etcd's log are applied, which read few of them.
 const CACHED_BYTES_MAX: usize = 16 << 20;
 /// A revision is not raised beyond this, so that later writes cannot run out of revisions.
-const RAISED_REVISION_MAX: i64 = i64::MAX / 2;
+pub(crate) const RAISED_REVISION_MAX: i64 = i64::MAX / 2;
 
 /// The database to create.
 pub struct NewDatabase<'a> {

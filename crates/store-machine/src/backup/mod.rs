@@ -36,6 +36,7 @@ use quorate_kv::auth::Auth;
 pub use check::Checked;
 pub use consul::ConsulCounts;
 pub use export::{Backup, BackupError, ClusterInfo};
+pub(crate) use import::RAISED_REVISION_MAX;
 pub use import::{ImportError, Imported, NewDatabase, import};
 pub use quorate_etcd_file::Member;
 pub use report::{Report, Warning};

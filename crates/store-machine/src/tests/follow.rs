@@ -49,6 +49,14 @@ fn following() -> (MemoryDisk, Machine) {
 }
 
 #[test]
+fn a_recovery_keeps_the_revisions_of_etcd() {
+    let (_disk, mut machine) = following();
+    apply(&mut machine, &Command::SkipRevisions(1000)).expect("nothing refuses it");
+    take(&mut machine, records(51, 0, vec![record("b", 52, 3, 0)])).expect("a step");
+    assert_eq!(machine.kv().revision(), Revision(52));
+}
+
+#[test]
 fn records_keep_their_numbers_through_gaps_and_restarts() {
     let (disk, mut machine) = following();
     take(&mut machine, leases(&[(7, 600), (8, 5)], &[])).expect("a step");

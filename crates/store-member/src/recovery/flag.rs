@@ -1,5 +1,8 @@
 //! `--force-new-cluster`. The flag is often left in a manifest, where it would remove the other members
 //! again after a power cut. So it acts once, until the member has started without it.
+//!
+//! It keeps the revision and the history, as in etcd. Scripts also use the flag to move a member or to
+//! read a copy, and it has no preview that could announce a compaction or a rise of the format level.
 
 use quorate_disk::{Disk as _, RealDisk};
 use quorate_raft_runtime::upkeep::replace_file;
@@ -52,13 +55,17 @@ pub(crate) async fn force_new_cluster(
     let members = recovery.ask_members(links).await;
     if members.len() > 1 || recovery.has_lost_entries() {
         let own = recovery.identity().member;
-        recovery.force(&members)?;
+        recovery.force(&members, 0)?;
         let removed = members.iter().filter(|member| member.id.0 != own);
         let removed: Vec<_> = removed.map(|member| format!("{:x}", member.id.0)).collect();
         tracing::warn!(
             removed = removed.join(","),
             "made this member the only one of its cluster: remove --force-new-cluster, and add the \
              others again with empty data directories"
+        );
+        tracing::warn!(
+            "as in etcd, the cluster uses the revisions of lost writes again: restart the clients \
+             that watch it, such as kube-apiserver (docs/runbooks/store-recovery.md)"
         );
     }
     use_up_if_set(config)

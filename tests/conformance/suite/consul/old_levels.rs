@@ -3,7 +3,7 @@
 
 use serde_json::json;
 use tempfile::TempDir;
-use testkit::process::{Process, quorate, run, until};
+use testkit::process::{Process, free_port, quorate, run, until};
 use tokio::task::JoinSet;
 
 use super::logins::{Key, log_in, rule};
@@ -16,6 +16,8 @@ use crate::upgrade::format_level;
 const BEFORE_MESH: &str = "46c79a4";
 /// The sample at level 5, whose mesh carries every protocol as TCP.
 const BEFORE_HTTP: &str = "8c0af90";
+/// The sample at level 6, which no request needs to leave.
+const BEFORE_SKIPS: &str = "6215571";
 
 const ENTRIES: &str = r#"config_entries { bootstrap {
     kind = "service-intentions" name = "vault" sources { name = "*" action = "deny" }
@@ -150,6 +152,21 @@ async fn only_new_data_raises_the_level() {
     assert_eq!(root.exchange("PUT snapshot", &later).await.0, 200);
     assert_eq!(cluster.level().await, 7);
     log_in(guest, &Key(1), "m").await;
+}
+
+#[tokio::test]
+async fn an_added_member_raises_the_level() {
+    let Some(cluster) = OldCluster::start(BEFORE_SKIPS).await else { return };
+    assert_eq!(cluster.level().await, 6);
+    until("the addition", async || {
+        let mut add = quorate();
+        add.args(["member", "add", "m4", "--learner", "--user=root:sample-password"]);
+        add.args(["--peer-urls", &format!("http://127.0.0.1:{}", free_port())]);
+        add.args(["--endpoints", &sample::address(ETCD_PORT, 1)]);
+        run(add).await.status == Some(0)
+    })
+    .await;
+    until("the rise", async || cluster.level().await == 7).await;
 }
 
 #[tokio::test]

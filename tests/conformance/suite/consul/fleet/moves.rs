@@ -332,6 +332,20 @@ async fn a_server_without_the_right_credentials_redirects_and_stops_nothing() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn a_recovery_skips_the_indexes_of_lost_writes() {
+    let [mut survivor, ..] = killed_servers("").await;
+    let mut recover = quorate();
+    recover.args(["recover", "--force", "--data-dir"]).arg(survivor.path("data"));
+    assert_eq!(run(recover).await.status, Some(0));
+    survivor.restart();
+    until_written(&survivor, "kv/later").await;
+    // This query would wait if the cluster had not passed its index.
+    let entries = survivor.client.get("kv/k?index=1000").await;
+    assert!(entries[0]["ModifyIndex"].as_u64().unwrap() > 1_000_000_000, "{entries}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn peers_json_gives_a_warning_with_a_remedy_that_works() {
     let [mut survivor, ..] = killed_servers("").await;
     let file = survivor.path("data/raft/peers.json");
