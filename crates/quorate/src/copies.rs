@@ -1,14 +1,11 @@
 //! A member whose directory may be an outdated copy.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use quorate_net::description::Description;
-use quorate_net::identity::ClusterId;
-use quorate_net::mark::{Decision, Opening, OwnMark};
-use quorate_net::transport::{PeerListener, is_outgrown};
+use quorate_net::mark::Decision;
 use quorate_net::url::Url;
-use quorate_raft_runtime::upkeep::{OpenedLog, Separation};
+use quorate_raft_runtime::upkeep::Separation;
 
 use crate::config::{Addresses, Config};
 use crate::error::{Cause, StartError};
@@ -52,30 +49,4 @@ pub fn separate(config: &Config) -> Result<(), StartError> {
         separation.join_first()
     };
     done.map_err(StartError::storage)
-}
-
-pub(crate) async fn open_mark(
-    config: &Config,
-    OpenedLog { log, recovered, .. }: &OpenedLog,
-    listeners: &[PeerListener],
-) -> Result<Arc<OwnMark>, StartError> {
-    let opening = Opening {
-        directory: &config.paths().log_parent,
-        owner: log.identity().incarnation,
-        // A member never changes its address.
-        address: "",
-        doubting: config.doubting,
-        term: recovered.hard_state.term,
-    };
-    let mark = OwnMark::open(opening).map_err(StartError::storage)?;
-    let cluster = ClusterId(log.identity().cluster);
-    let refusal = if mark.is_duplicate() {
-        "this directory is a copy, and has met its running original; call quorate::separate, or stop \
-         the original for good and call quorate::vouch"
-    } else if is_outgrown(&mark, cluster, recovered.configuration(), listeners).await {
-        "this directory is a copy from before its group grew; start the member with an empty one"
-    } else {
-        return Ok(mark);
-    };
-    Err(StartError::storage(std::io::Error::other(refusal)))
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_raft_runtime::StopReason;
-use quorate_raft_runtime::upkeep::OpenError;
+use quorate_raft_runtime::upkeep::{LaunchError, OpenError};
 use thiserror::Error;
 
 use crate::snapshots::MachineError;
@@ -207,6 +207,21 @@ impl StartError {
             MachineError::Restore { file, error } => Self::Restore { file, error },
             other => Self::storage(other),
         }
+    }
+
+    pub(crate) fn of_launch(error: LaunchError) -> Self {
+        Self::storage(io::Error::other(match error {
+            LaunchError::Duplicate => {
+                "this directory is a copy, and has met its running original; call quorate::separate, \
+                 or stop the original for good and call quorate::vouch"
+            }
+            LaunchError::Outgrown => {
+                "this directory is a copy from before its group grew; start the member with an empty one"
+            }
+            LaunchError::Mark(error) => return Self::storage(error),
+            LaunchError::History(error) => return Self::storage(error),
+            LaunchError::Thread(error) => return Self::System(error),
+        }))
     }
 
     pub(crate) fn of_data(error: OpenError<MachineError>) -> Self {

@@ -48,7 +48,7 @@ impl Healer {
                 self.repairs += 1;
                 let rejoin =
                     Rejoin { paths, inquiry, patience: config.join_timeout, wording: &WORDING };
-                rejoin.give_up_data(&cause, old.into()).await
+                rejoin.give_up_data(&cause, old).await
             }
         }
     }

@@ -1,18 +1,16 @@
 //! The library's part in a [start](quorate_raft_runtime::upkeep::start): its files, and its errors.
 
-use std::sync::Arc;
-
 use quorate_disk::{Disk as _, RealDisk};
 use quorate_net::description::Description;
 use quorate_net::identity::{Incarnation, cluster_id, member_id};
 use quorate_net::transport::{Inquiry, PeerListener, RosterError};
 use quorate_net::url::Url;
-use quorate_raft::{Configuration, Member, NodeId, SnapshotMeta};
+use quorate_raft::{Configuration, Member, NodeId};
 use quorate_raft_founding::first_start::Founders;
 use quorate_raft_founding::life::{Joins, Obstacle, Part, Settings};
 use quorate_raft_runtime::upkeep::start::{Heard, Host, Opened, Place, Ready, Start};
 use quorate_raft_runtime::upkeep::{OpenedLog, SplitError, Superseded, finish_recovery};
-use quorate_wal::{Identity, Wal};
+use quorate_wal::Identity;
 use tokio::sync::Notify;
 
 use crate::config::address_of;
@@ -85,13 +83,9 @@ impl<M: StateMachine> Host for Joining<'_, M> {
     }
 
     fn create_log(&mut self, place: &Place) -> Result<(), StartError> {
-        let (config, configuration) = (&self.opener.config, place.first_configuration());
-        let (directory, first) =
-            (config.paths().log(), SnapshotMeta { configuration, ..SnapshotMeta::default() });
-        RealDisk.create_directory(&directory).map_err(StartError::storage)?;
-        Wal::create(Arc::new(RealDisk), &directory, place.identity, &first, config.wal_config())
-            .map(drop)
-            .map_err(StartError::storage)
+        let (config, first) = (&self.opener.config, place.first_configuration());
+        let created = config.paths().create_log(place.identity, first, config.wal_config());
+        created.map_err(StartError::storage)
     }
 
     fn open(&mut self) -> Result<Opened<Self::Data>, StartError> {

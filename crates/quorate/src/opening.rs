@@ -6,21 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_disk::RealDisk;
-use quorate_net::identity::Incarnation;
-use quorate_net::mark::OwnMark;
 use quorate_net::random_u64;
 use quorate_net::socket::Listener;
 use quorate_net::tls::TlsServer;
-use quorate_net::transport::{
-    Inbox, Inquiry, Links, PeerIdentity, PeerListener, PeerTransport, TransportConfig,
-};
+use quorate_net::transport::{Inquiry, Links, PeerListener};
 use quorate_net::url::Url;
 use quorate_raft::{Configuration, ElectionTimeout, NodeId};
 use quorate_raft_runtime::upkeep::start::{self, Ready};
 use quorate_raft_runtime::upkeep::{
-    FoundState, HistoryFile, OpenedLog, RepairLog, Scrubber, finish_log, is_quarantined, read_log,
+    FoundState, Launch, OpenedLog, RepairLog, Scrubber, finish_log, read_log,
 };
-use quorate_raft_runtime::{Options, Parts, Running, RuntimeConfig};
+use quorate_raft_runtime::{Options, Running, RuntimeConfig};
 use quorate_replica::{FlushConfig, ReplicaConfig};
 use quorate_wal::Identity;
 use tokio::sync::Notify;
@@ -34,7 +30,7 @@ use crate::replicated::{Replicated, Signals};
 use crate::snapshots::{Initial, Loaded, Place, Snapshots};
 use crate::testing::Partitioned;
 use crate::wording::WORDING;
-use crate::{copies, entry, group};
+use crate::{entry, group};
 
 const HEARTBEATS_PER_ELECTION: u64 = 10;
 /// How long a proposal waits for a leader before the call tries again.
@@ -72,10 +68,41 @@ impl<M: StateMachine> Opener<M> {
     pub(crate) async fn start(&self, waits: &Notify) -> Result<Started<M>, StartError> {
         // Bind first: a member that fails to start must not leave data behind.
         let listeners = vec![PeerListener { listener: self.bind().await?, tls: self.tls.clone() }];
-        let Ready { data: (log, loaded), members: known } =
+        let Ready { data: (log, Loaded { snapshots, state, meta, .. }), members: known } =
             Joining { opener: self, waits }.run(&listeners).await?;
-        let mark = copies::open_mark(&self.config, &log, &listeners).await?;
-        self.start_threads(log, loaded, mark, known, listeners)
+        let (config, own) = (&self.config, NodeId(log.log.identity().member));
+        let metrics = Metrics::new(own);
+        let machine = Replicated::new(state, snapshots.clone(), config.snapshot_after_bytes);
+        let signals = machine.signals.clone();
+        let committed = meta.unwrap_or_else(|| log.recovered.snapshot.clone()).configuration;
+        signals.configuration.send_replace(committed.clone());
+        let on_damage = Arc::new(|_: &str| {});
+        let news = RepairLog { metrics: metrics.runtime.clone(), wording: &WORDING, on_damage };
+        let scrubber = Scrubber::new(config.paths(), log.log.reader(), news.clone());
+        let launch = Launch {
+            paths: &config.paths(),
+            log,
+            machine,
+            committed,
+            members: &known,
+            names: known.members.iter().map(|(&id, member)| (id, group::address(member))).collect(),
+            listeners,
+            links: &Links { metrics: metrics.peers.clone(), ..self.inquiry.links.clone() },
+            // A member never changes its address.
+            address: "",
+            doubting: config.doubting,
+            mends_entries: true,
+            news: &news,
+            replica: replica_config(config, own),
+            // Its timers would need the callers to run on tokio.
+            config: RuntimeConfig { request_timeout_ms: None, ..RuntimeConfig::default() },
+            options: Options::default(),
+        };
+        let partition = config.partition.clone();
+        let running = launch.run(|peers, _| Arc::new(Partitioned { peers, own, partition })).await;
+        let running = running.map_err(StartError::of_launch)?;
+        running.handle().set_reinstating(true);
+        Ok(Started { running, snapshots, signals, metrics, scrubber, known })
     }
 
     async fn bind(&self) -> Result<Listener, StartError> {
@@ -110,66 +137,6 @@ impl<M: StateMachine> Opener<M> {
                 .then_some(members)
         };
         Ok((finish_log(log, found, founders).map_err(StartError::of_data)?, loaded))
-    }
-
-    fn start_threads(
-        &self,
-        OpenedLog { log, recovered, findings }: OpenedLog,
-        Loaded { snapshots, state, meta, .. }: Loaded<M>,
-        mark: Arc<OwnMark>,
-        known: Configuration,
-        listeners: Vec<PeerListener>,
-    ) -> Result<Started<M>, StartError> {
-        let (config, Identity { cluster, member, incarnation }) = (&self.config, log.identity());
-        let (member, incarnation) = (NodeId(member), Incarnation(incarnation));
-        let metrics = Metrics::new(member);
-        let mut replica = replica_config(config, member);
-        replica.raft.quarantined = is_quarantined(log.identity(), &recovered);
-        let machine = Replicated::new(state, snapshots.clone(), config.snapshot_after_bytes);
-        let signals = machine.signals.clone();
-        let committed = meta.unwrap_or_else(|| recovered.snapshot.clone()).configuration;
-        signals.configuration.send_replace(committed.clone());
-        let news = RepairLog {
-            metrics: metrics.runtime.clone(),
-            wording: &WORDING,
-            on_damage: Arc::new(|_| {}),
-        };
-        let names =
-            known.members.iter().map(|(&id, member)| (id, group::address(member))).collect();
-        let mut options = Options::default();
-        let repairs =
-            options.repairs.insert(news.begin(&log, recovered.last_id(), findings, names));
-        repairs.mark = Some(mark);
-        let scrubber = Scrubber::new(config.paths(), log.reader(), news);
-        let parts = Parts {
-            replica,
-            recovered,
-            machine,
-            reader: log.reader(),
-            writer: log,
-            committed,
-            incarnation,
-            // Its timers would need the callers to run on tokio.
-            config: RuntimeConfig { request_timeout_ms: None, ..RuntimeConfig::default() },
-            metrics: metrics.runtime.clone(),
-        };
-        let history = HistoryFile::read(&config.paths()).map_err(StartError::storage)?;
-        let running = quorate_raft_runtime::start(parts, options, |handle| {
-            handle.keep_history(history);
-            let inbox: Arc<dyn Inbox> = Arc::new(handle.clone());
-            let limits = TransportConfig {
-                snapshot_bytes_per_second_max: config.catch_up_bytes_per_second,
-                ..TransportConfig::default()
-            };
-            let links = Links { metrics: metrics.peers.clone(), ..self.inquiry.links.clone() };
-            let identity = PeerIdentity { cluster, member, incarnation };
-            let _entered = handle.consensus_runtime().enter();
-            let peers = PeerTransport::start(&limits, &links, identity, &known, listeners, &inbox);
-            Arc::new(Partitioned { peers, own: member, partition: config.partition.clone() })
-        });
-        let running = running.map_err(StartError::System)?;
-        running.handle().set_reinstating(true);
-        Ok(Started { running, snapshots, signals, metrics, scrubber, known })
     }
 }
 

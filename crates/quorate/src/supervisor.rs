@@ -16,7 +16,7 @@ use crate::machine::StateMachine;
 use crate::metrics::Metrics;
 use crate::opening::{Opener, Started};
 use crate::replicated::{Replicated, Signals};
-use crate::scrub::ScrubbedSnapshot;
+use crate::scrub::scrub;
 use crate::snapshots::Snapshots;
 
 /// How long a stopping leader waits until another member has taken over.
@@ -91,10 +91,10 @@ impl<M: StateMachine> Supervisor<M> {
         let config = Arc::clone(&self.opener.config);
         let alarm = tokio::spawn(report_lost_writes(config.paths(), metrics.lost_writes.clone()));
         let run = Run { handle: handle.clone(), signals, metrics };
-        let scrubbed = ScrubbedSnapshot { handle, snapshots: &snapshots };
+        let scrub_state = async || scrub(&snapshots).await;
         let failed_disk = tokio::select! {
             () = self.serve(&running, run, &snapshots, &known) => None,
-            reason = scrubber.run(&scrubbed, config.scrub_interval) => Some(reason),
+            reason = scrubber.run(handle, config.scrub_interval, scrub_state) => Some(reason),
         };
         self.phase.send_replace(Phase::Starting);
         alarm.abort();

@@ -53,16 +53,16 @@ pub enum Remedy {
     Restart,
     WaitForRoom,
     /// It gives up the data, once the other members are a quorum.
-    Rejoin(Remains),
+    Rejoin(OldData),
 }
 
-/// What stays of the data of a member that rejoins.
+/// What becomes of the data of a member that rejoins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Remains {
+pub enum OldData {
     /// It has no entries.
-    Nothing,
-    All,
-    /// All, because it has this committed entry, which the cluster has lost.
+    Remove,
+    Keep,
+    /// It is kept, because it has this committed entry, which the cluster has lost.
     LastCopy(EntryId),
 }
 
@@ -91,13 +91,13 @@ impl Healer {
             Problem::DiskFull => Remedy::WaitForRoom,
             Problem::DamagedLog | Problem::DamagedState => Remedy::Restart,
             Problem::ShortLog | Problem::Forgotten if is_log_empty => {
-                Remedy::Rejoin(Remains::Nothing)
+                Remedy::Rejoin(OldData::Remove)
             }
             Problem::Forgotten => return None,
             // Its log may differ too, with entries that the others have lost and numbered anew.
-            Problem::Differs => Remedy::Rejoin(Remains::All),
-            Problem::ShortLog | Problem::StateBeyondLog => Remedy::Rejoin(Remains::All),
-            Problem::RolledBack(entry) => Remedy::Rejoin(Remains::LastCopy(entry)),
+            Problem::Differs => Remedy::Rejoin(OldData::Keep),
+            Problem::ShortLog | Problem::StateBeyondLog => Remedy::Rejoin(OldData::Keep),
+            Problem::RolledBack(entry) => Remedy::Rejoin(OldData::LastCopy(entry)),
         };
         self.restarts += 1;
         self.damage_restarts +=

@@ -22,7 +22,6 @@ use super::mailbox::Refused;
 use super::metrics::RuntimeMetrics;
 use super::query::{BoxedRead, LongRead};
 use super::shared::Shared;
-use super::upkeep::HistoryFile;
 
 /// A reference to a running member. Cheap to clone. After the member stopped, calls return an error
 /// that says so.
@@ -194,11 +193,6 @@ impl<M: HostedMachine> Handle<M> {
     /// Callers on [client threads](quorate_net::threads) do not need this.
     pub fn set_callers_runtime(&self, runtime: runtime::Handle) {
         let _ = self.shared.callers.0.set(runtime);
-    }
-
-    /// Makes handshakes compare histories. Call it once, before the transport starts.
-    pub fn keep_history(&self, file: HistoryFile) {
-        self.shared.history_file.set(file).expect("it is called once");
     }
 
     /// The other members with an open connection.

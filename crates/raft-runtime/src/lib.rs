@@ -80,6 +80,6 @@ pub use input::CommandTimes;
 pub use log::{LogError, LogReader, LogWriter};
 pub use memory_log::MemoryLog;
 pub use metrics::RuntimeMetrics;
-pub use old_data::{OldData, remove_directory};
+pub use old_data::{OldData, clear_directory, remove_directory};
 pub use repairer::{RepairNews, Repairs};
 pub use running::{Options, Running, start};

@@ -5,43 +5,32 @@ use std::{fs, io};
 
 use quorate_disk::{Disk, DiskError, Operation, RealDisk};
 use quorate_raft::EntryId;
+pub use quorate_raft_founding::healing::OldData;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OldData {
-    /// It has no entries.
-    Remove,
-    /// It stays as `NAME.discarded`.
-    Keep,
-    /// It has this committed entry, which the cluster has lost. It stays as `NAME.lost-TERM-INDEX`.
-    LastCopy(EntryId),
+/// The name under which a directory stays.
+pub(crate) fn kept_name(name: &str, old: OldData) -> Option<String> {
+    match old {
+        OldData::Remove => None,
+        OldData::Keep => Some(format!("{name}.discarded")),
+        OldData::LastCopy(EntryId { term, index }) => Some(format!("{name}.lost-{term}-{index}")),
+    }
 }
 
-impl OldData {
-    /// The name under which a directory stays.
-    pub fn kept_name(self, name: &str) -> Option<String> {
-        match self {
-            Self::Remove => None,
-            Self::Keep => Some(format!("{name}.discarded")),
-            Self::LastCopy(entry) => Some(format!("{name}.lost-{}-{}", entry.term, entry.index)),
-        }
+/// Durably frees the name of a directory.
+pub fn clear_directory(parent: &Path, name: &str, old: OldData) -> Result<(), DiskError> {
+    let directory = parent.join(name);
+    if let Some(kept) = kept_name(name, old).map(|kept| parent.join(kept))
+        && RealDisk.exists(&directory)?
+    {
+        make_way(&kept)?;
+        RealDisk.rename(&directory, &kept)?;
+        tracing::warn!(
+            directory = %kept.display(),
+            "kept the old data; keep it until you have checked that the cluster lacks nothing"
+        );
     }
-
-    /// Durably frees the name of a directory.
-    pub fn clear(self, parent: &Path, name: &str) -> Result<(), DiskError> {
-        let old = parent.join(name);
-        if let Some(kept) = self.kept_name(name).map(|kept| parent.join(kept))
-            && RealDisk.exists(&old)?
-        {
-            make_way(&kept)?;
-            RealDisk.rename(&old, &kept)?;
-            tracing::warn!(
-                directory = %kept.display(),
-                "kept the old data; keep it until you have checked that the cluster lacks nothing"
-            );
-        }
-        remove_directory(&old)?;
-        RealDisk.sync_directory(parent)
-    }
+    remove_directory(&directory)?;
+    RealDisk.sync_directory(parent)
 }
 
 /// Removes a directory with its content, if it exists.
@@ -78,7 +67,7 @@ mod tests {
         for content in ["first", "second", "third"] {
             fs::create_dir(path("log")).expect("the name is free");
             fs::write(path("log/file"), content).expect("written");
-            OldData::Keep.clear(directory.path(), "log").expect("moved");
+            clear_directory(directory.path(), "log", OldData::Keep).expect("moved");
         }
         let read = |name| fs::read_to_string(path(name).join("file")).expect("it was kept");
         let kept = ["log.discarded.1", "log.discarded.2", "log.discarded"].map(read);

@@ -17,7 +17,6 @@ use super::mailbox::Mailbox;
 
 /// What a member needs to repair itself. Its state is mended if the state machine has a
 /// [mender](StateMachine::mender).
-#[non_exhaustive]
 pub struct Repairs {
     /// The member's log.
     pub log: WalReader,
@@ -33,7 +32,6 @@ pub struct Repairs {
 
 /// What a repair has found or done.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum RepairNews<'a> {
     /// Log or store are damaged.
     Found(&'a (dyn Error + 'static)),
@@ -43,13 +41,6 @@ pub enum RepairNews<'a> {
     Doubtful { unheard: &'a BTreeSet<NodeId>, directory: &'a Path },
     /// Progress, or the lack of it.
     Report(&'a Report),
-}
-
-impl Repairs {
-    /// For an intact log. It mends entries, and reports nothing.
-    pub fn new(log: WalReader) -> Self {
-        Self { log, remains: None, mark: None, mends_entries: true, tell: Box::new(|_| {}) }
-    }
 }
 
 /// The part of a member's shared state that belongs to its repair.

@@ -12,7 +12,7 @@ use futures_util::FutureExt as _;
 use quorate_consul::{Admission, Consul, Links};
 use quorate_net::threads::Spawner;
 use quorate_process::notify::{self, Notice};
-use quorate_raft_runtime::{OldData, remove_directory};
+use quorate_raft_runtime::{OldData, clear_directory, remove_directory};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -167,7 +167,7 @@ pub fn discard_removed_member(config: &ServerConfig) -> Result<(), StartError> {
         if old.exists() {
             remove_directory(&kept).map_err(DataDirectoryError::from)?;
             std::fs::rename(old, kept)?;
-            OldData::Remove.clear(parent, name).map_err(DataDirectoryError::from)?;
+            clear_directory(parent, name, OldData::Remove).map_err(DataDirectoryError::from)?;
         }
     }
     Ok(())

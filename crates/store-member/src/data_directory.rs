@@ -18,9 +18,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use quorate_disk::{Disk, DiskError, RealDisk};
-use quorate_raft::{Configuration, Member, NodeId, Recovered, SnapshotMeta};
+use quorate_raft::{Configuration, Member, NodeId, Recovered};
 pub(super) use quorate_raft_runtime::upkeep::LOG_DIRECTORY;
-use quorate_raft_runtime::upkeep::{DataPaths, finish_recovery};
+use quorate_raft_runtime::upkeep::{DataPaths, OpenedLog, finish_recovery};
 use quorate_store::StoreError;
 use quorate_store_group::description::Description;
 use quorate_store_group::identity::Incarnation;
@@ -41,7 +41,6 @@ pub struct DataDirectory {
     pub log: Wal,
     /// The state that was recovered from the log.
     pub recovered: Recovered,
-    pub incarnation: Incarnation,
 }
 
 /// Why a data directory cannot be used. It was not changed.
@@ -244,40 +243,6 @@ impl DataDirectory {
         Ok(has_log)
     }
 
-    /// Rejects a directory whose URLs and name differ from the flags if another member has them.
-    /// Otherwise the member may have moved. `published` has the names of members that were added
-    /// later.
-    ///
-    /// # Errors
-    /// The directory belongs to another member.
-    pub(super) fn check_owner(
-        &self,
-        config: &ServerConfig,
-        published: impl Fn(NodeId) -> Option<String>,
-    ) -> Result<(), DataDirectoryError> {
-        let wal::Identity { member, .. } = self.log.identity();
-        let own_urls = config.peer_urls(config.member);
-        let known = self.recovered.configuration().members.iter().map(|(&id, member)| {
-            let described = Description::of(member);
-            let name = published(id).unwrap_or_else(|| described.name.clone());
-            (id, Description { name, ..described })
-        });
-        let known: BTreeMap<NodeId, Description> = known.collect();
-        let Some(owner) = known.get(&NodeId(member)) else { return Ok(()) };
-        let matches_flags = |known: &Description| {
-            known.name == config.name || any_leads_to_same(&own_urls, &known.peer_urls)
-        };
-        if matches_flags(owner) || !known.values().any(matches_flags) {
-            return Ok(());
-        }
-        Err(DataDirectoryError::Other {
-            directory: config.data_directory.clone(),
-            member,
-            description: name_and_urls(owner),
-            advertised: Url::list(&own_urls),
-        })
-    }
-
     /// Opens the log of this cluster and member, or creates it with this configuration and
     /// incarnation.
     ///
@@ -285,38 +250,57 @@ impl DataDirectory {
     /// The directory cannot be used.
     pub fn open_or_create(
         directory: &Path,
-        identity: (u64, u64),
-        first: (Configuration, Incarnation),
+        (cluster, member): (u64, u64),
+        (configuration, Incarnation(incarnation)): (Configuration, Incarnation),
     ) -> Result<Self, DataDirectoryError> {
-        let ((cluster, member), (configuration, Incarnation(incarnation))) = (identity, first);
-        let identity = wal::Identity { cluster, member, incarnation };
-        Self::open_or_create_in(Directories::new(directory, None), identity, configuration)
-    }
-
-    pub(super) fn open_or_create_in(
-        directories: Directories<'_>,
-        identity: wal::Identity,
-        configuration: Configuration,
-    ) -> Result<Self, DataDirectoryError> {
-        let wal::Identity { cluster, member, incarnation } = identity;
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let log_directory = directories.log_parent.join(LOG_DIRECTORY);
-        if Self::find_log(directories)? {
-            directories.paths().secure_names()?;
-            let (log, recovered) =
-                Wal::open(disk, &log_directory, cluster, member, WalConfig::default())?;
-            for repair in log.repairs() {
-                tracing::warn!("{repair}");
-            }
-            let incarnation = Incarnation(log.identity().incarnation);
-            return Ok(Self { log, recovered, incarnation });
+        let directories = Directories::new(directory, None);
+        let (paths, config) = (directories.paths(), WalConfig::default());
+        if !Self::find_log(directories)? {
+            let owner = wal::Identity { cluster, member, incarnation };
+            paths.create_log(owner, configuration, config)?;
         }
-        disk.create_directory(&log_directory)?;
-        let snapshot = SnapshotMeta { configuration, ..SnapshotMeta::default() };
-        let log = Wal::create(disk, &log_directory, identity, &snapshot, WalConfig::default())?;
-        let recovered = Recovered { snapshot, ..Recovered::default() };
-        Ok(Self { log, recovered, incarnation: Incarnation(incarnation) })
+        paths.secure_names()?;
+        let (log, recovered) =
+            Wal::open(Arc::new(RealDisk), &paths.log(), cluster, member, config)?;
+        for repair in log.repairs() {
+            tracing::warn!("{repair}");
+        }
+        Ok(Self { log, recovered })
     }
+}
+
+/// Rejects a directory whose URLs and name differ from the flags if another member has them.
+/// Otherwise the member may have moved. `published` has the names of members that were added
+/// later.
+///
+/// # Errors
+/// The directory belongs to another member.
+pub(super) fn check_owner(
+    data: &OpenedLog,
+    config: &ServerConfig,
+    published: impl Fn(NodeId) -> Option<String>,
+) -> Result<(), DataDirectoryError> {
+    let wal::Identity { member, .. } = data.log.identity();
+    let own_urls = config.peer_urls(config.member);
+    let known = data.recovered.configuration().members.iter().map(|(&id, member)| {
+        let described = Description::of(member);
+        let name = published(id).unwrap_or_else(|| described.name.clone());
+        (id, Description { name, ..described })
+    });
+    let known: BTreeMap<NodeId, Description> = known.collect();
+    let Some(owner) = known.get(&NodeId(member)) else { return Ok(()) };
+    let matches_flags = |known: &Description| {
+        known.name == config.name || any_leads_to_same(&own_urls, &known.peer_urls)
+    };
+    if matches_flags(owner) || !known.values().any(matches_flags) {
+        return Ok(());
+    }
+    Err(DataDirectoryError::Other {
+        directory: config.data_directory.clone(),
+        member,
+        description: name_and_urls(owner),
+        advertised: Url::list(&own_urls),
+    })
 }
 
 #[cfg(test)]

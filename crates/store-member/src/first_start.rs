@@ -9,10 +9,10 @@ use quorate_raft_runtime::upkeep::{SplitError, Superseded};
 use quorate_store::Trust;
 use quorate_store_group::identity::Incarnation;
 use quorate_store_group::transport::{Caller, Links, PeerListener, RosterError};
-use quorate_wal::Identity;
+use quorate_wal::{Identity, WalConfig};
 
 use crate::config::{InitialState, ServerConfig, Url};
-use crate::data_directory::{DataDirectory, DataDirectoryError, first_configuration};
+use crate::data_directory::{DataDirectory, DataDirectoryError, check_owner, first_configuration};
 use crate::joining::{JoinError, StoredList, inquiry, load_joined, store_joined};
 use crate::opening::{self, Opened};
 use crate::own_certificate::{self, PeerUrls};
@@ -124,21 +124,22 @@ impl Host for Member<'_> {
             store_joined(&self.config.data_directory, &place.members)
                 .map_err(DataDirectoryError::from)?;
         }
-        let (directories, first) = (self.config.directories(), place.first_configuration());
-        drop(DataDirectory::open_or_create_in(directories, place.identity, first)?);
+        let (paths, first) = (self.config.directories().paths(), place.first_configuration());
+        let created = paths.create_log(place.identity, first, WalConfig::default());
+        created.map_err(DataDirectoryError::from)?;
         (self.is_new, self.trust) = (true, Trust::Full);
         Ok(recovery::flag::use_up_if_set(self.config)?)
     }
 
     fn open(&mut self) -> Result<start::Opened<Opened>, StartError> {
         let opened = opening::open(self.config, self.trust)?;
-        let Opened { data, machine, .. } = &opened;
+        let Opened { data, machine } = &opened;
         let (owner, logged) = (data.log.identity(), data.recovered.configuration());
         let member = NodeId(owner.member);
         // With another member's node name too, a server has not moved, but has the wrong directory.
         let named = self.consul.and_then(|consul| consul.member_with_own_name(machine.registry()));
         if !records_own_url(self.config) || named.is_some_and(|named| named != member) {
-            data.check_owner(self.config, |id| Some(machine.member(id)?.name.clone()))?;
+            check_owner(data, self.config, |id| Some(machine.member(id)?.name.clone()))?;
         }
         let members = if logged.members.contains_key(&member) {
             Some(logged.clone())

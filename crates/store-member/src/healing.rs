@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use quorate_raft::Configuration;
-use quorate_raft_runtime::OldData;
 use quorate_raft_runtime::upkeep::{
     self, Problem, ROOM_WAIT_DEFAULT, Rejoin, Remedy, wait_for_room,
 };
+use quorate_raft_runtime::{OldData, clear_directory};
 use quorate_store::{StoreError, Trust};
 use quorate_store_group::description::Description;
 use quorate_store_group::runtime::{MachineError, StopReason};
@@ -110,7 +110,7 @@ impl Healer {
             }
             Some(Remedy::Rejoin(old)) => {
                 let cause = ended.as_ref().map_or_else(ToString::to_string, describe_stop);
-                (self.config.auto_rejoin && self.rejoin(&cause, old.into()).await)
+                (self.config.auto_rejoin && self.rejoin(&cause, old).await)
                     || (problem == Some(Problem::Differs) && self.discard_store())
             }
         }
@@ -118,7 +118,7 @@ impl Healer {
 
     fn discard_store(&mut self) -> bool {
         self.trust = Trust::Wrong;
-        let moved = OldData::Keep.clear(&self.config.data_directory, STORE_DIRECTORY);
+        let moved = clear_directory(&self.config.data_directory, STORE_DIRECTORY, OldData::Keep);
         moved.inspect_err(|error| tracing::error!(%error, "cannot move the store away")).is_ok()
     }
 

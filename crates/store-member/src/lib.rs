@@ -55,17 +55,13 @@ use quorate_kv::KvLimits;
 use quorate_net::threads::ClientThreads;
 use quorate_raft::unstarted::Unstarted;
 use quorate_raft::{Config, Configuration, ElectionTimeout, LeaseReads, NodeId};
-use quorate_raft_runtime::upkeep::{HistoryFile, Scrubber, is_quarantined};
+use quorate_raft_runtime::upkeep::{Launch, Scrubber};
 use quorate_replica::{FlushConfig, ReplicaConfig};
 use quorate_store_group::description::Description;
 use quorate_store_group::identity::{ClusterId, Incarnation};
 use quorate_store_group::random_u64;
-use quorate_store_group::runtime::{
-    Handle, Parts, Running, RuntimeConfig, StopReason, start_repairing,
-};
-use quorate_store_group::transport::{
-    Inbox, Links, PeerIdentity, PeerListener, PeerTransport, TransportConfig,
-};
+use quorate_store_group::runtime::{Handle, Running, RuntimeConfig, StopReason, options};
+use quorate_store_group::transport::{Links, PeerListener};
 use quorate_store_service::Gate;
 use quorate_store_service::machine::{KvMachine, UNSTARTED_LEVEL};
 use quorate_store_service::metrics::{Facts, Metrics};
@@ -95,7 +91,7 @@ pub use recovery::{Answer, KnownMember, Recovery, RecoveryError, Up};
 pub use recovery::{Inspection, LogInspection, LogRange};
 pub use remedy::{after_refusal, after_stop};
 pub use restore::{RestoreError, restore};
-use scrub::ScrubbedStore;
+use scrub::scrub;
 pub use separation::{Separated, SeparationError, separate};
 use serving::{Apis, DRAIN_MS_MAX, Stop};
 use shared::Run;
@@ -221,14 +217,14 @@ async fn start_and_serve(
     // A failed start drops a runtime, which a task must not do.
     let started = tokio::task::spawn_blocking(move || ClientThreads::start(count)).await;
     let spawner = threads.insert(started.map_err(io::Error::other)??).spawner();
-    let info = Arc::new(cluster_info(config, &opened.data));
+    let info = Arc::new(cluster_info(config, opened.data.log.identity()));
     let metrics = metrics(config, reserves, &info);
     links.metrics = metrics.peers.clone();
     metrics.runtime.repairs.inc_by(*repairs);
     let news = damage.repair_log(metrics.runtime.clone());
     let run = Run { config, info, metrics, news, damage: damage.clone(), reserves, spawner };
     let (log, leases) = (opened.data.log.reader(), opened.machine.hooks().lease_clock());
-    let disk = opened.data.incarnation;
+    let disk = Incarnation(opened.data.log.identity().incarnation);
     let running = start_member(&run, opened, known, peers, links).await?;
     let handle = running.handle();
     let apis = Apis::start(&run, handle, leases, authentication, consul, traces).await;
@@ -270,7 +266,7 @@ async fn until_stop(
     signal: impl Future<Output = &'static str>,
     damage: &mut Option<StopReason>,
 ) -> Stop {
-    let store = ScrubbedStore { handle };
+    let scrub_state = async || scrub(handle).await;
     let outvoted = until_outvoted(handle.clone(), Arc::clone(info));
     let reason = tokio::select! {
         signal = signal => {
@@ -279,7 +275,7 @@ async fn until_stop(
             return Stop::Asked;
         }
         reason = handle.failed_read() => reason,
-        reason = scrubber.run(&store, config.scrub_interval), if config.auto_repair => reason,
+        reason = scrubber.run(handle, config.scrub_interval, scrub_state), if config.auto_repair => reason,
         () = outvoted, if config.auto_repair => stop_reason::differs(),
     };
     tracing::error!(reason = %describe_stop(&reason), "stopping, because the data of this member is unusable");
@@ -301,8 +297,8 @@ fn metrics(config: &ServerConfig, reserves: &Reserves, info: &ClusterInfo) -> Ar
 }
 
 async fn start_member(
-    Run { config, metrics, news, spawner, .. }: &Run<'_>,
-    Opened { data, machine, findings }: Opened,
+    Run { config, info, news, spawner, .. }: &Run<'_>,
+    Opened { data, machine }: Opened,
     known: &Configuration,
     listeners: Vec<PeerListener>,
     links: &Links,
@@ -312,61 +308,50 @@ async fn start_member(
         (id, published.unwrap_or_else(|| Description::of(member).name))
     };
     let names = known.members.iter().map(name).collect();
-    let mut repairs = news.begin(&data.log, data.recovered.last_id(), findings, names);
-    repairs.mark = Some(opening::mark(config, &data, &listeners).await?);
-    repairs.mends_entries = config.auto_repair;
-    let quarantined = is_quarantined(data.log.identity(), &data.recovered);
-    if quarantined {
-        tracing::warn!(
-            "this member lost its data once: it replicates and serves data, but takes no part in \
-             elections until it has caught up (with --auto-rejoin=false: until it is replaced)"
-        );
-    }
-    let identity = data.log.identity();
-    let (cluster, member) = (identity.cluster, NodeId(identity.member));
-    let incarnation = data.incarnation;
     log_settings(config);
     tracing::info!(count = spawner.thread_count(), "client threads");
     let request_timeout_ms = ApiLimits::request_timeout_ms_for(config.election_timeout_ms);
-    let raft = Config { quarantined, ..raft_config(config, member) };
-    let mut replica = ReplicaConfig::new(raft, random_u64());
+    let mut replica = ReplicaConfig::new(raft_config(config, info.member_id), random_u64());
     replica.flush = Some(flush_config(config));
     replica.unstarted = unstarted_rules(machine.required_level());
     if let Some(interposer) = &config.interposer {
         replica = interposer.configure(replica);
     }
-    let parts = Parts {
-        replica,
-        recovered: data.recovered,
+    // Without the scheme, because a switch to TLS is no move.
+    let urls = config.peer_urls(config.member);
+    let addresses = Vec::from_iter(urls.iter().map(|url| format!("{}:{}", url.host(), url.port())));
+    let launch = Launch {
+        paths: &config.directories().paths(),
+        log: data,
         committed: machine.configuration().clone(),
         machine,
-        reader: data.log.reader(),
-        writer: data.log,
-        incarnation,
+        members: known,
+        names,
+        listeners,
+        links,
+        address: &addresses.join(","),
+        doubting: config.doubting,
+        mends_entries: config.auto_repair,
+        news,
+        replica,
         config: RuntimeConfig {
             // Longer than the API's own timeout, which has the better message.
             request_timeout_ms: Some(request_timeout_ms + DRAIN_MS_MAX),
             ..RuntimeConfig::default()
         },
-        metrics: metrics.runtime.clone(),
+        options: options(),
     };
-    let identity = PeerIdentity { cluster, member, incarnation };
-    let history = HistoryFile::read(&config.directories().paths())?;
-    let running = start_repairing(parts, repairs, |handle| {
-        handle.keep_history(history);
-        let inbox: Arc<dyn Inbox> = Arc::new(handle.clone());
-        let limits = TransportConfig {
-            snapshot_bytes_per_second_max: config.catch_up_bytes_per_second,
-            ..TransportConfig::default()
-        };
-        // Heartbeats must not wait while a long request or answer of a client is copied.
-        let _entered = handle.consensus_runtime().enter();
-        let peers = PeerTransport::start(&limits, links, identity, known, listeners, &inbox);
-        match &config.interposer {
-            Some(interposer) => interposer.connect(peers, handle),
-            None => Arc::new(peers),
-        }
-    })?;
+    let running = launch.run(|peers, handle| match &config.interposer {
+        Some(interposer) => interposer.connect(peers, handle),
+        None => Arc::new(peers),
+    });
+    let running = running.await?;
+    if running.handle().is_quarantined() {
+        tracing::warn!(
+            "this member lost its data once: it replicates and serves data, but takes no part in \
+             elections until it has caught up (with --auto-rejoin=false: until it is replaced)"
+        );
+    }
     running.handle().set_callers_runtime(tokio::runtime::Handle::current());
     running.handle().set_reinstating(config.auto_rejoin);
     running.handle().hold_commit_notices();
@@ -440,13 +425,11 @@ fn flush_config(config: &ServerConfig) -> FlushConfig {
 /// Maximum number of bytes that encoding a command adds to a request.
 const COMMAND_OVERHEAD_BYTES: usize = 4096;
 
-fn cluster_info(config: &ServerConfig, data: &DataDirectory) -> ClusterInfo {
-    let identity = data.log.identity();
+fn cluster_info(config: &ServerConfig, identity: quorate_wal::Identity) -> ClusterInfo {
     let quota_bytes = config.quota_bytes.and_then(|bytes| i64::try_from(bytes).ok());
     ClusterInfo {
         cluster_id: ClusterId(identity.cluster),
         member_id: NodeId(identity.member),
-        quarantined: false,
         lost_writes: lost_writes::alarm(config),
         emulated_version: config.emulated_version.clone(),
         limits: ApiLimits {

@@ -4,27 +4,21 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use quorate_disk::RealDisk;
-use quorate_net::mark::{Opening, OwnMark};
-use quorate_net::transport::{PeerListener, is_outgrown};
 use quorate_raft::{EntryId, SnapshotMeta};
-use quorate_raft_runtime::upkeep::{
-    Findings, FoundState, OpenError, OpenedLog, finish_log, read_log,
-};
+use quorate_raft_runtime::upkeep::{FoundState, OpenError, OpenedLog, finish_log, read_log};
 use quorate_replica::StateMachine as _;
 use quorate_store::{LostEnd, MendingStart, StoreError, Trust};
-use quorate_store_group::identity::{ClusterId, Incarnation};
 use quorate_store_service::machine::{DatabaseConfig, KvMachine};
 use quorate_wal::{LogStart, WalConfig};
 
+use super::DataDirectoryError;
 use super::data_directory::{STORE_DIRECTORY, first_configuration, log_opened_store};
-use super::{DataDirectory, DataDirectoryError, StartError};
 use crate::config::ServerConfig;
 
 /// The data of a member that starts.
 pub(super) struct Opened {
-    pub(super) data: DataDirectory,
+    pub(super) data: OpenedLog,
     pub(super) machine: KvMachine,
-    pub(super) findings: Findings,
 }
 
 /// The store of a member that starts.
@@ -55,42 +49,12 @@ pub(super) fn open(config: &ServerConfig, trust: Trust) -> Result<Opened, DataDi
         let is_founder = (owner.cluster, owner.member) == (config.cluster.0, config.member.0);
         is_founder.then(|| first_configuration(config))
     };
-    let OpenedLog { log, recovered, findings } =
-        finish_log(start, found, founders).map_err(|error| match error {
-            OpenError::Log(error) => DataDirectoryError::Log(error),
-            OpenError::State(error) => DataDirectoryError::Store(error),
-        })?;
-    log_opened_store(&machine, &recovered, &warnings, began);
-    let data =
-        DataDirectory { incarnation: Incarnation(log.identity().incarnation), log, recovered };
-    Ok(Opened { data, machine, findings })
-}
-
-/// Opens the mark, which tells whether this data may be a copy.
-pub(super) async fn mark(
-    config: &ServerConfig,
-    data: &DataDirectory,
-    listeners: &[PeerListener],
-) -> Result<Arc<OwnMark>, StartError> {
-    // Without the scheme, because a switch to TLS is no move.
-    let urls = config.peer_urls(config.member);
-    let addresses = Vec::from_iter(urls.iter().map(|url| format!("{}:{}", url.host(), url.port())));
-    let mark = OwnMark::open(Opening {
-        directory: config.directories().log_parent,
-        owner: data.incarnation.0,
-        address: &addresses.join(","),
-        doubting: config.doubting,
-        term: data.recovered.hard_state.term,
-    })
-    .map_err(std::io::Error::other)?;
-    if mark.is_duplicate() {
-        return Err(StartError::Duplicate);
-    }
-    let cluster = ClusterId(data.log.identity().cluster);
-    if is_outgrown(&mark, cluster, data.recovered.configuration(), listeners).await {
-        return Err(StartError::Outgrown);
-    }
-    Ok(mark)
+    let data = finish_log(start, found, founders).map_err(|error| match error {
+        OpenError::Log(error) => DataDirectoryError::Log(error),
+        OpenError::State(error) => DataDirectoryError::Store(error),
+    })?;
+    log_opened_store(&machine, &data.recovered, &warnings, began);
+    Ok(Opened { data, machine })
 }
 
 /// For a log that has lost entries up to this one.

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use quorate_raft_runtime::upkeep::SplitError;
+use quorate_raft_runtime::upkeep::{LaunchError, SplitError};
 use quorate_store_group::tls::TlsError;
 use quorate_store_service::auth::JwtError;
 use thiserror::Error;
@@ -102,26 +102,24 @@ impl From<SplitError> for StartError {
     }
 }
 
+impl From<LaunchError> for StartError {
+    fn from(error: LaunchError) -> Self {
+        match error {
+            LaunchError::Duplicate => Self::Duplicate,
+            LaunchError::Outgrown => Self::Outgrown,
+            LaunchError::Mark(error) => io::Error::other(error).into(),
+            LaunchError::History(error) => error.into(),
+            LaunchError::Thread(error) => error.into(),
+        }
+    }
+}
+
 impl StartError {
     /// Whether the machine failed, as opposed to a configuration that is refused.
     pub fn is_fault(&self) -> bool {
         match self {
             Self::Data(error) => error.is_fault(),
-            Self::System(_) => true,
-            Self::Listen { .. }
-            | Self::ListenDns { .. }
-            | Self::Duplicate
-            | Self::Outgrown
-            | Self::Consul(_)
-            | Self::Tls(_)
-            | Self::OwnCertificate { .. }
-            | Self::TokenKey { .. }
-            | Self::Tokens(_)
-            | Self::Join(_)
-            | Self::Superseded { .. }
-            | Self::History(_)
-            | Self::Recovery(_)
-            | Self::Traces(_) => false,
+            other => matches!(other, Self::System(_)),
         }
     }
 }

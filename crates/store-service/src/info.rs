@@ -15,8 +15,6 @@ pub const EMULATED_VERSION: &str = "3.7.1";
 pub struct ClusterInfo {
     pub cluster_id: ClusterId,
     pub member_id: NodeId,
-    /// Report this member as quarantined, even if `Handle::is_quarantined` does not.
-    pub quarantined: bool,
     pub lost_writes: LostWritesAlarm,
     /// The version of etcd to report, [`EMULATED_VERSION`] by default.
     pub emulated_version: String,

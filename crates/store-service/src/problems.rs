@@ -40,7 +40,7 @@ pub fn problems(
     let possible = [
         (handle.status().role.leader.is_none(), NO_LEADER),
         (members.waits_for_vote(info.member_id), WAITS_FOR_VOTE),
-        (info.quarantined || handle.is_quarantined(), QUARANTINED),
+        (handle.is_quarantined(), QUARANTINED),
     ];
     let present = possible.into_iter().filter(|(exists, _)| *exists);
     let mut problems: Vec<_> = present.map(|(_, text)| text.to_owned()).collect();

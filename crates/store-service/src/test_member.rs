@@ -56,7 +56,6 @@ pub fn cluster_info() -> Arc<ClusterInfo> {
     Arc::new(ClusterInfo {
         cluster_id: ClusterId(1),
         member_id: NodeId(OWN),
-        quarantined: false,
         lost_writes: Default::default(),
         emulated_version: EMULATED_VERSION.to_owned(),
         limits: ApiLimits::default(),

@@ -115,7 +115,6 @@ pub(super) async fn services(handle: &Handle<KvMachine>) -> Router {
     let info = Arc::new(ClusterInfo {
         cluster_id: ClusterId(1),
         member_id: NodeId(OWN),
-        quarantined: false,
         lost_writes: Default::default(),
         emulated_version: EMULATED_VERSION.to_owned(),
         limits: ApiLimits::default(),

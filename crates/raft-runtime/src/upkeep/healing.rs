@@ -4,14 +4,13 @@
 use quorate_disk::{DiskError, RealDisk};
 use quorate_net::mark::Verdict;
 use quorate_raft::Fault;
-use quorate_raft_founding::healing::{End, Healer, Problem, Remains, Remedy};
+use quorate_raft_founding::healing::{End, Healer, Problem, Remedy};
 use quorate_wal::{Promises, WalError};
 
 use super::paths::DataPaths;
 use super::split::Superseded;
 use crate::error::StopReason;
 use crate::log::LogError;
-use crate::old_data::OldData;
 
 /// The problem of a log that cannot be opened.
 pub fn problem_of_refused_log(error: &WalError) -> Option<Problem> {
@@ -60,16 +59,6 @@ fn problem_of_stop(reason: &StopReason, paths: &DataPaths) -> Option<Problem> {
     })
 }
 
-impl From<Remains> for OldData {
-    fn from(remains: Remains) -> Self {
-        match remains {
-            Remains::Nothing => Self::Remove,
-            Remains::All => Self::Keep,
-            Remains::LastCopy(entry) => Self::LastCopy(entry),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -79,6 +68,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
+    use crate::OldData;
 
     fn paths(root: &TempDir) -> DataPaths {
         DataPaths {
@@ -94,12 +84,12 @@ mod tests {
         let remedy =
             |problem| remedy(&mut Healer::default(), &Err(()), Some(problem), &paths(&root));
         assert_eq!(remedy(Problem::Forgotten), None);
-        assert_eq!(remedy(Problem::ShortLog), Some(Remedy::Rejoin(Remains::All)));
+        assert_eq!(remedy(Problem::ShortLog), Some(Remedy::Rejoin(OldData::Keep)));
         let (owner, first) =
             (Identity { cluster: 1, member: 1, incarnation: 1 }, SnapshotMeta::default());
         let config = WalConfig { segment_bytes: 1 << 20, ..WalConfig::default() };
         Wal::create(Arc::new(RealDisk), &paths(&root).log(), owner, &first, config).unwrap();
-        assert_eq!(remedy(Problem::Forgotten), Some(Remedy::Rejoin(Remains::Nothing)));
-        assert_eq!(remedy(Problem::StateBeyondLog), Some(Remedy::Rejoin(Remains::All)));
+        assert_eq!(remedy(Problem::Forgotten), Some(Remedy::Rejoin(OldData::Remove)));
+        assert_eq!(remedy(Problem::StateBeyondLog), Some(Remedy::Rejoin(OldData::Keep)));
     }
 }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use quorate_disk::{Disk as _, DiskError, OpenOptions, RealDisk};
 
 use super::paths::{DataPaths, LOG_DIRECTORY};
-use crate::old_data::OldData;
+use crate::old_data::{OldData, kept_name};
 
 const FILE: &str = "lost-writes";
 
@@ -32,7 +32,7 @@ impl LostWrites {
     /// Durably notes where the data is about to be moved.
     pub(super) fn note(paths: &DataPaths, old: OldData) -> Result<(), DiskError> {
         let kept = [(&paths.log_parent, LOG_DIRECTORY), (&paths.state_parent, paths.state_name)]
-            .map(|(parent, name)| parent.join(old.kept_name(name).unwrap_or_default()));
+            .map(|(parent, name)| parent.join(kept_name(name, old).unwrap_or_default()));
         let text = format!("{} and {}\n", kept[0].display(), kept[1].display());
         let file = RealDisk.open(&paths.state_parent.join(FILE), OpenOptions::Create)?;
         file.write_durable_at(file.length()?, text.as_bytes())?;

@@ -34,12 +34,11 @@ pub struct OpenedLog {
     pub log: Wal,
     /// Its content, and how much of that the state has.
     pub recovered: Recovered,
-    /// For [`RepairLog::begin`](super::RepairLog::begin).
-    pub findings: Findings,
+    pub(super) findings: Findings,
 }
 
 /// The damage that a start has found.
-pub struct Findings {
+pub(super) struct Findings {
     pub(super) remains: Option<Remains>,
     /// What was wrong with the log, unless a power failure explains it.
     pub(super) log_damage: Option<String>,
@@ -177,7 +176,7 @@ fn store_doubt(start: &LogStart, state: Option<&SnapshotMeta>) -> Result<(), Dis
 }
 
 /// Whether the owner of this log has lost its data, and not regained its vote.
-pub fn is_quarantined(owner: Identity, log: &Recovered) -> bool {
+pub(super) fn is_quarantined(owner: Identity, log: &Recovered) -> bool {
     Incarnation(owner.incarnation).is_quarantined(NodeId(owner.member), log.configuration())
 }
 

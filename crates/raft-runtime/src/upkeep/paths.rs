@@ -3,11 +3,13 @@
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use quorate_disk::{Disk as _, DiskError, OpenOptions, RealDisk};
-use quorate_wal::{Identity, Wal, WalError};
+use quorate_raft::{Configuration, SnapshotMeta};
+use quorate_wal::{Identity, Wal, WalConfig, WalError};
 
-use crate::old_data::OldData;
+use crate::old_data::{OldData, clear_directory};
 
 pub const LOG_DIRECTORY: &str = "log";
 
@@ -35,11 +37,22 @@ impl DataPaths {
         Wal::owner(&RealDisk, &self.log())
     }
 
+    /// Creates a log without entries, which begins with this configuration.
+    pub fn create_log(
+        &self,
+        owner: Identity,
+        configuration: Configuration,
+        config: WalConfig,
+    ) -> Result<(), WalError> {
+        let first = SnapshotMeta { configuration, ..SnapshotMeta::default() };
+        Wal::create(Arc::new(RealDisk), &self.log(), owner, &first, config).map(drop)
+    }
+
     /// Frees the names of both directories.
     pub(super) fn clear(&self, old: OldData) -> Result<(), DiskError> {
         // The state goes first, because a state without a log is refused.
-        old.clear(&self.state_parent, self.state_name)?;
-        old.clear(&self.log_parent, LOG_DIRECTORY)
+        clear_directory(&self.state_parent, self.state_name, old)?;
+        clear_directory(&self.log_parent, LOG_DIRECTORY, old)
     }
 
     /// Makes both directories private, and their names durable. A process that was killed may have

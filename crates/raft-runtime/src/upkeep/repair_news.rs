@@ -34,7 +34,7 @@ struct Reporter {
 impl RepairLog {
     /// Reports what the start has found, and returns the settings of the member's repair. `last` is
     /// the last entry of the log. Messages use these `names` for members.
-    pub fn begin(
+    pub(super) fn begin(
         &self,
         log: &Wal,
         last: EntryId,
@@ -59,11 +59,8 @@ impl RepairLog {
             );
         }
         let reporter = Reporter { names, log: self.clone(), was_log_damaged: log_damage.is_some() };
-        Repairs {
-            remains,
-            tell: Box::new(move |news| reporter.tell(&news)),
-            ..Repairs::new(log.reader())
-        }
+        let tell = Box::new(move |news: RepairNews<'_>| reporter.tell(&news));
+        Repairs { log: log.reader(), remains, mark: None, mends_entries: true, tell }
     }
 
     /// Reports damage that a repair will mend.

@@ -6,33 +6,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_replica::repair::RepairStatus;
-use quorate_wal::{Inspection, WalReader};
+use quorate_wal::WalReader;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::paths::DataPaths;
 use super::repair_news::RepairLog;
-use crate::log::LogError;
+use crate::{Handle, HostedMachine, LogError, StopReason};
 
 const BYTES_PER_SECOND_MAX: f64 = 4.0 * 1024.0 * 1024.0;
 /// The time before the first pass, and before a pass that could not finish is repeated.
 const DELAY_MAX: Duration = Duration::from_secs(600);
-
-/// A running member, as a [`Scrubber`] needs it.
-pub trait Scrubbed {
-    /// Why the member must stop.
-    type Reason: From<LogError>;
-
-    /// See [`Handle::repair_status`](crate::Handle::repair_status).
-    fn repair_status(&self) -> RepairStatus;
-
-    /// See [`Handle::repair_log`](crate::Handle::repair_log).
-    fn repair_log(&self, found: &Inspection);
-
-    /// Reads the whole state from the disk, with a [`rest`] after each step, and starts its repair.
-    fn scrub_state(&self) -> impl Future<Output = Result<(), Interrupted<Self::Reason>>>;
-}
 
 /// Scrubs the files of one run of a member.
 pub struct Scrubber {
@@ -42,11 +27,11 @@ pub struct Scrubber {
     news: RepairLog,
 }
 
-pub enum Interrupted<R> {
+pub enum Interrupted {
     /// A repair is under way, or this member is too busy.
     NotNow,
     /// The member must stop.
-    DiskFailed(R),
+    DiskFailed(StopReason),
 }
 
 impl Scrubber {
@@ -60,15 +45,21 @@ impl Scrubber {
         drop(self.log.lock().await);
     }
 
-    /// Scrubs until the disk reports an error. An `interval` of zero means never.
-    pub async fn run<S: Scrubbed>(&self, member: &S, interval: Duration) -> S::Reason {
+    /// Scrubs until the disk reports an error. An `interval` of zero means never. `scrub_state` reads
+    /// the whole state from the disk, with a [`rest`] after each step, and starts its repair.
+    pub async fn run(
+        &self,
+        member: &Handle<impl HostedMachine>,
+        interval: Duration,
+        scrub_state: impl AsyncFn() -> Result<(), Interrupted>,
+    ) -> StopReason {
         if interval.is_zero() {
             return std::future::pending().await;
         }
         let mut pause = interval.min(DELAY_MAX);
         loop {
             sleep(pause).await;
-            pause = match self.pass(member).await {
+            pause = match self.pass(member, &scrub_state).await {
                 Ok(()) => interval,
                 Err(Interrupted::NotNow) => interval.min(DELAY_MAX),
                 Err(Interrupted::DiskFailed(reason)) => return reason,
@@ -76,7 +67,11 @@ impl Scrubber {
         }
     }
 
-    async fn pass<S: Scrubbed>(&self, member: &S) -> Result<(), Interrupted<S::Reason>> {
+    async fn pass(
+        &self,
+        member: &Handle<impl HostedMachine>,
+        scrub_state: &impl AsyncFn() -> Result<(), Interrupted>,
+    ) -> Result<(), Interrupted> {
         if member.repair_status() != RepairStatus::default() {
             return Err(Interrupted::NotNow);
         }
@@ -87,7 +82,7 @@ impl Scrubber {
         if let Err(Interrupted::DiskFailed(_)) = log {
             return log;
         }
-        member.scrub_state().await?;
+        scrub_state().await?;
         let state = self.news.wording.state;
         log.inspect(
             |()| tracing::info!(took = ?began.elapsed(), "scrubbed log and {state}: no damage"),
@@ -95,7 +90,7 @@ impl Scrubber {
     }
 
     /// Checks all segments, also after it has found damage.
-    async fn scrub_log<S: Scrubbed>(&self, member: &S) -> Result<(), Interrupted<S::Reason>> {
+    async fn scrub_log(&self, member: &Handle<impl HostedMachine>) -> Result<(), Interrupted> {
         let mut result = Ok(());
         let segments = self.log.lock().await.segments();
         for segment in segments {
@@ -126,7 +121,7 @@ pub async fn rest(bytes: usize) {
 }
 
 /// For an error after which a later pass may succeed.
-pub fn not_now<E, R>(_: E) -> Interrupted<R> {
+pub fn not_now<E>(_: E) -> Interrupted {
     Interrupted::NotNow
 }
 

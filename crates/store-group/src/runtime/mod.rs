@@ -26,23 +26,12 @@ pub fn start<M: HostedMachine<Error: Into<MachineError>>>(
     parts: Parts<M, impl LogWriter, impl LogReader>,
     transport: impl FnOnce(&Handle<M>) -> Arc<dyn Transport>,
 ) -> io::Result<Running<M>> {
-    quorate_raft_runtime::start(parts, options(None), transport)
+    quorate_raft_runtime::start(parts, options(), transport)
 }
 
-/// As [`start`], for a member that repairs its log and its state from its peers, and lends to them.
-///
-/// # Errors
-/// A thread cannot be started.
-pub fn start_repairing<M: HostedMachine<Error: Into<MachineError>>>(
-    parts: Parts<M, impl LogWriter, impl LogReader>,
-    repairs: Repairs,
-    transport: impl FnOnce(&Handle<M>) -> Arc<dyn Transport>,
-) -> io::Result<Running<M>> {
-    quorate_raft_runtime::start(parts, options(Some(repairs)), transport)
-}
-
-fn options<M: HostedMachine<Error: Into<MachineError>>>(repairs: Option<Repairs>) -> Options<M> {
-    Options { repairs, failure, disk_name: "the disk of --data-dir" }
+/// The options with which [`start`] runs a member.
+pub fn options<M: HostedMachine<Error: Into<MachineError>>>() -> Options<M> {
+    Options { repairs: None, failure, disk_name: "the disk of --data-dir" }
 }
 
 /// Wraps an error of the state machine for the runtime, which must know whether data is damaged.
