@@ -14,7 +14,7 @@ use opentelemetry::trace::{
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
-use quorate_store_group::socket::Address;
+use quorate_net::socket::Address;
 use quorate_store_service::stages::StageTracer;
 use tonic::codegen::http::{HeaderMap, Request};
 use tonic::{Code, Status};

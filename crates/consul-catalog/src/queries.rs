@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_process::duration::parse_duration;
 use quorate_registry::{Document, Health, Operation, Placement, Registry, Stored, Verb};
-use quorate_store_group::duration::parse_duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

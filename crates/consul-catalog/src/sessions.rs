@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_process::duration::parse_duration;
 use quorate_registry::Session;
-use quorate_store_group::duration::parse_duration;
 use serde::{Deserialize, Serialize};
 
 use crate::definitions::NODE_CHECK;

@@ -5,8 +5,8 @@ use std::ffi::OsString;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use quorate_net::url::{Url, UrlError};
 use quorate_process::directories::state_directory;
-use quorate_store_group::url::{Url, UrlError};
 
 use super::ClientError;
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use quorate_store_group::tls::TlsError;
+use quorate_net::tls::TlsError;
 use thiserror::Error;
 
 use super::{Endpoint, SyntaxError};

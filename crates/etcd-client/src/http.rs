@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use http_body_util::{BodyExt as _, Limited};
-use quorate_store_group::socket::Socket;
-use quorate_store_group::url::Url;
+use quorate_net::socket::Socket;
+use quorate_net::url::Url;
 use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::codegen::Service as _;

@@ -1,7 +1,7 @@
 //! Opens a connection for a caller that sends many requests, and repeats them itself.
 
 use crate::connection::{Client, unavailable};
-use quorate_store_group::tls::ClientTlsOptions;
+use quorate_net::tls::ClientTlsOptions;
 
 use crate::Result;
 use crate::credentials::{Connection, Credentials};

@@ -150,7 +150,7 @@ impl Client {
 
 #[cfg(test)]
 mod tests {
-    use quorate_store_group::tls::ClientTlsOptions;
+    use quorate_net::tls::ClientTlsOptions;
 
     use super::*;
     use crate::{ClientConfig, Credentials};

@@ -15,7 +15,7 @@ mod watched_channel;
 use std::sync::Arc;
 
 use quorate_raft::NodeId;
-use quorate_store_group::runtime::Handle;
+use quorate_raft_runtime::Handle;
 use tonic::service::Routes;
 
 pub use machine::{MapCommand, MapOutcome, Operation, RaftNodeMachine};

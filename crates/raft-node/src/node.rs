@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use quorate_net::identity::Incarnation;
+use quorate_net::random_u64;
+use quorate_net::transport::{Inbox, Transport};
 use quorate_raft::{Config, Configuration, NodeId, Recovered, SnapshotMeta};
-use quorate_replica::ReplicaConfig;
-use quorate_store_group::identity::Incarnation;
-use quorate_store_group::metrics::RuntimeMetrics;
-use quorate_store_group::random_u64;
-use quorate_store_group::runtime::{
-    LogReader, LogWriter, MemoryLog, Parts, Running, RuntimeConfig, start,
+use quorate_raft_runtime::{
+    LogReader, LogWriter, MemoryLog, Parts, Running, RuntimeConfig, RuntimeMetrics,
 };
-use quorate_store_group::transport::{Inbox, Transport};
+use quorate_replica::ReplicaConfig;
+use quorate_store_group::runtime::start;
 use tonic::codegen::http::Uri;
 use tonic::service::Routes;
 
@@ -128,7 +128,7 @@ impl RaftNode {
     }
 
     /// Stops the node. Returns why it had stopped, if it had already.
-    pub fn stop(self) -> quorate_store_group::runtime::StopReason {
+    pub fn stop(self) -> quorate_raft_runtime::StopReason {
         self.running.stop()
     }
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use quorate_net::transport::Inbox;
 use quorate_raft::{DropReason, ElectionTimeout, Envelope, Message, NodeId};
-use quorate_store_group::runtime::{Handle, ProposeError, ReadError};
-use quorate_store_group::transport::Inbox;
+use quorate_raft_runtime::{Handle, ProposeError, ReadError};
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
 

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_net::transport::{Inbox, Transport};
 use quorate_raft::{Envelope, Message, NodeId};
-use quorate_store_group::transport::{Inbox, Transport};
 use tonic::Request;
 use tonic::transport::{Endpoint, Uri};
 

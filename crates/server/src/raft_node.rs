@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use quorate_net::identity::{Incarnation, cluster_id};
+use quorate_net::url::Url;
 use quorate_raft::NodeId;
 use quorate_raft_node::{RaftNode, RaftNodeConfig};
-use quorate_store_group::identity::{Incarnation, cluster_id};
 use quorate_store_group::runtime::StopReason;
-use quorate_store_group::url::Url;
 use quorate_store_member::connections::{ConnectionLimit, PingIntervals, Security, accept};
 use quorate_store_member::{
     DataDirectory, StartError, describe_stop, stop_requested, survive_file_size_limit,

@@ -1,13 +1,16 @@
 #![doc = include_str!("../README.md")]
 #![warn(missing_docs)]
 
-pub mod metrics;
 mod proto;
 pub mod runtime;
 pub mod transport;
 
-pub use quorate_net::{description, identity, random_u64, rate_limit, socket, tls, url};
-pub use quorate_process::duration;
+pub use quorate_net::identity;
+
+/// The metrics of a member's threads, under etcd's names.
+pub mod metrics {
+    pub use quorate_raft_runtime::RuntimeMetrics;
+}
 
 #[cfg(test)]
 #[global_allocator]

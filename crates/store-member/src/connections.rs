@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use quorate_api::etcd::CertificateName;
 use quorate_api::traces::ServedAt;
+use quorate_net::rate_limit::RateLimit;
+use quorate_net::socket::{Address, Listener, Socket};
 use quorate_net::threads::{FILES_PER_THREAD, Spawner};
+use quorate_net::tls::{HANDSHAKE_RECORD, Stream, TlsServer, explain, is_closed};
 use quorate_process::limits::raise_file_limit;
-use quorate_store_group::rate_limit::RateLimit;
-use quorate_store_group::socket::{Address, Listener, Socket};
-use quorate_store_group::tls::{HANDSHAKE_RECORD, Stream, TlsServer, explain, is_closed};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;

@@ -18,13 +18,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use quorate_disk::{Disk, DiskError, RealDisk};
+use quorate_net::description::Description;
+use quorate_net::identity::Incarnation;
 use quorate_raft::{Configuration, Member, NodeId, Recovered};
 pub(super) use quorate_raft_runtime::upkeep::LOG_DIRECTORY;
 use quorate_raft_runtime::upkeep::{DataPaths, OpenedLog, finish_recovery};
 use quorate_store::StoreError;
-use quorate_store_group::description::Description;
-use quorate_store_group::identity::Incarnation;
-use quorate_store_group::runtime::MachineError;
+use quorate_store_machine::MachineError;
 use quorate_store_service::machine::KvMachine;
 use quorate_wal::{self as wal, Wal, WalConfig, WalError};
 use thiserror::Error;

@@ -19,11 +19,11 @@ use std::{fs, io};
 
 use quorate_disk::{Disk, DiskError, RealDisk};
 use quorate_etcd_file as etcd;
+use quorate_net::identity::ClusterId;
 use quorate_net::mark::MARK_FILE;
+use quorate_net::url::Url;
 use quorate_raft::NodeId;
 use quorate_raft_runtime::upkeep::HISTORY_FILE;
-use quorate_store_group::identity::ClusterId;
-use quorate_store_group::url::Url;
 use quorate_store_machine::backup::{Checked, ImportError};
 use quorate_wal::Wal;
 

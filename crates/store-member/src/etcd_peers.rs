@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use quorate_store_group::socket::Socket;
-use quorate_store_group::tls::Stream;
-use quorate_store_group::transport::{Links, RosterError};
-use quorate_store_group::url::Url;
+use quorate_net::socket::Socket;
+use quorate_net::tls::Stream;
+use quorate_net::transport::{Links, RosterError};
+use quorate_net::url::Url;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 

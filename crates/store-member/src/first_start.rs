@@ -1,14 +1,13 @@
 //! The store's part in a [start](quorate_raft_runtime::upkeep::start): its flags, its files, and its
 //! errors. The members of `quorate server` and Consul's servers share it.
 
-use quorate_net::transport::Inquiry;
+use quorate_net::identity::Incarnation;
+use quorate_net::transport::{Caller, Inquiry, Links, PeerListener, RosterError};
 use quorate_raft::{Configuration, NodeId};
 use quorate_raft_founding::life::{Joins, Obstacle, Part, Settings};
 use quorate_raft_runtime::upkeep::start::{self, Heard, Host, Place, Ready, Start};
 use quorate_raft_runtime::upkeep::{SplitError, Superseded};
 use quorate_store::Trust;
-use quorate_store_group::identity::Incarnation;
-use quorate_store_group::transport::{Caller, Links, PeerListener, RosterError};
 use quorate_wal::{Identity, WalConfig};
 
 use crate::config::{InitialState, ServerConfig, Url};
@@ -191,12 +190,12 @@ impl Host for Member<'_> {
 mod tests {
     use std::sync::Arc;
 
-    use quorate_raft::{Envelope, Member};
-    use quorate_store_group::description::Description;
-    use quorate_store_group::transport::{
+    use quorate_net::description::Description;
+    use quorate_net::transport::{
         Admission, Delivery, Inbox, PeerIdentity, PeerTransport, SnapshotOffer, TransportConfig,
         answer_during,
     };
+    use quorate_raft::{Envelope, Member};
     use tempfile::TempDir;
     use tokio::net::TcpListener;
     use tokio::time::timeout;
@@ -320,7 +319,7 @@ mod tests {
             known.members.get_mut(&NodeId(id)).expect("listed").incarnation = incarnation;
             let peer = answers(if is_own_cluster { config.cluster.0 } else { 9 }, 2, peer, &known);
             // Only its log tells a member which others have run.
-            quorate_store_group::transport::Transport::configure(&peer, &known);
+            quorate_net::transport::Transport::configure(&peer, &known);
             let started = start(&config).await;
             let Some(words) = refusal else {
                 assert_eq!(started, Ok((config.member.0, 0)));

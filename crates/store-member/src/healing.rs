@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use quorate_net::description::Description;
+use quorate_net::transport::Links;
 use quorate_raft::Configuration;
 use quorate_raft_runtime::upkeep::{
     self, Problem, ROOM_WAIT_DEFAULT, Rejoin, Remedy, wait_for_room,
 };
-use quorate_raft_runtime::{OldData, clear_directory};
+use quorate_raft_runtime::{OldData, StopReason, clear_directory};
 use quorate_store::{StoreError, Trust};
-use quorate_store_group::description::Description;
-use quorate_store_group::runtime::{MachineError, StopReason};
-use quorate_store_group::transport::Links;
+use quorate_store_machine::MachineError;
 
 use super::StartError;
 use super::console::DamageHistory;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use quorate_disk::{Reserve, Space};
-use quorate_store_group::tls::certificate_expires;
+use quorate_net::tls::certificate_expires;
 use quorate_store_service::metrics::{DiskSpace, FlagPath, Host};
 
 use crate::config::ServerConfig;

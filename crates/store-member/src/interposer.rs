@@ -4,9 +4,9 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use quorate_net::transport::{PeerTransport, Transport};
+use quorate_raft_runtime::Handle;
 use quorate_replica::ReplicaConfig;
-use quorate_store_group::runtime::Handle;
-use quorate_store_group::transport::{PeerTransport, Transport};
 use quorate_store_service::machine::KvMachine;
 
 /// Is called at each start of the member, also after a restart within the process.

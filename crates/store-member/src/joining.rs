@@ -11,11 +11,10 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use quorate_disk::{Disk, DiskError, RealDisk};
-use quorate_net::transport::Inquiry;
+use quorate_net::identity::ClusterId;
+use quorate_net::transport::{Inquiry, Links, RosterError};
 use quorate_raft::Configuration;
 use quorate_raft_runtime::upkeep::replace_file;
-use quorate_store_group::identity::ClusterId;
-use quorate_store_group::transport::{Links, RosterError};
 use quorate_store_machine::{decode_configuration, encode_configuration};
 use thiserror::Error;
 

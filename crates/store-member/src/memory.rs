@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_store_group::runtime::{Handle, MachineError, Query, Step};
+use quorate_raft_runtime::Handle;
+use quorate_replica::{Query, Step};
+use quorate_store_machine::MachineError;
 use quorate_store_service::machine::KvMachine;
 use quorate_store_service::metrics::MemoryMetrics;
 

@@ -15,11 +15,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_net::description::Description;
 use quorate_net::transport::{Links, TransportConfig, identify};
 use quorate_raft::{Member, Node, NodeId};
 use quorate_raft_founding::mark::Mark;
 use quorate_raft_founding::moves::{Course, Found, Peer, Search};
-use quorate_store_group::description::Description;
 use quorate_store_machine::Author;
 use quorate_store_service::Gate;
 use quorate_store_service::members::Members;

@@ -7,9 +7,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::thread;
 use std::time::Duration;
 
+use quorate_net::description::Description;
 use quorate_net::tls::{Fit, Hosts, PeerCertificate, Resolver, TlsSide};
 use quorate_raft::{Configuration, NodeId};
-use quorate_store_group::description::Description;
 use tokio::sync::oneshot;
 
 use crate::StartError;

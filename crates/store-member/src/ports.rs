@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use quorate_consul::DnsPort;
 use quorate_net::socket::{Guests, Listener};
-use quorate_store_group::tls::{TlsClient, TlsServer, with_own_certificate};
-use quorate_store_group::transport::PeerListener;
+use quorate_net::tls::{TlsClient, TlsServer, with_own_certificate};
+use quorate_net::transport::PeerListener;
 
 use super::StartError;
 use super::clients::{ClientListener, Traffic};

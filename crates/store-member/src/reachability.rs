@@ -1,7 +1,7 @@
 //! Warns if other members probably cannot reach this one.
 
+use quorate_net::description::Description;
 use quorate_raft::{Configuration, NodeId};
-use quorate_store_group::description::Description;
 
 use crate::config::{ServerConfig, Url};
 

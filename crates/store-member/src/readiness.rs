@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use quorate_api::etcd::{ClusterInfo, Health, follow_upgrade, publish, support_latest_format};
 use quorate_process::notify::{self, Notice};
+use quorate_raft_runtime::Handle;
 use quorate_replica::{QUORUM_WAIT_MS, Readiness};
-use quorate_store_group::runtime::Handle;
 use quorate_store_service::Gate;
 use quorate_store_service::format_level::require_latest_format;
 use quorate_store_service::machine::{FORMAT_LEVEL, KvMachine, MemberAttributes, Publication};

@@ -22,12 +22,11 @@ mod preview;
 use std::path::PathBuf;
 
 use quorate_disk::DiskError;
+use quorate_net::transport::Links;
 use quorate_raft::EntryId;
 use quorate_raft_runtime::upkeep::{Refusal, Survivor};
 use quorate_store::StoreError;
-use quorate_store_group::runtime::MachineError;
-use quorate_store_group::transport::Links;
-use quorate_store_machine::Command;
+use quorate_store_machine::{Command, MachineError};
 use quorate_wal::{self as wal, WalConfig, WalError};
 use thiserror::Error;
 

@@ -7,8 +7,9 @@ use quorate_disk::DiskError;
 use quorate_net::mark::Verdict;
 use quorate_raft::Fault;
 use quorate_raft_runtime::upkeep::Wording;
+use quorate_raft_runtime::{LogError, StopReason};
 use quorate_store::StoreError;
-use quorate_store_group::runtime::{LogError, MachineError, StopReason};
+use quorate_store_machine::MachineError;
 use quorate_wal::WalError;
 
 use super::StartError;

@@ -23,9 +23,9 @@ use std::sync::Arc;
 
 use quorate_disk::{Disk, DiskError, RealDisk};
 use quorate_etcd_file::log::Entry;
+use quorate_net::identity::Incarnation;
+use quorate_net::transport::RESTORED_VERSION;
 use quorate_raft::{Configuration, EntryId, HardState, Persist, SnapshotMeta, Term, WriteId};
-use quorate_store_group::identity::Incarnation;
-use quorate_store_group::transport::RESTORED_VERSION;
 use quorate_store_machine::backup::{Checked, ImportError, Imported, NewDatabase, import};
 use quorate_wal::{self as wal, Wal, WalConfig, WalError};
 use thiserror::Error;

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use quorate_kv::{History as _, KvEvent, RecordId, Revision};
 use quorate_raft_runtime::upkeep::{Interrupted, not_now, rest};
+use quorate_raft_runtime::{Failure, Handle, StopReason};
 use quorate_store::{Store, StoreError};
-use quorate_store_group::runtime::{Failure, Handle, MachineError, StopReason};
+use quorate_store_machine::MachineError;
 use quorate_store_service::machine::KvMachine;
 use tokio::task::spawn_blocking;
 

@@ -1,7 +1,7 @@
 //! `quorate copy separate`: prepares a copied data directory for a cluster of its own.
 
+use quorate_net::description::Description;
 use quorate_raft_runtime::upkeep::{Separation, SplitError};
-use quorate_store_group::description::Description;
 use quorate_wal::WalConfig;
 use thiserror::Error;
 

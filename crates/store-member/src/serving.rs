@@ -7,7 +7,7 @@ use futures_util::FutureExt as _;
 use quorate_api::etcd::{
     ClusterInfo, Health, check_for_corruption, compact_by_itself, routes_with,
 };
-use quorate_store_group::runtime::{Handle, Running, StopReason};
+use quorate_raft_runtime::{Handle, Running, StopReason};
 use quorate_store_service::auth::Authentication;
 use quorate_store_service::lease::{LeaseConfig, Lessor};
 use quorate_store_service::machine::{KvMachine, LeaseClock};

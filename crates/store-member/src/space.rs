@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use quorate_api::etcd::{ClusterInfo, enforce_space};
 use quorate_disk::{Reserve, Space};
-use quorate_store_group::runtime::Handle;
+use quorate_raft_runtime::Handle;
 use quorate_store_service::machine::KvMachine;
 use tokio::sync::watch;
 use tokio::time::sleep;

@@ -3,8 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use quorate_net::tls::TlsError;
 use quorate_raft_runtime::upkeep::{LaunchError, SplitError};
-use quorate_store_group::tls::TlsError;
 use quorate_store_service::auth::JwtError;
 use thiserror::Error;
 

@@ -1,6 +1,7 @@
 //! What the server adds to the reasons for which a member stops: one of its own, and its wording.
 
-use quorate_store_group::runtime::{Failure, MachineError, StopReason};
+use quorate_raft_runtime::{Failure, StopReason};
+use quorate_store_machine::MachineError;
 use thiserror::Error;
 
 /// Most voters agree on other data.

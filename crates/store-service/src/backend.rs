@@ -6,11 +6,11 @@ use std::time::Duration;
 use http::HeaderMap;
 use quorate_kv::KvError;
 use quorate_kv::auth::{Auth, User};
+use quorate_net::transport::PeerStatus;
+use quorate_net::url::Url;
 use quorate_raft::{ConfigurationChange, MemberChange, NodeId, Role};
+use quorate_raft_runtime::Handle;
 use quorate_registry::{Command as RegistryCommand, Outcome, Registry, Scope};
-use quorate_store_group::runtime::Handle;
-use quorate_store_group::transport::PeerStatus;
-use quorate_store_group::url::Url;
 use quorate_store_machine::REGISTRY_LEVEL;
 use thiserror::Error;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use http::HeaderMap;
 use quorate_kv::auth::{AuthError, PasswordHash, Requester, User};
-use quorate_store_group::rate_limit::RateLimit;
+use quorate_net::rate_limit::RateLimit;
 use tokio::sync::OnceCell;
 
 use crate::auth::{Authentication, Passwords, TokenKind, random_letters, token_digest};

@@ -4,7 +4,7 @@
 use quorate_kv::KvError;
 use quorate_kv::auth::AuthError;
 use quorate_raft::{ChangeRefusal, DropReason, ReadFailure};
-use quorate_store_group::runtime::{ProposeError, ReadError};
+use quorate_raft_runtime::{ProposeError, ReadError};
 use thiserror::Error;
 
 use crate::auth::PasswordError;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_raft::NodeId;
-use quorate_store_group::runtime::Handle;
+use quorate_raft_runtime::Handle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::error::ServiceError;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_kv::auth::Auth;
 use quorate_kv::{KvError, Revision};
 use quorate_raft::{ChangeRefusal, ConfigurationChange, NodeId, Role, RoleStatus, Status};
-use quorate_store_group::runtime::{Handle, ReadError};
+use quorate_raft_runtime::{Handle, ReadError};
 use quorate_store_machine::RecentKeys;
 use tokio::sync::{OnceCell, Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout};

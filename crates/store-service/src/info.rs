@@ -1,8 +1,8 @@
 //! What front ends report about a member, and the limits of their requests.
 
 use quorate_kv::{KvLimits, WatchConfig};
+use quorate_net::identity::ClusterId;
 use quorate_raft::NodeId;
-use quorate_store_group::identity::ClusterId;
 
 use crate::lost_writes::LostWritesAlarm;
 use crate::slow::SlowLimits;

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
+use quorate_net::description::Description;
+use quorate_net::identity::member_id;
+use quorate_net::url::Url;
 use quorate_raft::{
     ChangeRefusal, Configuration, ConfigurationChange, Member, MemberChange, NodeId,
 };
-use quorate_store_group::description::Description;
-use quorate_store_group::identity::member_id;
-use quorate_store_group::url::Url;
 
 use crate::error::ServiceError;
 use crate::info::ApiLimits;

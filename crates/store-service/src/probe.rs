@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use quorate_raft::Status;
-use quorate_store_group::runtime::{Condition, Handle};
+use quorate_raft_runtime::Handle;
+use quorate_replica::repair::Condition;
 
 use crate::error::ServiceError;
 use crate::gate::{Consistency, Gate};

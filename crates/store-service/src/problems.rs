@@ -1,6 +1,7 @@
 //! The problems that a member reports in its status, in etcd's words where etcd has any.
 
-use quorate_store_group::runtime::{Condition, Handle, RepairStatus};
+use quorate_raft_runtime::Handle;
+use quorate_replica::repair::{Condition, RepairStatus};
 
 use crate::info::ClusterInfo;
 use crate::lost_writes::LOST_WRITES;

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use quorate_kv::KvError;
 use quorate_raft::DropReason;
-use quorate_store_group::runtime::{Handle, ProposeError, ReadError};
+use quorate_raft_runtime::{Handle, ProposeError, ReadError};
 use thiserror::Error;
 
 use crate::machine::{Applied, Command, KvMachine, LEVEL_0_COMMAND_BYTES_MAX};

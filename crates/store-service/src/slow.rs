@@ -6,8 +6,9 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use quorate_kv::{Command as StoreCommand, KeyRange};
-use quorate_store_group::rate_limit::RateLimit;
-use quorate_store_group::runtime::{CommandTimes, Query, SharedQuery, Step};
+use quorate_net::rate_limit::RateLimit;
+use quorate_raft_runtime::CommandTimes;
+use quorate_replica::{Query, SharedQuery, Step};
 use quorate_store_machine::MachineError;
 
 use crate::activity::Activity;

@@ -4,13 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_disk::MemoryDisk;
+use quorate_net::identity::{ClusterId, Incarnation};
+use quorate_net::transport::Transport;
 use quorate_raft::{Config, Configuration, Envelope, Member, NodeId, Recovered, SnapshotMeta};
+use quorate_raft_runtime::{MemoryLog, Parts, Running, RuntimeConfig, RuntimeMetrics};
 use quorate_replica::ReplicaConfig;
 use quorate_store::Identity;
-use quorate_store_group::identity::{ClusterId, Incarnation};
-use quorate_store_group::metrics::RuntimeMetrics;
-use quorate_store_group::runtime::{MemoryLog, Parts, Running, RuntimeConfig, start};
-use quorate_store_group::transport::Transport;
+use quorate_store_group::runtime::start;
 
 use crate::info::{ApiLimits, ClusterInfo, EMULATED_VERSION};
 use crate::machine::{DatabaseConfig, KvMachine};

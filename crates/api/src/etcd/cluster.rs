@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_kv::Revision;
+use quorate_net::url::Url;
 use quorate_raft::{ChangeRefusal, NodeId};
-use quorate_store_group::url::Url;
 use quorate_store_service::format_level::raise_for_added_member;
 use quorate_store_service::members::{ClusterMember, Members, NewMember};
 use quorate_store_service::{Consistency, Gate, Limit, ServiceError};

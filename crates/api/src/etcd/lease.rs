@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_kv::auth::AuthError;
 use quorate_kv::{KvError, LEASE_TTL_SECONDS_MAX, LeaseGrantRequest, LeaseGrantResponse, LeaseId};
-use quorate_store_group::random_u64;
+use quorate_net::random_u64;
 use quorate_store_service::{Consistency, Gate, ServiceError};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

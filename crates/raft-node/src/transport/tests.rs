@@ -1,7 +1,7 @@
 use std::sync::Mutex as StdMutex;
 
+use quorate_net::transport::{Admission, Delivery};
 use quorate_raft::{AppendResult, EntryId, GroupId, LogIndex, Term};
-use quorate_store_group::transport::{Admission, Delivery};
 use testkit_core::PATIENCE;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -113,10 +113,7 @@ impl Inbox for Delivered {
 
     fn snapshot_sent(&self, _to: NodeId, _delivery: Delivery) {}
 
-    fn snapshot_offered(
-        &self,
-        _offer: &quorate_store_group::transport::SnapshotOffer,
-    ) -> Admission {
+    fn snapshot_offered(&self, _offer: &quorate_net::transport::SnapshotOffer) -> Admission {
         Admission::Unwanted
     }
 }

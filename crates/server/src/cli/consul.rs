@@ -80,7 +80,7 @@ enum ConsulError {
     #[error(transparent)]
     Settings(#[from] SettingsError),
     #[error(transparent)]
-    Tls(#[from] quorate_store_group::tls::TlsError),
+    Tls(#[from] quorate_net::tls::TlsError),
     #[error(transparent)]
     Flag(#[from] quorate_store_member::config::FlagError),
     #[error("cannot create {}: {}", .0.display(), .1)]

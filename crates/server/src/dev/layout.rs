@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::Path;
 
-use quorate_store_group::random_u64;
+use quorate_net::random_u64;
 use serde::{Deserialize, Serialize};
 
 use super::DevError;

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use quorate_store_group::runtime::MachineError;
+use quorate_store_machine::MachineError;
 use quorate_store_member::config::ServerConfig;
 use quorate_store_member::{
     DataDirectory, Inspection, LogInspection, LogRange, RecoveryError, superseded,

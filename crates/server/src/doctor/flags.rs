@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_store_group::description::Description;
+use quorate_net::description::Description;
 use quorate_store_member::config::{Flags, ServerConfig, Url};
 use quorate_store_member::{Inspection, any_leads_to_same, is_served};
 

@@ -6,13 +6,10 @@ pub(crate) mod tests;
 use std::io;
 use std::sync::Arc;
 
-use quorate_raft_runtime::Options;
+use quorate_raft_runtime::{Failure, HostedMachine, LogReader, LogWriter, Options};
 pub use quorate_raft_runtime::{
-    Clock, CommandTimes, Failure, Handle, HostedMachine, LogError, LogReader, LogWriter, MemoryLog,
-    Parts, ProposeError, ReadError, RepairNews, Repairs, Running, RuntimeConfig, StopReason,
+    Handle, MemoryLog, Parts, ProposeError, ReadError, Running, RuntimeConfig, StopReason,
 };
-pub use quorate_replica::repair::{Condition, RepairStatus};
-pub use quorate_replica::{Query, SharedQuery, Step};
 pub use quorate_store_machine::{CommandError, MachineError};
 
 use crate::transport::Transport;

@@ -1,5 +1,5 @@
-//! The connections between members, from [`quorate_net::transport`], and what the key-value store
-//! says on them: messages about leases, and questions for checksums and the console.
+//! What the key-value store says to its peers: messages about leases, and questions for checksums and
+//! the console. [`quorate_net::transport`] has the connections.
 
 mod checksums;
 mod console;
@@ -13,9 +13,4 @@ pub use checksums::{
 };
 pub use console::ConsoleRequest;
 pub use questions::Questions;
-pub use quorate_kv::{LeaseAnswer, LeaseMessage, LeaseRefusal, LeaseRequest};
-pub use quorate_net::transport::{
-    Admission, Caller, Delivery, Inbox, Links, PeerIdentity, PeerListener, PeerStatus,
-    PeerTransport, RESTORED_VERSION, Roster, RosterError, SnapshotOffer, Transport,
-    TransportConfig, answer_during, wait_for_caller,
-};
+pub use quorate_net::transport::Transport;

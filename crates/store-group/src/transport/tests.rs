@@ -3,7 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv::{LeaseId, Revision};
+use quorate_kv::{LeaseAnswer, LeaseId, LeaseMessage, LeaseRefusal, LeaseRequest, Revision};
+use quorate_net::description::Description;
+use quorate_net::transport::{
+    Inbox, Links, PeerIdentity, PeerListener, PeerTransport, TransportConfig,
+};
+use quorate_net::url::Url;
 use quorate_raft::{Config, Configuration, LogIndex, Member, NodeId};
 use quorate_replica::ReplicaConfig;
 use quorate_store_machine::Fingerprint;
@@ -11,11 +16,9 @@ use testkit_core::{PATIENCE, free_port};
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use crate::description::Description;
 use crate::identity::Incarnation;
 use crate::runtime::tests::{Journal, parts};
 use crate::runtime::{Running, RuntimeConfig, start};
-use crate::url::Url;
 
 const US: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);

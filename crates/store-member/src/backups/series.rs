@@ -17,7 +17,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_archive::Entry;
-use quorate_store_group::identity::ClusterId;
+use quorate_net::identity::ClusterId;
 
 use super::catalog::CHECKSUM;
 use super::history::{Author, History, Stamp};

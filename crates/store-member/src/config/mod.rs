@@ -18,4 +18,4 @@ pub use server::{
 pub(crate) use server::{PeerCheck, SAMPLES_MAX, members_by_name};
 pub(crate) use threads::Resources;
 
-pub use quorate_store_group::url::{Url, UrlError};
+pub use quorate_net::url::{Url, UrlError};

@@ -5,8 +5,8 @@
 //! read a copy, and it has no preview that could announce a compaction or a rise of the format level.
 
 use quorate_disk::{Disk as _, RealDisk};
+use quorate_net::transport::Links;
 use quorate_raft_runtime::upkeep::replace_file;
-use quorate_store_group::transport::Links;
 
 use super::{Recovery, RecoveryError};
 use crate::config::ServerConfig;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use quorate_net::description::Description;
 use quorate_raft::{LogIndex, NodeId};
 use quorate_raft_runtime::upkeep::preview_log;
-use quorate_store_group::description::Description;
 use quorate_store_service::doctor::LogRange;
 use quorate_wal::{LogStart, StartedLog, WalConfig, WalError};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use quorate_raft::{EntryId, NodeId, Recovered, SnapshotMeta};
 use quorate_raft_runtime::upkeep::{DryDisk, OpenError, replay};
-use quorate_store_group::runtime::MachineError;
+use quorate_store_machine::MachineError;
 use quorate_store_service::machine::{DatabaseConfig, KvMachine};
 use quorate_wal::{self as wal, LogStart, Wal};
 

@@ -7,7 +7,8 @@ use std::time::Instant;
 use quorate_kv::{
     KvError, LongRequest, RangeRequest, RangeResponse, ResponseOp, TxnRequest, TxnResponse,
 };
-use quorate_store_group::runtime::{ReadError, SharedQuery};
+use quorate_raft_runtime::ReadError;
+use quorate_replica::SharedQuery;
 use quorate_store_machine::{LongQuery, Round};
 
 use super::{Consistency, Gate};

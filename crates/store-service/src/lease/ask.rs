@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_kv::{LeaseAsked, LeaseInquiry, LeaseInquiryStep, LeaseTime};
 use quorate_raft::ReadFailure;
-use quorate_store_group::runtime::ReadError;
+use quorate_raft_runtime::ReadError;
 use tokio::time::{Instant, timeout_at};
 
 use super::{LeaseError, Lessor};

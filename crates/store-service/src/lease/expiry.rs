@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_kv::{
     Command as StoreCommand, LeaseExpireRequest, LeaseExpiry, LeaseExpiryOutcome, LeaseExpiryStep,
 };
-use quorate_store_group::runtime::{ProposeError, ReadError};
+use quorate_raft_runtime::{ProposeError, ReadError};
 
 use super::{LeaseConfig, Lessor};
 use crate::machine::{Command, KvMachine};

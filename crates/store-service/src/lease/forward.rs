@@ -4,12 +4,12 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_kv::{LeaseAsked, LeaseForwards, LeaseTime};
-use quorate_raft::NodeId;
-use quorate_store_group::random_u64;
-use quorate_store_group::transport::{
-    LeaseAnswer, LeaseMessage, LeaseRefusal, LeaseRequest, Questions as _,
+use quorate_kv::{
+    LeaseAnswer, LeaseAsked, LeaseForwards, LeaseMessage, LeaseRefusal, LeaseRequest, LeaseTime,
 };
+use quorate_net::random_u64;
+use quorate_raft::NodeId;
+use quorate_store_group::transport::Questions as _;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 

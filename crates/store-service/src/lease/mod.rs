@@ -16,7 +16,7 @@ use std::time::Duration;
 use quorate_kv::{LeaseAsked, LeaseId, LeaseTime};
 use quorate_net::threads::{Pace, Reply, client_runtime};
 use quorate_raft::{NodeId, Role};
-use quorate_store_group::runtime::Handle;
+use quorate_raft_runtime::Handle;
 use quorate_store_group::transport::Questions as _;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;

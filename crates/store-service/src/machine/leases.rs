@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, watch};
 
 use quorate_kv::{Command, Kv, LeaseDeadlines, Response};
-use quorate_store_group::runtime::Clock;
+use quorate_raft_runtime::Clock;
 
 use crate::activity::Activity;
 

@@ -23,9 +23,10 @@ use std::sync::Arc;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use quorate_net::metrics::PeerMetrics;
 use quorate_process::metrics::ProcessMetrics;
 use quorate_raft::{NodeId, Status};
-use quorate_store_group::metrics::{PeerMetrics, RuntimeMetrics};
+use quorate_raft_runtime::RuntimeMetrics;
 
 use activity::ActivityMetrics;
 pub use backups::BackupMetrics;

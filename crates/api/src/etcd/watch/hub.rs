@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use quorate_kv::{NotPulled, Pull, Pulled, Revision, StreamId, WatchHub, WatchRead, WatchRequest};
-use quorate_store_group::random_u64;
+use quorate_net::random_u64;
 use quorate_store_group::runtime::ReadError;
 use quorate_store_service::{Gate, ServiceError};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};

@@ -9,7 +9,7 @@ use quorate_etcd_client::{Client, ClientConfig, Environment, Password, Result, f
 use quorate_etcd_migration::{
     Bytes, LateChange, Migration, MigrationError, Prepared, Progress, Switched,
 };
-use quorate_store_group::tls::ClientTlsOptions;
+use quorate_net::tls::ClientTlsOptions;
 use quorate_store_member::config::parse_duration;
 use quorate_store_member::stop_requested;
 

@@ -13,7 +13,7 @@ use quorate_api::proto::mvccpb::{Event, KeyValue};
 use quorate_etcd_client::{
     Client, Environment, OrderedWriter, PAUSE_MAX, Password, Result, find_endpoints,
 };
-use quorate_store_group::tls::ClientTlsOptions;
+use quorate_net::tls::ClientTlsOptions;
 use wire::request_op::Request;
 
 use super::credentials::CredentialsArguments;

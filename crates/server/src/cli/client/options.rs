@@ -11,8 +11,8 @@ use quorate_etcd_client::{
     Caller, Client, ClientConfig, ClientError, Credentials, Environment, Password, Result, Token,
     find_endpoints,
 };
+use quorate_net::tls::ClientTlsOptions;
 use quorate_process::go_flags::parse_bool;
-use quorate_store_group::tls::ClientTlsOptions;
 use quorate_store_member::config::parse_size;
 
 use super::credentials::CredentialsArguments;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_etcd_client::{ClientError, Result};
-use quorate_store_group::tls::ClientTlsOptions;
+use quorate_net::tls::ClientTlsOptions;
 
 /// Prefixes of the environment variables, in order of precedence.
 pub(super) const PREFIXES: [&str; 2] = ["QUORATE_", "ETCDCTL_"];

@@ -5,7 +5,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use quorate_consul::{Admission, Links, Network, Security, Settings, Source};
-use quorate_store_group::random_u64;
+use quorate_net::random_u64;
 use quorate_store_group::runtime::StopReason;
 use quorate_store_member::config::{Flags, ServerConfig};
 use quorate_store_member::{

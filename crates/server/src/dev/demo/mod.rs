@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_store_group::random_u64;
+use quorate_net::random_u64;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 

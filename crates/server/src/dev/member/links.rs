@@ -8,8 +8,8 @@ use quorate_net::transport::{
     Answering, AskedState, CopiesRequest, Notice, OutgoingSnapshot, PeerStatus, PeerTransport,
     Request, Transport,
 };
+use quorate_net::url::Url;
 use quorate_raft::{AppendResult, Configuration, Envelope, Message, NodeId};
-use quorate_store_group::url::Url;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 

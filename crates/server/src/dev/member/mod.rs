@@ -9,10 +9,10 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
 use quorate_console::role_name;
+use quorate_net::transport::{PeerTransport, Transport};
 use quorate_raft::{Config, ElectionTimeout, LogIndex, Node};
 use quorate_replica::ReplicaConfig;
 use quorate_store_group::runtime::Handle;
-use quorate_store_group::transport::{PeerTransport, Transport};
 use quorate_store_member::interposer::Interposer;
 use quorate_store_service::machine::KvMachine;
 use tokio::sync::watch;

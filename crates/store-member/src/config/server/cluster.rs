@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use quorate_net::identity::{ClusterId, cluster_id, member_id};
+use quorate_net::url::Url;
 use quorate_raft::NodeId;
-use quorate_store_group::identity::{ClusterId, cluster_id, member_id};
-use quorate_store_group::url::Url;
 
 use super::super::flags::Flags;
 use super::error::ConfigError;

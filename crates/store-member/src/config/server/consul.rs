@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use quorate_consul::Source;
+use quorate_net::url::Url;
 use quorate_registry::NAME_BYTES_MAX;
-use quorate_store_group::url::Url;
 
 use super::super::flags::{FlagError, Flags};
 use super::error::ConfigError;

@@ -1,6 +1,6 @@
 //! The flags for discovery of the initial members.
 
-use quorate_store_group::tls::ClientTlsOptions;
+use quorate_net::tls::ClientTlsOptions;
 
 use super::super::flags::Flags;
 use super::error::ConfigError;

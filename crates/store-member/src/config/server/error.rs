@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
+use quorate_net::url::{Url, UrlError};
 use quorate_process::browser::InvalidOrigin;
-use quorate_store_group::url::{Url, UrlError};
 use thiserror::Error;
 
 use super::super::flags::FlagError;

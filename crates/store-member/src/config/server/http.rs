@@ -1,7 +1,7 @@
 //! Options of the HTTP pages, and of clients' connections.
 
+use quorate_net::url::Url;
 use quorate_process::browser::parse_origin;
-use quorate_store_group::url::Url;
 
 use super::super::flags::Flags;
 use super::error::ConfigError;

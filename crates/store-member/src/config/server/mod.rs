@@ -23,12 +23,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_net::identity::ClusterId;
+use quorate_net::url::Url;
 use quorate_process::limits::raise_file_limit;
 use quorate_raft::NodeId;
 use quorate_raft_founding::first_start::Founders;
 use quorate_raft_founding::mark::Doubting;
-use quorate_store_group::identity::ClusterId;
-use quorate_store_group::url::Url;
 
 pub use auth::{AuthOptions, JwtOptions, TokenOptions};
 use cluster::InitialCluster;
@@ -54,7 +54,7 @@ use super::flags::Flags;
 use super::threads::ThreadCount;
 use crate::interposer::Interposer;
 pub use quorate_api::etcd::{AutoCompaction, CorruptionChecks, SlowLimits};
-pub use quorate_store_group::tls::{TlsOptions, TlsSide, TlsVersion};
+pub use quorate_net::tls::{TlsOptions, TlsSide, TlsVersion};
 
 /// Several heartbeats must fit into an election timeout, so that losing one does no harm.
 const ELECTION_HEARTBEATS_MIN: u64 = 5;

@@ -1,6 +1,6 @@
 use std::net::Ipv4Addr;
 
-use quorate_store_group::identity::member_id;
+use quorate_net::identity::member_id;
 
 use super::urls::seen_from_outside;
 use super::*;

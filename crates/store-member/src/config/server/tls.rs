@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use quorate_store_group::tls::{TlsOptions, TlsSide, TlsVersion};
-use quorate_store_group::url::Url;
+use quorate_net::tls::{TlsOptions, TlsSide, TlsVersion};
+use quorate_net::url::Url;
 
 use super::super::flags::{Flags, default_value};
 use super::error::ConfigError;

@@ -1,6 +1,6 @@
 //! Options of OpenTelemetry traces.
 
-use quorate_store_group::url::Url;
+use quorate_net::url::Url;
 
 use super::super::flags::Flags;
 use super::error::ConfigError;

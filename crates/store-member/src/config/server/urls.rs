@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use quorate_store_group::url::Url;
+use quorate_net::url::Url;
 
 use super::super::flags::{Flags, default_value};
 use super::error::ConfigError;
