@@ -18,7 +18,7 @@ use quorate_net::identity::ClusterId;
 use quorate_net::transport::Roster;
 use quorate_net::url::Url;
 use quorate_raft::{Configuration, Member, NodeId};
-use quorate_raft_founding::moves::{Course, Found, Peer, Search};
+use quorate_raft_founding::moves::{Course, Peer, Search};
 use tokio::time::timeout;
 
 use crate::consul::{Consul, lock};
@@ -39,6 +39,7 @@ pub(crate) struct Sightings {
 
 struct Sighting {
     url: Url,
+    members: Configuration,
     at: Instant,
 }
 
@@ -49,11 +50,11 @@ impl Sighting {
 }
 
 impl Sightings {
-    fn note(&self, member: NodeId, url: Url) {
+    fn note(&self, member: NodeId, url: Url, members: Configuration) {
         let mut sightings = lock(&self.peers);
         sightings.retain(|&id, sighting| id != member && sighting.is_recent());
         if sightings.len() < KNOWN_MAX {
-            sightings.insert(member, Sighting { url, at: Instant::now() });
+            sightings.insert(member, Sighting { url, members, at: Instant::now() });
         }
     }
 
@@ -62,14 +63,15 @@ impl Sightings {
         self.has_met_copy.load(Ordering::Relaxed)
     }
 
-    /// The scheme does not count, because a switch to TLS is no move.
-    fn find(&self, member: NodeId, recorded: &[Url]) -> Found {
-        let is_at = |a: &Url, b: &Url| (a.host(), a.port()) == (b.host(), b.port());
-        match lock(&self.peers).get(&member).filter(|seen| seen.is_recent()) {
-            Some(seen) if recorded.iter().any(|it| is_at(it, &seen.url)) => Found::InPlace,
-            Some(_) => Found::Elsewhere,
-            None => Found::Nowhere,
-        }
+    /// The peers that were seen lately. The scheme does not count, because a switch to TLS is no move.
+    pub(crate) fn found(&self, recorded: &Configuration) -> BTreeMap<NodeId, Peer> {
+        let peer = |(&id, Sighting { url, members, .. }): (&NodeId, &Sighting)| {
+            let is_here = |it: &Url| (it.host(), it.port()) == (url.host(), url.port());
+            let record = recorded.members.get(&id).map(Description::of);
+            let is_in_place = record.is_some_and(|it| it.peer_urls.iter().any(is_here));
+            (id, Peer { is_in_place, members: members.clone() })
+        };
+        lock(&self.peers).iter().filter(|(_, seen)| seen.is_recent()).map(peer).collect()
     }
 
     pub(crate) fn is_elsewhere(&self, member: NodeId, url: &Url) -> bool {
@@ -101,15 +103,11 @@ pub(crate) fn search_if_astray(consul: &Consul, configuration: &Configuration) -
     }
     // The transport always dials the recorded URLs, but reports no address there.
     let (connected, elsewhere) = (handle.connected_peers(), handle.peers_found_elsewhere());
-    let sightings = &consul.server().sightings;
-    let peers =
-        configuration.members.iter().filter(|(id, _)| **id != own).map(|(&id, record)| Peer {
-            found: sightings.find(id, &Description::of(record).peer_urls),
-            has_run: record.incarnation != 0,
-        });
     let search = Search {
+        own,
+        members: configuration.clone(),
         has_addresses: !consul.links().network.seeds.is_empty(),
-        peers: peers.collect(),
+        found: consul.server().sightings.found(configuration),
         has_met_original: connected.iter().any(|id| !elsewhere.contains(id)),
         needs_all_peers: mark.needs_all_peers(),
     };
@@ -188,7 +186,10 @@ fn learn(
     }
     let (backend, member) = (&consul.store().backend, NodeId(theirs.member));
     if member != backend.info().member_id {
-        consul.server().sightings.note(member, url.clone());
+        // The message does not tell voters from learners.
+        let voters = theirs.incarnations.keys().copied().map(NodeId).collect();
+        let listed = Configuration { voters, ..roster(theirs).configuration };
+        consul.server().sightings.note(member, url.clone(), listed);
         // A server that is astray meets its peers again and again, so it can wait.
         if search_if_astray(consul, members).is_none_or(|it| it.course() == Course::Follow) {
             backend.handle().seek_peer_at(member, url);

@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_net::description::Description;
-use quorate_net::transport::{Links, TransportConfig, identify};
-use quorate_raft::{Member, Node, NodeId};
+use quorate_net::transport::{Links, TransportConfig, ask_roster, identify};
+use quorate_raft::{Configuration, Member, Node, NodeId};
 use quorate_raft_founding::mark::Mark;
-use quorate_raft_founding::moves::{Course, Found, Peer, Search};
+use quorate_raft_founding::moves::{Course, Peer, Search};
 use quorate_store_machine::Author;
 use quorate_store_service::Gate;
 use quorate_store_service::members::Members;
@@ -30,9 +30,6 @@ use crate::config::{ServerConfig, Url};
 const POLL: Duration = Duration::from_millis(500);
 /// How long a member seeks before it tells the operator what is missing.
 const PATIENCE: Duration = Duration::from_secs(5);
-
-/// The peers in the configuration.
-type Recorded = BTreeMap<NodeId, Member>;
 
 /// The search for the peers of one member.
 pub(super) struct Moves {
@@ -64,13 +61,16 @@ impl Moves {
         let mut advise_at = Some(Instant::now() + PATIENCE);
         while self.has_mark(|mark| mark.is_unconfirmed) || !self.found.is_empty() {
             sleep(POLL).await;
-            let Some(recorded) = self.recorded().await else { continue };
+            let read = |core: &Node| core.configuration().clone();
+            let Some(members) = self.gate.handle().inspect(read).await else { continue };
+            let own = self.gate.info().member_id;
+            let peers = Vec::from_iter(members.members.keys().copied().filter(|&id| id != own));
             let connected = self.gate.handle().connected_peers();
             // After that look, so that a peer which connects in between is recorded in a later round.
             let moved = self.gate.handle().peers_found_elsewhere();
-            if recorded.keys().any(|id| !connected.contains(id)) {
+            if peers.iter().any(|id| !connected.contains(id)) {
                 if self.has_mark(|mark| mark.is_unconfirmed)
-                    && let Err(Sighting { member, url }) = self.seek(&recorded).await
+                    && let Err(Sighting { member, url }) = self.seek(members).await
                 {
                     return tracing::warn!(
                         peer = format!("{:x}", member.0),
@@ -81,7 +81,7 @@ impl Moves {
                     );
                 }
                 if advise_at.take_if(|at| *at <= Instant::now()).is_some() {
-                    self.advise(recorded.len());
+                    self.advise(peers.len());
                 }
             } else if moved.is_empty() {
                 return;
@@ -96,40 +96,37 @@ impl Moves {
         self.gate.handle().mark().is_some_and(|mark| mark.read(holds))
     }
 
-    async fn recorded(&self) -> Option<Recorded> {
-        let read = |core: &Node| core.configuration().members.clone();
-        let mut members = self.gate.handle().inspect(read).await?;
-        members.remove(&self.gate.info().member_id);
-        Some(members)
-    }
-
     /// Takes the first three steps. Fails with a peer that runs at an address which the list gives up.
-    async fn seek(&mut self, recorded: &Recorded) -> Result<(), Sighting> {
-        let listed = self.listed.concat();
-        let sightings = self.ask(listed.clone(), recorded).await;
-        let urls = |member: &Member| Description::of(member).peer_urls;
-        let is_recorded = |found: &Sighting| urls(&recorded[&found.member]).contains(&found.url);
-        let peer = |(id, record): (&NodeId, &Member)| {
-            let found = match sightings.iter().find(|sighting| sighting.member == *id) {
-                Some(sighting) if is_recorded(sighting) => Found::InPlace,
-                Some(_) => Found::Elsewhere,
-                None => Found::Nowhere,
-            };
-            Peer { found, has_run: record.incarnation != 0 }
+    async fn seek(&mut self, members: Configuration) -> Result<(), Sighting> {
+        let (own, listed) = (self.gate.info().member_id, self.listed.concat());
+        let urls = |(&id, member): (&NodeId, &Member)| (id, Description::of(member).peer_urls);
+        let mut recorded: BTreeMap<_, _> = members.members.iter().map(urls).collect();
+        recorded.remove(&own);
+        let is_recorded = |found: &Sighting| {
+            recorded.get(&found.member).is_some_and(|urls| urls.contains(&found.url))
         };
+        let (sightings, mut found) = (self.ask(listed.clone()).await, BTreeMap::new());
+        for sighting in &sightings {
+            let roster = ask_roster(&TransportConfig::default(), &self.links, &sighting.url).await;
+            let members = roster.unwrap_or_default().configuration;
+            found.insert(sighting.member, Peer { is_in_place: is_recorded(sighting), members });
+        }
         let search = Search {
+            own,
+            members,
             has_addresses: !listed.is_empty(),
-            peers: recorded.iter().map(peer).collect(),
+            found,
             has_met_original: false,
             needs_all_peers: self.gate.handle().mark().is_some_and(|mark| mark.needs_all_peers()),
         };
         // The old addresses may time out, so they are asked only if nothing else is in the way.
-        if sightings.iter().all(is_recorded) || search.course() != Course::Follow {
+        let has_moved = |it: &Sighting| recorded.contains_key(&it.member) && !is_recorded(it);
+        if !sightings.iter().any(has_moved) || search.course() != Course::Follow {
             return Ok(());
         }
-        let mut abandoned = Vec::from_iter(recorded.values().flat_map(urls));
-        abandoned.retain(|url| !listed.contains(url));
-        let original = self.ask(abandoned, recorded).await.into_iter().find(is_recorded);
+        let abandoned = recorded.values().flatten().filter(|url| !listed.contains(url));
+        let abandoned = Vec::from_iter(abandoned.cloned());
+        let original = self.ask(abandoned).await.into_iter().find(is_recorded);
         if (Search { has_met_original: original.is_some(), ..search }).course() != Course::Follow {
             return original.map_or(Ok(()), Err);
         }
@@ -142,11 +139,11 @@ impl Moves {
     }
 
     /// Returns the peers that answer at these URLs.
-    async fn ask(&self, urls: Vec<Url>, peers: &Recorded) -> Vec<Sighting> {
-        let cluster = self.gate.info().cluster_id;
+    async fn ask(&self, urls: Vec<Url>) -> Vec<Sighting> {
+        let (cluster, own) = (self.gate.info().cluster_id, self.gate.info().member_id);
         let answers = identify(&TransportConfig::default(), &self.links, urls, cluster).await;
         let sightings = answers.into_iter().map(|(url, member)| Sighting { member, url });
-        sightings.filter(|sighting| peers.contains_key(&sighting.member)).collect()
+        sightings.filter(|sighting| sighting.member != own).collect()
     }
 
     async fn record(&self, member: NodeId) {

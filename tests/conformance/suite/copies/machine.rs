@@ -43,7 +43,13 @@ impl Machine {
         })
     }
 
-    fn peer_url(&self, port: u16) -> String {
+    /// A further machine for the running cluster of this one.
+    pub(super) fn fourth(&self) -> Self {
+        let (peer_port, client_port) = (free_port(), free_port());
+        Self { server: Server::new("m3"), peer_port, client_port, flags: Vec::new(), ..*self }
+    }
+
+    pub(super) fn peer_url(&self, port: u16) -> String {
         let is_secure = matches!(self.kind, Kind::EtcdWithTls | Kind::ConsulWithTls);
         format!("http{}://127.0.0.1:{port}", if is_secure { "s" } else { "" })
     }

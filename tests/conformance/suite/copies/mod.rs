@@ -3,6 +3,7 @@
 mod kinds;
 mod machine;
 mod moments;
+mod moves;
 mod restores;
 mod tools;
 
