@@ -86,7 +86,7 @@ pub use settings::{
     Addresses, MemberSetup, Network, Ports, Security, Settings, SettingsError, Source,
     tables_of_classes,
 };
-pub use start::{Host, Prepared, StartError};
+pub use start::{Host, Prepared, StartError, node_name};
 pub use xds::GrpcListener;
 
 /// The version of Consul whose API this crate speaks.

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use quorate_consul_agent::files::{self, StateError};
 use quorate_consul_agent::probes::Descriptors;
 use quorate_consul_agent::{self as agent, Agent, Options};
-use quorate_consul_catalog::definitions::member_of;
+use quorate_consul_catalog::definitions::{NODE_CHECK, SERVER_SERVICE, member_of};
 use quorate_consul_catalog::formats::now;
 use quorate_consul_catalog::formats::{is_uuid, json, random_uuid};
 use quorate_consul_catalog::refusal::Refusal;
@@ -266,4 +266,13 @@ impl Prepared {
         }));
         consul
     }
+}
+
+/// The name of this member's node, if it is a server in the catalog.
+pub fn node_name(registry: &Registry, member: NodeId) -> Option<String> {
+    let servers = registry.placements(Some(SERVER_SERVICE));
+    let mut names = servers.iter().map(|server| &server.node.name);
+    names
+        .find(|name| registry.check(name, NODE_CHECK).and_then(|it| member_of(it)) == Some(member))
+        .cloned()
 }

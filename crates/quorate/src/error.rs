@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use quorate_net::mark::Verdict;
 use quorate_raft_runtime::StopReason;
 use quorate_raft_runtime::upkeep::{LaunchError, OpenError};
 use thiserror::Error;
@@ -257,6 +258,12 @@ impl Stopped {
             Ok(StopReason::Forgotten) => Self::Failed(Cause::new(io::Error::other(
                 "the group knows this member with another directory: use that one, or an empty one",
             ))),
+            Ok(StopReason::Copy(verdict @ Verdict::OtherHistory)) => {
+                Self::Failed(Cause::new(io::Error::other(format!(
+                    "{verdict}; to rejoin, move the directory away, and start the member with an empty \
+                     one. To make a group of its own from it, call quorate::separate"
+                ))))
+            }
             Ok(StopReason::Copy(verdict)) => Self::Failed(Cause::new(io::Error::other(format!(
                 "{verdict}; to make a group of its own from it, call quorate::separate"
             )))),

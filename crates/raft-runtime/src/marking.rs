@@ -1,7 +1,8 @@
 //! Connects a member's replica with the mark of its directory (`quorate_net::mark`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_net::mark::OwnMark;
 use quorate_raft::{EntryId, Node};
@@ -13,7 +14,7 @@ use super::config::HostedMachine;
 use super::repairer::{RepairNews, Repairs};
 use super::shared::Shared;
 
-/// How long a doubtful member waits before it first tells the operator, and then between reminders.
+/// How long a doubtful member waits before it names other absent members, or the same ones again.
 const PATIENCE: Duration = Duration::from_secs(5);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -37,17 +38,18 @@ pub(super) fn follow_log<M: StateMachine>(shared: &Shared<M>, last_segment: &mut
 pub(super) async fn maintain<M: HostedMachine>(shared: Arc<Shared<M>>) {
     let Some((repairer, mark)) = shared.repairer.as_ref().zip(shared.mark()) else { return };
     let reminders = async {
-        tokio::time::sleep(PATIENCE).await;
+        let (mut told, mut remind_at) = (BTreeSet::new(), Instant::now());
         loop {
-            let unheard = repairer.status.borrow().unheard.clone();
+            tokio::time::sleep(PATIENCE).await;
+            let unheard = repairer.shown_status().unheard;
             if unheard.is_empty() {
                 return;
             }
-            (repairer.parts.tell)(RepairNews::Doubtful {
-                unheard: &unheard,
-                directory: mark.directory(),
-            });
-            tokio::time::sleep(REMINDER_INTERVAL).await;
+            if unheard != told || remind_at <= Instant::now() {
+                (told, remind_at) = (unheard, Instant::now() + REMINDER_INTERVAL);
+                let directory = mark.directory();
+                (repairer.parts.tell)(RepairNews::Doubtful { unheard: &told, directory });
+            }
         }
     };
     tokio::join!(Arc::clone(mark).maintain(|| shared.tell_repair(RepairEvent::Vouched)), reminders);

@@ -108,8 +108,15 @@ impl<M: HostedMachine> Handle<M> {
 
     /// The damage that this member knows of.
     pub fn repair_status(&self) -> RepairStatus {
-        let repairer = self.shared.repairer.as_ref();
-        repairer.map(|repairer| repairer.status.borrow().clone()).unwrap_or_default()
+        self.shared.repairer.as_ref().map(Repairer::shown_status).unwrap_or_default()
+    }
+
+    /// Notes the peers that run at new addresses. A doubtful member calls them only once it has found
+    /// all, so until then its messages name only the others.
+    pub fn note_running_peers(&self, peers: impl IntoIterator<Item = NodeId>) {
+        if let Some(repairer) = &self.shared.repairer {
+            repairer.running_peers.send_replace(peers.into_iter().collect());
+        }
     }
 
     /// Repairs what an inspection of the log has found.

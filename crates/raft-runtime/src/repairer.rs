@@ -50,6 +50,8 @@ pub(super) struct Repairer<M: StateMachine> {
     /// Taken when the member has stopped, because it keeps the store open.
     pub(super) mender: Mutex<Option<Arc<dyn Mender<M>>>>,
     pub(super) status: watch::Sender<RepairStatus>,
+    /// See `Handle::note_running_peers`.
+    pub(super) running_peers: watch::Sender<BTreeSet<NodeId>>,
 }
 
 pub(super) enum RepairJob {
@@ -61,7 +63,17 @@ pub(super) enum RepairJob {
 
 impl<M: StateMachine> Repairer<M> {
     pub(super) fn new(parts: Repairs, mender: Option<Arc<dyn Mender<M>>>) -> Self {
-        let status = watch::Sender::default();
-        Self { parts, jobs: Mailbox::new(), mender: Mutex::new(mender), status }
+        let (status, running_peers) = Default::default();
+        Self { parts, jobs: Mailbox::new(), mender: Mutex::new(mender), status, running_peers }
+    }
+
+    /// The status for an operator, who need not start an unheard peer that runs.
+    pub(super) fn shown_status(&self) -> RepairStatus {
+        let mut status = self.status.borrow().clone();
+        let absent = &status.unheard - &*self.running_peers.borrow();
+        if !absent.is_empty() {
+            status.unheard = absent;
+        }
+        status
     }
 }

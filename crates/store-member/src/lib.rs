@@ -51,6 +51,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use quorate_api::etcd::{ApiLimits, ClusterInfo, WatchLimits, until_outvoted};
+use quorate_consul::node_name;
 use quorate_kv::KvLimits;
 use quorate_net::description::Description;
 use quorate_net::identity::{ClusterId, Incarnation};
@@ -305,7 +306,9 @@ async fn start_member(
     links: &Links,
 ) -> Result<Running<KvMachine>, StartError> {
     let name = |(&id, member)| {
-        let published = machine.member(id).map(|attributes| attributes.name.clone());
+        // The member of a Consul server is named after its first address.
+        let node = config.consul_links.as_ref().and_then(|_| node_name(machine.registry(), id));
+        let published = node.or_else(|| Some(machine.member(id)?.name.clone()));
         (id, published.unwrap_or_else(|| Description::of(member).name))
     };
     let names = known.members.iter().map(name).collect();

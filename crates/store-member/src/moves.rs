@@ -111,6 +111,7 @@ impl Moves {
             let members = roster.unwrap_or_default().configuration;
             found.insert(sighting.member, Peer { is_in_place: is_recorded(sighting), members });
         }
+        self.gate.handle().note_running_peers(found.keys().copied());
         let search = Search {
             own,
             members,

@@ -37,8 +37,9 @@ const WITHOUT_ITS_STORE: &str = "; run quorate recover --data-dir DIR: it says w
      away is enough. If not, keep the directory: it may hold the last copy of a write. If quorate \
      doctor shows that the other members serve, move it away and start the member with an empty one \
      and --initial-cluster-state existing (docs/runbooks/store-recovery.md)";
-const AFTER_COPY: &str = "; its data is unchanged. To make a cluster of its own from it, run quorate copy \
-     separate (docs/runbooks/store-copies.md)";
+const AFTER_COPY: &str = "; its data is unchanged. To rejoin the other members, move the \
+     directory away, and start the member with an empty one and --initial-cluster-state existing. To \
+     make a cluster of its own from the directory, run quorate copy separate (docs/runbooks/store-copies.md)";
 pub(super) const AFTER_DUPLICATE: &str = "; to make a cluster of its own from it, run quorate copy \
      separate. To let it replace the original, stop that for good and run quorate copy vouch \
      (docs/runbooks/store-copies.md)";
@@ -123,6 +124,10 @@ mod tests {
         let lost = StopReason::Fault(Fault::AcknowledgedEntryLost { last, acknowledged });
         assert!(after_stop(&lost).contains("--initial-cluster-state existing"));
         assert_eq!(after_stop(&crate::stop_reason::differs()), WITHOUT_ITS_DATA);
+        let fork = after_stop(&StopReason::Copy(Verdict::OtherHistory));
+        assert!(
+            fork.contains("--initial-cluster-state existing") && fork.contains("copy separate")
+        );
         assert_eq!(after_stop(&StopReason::Asked), "");
         let (file, first) = ("a".into(), 3);
         let behind = StoreError::BehindLog { file, index: 1, first };

@@ -56,6 +56,8 @@ async fn seek_peers(consul: &Arc<Consul>) {
                 known_urls(consul, &members).into_iter().filter(|_| is_listed).chain(suggested);
             addresses.extend(known.map(|url| Url::new(url.host(), url.port())));
             suggested = meet_all(consul, addresses).await;
+            let found = consul.server().sightings.found(&members);
+            consul.store().backend.handle().note_running_peers(found.into_keys());
         }
         sleep(if consul.store().knows_leader() { CALM_INTERVAL } else { INTERVAL }).await;
     }

@@ -187,7 +187,10 @@ async fn assert_reports_the_loss([_, intact, lagging]: &mut [Machine; 3]) {
     lagging.write("later").await;
     let kept = std::fs::read_to_string(intact.server.data_directory().join("lost-writes")).unwrap();
     assert!(kept.trim_end().split(" and ").all(|path| Path::new(path).is_dir()), "{kept}");
-    assert!(lagging.server.log().contains("met a fork"));
+    let log = lagging.server.log();
+    let report = log.lines().find(|line| line.contains("met a fork")).expect("a report");
+    let has = |machine: &Machine| report.contains(&machine.peer_url(machine.peer_port));
+    assert!(has(intact) && !has(lagging), "{report}");
 }
 
 async fn rollback(kind: Kind) {
@@ -399,6 +402,9 @@ async fn move_without_the_third(kind: Kind) {
         machine.server.until_logged(VOUCH).await;
         assert!(!machine.server.log().contains("connected to peer"), "it did not wait");
     }
+    // It does not ask for the start of the peer that runs.
+    let names_one = |line: &str| line.contains(VOUCH) && line.matches(" (").count() == 1;
+    until("one absent member", async || moved[0].server.log().lines().any(names_one)).await;
     for machine in &moved[..2] {
         machine.decide("vouch").await;
     }

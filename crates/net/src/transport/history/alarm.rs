@@ -10,7 +10,6 @@ use quorate_raft::NodeId;
 use quorate_raft_founding::meeting::{Introduction, Order};
 use tokio::task::AbortHandle;
 
-use super::Greeting;
 use crate::audience::Audience;
 use crate::identity::hex;
 use crate::rate_limit::RateLimit;
@@ -42,7 +41,7 @@ impl Alarm {
         }
     }
 
-    pub(super) fn raise(&self, peer: NodeId, own: &Introduction, order: Order, theirs: &Greeting) {
+    pub(super) fn raise(&self, peer: NodeId, own: &Introduction, order: Order, others: &[Url]) {
         if self.note(peer) {
             let this_cluster = match order {
                 _ if own.is_rebuilt => "restored, imported or recovered",
@@ -54,20 +53,19 @@ impl Alarm {
             let page = self.audience.reword("docs/runbooks/two-clusters.md");
             tracing::error!(
                 peer = %hex(peer),
-                other_members = Url::list(&theirs.member_urls),
+                other_members = Url::list(others),
                 this_cluster,
                 "met a second cluster, which has other data: keep all data directories, and see {page}"
             );
         }
     }
 
-    pub(super) fn raise_fork(&self, theirs: &Greeting) {
-        let peer = theirs.introduction.member;
+    pub(super) fn raise_fork(&self, peer: NodeId, others: &[Url]) {
         if self.note(peer) {
             let page = self.audience.reword("docs/runbooks/store-copies.md");
             tracing::error!(
                 peer = %hex(peer),
-                other_members = Url::list(&theirs.member_urls),
+                other_members = Url::list(others),
                 "met a fork of this cluster, made by a copied or rolled-back disk: keep all data \
                  directories, and see {page}"
             );

@@ -30,6 +30,7 @@ use self::format::{first_urls, short_name};
 use super::config::PeerIdentity;
 use super::handshake::Refusal;
 use super::restores::is_restored;
+use crate::description::Description;
 use crate::identity::Incarnation;
 use crate::mark::{OwnMark, Verdict};
 pub use crate::sealed::FormatError as HistoryFormatError;
@@ -182,8 +183,15 @@ impl OwnHistory {
     /// Raises the alarm if a handshake with this peer has shown a fork.
     pub(super) fn report_refusal(&self, refusal: Refusal, peer: &Greeting) {
         if matches!(refusal, Refusal::Fork { .. }) {
-            self.alarm.raise_fork(peer);
+            self.alarm.raise_fork(peer.introduction.member, &self.other_urls(peer));
         }
+    }
+
+    /// The URLs in a peer's list. That list may have this member too.
+    fn other_urls(&self, peer: &Greeting) -> Vec<Url> {
+        let own = self.lock().members.members.get(&self.identity.member).map(Description::of);
+        let is_other = |url: &&Url| own.as_ref().is_none_or(|own| !own.peer_urls.contains(url));
+        peer.member_urls.iter().filter(is_other).cloned().collect()
     }
 
     /// Makes every connection repeat its handshake before its next message.
@@ -206,7 +214,7 @@ impl OwnHistory {
                 expected,
                 &own.introduction,
                 meeting.order_of_receiver().reverse(),
-                receiver,
+                &self.other_urls(receiver),
             );
         }
         if meeting.gives_way(Quorum::Confirmed).is_some() {
@@ -228,7 +236,7 @@ impl OwnHistory {
                 meeting.caller.member,
                 meeting.receiver,
                 meeting.order_of_receiver(),
-                caller,
+                &self.other_urls(caller),
             );
         }
         match meeting.gives_way(caller.quorum).zip(proved) {

@@ -217,6 +217,27 @@ async fn copy_of(server: &Host, name: &str) -> Host {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn the_advice_to_vouch_names_the_node_of_the_absent_server() {
+    let mut servers = three_servers("").await;
+    // The names come from the store. Once it has the second key, its earlier flush is complete.
+    for key in ["first-flush", "second-flush"] {
+        until_written(&servers[0], &format!("kv/{key}")).await;
+        until("a flush", async || {
+            let mut grep = Command::new("grep");
+            grep.args(["-rq", key]).arg(servers[0].path("data/store"));
+            run(grep).await.status == Some(0)
+        })
+        .await;
+    }
+    servers.iter_mut().for_each(Host::kill);
+    let mut moved = [copy_of(&servers[0], "s0").await, copy_of(&servers[1], "s1").await];
+    start_all(&mut moved, "");
+    let names_it = |line: &str| line.contains("s2 (") && line.matches(" (").count() == 1;
+    until("the advice", async || moved[0].log().lines().any(names_it)).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn a_server_refuses_the_directory_of_another() {
     /// The node names must have reached the store, which is flushed every 2 s.
     const FLUSH_WAIT: Duration = Duration::from_secs(4);
