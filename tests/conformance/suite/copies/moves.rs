@@ -4,7 +4,7 @@ use testkit::DiskImage;
 use testkit::process::until;
 
 use super::machine::{Kind, Machine};
-use super::{assert_records_the_move, found, kill_all};
+use super::{assert_records_the_move, clone_of, found, kill_all};
 
 /// Adds a voter to the cluster of `first`.
 async fn add_fourth(kind: Kind, first: &Machine) -> Machine {
@@ -61,4 +61,30 @@ async fn moved_members_do_not_wait_for_a_removed_one() {
 #[ignore = "slow"]
 async fn moved_servers_do_not_wait_for_a_removed_one() {
     move_after_a_missed_removal(Kind::Consul).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_client_agent_leaves_its_servers_only_for_a_clone_that_serves() {
+    let mut production = found(Machine::three(Kind::Consul)).await;
+    let [mut agent, ..] = Machine::three(Kind::Consul);
+    agent.start_client_agent(&production[0]);
+    agent.until_agent_uses(&production[0]).await;
+    let mut staging = clone_of(Kind::Consul, &mut production);
+    // So far, that address only looks outdated.
+    agent.start_client_agent(&staging[0]);
+    agent.until_agent_uses(&production[0]).await;
+    agent.server.kill();
+
+    let list = staging[0].list();
+    for copy in &mut staging {
+        let name = copy.server.name();
+        copy.decide(&format!("separate --name={name} --initial-cluster={list}")).await;
+        copy.start();
+    }
+    for copy in &staging {
+        copy.write("staging").await;
+    }
+    agent.start_client_agent(&staging[0]);
+    agent.until_agent_uses(&staging[0]).await;
 }
