@@ -81,5 +81,5 @@ pub use log::{LogError, LogReader, LogWriter};
 pub use memory_log::MemoryLog;
 pub use metrics::RuntimeMetrics;
 pub use old_data::{OldData, clear_directory, remove_directory};
-pub use repairer::{RepairNews, Repairs};
+pub use repairer::Repairs;
 pub use running::{Options, Running, start};

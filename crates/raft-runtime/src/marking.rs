@@ -11,7 +11,7 @@ use quorate_replica::StateMachine;
 use quorate_replica::repair::RepairEvent;
 
 use super::config::HostedMachine;
-use super::repairer::{RepairNews, Repairs};
+use super::repairer::Repairs;
 use super::shared::Shared;
 
 /// How long a doubtful member waits before it names other absent members, or the same ones again.
@@ -47,8 +47,7 @@ pub(super) async fn maintain<M: HostedMachine>(shared: Arc<Shared<M>>) {
             }
             if unheard != told || remind_at <= Instant::now() {
                 (told, remind_at) = (unheard, Instant::now() + REMINDER_INTERVAL);
-                let directory = mark.directory();
-                (repairer.parts.tell)(RepairNews::Doubtful { unheard: &told, directory });
+                repairer.parts.reporter.doubtful(&told, mark.directory());
             }
         }
     };

@@ -18,7 +18,7 @@ use super::error::StopReason;
 use super::handle::Handle;
 use super::input::{ApplyItem, Input, StagedState};
 use super::log::LogError;
-use super::repairer::{RepairJob, RepairNews, Repairer};
+use super::repairer::{RepairJob, Repairer};
 use super::shared::Shared;
 
 /// How long a read that meets damage waits for a peer's copy. It may be a command's, and then delays
@@ -78,7 +78,7 @@ impl<M: HostedMachine> Shared<M> {
                 if let (Report::Trusted, Some(own)) = (&report, &parts.mark) {
                     own.end_doubt();
                 }
-                (parts.tell)(RepairNews::Report(&report));
+                parts.reporter.report(&report);
             }
             other => unreachable!("this host knows every action of its replica: {other:?}"),
         }
@@ -143,14 +143,20 @@ pub(super) fn run<M: HostedMachine>(shared: &Shared<M>) -> Result<(), StopReason
                 Err(error) => return Err(LogError::Wal(error).into()),
             }),
             RepairJob::KeepRemains { kept, owed } => {
-                let remains = &parts.log.keep_remains(owed).map_err(LogError::Wal)?;
-                (parts.tell)(RepairNews::Dropped { kept, owed, remains });
+                let remains = parts.log.keep_remains(owed).map_err(LogError::Wal)?;
+                tracing::warn!(
+                    after = %kept,
+                    through = %owed,
+                    remains = %remains.display(),
+                    "dropped entries of which no member has an intact copy. No quorum had written them \
+                     completely, so they were never acknowledged, unless a disk has lost whole sectors"
+                );
             }
             RepairJob::RemoveRemains => parts.log.remove_remains().map_err(LogError::Wal)?,
             RepairJob::MendState(loan) => {
                 let Some(mender) = shared.mender() else { return Ok(()) };
                 if let Some(damage) = mender.damage().filter(|_| !is_damage_told) {
-                    (parts.tell)(RepairNews::Found(&damage));
+                    parts.reporter.found(&damage);
                 }
                 let mending = mend_state(shared, &*mender, loan.as_deref())?;
                 is_damage_told = mending != Mending::Done;

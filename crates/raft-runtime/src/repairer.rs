@@ -1,46 +1,31 @@
-//! What a member keeps for its repair, and what it tells its host about it.
+//! What a member keeps for its repair.
 
 use std::collections::BTreeSet;
-use std::error::Error;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use quorate_net::mark::OwnMark;
 use quorate_raft::repair::Remains;
 use quorate_raft::{Entry, EntryId, NodeId};
 use quorate_replica::StateMachine;
-use quorate_replica::repair::{Mender, RepairStatus, Report};
+use quorate_replica::repair::{Mender, RepairStatus};
 use quorate_wal::WalReader;
 use tokio::sync::watch;
 
 use super::mailbox::Mailbox;
+use super::upkeep::Reporter;
 
 /// What a member needs to repair itself. Its state is mended if the state machine has a
 /// [mender](StateMachine::mender).
 pub struct Repairs {
     /// The member's log.
-    pub log: WalReader,
+    pub(crate) log: WalReader,
     /// What the log has lost (`quorate_wal::StartedLog::remains`).
-    pub remains: Option<Remains>,
+    pub(crate) remains: Option<Remains>,
     /// Tells whether the directory may be a copy.
-    pub mark: Option<Arc<OwnMark>>,
+    pub(crate) mark: Option<Arc<OwnMark>>,
     /// Whether a damaged entry is mended. Otherwise it stops the member.
-    pub mends_entries: bool,
-    /// Tells the operator. It is called on the member's threads, and must not wait.
-    pub tell: Box<dyn Fn(RepairNews<'_>) + Send + Sync>,
-}
-
-/// What a repair has found or done.
-#[derive(Debug)]
-pub enum RepairNews<'a> {
-    /// Log or store are damaged.
-    Found(&'a (dyn Error + 'static)),
-    /// No member has the entries after `kept` up to `owed`.
-    Dropped { kept: EntryId, owed: EntryId, remains: &'a Path },
-    /// The directory may be a copy, and these members have not answered for a while.
-    Doubtful { unheard: &'a BTreeSet<NodeId>, directory: &'a Path },
-    /// Progress, or the lack of it.
-    Report(&'a Report),
+    pub(crate) mends_entries: bool,
+    pub(crate) reporter: Reporter,
 }
 
 /// The part of a member's shared state that belongs to its repair.

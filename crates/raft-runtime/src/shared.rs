@@ -21,7 +21,7 @@ use super::mailbox::Mailbox;
 use super::metrics::RuntimeMetrics;
 use super::query::BoxedRead;
 use super::questions::Listeners;
-use super::repairer::{RepairNews, Repairer};
+use super::repairer::Repairer;
 use super::requests::Requests;
 use super::standing::StandingConfirmation;
 use super::upkeep::HistoryFile;
@@ -206,7 +206,7 @@ impl<M: StateMachine> Shared<M> {
         let repairer = self.repairer.as_ref().filter(|repairer| repairer.parts.mends_entries);
         let Some((repairer, entry)) = repairer.zip(error.damaged_entry()) else { return false };
         if !repairer.status.borrow().damaged_entries.contains(&entry) {
-            (repairer.parts.tell)(RepairNews::Found(error));
+            repairer.parts.reporter.found(error);
         }
         self.tell_repair(RepairEvent::EntryDamaged { entry, load });
         true

@@ -44,6 +44,7 @@ pub use quorate_raft_founding::recovery::{Answer, Refusal, Up};
 pub use recovery::{KnownMember, Survivor, replay};
 pub use rejoin::Rejoin;
 pub use repair_news::RepairLog;
+pub(crate) use repair_news::Reporter;
 pub use scrub::{Interrupted, Scrubber, not_now, rest};
 pub use separation::Separation;
 pub use space::{ROOM_WAIT_DEFAULT, wait_for_room};

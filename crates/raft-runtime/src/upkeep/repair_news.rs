@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
+use std::path::Path;
 use std::sync::Arc;
 
 use quorate_raft::{EntryId, NodeId};
@@ -11,7 +12,7 @@ use quorate_wal::{Wal, WalError};
 use super::opening::{Findings, describe};
 use super::wording::Wording;
 use crate::metrics::RuntimeMetrics;
-use crate::repairer::{RepairNews, Repairs};
+use crate::repairer::Repairs;
 
 /// Reports the start and the end of repairs.
 #[derive(Clone)]
@@ -24,7 +25,7 @@ pub struct RepairLog {
 }
 
 /// The reporter of one start of a member.
-struct Reporter {
+pub(crate) struct Reporter {
     names: BTreeMap<NodeId, String>,
     log: RepairLog,
     /// Whether the log's loss at the start was more than an interrupted write.
@@ -59,8 +60,7 @@ impl RepairLog {
             );
         }
         let reporter = Reporter { names, log: self.clone(), was_log_damaged: log_damage.is_some() };
-        let tell = Box::new(move |news: RepairNews<'_>| reporter.tell(&news));
-        Repairs { log: log.reader(), remains, mark: None, mends_entries: true, tell }
+        Repairs { log: log.reader(), remains, mark: None, mends_entries: true, reporter }
     }
 
     /// Reports damage that a repair will mend.
@@ -77,29 +77,25 @@ impl RepairLog {
 }
 
 impl Reporter {
-    fn tell(&self, news: &RepairNews<'_>) {
-        match news {
-            RepairNews::Found(damage) => self.log.found(&text_of(*damage)),
-            RepairNews::Dropped { kept, owed, remains } => tracing::warn!(
-                after = %kept,
-                through = %owed,
-                remains = %remains.display(),
-                "dropped entries of which no member has an intact copy. No quorum had written them \
-                 completely, so they were never acknowledged, unless a disk has lost whole sectors"
-            ),
-            RepairNews::Doubtful { unheard, directory } => tracing::error!(
-                members = self.list(unheard),
-                "this data directory may be an outdated copy, so this member serves only after these \
-                 members have answered: start them. To continue without them, at the risk of losing \
-                 writes that only they have, {} {}",
-                self.log.wording.vouch,
-                directory.display()
-            ),
-            RepairNews::Report(report) => self.report(report),
-        }
+    /// Log or state are damaged.
+    pub(crate) fn found(&self, damage: &(dyn Error + 'static)) {
+        let in_log = damage.downcast_ref::<WalError>();
+        self.log.found(&in_log.map_or_else(|| damage.to_string(), describe));
     }
 
-    fn report(&self, report: &Report) {
+    /// The directory may be a copy, and these members have not answered for a while.
+    pub(crate) fn doubtful(&self, unheard: &BTreeSet<NodeId>, directory: &Path) {
+        tracing::error!(
+            members = self.list(unheard),
+            "this data directory may be an outdated copy, so this member serves only after these \
+             members have answered: start them. To continue without them, at the risk of losing \
+             writes that only they have, {} {}",
+            self.log.wording.vouch,
+            directory.display()
+        );
+    }
+
+    pub(crate) fn report(&self, report: &Report) {
         let Wording { state, after_lost_entry, state_waits, .. } = self.log.wording;
         let repaired = |how: &str| self.log.repaired(how);
         match report {
@@ -140,8 +136,4 @@ impl Reporter {
         };
         members.iter().map(show).collect::<Vec<_>>().join(", ")
     }
-}
-
-fn text_of(damage: &(dyn Error + 'static)) -> String {
-    damage.downcast_ref::<WalError>().map_or_else(|| damage.to_string(), describe)
 }
