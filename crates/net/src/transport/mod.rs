@@ -66,7 +66,6 @@ mod roster;
 mod rosters;
 mod senders;
 mod snapshot;
-mod survey;
 #[cfg(test)]
 mod tests;
 
@@ -91,4 +90,3 @@ pub use snapshot::state::{
     Admission, Delivery, IncomingSnapshot, OutgoingSnapshot, SnapshotFailed, SnapshotOffer,
 };
 pub use snapshot::{PeerState, StateError};
-pub use survey::{Founder, Surveyed};

@@ -10,12 +10,12 @@ use std::time::Duration;
 use quorate_net::description::Description;
 use quorate_net::identity::{ClusterId, Incarnation};
 use quorate_net::transport::{
-    ASKING_ROUND_MS_MAX, Answers, Caller, Founder, Inquiry, PeerListener, Roster, RosterError,
-    Surveyed, TransportConfig, answer_during, wait_for_caller,
+    ASKING_ROUND_MS_MAX, Answers, Caller, Inquiry, PeerListener, Roster, RosterError,
+    TransportConfig, answer_during, wait_for_caller,
 };
 use quorate_net::url::Url;
 use quorate_raft::{Configuration, NodeId};
-use quorate_raft_founding::first_start::LOOKING_MS;
+use quorate_raft_founding::first_start::{LOOKING_MS, MemberStatus, Record, Survey};
 use quorate_raft_founding::life::{
     Action, Directory, Event, Life, Listing, Obstacle, PAUSE_MS, Round, Settings,
 };
@@ -132,6 +132,26 @@ impl Place {
     pub fn first_configuration(&self) -> Configuration {
         if self.is_founder { self.members.clone() } else { Configuration::default() }
     }
+
+    /// What a running cluster knows about the founder with this place and these URLs. May resolve names.
+    fn status_in(&self, roster: &Roster, urls: &[Url]) -> MemberStatus {
+        let (own, is_restored) = (NodeId(self.identity.member), roster.is_restored());
+        let is_own_cluster = roster.cluster == ClusterId(self.identity.cluster);
+        let is_expected =
+            roster.configuration.members.get(&own).is_some_and(|it| it.incarnation == 0);
+        let record = match roster.find(urls) {
+            None if is_expected && is_own_cluster => Record::Founder,
+            None => Record::Missing,
+            Some((_, known)) if known.incarnation != 0 => Record::HasRun,
+            // A restore may have used another token. An added member has no name before its first start.
+            Some((_, known)) if is_restored && !Description::of(known).name.is_empty() => {
+                Record::Founder
+            }
+            Some((id, _)) if !is_restored && id == own => Record::Founder,
+            Some(_) => Record::Added,
+        };
+        MemberStatus { is_own_cluster, is_restored, record }
+    }
 }
 
 impl<'a> Start<'a> {
@@ -237,28 +257,32 @@ impl<H: Host> Starting<'_, H> {
     }
 
     async fn survey(&mut self) -> Result<Option<Round>, H::Error> {
-        let Place { identity, members, .. } =
-            self.start.founder.as_ref().expect("a founder has a place");
+        let founder = self.start.founder.as_ref().expect("a founder has a place");
         let inquiry = self.host.inquiry(&[]);
-        let (cluster, member) = (ClusterId(identity.cluster), NodeId(identity.member));
         self.heard.answers = inquiry.ask(None, LOOKING_MS).await;
         let answers = &self.heard.answers;
-        let founder = Founder { cluster, member, urls: &inquiry.own };
-        let Ok(Surveyed { mut survey, latest, mut silent }) = founder.survey(answers) else {
-            return Ok(None);
-        };
+        let Ok(latest) = answers.latest() else { return Ok(None) };
         if latest.is_none() {
             self.host.check_peers(&answers.failures).await?;
         }
-        // A peer with several URLs needs to answer at only one of them.
+        let listing = latest.as_ref().map(|roster| founder.status_in(roster, &inquiry.own));
+        let mut silent = Vec::from_iter(answers.failures.iter().map(|(url, _)| url.clone()));
+        silent.retain(|url| !has_answered(answers, url));
+        silent.sort_unstable();
         let listed = latest.iter().flat_map(|list| list.configuration.members.values());
-        for record in members.members.values().chain(listed) {
+        // Its cluster may have removed a founder.
+        if listing.is_some_and(|status| status.is_own_cluster) {
+            let urls = Vec::from_iter(listed.clone().flat_map(|it| Description::of(it).peer_urls));
+            silent.retain(|url| urls.contains(url));
+        }
+        // A peer with several URLs needs to answer at only one of them.
+        for record in founder.members.members.values().chain(listed) {
             let urls = Description::of(record).peer_urls;
             if urls.iter().any(|url| has_answered(answers, url) && !inquiry.own.contains(url)) {
                 silent.retain(|url| !urls.contains(url));
             }
         }
-        survey.silent = silent.len();
+        let survey = Survey { listing, silent: silent.len() };
         let has_had_leader = latest.as_ref().is_some_and(|list| list.configuration.version > 0);
         (self.heard.latest, self.silent) = (latest, silent);
         Ok(Some(Round { survey, has_old_peer: answers.old_peer().is_some(), has_had_leader }))
