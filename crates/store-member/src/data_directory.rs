@@ -214,16 +214,7 @@ impl DataDirectory {
     ///
     /// # Errors
     /// The directory cannot be accessed, or contains other data.
-    pub fn has_log(config: &ServerConfig) -> Result<bool, DataDirectoryError> {
-        Self::find_log(config.directories())
-    }
-
-    /// Whether these directories contain a log. `false` if they cannot be accessed.
-    pub(crate) fn contains_log(directories: Directories<'_>) -> bool {
-        Self::find_log(directories).unwrap_or(false)
-    }
-
-    fn find_log(directories: Directories<'_>) -> Result<bool, DataDirectoryError> {
+    pub fn has_log(directories: Directories<'_>) -> Result<bool, DataDirectoryError> {
         let Directories { data: directory, log_parent } = directories;
         for name in ETCD_DIRECTORIES {
             if RealDisk.exists(&directory.join(name))? {
@@ -255,7 +246,7 @@ impl DataDirectory {
     ) -> Result<Self, DataDirectoryError> {
         let directories = Directories::new(directory, None);
         let (paths, config) = (directories.paths(), WalConfig::default());
-        if !Self::find_log(directories)? {
+        if !Self::has_log(directories)? {
             let owner = wal::Identity { cluster, member, incarnation };
             paths.create_log(owner, configuration, config)?;
         }

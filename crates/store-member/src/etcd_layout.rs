@@ -49,7 +49,7 @@ pub fn will_have_data(directories: Directories<'_>) -> bool {
     directories.data.join(CONVERTING).exists()
         || directories.data.join(RESTORED).join(LOG_DIRECTORY).exists()
         || restored_by_etcdutl(directories.data, directories).is_some()
-        || (!is_wiped(directories.data) && DataDirectory::contains_log(directories))
+        || (!is_wiped(directories.data) && DataDirectory::has_log(directories).unwrap_or(false))
 }
 
 /// Where the program restores a data directory under the name `etcdutl`. Scripts move only `member/`,

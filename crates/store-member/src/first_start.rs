@@ -90,7 +90,7 @@ impl Host for Member<'_> {
     }
 
     async fn has_log(&mut self) -> Result<bool, StartError> {
-        let has_log = DataDirectory::has_log(self.config)?;
+        let has_log = DataDirectory::has_log(self.config.directories())?;
         if !has_log {
             own_certificate::check(self.config, PeerUrls::in_flags(self.config)).await?;
         } else if self.config.force_new_cluster {

@@ -30,7 +30,6 @@ use quorate_store_machine::{Command, MachineError};
 use quorate_wal::{self as wal, WalConfig, WalError};
 use thiserror::Error;
 
-use super::data_directory::STORE_DIRECTORY;
 use crate::config::{Directories, Url};
 pub use inspection::{Inspection, LogInspection};
 use preview::Preview;

@@ -115,7 +115,7 @@ fn inspect(config: &ServerConfig) -> Result<Option<Inspection>, Finding> {
     };
     let problem = match error {
         // A start knows the usual causes: a wrong --wal-dir, or a directory of etcd.
-        RecoveryError::NoLog { .. } => match DataDirectory::has_log(config) {
+        RecoveryError::NoLog { .. } => match DataDirectory::has_log(config.directories()) {
             Ok(_) => error.to_string(),
             Err(cause) => cause.to_string(),
         },

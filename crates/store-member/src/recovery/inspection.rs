@@ -9,7 +9,7 @@ use quorate_store_service::doctor::LogRange;
 use quorate_wal::{LogStart, StartedLog, WalConfig, WalError};
 
 use super::preview::state_of_start;
-use super::{Preview, RecoveryError, STORE_DIRECTORY};
+use super::{Preview, RecoveryError};
 use crate::config::Directories;
 
 /// What the data of a member says, with its whole log applied.
@@ -38,7 +38,7 @@ impl Inspection {
     /// They are missing, in use, or cannot be read.
     pub fn of(directories: Directories<'_>) -> Result<Self, RecoveryError> {
         let start = read(directories)?;
-        let (owner, store) = (start.identity(), directories.data.join(STORE_DIRECTORY));
+        let (owner, store) = (start.identity(), directories.paths().state());
         let state = state_of_start(&store, &start);
         let is_outdated = start.is_outdated(state.as_ref());
         if start.is_damaged() && !is_outdated && !start.is_torn_copy(state.as_ref()) {
