@@ -44,6 +44,23 @@ pub(crate) enum Message {
         range: RangeId,
         last: EntryId,
     },
+    /// `AnswerLog` with [`LogAnswer::damaged`]. Since level 4.
+    AnswerDamagedLog {
+        range: RangeId,
+        round: u64,
+        log: Box<LogDescription>,
+        damaged: EntryId,
+    },
+}
+
+impl Message {
+    /// The answer to `AskLog`.
+    pub(crate) fn answer_log(range: RangeId, round: u64, log: Box<LogDescription>) -> Self {
+        match log.damaged {
+            Some(damaged) => Self::AnswerDamagedLog { range, round, log, damaged },
+            None => Self::AnswerLog { range, round, log },
+        }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -74,14 +91,26 @@ pub(crate) struct LogDescription {
     configuration: Configuration,
     is_searching: bool,
     pub(crate) entries: Vec<Entry>,
+    /// It travels beside the description, whose format is frozen.
+    #[serde(skip)]
+    pub(crate) damaged: Option<EntryId>,
 }
 
 impl LogDescription {
     pub(crate) fn new(answer: LogAnswer) -> Self {
-        let LogAnswer { term, leads, commit, ids, configuration, is_searching, entries, .. } =
-            answer;
+        let LogAnswer {
+            term,
+            leads,
+            commit,
+            ids,
+            configuration,
+            is_searching,
+            entries,
+            damaged,
+            ..
+        } = answer;
         let (runs, last) = (ids.runs().to_vec(), ids.last().index);
-        Self { term, leads, commit, runs, last, configuration, is_searching, entries }
+        Self { term, leads, commit, runs, last, configuration, is_searching, entries, damaged }
     }
 
     /// Describes only these committed entries.
@@ -97,6 +126,7 @@ impl LogDescription {
         answer.configuration = self.configuration;
         answer.is_searching = self.is_searching;
         answer.entries = self.entries;
+        answer.damaged = self.damaged;
         Some(answer)
     }
 }

@@ -118,7 +118,7 @@ pub struct RangeStatus {
     pub is_fenced: bool,
     /// Whether it may have forgotten a later term.
     pub is_doubtful: bool,
-    /// Whether it waits for an operator to give up a committed entry that no node has any more.
+    /// Whether it waits for an operator to give up an entry that a quorum had, and no node has any more.
     pub needs_recovery: bool,
 }
 
@@ -281,8 +281,9 @@ fn describe(report: &Report) -> String {
         }
         Report::CommittedEntryLost(index) => {
             format!(
-                "no node has an intact copy of the committed entry {index}, so the range stops. Restore a \
-                 backup, or give the entry up with `quorate sql recover --damaged` against this node"
+                "no node has an intact copy of entry {index}, which may have been acknowledged, so the range \
+                 stops. Restore a backup, or give the entry up with `quorate sql recover --damaged` \
+                 against this node"
             )
         }
         other => format!("{other:?}"),

@@ -22,8 +22,8 @@ use quorate_raft::GroupId;
 use quorate_range_engine::{Engine, Flusher};
 use quorate_range_mvcc::Journal;
 use quorate_range_mvcc::RangeState;
-use quorate_range_placement::{Process, RangeId, ReplicaId, Roster, system};
-use quorate_wal::shared::{GroupLog, GroupWrite, Opened, SharedWal};
+use quorate_range_placement::{FormatLevel, Process, RangeId, ReplicaId, Roster, system};
+use quorate_wal::shared::{GroupLog, GroupWrite, Opened, Opening, SharedWal};
 use quorate_wal::{Identity, WalError};
 
 use crate::config::Config;
@@ -129,10 +129,13 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
 
     // Open the log, and check that it is not older than the engine.
     let flushed = applier.records().map(|record| (GroupId(record.id().0), record.applied.clone()));
-    let flushed = flushed.collect();
+    let opening = Opening {
+        states: flushed.collect(),
+        records_written: setup.roster.level >= FormatLevel::FOUR,
+    };
     let log = directory.join("log");
     let mut opened =
-        match SharedWal::open(Arc::clone(disk), &log, setup.identity(), config.log, &flushed) {
+        match SharedWal::open(Arc::clone(disk), &log, setup.identity(), config.log, &opening) {
             Err(WalError::NoLog { .. }) => return Err(HostError::LogLost(log)),
             opened => opened?,
         };

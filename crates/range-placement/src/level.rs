@@ -25,7 +25,7 @@ impl FormatLevel {
     pub const TWO: Self = Self(2);
     /// Adds definitions that name newer functions and extensions.
     pub const THREE: Self = Self(3);
-    /// Adds the numbers of rows' writers, and the cluster's rules of time zones.
+    /// Adds the numbers of rows' writers, the cluster's rules of time zones, and damaged last writes in debts.
     pub const FOUR: Self = Self(4);
     /// The highest that this program knows.
     pub const LATEST: Self = Self::FOUR;

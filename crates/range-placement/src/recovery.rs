@@ -115,7 +115,7 @@ pub enum LogState {
     Whole,
     /// It is asking its peers for the entries.
     Repairing,
-    /// Only a node that does not answer may have them, or no node has them although they were committed.
+    /// Only a node that does not answer may have them, or no node has them although a quorum had them.
     Blocked,
 }
 

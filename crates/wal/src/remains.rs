@@ -44,7 +44,7 @@ pub(crate) struct Summary {
     pub(crate) owed: EntryId,
     pub(crate) ids: EntryIds,
     pub(crate) commit: LogIndex,
-    /// See [`Remains::written`]. Release 0.5.0 ignores it, and a shared log does not store it.
+    /// See [`Remains::written`]. Release 0.5.0 ignores it in this file.
     pub(crate) written: LogIndex,
 }
 

@@ -63,6 +63,17 @@ pub enum GroupWrite {
     Drop { group: GroupId },
 }
 
+/// What the host knows when it [opens](SharedWal::open) a log.
+#[derive(Clone, Debug, Default)]
+pub struct Opening {
+    /// The last entry that each group's durable state contains. If the group's log has lost or lacks an
+    /// entry up to there, it restarts from the state, unless its base is later. Groups that only this
+    /// map names are ignored.
+    pub states: BTreeMap<GroupId, SnapshotMeta>,
+    /// Whether a debt records [`Remains::written`]. Release 0.5.0 cannot read such a log.
+    pub records_written: bool,
+}
+
 /// What a group starts from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupLog {

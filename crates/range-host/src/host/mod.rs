@@ -369,6 +369,10 @@ impl Host {
                 self.compare_history(from, range, *log);
             }
             Message::AnswerLog { range, round, log } => self.take_copies(from, range, round, *log),
+            Message::AnswerDamagedLog { range, round, mut log, damaged } => {
+                log.damaged = Some(damaged);
+                self.take_copies(from, range, round, *log);
+            }
             Message::Rest { range, last } => self.follow_to_rest(from, range, last),
         }
     }

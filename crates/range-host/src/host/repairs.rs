@@ -7,7 +7,7 @@
 use std::ops::RangeInclusive;
 
 use quorate_raft::{GroupId, LogIndex, Millis};
-use quorate_range_placement::{NodeNumber, RangeId};
+use quorate_range_placement::{FormatLevel, NodeNumber, RangeId};
 use quorate_replica::Event;
 use quorate_replica::repair::{Answer, Question, RepairAction, RepairEvent, Report, Round};
 use quorate_wal::shared::GroupWrite;
@@ -122,7 +122,8 @@ impl Host {
             return self.receiver.want(range, to, LogIndex(0));
         };
         let (from, through) = asked.into_inner();
-        let log = Box::new(LogDescription::new(group.raft.describe_log(from, through)));
+        let mut log = Box::new(LogDescription::new(group.raft.describe_log(from, through)));
+        log.damaged = log.damaged.filter(|_| self.level >= FormatLevel::FOUR);
         let status = group.node().status();
         // Only the part that this log has on disk can be copied.
         let from = from.max(status.compacted.index.next());
@@ -130,7 +131,7 @@ impl Host {
         if from <= through {
             self.file_job(FileJob::Lend { to, range, round, log, from, through });
         } else {
-            self.send(to, Message::AnswerLog { range, round, log });
+            self.send(to, Message::answer_log(range, round, log));
         }
     }
 

@@ -128,7 +128,7 @@ impl FileWorker {
                 log.entries.extend(
                     self.read(range, from, through, ANSWER_BYTES, None)?.unwrap_or_default(),
                 );
-                self.done.push(FileDone::Send(to, Message::AnswerLog { range, round, log }));
+                self.done.push(FileDone::Send(to, Message::answer_log(range, round, log)));
             }
             FileJob::Mend(range, entry) => {
                 let event = match self.log.mend(GroupId(range.0), &entry)? {

@@ -4,8 +4,33 @@ use quorate_range_cluster::{AdminError, Lane};
 use quorate_range_placement::recovery::Loss;
 
 use super::*;
+use crate::world::Program;
+
+const LAST_WRITE: &str = "the last write";
 
 impl Scene {
+    /// All three nodes are down. Nodes 1 and 2 end with a write that node 3 lacks, and that no log calls
+    /// committed.
+    fn with_last_write_on_two(settings: Settings) -> Checked<Self> {
+        let mut scene = Self::with(settings, 0)?;
+        scene.put(N1, &["a"])?;
+        scene.await_flush()?;
+        scene.kill(N3);
+        [N1, N2].into_iter().for_each(|node| scene.stall(node, Lane::Flush, LONG));
+        scene.put(N1, &[LAST_WRITE])?;
+        scene.lose(&[])?;
+        scene.black_out();
+        Ok(scene)
+    }
+
+    /// Starts all nodes twice. After the first start, no write is the last one any more.
+    fn start_all_twice(&mut self) -> Checked {
+        self.heal()?;
+        self.black_out();
+        self.heal()?;
+        self.run_for(4000 * MS)
+    }
+
     /// Recovers, and expects these losses and these remaining rows.
     fn recover_with(&mut self, losses: &[&str], rows: &[&str]) -> Checked {
         self.heal()?;
@@ -161,4 +186,40 @@ fn only_a_recovery_gives_up_the_damaged_last_write_of_a_single_node() -> Checked
     assert_eq!(scene.leader(FIRST), None);
     assert!(scene.replica(N1, FIRST).unwrap().needs_recovery);
     scene.recover_with(&[r"[, \xff) from n1"], &["a"])
+}
+
+#[test]
+fn only_a_recovery_gives_up_a_last_write_that_is_damaged_on_a_quorum() -> Checked {
+    let mut scene = Scene::with_last_write_on_two(large_log(3))?;
+    [N1, N2]
+        .into_iter()
+        .for_each(|node| scene.storage(node).rot_last_in_log(LAST_WRITE.as_bytes()));
+    scene.start_all_twice()?;
+    assert_eq!(scene.leader(FIRST), None);
+    assert!([N1, N2].into_iter().all(|node| scene.replica(node, FIRST).unwrap().needs_recovery));
+    scene.recover_with(&[r"[, \xff) from n1"], &["a"])
+}
+
+#[test]
+fn a_last_write_that_no_quorum_has_completed_needs_no_operator() -> Checked {
+    let mut scene = Scene::with_last_write_on_two(large_log(3))?;
+    scene.storage(N1).rot_last_in_log(LAST_WRITE.as_bytes());
+    scene.storage(N2).tear_last_in_log(LAST_WRITE.as_bytes());
+    scene.start_all_twice()?;
+    assert!(scene.leader(FIRST).is_some());
+    scene.recover_with(&[], &["a"])
+}
+
+/// An older program can read neither the debt nor the answer that would tell.
+#[test]
+fn a_damaged_last_write_counts_as_torn_below_level_4() -> Checked {
+    let mut settings = large_log(3);
+    settings.cluster.release = Program::Holding.release();
+    let mut scene = Scene::with_last_write_on_two(settings)?;
+    [N1, N2]
+        .into_iter()
+        .for_each(|node| scene.storage(node).rot_last_in_log(LAST_WRITE.as_bytes()));
+    scene.start_all_twice()?;
+    assert!(scene.leader(FIRST).is_some());
+    Ok(())
 }

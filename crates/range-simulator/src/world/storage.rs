@@ -89,10 +89,25 @@ impl Storage {
     /// Damages the last entry that has these bytes.
     #[cfg(test)]
     pub(crate) fn rot_last_in_log(&mut self, bytes: &[u8]) {
+        let (path, offset) = self.find_last_in_log(bytes);
+        self.flip(&path, offset);
+        self.rotten_segments.insert(path);
+    }
+
+    /// Takes a sector from that entry, as a power failure does to the last batch.
+    #[cfg(test)]
+    pub(crate) fn tear_last_in_log(&mut self, bytes: &[u8]) {
+        use quorate_disk::SECTOR_BYTES;
+        let (path, offset) = self.find_last_in_log(bytes);
+        let (file, sector) = (self.disk.open(&path, OpenOptions::ReadWrite), offset / SECTOR_BYTES);
+        file.unwrap().write_durable_at((sector * SECTOR_BYTES) as u64, &[0; SECTOR_BYTES]).unwrap();
+    }
+
+    #[cfg(test)]
+    fn find_last_in_log(&self, bytes: &[u8]) -> (PathBuf, usize) {
         let (path, content) = self.files("log", ".segment").pop().expect("a log has a segment");
         let offset = content.windows(bytes.len()).rposition(|window| window == bytes);
-        self.flip(&path, offset.expect("the last segment has the entry"));
-        self.rotten_segments.insert(path);
+        (path, offset.expect("the last segment has the entry"))
     }
 
     /// Damages one table of the engine, until [`Self::restore_engine`].

@@ -3,7 +3,10 @@
 //! ```text
 //! directory  first segment | count | statement ... | count | copy ...
 //! statement  group | 0, if the group is dropped
-//!            group | 1 | term | vote? | log | debt: log? | configuration: bytes?
+//!            group | 1 | term | vote? | log | debt | configuration: bytes?
+//! debt       0, if there is none
+//!            1 | log
+//!            2 | log | last index that was written completely
 //! log        count | (term | first index) ... | last index | commit index
 //! copy       group | term | index | bytes | checksum u32
 //! ```
@@ -103,7 +106,7 @@ fn put_statement(out: &mut Vec<u8>, Statement { outline, configuration }: &State
     put_varint(out, outline.hard_state.term.0);
     put_optional(out, outline.hard_state.vote, |out, vote| put_varint(out, vote.0));
     put_log(out, &outline.ids, outline.commit);
-    put_optional(out, outline.debt.as_ref(), |out, debt| put_log(out, &debt.ids, debt.commit));
+    put_debt(out, outline.debt.as_ref());
     put_optional(out, configuration.as_ref(), |out, configuration| {
         let mut bytes = Vec::new();
         encode_configuration(configuration, &mut bytes);
@@ -115,10 +118,33 @@ fn statement(input: &mut Decoder<'_>) -> Option<Statement> {
     let hard_state =
         HardState { term: Term(number(input)?), vote: optional(input, number)?.map(NodeId) };
     let Summary { ids, commit, .. } = log(input)?;
-    let outline = Outline { hard_state, ids, commit, debt: optional(input, log)? };
+    let outline = Outline { hard_state, ids, commit, debt: debt(input)? };
     let configuration =
         optional(input, |input| decode_configuration(Decoder::new(input.bytes().ok()?)).ok())?;
     Some(Statement { outline, configuration })
+}
+
+fn put_debt(out: &mut Vec<u8>, debt: Option<&Summary>) {
+    let Some(debt) = debt else { return out.push(0) };
+    let has_written = debt.written > LogIndex(0);
+    out.push(1 + u8::from(has_written));
+    put_log(out, &debt.ids, debt.commit);
+    if has_written {
+        put_varint(out, debt.written.0);
+    }
+}
+
+fn debt(input: &mut Decoder<'_>) -> Option<Option<Summary>> {
+    let kind = input.u8().ok()?;
+    let mut debt = match kind {
+        0 => return Some(None),
+        1 | 2 => log(input)?,
+        _ => return None,
+    };
+    if kind == 2 {
+        debt.written = LogIndex(number(input)?);
+    }
+    Some(Some(debt))
 }
 
 fn put_log(out: &mut Vec<u8>, ids: &EntryIds, commit: LogIndex) {

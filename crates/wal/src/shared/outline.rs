@@ -66,14 +66,16 @@ impl Outline {
         self.restore_invariants();
     }
 
-    /// Ends the log with `last`, and owes the entries after it.
-    pub(super) fn lose_after(&mut self, last: EntryId) {
+    /// Ends the log with `last`, and owes the entries after it. Those up to `written` were complete once.
+    pub(super) fn lose_after(&mut self, last: EntryId, written: LogIndex) {
         let loss = Summary::new(self.ids.clone(), self.commit);
         let mut debt = self.debt.take().into_iter().fold(loss, Summary::with);
         // The commit index may have risen since an earlier loss.
         if self.ids.at(self.commit).is_some_and(|committed| debt.ids.contains(committed)) {
             debt.commit = debt.commit.max(self.commit);
         }
+        let common = self.ids.last_common(&debt.ids).unwrap_or_default();
+        debt.written = debt.written.max(written.min(common.index));
         self.debt = Some(debt);
         self.ids.end_with(last);
         self.restore_invariants();

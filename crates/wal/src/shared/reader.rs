@@ -99,7 +99,7 @@ impl SharedReader {
     ) -> GroupLog {
         let remains = group.outline().debt.as_ref().map(|debt| {
             let mut remains = Remains::new(debt.ids.clone());
-            remains.commit = debt.commit;
+            (remains.commit, remains.written) = (debt.commit, debt.written);
             for copy in group.remains() {
                 read_run(&self.files, id, &[copy], &mut remains.entries, |_| None)
                     .unwrap_or_else(&mut unreadable);

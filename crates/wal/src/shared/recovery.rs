@@ -7,8 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_disk::{Disk, DiskError, File, OpenOptions};
-use quorate_raft::{GroupId, SnapshotMeta};
+use quorate_raft::GroupId;
 
+use super::Opening;
 use super::directory::{Directory, LISTED_BYTES_MIN, Statement};
 use super::frame::Batch;
 use super::reader::State;
@@ -59,7 +60,7 @@ pub(super) fn recover(
     directory: &Path,
     identity: Identity,
     files: &[u32],
-    states: &BTreeMap<GroupId, SnapshotMeta>,
+    opening: &Opening,
 ) -> Result<Recovery, WalError> {
     let last = *files.last().ok_or_else(|| WalError::NoLog { directory: directory.into() })?;
     let length =
@@ -93,7 +94,7 @@ pub(super) fn recover(
             replay.problem =
                 Some(corrupt(&path, at as usize, Damage::Record { entry: damaged.id }));
         }
-        let group = salvage.finish(states.get(&id)).ok_or_else(malformed)?;
+        let group = salvage.finish(id, opening).ok_or_else(malformed)?;
         if *group.outline() != salvage.outline {
             changed.push(id);
         }

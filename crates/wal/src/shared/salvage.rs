@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_raft::{Configuration, EntryId, HardState, LogIndex, SnapshotMeta};
+use quorate_raft::{Configuration, EntryId, GroupId, HardState, LogIndex, SnapshotMeta};
 
+use super::Opening;
 use super::directory::Listed;
 use super::group::Group;
 use super::outline::Outline;
@@ -91,9 +92,9 @@ impl Salvage {
         Some(Wanted { id, location: found.location })
     }
 
-    /// The group, for a state machine that durably contains `state`. `None` if the batches never
-    /// named its configuration or one of its entries.
-    pub(super) fn finish(&self, state: Option<&SnapshotMeta>) -> Option<Group> {
+    /// `None` if the batches never named the group's configuration or one of its entries.
+    pub(super) fn finish(&self, id: GroupId, opening: &Opening) -> Option<Group> {
+        let state = opening.states.get(&id);
         let (configuration, stated_in) = self.stated.clone()?;
         if self.entries.iter().any(Option::is_none) {
             return None;
@@ -118,7 +119,8 @@ impl Salvage {
             if self.is_committed_alone(&base, lost) {
                 outline.commit = outline.commit.max(lost);
             }
-            outline.lose_after(outline.ids.at(lost.previous())?);
+            let written = if opening.records_written { self.written(lost) } else { LogIndex(0) };
+            outline.lose_after(outline.ids.at(lost.previous())?, written);
         }
         let mut group = Group::new(base, stated_in);
         for (id, found) in self.listed().filter(|(id, _)| outline.holds(*id)) {
@@ -132,6 +134,14 @@ impl Salvage {
             }
         }
         Some(group)
+    }
+
+    /// The last entry before a torn one. The debt must record it, because the next batch makes a torn
+    /// entry look damaged.
+    fn written(&self, lost: LogIndex) -> LogIndex {
+        let torn =
+            self.listed().find(|(id, it)| id.index >= lost && it.condition == Condition::Torn);
+        torn.map_or(self.outline.ids.last().index, |(id, _)| id.index.previous())
     }
 
     /// Whether the group's only member had written this lost entry completely. That committed the entry,

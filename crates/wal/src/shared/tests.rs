@@ -23,7 +23,8 @@ fn config() -> WalConfig {
 }
 
 fn open(disk: &MemoryDisk) -> Result<Opened, WalError> {
-    SharedWal::open(Arc::new(disk.clone()), Path::new("log"), PLACE.identity, config(), &[].into())
+    let opening = Opening::default();
+    SharedWal::open(Arc::new(disk.clone()), Path::new("log"), PLACE.identity, config(), &opening)
 }
 
 /// A log with entries, a debt and a dropped group, and the bytes of its segment.
@@ -68,6 +69,17 @@ fn a_segment_has_these_bytes() {
         writeln!(text, "{:04x} {}", row * 32, digits.concat()).unwrap();
     }
     assert!(text == include_str!("golden_segment.txt"), "the bytes are now:\n{text}");
+}
+
+/// The same for a debt of the database's format level 4.
+#[test]
+fn a_debt_with_a_complete_write_has_these_bytes() {
+    let (log, debt) = ([1, 4, 8, 8, 8], [2, 2, 4, 8, 5, 9, 11, 8, 10]);
+    let bytes = [&[1, 1, 7, 1, 5, 0][..], &log, &debt, &[0, 0]].concat();
+    let found = directory::Directory::decode(&bytes).unwrap();
+    assert_eq!(found.encode(), bytes);
+    let debt = found.groups[&GroupId(7)].clone().unwrap().outline.debt.unwrap();
+    assert_eq!((debt.owed, debt.written), (EntryId::new(5, 11), LogIndex(10)));
 }
 
 /// With correct checksums, so that the changes reach the start and the writer after it.

@@ -1,11 +1,10 @@
 //! The writer. It creates and opens the log, writes its batches, and decides when segments are free.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_disk::{Disk, Lock};
-use quorate_raft::{EntryId, GroupId, LogIndex, SnapshotMeta};
+use quorate_raft::{EntryId, GroupId, LogIndex};
 
 use super::directory::Directory;
 use super::group::Group;
@@ -13,7 +12,7 @@ use super::pending::Pending;
 use super::reader::{SharedReader, State};
 use super::recovery::{Recovery, recover};
 use super::segments::{Content, Segments, Tip};
-use super::{GroupLog, GroupWrite, Opened};
+use super::{GroupLog, GroupWrite, Opened, Opening};
 use crate::config::{Identity, WalConfig};
 use crate::error::WalError;
 use crate::file_names::{LogFiles, lock};
@@ -75,10 +74,6 @@ impl SharedWal {
     /// Opens the log. A group with a damaged or torn entry ends before that entry, and owes the
     /// rest. The result is durable.
     ///
-    /// `states` has the last entry that each group's durable state contains. If the group's log has
-    /// lost or lacks an entry up to there, it restarts from the state, unless its base is later.
-    /// Groups that only `states` names are ignored.
-    ///
     /// # Errors
     /// As [`Wal::open`](crate::Wal::open), and [`WalError::SingleGroupFormat`].
     /// [`WalError::Corrupt`] and [`WalError::EndUnknown`] mean that damage hides what the node has
@@ -88,12 +83,12 @@ impl SharedWal {
         directory: &Path,
         identity: Identity,
         config: WalConfig,
-        states: &BTreeMap<GroupId, SnapshotMeta>,
+        opening: &Opening,
     ) -> Result<Opened, WalError> {
         let lock = lock_log(&*disk, directory)?;
         let listing = LogFiles::read(&*disk, directory)?;
         let Recovery { state, tip, changed, problem } =
-            recover(&*disk, directory, identity, &listing.segments, states)?;
+            recover(&*disk, directory, identity, &listing.segments, opening)?;
         let segments = Segments::new(&disk, directory, &config, listing.spares);
         let files = SegmentFiles::new(disk, directory, config.open_segments_max);
         let mut log =

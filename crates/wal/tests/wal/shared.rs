@@ -15,7 +15,7 @@ use std::ops::RangeInclusive;
 use quorate_disk::MemoryDisk;
 use quorate_raft::{Entry, GroupId, HardState, LogIndex, SnapshotMeta};
 use quorate_wal::WalError;
-use quorate_wal::shared::{GroupWrite, Opened, SharedWal};
+use quorate_wal::shared::{GroupWrite, Opened, Opening, SharedWal};
 
 use crate::support::{IDENTITY, config, directory, entry, persist, shared, snapshot};
 
@@ -34,7 +34,11 @@ fn open_with(
     disk: &MemoryDisk,
     states: &BTreeMap<GroupId, SnapshotMeta>,
 ) -> Result<Opened, WalError> {
-    SharedWal::open(shared(disk), directory(), IDENTITY, config(), states)
+    open_as(disk, &Opening { states: states.clone(), ..Opening::default() })
+}
+
+fn open_as(disk: &MemoryDisk, opening: &Opening) -> Result<Opened, WalError> {
+    SharedWal::open(shared(disk), directory(), IDENTITY, config(), opening)
 }
 
 fn create(group: GroupId) -> GroupWrite {

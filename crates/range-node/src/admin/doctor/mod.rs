@@ -127,6 +127,7 @@ impl Description {
         let node = shared.state().serving_node().cloned();
         findings.extend(node.iter().filter_map(own_sickness));
         findings.extend(node.iter().flat_map(own_time));
+        findings.extend(node.iter().filter_map(|node| lost_writes(shared, node)));
         findings.extend(low_level(shared));
         findings.extend(founding::missing_join(shared));
         findings.extend(salvages(shared));
@@ -155,6 +156,20 @@ fn own_sickness(node: &Node) -> Option<Finding> {
             "check its disk and its load, and stop no other node (docs/runbooks/sql-failures.md)"
                 .into(),
     })
+}
+
+/// Only a node that has had such a write knows of it, so the recovery must ask that node.
+fn lost_writes(shared: &Shared, node: &Node) -> Option<Finding> {
+    let waiting = node.status().replicas.into_iter().filter(|replica| replica.needs_recovery);
+    let ranges = Vec::from_iter(waiting.map(|replica| replica.descriptor.id));
+    let problem =
+        format!("has a damaged write in {}, and no intact copy is left", listed("range", &ranges));
+    let remedy = format!(
+        "restore a backup, or give the write up with `quorate sql recover --damaged --peer-address {}` \
+         (docs/runbooks/sql-recovery.md)",
+        shared.flags.advertised()
+    );
+    (!ranges.is_empty()).then(|| Finding::failure(problem, remedy))
 }
 
 fn low_level(shared: &Shared) -> Option<Finding> {

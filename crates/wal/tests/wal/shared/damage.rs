@@ -227,3 +227,27 @@ fn the_complete_write_of_an_only_member_counts_as_committed() {
     overwrite(&intact, &segment(1), at / 512 * 512, &[0; 512]);
     assert_eq!(commit(&intact, A), LogIndex(0), "a power failure explains it");
 }
+
+#[test]
+fn a_debt_tells_a_damaged_write_from_a_torn_one_at_every_start() {
+    let (disk, opening) = (sample().0, Opening { records_written: true, ..Opening::default() });
+    let written = |disk: &MemoryDisk, opening: &Opening| {
+        let groups = open_as(disk, opening).unwrap().groups;
+        [A, B].map(|group| groups[&group].remains.as_ref().unwrap().written.0)
+    };
+    damage(&disk, 2, A, 5);
+    let at = find(&content(&disk, &segment(2)), &data(B, 5)).unwrap();
+    overwrite(&disk, &segment(2), at.next_multiple_of(512), &[0; 512]);
+
+    // A log in the earlier format records nothing, until it has a further loss.
+    let earlier = disk.fork();
+    assert_eq!(written(&earlier, &Opening::default()), [0, 0]);
+    damage(&earlier, 1, B, 3);
+    assert_eq!(written(&earlier, &opening), [0, 4]);
+
+    for _ in 0..2 {
+        assert_eq!(written(&disk, &opening), [6, 4]);
+    }
+    damage(&disk, 1, A, 3);
+    assert_eq!(written(&disk, &opening), [6, 4]);
+}

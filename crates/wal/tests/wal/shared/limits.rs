@@ -107,8 +107,9 @@ fn other_formats_and_other_owners_are_refused() {
     let start =
         LogStart::read(shared(&disk), directory(), IDENTITY.cluster, IDENTITY.member, config());
     assert!(matches!(start, Err(WalError::NewerFormat { found: 2, supported: 1, .. })));
-    let open_as =
-        |identity| SharedWal::open(shared(&disk), directory(), identity, config(), &[].into());
+    let open_as = |identity| {
+        SharedWal::open(shared(&disk), directory(), identity, config(), &Opening::default())
+    };
     assert!(matches!(
         open_as(Identity { member: 9, ..IDENTITY }),
         Err(WalError::ForeignMember { .. })
