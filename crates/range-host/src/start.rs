@@ -12,6 +12,8 @@
 //! | any other log without a record | a split was not flushed | keeps the log dormant |
 //! | a record without a log, or a log with a lower count of flushes | damage | fails |
 //! | the same on a doubtful node | a backup copied the log before the engine | begins those logs again at their records |
+//! | a log without its last segments, on a doubtful node | they began during the backup | continues the log |
+//! | a missing table, or a log that begins after its record without such a file | damage, or a flush during a backup | fails: the rows are in no file |
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -132,6 +134,7 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
     let opening = Opening {
         states: flushed.collect(),
         records_written: setup.roster.level >= FormatLevel::FOUR,
+        is_copy: setup.origin.is_doubtful,
     };
     let log = directory.join("log");
     let mut opened =

@@ -26,6 +26,10 @@ pub(crate) const EXIT_FAULT: u8 = 3;
 /// The node must not start again with this directory.
 const EXIT_FINAL: u8 = 4;
 
+/// Follows the damage that a doubtful node has met.
+pub(crate) const INCOMPLETE_COPY: &str =
+    "This directory may be an incomplete copy, such as a file backup of a running node";
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NodeError {
     #[error(
@@ -94,6 +98,11 @@ pub(crate) enum NodeError {
     )]
     Host(#[from] HostError),
     #[error(
+        "{0}. {INCOMPLETE_COPY}. No other node has the data: start from another copy, or run \
+         `quorate sql restore` in a new cluster (docs/runbooks/sql-copies.md)"
+    )]
+    IncompleteCopy(HostError),
+    #[error(
         "cannot talk to {address}: {error}. Check the node, --peer-address and the certificates"
     )]
     Unreachable { address: Address, error: HelloError },
@@ -136,7 +145,9 @@ impl NodeError {
 
     pub(crate) fn exit_status(&self) -> u8 {
         match self {
-            Self::Host(_) | Self::Directory(DirectoryError::Damaged(_)) => EXIT_FAULT,
+            Self::Host(_)
+            | Self::IncompleteCopy(_)
+            | Self::Directory(DirectoryError::Damaged(_)) => EXIT_FAULT,
             Self::Excluded(_) | Self::Stray { .. } | Self::BrokenDisk(_) => EXIT_FINAL,
             _ => EXIT_REFUSED,
         }

@@ -12,6 +12,8 @@
 //!    next start finds the successor in the roster of its peers.
 //! 4. The successor's first start renames the damaged data.
 //! 5. The node deletes that data once the old number has left the roster.
+//!
+//! A file backup of a running node takes the same way if it has missed a table of the engine.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +28,7 @@ use quorate_range_host::SalvageError;
 use tokio::time::{Instant, sleep};
 
 use crate::admin::doctor::safe_to_stop;
-use crate::error::{NodeError, join};
+use crate::error::{INCOMPLETE_COPY, NodeError, join};
 use crate::founding::Seeker;
 use crate::node_file::{HEALING_DAYS, HEALINGS_MAX, Successor};
 use crate::shared::{Data, Shared};
@@ -95,16 +97,27 @@ pub(crate) async fn heal(shared: &Arc<Shared>, damage: HostError) -> Result<(), 
 /// Returns once the cluster has admitted the successor, or keeps refusing.
 async fn replace_node(shared: &Arc<Shared>, damage: HostError) -> Result<(), NodeError> {
     let roster = shared.roster();
+    let is_copy = shared.mark().read(|mark| mark.is_doubtful);
     if roster.members().count() == 1 || peers::contacts(shared).is_empty() {
-        return Err(damage.into());
+        return Err(if is_copy { NodeError::IncompleteCopy(damage) } else { damage.into() });
     }
     if shared.state().file.recent_healings(unix_ms()) >= HEALINGS_MAX {
         return Err(NodeError::BrokenDisk(damage));
     }
+    // After a restore of all nodes, the others wait for this one, and so cannot replace it.
+    let damage = if is_copy {
+        format!(
+            "{damage}. {INCOMPLETE_COPY}. If all nodes were restored, run `quorate sql recover` against \
+             one that opens its data, or else `quorate sql restore` in a new cluster \
+             (docs/runbooks/sql-copies.md)"
+        )
+    } else {
+        damage.to_string()
+    };
     tracing::error!("{damage}. Asking the cluster to replace this node's data; check the disk");
     let new = Successor { incarnation: random_u64(), recoveries: roster.version.recoveries };
     shared.store(move |file| file.successor = file.successor.or(Some(new))).await?;
-    apply_for_successor(shared, &damage.to_string()).await;
+    apply_for_successor(shared, &damage).await;
     Ok(())
 }
 

@@ -72,6 +72,10 @@ pub struct Opening {
     pub states: BTreeMap<GroupId, SnapshotMeta>,
     /// Whether a debt records [`Remains::written`]. Release 0.5.0 cannot read such a log.
     pub records_written: bool,
+    /// Whether the log may be an outdated copy. It may then lack the segments that its node began after
+    /// the backup had listed the files. The host must have stored its doubt, because the opened log no
+    /// longer shows that.
+    pub is_copy: bool,
 }
 
 /// What a group starts from.

@@ -362,3 +362,30 @@ fn nodes_continue_from_engines_that_were_copied_after_their_logs() -> Checked {
     }
     Ok(())
 }
+
+/// Each log has begun a segment after the backup had listed its files.
+#[test]
+fn nodes_continue_from_logs_without_their_last_segments() -> Checked {
+    for count in [1, 3] {
+        let mut scene = Scene::new(count)?;
+        scene.put(N1, &["a"])?;
+        let lists = Vec::from_iter(scene.nodes().into_iter().map(|node| scene.copy_disk(node)));
+        for node in scene.nodes() {
+            let segments = |scene: &mut Scene| scene.storage(node).files("log", ".segment").len();
+            while segments(&mut scene) < 2 {
+                scene.put(N1, &["a"])?;
+            }
+        }
+        // Otherwise the writes in those segments would be on no disk.
+        scene.await_flush()?;
+        let images = Vec::from_iter(lists.iter().map(|list| scene.copy_with_segments_of(list)));
+        images.into_iter().for_each(|image| scene.restore(image));
+        scene.await_trust()?;
+        assert!(scene.has_logged("the end of the log"));
+        scene.black_out();
+        scene.heal()?;
+        scene.insist(N1, &get("a"))?;
+        scene.finish()?;
+    }
+    Ok(())
+}

@@ -1,16 +1,19 @@
 //! Copies disks, and lets a node's copy and its original take turns. `handshakes` keeps the two apart.
 
 use std::mem;
+use std::path::Path;
 use std::sync::Arc;
 
-use quorate_disk::MemoryDisk;
+use quorate_disk::{Disk as _, MemoryDisk, OpenOptions};
 use quorate_raft_founding::elections::{Election, Position};
 use quorate_raft_founding::mark::{Doubting, Files, Mark, Start};
 use quorate_range_cluster::SystemNews;
 use quorate_range_placement::{NodeNumber, Release, Roster};
 
 use super::machine::Machine;
+use super::storage::DIRECTORY;
 use super::{World, position};
+use crate::Rng;
 use crate::checks::{Checked, ensure};
 
 /// A node's directory at one moment.
@@ -24,6 +27,37 @@ pub(crate) struct Image {
 
 /// Another machine of a node, whose process is suspended with all its memory.
 pub(crate) struct Twin(Machine);
+
+/// When a backup reads a file.
+#[derive(PartialEq)]
+enum Moment {
+    Earlier,
+    Later,
+}
+
+impl Image {
+    /// Keeps only the files of a folder that `earlier` has too, or that were read before they vanished.
+    fn list_earlier(&self, earlier: &Self, folder: &str, mut moment: impl FnMut() -> Moment) {
+        const WELL: &str = "no failure of a copy is pending";
+        let folder = Path::new(DIRECTORY).join(folder);
+        self.disk.create_directory(&folder).expect(WELL);
+        let listed = earlier.disk.list(&folder).unwrap_or_default();
+        let read_earlier = Vec::from_iter(listed.iter().filter(|_| moment() == Moment::Earlier));
+        for name in self.disk.list(&folder).expect(WELL) {
+            if !listed.contains(&name) || read_earlier.contains(&&name) {
+                self.disk.remove(&folder.join(name)).expect(WELL);
+            }
+        }
+        for path in read_earlier.iter().map(|name| folder.join(name)) {
+            let old = earlier.disk.open(&path, OpenOptions::ReadOnly).expect(WELL);
+            let mut bytes = vec![0; old.length().expect(WELL) as usize];
+            old.read_at(0, &mut bytes).expect(WELL);
+            let copy = self.disk.open(&path, OpenOptions::CreateNew).expect(WELL);
+            copy.write_at(0, &bytes).and_then(|()| copy.sync()).expect(WELL);
+        }
+        self.disk.sync_directory(&folder).expect(WELL);
+    }
+}
 
 impl World {
     /// Takes a snapshot of the disk, which may lack any unsynced data.
@@ -44,24 +78,52 @@ impl World {
     /// Copies a running node as a backup tool does: the log as in `earlier`, and all other files now.
     #[cfg(test)]
     pub(crate) fn copy_with_log_of(&mut self, earlier: &Image) -> Image {
-        use quorate_disk::{Disk as _, OpenOptions};
-        const WELL: &str = "no failure of a copy is pending";
-        let (image, log) = (
-            self.copy_disk(earlier.node),
-            std::path::Path::new(super::storage::DIRECTORY).join("log"),
-        );
-        for name in image.disk.list(&log).expect(WELL) {
-            image.disk.remove(&log.join(name)).expect(WELL);
-        }
-        for path in earlier.disk.list(&log).expect(WELL).iter().map(|name| log.join(name)) {
-            let old = earlier.disk.open(&path, OpenOptions::ReadOnly).expect(WELL);
-            let mut bytes = vec![0; old.length().expect(WELL) as usize];
-            old.read_at(0, &mut bytes).expect(WELL);
-            let copy = image.disk.open(&path, OpenOptions::CreateNew).expect(WELL);
-            copy.write_at(0, &bytes).and_then(|()| copy.sync()).expect(WELL);
-        }
-        image.disk.sync_directory(&log).expect(WELL);
+        let image = self.copy_disk(earlier.node);
+        image.list_earlier(earlier, "log", || Moment::Earlier);
         image
+    }
+
+    /// The same with the names of the log's files as in `earlier`, and their present contents.
+    #[cfg(test)]
+    pub(crate) fn copy_with_segments_of(&mut self, earlier: &Image) -> Image {
+        let image = self.copy_disk(earlier.node);
+        image.list_earlier(earlier, "log", || Moment::Later);
+        image
+    }
+
+    /// Lets the backup that began with `image` end now. Each folder is listed, and each file is read,
+    /// either then or now. Leaves the image as it is if the result lacks rows, because a real node then
+    /// only replaces all its data.
+    pub(crate) fn prolong_copy(&mut self, image: &mut Image, rng: &mut Rng) {
+        let mut mixed = self.copy_disk(image.node);
+        if mixed.mark.epoch != image.mark.epoch {
+            // No backup reads from two machines.
+            return;
+        }
+        for folder in rng.subset(&["log", "data", "snapshots"], 700) {
+            let earlier_permille = rng.pick(&[0, 500, 1000]);
+            let moment =
+                || if rng.chance(earlier_permille) { Moment::Earlier } else { Moment::Later };
+            mixed.list_earlier(image, folder, moment);
+        }
+        if rng.chance(500) {
+            (mixed.roster, mixed.release) = (Arc::clone(&image.roster), image.release.clone());
+        }
+        if rng.chance(500) {
+            mixed.mark = image.mark.clone();
+        }
+        let mut trial = self.setup(image.node);
+        (trial.disk, trial.origin.is_doubtful) = (Arc::new(mixed.disk.fork()), true);
+        match quorate_range_host::start(&trial, || 0) {
+            Ok(_) => {
+                self.journal.count("copies: from two moments", 1);
+                *image = mixed;
+            }
+            Err(error) => {
+                assert!(error.is_damage(), "an incomplete copy is not replaced: {error}");
+                self.journal.count("copies: incomplete", 1);
+            }
+        }
     }
 
     /// Lets the copy take its node's place, and returns the original. `files` is what its start sees.

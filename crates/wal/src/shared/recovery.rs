@@ -38,6 +38,7 @@ struct Replay<'a> {
     disk: &'a dyn Disk,
     directory: &'a Path,
     last_segment: u32,
+    is_copy: bool,
     /// The oldest segment that the log needs.
     first_segment: u32,
     /// The link of the oldest batch so far.
@@ -69,6 +70,7 @@ pub(super) fn recover(
         disk,
         directory,
         last_segment: last,
+        is_copy: opening.is_copy,
         first_segment: 0,
         link: None,
         groups: BTreeMap::new(),
@@ -125,7 +127,11 @@ impl Replay<'_> {
         let is_last = number == self.last_segment;
         let is_continued = marks::is_continued(&bytes, &place);
         if is_last && (is_continued || scan.hides_batch()) {
-            return Err(WalError::EndUnknown { directory: self.directory.into() });
+            let problem = WalError::EndUnknown { directory: self.directory.into() };
+            if !self.is_copy || scan.hides_batch() {
+                return Err(problem);
+            }
+            self.problem = Some(problem);
         }
         if is_last {
             self.patches.extend(scan.erasure().map(|patch| (number, patch)));
@@ -146,7 +152,7 @@ impl Replay<'_> {
         }
         let segment =
             OpenSegment { place, file, bytes: as_u32(scan.bytes.len()), end: as_u32(end) };
-        let tip = Tip { segment, link, echo: scan.last().label.to_vec() };
+        let tip = Tip { segment, link, echo: scan.last().label.to_vec(), is_continued };
         self.segments.insert(number, tip.fill());
         Ok(tip)
     }

@@ -32,6 +32,8 @@ pub(super) struct Tip {
     pub(super) link: ChainLink,
     /// The label of the last batch, which the next batch in this segment carries.
     pub(super) echo: Vec<u8>,
+    /// Whether the segment is marked as continued, in a copy that lacks the next one.
+    pub(super) is_continued: bool,
 }
 
 /// The encoded parts of a batch.
@@ -67,9 +69,9 @@ impl Segments {
 
     /// Durably writes a batch, in a new segment if it does not fit.
     pub(super) fn write(&mut self, tip: &mut Tip, content: Content<'_>) -> Result<Frame, WalError> {
-        let Tip { segment, link, echo } = tip;
+        let Tip { segment, link, echo, is_continued } = tip;
         let frame = content.frame(*link, segment.end as usize, echo.len());
-        if frame.write_end() > segment.bytes as usize {
+        if *is_continued || frame.write_end() > segment.bytes as usize {
             return self.write_to_next(tip, content);
         }
         let (label, next) = frame.label(&segment.place, content.directory);
@@ -110,7 +112,7 @@ impl Segments {
         self.disk.rename(&spare.path, &segment_path(&self.directory, place.segment))?;
         self.disk.sync_directory(&self.directory)?;
         let segment = OpenSegment { place, file: spare.file, bytes: spare.bytes, end };
-        Ok((Tip { segment, link, echo }, frame))
+        Ok((Tip { segment, link, echo, is_continued: false }, frame))
     }
 
     /// Removes or recycles the file of a freed segment. A crash may undo this, which is harmless:

@@ -99,7 +99,10 @@ impl SharedWal {
             // With its configuration, because the base may be new.
             pending.restate(id, &log.reader.state().groups[&id], u32::MAX);
         }
-        log.flush(pending)?;
+        // Even an empty batch begins the segment that a later start would miss.
+        if log.tip.is_continued || !pending.is_empty() {
+            log.write(pending)?;
+        }
 
         let mut failure = None;
         let describe = |(&id, group)| (id, log.reader.describe(id, group, |it| failure = Some(it)));

@@ -1,6 +1,7 @@
 //! Copied and rolled-back directories, with and without TLS between the nodes.
 
 use std::fs;
+use std::path::PathBuf;
 
 use quorate_net::mark::Decision;
 use tempfile::TempDir;
@@ -12,6 +13,7 @@ use testkit::proxy::Proxy;
 use super::commands::file_flag;
 use super::{Keys as _, new_group, new_node, put_on_all};
 use crate::access::certificates;
+use crate::backups::files_in;
 
 const VOUCH: &str = "quorate copy vouch --data-dir";
 const CONFIRM: &str = "quorate copy confirm --data-dir";
@@ -106,6 +108,16 @@ fn clone_of(nodes: &mut [Node; 3]) -> [Node; 3] {
 fn roll_back(node: &Node, image: &DiskImage) {
     image.copy_to(&node.data_directory());
     fs::remove_file(node.data_directory().join("mark")).unwrap();
+}
+
+/// Restores a file backup whose manifest names tables that it has missed. The node must be down.
+fn restore_without_tables(node: &Node) {
+    DiskImage::take(&node.data_directory()).copy_to(&node.data_directory());
+    tables(node).iter().for_each(|table| fs::remove_file(table).unwrap());
+}
+
+fn tables(node: &Node) -> Vec<PathBuf> {
+    files_in(&node.data_directory().join("ranges/data"), &["table"])
 }
 
 async fn until_all_listed(nodes: &[Node; 3]) {
@@ -452,5 +464,52 @@ async fn a_restore_from_different_moments_is_no_fork() {
         node.until_logged("trusted again").await;
         node.put("later").await;
         assert_eq!(node.metric("forked_nodes").await, 0);
+    }
+}
+
+#[tokio::test]
+async fn the_incomplete_copy_of_an_only_node_names_the_restore() {
+    let mut node = new_node();
+    node.start();
+    node.put("kept").await;
+    node.kill();
+    restore_without_tables(&node);
+    assert_ended(&process::run(node.command()).await, 3, "quorate sql restore");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_incomplete_copy_of_one_node_is_replaced_without_an_operator() {
+    let [a, _b, mut c] = Site(None).three().await;
+    c.kill();
+    restore_without_tables(&c);
+    c.start();
+    a.until_held_by([1, 2, 4]).await;
+    assert!(c.has("kept").await);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_restore_of_all_nodes_with_incomplete_copies_needs_one_recovery() {
+    for lost in ["3", "2 3"] {
+        let mut nodes = Site(None).three().await;
+        nodes.iter_mut().for_each(|node| node.kill());
+        for (number, node) in ["1", "2", "3"].into_iter().zip(&mut nodes) {
+            DiskImage::take(&node.data_directory()).copy_to(&node.data_directory());
+            if lost.contains(number) {
+                restore_without_tables(node);
+            }
+            node.start();
+        }
+        nodes[2].until_health(503, "run `quorate sql recover`").await;
+        nodes[0].until_diagnosed("run `quorate sql recover`").await;
+        let recover = format!("recover {lost} --accept-data-loss");
+        let is_named = async || nodes[0].run("recover").await.stdout.contains(&recover);
+        until("the dry run", is_named).await;
+        assert_ended(&nodes[0].run(&recover).await, 0, "Recovered");
+        for node in &nodes {
+            node.put("later").await;
+            assert!(node.has("kept").await);
+        }
     }
 }

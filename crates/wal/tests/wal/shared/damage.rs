@@ -251,3 +251,28 @@ fn a_debt_tells_a_damaged_write_from_a_torn_one_at_every_start() {
     damage(&disk, 1, A, 3);
     assert_eq!(written(&disk, &opening), [6, 4]);
 }
+
+/// A backup had listed the files before the log began its last segment.
+#[test]
+fn only_a_copy_continues_without_its_last_segment() {
+    let (intact, copy) = (sample().0, Opening { is_copy: true, ..Opening::default() });
+    intact.remove(&segment(2)).unwrap();
+    intact.sync_directory(directory()).unwrap();
+    assert!(matches!(open(&intact), Err(WalError::EndUnknown { .. })));
+    for operations in 0.. {
+        let disk = intact.fork();
+        disk.cut_power_after(operations);
+        let first = open_as(&disk, &copy).map(|opened| opened.problem);
+        disk.crash();
+        disk.cut_power_after(u64::MAX);
+        // After one complete start, the log is an ordinary one.
+        let Opened { mut log, .. } =
+            if first.is_ok() { open(&disk) } else { open_as(&disk, &copy) }.unwrap();
+        log.append(&[put(A, 5..=5)]).unwrap();
+        assert_eq!([A, B].map(|it| read_all(&log, it)), [entries(A, 1..=5), entries(B, 1..=4)]);
+        if let Ok(problem) = first {
+            assert!(matches!(problem, Some(WalError::EndUnknown { .. })));
+            break;
+        }
+    }
+}
