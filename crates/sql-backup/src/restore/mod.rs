@@ -117,9 +117,9 @@ async fn default_series(job: &Job, listing: &StoredBackups) -> Result<Series> {
     let (ledger, record) = (job.confirm().await?, Authorship::read(job.store()).await?);
     let own = record.series(job.store().node());
     let series = listing.series(None, Some(own))?;
-    // The only series at this location may also be one that the cluster has left.
-    let is_left = series.cluster == own.cluster && series.branch() < own.branch();
-    if series != own && !is_left {
+    // The only series at this location may be another one with the cluster's ID: a clone's, or one from
+    // before a copy or a recovery. The record covers them all.
+    if series.cluster != own.cluster {
         return Ok(series);
     }
     let foreign = record.authors(series, listing, &ledger, job.repository.address()).foreign;
@@ -129,8 +129,8 @@ async fn default_series(job: &Job, listing: &StoredBackups) -> Result<Series> {
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             format!("series {series} has backups that this cluster has not written"),
             &format!(
-                "The first is from {}. This cluster has a clone, or was rolled back. To restore \
-                 from that series anyway, add --series {series}.",
+                "The first is from {}. This cluster has a clone, or has forgotten that backup in a \
+                 rollback or a recovery. To restore from that series anyway, add --series {series}.",
                 time(first.at)
             ),
         )),

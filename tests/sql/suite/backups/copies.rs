@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use quorate_net::mark::Decision;
-use sql_tests::cluster::{Cluster, eventually};
+use sql_tests::cluster::{Cluster, eventually, rows};
 use sql_tests::programs::output;
 use testkit::DiskImage;
 
-use super::{files_in, set};
+use super::{fails, files_in, set, succeeds};
 use crate::start;
 
 /// Starts the node. A backup's deletions end before the next backup begins.
@@ -51,4 +51,35 @@ async fn a_copy_expires_earlier_backups_only_after_it_is_confirmed() {
 
     Decision::Confirm.make(&directory).unwrap();
     eventually("the expiry", async || !earlier.iter().any(|file| file.exists())).await;
+}
+
+/// An unconfirmed cluster has another series than its original, and so skipped the check.
+#[tokio::test]
+async fn an_unconfirmed_cluster_restores_only_its_own_backups_by_default() {
+    let (mut cluster, location) = (start(1, &[]).await, tempfile::tempdir().unwrap());
+    let (to, directory) = (location.path().display(), cluster.nodes[0].data_directory());
+    let backup = format!("SELECT quorate.backup('{to}')");
+    let restore = format!("restore {to} --database postgres --as copy --dry-run");
+    let mut images = Vec::new();
+    for change in ["CREATE TABLE t AS SELECT 1 id", "UPDATE t SET id = 2"] {
+        let session = &mut cluster.connect(0).await;
+        rows(session, change).await;
+        rows(session, &backup).await;
+        cluster.nodes[0].running().pause();
+        images.push(DiskImage::take(&directory));
+        cluster.nodes[0].running().resume();
+    }
+    let start_from = async |cluster: &mut Cluster, image: &DiskImage| {
+        cluster.nodes[0].kill();
+        image.copy_to(&directory);
+        cluster.start_node(0);
+        cluster.until_ready().await;
+        assert_eq!(cluster.nodes[0].metric("unconfirmed").await, 1);
+    };
+    start_from(&mut cluster, &images[1]).await;
+    succeeds(&cluster, &restore, "").await;
+    start_from(&mut cluster, &images[0]).await;
+    let refusal = fails(&cluster, &restore, "this cluster has not written").await;
+    let series = refusal.split("--series ").nth(1).unwrap().split('.').next().unwrap();
+    succeeds(&cluster, &format!("{restore} --series {series}"), "").await;
 }
