@@ -6,6 +6,12 @@
 //!   snapshot could create it again without its votes.
 //! - Does a replica wait for a member that has no data, and so never answers?
 //! - Has the range of a replica without peers gained some?
+//!
+//! A census also waits for a node that was admitted, but has never run. That node holds no promise, but
+//! no other node can tell. Suppose that node 4 has run after the copy of node 2 was taken, and has got the
+//! only replica of a range from node 2. Nodes 1 and 3 then answer just as if node 4 had never run: the
+//! roster records no start, and a replica needs no entry there. So an operator decommissions such a node.
+//! Meanwhile, each replica with peers votes as soon as those have answered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;

@@ -74,10 +74,15 @@ fn of_doubt(doubt: &Doubt, directory: &str) -> Finding {
         return Finding::warning(problem, "stop no other node yet");
     }
     let silent = listed("node", &doubt.silent);
+    // All replicas vote already, so the cluster can remove a node, which risks no write.
+    let otherwise = match doubt.replicas {
+        0 => ", or remove a node that is gone for good with `quorate sql decommission`",
+        _ => "",
+    };
     Finding::failure(
         format!("{problem}, and waits for {silent} ({ranges} to go)"),
         format!(
-            "start {silent}. If you cannot, run `quorate copy vouch --data-dir {directory}` on the \
+            "start {silent}{otherwise}. If you cannot, run `quorate copy vouch --data-dir {directory}` on the \
              waiting machine. That can lose the writes since the copy was made. If other nodes have \
              moved too, name a present address in --join instead (docs/runbooks/sql-copies.md)"
         ),

@@ -2,6 +2,7 @@
 
 use quorate_raft_founding::mark::Files;
 use quorate_range_cluster::Lane;
+use quorate_range_placement::Applicant;
 
 use super::*;
 use crate::checks::Checker;
@@ -388,4 +389,22 @@ fn nodes_continue_from_logs_without_their_last_segments() -> Checked {
         scene.finish()?;
     }
     Ok(())
+}
+
+#[test]
+fn a_node_that_has_never_run_stops_no_range_and_its_removal_ends_the_doubt() -> Checked {
+    let mut scene = Scene::new(3)?;
+    let applicant = Applicant { incarnation: 4, address: "absent:1".into(), zone: String::new() };
+    scene.command("an admission", async move |node| node.admit(applicant.clone()).await)?;
+    scene.put(N1, &["a"])?;
+    scene.run_for(200 * MS)?;
+    let images = Vec::from_iter(scene.nodes().into_iter().map(|node| scene.copy_disk(node)));
+    images.into_iter().for_each(|image| scene.restore(image));
+    scene.insist(N1, &Script::put(["b"]))?;
+    scene.run_for(WHILE)?;
+    let doubt = scene.node(N2).unwrap().doubt().unwrap();
+    assert_eq!((doubt.replicas, doubt.silent), (0, vec![N4]));
+    scene.command("the removal", async |node| node.decommission(N4).await)?;
+    scene.await_trust()?;
+    scene.finish()
 }
