@@ -8,8 +8,8 @@ use std::sync::{Arc, RwLockWriteGuard};
 
 use quorate_range_host::RangeStatus;
 use quorate_range_placement::{
-    Descriptor, FormatLevel, NodeNumber, Processors, RangeId, Release, ReplicaId, Roster, Step,
-    TermReport, Timeline, Timestamp, Unavailable,
+    Descriptor, FormatLevel, NodeNumber, NodeRecord, Processors, RangeId, Release, ReplicaId,
+    Roster, Step, TermReport, Timeline, Timestamp, Unavailable,
 };
 use quorate_range_txn::{Leadership, Transactions};
 
@@ -50,6 +50,8 @@ pub(crate) struct Knowledge {
     pub(crate) is_stopping: bool,
     pub(crate) doubt: Option<Doubt>,
     pub(crate) sickness: Option<Sickness>,
+    /// The addresses that the driver does not call.
+    pub(crate) withheld: Vec<String>,
     /// The steps that this node is carrying out.
     pub(crate) steps: Vec<Step>,
     pub(crate) placement: PlacementCounts,
@@ -110,6 +112,12 @@ impl Knowledge {
         self.divergent.remove(&range);
     }
 
+    /// The members that are silent while the driver does not call them.
+    pub(crate) fn uncalled(&self) -> impl Iterator<Item = &NodeRecord> {
+        let withheld = self.roster.members().filter(|node| self.withheld.contains(&node.address));
+        withheld.filter(|node| !self.reaches(node.number))
+    }
+
     pub(crate) fn unavailable(&self, range: &Descriptor) -> Unavailable {
         let missing = range.voters().filter(|&node| !self.reaches(node)).collect();
         let own_sickness = match self.sickness {
@@ -118,7 +126,8 @@ impl Knowledge {
         };
         let (nodes, is_damaged) =
             (range.voters().collect(), self.suspects.get(&range.id) == Some(&true));
-        Unavailable { range: range.id, nodes, missing, own_sickness, is_damaged }
+        let is_withheld = self.uncalled().any(|node| range.voters().any(|it| it == node.number));
+        Unavailable { range: range.id, nodes, missing, own_sickness, is_damaged, is_withheld }
     }
 }
 
@@ -149,6 +158,7 @@ impl SharedKnowledge {
             is_stopping: false,
             doubt: None,
             sickness: None,
+            withheld: Vec::new(),
             steps: Vec::new(),
             placement: PlacementCounts::default(),
             planned: None,

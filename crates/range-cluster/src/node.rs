@@ -165,6 +165,16 @@ impl Node {
         self.shared.knowledge.read().previous_horizon
     }
 
+    /// Reports the addresses that the driver does not call, so that errors do not blame their nodes.
+    pub fn withhold(&self, addresses: Vec<String>) {
+        self.shared.knowledge.write().withheld = addresses;
+    }
+
+    /// The silent members at those addresses.
+    pub fn uncalled(&self) -> Vec<NodeNumber> {
+        self.shared.knowledge.read().uncalled().map(|node| node.number).collect()
+    }
+
     /// Its view of the cluster.
     pub fn status(&self) -> Status {
         let host = self.shared.figures.host();

@@ -17,6 +17,7 @@
 //! then look like nodes in place. After their next start, they call each original that has no copy.
 
 use quorate_process::doctor::Finding;
+use quorate_range_cluster::Node;
 use quorate_range_placement::NodeRecord;
 
 use crate::address::Address;
@@ -59,19 +60,27 @@ impl Withheld {
     }
 }
 
-/// A warning while the node misses a peer that it does not call.
-pub(crate) fn finding(shared: &Shared) -> Option<Finding> {
-    let node = shared.state().node()?.clone();
-    let (withheld, roster) = (shared.state().withheld.clone(), node.roster());
+/// Tells the open node which addresses are withheld now.
+pub(crate) fn publish(shared: &Shared) {
+    let state = shared.state();
     // A separated copy must not be led back to its original.
-    let is_only_withheld =
-        |address: &Address| withheld.contains(address) && !shared.dialer.barred.contains(address);
-    let is_missed = |peer: &&NodeRecord| {
-        peer.number != node.process().node
-            && node.peer(peer.number).is_none()
-            && peer.address.parse().is_ok_and(|address| is_only_withheld(&address))
-    };
-    let address = &roster.members().find(is_missed)?.address;
+    let addresses = state.withheld.0.iter().filter(|it| !shared.dialer.barred.contains(it));
+    if let Some(node) = state.node() {
+        node.withhold(addresses.map(ToString::to_string).collect());
+    }
+}
+
+/// Whether the node has met no peer, and has not called them all. A vouch would not help it.
+pub(crate) fn is_astray(node: &Node) -> bool {
+    let (own, roster) = (node.process().node, node.roster());
+    let mut peers = roster.members().filter(|peer| peer.number != own);
+    !node.uncalled().is_empty() && peers.all(|peer| node.peer(peer.number).is_none())
+}
+
+/// A warning while the node misses a peer that it does not call.
+pub(crate) fn finding(node: &Node) -> Option<Finding> {
+    let roster = node.roster();
+    let address = &roster.node(*node.uncalled().first()?)?.address;
     Some(Finding::warning(
         format!(
             "has a new address, and does not call {address}, because --join leads to no peer in place"

@@ -327,6 +327,7 @@ fn meet(shared: &Shared, other: &Profile) -> Result<NodeNumber, LinkError> {
     let record = member_with(&roster, other.incarnation);
     let record = record.ok_or_else(|| LinkError::Excluded(other.address.clone()))?;
     shared.state().withheld.meet(other, record);
+    crate::moves::publish(shared);
     if record.address != other.address.to_string() {
         shared.state().moved.insert(record.number, other.address.clone());
     } else {

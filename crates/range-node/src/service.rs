@@ -25,7 +25,7 @@ use crate::shared::{Data, Shared};
 use crate::stepper::Stepper;
 use crate::tasks::{self, Tasks, in_pool, unix_ms};
 use crate::watched_disk::{DiskWatch, Watched};
-use crate::{copies, healing, health, low_level, membership, peers, space};
+use crate::{copies, healing, health, low_level, membership, moves, peers, space};
 
 /// Repairs in a row after which the data counts as damaged.
 const REPAIRS_MAX: u32 = 3;
@@ -113,6 +113,7 @@ async fn serve(shared: &Arc<Shared>) -> Result<(), NodeError> {
     let duty = Duty::of(&node);
     shared.state().replacement = duty.map_or(Replacement::Done, |_| Replacement::Unknown);
     shared.state().data = Data::Open { node: node.clone(), events: events.clone() };
+    moves::publish(shared);
     shared.news.notify_waiters();
     // A handshake may have brought news while the data was opened.
     events.send(Event::Input(Input::Roster(shared.roster())));

@@ -144,6 +144,9 @@ pub struct Unavailable {
     /// Whether all its voters have just said that their copies are damaged.
     #[serde(skip)]
     pub is_damaged: bool,
+    /// Whether the asking node has moved, and chooses not to call one of the missing nodes.
+    #[serde(skip)]
+    pub is_withheld: bool,
 }
 
 impl Unavailable {
@@ -187,6 +190,12 @@ impl fmt::Display for Unavailable {
         if self.has_quorum() {
             let share = if self.missing.is_empty() { "its nodes" } else { "most of its nodes" };
             return write!(f, "does not answer, although {share} do: check their disks and logs");
+        }
+        if self.is_withheld {
+            return f.write_str(
+                "has no quorum: this node has a new address, and does not call its former peers, because \
+                 --join leads to none of them. Name one in --join, or start all moved nodes",
+            );
         }
         write!(f, "has no quorum: cannot reach {}", list(&self.missing))
     }

@@ -136,6 +136,7 @@ impl Survey {
             nodes: range.voters().collect(),
             missing,
             own_sickness: None,
+            is_withheld: false,
             is_damaged: false,
         }
     }

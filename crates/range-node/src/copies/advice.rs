@@ -7,11 +7,16 @@ use tokio::time::{Instant, sleep};
 
 use crate::admin::doctor::Finding;
 use crate::admin::words::{counted, listed};
+use crate::moves;
 use crate::shared::Shared;
 
 /// An ordinary move needs no advice, and ends sooner.
 const LOOK_INTERVAL: Duration = Duration::from_secs(3);
 const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
+
+/// All nodes of a restored cluster have this problem, and one command ends it for all.
+pub(crate) const UNCONFIRMED: &str =
+    "may belong to a clone, so its backups go into a series of their own, and none expires";
 
 /// Each problem continues a sentence that begins with the node's name.
 pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
@@ -19,7 +24,7 @@ pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
     let directory = shared.flags.data_dir.display().to_string();
     let copies = shared.state().copies.clone();
     let forks = copies.forks(&node);
-    let mut findings = Vec::from_iter(crate::moves::finding(shared));
+    let mut findings = Vec::from_iter(moves::finding(&node));
     if !forks.is_empty() {
         let ranges = Vec::from_iter(node.forks().into_keys());
         let place = if ranges.is_empty() {
@@ -36,7 +41,7 @@ pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
     }
     if let Some(doubt) = node.doubt() {
         // Nodes with another history run already, and a vouch does not bring them back.
-        if !doubt.silent.iter().any(|other| forks.contains(other)) {
+        if !doubt.silent.iter().any(|other| forks.contains(other)) && !moves::is_astray(&node) {
             findings.push(of_doubt(&doubt, &directory));
         }
         let roster = node.roster();
@@ -52,11 +57,11 @@ pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
         }
     } else if node.runtime().may_be_clone() {
         findings.push(Finding::warning(
-            "may belong to a clone, so its backups go into a series of their own, and none expires",
+            UNCONFIRMED,
             format!(
                 "if this cluster has replaced its original, run `quorate copy confirm --data-dir \
-                 {directory}` on that machine. A confirmed clone deletes its original's backups, so \
-                 use `quorate sql separate` for a clone (docs/runbooks/sql-copies.md)"
+                 {directory}` on that machine, once for all nodes. A confirmed clone deletes its \
+                 original's backups, so use `quorate sql separate` for a clone (docs/runbooks/sql-copies.md)"
             ),
         ));
     }

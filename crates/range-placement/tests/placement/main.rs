@@ -155,6 +155,7 @@ fn a_lost_quorum_names_the_range_and_its_missing_nodes() {
         nodes: nodes.into(),
         missing: nodes[1..].into(),
         own_sickness: None,
+        is_withheld: false,
         is_damaged: false,
     };
     assert_eq!(lost.to_string(), "range 7 on nodes 1, 2, 3 has no quorum: cannot reach nodes 2, 3");

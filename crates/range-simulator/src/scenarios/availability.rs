@@ -28,6 +28,7 @@ fn a_range_without_a_quorum_names_itself_and_its_missing_nodes() -> Checked {
         nodes: vec![N1, N2, N3],
         missing: vec![N2, N3],
         own_sickness: None,
+        is_withheld: false,
         is_damaged: false,
     };
     assert_eq!(scene.status(N1).without_quorum, [lost]);

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use quorate_net::mark::Decision;
+use quorate_sql_client::Connection;
 use tempfile::TempDir;
 use testkit::DiskImage;
 use testkit::database::Node;
@@ -268,7 +269,11 @@ async fn a_whole_clone_is_unconfirmed_and_leaves_its_original_alone(site: Site) 
     clones.iter_mut().for_each(Node::start);
     clones[0].put("staged").await;
     until_listed(&clones[0], clones.each_ref()).await;
+    for clone in &clones {
+        clone.until_logged("trusted again").await;
+    }
     site.until_diagnosed(&clones[0], CONFIRM).await;
+    assert_eq!(site.run(&clones[0], "doctor").await.stdout.matches(CONFIRM).count(), 1);
     assert_eq!(clones[0].metric("unconfirmed").await, 1);
     Decision::Confirm.make(&clones[1].data_directory()).unwrap();
     until("the confirmation", async || {
@@ -375,6 +380,12 @@ async fn a_copy_takes_only_a_place_that_its_join_leads_to() {
     c.stop().await;
     copy.start();
     copy.until_logged("--join leads to no peer in place").await;
+    copy.until_health(503, "Name one in --join").await;
+    let login = Connection::open(&copy.target()).await.err().unwrap().to_string();
+    for text in [login, copy.log(), copy.run("doctor").await.stdout] {
+        assert!(text.contains("--join") && !text.contains("cannot reach"), "{text}");
+        assert!(!text.contains(VOUCH), "{text}");
+    }
     c.start();
     c.put("later").await;
     until_listed(&a, [&a, &b, &c]).await;

@@ -33,6 +33,7 @@ use crate::{Address, health};
 
 /// Also marks a node's own finding about clocks.
 const CLOCKS_REMEDY: &str = "synchronise the clocks (NTP): now() and certificates depend on them";
+const CORRECT_JOIN: &str = "name a former peer in this node's --join, or start all moved nodes (docs/runbooks/sql-copies.md)";
 
 /// What only a node's process knows.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -79,6 +80,8 @@ struct Facts<'a> {
     visits: BTreeMap<NodeNumber, Result<Visit, Refusal>>,
     /// The nodes that were refused, because their release is too old.
     unsupported: BTreeSet<NodeNumber>,
+    /// The nodes that the examining node does not call after its move.
+    uncalled: Vec<NodeNumber>,
     unix_ms: u64,
     serving_layer: &'a dyn ServingLayer,
 }
@@ -240,7 +243,8 @@ pub(super) async fn serve(
     let (survey, visits) = join(node.survey(), join_all(visits)).await;
     let visits = roster.members().map(|it| it.number).zip(visits).collect();
     let (unsupported, serving_layer) = (shared.state().unsupported.clone(), &*shared.serving_layer);
-    Ok(examine(&Facts { survey, visits, unsupported, unix_ms: unix_ms(), serving_layer }, stopping))
+    let (uncalled, unix_ms) = (node.uncalled(), unix_ms());
+    Ok(examine(&Facts { survey, visits, unsupported, uncalled, unix_ms, serving_layer }, stopping))
 }
 
 /// The ranges whose replicas on this node are fenced.

@@ -1,6 +1,7 @@
 //! Findings about nodes.
 
 use std::collections::BTreeMap;
+use std::mem;
 
 use quorate_process::units::format_size;
 use quorate_range_cluster::CLOCKS_APART_MS_MAX;
@@ -8,9 +9,10 @@ use quorate_range_placement::planner::{self, Health};
 use quorate_range_placement::{LevelTooLow, NodeRecord, NodeReport, NodeState, RangeReport};
 
 use super::ranges::select;
-use super::{CLOCKS_REMEDY, Facts, Finding, SelfReport};
+use super::{CLOCKS_REMEDY, CORRECT_JOIN, Facts, Finding, SelfReport};
 use crate::admin::has_outage;
 use crate::admin::words::{counted, listed};
+use crate::copies::advice::UNCONFIRMED;
 use crate::node_file::HEALING_DAYS;
 
 /// A disk needs room for this part of its data, and at least for a few ranges.
@@ -27,6 +29,10 @@ pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
                 "go through each release up to 0.5.0 (docs/sql-operations/upgrade.md). It may still \
                  serve, so do not run `quorate sql recover`",
             )),
+            None if facts.uncalled.contains(&record.number) => findings.push(Finding::failure(
+                format!("{name} gets no calls from this node, which has a new address"),
+                CORRECT_JOIN,
+            )),
             None => findings.push(silence(facts, record, &name)),
             Some(report) => findings.extend(condition(facts, record, report, &name)),
         }
@@ -42,6 +48,8 @@ pub(super) fn examine(facts: &Facts<'_>) -> Vec<Finding> {
             findings.extend(certificates(&visit.report, &name, facts.unix_ms));
         }
     }
+    let mut is_first = true;
+    findings.retain(|it| !it.problem.ends_with(UNCONFIRMED) || mem::take(&mut is_first));
     findings.extend(versions(facts));
     findings.extend(format_level(facts));
     findings.extend(clocks(facts));

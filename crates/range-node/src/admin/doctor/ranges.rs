@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_range_placement::planner::{self, Health};
 use quorate_range_placement::{Descriptor, NodeNumber, RangeReport, Survey};
 
-use super::{Facts, Finding};
+use super::{CORRECT_JOIN, Facts, Finding};
 use crate::admin::has_lost_keys;
 use crate::admin::words::{self, listed};
 
@@ -83,8 +83,12 @@ fn quorums(facts: &Facts<'_>) -> Vec<Finding> {
     }
     let remedy = if facts.unsupported.is_empty() { RESTORE_QUORUM } else { REJOIN_OLDER_NODES };
     let mut findings = Vec::from_iter(groups.iter().map(|(missing, ranges)| {
+        let (cause, remedy) = match missing.iter().any(|node| facts.uncalled.contains(node)) {
+            true => ("this node has no link to", CORRECT_JOIN),
+            false => ("cannot reach", remedy),
+        };
         let (ranges, missing) = (words::ranges(*serving_layer, ranges), listed("node", missing));
-        Finding::failure(format!("no quorum for {ranges}: cannot reach {missing}"), remedy)
+        Finding::failure(format!("no quorum for {ranges}: {cause} {missing}"), remedy)
     }));
     if has_lost_keys(survey) {
         let owner =

@@ -52,6 +52,7 @@ fn healthy() -> Facts<'static> {
         survey,
         visits,
         unsupported: BTreeSet::new(),
+        uncalled: Vec::new(),
         unix_ms: 1_000_000,
         serving_layer: &OneTable,
     }

@@ -236,6 +236,7 @@ impl Environment for Host {
             nodes,
             missing: Vec::new(),
             own_sickness: None,
+            is_withheld: false,
             is_damaged: false,
         }
     }
