@@ -33,7 +33,8 @@ use crate::{Address, health};
 
 /// Also marks a node's own finding about clocks.
 const CLOCKS_REMEDY: &str = "synchronise the clocks (NTP): now() and certificates depend on them";
-const CORRECT_JOIN: &str = "name a former peer in this node's --join, or start all moved nodes (docs/runbooks/sql-copies.md)";
+const CORRECT_JOIN: &str = "name a former peer in this node's --join, or start all moved nodes \
+    (docs/runbooks/sql-copies.md)";
 
 /// What only a node's process knows.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
