@@ -100,6 +100,7 @@ impl World {
             // No backup reads from two machines.
             return;
         }
+        mixed.disk.set_quota(None);
         for folder in rng.subset(&["log", "data", "snapshots"], 700) {
             let earlier_permille = rng.pick(&[0, 500, 1000]);
             let moment =
