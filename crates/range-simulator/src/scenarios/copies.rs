@@ -393,7 +393,7 @@ fn nodes_continue_from_logs_without_their_last_segments() -> Checked {
 
 #[test]
 fn a_node_that_has_never_run_stops_no_range_and_its_removal_ends_the_doubt() -> Checked {
-    let mut scene = Scene::new(3)?;
+    let mut scene = Scene::with(with_planner(large_log(3)), 0)?;
     let applicant = Applicant { incarnation: 4, address: "absent:1".into(), zone: String::new() };
     scene.command("an admission", async move |node| node.admit(applicant.clone()).await)?;
     scene.put(N1, &["a"])?;

@@ -60,15 +60,18 @@ async fn an_unconfirmed_cluster_restores_only_its_own_backups_by_default() {
     let (to, directory) = (location.path().display(), cluster.nodes[0].data_directory());
     let backup = format!("SELECT quorate.backup('{to}')");
     let restore = format!("restore {to} --database postgres --as copy --dry-run");
-    let mut images = Vec::new();
-    for change in ["CREATE TABLE t AS SELECT 1 id", "UPDATE t SET id = 2"] {
-        let session = &mut cluster.connect(0).await;
-        rows(session, change).await;
-        rows(session, &backup).await;
-        cluster.nodes[0].running().pause();
-        images.push(DiskImage::take(&directory));
-        cluster.nodes[0].running().resume();
-    }
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE TABLE t AS SELECT 1 id").await;
+    rows(session, &backup).await;
+    // A directory has only one image at a time.
+    let aside = directory.with_file_name("earlier");
+    cluster.nodes[0].running().pause();
+    DiskImage::take(&directory).copy_to(&aside);
+    cluster.nodes[0].running().resume();
+    rows(session, "UPDATE t SET id = 2").await;
+    rows(session, &backup).await;
+    cluster.nodes[0].kill();
+    let [earlier, moved] = [&aside, &directory].map(|path| DiskImage::take(path));
     let start_from = async |cluster: &mut Cluster, image: &DiskImage| {
         cluster.nodes[0].kill();
         image.copy_to(&directory);
@@ -76,9 +79,9 @@ async fn an_unconfirmed_cluster_restores_only_its_own_backups_by_default() {
         cluster.until_ready().await;
         assert_eq!(cluster.nodes[0].metric("unconfirmed").await, 1);
     };
-    start_from(&mut cluster, &images[1]).await;
+    start_from(&mut cluster, &moved).await;
     succeeds(&cluster, &restore, "").await;
-    start_from(&mut cluster, &images[0]).await;
+    start_from(&mut cluster, &earlier).await;
     let refusal = fails(&cluster, &restore, "this cluster has not written").await;
     let series = refusal.split("--series ").nth(1).unwrap().split('.').next().unwrap();
     succeeds(&cluster, &format!("{restore} --series {series}"), "").await;
