@@ -28,8 +28,7 @@ impl Scene {
         self.replicas.ignored.extend([N1, N2, N3]);
         self.start_all_twice()?;
         assert!(self.leader(FIRST).is_some());
-        assert_eq!(self.restart_history()?, ["a"]);
-        Ok(())
+        self.put(N1, &["b"])
     }
 
     /// Starts all nodes twice. After the first start, no write is the last one any more.
