@@ -28,8 +28,6 @@ use crate::remote::calls::{UNREACHABLE, ask, dial, other_cluster, unreachable};
 
 /// How long a request waits for the agent to find another server.
 const SEARCH_PATIENCE: Duration = Duration::from_secs(5);
-/// How long outdated addresses to join can delay the first search.
-const CLONE_PATIENCE: Duration = Duration::from_secs(2);
 /// Servers on which a request is tried.
 pub(super) const ATTEMPTS_MAX: usize = 3;
 /// Of each of the caches that bridge an outage of the servers.
@@ -243,6 +241,9 @@ impl Client {
     }
 
     /// Tries the known servers, and then the addresses to join. Fails with the last reason.
+    ///
+    /// The known servers come first even at a start. An outdated address to join may lead to a clone,
+    /// which accepts this agent's secret, and an agent cannot tell its restart from a copy's start.
     async fn search(
         &self,
         consul: &Arc<Consul>,
@@ -258,12 +259,6 @@ impl Client {
         let others = known.iter().filter(|url| Some(*url) != answering);
         // Only the operator's addresses to join may lead an agent to an unrelated cluster.
         let cluster = consul.memory.get().cluster.or(lock(&self.pulse).cluster);
-        if matches!(*self.state.borrow(), State::Searching)
-            && let Ok(Some(found)) =
-                timeout(CLONE_PATIENCE, self.find_clone(consul, &known, cluster)).await
-        {
-            return Ok(found);
-        }
         let first = self.try_all(consul, others.cloned().collect(), cluster).await;
         if first.as_ref().is_ok_and(|(_, pulse)| pulse.is_led) {
             return first;
@@ -282,26 +277,6 @@ impl Client {
                 Err(reason.unwrap_or_else(|| "set retry_join, or run `consul join`".to_owned()))
             }
         }
-    }
-
-    /// A server of a clone of the remembered cluster, if the addresses to join lead to one that serves.
-    /// This agent may be a copy too, which cannot be told from a restart. So it does not wait for the
-    /// clone: that would strand every agent whose addresses are merely outdated.
-    async fn find_clone(
-        &self,
-        consul: &Arc<Consul>,
-        known: &[Url],
-        cluster: Option<u64>,
-    ) -> Option<(Attached, Pulse)> {
-        let cluster = cluster?;
-        let (seeds, _unknown) = resolve(self.seeds(consul)).await;
-        let is_known =
-            |it: &Url| known.iter().any(|url| (url.host(), url.port()) == (it.host(), it.port()));
-        if seeds.iter().any(is_known) {
-            return None;
-        }
-        let found = self.try_all(consul, Vec::from_iter(seeds), Some(cluster)).await.ok();
-        found.filter(|(_, pulse)| pulse.is_led && !urls(&pulse.servers).iter().any(is_known))
     }
 
     /// Returns the first server that reaches the leader, or else any. The random order spreads agents.

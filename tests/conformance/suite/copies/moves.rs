@@ -65,17 +65,12 @@ async fn moved_servers_do_not_wait_for_a_removed_one() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_client_agent_leaves_its_servers_only_for_a_clone_that_serves() {
+async fn a_restarted_client_agent_stays_with_its_servers_beside_a_clone() {
     let mut production = found(Machine::three(Kind::Consul)).await;
     let [mut agent, ..] = Machine::three(Kind::Consul);
     agent.start_client_agent(&production[0]);
     agent.until_agent_uses(&production[0]).await;
     let mut staging = clone_of(Kind::Consul, &mut production);
-    // So far, that address only looks outdated.
-    agent.start_client_agent(&staging[0]);
-    agent.until_agent_uses(&production[0]).await;
-    agent.server.kill();
-
     let list = staging[0].list();
     for copy in &mut staging {
         let name = copy.server.name();
@@ -85,6 +80,8 @@ async fn a_client_agent_leaves_its_servers_only_for_a_clone_that_serves() {
     for copy in &staging {
         copy.write("staging").await;
     }
+    agent.server.kill();
+    // As if the clone had taken over an outdated address in its settings.
     agent.start_client_agent(&staging[0]);
-    agent.until_agent_uses(&staging[0]).await;
+    agent.until_agent_uses(&production[0]).await;
 }
