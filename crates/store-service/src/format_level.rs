@@ -126,13 +126,15 @@ pub async fn use_format(gate: &Gate, needed: u8) -> Result<Option<String>, Servi
 pub fn raise_for_added_member(gate: Arc<Gate>) {
     tokio::spawn(async move {
         let used = gate.read(Consistency::Stale, KvMachine::format_level).await;
-        if used.is_ok_and(|used| used < UNSTARTED_LEVEL)
-            && let Ok(Some(members)) = use_format(&gate, UNSTARTED_LEVEL).await
-        {
-            tracing::info!(
+        let Ok(..UNSTARTED_LEVEL) = used else { return };
+        match use_format(&gate, UNSTARTED_LEVEL).await {
+            // Until the next regular look, a new member with an earlier program could get its vote.
+            Ok(None) => _ = require_latest_format(&gate).await,
+            Ok(Some(members)) => tracing::info!(
                 members,
                 "the format level stays: some members are down or not upgraded"
-            );
+            ),
+            Err(error) => tracing::info!(?error, "cannot ask for the latest format level"),
         }
     });
 }
@@ -245,6 +247,25 @@ mod tests {
         let follow = support_latest_format(running.handle().clone(), cluster_info());
         timeout(PATIENCE, follow).await.expect("in time");
         assert_eq!(required().await, Ok(FORMAT_LEVEL));
+    }
+
+    #[tokio::test]
+    async fn the_rise_for_an_added_member_is_required_at_once() {
+        let running = start_member();
+        let gate = Arc::new(upgraded(running.handle()).await);
+        raise_for_added_member(Arc::clone(&gate));
+        let required = async {
+            let mut pace = interval(Duration::from_millis(POLL_MS));
+            while current(&gate).await.published.is_none() {
+                pace.tick().await;
+            }
+            publish(&gate, OTHER, FORMAT_LEVEL).await;
+            while gate.read(Consistency::Stale, KvMachine::required_level).await != Ok(FORMAT_LEVEL)
+            {
+                pace.tick().await;
+            }
+        };
+        timeout(PATIENCE, required).await.expect("in time");
     }
 
     #[tokio::test]
