@@ -233,6 +233,15 @@ mod tests {
         assert!(matches!(newer, Err(MachineError::Newer { .. })), "{newer:?}");
     }
 
+    #[test]
+    fn a_required_level_has_these_bytes() {
+        let mut members = Members::default();
+        assert!(members.require_level(7));
+        let golden = b"\x01{\"digest\":0,\"members\":[],\"format_level\":7,\"required_level\":7}";
+        assert_eq!(members.encode(false), golden.to_vec());
+        assert_eq!(Members::read(&[(MEMBERS_ROW, golden.to_vec())]).expect("a good row"), members);
+    }
+
     /// Member 1, 2 or 3 publishes its level; `asks` where it has just been started.
     fn publish(members: &mut Members, member_id: u64, format_level: u8, asks: bool) {
         let attributes = MemberAttributes { member_id, ..MemberAttributes::default() };
