@@ -168,6 +168,11 @@ impl Recovery {
         (self.preview.keys, self.preview.revision)
     }
 
+    /// Whether the cluster follows etcd. It then keeps etcd's revisions, and skips none.
+    pub fn follows_etcd(&self) -> bool {
+        self.preview.follows_etcd
+    }
+
     /// The IDs of the member and its cluster, and the incarnation of its data directory.
     pub fn identity(&self) -> wal::Identity {
         self.survivor.log.identity()

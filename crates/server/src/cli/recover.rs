@@ -84,7 +84,7 @@ pub(super) fn run(arguments: &RecoverArguments) -> Result<(), RecoveryError> {
     if !arguments.force {
         // Report now what would make --force fail.
         recovery.check(&members)?;
-        say_consequences(arguments.bump_revision);
+        say_consequences(&recovery, arguments.bump_revision);
         return Ok(());
     }
     let written = recovery.force(&members, arguments.bump_revision)?;
@@ -111,18 +111,22 @@ pub(super) fn run(arguments: &RecoverArguments) -> Result<(), RecoveryError> {
     Ok(())
 }
 
-fn say_consequences(bump: u64) {
+fn say_consequences(recovery: &Recovery, bump: u64) {
     say("\nNothing was changed. With --force:\n\
          - This member becomes the only member of the cluster.\n\
          - All entries in its log count as committed.\n\
          - Acknowledged writes that its log lacks are lost for good.\n");
-    if bump == 0 {
+    if recovery.follows_etcd() {
+        say("- The cluster follows etcd, so it keeps its history and the revisions of etcd.\n");
+    } else if bump == 0 {
         say("- The revisions of those writes are used again, so watchers can miss changes.\n");
     } else {
         say(format_args!(
-            "- The revision rises by {bump}, and all history is compacted, so that watchers read again.\n\
-             - All members must run this version of quorate, or a later one.\n"
+            "- The revision rises by {bump}, and all history is compacted, so that watchers read again.\n"
         ));
+    }
+    if bump > 0 {
+        say("- All members must run this version of quorate, or a later one.\n");
     }
     say("- The other members can never rejoin the cluster with their current data.\n\
          Keep their data directories until this member serves.\n");

@@ -27,6 +27,7 @@ pub(super) struct Preview {
     pub(super) client_urls: Vec<String>,
     /// Bytes that count towards the quota.
     pub(super) used_bytes: u64,
+    pub(super) follows_etcd: bool,
 }
 
 /// The last entry of the state that a start would use with this log. `None` without a readable state.
@@ -83,6 +84,7 @@ impl Preview {
         let client_urls = machine.member(NodeId(member)).map(|own| own.client_urls.clone());
         let (client_urls, used_bytes) = (client_urls.unwrap_or_default(), machine.used_bytes());
         let registry_bytes = machine.registry().stored_bytes();
-        Ok(Self { keys, registry_bytes, revision, names: names.collect(), client_urls, used_bytes })
+        let (names, follows_etcd) = (names.collect(), machine.following().is_active());
+        Ok(Self { keys, registry_bytes, revision, names, client_urls, used_bytes, follows_etcd })
     }
 }
