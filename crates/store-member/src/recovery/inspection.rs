@@ -45,7 +45,7 @@ impl Inspection {
             return Err(start.into_problem().expect("a damaged log has a problem").into());
         }
         let StartedLog { log, recovered, .. } = start.finish(state.as_ref())?;
-        let Preview { keys, revision, mut names, client_urls, used_bytes, registry_bytes } =
+        let Preview { keys, revision, mut names, client_urls, used_bytes, registry_bytes, .. } =
             Preview::of(&store, &log, &recovered)?;
         let members = recovered.configuration().members.iter().map(|(id, member)| {
             let described = Description::of(member);
