@@ -51,7 +51,7 @@ pub(crate) struct Salvage {
     /// Whether the last segment says that a later one was begun.
     pub(crate) is_cut: bool,
     /// The last entry before the first place that a copy may have read before it was written.
-    pub(crate) tear: Option<LogIndex>,
+    pub(crate) tear: Option<EntryId>,
     hard_state: HardStateCopy,
     /// The link that the next batch has if none is lost.
     next: Option<ChainLink>,
@@ -109,6 +109,8 @@ impl Salvage {
                 let is_torn = match has_echo(end) {
                     true => is_after_gap || lacks_sector(&bytes, &batch),
                     false if !is_last || is_after_gap || batches.peek().is_some() => false,
+                    // A complete batch has an echo if there is room. Its zeros may then be damage.
+                    false if batch.end() >= bytes.len() || has_echo(batch.end()) => false,
                     false => lacks_sector(&bytes, &batch),
                 };
                 if is_torn {
@@ -138,7 +140,10 @@ impl Salvage {
     }
 
     fn note_tear(&mut self) {
-        self.tear.get_or_insert(self.history.end().last().index);
+        // Otherwise the tear would also excuse the entries of a batch that damage took before it.
+        if !self.history.is_end_hidden() {
+            self.tear.get_or_insert(self.history.end().last());
+        }
     }
 
     fn take_batch(

@@ -218,7 +218,7 @@ impl LogStart {
     /// It owes no later ones: its member is doubtful, and gets them if any peer has them.
     pub fn is_torn_copy(&self, state: Option<&SnapshotMeta>) -> bool {
         let Content::Damaged { salvage, .. } = &self.content else { return false };
-        let reaches = |tear| salvage.last_after_rewrite(state).index >= tear;
+        let reaches = |tear| salvage.last_after_rewrite(state) >= tear;
         self.is_copy && !self.has_remains && salvage.tear.is_some_and(reaches)
     }
 

@@ -107,6 +107,34 @@ fn a_copy_still_owes_what_damage_has_taken() {
     }
 }
 
+/// The echo after the batch shows that the backup has not overtaken the write.
+#[test]
+fn zeros_in_the_complete_last_batch_of_a_copy_are_no_tear() {
+    let sample = Sample::of([vote(1, 2), persist(vec![marked(1, 1, 5000)])]);
+    let Span(number, record) = sample.places[&EntryId::new(1, 1)].record.clone();
+    let sector = record.start.next_multiple_of(SECTOR);
+    let disk = sample.harmed(&[Harm::Fill(Span(number, sector..sector + SECTOR), 0)]);
+    assert_eq!(read_copy(&disk).finish(None).unwrap().remains.unwrap().owed, EntryId::new(1, 1));
+}
+
+/// Damage takes the batch of entry 2, and the backup pauses after the next vote.
+#[test]
+fn a_tear_excuses_no_batch_that_was_lost_before_it() {
+    let write = |term, index| persist(vec![marked(term, index, 5000)]);
+    let writes = || [vote(1, 2), write(1, 1), write(1, 2), vote(2, 3), write(2, 3)].into_iter();
+    let (early, late) = (Sample::of(writes().take(4)), Sample::of(writes()));
+    let pause = late.places[&EntryId::new(2, 3)].record.1.end;
+    let mut bytes = early.files[&1][..pause].to_vec();
+    for Span(_, directory) in &early.places[&EntryId::new(1, 2)].directories {
+        bytes[directory.clone()].fill(0);
+    }
+    let file = late.disk.open(&segment(1), OpenOptions::ReadWrite).unwrap();
+    file.write_at(0, &bytes).unwrap();
+    file.sync().unwrap();
+    let remains = read_copy(&late.disk).finish(None).unwrap().remains;
+    assert_eq!(remains.unwrap().owed, EntryId::new(2, 3));
+}
+
 /// A backup has copied the state at entry 1, and then a log that was compacted up to entry 3 or 7.
 #[test]
 fn a_rewound_log_regains_the_entries_that_its_segments_still_have() {
