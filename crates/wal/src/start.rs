@@ -185,8 +185,12 @@ impl LogStart {
     }
 
     /// The last entry of the log before its loss; zeros if it has lost nothing. No lost entry had a
-    /// greater index, or a later term.
+    /// greater index, or a later term. A [torn copy](Self::is_torn_copy) has lost nothing, so a state
+    /// after its end is ahead of it.
     pub fn lost_through(&self) -> EntryId {
+        if self.is_torn_copy(None) {
+            return EntryId::default();
+        }
         let owed = self.summary.as_ref().map(|summary| summary.owed).unwrap_or_default();
         EntryId { term: owed.term.min(self.recovered.hard_state.term), ..owed }
     }

@@ -86,6 +86,11 @@ fn a_copy_owes_nothing_after_its_tear() {
         assert!(!read(&disk.fork()).unwrap().is_torn_copy(None), "without a copy, it is damage");
         let copy = read_copy(&disk);
         tears += usize::from(copy.is_torn_copy(None));
+        if copy.is_torn_copy(None) {
+            assert_eq!(copy.lost_through(), EntryId::default());
+            let next = snapshot(1, copy.recovered().last.next().0);
+            assert!(copy.is_outdated(Some(&next)), "the next start would find it ahead too");
+        }
         assert!(!copy.lacks_written(None), "a pause at byte {pause}");
         let StartedLog { recovered, remains, .. } = copy.finish(None).unwrap();
         assert!(remains.is_none_or(|it| it.owed <= recovered.last_id()), "a pause at byte {pause}");
