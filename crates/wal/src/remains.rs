@@ -186,10 +186,21 @@ impl<'a> RemainsWriter<'a> {
 
     /// Makes the file durable under its name.
     pub(crate) fn finish(self, summary: Summary) -> Result<(), DiskError> {
+        let path = self.directory.join(NAME);
+        self.finish_as(&path, summary)
+    }
+
+    /// Makes the file durable under the name that [`keep`] would give it, so that no start owes it.
+    pub(crate) fn finish_kept(self, summary: Summary, last: EntryId) -> Result<(), DiskError> {
+        let path = make_room_to_keep(self.disk, self.directory, last)?;
+        self.finish_as(&path, summary)
+    }
+
+    fn finish_as(self, path: &Path, summary: Summary) -> Result<(), DiskError> {
         let summary = self.earlier.into_iter().fold(summary, Summary::with);
         self.file.write_at(0, &summary.encode(self.identity).repeat(2))?;
         self.file.sync()?;
-        self.disk.rename(&self.directory.join(NEW_NAME), &self.directory.join(NAME))?;
+        self.disk.rename(&self.directory.join(NEW_NAME), path)?;
         self.disk.sync_directory(self.directory)
     }
 }
@@ -218,14 +229,23 @@ pub(crate) fn remove(disk: &dyn Disk, directory: &Path) -> Result<(), DiskError>
     Ok(())
 }
 
-/// Durably copies the file to a name that later starts ignore. Returns that name.
-pub(crate) fn keep(disk: &dyn Disk, directory: &Path, last: EntryId) -> Result<PathBuf, DiskError> {
+/// Removes the oldest kept files, and returns the path for a new one.
+fn make_room_to_keep(
+    disk: &dyn Disk,
+    directory: &Path,
+    last: EntryId,
+) -> Result<PathBuf, DiskError> {
     let mut kept = disk.list(directory)?;
     kept.retain(|name| name.starts_with(KEPT_PREFIX) && !name.starts_with(REPLACED_PREFIX));
     for name in kept.iter().rev().skip(KEPT_MAX - 1) {
         disk.remove(&directory.join(name))?;
     }
-    let path = directory.join(format!("{KEPT_PREFIX}{:016x}-{:016x}", last.term.0, last.index.0));
+    Ok(directory.join(format!("{KEPT_PREFIX}{:016x}-{:016x}", last.term.0, last.index.0)))
+}
+
+/// Durably copies the file to a name that later starts ignore. Returns that name.
+pub(crate) fn keep(disk: &dyn Disk, directory: &Path, last: EntryId) -> Result<PathBuf, DiskError> {
+    let path = make_room_to_keep(disk, directory, last)?;
     if let Some(RemainsFile(bytes)) = RemainsFile::read(disk, directory)? {
         let file = disk.open(&path, OpenOptions::Create)?;
         file.set_length(bytes.len() as u64)?;

@@ -62,6 +62,14 @@ pub(crate) struct Salvage {
     records: BTreeMap<(LogIndex, EntryId), Record>,
 }
 
+/// What becomes of the entries that a new log lacks.
+#[derive(Clone, Copy)]
+pub(crate) enum Rest {
+    Owed,
+    /// They are saved only for an operator.
+    Kept,
+}
+
 struct Record {
     location: Location,
     is_intact: bool,
@@ -282,6 +290,7 @@ impl Salvage {
     pub(crate) fn rewrite(
         &self,
         state: Option<&SnapshotMeta>,
+        rest: Rest,
         config: &WalConfig,
         spares: Vec<u32>,
     ) -> Result<(), WalError> {
@@ -296,7 +305,10 @@ impl Salvage {
                 remains.push(*id, record.location.checksum, &read(&files, record.location)?)?;
             }
         }
-        remains.finish(self.summary())?;
+        match rest {
+            Rest::Owed => remains.finish(self.summary())?,
+            Rest::Kept => remains.finish_kept(self.summary(), last)?,
+        }
 
         let is_rooted = self.history.rooted.contains(last);
         let commit = match self.history.end().contains(last) {

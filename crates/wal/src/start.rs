@@ -25,7 +25,7 @@ use crate::error::{Damage, WalError};
 use crate::file_names::{LogFiles, segment_path};
 use crate::recovery::{DoubtfulEnd, check_identity};
 use crate::remains::{self, RemainsFile, Summary};
-use crate::salvage::Salvage;
+use crate::salvage::{Rest, Salvage};
 use crate::wal::{Wal, lock_log};
 
 /// A log that was read, and may have lost entries. Unlike [`Wal::open`], it never drops a batch that
@@ -318,7 +318,7 @@ impl LogStart {
     pub fn finish(self, state: Option<&SnapshotMeta>) -> Result<StartedLog, WalError> {
         state.map_or(Ok(()), |state| self.check_history(state))?;
         let Identity { cluster, member, .. } = self.identity();
-        let is_torn_copy = self.is_torn_copy(state);
+        let rest = if self.is_torn_copy(state) { Rest::Kept } else { Rest::Owed };
         let Self { disk, directory, config, recovered, summary, content, .. } = self;
         let reopen = |lock| {
             let replayed = Wal::replay(&*disk, &directory, cluster, member, DoubtfulEnd::Report)?;
@@ -327,7 +327,12 @@ impl LogStart {
         let (mut log, mut recovered) = match content {
             Content::Whole(log) => (*log, recovered),
             Content::Damaged { salvage, lock, .. } => {
-                salvage.rewrite(state, &config, LogFiles::read(&*disk, &directory)?.spares)?;
+                salvage.rewrite(
+                    state,
+                    rest,
+                    &config,
+                    LogFiles::read(&*disk, &directory)?.spares,
+                )?;
                 reopen(lock)?
             }
         };
@@ -343,10 +348,6 @@ impl LogStart {
                 entries: Vec::new(),
             }])?;
             recovered = log.recovered();
-        }
-        if is_torn_copy {
-            remains::keep(&*disk, &directory, recovered.last_id())?;
-            remains::remove(&*disk, &directory)?;
         }
         let file = RemainsFile::read(&*disk, &directory)?;
         let mut remains = file.zip(summary).map(|(file, summary)| file.into_remains(summary));

@@ -92,7 +92,10 @@ fn a_copy_owes_nothing_after_its_tear() {
             assert!(copy.is_outdated(Some(&next)), "the next start would find it ahead too");
         }
         assert!(!copy.lacks_written(None), "a pause at byte {pause}");
+        let is_torn = copy.is_torn_copy(None);
         let StartedLog { recovered, remains, .. } = copy.finish(None).unwrap();
+        let names = disk.list(directory()).unwrap();
+        assert_eq!(names.iter().any(|name| name.starts_with("remains-")), is_torn);
         assert!(remains.is_none_or(|it| it.owed <= recovered.last_id()), "a pause at byte {pause}");
         assert!(recovered.last >= LogIndex(2));
     }
