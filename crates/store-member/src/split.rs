@@ -17,6 +17,7 @@ fn is_write(authorship: &mut Authorship, command: &[u8]) -> bool {
     match Command::decode(command) {
         Ok(
             Command::PublishMember(_)
+            | Command::RequireLevel(_)
             | Command::Alarm { author: Author::Member, .. }
             | Command::Kv(quorate_kv::Command::Compact(_)),
         ) => false,
@@ -42,4 +43,10 @@ pub(super) fn choice_needed(config: &ServerConfig, earlier: &[Url]) -> StartErro
 /// It has not given way.
 pub fn superseded(directories: Directories<'_>) -> Result<Superseded, SplitError> {
     Superseded::require(&directories.paths())
+}
+
+#[test]
+fn the_format_level_of_a_new_cluster_is_no_write_of_a_client() {
+    let command = Command::RequireLevel(quorate_store_machine::FORMAT_LEVEL).encode();
+    assert!(!is_write(&mut Authorship::default(), &command));
 }
