@@ -82,7 +82,9 @@ impl Survivor {
         if let Some(earlier) = earlier {
             start = start.rewind_to(earlier)?;
         }
-        let is_outdated = earlier.is_some() || start.is_outdated(state.as_ref());
+        let is_outdated = earlier.is_some()
+            || start.is_outdated(state.as_ref())
+            || start.is_torn_copy(state.as_ref());
         let StartedLog { log, recovered, remains, .. } = start.finish(state.as_ref())?;
         let has_lost_entries =
             is_outdated || remains.is_some_and(|it| recovered.last < it.written.max(it.commit));

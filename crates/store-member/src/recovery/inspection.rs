@@ -40,8 +40,8 @@ impl Inspection {
         let start = read(directories)?;
         let (owner, store) = (start.identity(), directories.paths().state());
         let state = state_of_start(&store, &start);
-        let is_outdated = start.is_outdated(state.as_ref());
-        if start.is_damaged() && !is_outdated && !start.is_torn_copy(state.as_ref()) {
+        let is_outdated = start.is_outdated(state.as_ref()) || start.is_torn_copy(state.as_ref());
+        if start.is_damaged() && !is_outdated {
             return Err(start.into_problem().expect("a damaged log has a problem").into());
         }
         let StartedLog { log, recovered, .. } = start.finish(state.as_ref())?;
