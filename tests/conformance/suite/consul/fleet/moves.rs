@@ -359,6 +359,7 @@ async fn a_recovery_skips_the_indexes_of_lost_writes() {
     recover.args(["recover", "--force", "--data-dir"]).arg(survivor.path("data"));
     assert_eq!(run(recover).await.status, Some(0));
     survivor.restart();
+    survivor.until_voters(&[&survivor]).await;
     until_written(&survivor, "kv/later").await;
     // This query would wait if the cluster had not passed its index.
     let entries = survivor.client.get("kv/k?index=1000").await;
