@@ -84,7 +84,7 @@ use crate::parts::Statement;
 ///
 /// # Errors
 /// PostgreSQL's. The caller must then roll back, as after a dropped future.
-pub fn execute<'a>(ddl: &'a Ddl, context: Context<'a>) -> Pending<'a, String> {
+pub fn execute<'a, 'context: 'a>(ddl: &'a Ddl, context: Context<'context>) -> Pending<'a, String> {
     // With its own type, this future is too deep for the compiler's proof that a session is `Send`.
     Box::pin(run(ddl, context))
 }
