@@ -40,6 +40,8 @@ pub(super) struct Doubts {
 #[derive(Default)]
 struct Progress {
     heard_configuration: u64,
+    /// The nodes that have answered.
+    heard_nodes: BTreeSet<NodeNumber>,
     is_held: bool,
     /// Members that have nothing to tell, and cannot answer.
     waived: BTreeSet<NodeId>,
@@ -109,8 +111,9 @@ impl Host {
         self.doubts.as_mut()?.replicas.get_mut(&range)
     }
 
-    pub(super) fn hear_configuration(&mut self, range: RangeId, version: u64) {
+    pub(super) fn hear_configuration(&mut self, range: RangeId, from: NodeNumber, version: u64) {
         if let Some(progress) = self.progress(range) {
+            progress.heard_nodes.insert(from);
             progress.heard_configuration = progress.heard_configuration.max(version);
         }
     }
@@ -139,6 +142,18 @@ impl Host {
         };
         let unheard = group.node().unheard_members();
         !doubts.is_vouched_for && !unheard.is_empty() && unheard.iter().all(is_silent)
+    }
+
+    /// Whether a running peer has yet to answer. That can be a caller whom the copy's log does not name,
+    /// because all members of that log were replaced.
+    pub(super) fn has_peer_to_ask(&self, group: &Group) -> bool {
+        let range = group.descriptor.id;
+        let progress = self.doubts.as_ref().and_then(|doubts| doubts.replicas.get(&range));
+        progress.is_some_and(|progress| {
+            let mut nodes = group.node().members_to_ask().into_iter().map(node_of);
+            nodes
+                .any(|node| self.reachable.contains(&node) && !progress.heard_nodes.contains(&node))
+        })
     }
 
     pub(super) fn doubted_replicas(&self) -> Vec<DoubtedReplica> {

@@ -143,7 +143,7 @@ impl Host {
         // Campaigns are useless until a node returns.
         if is_unled
             && (!group.reaches_quorum(&self.reachable) && group.may_rest()
-                || self.awaits_silent_nodes(group))
+                || self.awaits_silent_nodes(group) && !self.has_peer_to_ask(group))
         {
             self.groups.rest(range);
             return self.turns.cancel(range);

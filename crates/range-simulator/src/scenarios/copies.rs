@@ -129,6 +129,22 @@ fn a_copy_finds_ranges_that_have_left_it_or_all_its_peers() -> Checked {
 }
 
 #[test]
+fn a_copy_whose_former_peers_are_all_down_asks_its_new_leader() -> Checked {
+    let (mut scene, right) = Scene::halves(large_log(5), 0)?;
+    let image = scene.copy_disk(N1);
+    scene.execute(right, swap(N2, N4))?;
+    scene.execute(right, swap(N3, N5))?;
+    scene.lead(right, N4)?;
+    scene.kill(N2);
+    scene.kill(N3);
+    scene.restore(image);
+    scene.run_for(3 * WHILE)?;
+    let replica = scene.replica(N1, right).expect("node 1 keeps its replica");
+    assert_eq!(replica.leader, Some(N4));
+    scene.finish()
+}
+
+#[test]
 fn all_nodes_move_at_any_moment_of_a_change_of_replicas() -> Checked {
     for moment in [1, 2, 4, 16] {
         let mut scene = Scene::new(4)?;
