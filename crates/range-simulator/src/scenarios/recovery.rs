@@ -181,7 +181,14 @@ fn a_recovery_frees_a_log_that_only_the_lost_node_could_repair() -> Checked {
 /// The node dropped the write like a torn one, and served without it.
 #[test]
 fn only_a_recovery_gives_up_the_damaged_last_write_of_a_single_node() -> Checked {
-    let mut scene = Scene::with(large_log(1), 0)?;
+    // Below format level 4, only the rule for a sole replica protects that write.
+    [Program::Holding, Program::New].into_iter().try_for_each(damage_last_write_of_single_node)
+}
+
+fn damage_last_write_of_single_node(program: Program) -> Checked {
+    let mut settings = large_log(1);
+    settings.cluster.release = program.release();
+    let mut scene = Scene::with(settings, 0)?;
     scene.put(N1, &["a"])?;
     scene.await_flush()?;
     scene.stall(N1, Lane::Flush, LONG);
