@@ -40,7 +40,7 @@ pub(super) struct Doubts {
 #[derive(Default)]
 struct Progress {
     heard_configuration: u64,
-    /// The nodes that have answered.
+    /// The nodes that have answered, and have not called as leaders since.
     heard_nodes: BTreeSet<NodeNumber>,
     is_held: bool,
     /// Members that have nothing to tell, and cannot answer.
@@ -118,6 +118,13 @@ impl Host {
         }
     }
 
+    /// A leader may have removed a silent member since its answer, so it must be asked again.
+    pub(super) fn hear_leader(&mut self, range: RangeId, leader: NodeNumber) {
+        if let Some(progress) = self.progress(range) {
+            progress.heard_nodes.remove(&leader);
+        }
+    }
+
     /// Forgets a replica that has applied all that its original may have had, or that is gone.
     pub(super) fn review_doubt(&mut self, range: RangeId) {
         let Some(doubts) = &mut self.doubts else { return };
@@ -150,7 +157,8 @@ impl Host {
         let range = group.descriptor.id;
         let progress = self.doubts.as_ref().and_then(|doubts| doubts.replicas.get(&range));
         progress.is_some_and(|progress| {
-            let mut nodes = group.node().members_to_ask().into_iter().map(node_of);
+            let members = &group.node().members_to_ask() - &progress.waived;
+            let mut nodes = members.into_iter().map(node_of);
             nodes
                 .any(|node| self.reachable.contains(&node) && !progress.heard_nodes.contains(&node))
         })

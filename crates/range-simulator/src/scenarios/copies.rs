@@ -145,6 +145,24 @@ fn a_copy_whose_former_peers_are_all_down_asks_its_new_leader() -> Checked {
 }
 
 #[test]
+fn a_resting_copy_learns_that_its_silent_peer_was_removed() -> Checked {
+    let mut scene = Scene::new(5)?;
+    for node in [N4, N5] {
+        scene.execute(FIRST, Action::Move { add: Some(node), remove: None })?;
+    }
+    scene.lead(FIRST, N2)?;
+    scene.run_for(WHILE)?;
+    let image = scene.copy_disk(N1);
+    scene.kill(N5);
+    scene.restore(image);
+    scene.run_for(WHILE)?;
+    scene.execute(FIRST, removal(N5))?;
+    scene.run_for(WHILE)?;
+    assert_eq!(scene.replica(N1, FIRST).expect("node 1 keeps its replica").leader, Some(N2));
+    scene.finish()
+}
+
+#[test]
 fn all_nodes_move_at_any_moment_of_a_change_of_replicas() -> Checked {
     for moment in [1, 2, 4, 16] {
         let mut scene = Scene::new(4)?;
