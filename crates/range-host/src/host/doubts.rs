@@ -118,10 +118,12 @@ impl Host {
         }
     }
 
-    /// A leader may have removed a silent member since its answer, so it must be asked again.
+    /// A leader may have removed a silent member since its answer, so it must be asked again. That
+    /// also holds if it had no data then, and was waived.
     pub(super) fn hear_leader(&mut self, range: RangeId, leader: NodeNumber) {
         if let Some(progress) = self.progress(range) {
             progress.heard_nodes.remove(&leader);
+            progress.waived.retain(|&member| node_of(member) != leader);
         }
     }
 
