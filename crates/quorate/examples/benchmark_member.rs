@@ -1,25 +1,46 @@
-//! One member for `cargo xtask versus-hashicorp` and `versus-openraft`. For each line
-//! `CLIENTS MILLISECONDS`, a leader proposes commands, and prints the commits a second and their median
-//! latency in microseconds. Any other member prints `follower`.
+//! One member for `cargo xtask versus-hashicorp` and `versus-openraft`. It reads lines of the form
+//! `CLIENTS MILLISECONDS [WORD...]`. A leader then proposes commands, and prints the commits a second and
+//! their median latency in microseconds. Any other member prints `skipped`.
+//!
+//! The word `follower` gives that work to a follower. With `submit`, one task stands for all clients.
+//! With `--large` before the arguments, a command has 1 KiB instead of 16 bytes.
 
+use std::collections::VecDeque;
 use std::io::{self, Read};
+use std::marker::PhantomData;
 use std::time::{Duration, Instant};
 
 use quorate::{Bytes, Config, Member, Snapshot, StateMachine};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-static COMMAND: Bytes = Bytes::from_static(&[0; 16]);
+type Failure = Box<dyn std::error::Error>;
+
+trait Payload: Serialize + DeserializeOwned + Send + Sync + 'static {
+    const BYTES: usize;
+    const SAMPLE: Self;
+}
+
+impl Payload for u128 {
+    const BYTES: usize = 16;
+    const SAMPLE: Self = Self::MAX;
+}
+
+impl Payload for Bytes {
+    const BYTES: usize = 1024;
+    const SAMPLE: Self = Self::from_static(&[0; Self::BYTES]);
+}
 
 /// Adds up the lengths of all commands.
-#[derive(Default)]
-struct Total(usize);
+struct Total<C>(usize, PhantomData<C>);
 
-impl StateMachine for Total {
-    type Command = Bytes;
+impl<C: Payload> StateMachine for Total<C> {
+    type Command = C;
     type Response = usize;
 
-    fn apply(&mut self, command: Bytes) -> usize {
-        self.0 += command.len();
+    fn apply(&mut self, _: C) -> usize {
+        self.0 += C::BYTES;
         self.0
     }
 
@@ -32,15 +53,19 @@ impl StateMachine for Total {
     }
 }
 
-/// Returns the latencies of all commands that the clients finish in this time.
-async fn load(member: &Member<Total>, clients: u64, duration: Duration) -> Vec<Duration> {
-    let (end, mut running) = (Instant::now() + duration, JoinSet::new());
+/// Returns the latencies of all commands that the clients begin until the end.
+async fn propose<C: Payload>(
+    member: Member<Total<C>>,
+    clients: usize,
+    end: Instant,
+) -> Vec<Duration> {
+    let mut running = JoinSet::new();
     for _ in 0..clients {
         let member = member.clone();
         running.spawn(async move {
-            let mut latencies = Vec::new();
+            let (mut latencies, command) = (Vec::new(), C::SAMPLE);
             while let Some(began) = Some(Instant::now()).filter(|now| *now < end) {
-                member.propose(&COMMAND).await.expect("the leader stays");
+                member.propose(&command).await.expect("the leader stays");
                 latencies.push(began.elapsed());
             }
             latencies
@@ -49,25 +74,59 @@ async fn load(member: &Member<Total>, clients: u64, duration: Duration) -> Vec<D
     running.join_all().await.concat()
 }
 
-#[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [directory, address, peers @ ..] = &arguments[..] else {
-        return Err("usage: benchmark_member DIRECTORY ADDRESS PEER...".into());
+/// The same for one task that keeps this many commands in flight.
+async fn submit<C: Payload>(
+    member: Member<Total<C>>,
+    window: usize,
+    end: Instant,
+) -> Vec<Duration> {
+    let (mut latencies, mut in_flight, command) = (Vec::new(), VecDeque::new(), C::SAMPLE);
+    let mut now = Instant::now();
+    loop {
+        while now < end && in_flight.len() < window {
+            in_flight.push_back((now, member.submit(&command).await.expect("there is room")));
+        }
+        let Some((began, pending)) = in_flight.pop_front() else { return latencies };
+        pending.await.expect("the leader stays");
+        now = Instant::now();
+        latencies.push(now - began);
+    }
+}
+
+async fn serve<C: Payload>(arguments: &[String]) -> Result<(), Failure> {
+    let [directory, address, peers @ ..] = arguments else {
+        return Err("usage: benchmark_member [--large] DIRECTORY ADDRESS PEER...".into());
     };
-    let member = Member::start(Config::new(directory, address, peers), Total::default).await?;
+    let initial = || Total::<C>(0, PhantomData);
+    let member = Member::start(Config::new(directory, address, peers), initial).await?;
     for line in io::stdin().lines() {
         let line = line?;
-        let (clients, milliseconds) = line.split_once(' ').ok_or("expected two numbers")?;
-        if member.group().leader.as_ref() != Some(address) {
-            println!("follower");
+        let [clients, milliseconds, words @ ..] = &Vec::from_iter(line.split(' '))[..] else {
+            return Err("expected two numbers".into());
+        };
+        let leads = member.group().leader.map(|leader| leader == *address);
+        if leads != Some(!words.contains(&"follower")) {
+            println!("skipped");
             continue;
         }
-        let (began, duration) = (Instant::now(), Duration::from_millis(milliseconds.parse()?));
-        let mut latencies = load(&member, clients.parse()?, duration).await;
+        let (began, clients) = (Instant::now(), clients.parse()?);
+        let end = began + Duration::from_millis(milliseconds.parse()?);
+        let mut latencies = if words.contains(&"submit") {
+            submit(member.clone(), clients, end).await
+        } else {
+            propose(member.clone(), clients, end).await
+        };
         let rate = latencies.len() as f64 / began.elapsed().as_secs_f64();
-        latencies.sort_unstable();
-        println!("{rate} {}", latencies[latencies.len() / 2].as_micros());
+        let middle = latencies.len() / 2;
+        println!("{rate} {}", latencies.select_nth_unstable(middle).1.as_micros());
     }
     Ok(())
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Failure> {
+    match &Vec::from_iter(std::env::args().skip(1))[..] {
+        [flag, arguments @ ..] if flag == "--large" => serve::<Bytes>(arguments).await,
+        arguments => serve::<u128>(arguments).await,
+    }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::timers::block_on;
-use crate::{Config, Error, Group, StartError, StateMachine, Stopped, Ticket};
+use crate::{Config, Error, Group, Pending, StartError, StateMachine, Stopped, Ticket};
 
 /// A [`Member`](crate::Member) whose calls block the thread. `From` converts between the two.
 pub struct Member<M: StateMachine>(pub(crate) crate::Member<M>);
@@ -29,6 +29,7 @@ impl<M: StateMachine> Member<M> {
 
     blocking! {
         fn propose(command: &M::Command) -> Result<M::Response, Error>;
+        fn submit(command: &M::Command) -> Result<Pending<M::Response>, Error>;
         fn ticket() -> Result<Ticket, Error>;
         fn propose_once(ticket: Ticket, command: &M::Command) -> Result<M::Response, Error>;
         fn read<T>(read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error>;

@@ -41,6 +41,7 @@ pub struct Config {
     pub(crate) catch_up_bytes_per_second: u64,
     pub(crate) scrub_interval: Duration,
     pub(crate) doubting: Doubting,
+    pub(crate) holds_level: bool,
     pub(crate) full_disk_timeout: Duration,
     /// Only in a [`Cluster`](crate::testing::Cluster).
     pub(crate) partition: Option<Arc<Partition>>,
@@ -79,6 +80,7 @@ impl Config {
             scrub_interval: Duration::from_secs(24 * 60 * 60),
             full_disk_timeout: ROOM_WAIT_DEFAULT,
             doubting: Doubting::OnEvidence,
+            holds_level: false,
             partition: None,
         }
     }
@@ -162,6 +164,12 @@ impl Config {
             state_parent: self.directory.clone(),
             state_name: SNAPSHOT_DIRECTORY,
         }
+    }
+
+    /// Keeps the group at its format level while this member runs, so that members can return to the
+    /// previous release. At the level of 0.5.0, each command has an entry of its own, which is slower.
+    pub fn hold_format_level(self) -> Self {
+        Self { holds_level: true, ..self }
     }
 
     pub(crate) fn wal_config(&self) -> WalConfig {

@@ -5,37 +5,66 @@
 //!   1 | 1                                 begins a series of tickets
 //!   1 | 2 | series | sequence | command   a command with a ticket
 //!   1 | 3 | member                        asks the leader of this term to hand over
+//!   1 | 4 | level                         raises the format level
+//!
+//!   from level 2 on:
+//!   1 | 1 | sequence                      begins a series at this number
+//!   1 | 5 | item item ...                 a batch of commands
+//!       item: 2 * length | command,  or  2 * length + 1 | series | sequence | command
 //! ```
 
-use quorate_codec::{Decoder, put_varint};
+use std::sync::Arc;
+
+use quorate_codec::{Decoder, Malformed, put_varint};
 use quorate_raft::NodeId;
 
+use crate::level::Level;
 use crate::ticket::Ticket;
 
 const VERSION: u8 = 1;
-/// The most that an entry adds to its command.
-pub(crate) const OVERHEAD_BYTES: usize = 22;
+const BATCH_HEAD: [u8; 2] = [VERSION, 5];
+/// The most that an entry, or an item of a batch, adds to its command.
+pub(crate) const OVERHEAD_BYTES: usize = 23;
+/// The size of a batch with more than one command.
+pub(crate) const BATCH_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Entry<'a> {
-    Command(&'a [u8]),
-    BeginSeries,
-    Ticketed(Ticket, &'a [u8]),
+    Command(Command<'a>),
+    BeginSeries { first: Option<u64> },
     Transfer(NodeId),
+    Level(Level),
+    Batch(Items<'a>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Command<'a> {
+    pub(crate) ticket: Option<Ticket>,
+    pub(crate) bytes: &'a [u8],
+}
+
+impl<'a> Command<'a> {
+    pub(crate) const fn plain(bytes: &'a [u8]) -> Self {
+        Self { ticket: None, bytes }
+    }
 }
 
 impl<'a> Entry<'a> {
     pub(crate) fn encode(self) -> Vec<u8> {
-        let (kind, numbers, command): (u8, &[u64], &[u8]) = match self {
-            Self::Command(command) => (0, &[], command),
-            Self::BeginSeries => (1, &[], &[]),
-            Self::Ticketed(ticket, command) => (2, &[ticket.series, ticket.sequence], command),
+        let (kind, numbers, rest): (u8, &[u64], &[u8]) = match self {
+            Self::Command(Command { ticket: None, bytes }) => (0, &[], bytes),
+            Self::BeginSeries { ref first } => (1, first.as_slice(), &[]),
+            Self::Command(Command { ticket: Some(ticket), bytes }) => {
+                (2, &[ticket.series, ticket.sequence], bytes)
+            }
             Self::Transfer(to) => (3, &[to.0], &[]),
+            Self::Level(level) => (4, &[level.0.into()], &[]),
+            Self::Batch(Items(items)) => (BATCH_HEAD[1], &[], items),
         };
-        let mut bytes = Vec::with_capacity(OVERHEAD_BYTES + command.len());
+        let mut bytes = Vec::with_capacity(OVERHEAD_BYTES + rest.len());
         bytes.extend([VERSION, kind]);
         numbers.iter().for_each(|&number| put_varint(&mut bytes, number));
-        bytes.extend_from_slice(command);
+        bytes.extend_from_slice(rest);
         bytes
     }
 
@@ -43,32 +72,105 @@ impl<'a> Entry<'a> {
     pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let mut decoder = Decoder::new(bytes);
         let entry = match decoder.array().ok()? {
-            [VERSION, 0] => return Some(Self::Command(decoder.rest())),
-            [VERSION, 1] => Self::BeginSeries,
+            [VERSION, 0] => return Some(Self::Command(Command::plain(decoder.rest()))),
+            [VERSION, 1] if decoder.is_empty() => Self::BeginSeries { first: None },
+            [VERSION, 1] => Self::BeginSeries { first: Some(decoder.varint().ok()?) },
             [VERSION, 2] => {
-                let (series, sequence) = (decoder.varint().ok()?, decoder.varint().ok()?);
-                return Some(Self::Ticketed(Ticket { series, sequence }, decoder.rest()));
+                let ticket = Some(take_ticket(&mut decoder).ok()?);
+                return Some(Self::Command(Command { ticket, bytes: decoder.rest() }));
             }
             [VERSION, 3] => Self::Transfer(NodeId(decoder.varint().ok()?)),
+            [VERSION, 4] => Self::Level(Level::known(decoder.varint().ok()?.try_into().ok()?)?),
+            BATCH_HEAD => return Some(Self::Batch(Items(decoder.rest()))),
             _ => return None,
         };
         decoder.is_empty().then_some(entry)
     }
 }
 
+fn take_ticket(decoder: &mut Decoder<'_>) -> Result<Ticket, Malformed> {
+    Ok(Ticket { series: decoder.varint()?, sequence: decoder.varint()? })
+}
+
+/// The commands of a batch. An error is the last item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Items<'a>(&'a [u8]);
+
+impl<'a> Items<'a> {
+    pub(crate) fn take(&mut self) -> Option<Result<Command<'a>, Malformed>> {
+        let mut decoder = Decoder::new(std::mem::take(&mut self.0));
+        (!decoder.is_empty()).then(|| {
+            let head = decoder.varint()?;
+            let ticket = (head % 2 == 1).then(|| take_ticket(&mut decoder)).transpose()?;
+            let bytes = decoder.take(usize::try_from(head / 2).unwrap_or(usize::MAX))?;
+            self.0 = decoder.rest();
+            Ok(Command { ticket, bytes })
+        })
+    }
+}
+
+/// Builds an entry command by command.
+pub(crate) struct BatchWriter(Vec<u8>);
+
+impl BatchWriter {
+    pub(crate) fn new() -> Self {
+        /// A lone command then usually needs one allocation.
+        const FIRST_BYTES: usize = 256;
+        let mut bytes = Vec::with_capacity(FIRST_BYTES);
+        bytes.extend(BATCH_HEAD);
+        Self(bytes)
+    }
+
+    pub(crate) fn has_room_for(&self, command_bytes: usize) -> bool {
+        self.0.len() + OVERHEAD_BYTES + command_bytes <= BATCH_BYTES_MAX
+    }
+
+    pub(crate) fn push(&mut self, Command { ticket, bytes }: Command<'_>) {
+        put_varint(&mut self.0, 2 * bytes.len() as u64 + u64::from(ticket.is_some()));
+        if let Some(Ticket { series, sequence }) = ticket {
+            put_varint(&mut self.0, series);
+            put_varint(&mut self.0, sequence);
+        }
+        self.0.extend_from_slice(bytes);
+    }
+
+    /// A single command gets an entry of its own kind, which every level knows.
+    pub(crate) fn finish(self) -> Arc<[u8]> {
+        let mut items = Items(&self.0[BATCH_HEAD.len()..]);
+        match items.take() {
+            Some(Ok(only)) if items.0.is_empty() => Entry::Command(only).encode().into(),
+            _ => self.0.into(),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use std::iter;
+
     use super::*;
 
-    const SAMPLES: [(Entry<'_>, &[u8]); 4] = [
-        (Entry::Command(b"\x07"), b"\x01\x00\x07"),
-        (Entry::BeginSeries, b"\x01\x01"),
-        (
-            Entry::Ticketed(Ticket { series: 300, sequence: 1 }, b"\x07"),
-            b"\x01\x02\xac\x02\x01\x07",
-        ),
+    const PLAIN: Command<'_> = Command::plain(b"\x07");
+    const TICKETED: Command<'_> =
+        Command { ticket: Some(Ticket { series: 300, sequence: 1 }), bytes: b"\x07" };
+    const BATCH: &[u8] = b"\x01\x05\x02\x07\x03\xac\x02\x01\x07";
+    const SAMPLES: [(Entry<'_>, &[u8]); 7] = [
+        (Entry::Command(PLAIN), b"\x01\x00\x07"),
+        (Entry::BeginSeries { first: None }, b"\x01\x01"),
+        (Entry::BeginSeries { first: Some(9) }, b"\x01\x01\x09"),
+        (Entry::Command(TICKETED), b"\x01\x02\xac\x02\x01\x07"),
         (Entry::Transfer(NodeId(5)), b"\x01\x03\x05"),
+        (Entry::Level(Level::BATCHES), b"\x01\x04\x02"),
+        (Entry::Batch(Items(BATCH.split_at(2).1)), BATCH),
     ];
+
+    fn commands(entry: &[u8]) -> Option<Vec<Command<'_>>> {
+        match Entry::decode(entry)? {
+            Entry::Batch(mut items) => iter::from_fn(|| items.take()).map(Result::ok).collect(),
+            Entry::Command(only) => Some(vec![only]),
+            _ => Some(Vec::new()),
+        }
+    }
 
     #[test]
     fn entries_keep_their_bytes() {
@@ -76,13 +178,34 @@ mod tests {
             assert_eq!(entry.encode(), bytes);
             assert_eq!(Entry::decode(bytes), Some(entry));
         }
-        for unknown in [&b""[..], b"\x02\x00\x07", b"\x01\x04", b"\x01\x01\x00", b"\x01\x02\x80"] {
-            assert_eq!(Entry::decode(unknown), None);
+        let unknown: [&[u8]; 7] = [
+            b"",
+            b"\x02\x00\x07",
+            b"\x01\x06",
+            b"\x01\x01\x00\x00",
+            b"\x01\x02\x80",
+            b"\x01\x04\x03",
+            b"\x01\x05\x02\x07\x04\x07",
+        ];
+        assert_eq!(unknown.map(commands), [const { None }; 7]);
+    }
+
+    #[test]
+    fn only_several_commands_become_a_batch() {
+        let written = |commands: &[Command<'_>]| {
+            let mut writer = BatchWriter::new();
+            commands.iter().for_each(|command| writer.push(*command));
+            writer.finish()
+        };
+        assert_eq!(*written(&[PLAIN, TICKETED]), *BATCH);
+        assert_eq!(commands(BATCH), Some(vec![PLAIN, TICKETED]));
+        for only in [PLAIN, TICKETED] {
+            assert_eq!(*written(&[only]), *Entry::Command(only).encode());
         }
     }
 
     #[test]
     fn fuzzed_entries_are_decoded_or_refused() {
-        quorate_fuzz::fuzz(1, &SAMPLES.map(|(_, bytes)| bytes), |it| Entry::decode(it).is_some());
+        quorate_fuzz::fuzz(1, &SAMPLES.map(|(_, bytes)| bytes), |it| commands(it).is_some());
     }
 }

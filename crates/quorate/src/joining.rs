@@ -21,7 +21,7 @@ use crate::machine::StateMachine;
 use crate::opening::Opener;
 use crate::snapshots::{Loaded, MachineError};
 
-pub(crate) struct Joining<'a, M> {
+pub(crate) struct Joining<'a, M: StateMachine> {
     pub(crate) opener: &'a Opener<M>,
     /// Notified when a founder waits for the others.
     pub(crate) waits: &'a Notify,
@@ -58,7 +58,9 @@ impl<M: StateMachine> Host for Joining<'_, M> {
 
     fn needs_choice(&self, member: &Superseded) -> bool {
         // A series of tickets counts too, because the first group may have another of its number.
-        member.may_hold_writes(&mut |it| !matches!(Entry::decode(it), Some(Entry::Transfer(_))))
+        member.may_hold_writes(&mut |entry| {
+            !matches!(Entry::decode(entry), Some(Entry::Transfer(_) | Entry::Level(_)))
+        })
     }
 
     async fn has_log(&mut self) -> Result<bool, StartError> {

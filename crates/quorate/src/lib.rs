@@ -18,6 +18,7 @@
 #![warn(missing_docs)]
 
 pub mod blocking;
+mod commands;
 mod config;
 mod copies;
 mod encoding;
@@ -26,6 +27,7 @@ mod error;
 mod group;
 mod healing;
 mod joining;
+mod level;
 mod machine;
 mod member;
 mod membership;
@@ -43,6 +45,7 @@ mod timers;
 mod wording;
 
 pub use bytes::Bytes;
+pub use commands::Pending;
 pub use config::{Config, Tls};
 pub use copies::{separate, vouch};
 pub use error::{Cause, Error, StartError, Stopped};

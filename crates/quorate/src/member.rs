@@ -9,14 +9,16 @@ use quorate_net::audience::Audience;
 use quorate_net::transport::{Inquiry, Links};
 use quorate_raft::{DropReason, NodeId, ReadFailure};
 use quorate_raft_runtime::{ProposeError, ReadError};
-use quorate_replica::{Readiness, SessionError};
+use quorate_replica::Readiness;
 use tokio::sync::{Notify, oneshot, watch};
 
+use crate::commands::{Intake, IntakeOwner, Pending};
 use crate::config::{Addresses, Config, address_of};
-use crate::encoding;
-use crate::entry::Entry;
+use crate::encoding::{self, Encoded};
+use crate::entry::{Command, Entry};
 use crate::error::{Cause, Error, StartError, Stopped};
 use crate::group::Group;
+use crate::level::Level;
 use crate::machine::StateMachine;
 use crate::opening::{LEADER_WAIT_MS, Opener};
 use crate::replicated::{Applied, Replicated};
@@ -43,6 +45,7 @@ pub struct Member<M: StateMachine> {
 pub(crate) struct Shared<M: StateMachine> {
     pub(crate) config: Arc<Config>,
     pub(crate) timers: Arc<Timers>,
+    intake: Arc<Intake<M::Response>>,
     address: String,
     /// The member's ID; 0 until it has a group.
     id: Arc<AtomicU64>,
@@ -55,8 +58,6 @@ pub(crate) struct Shared<M: StateMachine> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeat {
     Never,
-    /// The group applies it only once.
-    Deduplicated,
     /// It changes nothing that the caller cares about.
     Harmless,
 }
@@ -106,6 +107,7 @@ impl<M: StateMachine> Member<M> {
         let (tls, to_peers) = config.open_tls()?.unzip();
         let (phase, group) = (watch::Sender::new(Phase::Starting), watch::Sender::default());
         let shared = Arc::new(Shared {
+            intake: Intake::new(config.request_timeout),
             config: Arc::new(config),
             timers: Arc::new(Timers::new().map_err(StartError::System)?),
             address: address_of(&own),
@@ -117,7 +119,8 @@ impl<M: StateMachine> Member<M> {
         let links = Links { tls: to_peers, audience: Audience::Library, ..Links::default() };
         let inquiry = Inquiry { own: vec![own], peers, links };
         let config = Arc::clone(&shared.config);
-        let opener = Opener { config, listen, tls, inquiry, initial: Arc::new(initial) };
+        let (initial, intake) = (Arc::new(initial), IntakeOwner(Arc::clone(&shared.intake)));
+        let opener = Opener { config, listen, tls, inquiry, initial, intake };
         let (started, result) = oneshot::channel();
         let (stop, timers) = (Arc::clone(&shared.stop), Arc::clone(&shared.timers));
         let (id, started) = (Arc::clone(&shared.id), Some(started));
@@ -133,6 +136,9 @@ impl<M: StateMachine> Member<M> {
     /// Applies a command at most once, and returns its response. By then, a majority of the voters
     /// has the command on disk.
     ///
+    /// The commands of one member that succeed are applied in the order in which their futures were
+    /// first polled. Concurrent commands share an entry of the log.
+    ///
     /// # Errors
     /// After [`Error::OutcomeUnknown`], proposing again may apply the command twice. Use
     /// [`propose_once`](Self::propose_once) to avoid that.
@@ -140,8 +146,25 @@ impl<M: StateMachine> Member<M> {
         &self,
         command: &M::Command,
     ) -> impl Future<Output = Result<M::Response, Error>> + Send + use<'_, M> {
-        let entry = self.encode(command).map(|command| Entry::Command(&command).encode());
-        async move { self.commit(entry?, None).await }
+        let encoded = self.encode(command);
+        async move { self.admit(Command::plain(&encoded?), None).await?.await }
+    }
+
+    /// As [`propose`](Self::propose), but returns as soon as the member has queued the command. So one
+    /// task can keep many commands in flight, in their order. It waits while the member has 16,384
+    /// commands or 32 MiB in flight.
+    ///
+    /// A command that fails does not stop the later ones. If its outcome is unknown, it may be applied
+    /// after them.
+    ///
+    /// # Errors
+    /// The command is not queued, and has no effect. [`Pending`] reports all later errors.
+    pub fn submit(
+        &self,
+        command: &M::Command,
+    ) -> impl Future<Output = Result<Pending<M::Response>, Error>> + Send + use<'_, M> {
+        let encoded = self.encode(command);
+        async move { self.admit(Command::plain(&encoded?), None).await }
     }
 
     /// Begins a series of [tickets](Ticket), and returns the first.
@@ -150,8 +173,10 @@ impl<M: StateMachine> Member<M> {
     /// [`Error::Unavailable`], [`Error::Overloaded`] or [`Error::Stopped`].
     pub async fn ticket(&self) -> Result<Ticket, Error> {
         let begin = |run: Arc<Run<M>>| async move {
-            match run.handle.propose(Entry::BeginSeries.encode()).await? {
-                Applied::Begun(series) => Ok(Ticket::first(series, run.cluster)),
+            let sequence = Ticket::draw_first_sequence(run.cluster);
+            let first = (*run.signals.level.borrow() >= Level::BATCHES).then_some(sequence);
+            match run.handle.propose(Entry::BeginSeries { first }.encode()).await? {
+                Applied::Begun(series) => Ok(Ticket { series: series.0, sequence }),
                 _ => unreachable!("each entry can begin a series"),
             }
         };
@@ -170,8 +195,8 @@ impl<M: StateMachine> Member<M> {
         ticket: Ticket,
         command: &M::Command,
     ) -> impl Future<Output = Result<M::Response, Error>> + Send + use<'_, M> {
-        let entry = self.encode(command).map(|command| Entry::Ticketed(ticket, &command).encode());
-        async move { self.commit(entry?, Some(ticket)).await }
+        let encoded = self.encode(command);
+        async move { self.commit_once(ticket, &encoded?).await }
     }
 
     /// Reads a state that has every command that was acknowledged before this call, on any member.
@@ -246,6 +271,7 @@ impl<M: StateMachine> Member<M> {
     /// Stops the member for all clones, and waits until its directory and port are free. A leader
     /// first hands over. The member stays in its group.
     pub async fn stop(&self) -> Stopped {
+        self.shared.intake.begin_stop();
         self.shared.stop.notify_one();
         self.stopped().await
     }
@@ -263,7 +289,7 @@ impl<M: StateMachine> Member<M> {
         NodeId(self.shared.id.load(Ordering::Relaxed))
     }
 
-    fn encode(&self, command: &M::Command) -> Result<Vec<u8>, Error> {
+    fn encode(&self, command: &M::Command) -> Result<Encoded, Error> {
         let bytes = encoding::encode(command).map_err(|it| Error::Encoding(Cause::new(it)))?;
         let bytes_max = self.shared.config.command_bytes_max;
         if bytes.len() > bytes_max {
@@ -274,19 +300,43 @@ impl<M: StateMachine> Member<M> {
         Ok(bytes)
     }
 
-    async fn commit(&self, entry: Vec<u8>, ticket: Option<Ticket>) -> Result<M::Response, Error> {
-        let entry = Arc::<[u8]>::from(entry);
-        let propose = |run: Arc<Run<M>>| {
-            let entry = Arc::clone(&entry);
-            async move {
-                if ticket.is_some_and(|ticket| ticket.is_foreign_to(run.cluster)) {
-                    return Err(Failure::Final(Error::TicketExpired));
-                }
-                Ok(run.handle.propose_timed(entry).await?.0)
-            }
+    fn admit(
+        &self,
+        command: Command<'_>,
+        deadline: Option<Instant>,
+    ) -> impl Future<Output = Result<Pending<M::Response>, Error>> {
+        self.shared.intake.admit(command, deadline, &self.shared.timers)
+    }
+
+    async fn commit_once(&self, ticket: Ticket, bytes: &[u8]) -> Result<M::Response, Error> {
+        let deadline = Instant::now() + self.shared.config.request_timeout;
+        // The first attempt can then share a batch with any other command.
+        let mut own_deadline = None;
+        let cluster = if let Ok(run) = self.run() {
+            run.cluster
+        } else {
+            own_deadline = Some(deadline);
+            Box::pin(self.retry(Repeat::Harmless, async |run| Ok(run.cluster))).await?
         };
-        let repeat = if ticket.is_some() { Repeat::Deduplicated } else { Repeat::Never };
-        self.retry(repeat, propose).await.and_then(response)
+        if ticket.is_foreign_to(cluster) {
+            return Err(Error::TicketExpired);
+        }
+        let (command, mut may_have_applied) = (Command { ticket: Some(ticket), bytes }, false);
+        loop {
+            let error = match async { self.admit(command, own_deadline).await?.await }.await {
+                Err(error @ (Error::OutcomeUnknown | Error::Unavailable | Error::Overloaded)) => {
+                    error
+                }
+                Err(Error::Stopped) if may_have_applied => return Err(Error::OutcomeUnknown),
+                ended => return ended,
+            };
+            may_have_applied |= error.may_have_applied();
+            if Instant::now() + RETRY_PAUSE >= deadline {
+                return Err(if may_have_applied { Error::OutcomeUnknown } else { error });
+            }
+            own_deadline = Some(deadline);
+            Box::pin(self.shared.timers.sleep(RETRY_PAUSE)).await;
+        }
     }
 
     async fn serve<T: Send + 'static>(
@@ -331,7 +381,7 @@ impl<M: StateMachine> Member<M> {
             // The network may lose a request without a sign, so a repeatable request is sent again.
             let patience = match repeat {
                 Repeat::Never => left,
-                _ => left.min(config.election_timeout * 2),
+                Repeat::Harmless => left.min(config.election_timeout * 2),
             };
             let attempted = match self.run() {
                 Ok(run) => timers.timeout(patience + GRACE, attempt(run)).await,
@@ -342,7 +392,7 @@ impl<M: StateMachine> Member<M> {
                 Err(Failure::Transient(error)) => (error, false),
                 Err(Failure::Final(error)) => (error, true),
                 Err(Failure::Unknown) => {
-                    may_have_applied = repeat != Repeat::Harmless;
+                    may_have_applied = repeat == Repeat::Never;
                     (Error::Unavailable, repeat == Repeat::Never)
                 }
             };
@@ -352,17 +402,6 @@ impl<M: StateMachine> Member<M> {
             }
             timers.sleep(RETRY_PAUSE).await;
         }
-    }
-}
-
-fn response<R: serde::de::DeserializeOwned>(applied: Applied<R>) -> Result<R, Error> {
-    match applied {
-        Applied::Response(response) => Ok(response),
-        Applied::Repeated(kept) => encoding::decode(&kept).map_err(|_| Error::ResponseLost),
-        Applied::Refused(SessionError::AnswerNotKept) => Err(Error::ResponseLost),
-        Applied::Refused(SessionError::Expired) => Err(Error::TicketExpired),
-        Applied::Refused(_) => Err(Error::TicketOutdated),
-        Applied::Begun(_) | Applied::Unchanged(_) => unreachable!("the entry has a command"),
     }
 }
 

@@ -21,6 +21,7 @@ use quorate_replica::{FlushConfig, ReplicaConfig};
 use quorate_wal::Identity;
 use tokio::sync::Notify;
 
+use crate::commands::IntakeOwner;
 use crate::config::{Config, address_of};
 use crate::error::StartError;
 use crate::joining::{Joining, founder};
@@ -30,7 +31,7 @@ use crate::replicated::{Replicated, Signals};
 use crate::snapshots::{Initial, Loaded, Place, Snapshots};
 use crate::testing::Partitioned;
 use crate::wording::WORDING;
-use crate::{entry, group};
+use crate::{entry, group, level};
 
 const HEARTBEATS_PER_ELECTION: u64 = 10;
 /// How long a proposal waits for a leader before the call tries again.
@@ -44,12 +45,13 @@ const KEPT_FOR_LAGGING: u64 = 8;
 const SNAPSHOT_INTERVAL_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Everything from which a member starts, each time.
-pub(crate) struct Opener<M> {
+pub(crate) struct Opener<M: StateMachine> {
     pub(crate) config: Arc<Config>,
     pub(crate) listen: Url,
     pub(crate) tls: Option<TlsServer>,
     pub(crate) inquiry: Inquiry,
     pub(crate) initial: Initial<M>,
+    pub(crate) intake: IntakeOwner<M::Response>,
 }
 
 /// A member whose threads run.
@@ -96,12 +98,19 @@ impl<M: StateMachine> Opener<M> {
             replica: replica_config(config, own),
             // Its timers would need the callers to run on tokio.
             config: RuntimeConfig { request_timeout_ms: None, ..RuntimeConfig::default() },
-            options: Options::default(),
+            options: Options {
+                gatherer: Some(self.intake.gatherer(signals.level.subscribe())),
+                ..Options::default()
+            },
         };
         let partition = config.partition.clone();
         let running = launch.run(|peers, _| Arc::new(Partitioned { peers, own, partition })).await;
         let running = running.map_err(StartError::of_launch)?;
         running.handle().set_reinstating(true);
+        running.handle().hold_commit_notices();
+        if !config.holds_level {
+            tokio::spawn(level::raise(running.handle().clone(), signals.level.subscribe()));
+        }
         Ok(Started { running, snapshots, signals, metrics, scrubber, known })
     }
 
@@ -164,7 +173,8 @@ fn replica_config(config: &Config, member: NodeId) -> ReplicaConfig {
         proposal_timeout_ms: request_ms.max(1),
         read_timeout_ms: request_ms.max(1),
         catch_up_bytes_per_second_max: config.catch_up_bytes_per_second,
-        command_bytes_max: config.command_bytes_max + entry::OVERHEAD_BYTES,
+        command_bytes_max: config.command_bytes_max.max(entry::BATCH_BYTES_MAX)
+            + entry::OVERHEAD_BYTES,
         ..quorate_raft::Config::new(member, random_u64())
     };
     // The state machine asks for snapshots itself, and applied entries take no memory until then.

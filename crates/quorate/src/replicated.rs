@@ -11,7 +11,8 @@ use quorate_replica::{
 use tokio::sync::watch;
 
 use crate::encoding;
-use crate::entry::Entry;
+use crate::entry::{Command, Entry, Items};
+use crate::level::Level;
 use crate::machine::StateMachine;
 use crate::snapshots::{Header, MachineError, Snapshots, Staged};
 use crate::ticket::Ticket;
@@ -28,6 +29,7 @@ pub(crate) struct State<M> {
     pub(crate) series: Sessions,
     /// The number of commands that `machine` has applied.
     pub(crate) commands: u64,
+    pub(crate) level: Level,
 }
 
 /// The result of an entry.
@@ -41,6 +43,8 @@ pub(crate) enum Applied<R> {
     Begun(LogIndex),
     /// The entry has changed nothing. This many commands are applied.
     Unchanged(u64),
+    /// The results of a batch, in the order of its commands.
+    Batch(Vec<Self>),
 }
 
 /// A request to the leader of `term`.
@@ -55,6 +59,7 @@ pub(crate) struct Transfer {
 pub(crate) struct Signals {
     pub(crate) configuration: watch::Sender<Configuration>,
     pub(crate) transfer: watch::Sender<Option<Transfer>>,
+    pub(crate) level: watch::Sender<Level>,
 }
 
 pub(crate) struct Replicated<M> {
@@ -73,9 +78,9 @@ pub(crate) struct Replicated<M> {
 impl<M: StateMachine> Replicated<M> {
     pub(crate) fn new(state: State<M>, snapshots: Snapshots<M>, snapshot_after_bytes: u64) -> Self {
         Self {
+            signals: Signals { level: watch::Sender::new(state.level), ..Signals::default() },
             state,
             snapshots,
-            signals: Signals::default(),
             snapshot_after_bytes,
             unsaved_bytes: 0,
             is_saving: false,
@@ -86,23 +91,67 @@ impl<M: StateMachine> Replicated<M> {
 
 impl<M: StateMachine> State<M> {
     pub(crate) fn initial(machine: M) -> Self {
-        Self { machine, series: Sessions::new(SERIES_LIMITS), commands: 0 }
+        Self { machine, series: Sessions::new(SERIES_LIMITS), commands: 0, level: Level::FIRST }
+    }
+
+    fn apply_command(
+        &mut self,
+        index: LogIndex,
+        Command { ticket, bytes }: Command<'_>,
+    ) -> Result<Applied<M::Response>, MachineError> {
+        // A member that skipped what it cannot decode would differ from members that decode it.
+        let command = encoding::decode(bytes).map_err(MachineError::Command)?;
+        if let Some(ticket) = ticket {
+            return Ok(self.apply_once(index, ticket, command));
+        }
+        self.commands += 1;
+        Ok(Applied::Response(self.machine.apply(command)))
+    }
+
+    fn apply_batch(
+        &mut self,
+        index: LogIndex,
+        mut items: Items<'_>,
+    ) -> Result<Applied<M::Response>, MachineError> {
+        let mut results = Vec::new();
+        while let Some(command) = items.take() {
+            let command = command.map_err(|_| MachineError::UnknownEntry)?;
+            results.push(self.apply_command(index, command)?);
+        }
+        Ok(Applied::Batch(results))
+    }
+
+    fn begin_series(&mut self, index: LogIndex, first: Option<u64>) -> Applied<M::Response> {
+        match self.series.open(index) {
+            Ok(opened) => {
+                self.series.count_from(opened.session, first.unwrap_or(0));
+                Applied::Begun(opened.session.0)
+            }
+            Err(refused) => Applied::Refused(refused),
+        }
     }
 
     fn apply_once(
         &mut self,
         index: LogIndex,
-        Ticket { series, sequence }: Ticket,
+        ticket: Ticket,
         command: M::Command,
     ) -> Applied<M::Response> {
+        let Ticket { series, sequence } = ticket;
         let session = SessionId(LogIndex(series));
+        // A stranger's ticket would outdate those of the series' owner.
+        if self.level >= Level::BATCHES
+            && self.series.answered_below(session).is_some_and(|latest| ticket.is_far_from(latest))
+        {
+            return Applied::Refused(SessionError::Expired);
+        }
         let numbered = SessionCommand { session, sequence, answered_below: sequence };
         let mut fresh = None;
         let Ok(kept) = self.series.apply(index, numbered, || {
             self.commands += 1;
             let response = fresh.insert(self.machine.apply(command));
             // If it cannot be encoded, a repeated call cannot decode it, and reports it as lost.
-            Ok::<_, !>(encoding::encode(response).unwrap_or_default().into())
+            Ok::<_, !>(Arc::from(&*encoding::encode(response).unwrap_or_default()))
         });
         match (fresh, kept) {
             (Some(response), _) => Applied::Response(response),
@@ -123,23 +172,17 @@ impl<M: StateMachine> quorate_replica::StateMachine for Replicated<M> {
         _: RequestId,
         bytes: &[u8],
     ) -> Result<Self::Response, MachineError> {
-        // A member that skipped what it cannot decode would differ from members that decode it.
-        let decode = |command| encoding::decode(command).map_err(MachineError::Command);
         self.unsaved_bytes += bytes.len() as u64 + ENTRY_BYTES;
         let state = &mut self.state;
         Ok(match Entry::decode(bytes).ok_or(MachineError::UnknownEntry)? {
-            Entry::Command(command) => {
-                let command = decode(command)?;
-                state.commands += 1;
-                Applied::Response(state.machine.apply(command))
+            Entry::Command(command) => state.apply_command(id.index, command)?,
+            Entry::Batch(items) => state.apply_batch(id.index, items)?,
+            Entry::BeginSeries { first } => state.begin_series(id.index, first),
+            Entry::Level(level) => {
+                state.level = state.level.max(level);
+                self.signals.level.send_replace(state.level);
+                Applied::Unchanged(state.commands)
             }
-            Entry::Ticketed(ticket, command) => {
-                state.apply_once(id.index, ticket, decode(command)?)
-            }
-            Entry::BeginSeries => match state.series.open(id.index) {
-                Ok(opened) => Applied::Begun(opened.session.0),
-                Err(refused) => Applied::Refused(refused),
-            },
             Entry::Transfer(to) => {
                 self.signals.transfer.send_replace(Some(Transfer { term: id.term, to }));
                 Applied::Unchanged(state.commands)
@@ -157,8 +200,9 @@ impl<M: StateMachine> quorate_replica::StateMachine for Replicated<M> {
 
     fn take_flush(&mut self, at: &SnapshotMeta) -> Option<BoxedJob<MachineError>> {
         (self.unsaved_bytes, self.is_saving) = (0, true);
-        let State { machine, series, commands } = &self.state;
+        let State { machine, series, commands, level } = &self.state;
         let header = Header {
+            level: *level,
             cluster: self.snapshots.cluster(),
             meta: at.clone(),
             commands: *commands,
@@ -195,6 +239,7 @@ impl<M: StateMachine> quorate_replica::StateMachine for Replicated<M> {
 
     fn install(&mut self, Staged { state, meta, file }: Staged<M>) -> Result<(), MachineError> {
         self.configured(&meta.configuration);
+        self.signals.level.send_replace(state.level);
         let old_state = std::mem::replace(&mut self.state, state);
         let old_file = self.snapshots.keep(file, meta);
         (self.unsaved_bytes, self.is_saving) = (0, false);

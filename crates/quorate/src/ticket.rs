@@ -9,14 +9,14 @@
 //! ```
 //!
 //! A member refuses a ticket of another issuer before it proposes anything. A group that is founded
-//! again at the same addresses is the same issuer, and there the random start keeps the tickets apart.
+//! again at the same addresses is the same issuer, and there the random start keeps the tickets apart:
+//! from format level 2 on, a series knows its start, and refuses a number far from its latest one.
 //! The number stays below 2^53, so that it survives JSON.
 
 use std::fmt;
 use std::str::FromStr;
 
 use quorate_net::random_u64;
-use quorate_raft::LogIndex;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -25,6 +25,8 @@ const START_BITS: u32 = 36;
 const ISSUER_SHIFT: u32 = START_BITS + 1;
 /// The tickets of release 0.5.0 count from 0.
 const UNKNOWN_ISSUER: u64 = 0;
+/// The tickets that a caller may skip in a row. Part of the format.
+const SKIPPED_MAX: u64 = 1 << 20;
 
 /// The identity of one command for [`Member::propose_once`](crate::Member::propose_once). It is
 /// valid on every member of its group, and outlasts their restarts. As text, it looks like
@@ -43,16 +45,22 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    pub(crate) fn first(series: LogIndex, cluster: u64) -> Self {
-        let start = random_u64() >> (u64::BITS - START_BITS);
-        Self { series: series.0, sequence: issuer(cluster) << ISSUER_SHIFT | start }
+    pub(crate) fn draw_first_sequence(cluster: u64) -> u64 {
+        issuer(cluster) << ISSUER_SHIFT | random_u64() >> (u64::BITS - START_BITS)
+    }
+
+    /// Whether it cannot follow this number of its series. A series that began below level 2 shows 0
+    /// until its first command.
+    pub(crate) fn is_far_from(self, latest: u64) -> bool {
+        latest != 0 && self.sequence.saturating_sub(latest) > SKIPPED_MAX
     }
 
     pub(crate) fn is_foreign_to(self, cluster: u64) -> bool {
         ![issuer(cluster), UNKNOWN_ISSUER].contains(&(self.sequence >> ISSUER_SHIFT))
     }
 
-    /// The ticket for the following command. Once that is applied, this one is outdated.
+    /// The ticket for the following command. Once that is applied, this one is outdated. A series
+    /// refuses a ticket more than a million steps after its last applied one.
     #[must_use]
     pub fn next(self) -> Self {
         Self { sequence: self.sequence.wrapping_add(1), ..self }
@@ -92,7 +100,8 @@ mod tests {
     #[test]
     fn two_series_at_one_index_start_apart_and_keep_their_issuer() {
         for cluster in [0, 65_534, 65_535, u64::MAX] {
-            let [one, other] = [(); 2].map(|()| Ticket::first(LogIndex(17), cluster));
+            let [one, other] = [(); 2]
+                .map(|()| Ticket { series: 17, sequence: Ticket::draw_first_sequence(cluster) });
             assert_ne!(one, other);
             let last = Ticket { sequence: one.sequence + (1 << START_BITS), ..one };
             assert!(last.sequence < 1 << f64::MANTISSA_DIGITS);

@@ -147,6 +147,7 @@ impl<M: HostedMachine> ApplyThread<M> {
                 let times = CommandTimes { committed, began, applied: Instant::now() };
                 return Ok(Some((respond, Ok((response, times)))));
             }
+            (Some(Waiter::Batch(mut batch)), Some(response), _) => batch.answer(Ok(response)),
             (Some(Waiter::Change(respond)), _, Payload::Configuration { configuration, .. }) => {
                 respond.send(Ok(Configuration::clone(configuration)));
             }

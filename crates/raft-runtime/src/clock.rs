@@ -18,8 +18,13 @@ impl Clock {
 
     /// Whole milliseconds since the start.
     pub fn now(&self) -> Millis {
+        self.at(Instant::now())
+    }
+
+    pub(super) fn at(&self, moment: Instant) -> Millis {
         // 2^64 milliseconds are 584 million years.
-        Millis(u64::try_from(self.origin.elapsed().as_millis()).unwrap_or(u64::MAX))
+        let elapsed = moment.saturating_duration_since(self.origin);
+        Millis(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
     }
 
     /// The moment at which the clock shows `time`, or `None` if it is too far away.

@@ -21,6 +21,7 @@ use quorate_replica::repair::RepairStatus;
 use quorate_replica::{Action, Event, Host, HostConfig, Reinstatement, Replica, StopCause};
 use tokio::time::{Sleep, sleep_until};
 
+use super::batches::{self, Batches, Gatherer};
 use super::clock::Clock;
 use super::commit_notices::CommitNotices;
 use super::config::HostedMachine;
@@ -46,6 +47,7 @@ pub(super) struct Consensus<M: HostedMachine> {
     /// As it was published last.
     repair_status: RepairStatus,
     notices: CommitNotices,
+    batches: Option<Batches<M::Response>>,
     watchdog: Watchdog,
 }
 
@@ -100,11 +102,26 @@ impl<M: HostedMachine> Consensus<M> {
             has_reborn,
             repair_status,
             notices,
+            batches: None,
             watchdog,
         }
     }
 
+    pub(super) fn take_batches_of(&mut self, gatherer: Arc<dyn Gatherer<M::Response>>) {
+        let shared = Arc::clone(&self.shared);
+        let wake = Arc::new(move || shared.inputs.push(Input::Requests));
+        self.batches = Some(Batches::open(gatherer, wake));
+    }
+
     pub(super) async fn run(mut self) -> Result<(), StopReason> {
+        let ended = self.serve_inputs().await;
+        // Their callers must learn that these commands have had no effect.
+        self.host.close_queue();
+        self.fail_unsent();
+        ended
+    }
+
+    async fn serve_inputs(&mut self) -> Result<(), StopReason> {
         let mut inputs = Vec::new();
         let mut pace = Pace::new(Instant::now());
         let mut timer = pin!(sleep_until(Instant::now().into()));
@@ -116,8 +133,9 @@ impl<M: HostedMachine> Consensus<M> {
             let goal = pace.goal(self.in_progress(), now);
             requests.wake_at(goal.requests);
             let requests_due = if requests.reach(goal.requests) { Some(now) } else { goal.until };
-            let deadline =
-                timer_due.into_iter().chain(requests_due).chain(self.notices.due()).min();
+            let batches_due = self.batches.as_ref().and_then(|it| it.due(self.queued(), now));
+            let dues = [timer_due, requests_due, batches_due, self.notices.due()];
+            let deadline = dues.into_iter().flatten().min();
             wait(&self.shared.inputs, timer.as_mut(), deadline).await;
             let now = Instant::now();
             if timer_due.is_some_and(|due| now.saturating_duration_since(due) > HEARTBEAT_DELAY_MAX)
@@ -129,7 +147,28 @@ impl<M: HostedMachine> Consensus<M> {
                 return Ok(());
             }
             self.take_due_requests(&mut pace, &mut inputs, now);
+            self.take_due_batches(now);
             self.pass_to_host(&mut inputs);
+        }
+    }
+
+    fn take_due_batches(&mut self, now: Instant) {
+        let queued = self.queued();
+        let Some(batches) = &mut self.batches else { return };
+        for taken in batches.take_due(queued, now, &self.shared.metrics) {
+            let batches::Taken { data, deadline, waiter } = taken;
+            self.host.enqueue(data, self.clock.at(deadline), Waiter::Batch(Box::new(waiter)));
+        }
+    }
+
+    /// The commands of the batches that the host has taken and not ended.
+    fn queued(&self) -> usize {
+        self.host.queued().map(Waiter::callers).sum()
+    }
+
+    fn fail_unsent(&mut self) {
+        for unsent in self.host.take_unsent() {
+            unsent.waiting.fail(ProposeError::Dropped(unsent.reason));
         }
     }
 
@@ -266,6 +305,7 @@ impl<M: HostedMachine> Consensus<M> {
             }
         }
         self.send(messages);
+        self.fail_unsent();
         self.publish_status();
         match stop {
             None => self.repair(),

@@ -14,6 +14,7 @@ use quorate_replica::repair::{LogAnswer, RepairEvent};
 use quorate_replica::{Event, JobTicket, StateMachine, StoreWork};
 use tokio::sync::oneshot;
 
+use super::batches::BatchWaiter;
 use super::error::{ProposeError, ReadError};
 use super::lender::Visit;
 use super::query::BoxedRead;
@@ -35,6 +36,7 @@ type Respond<T> = Reply<Result<T, ProposeError>>;
 /// A caller on this member that waits for an entry to be applied.
 pub(super) enum Waiter<M: StateMachine> {
     Command(Respond<(M::Response, CommandTimes)>),
+    Batch(Box<BatchWaiter<M::Response>>),
     /// Receives the committed configuration.
     Change(Respond<Configuration>),
 }
@@ -43,8 +45,13 @@ impl<M: StateMachine> Waiter<M> {
     pub(super) fn fail(self, error: ProposeError) {
         match self {
             Self::Command(respond) => respond.send(Err(error)),
+            Self::Batch(mut batch) => batch.answer(Err(error)),
             Self::Change(respond) => respond.send(Err(error)),
         }
+    }
+
+    pub(super) fn callers(&self) -> usize {
+        if let Self::Batch(batch) = self { batch.commands } else { 1 }
     }
 }
 

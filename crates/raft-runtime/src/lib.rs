@@ -37,6 +37,7 @@
 //! panic. [`upkeep`] decides whether the member starts again.
 
 mod apply;
+mod batches;
 mod callers;
 mod clock;
 mod commit_notices;
@@ -72,6 +73,7 @@ mod tests;
 pub mod upkeep;
 mod watchdog;
 
+pub use batches::{Batch, BatchCallers, Gathered, Gatherer};
 pub use clock::Clock;
 pub use config::{HostedMachine, Parts, RuntimeConfig};
 pub use error::{Failure, ProposeError, ReadError, StopReason};

@@ -41,13 +41,16 @@ impl Default for RuntimeMetrics {
     }
 }
 
-/// Counts a proposal as pending until it is dropped.
+/// Counts proposals as pending until it is dropped.
 #[derive(Debug)]
-pub struct PendingProposal(Gauge);
+pub struct PendingProposal {
+    pending: Gauge,
+    count: i64,
+}
 
 impl Drop for PendingProposal {
     fn drop(&mut self) {
-        self.0.dec();
+        self.pending.dec_by(self.count);
     }
 }
 
@@ -80,8 +83,13 @@ impl RuntimeMetrics {
 
     /// Records the start of a client's proposal.
     pub fn proposal_begins(&self) -> PendingProposal {
-        self.pending.inc();
-        PendingProposal(self.pending.clone())
+        self.proposals_begin(1)
+    }
+
+    pub(crate) fn proposals_begin(&self, count: usize) -> PendingProposal {
+        let count = i64::try_from(count).expect("the commands are in memory");
+        self.pending.inc_by(count);
+        PendingProposal { pending: self.pending.clone(), count }
     }
 
     pub(crate) fn count_failed_read(&self, error: ReadError) {

@@ -12,6 +12,7 @@ use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
 
 use super::apply::ApplyThread;
+use super::batches::Gatherer;
 use super::clock::Clock;
 use super::config::{HostedMachine, Parts};
 use super::consensus::{Consensus, host_config};
@@ -31,11 +32,13 @@ pub struct Options<M: StateMachine> {
     pub failure: fn(M::Error) -> Failure,
     /// What messages call the disk of the log.
     pub disk_name: &'static str,
+    /// Where callers gather commands into entries, beside the proposals of the [`Handle`].
+    pub gatherer: Option<Arc<dyn Gatherer<M::Response>>>,
 }
 
 impl<M: StateMachine> Default for Options<M> {
     fn default() -> Self {
-        Self { repairs: None, failure: Failure::new, disk_name: DISK_NAME }
+        Self { repairs: None, failure: Failure::new, disk_name: DISK_NAME, gatherer: None }
     }
 }
 
@@ -57,7 +60,7 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader>(
     options: Options<M>,
     transport: impl FnOnce(&Handle<M>) -> Arc<dyn Transport>,
 ) -> io::Result<Running<M>> {
-    let Options { mut repairs, failure, disk_name } = options;
+    let Options { mut repairs, failure, disk_name, gatherer } = options;
     let Parts { machine, mut writer, reader, committed, config, metrics, .. } = parts;
     let clock = Clock::start();
     let host = host_config(parts.replica.boot, parts.incarnation, committed);
@@ -87,7 +90,8 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader>(
     let _ = shared.transport.set(Arc::downgrade(&transport));
     transport.committed(host.committed.version);
     let apply = ApplyThread::new(Arc::clone(&shared), machine);
-    let consensus = Consensus::new(shared, replica, transport, clock, host, remains);
+    let mut consensus = Consensus::new(shared, replica, transport, clock, host, remains);
+    gatherer.into_iter().for_each(|gatherer| consensus.take_batches_of(gatherer));
 
     let (keep, released) = oneshot::channel();
     let mut running = Running { handle, threads: Vec::new(), keep_connections: Some(keep) };

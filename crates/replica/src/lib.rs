@@ -89,7 +89,7 @@ pub use event::Event;
 pub use flush::StoreStatus;
 pub use host::{
     Action, Applier, Host, HostConfig, JobTicket, Next, Reinstatement, StopCause, StoreWork,
-    Submitted,
+    Submitted, Unsent,
 };
 pub use machine::{
     Background, BoxedJob, Job, SnapshotReader, SnapshotSink, SnapshotSource, StateMachine,

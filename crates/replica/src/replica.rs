@@ -120,6 +120,10 @@ impl Replica {
         &self.node
     }
 
+    pub(crate) fn config(&self) -> &ReplicaConfig {
+        &self.config
+    }
+
     pub(crate) fn node_mut(&mut self) -> &mut Node {
         &mut self.node
     }

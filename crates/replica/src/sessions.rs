@@ -235,6 +235,16 @@ impl Sessions {
         Ok(Opened { session, expired })
     }
 
+    /// The number below which the session's client has all answers; `None` if it has expired.
+    pub fn answered_below(&self, session: SessionId) -> Option<u64> {
+        self.open.get(&session).map(|session| session.answered_below)
+    }
+
+    /// Makes a new session count from this number instead of 0.
+    pub fn count_from(&mut self, session: SessionId, first: u64) {
+        self.open.entry(session).and_modify(|session| session.forget_below(first));
+    }
+
     /// Closes a session. Returns whether it was open.
     pub fn close(&mut self, session: SessionId) -> bool {
         let Some(closed) = self.open.remove(&session) else { return false };

@@ -52,6 +52,7 @@ pub struct Pace {
     previous_round: Instant,
     /// An estimate: the most requests that were open at once. It fades with each round.
     callers: usize,
+    callers_max: usize,
     /// Useful waits, less the cost of the others.
     credit: usize,
     suspended_rounds: usize,
@@ -60,12 +61,18 @@ pub struct Pace {
 impl Pace {
     /// The pace of a queue without callers.
     pub fn new(now: Instant) -> Self {
-        Self { previous_round: now, callers: 0, credit: 2 * VAIN_WAIT_COST, suspended_rounds: 0 }
+        Self::up_to(CALLERS_MAX, now)
+    }
+
+    /// The same for requests so cheap that a round should wait for up to this many callers.
+    pub fn up_to(callers_max: usize, now: Instant) -> Self {
+        let credit = 2 * VAIN_WAIT_COST;
+        Self { previous_round: now, callers: 0, callers_max, credit, suspended_rounds: 0 }
     }
 
     /// Notes how many requests are waiting or in progress.
     pub fn observe(&mut self, open: usize) {
-        self.callers = self.callers.max(open.min(CALLERS_MAX));
+        self.callers = self.callers.max(open.min(self.callers_max));
     }
 
     /// The goal while earlier rounds have this many requests in progress.

@@ -9,6 +9,7 @@
 //! 2. Otherwise decode the bytes, and count again. The value is exact if no layer is missing.
 
 mod counting;
+mod encoded;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +22,7 @@ use serde::de::DeserializeOwned;
 use thiserror::Error;
 
 use counting::Counting;
+pub(crate) use encoded::Encoded;
 
 /// The layers of `Some` around all nils of a value, which its bytes do not show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,10 +55,8 @@ pub(crate) fn write(
 }
 
 /// Returns bytes that [`decode`] turns into the same value.
-pub(crate) fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, EncodingError> {
-    /// Most values then need one allocation.
-    const USUAL_BYTES: usize = 128;
-    let mut bytes = Vec::with_capacity(USUAL_BYTES);
+pub(crate) fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Result<Encoded, EncodingError> {
+    let mut bytes = Encoded::default();
     let hidden = write(&mut bytes, value)?;
     if hidden.exist() && write(&mut io::sink(), &decode::<T>(&bytes)?)? != hidden {
         return Err(EncodingError::Inexact);

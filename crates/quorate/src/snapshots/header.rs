@@ -7,6 +7,8 @@
 //!   for each series: id | last entry | first valid sequence | count of responses
 //!       for each response: sequence | 0, or 1 and its bytes
 //! ```
+//!
+//! The version is the group's format level at the snapshot's last entry.
 
 use std::io::Read;
 
@@ -15,11 +17,13 @@ use quorate_raft::{EntryId, LogIndex, SnapshotMeta};
 use quorate_replica::protobuf::{decode_configuration, encode_configuration};
 use quorate_replica::{SessionId, SessionRow};
 
+use crate::level::Level;
+
 const MAGIC: &[u8; 6] = b"QRSNAP";
-const VERSION: u8 = 1;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Header {
+    pub(crate) level: Level,
     pub(crate) cluster: u64,
     pub(crate) meta: SnapshotMeta,
     pub(crate) commands: u64,
@@ -56,7 +60,7 @@ impl Header {
             }
         }
         let length = u32::try_from(body.len()).expect("the series are limited to 65 MiB");
-        [&MAGIC[..], &[VERSION], &length.to_le_bytes(), &body].concat()
+        [&MAGIC[..], &[self.level.0], &length.to_le_bytes(), &body].concat()
     }
 
     pub(super) fn read(input: &mut impl Read) -> Result<Self, HeaderError> {
@@ -71,15 +75,13 @@ impl Header {
         if read(MAGIC.len())? != MAGIC {
             return Err(HeaderError::Malformed);
         }
-        match read(1)?[0] {
-            VERSION => {}
-            other => return Err(HeaderError::Version(other)),
-        }
+        let version = read(1)?[0];
+        let level = Level::known(version).ok_or(HeaderError::Version(version))?;
         let length = Decoder::new(&read(size_of::<u32>())?).count()?;
-        Self::decode_body(Decoder::new(&read(length)?))
+        Self::decode_body(level, Decoder::new(&read(length)?))
     }
 
-    fn decode_body(mut body: Decoder<'_>) -> Result<Self, HeaderError> {
+    fn decode_body(level: Level, mut body: Decoder<'_>) -> Result<Self, HeaderError> {
         let (cluster, last) = (body.varint()?, EntryId::new(body.varint()?, body.varint()?));
         let configuration = decode_configuration(body.bytes()?).ok_or(HeaderError::Malformed)?;
         let (commands, mut series) = (body.varint()?, Vec::new());
@@ -93,6 +95,6 @@ impl Header {
             }
             series.push(SessionRow { id, used, answered_below, answers });
         }
-        Ok(Self { cluster, meta: SnapshotMeta { last, configuration }, commands, series })
+        Ok(Self { level, cluster, meta: SnapshotMeta { last, configuration }, commands, series })
     }
 }

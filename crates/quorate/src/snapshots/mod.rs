@@ -321,6 +321,6 @@ impl<M: StateMachine> Snapshots<M> {
         input.failure.map_or(Ok(()), Err)?;
         restored.map_err(|error| MachineError::Restore { file: blocks.path.clone(), error })?;
         let series = Sessions::from_rows(SERIES_LIMITS, header.series);
-        Ok(State { machine, series, commands: header.commands })
+        Ok(State { machine, series, commands: header.commands, level: header.level })
     }
 }

@@ -7,6 +7,7 @@ use quorate_replica::repair::{Mender as _, Mending};
 use quorate_replica::{SessionId, SessionRow, SnapshotSource as _};
 
 use super::*;
+use crate::level::Level;
 
 const CLUSTER: u64 = 9;
 const BLOCK_BYTES: usize = (256 << 10) + 4;
@@ -39,7 +40,7 @@ fn header(index: u64) -> Header {
     let row =
         SessionRow { id: SessionId(LogIndex(2)), used: LogIndex(3), answered_below: 4, answers };
     let meta = SnapshotMeta { last: EntryId::new(1, index), configuration };
-    Header { cluster: CLUSTER, meta, commands: 3, series: vec![row] }
+    Header { level: Level::FIRST, cluster: CLUSTER, meta, commands: 3, series: vec![row] }
 }
 
 /// A log of term 1 with the entries after `first` up to `last`.

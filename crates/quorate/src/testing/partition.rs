@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_net::transport::{
-    AskedState, CopiesRequest, OutgoingSnapshot, PeerStatus, PeerTransport, Transport,
+    AskedState, CopiesRequest, Notice, OutgoingSnapshot, PeerStatus, PeerTransport, Transport,
 };
 use quorate_raft::{Configuration, Envelope, NodeId};
 use tokio::sync::oneshot;
@@ -67,6 +67,10 @@ impl Transport for Partitioned {
 
     fn send_snapshot(&self, to: NodeId, snapshot: Box<dyn OutgoingSnapshot>) -> bool {
         self.reaches(to) && self.peers.send_snapshot(to, snapshot)
+    }
+
+    fn send_notice(&self, to: NodeId, notice: Notice) -> bool {
+        self.reaches(to) && self.peers.send_notice(to, notice)
     }
 
     fn ask_status(&self, peer: NodeId, respond: oneshot::Sender<PeerStatus>) {

@@ -12,7 +12,7 @@ use quorate_simulator::{
 };
 use thiserror::Error;
 
-use crate::entry::Entry;
+use crate::entry::{Command, Entry};
 use crate::machine::StateMachine;
 use crate::replicated::{Applied, Replicated, State};
 use crate::snapshots::{MachineError, Place};
@@ -165,7 +165,7 @@ fn encode<C: serde::Serialize + serde::de::DeserializeOwned>(command: &C) -> io:
     if bytes.len() > COMMAND_BYTES_MAX {
         return Err(io::Error::other("it has more than 1 KiB"));
     }
-    Ok(bytes)
+    Ok(bytes.to_vec())
 }
 
 fn decode<C: serde::de::DeserializeOwned>(bytes: &[u8]) -> io::Result<C> {
@@ -257,7 +257,8 @@ where
     }
 
     fn request(&self, operation: &Operation) -> Request {
-        let propose = |command| Request::Command(Entry::Command(command).encode().into());
+        let propose =
+            |command| Request::Command(Entry::Command(Command::plain(command)).encode().into());
         operation.as_deref().map_or(Request::Read, propose)
     }
 

@@ -48,7 +48,8 @@ pub enum Action<P, R, S> {
     EndProposal {
         /// Its outcome.
         end: ProposalEnd,
-        /// The waiting request; `None` if committed, since applying the entry answers it.
+        /// The waiting request; `None` if committed, since applying the entry answers it, or if the
+        /// queue proposes the command again.
         waiting: Option<P>,
     },
     /// Answer these reads from the current state.

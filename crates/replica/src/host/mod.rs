@@ -4,6 +4,7 @@
 mod action;
 mod applier;
 mod membership;
+mod queue;
 mod repairs;
 mod staged;
 #[cfg(test)]
@@ -14,14 +15,16 @@ use std::mem;
 use std::sync::Arc;
 
 use quorate_raft::{
-    Configuration, ConfigurationChange, Entry, EntryId, Envelope, LogIndex, Member, Message,
-    Millis, NodeId, Payload, Proposal, ProposalEnd, ProposalOutcome, ReadId, RequestId, Role,
-    RoleStatus, SnapshotMeta,
+    Configuration, ConfigurationChange, DropReason, Entry, EntryId, Envelope, GroupId, LogIndex,
+    Member, Message, Millis, NodeId, Payload, Proposal, ProposalEnd, ProposalOutcome, ReadId,
+    RequestId, Role, RoleStatus, SnapshotMeta,
 };
 
 pub use self::action::{Action, StopCause};
 pub use self::applier::{Applier, JobTicket, Next, StoreWork};
 use self::membership::Membership;
+use self::queue::Queue;
+pub use self::queue::Unsent;
 use self::repairs::Offered;
 use self::staged::StagedStates;
 use crate::effect::Effect;
@@ -74,11 +77,12 @@ pub struct Reinstatement {
 /// `P` waits for a proposal, `R` for a read, and `S` is a completely received snapshot.
 ///
 /// Invariants:
-/// - Each `P` and `R` leaves in exactly one [`Action`], unless the member stops first.
+/// - Each `P` and `R` leaves in exactly one [`Action`] or [`Unsent`], unless the member stops first.
 /// - An `S` that the log may refer to leaves only to be installed, or after a later one was.
 #[derive(Debug)]
 pub struct Host<P, R, S> {
     replica: Replica,
+    group: GroupId,
     member: NodeId,
     boot: u64,
     now: Millis,
@@ -90,6 +94,7 @@ pub struct Host<P, R, S> {
     new_proposals: Vec<Proposal>,
     new_reads: Vec<R>,
     proposals: BTreeMap<u64, P>,
+    queue: Queue<P>,
     reads: BTreeMap<ReadId, Vec<R>>,
     staged: StagedStates<S>,
     repair: Repair,
@@ -114,7 +119,9 @@ impl<P, R, S> Host<P, R, S> {
     /// For a replica that has not handled any event yet.
     pub fn new(replica: Replica, config: HostConfig) -> Self {
         let status = replica.status();
+        let raft = &replica.config().raft;
         Self {
+            group: raft.group,
             member: status.id,
             boot: config.boot,
             now: Millis(0),
@@ -124,6 +131,7 @@ impl<P, R, S> Host<P, R, S> {
             new_proposals: Vec::new(),
             new_reads: Vec::new(),
             proposals: BTreeMap::new(),
+            queue: Queue::new(raft.append_bytes_max),
             reads: BTreeMap::new(),
             staged: StagedStates::default(),
             repair: Repair::default(),
@@ -174,7 +182,9 @@ impl<P, R, S> Host<P, R, S> {
     /// When to call [`begin`](Self::begin) and [`take_actions`](Self::take_actions) even without an
     /// event.
     pub fn next_deadline(&self) -> Option<Millis> {
-        let deadlines = [self.replica.next_deadline(), self.membership.next_deadline()];
+        let queue = (!self.queue.is_empty()).then(|| self.queue.next_deadline(self.replica.node()));
+        let deadlines =
+            [self.replica.next_deadline(), self.membership.next_deadline(), queue.flatten()];
         deadlines.into_iter().flatten().chain(self.repair.next_deadline()).min()
     }
 
@@ -213,6 +223,34 @@ impl<P, R, S> Host<P, R, S> {
         self.proposals.insert(request.sequence, waiting);
         self.new_proposals.push(Proposal { request, data });
         Ok(request)
+    }
+
+    /// Queues a command. Queued commands that are committed keep their order. The host proposes each
+    /// again while that is safe, until its deadline.
+    ///
+    /// The caller bounds the queue, and calls [`take_unsent`](Self::take_unsent) after each batch.
+    pub fn enqueue(&mut self, data: Arc<[u8]>, deadline: Millis, waiting: P) {
+        self.queue.push(data, deadline, waiting);
+    }
+
+    /// Queued commands that have neither ended nor been handed out to be applied.
+    pub fn queued(&self) -> impl Iterator<Item = &P> {
+        self.queue.requests()
+    }
+
+    /// Queued commands that are proposed, and not in this member's log yet, with their current IDs.
+    pub fn queued_attempts(&self) -> impl Iterator<Item = (RequestId, &P)> {
+        self.queue.unplaced()
+    }
+
+    /// Gives up the queued commands that are not proposed, because the member stops.
+    pub fn close_queue(&mut self) {
+        self.queue.close();
+    }
+
+    /// The queued commands that were given up since the last call.
+    pub fn take_unsent(&mut self) -> Vec<Unsent<P>> {
+        self.queue.take_unsent()
     }
 
     /// Requests a membership change. Returns its ID.
@@ -268,6 +306,9 @@ impl<P, R, S> Host<P, R, S> {
     /// Passes the gathered requests to the replica. [`take_actions`](Self::take_actions) does this
     /// too; call this to learn the IDs.
     pub fn submit(&mut self) -> Submitted {
+        if !self.queue.is_empty() {
+            self.submit_queued();
+        }
         if !self.new_proposals.is_empty() {
             let proposals = mem::take(&mut self.new_proposals);
             self.replica.handle(self.now, Event::Propose(proposals));
@@ -295,6 +336,29 @@ impl<P, R, S> Host<P, R, S> {
         submitted
     }
 
+    fn submit_queued(&mut self) {
+        self.queue.expire(self.now, self.replica.node());
+        if self.log_is_behind {
+            return self.queue.refused(DropReason::Overload, self.now);
+        }
+        let (member, boot, last) = (self.member, self.boot, &mut self.sequence_last);
+        let round = self.queue.begin_round(self.now, self.replica.node(), || {
+            *last += 1;
+            RequestId { member, boot, sequence: *last }
+        });
+        if !round.is_empty() {
+            self.replica.handle(self.now, Event::Propose(round));
+        }
+    }
+
+    /// The forward of the queue's latest round, if it may be lost.
+    fn repeated_forward(&mut self) -> Option<Envelope> {
+        let node = self.replica.node();
+        let message = Message::Forward { proposals: self.queue.take_repeats(self.now, node)? };
+        let (to, term) = (node.leader()?, node.term());
+        Some(Envelope { group: self.group, from: self.member, to, term, message })
+    }
+
     fn next_request(&mut self) -> RequestId {
         self.sequence_last += 1;
         RequestId { member: self.member, boot: self.boot, sequence: self.sequence_last }
@@ -311,6 +375,7 @@ impl<P, R, S> Host<P, R, S> {
         for effect in effects {
             self.translate(effect, commit, &mut actions);
         }
+        actions.extend(self.repeated_forward().map(Action::Send));
         for member in self.membership.reinstated() {
             self.replica.reinstate(member);
         }
@@ -330,7 +395,10 @@ impl<P, R, S> Host<P, R, S> {
     fn translate(&mut self, effect: Effect, commit: LogIndex, actions: &mut Vec<Action<P, R, S>>) {
         actions.push(match effect {
             Effect::Send(envelope) => Action::Send(envelope),
-            Effect::Persist(persist) => Action::Persist { persist, commit },
+            Effect::Persist(persist) => {
+                self.queue.place(persist.entries.iter().filter_map(|it| it.payload.request()));
+                Action::Persist { persist, commit }
+            }
             Effect::CompactLog(meta) => Action::CompactLog(meta),
             Effect::Load(load) => Action::Load(load),
             Effect::Apply(entries) => {
@@ -367,7 +435,9 @@ impl<P, R, S> Host<P, R, S> {
     fn with_waiting(&mut self, entry: Entry) -> (Entry, Option<P>) {
         let request = entry.payload.request();
         let own = request.filter(|of| of.member == self.member && of.boot == self.boot);
-        let waiting = own.and_then(|request| self.proposals.remove(&request.sequence));
+        let waiting = own.and_then(|request| {
+            self.proposals.remove(&request.sequence).or_else(|| self.queue.committed(request))
+        });
         if let Payload::Configuration { configuration, .. } = &entry.payload {
             self.removed |= self.membership.committed(configuration, self.now);
         }
@@ -378,8 +448,11 @@ impl<P, R, S> Host<P, R, S> {
         let sequence = end.request.sequence;
         self.membership.automatic_change_ended(sequence, end.outcome, self.now);
         // Applying the entry answers a committed proposal.
-        let is_committed = matches!(end.outcome, ProposalOutcome::Committed(_));
-        let waiting = if is_committed { None } else { self.proposals.remove(&sequence) };
+        let waiting = match end.outcome {
+            ProposalOutcome::Committed(_) => None,
+            failure => (self.proposals.remove(&sequence))
+                .or_else(|| self.queue.failed(end.request, failure, self.now)),
+        };
         Action::EndProposal { end, waiting }
     }
 

@@ -1,5 +1,7 @@
 //! Tests of a host without threads. The test reports each write and applied entry itself.
 
+mod queue;
+
 use quorate_raft::{
     Config, DropReason, EntryId, GroupId, LogIndex, ProposalOutcome, Recovered, Term,
 };

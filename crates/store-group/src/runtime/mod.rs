@@ -28,7 +28,7 @@ pub fn start<M: HostedMachine<Error: Into<MachineError>>>(
 
 /// The options with which [`start`] runs a member.
 pub fn options<M: HostedMachine<Error: Into<MachineError>>>() -> Options<M> {
-    Options { repairs: None, failure, disk_name: "the disk of --data-dir" }
+    Options { failure, disk_name: "the disk of --data-dir", ..Options::default() }
 }
 
 /// Wraps an error of the state machine for the runtime, which must know whether data is damaged.

@@ -1,0 +1,106 @@
+//! The queue of a follower, whose leader the test plays.
+
+use super::*;
+
+const DEADLINE: Millis = Millis(5000);
+
+fn follower() -> TestHost {
+    let mut host = host(&[1, 2, 3]);
+    append(&mut host, 0, 1, &[None], 1);
+    host
+}
+
+/// The leader of `term` appends entries for these proposals after all earlier ones.
+fn append(
+    host: &mut TestHost,
+    now: u64,
+    term: u64,
+    proposals: &[Option<&Proposal>],
+    commit: u64,
+) -> Vec<TestAction> {
+    let previous = host.replica().status().last;
+    let entry = |(index, proposal): (u64, &Option<&Proposal>)| Entry {
+        id: EntryId::new(term, index),
+        payload: proposal.cloned().map_or(Payload::Empty, |Proposal { request, data }| {
+            Payload::Command { request, data }
+        }),
+    };
+    let entries = (previous.index.0 + 1..).zip(proposals).map(entry).collect();
+    let commit = LogIndex(commit);
+    receive(host, now, term, Message::AppendRequest { sequence: 0, previous, entries, commit })
+}
+
+fn receive(host: &mut TestHost, now: u64, term: u64, message: Message) -> Vec<TestAction> {
+    host.begin(Millis(now), false);
+    host.event(Event::Peer(from_leader(term, message)));
+    settle(host, now)
+}
+
+fn enqueue(host: &mut TestHost, now: u64, names: &[&'static str]) -> Vec<TestAction> {
+    host.begin(Millis(now), false);
+    host.event(Event::Tick);
+    names.iter().for_each(|name| host.enqueue(name.as_bytes().into(), DEADLINE, name));
+    settle(host, now)
+}
+
+fn forwarded(actions: &[TestAction]) -> Vec<Proposal> {
+    let forwards = actions.iter().filter_map(|action| match action {
+        Action::Send(Envelope { message: Message::Forward { proposals }, .. }) => Some(proposals),
+        _ => None,
+    });
+    forwards.flatten().cloned().collect()
+}
+
+fn names(proposals: &[Proposal]) -> Vec<&str> {
+    proposals.iter().map(|it| std::str::from_utf8(&it.data).unwrap()).collect()
+}
+
+fn refusal(proposal: &Proposal, reason: DropReason) -> Message {
+    Message::ForwardRefused { requests: vec![proposal.request], reason }
+}
+
+#[test]
+fn a_refused_command_is_not_overtaken() {
+    let mut host = follower();
+    let first = forwarded(&enqueue(&mut host, 1, &["a", "b"]));
+    assert_eq!(forwarded(&enqueue(&mut host, 2, &["c"])), []);
+    assert_eq!(forwarded(&append(&mut host, 3, 1, &[Some(&first[0])], 1)), []);
+    let refused = receive(&mut host, 3, 1, refusal(&first[1], DropReason::Overload));
+    assert_eq!((forwarded(&refused), host.next_deadline()), (vec![], Some(Millis(13))));
+    assert_eq!(names(&forwarded(&enqueue(&mut host, 13, &[]))), ["b", "c"]);
+}
+
+#[test]
+fn a_new_leader_gets_nothing_until_the_earlier_commands_are_decided() {
+    let mut host = follower();
+    let first = forwarded(&enqueue(&mut host, 1, &["a"]));
+    append(&mut host, 2, 1, &[Some(&first[0])], 1);
+    assert_eq!(names(&forwarded(&enqueue(&mut host, 3, &["b"]))), ["b"]);
+    append(&mut host, 4, 2, &[None], 1);
+    assert_eq!(forwarded(&enqueue(&mut host, 5, &["c"])), []);
+    // The new leader had "a", and has never seen "b".
+    assert_eq!(names(&forwarded(&append(&mut host, 6, 2, &[], 3))), ["b", "c"]);
+    assert_eq!(Vec::from_iter(host.queued()), [&"b", &"c"]);
+}
+
+#[test]
+fn a_lost_forward_is_repeated_under_its_id_until_it_is_placed() {
+    let mut host = follower();
+    let first = forwarded(&enqueue(&mut host, 1, &["a"]));
+    for (now, expected) in [(200, &[][..]), (201, &first), (600, &[]), (601, &first)] {
+        assert_eq!(forwarded(&enqueue(&mut host, now, &[])), expected, "at {now}");
+    }
+    append(&mut host, 700, 1, &[Some(&first[0])], 1);
+    assert_eq!(forwarded(&enqueue(&mut host, 1500, &[])), []);
+}
+
+#[test]
+fn a_command_is_given_up_at_its_deadline_with_the_latest_refusal() {
+    let mut host = follower();
+    append(&mut host, 4990, 1, &[], 1);
+    let first = forwarded(&enqueue(&mut host, 4991, &["a"]));
+    receive(&mut host, 4995, 1, refusal(&first[0], DropReason::Overload));
+    assert_eq!((host.take_unsent(), host.next_deadline()), (vec![], Some(DEADLINE)));
+    assert_eq!(forwarded(&enqueue(&mut host, 5005, &[])), []);
+    assert_eq!(host.take_unsent(), [Unsent { waiting: "a", reason: DropReason::Overload }]);
+}
