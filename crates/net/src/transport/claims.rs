@@ -2,8 +2,9 @@
 //! decides, and has an example. This module does the IO between its steps: it probes addresses, ends
 //! connections, and waits for the disk.
 //!
-//! A connection carries messages in one direction, so only its receiver judges. It may be idle, as
-//! between two followers. So an open connection never proves that its process still runs.
+//! Only the receiver of a connection judges. Answers that travel the other way count only while their
+//! sender is also admitted as a caller. A connection may be idle, as between two followers.
+//! So an open connection never proves that its process still runs.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

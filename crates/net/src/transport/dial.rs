@@ -53,8 +53,17 @@ pub(super) struct Dialed {
     pub(super) accepted: Accepted,
     /// The directory that has answered; the default if the handshake had no greetings.
     pub(super) receiver: Incarnation,
+    /// The process that has answered, if it has sent a claim.
+    pub(super) process: Option<u64>,
     /// The time of the successful attempt.
     pub(super) took: Duration,
+}
+
+/// The parts of [`Dialed`] that the handshake gives.
+struct Acceptance {
+    accepted: Accepted,
+    receiver: Incarnation,
+    process: Option<u64>,
 }
 
 #[derive(Debug, Error)]
@@ -201,15 +210,18 @@ impl Dialer {
         let stream = connecting.map_err(|_elapsed| DialError::Late)??;
         // A peer without room for many bytes is slow, not gone.
         let unacknowledged_ms_max = match purpose {
-            Purpose::Snapshot | Purpose::LargeMessages => self.config.snapshot_stall_ms_max,
+            Purpose::Snapshot | Purpose::LargeMessages | Purpose::Appends => {
+                self.config.snapshot_stall_ms_max
+            }
             _ => self.config.unacknowledged_ms_max,
         };
         stream.limit_unacknowledged(unacknowledged_ms_max)?;
         let securing = timeout(deadline, self.secure(url, stream)).await;
         let mut stream = securing.map_err(|_elapsed| DialError::Silent)??;
         let greeted = timeout(deadline, self.greet(&mut stream, purpose)).await;
-        let (accepted, receiver) = greeted.map_err(|_elapsed| DialError::Silent)??;
-        Ok(Dialed { stream, accepted, receiver, took: began.elapsed() })
+        let Acceptance { accepted, receiver, process } =
+            greeted.map_err(|_elapsed| DialError::Silent)??;
+        Ok(Dialed { stream, accepted, receiver, process, took: began.elapsed() })
     }
 
     fn hello(&self, purpose: Purpose) -> Hello {
@@ -225,18 +237,13 @@ impl Dialer {
         }
     }
 
-    /// Returns the answer, and the directory that has given it.
-    async fn greet(
-        &self,
-        stream: &mut Stream,
-        purpose: Purpose,
-    ) -> Result<(Accepted, Incarnation), DialError> {
+    async fn greet(&self, stream: &mut Stream, purpose: Purpose) -> Result<Acceptance, DialError> {
         let began = Instant::now();
         stream.write_all(&self.hello(purpose).encode()).await?;
         stream.flush().await?;
         let answer = read_answer(stream).await?;
         let round_trip = began.elapsed();
-        let (accepted, receiver) = match &self.history {
+        let acceptance = match &self.history {
             Some(history) if answer == greeting_follows() => {
                 let theirs = Greeting::receive(stream).await?;
                 // Before this member's greeting, so that such a peer neither admits nor judges it.
@@ -251,17 +258,21 @@ impl Dialer {
                 if purpose != Purpose::Tell {
                     history.merge(&theirs).await?;
                 }
-                (accepted, Incarnation::of_disk(theirs.introduction.disk))
+                let receiver = Incarnation::of_disk(theirs.introduction.disk);
+                Acceptance { accepted, receiver, process: theirs.claim.map(|claim| claim.process) }
             }
-            _ => (self.verdict_without_greeting(&answer)?, Incarnation::default()),
+            _ => {
+                let accepted = self.verdict_without_greeting(&answer)?;
+                Acceptance { accepted, receiver: Incarnation::default(), process: None }
+            }
         };
-        if accepted.purposes < Purpose::COUNT_MIN {
+        if acceptance.accepted.purposes < Purpose::COUNT_MIN {
             return Err(DialError::OldRelease);
         }
         if purpose == Purpose::Messages {
             self.links.metrics.connected(self.peer, round_trip);
         }
-        Ok((accepted, receiver))
+        Ok(acceptance)
     }
 
     /// A peer greets a member before it judges it, unless their protocol versions differ. So any other

@@ -70,16 +70,18 @@ pub(super) enum Purpose {
     Console,
     /// The sender only reads the receiver's greeting.
     Probe,
+    /// As `LargeMessages`, and the receiver may answer appends on this connection.
+    Appends,
     Unknown(u32),
 }
 
 impl Purpose {
     /// The first number that no purpose has had. Number 8 is retired.
-    pub(super) const COUNT: u32 = 12;
+    pub(super) const COUNT: u32 = 13;
     /// The count of the oldest release that is accepted as a peer.
     pub(super) const COUNT_MIN: u32 = 12;
 
-    fn number(self) -> u32 {
+    pub(super) fn number(self) -> u32 {
         match self {
             Self::Messages => 0,
             Self::Snapshot => 1,
@@ -92,6 +94,7 @@ impl Purpose {
             Self::Copies => 9,
             Self::Console => 10,
             Self::Probe => 11,
+            Self::Appends => 12,
             Self::Unknown(number) => number,
         }
     }
@@ -304,6 +307,7 @@ impl Hello {
                 9 => Purpose::Copies,
                 10 => Purpose::Console,
                 11 => Purpose::Probe,
+                12 => Purpose::Appends,
                 number => Purpose::Unknown(number),
             },
             cluster: from.get_u64_le(),

@@ -1,6 +1,7 @@
 //! The connections that peers open. A peer must identify itself in time, and each of its frames
 //! must have the right checksum and addresses.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -10,20 +11,23 @@ use quorate_raft::{Configuration, Message, NodeId};
 use quorate_raft_founding::history::Disk;
 use quorate_raft_founding::mark::Claim;
 use thiserror::Error;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, ReadHalf};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::claims::Claims;
 use super::codec::{CodecError, Received, decode};
 use super::config::{Links, PeerIdentity, PeerListener, TransportConfig};
+use super::dial::Dialer;
 use super::frame::{FrameError, Overrun, Unchecked, read_unchecked};
 use super::greeter::{Admitted, Greeter};
 use super::handshake::{HandshakeError, Hello, Purpose, Refusal};
 use super::history::{MergeError, OwnHistory};
 use super::inbox::Inbox;
 use super::known::Known;
+use super::link::{Greeted, Link, LinkError};
 use super::off_runtime::{self, SMALL_BYTES_MAX};
+use super::queue::{Lane, SendQueue};
 use super::request::{self, RequestKind};
 use super::restores::{Kinship, Restores};
 use super::roster::{self, Roster};
@@ -63,6 +67,24 @@ pub(super) struct Inbound {
     pub(super) committed: AtomicU64,
     senders: Mutex<Senders>,
     snapshots: Arc<SnapshotReceiver>,
+    return_paths: Mutex<BTreeMap<NodeId, ReturnPath>>,
+}
+
+/// What this member needs to answer a peer on that peer's connection.
+#[derive(Clone)]
+pub(super) struct ReturnPath {
+    pub(super) dialer: Dialer,
+    pub(super) queue: Arc<SendQueue>,
+}
+
+/// Who has opened the connection on which messages arrive.
+#[derive(Clone, Copy)]
+pub(super) enum Source {
+    /// The peer, which the handshake has admitted.
+    Caller,
+    /// This member, and this process has answered. A caller does not judge its receiver, so the answers
+    /// count only while the same process is also connected as a caller.
+    Answers { process: Option<u64> },
 }
 
 #[derive(Debug, Error)]
@@ -93,6 +115,8 @@ pub(super) enum InboundError {
     Address { sender: u64, from: u64, to: u64 },
     #[error("a snapshot message arrived outside a snapshot transfer")]
     Snapshot,
+    #[error(transparent)]
+    Answering(#[from] LinkError),
     #[error("{0}")]
     Socket(#[from] std::io::Error),
 }
@@ -123,6 +147,7 @@ impl Inbound {
             rejections: RateLimit::default(),
             committed: AtomicU64::new(0),
             senders: Mutex::default(),
+            return_paths: Mutex::default(),
         })
     }
 
@@ -272,7 +297,7 @@ impl Inbound {
             Purpose::Copies => self.serve_copies(stream, hello.sender).await,
             Purpose::Status => peer_status::answer(stream, &*self.inbox).await,
             Purpose::Probe => {}
-            Purpose::Messages | Purpose::LargeMessages | Purpose::Unknown(_) => {
+            Purpose::Messages | Purpose::LargeMessages | Purpose::Appends | Purpose::Unknown(_) => {
                 self.serve_messages(stream, &hello, process, &remote).await;
             }
         }
@@ -314,10 +339,11 @@ impl Inbound {
     async fn serve_messages(
         self: &Arc<Self>,
         stream: Stream,
-        &Hello { sender, incarnation, purpose, .. }: &Hello,
+        &hello: &Hello,
         process: Option<u64>,
         remote: &Address,
     ) {
+        let Hello { sender, purpose, .. } = hello;
         let receiving = {
             let mut senders = self.lock();
             // Another process may have been admitted during the handshake.
@@ -326,8 +352,7 @@ impl Inbound {
             }
             // A task of its own, so that the peer's next connection can end this one.
             let inbound = Arc::clone(self);
-            let receiving =
-                tokio::spawn(async move { inbound.receive(stream, sender, incarnation).await });
+            let receiving = tokio::spawn(async move { inbound.exchange(stream, hello).await });
             if let Some(previous) =
                 senders.connected.insert((sender, purpose), receiving.abort_handle())
             {
@@ -337,7 +362,7 @@ impl Inbound {
         };
         let Ok(Err(error)) = receiving.await else { return };
         self.links.metrics.receiving_failed(sender);
-        if let InboundError::Socket(error) = error {
+        if let InboundError::Socket(_) | InboundError::Answering(_) = error {
             tracing::debug!(peer = %hex(sender), %error, "peer disconnected");
         } else {
             tracing::warn!(peer = %hex(sender), %remote, %error, "closed connection from peer");
@@ -349,12 +374,29 @@ impl Inbound {
         roster.cluster == ClusterId(self.identity.cluster) && !is_foreign
     }
 
+    /// Receives a caller's messages, and answers its appends if it asks for that.
+    async fn exchange(&self, stream: Stream, hello: Hello) -> Result<(), InboundError> {
+        let (reading, writing) = tokio::io::split(stream);
+        let receive = self.receive(reading, hello.sender, hello.incarnation, Source::Caller);
+        let path = self.return_paths().get(&hello.sender).cloned();
+        let Some(ReturnPath { dialer, queue }) = path.filter(|_| hello.purpose == Purpose::Appends)
+        else {
+            return receive.await;
+        };
+        let greeted = Greeted { dialer, receiver: hello.incarnation, shown: queue.shown() };
+        tokio::select! {
+            received = receive => received,
+            error = Link::run(writing, greeted, &queue, Lane::Answers) => Err(error.into()),
+        }
+    }
+
     /// Delivers messages until the connection ends.
-    async fn receive(
+    pub(super) async fn receive(
         &self,
-        mut stream: Stream,
+        mut stream: ReadHalf<Stream>,
         sender: NodeId,
         incarnation: Incarnation,
+        source: Source,
     ) -> Result<(), InboundError> {
         let (mut buffer, mut overrun) = (BytesMut::new(), Overrun::default());
         let bytes_received = self.links.metrics.received_from(sender);
@@ -371,8 +413,17 @@ impl Inbound {
                 // Locked during delivery: no message of one incarnation may follow the news of the
                 // next.
                 let senders = self.lock();
-                if senders.incarnations.get(&sender) != Some(&incarnation) {
-                    return Ok(());
+                let is_current = senders.incarnations.get(&sender) == Some(&incarnation);
+                match source {
+                    Source::Caller if !is_current => return Ok(()),
+                    Source::Caller => {}
+                    Source::Answers { process } => {
+                        let admitted = senders.connected_process(sender);
+                        if !is_current || admitted.is_none() || admitted != process {
+                            // Later answers may depend on a claim, so none can be skipped.
+                            return Ok(());
+                        }
+                    }
                 }
                 match received {
                     Received::Raft(envelope) => self.inbox.deliver(envelope),
@@ -422,6 +473,10 @@ impl Inbound {
             return Err(InboundError::Snapshot);
         }
         Ok(())
+    }
+
+    pub(super) fn return_paths(&self) -> MutexGuard<'_, BTreeMap<NodeId, ReturnPath>> {
+        self.return_paths.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Senders> {

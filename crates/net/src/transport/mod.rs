@@ -4,6 +4,9 @@
 //! layers above expect that, so a slow peer costs messages but never memory or time. Snapshots use
 //! connections of their own (`snapshot`).
 //!
+//! Only the answers to appends travel the other way, on the connection of their requests. They then carry
+//! TCP's acknowledgements, which would otherwise double the packets of a round.
+//!
 //! ```text
 //!   sender  -- Hello ------> receiver      cluster, member, incarnation, version, purpose
 //!           <- greetings ->                the founding that each belongs to (`history`)
@@ -50,6 +53,7 @@ mod inbound;
 mod inbox;
 mod inquiry;
 mod known;
+mod link;
 mod newcomer;
 mod notice;
 mod off_runtime;

@@ -1,37 +1,28 @@
 //! The connections that a member opens to one peer, again and again: one for large messages, and one
-//! for all others, which must not wait behind them. All waiting small messages are written at once, so
-//! that a batch costs one system call.
+//! for all others, which must not wait behind them.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
-use quorate_raft::NodeId;
 use thiserror::Error;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::task::JoinSet;
 
-use super::codec::{claim_to_wire, envelope_to_wire, notice_to_wire};
 use super::dial::{DialError, Dialed, Dialer};
-use super::frame::write_message;
 use super::handshake::{Purpose, Refusal};
-use super::inbound::Inbound;
+use super::inbound::{Inbound, InboundError, Source};
 use super::inbox::Inbox;
 use super::known::recoveries;
-use super::off_runtime::{self, SMALL_BYTES_MAX};
-use super::queue::{Batch, Lane, SendQueue};
+use super::link::{Greeted, Link, LinkError};
+use super::queue::{Lane, SendQueue};
 use super::restores::is_restored;
 use super::roster::{self, Roster};
 use crate::description::Description;
-use crate::identity::{Incarnation, hex};
+use crate::identity::hex;
 use crate::metrics::PeerMetrics;
 use crate::random::random_u64;
 use crate::tls::explain;
 use crate::url::Url;
-
-/// A send buffer that has grown beyond this is freed after the batch.
-const BUFFER_BYTES_KEPT: usize = 1 << 20;
 
 pub(super) struct Outbound {
     dialer: Dialer,
@@ -54,6 +45,10 @@ enum OutboundError {
     OtherHistory,
     #[error("the peer closed the connection")]
     Closed,
+    #[error(transparent)]
+    Link(#[from] LinkError),
+    #[error(transparent)]
+    Answers(#[from] InboundError),
     #[error("{}", explain(.0))]
     Socket(#[from] std::io::Error),
 }
@@ -83,7 +78,7 @@ impl Outbound {
                         peer = %hex(self.dialer.peer),
                         "connected to peer: established TCP streaming connection with remote peer"
                     );
-                    self.queue.open();
+                    self.queue.open(shown);
                     if accepted.latest < self.dialer.standing.latest() {
                         self.send_roster().await;
                     }
@@ -200,21 +195,25 @@ impl Outbound {
         let sending = || Sending {
             dialer: self.dialer.clone(),
             queue: Arc::clone(&self.queue),
+            inbound: Arc::clone(&self.inbound),
             shown,
-            claimed: None,
         };
+        // Without its process, this member could not tell whose answers it reads.
+        let gets_answers =
+            dialed.accepted.purposes > Purpose::Appends.number() && dialed.process.is_some();
+        let purpose = if gets_answers { Purpose::Appends } else { Purpose::LargeMessages };
         // A task of its own: encoding a large message must not delay the small ones either. The set
         // ends it.
         let mut large = JoinSet::new();
         let (sending_large, handshake) = (sending(), self.handshake);
         large.spawn(async move {
-            match sending_large.dialer.dial_repeatedly(Purpose::LargeMessages, handshake).await {
-                Ok(dialed) => sending_large.run(dialed, Lane::Large).await,
+            match sending_large.dialer.dial_repeatedly(purpose, handshake).await {
+                Ok(dialed) => sending_large.run(dialed, purpose).await,
                 Err(error) => error.into(),
             }
         });
         tokio::select! {
-            error = sending().run(dialed, Lane::Small) => error,
+            error = sending().run(dialed, Purpose::Messages) => error,
             ended = large.join_next() => match ended {
                 Some(Ok(error)) => error,
                 // It panicked. The panic message is on standard error.
@@ -251,103 +250,30 @@ impl Outbound {
 struct Sending {
     dialer: Dialer,
     queue: Arc<SendQueue>,
+    inbound: Arc<Inbound>,
     /// How often the history had grown when the peer last saw it.
     shown: u64,
-    /// How often the mark had changed at the last claim.
-    claimed: Option<u64>,
 }
 
 impl Sending {
-    /// Sends the messages of the lane until the connection breaks.
-    async fn run(mut self, Dialed { stream, receiver, .. }: Dialed, lane: Lane) -> OutboundError {
-        let (mut receiving, mut sending) = tokio::io::split(stream);
-        let mut buffer = BytesMut::new();
-        let bytes_sent = self.dialer.links.metrics.sent_to(self.dialer.peer);
-        let mut unexpected = [0; 1];
-        loop {
-            let batch = tokio::select! {
-                batch = self.queue.take(lane) => batch,
-                // The peer sends nothing here, so any result is the end.
-                ended = receiving.read(&mut unexpected) => {
-                    return ended.map_or_else(OutboundError::from, |_| OutboundError::Closed);
-                }
-            };
-            // These messages may depend on a founder that the peer does not know yet.
-            let growth = self.dialer.history_growth();
-            if self.shown != growth {
-                if let Err(error) = self.dialer.show_history().await {
-                    return error.into();
-                }
-                self.shown = growth;
+    /// Sends the messages of the purpose until the connection breaks.
+    async fn run(self, dialed: Dialed, purpose: Purpose) -> OutboundError {
+        let Self { dialer, queue, inbound, shown } = self;
+        let Dialed { stream, receiver, process, .. } = dialed;
+        let (mut receiving, sending) = tokio::io::split(stream);
+        let peer = dialer.peer;
+        let receive = async {
+            if purpose == Purpose::Appends {
+                let source = Source::Answers { process };
+                return Ok(inbound.receive(receiving, peer, receiver, source).await?);
             }
-            self.write_claim(receiver, &mut buffer);
-            buffer = match self.encode(batch, buffer).await {
-                Ok(buffer) => buffer,
-                Err(error) => return error.into(),
-            };
-            let written = async {
-                sending.write_all(&buffer).await?;
-                sending.flush().await
-            };
-            if let Err(error) = written.await {
-                return error.into();
-            }
-            bytes_sent.inc_by(buffer.len() as u64);
-            buffer.clear();
-            if buffer.capacity() > BUFFER_BYTES_KEPT {
-                buffer = BytesMut::new();
-            }
-        }
-    }
-
-    /// The next messages may follow an election that the peer does not know yet.
-    fn write_claim(&mut self, receiver: Incarnation, buffer: &mut BytesMut) {
-        let Some(mark) = self.dialer.mark() else { return };
-        let changes = mark.changes();
-        if self.claimed.replace(changes) != Some(changes) {
-            // A copy may have replaced the receiver, which must not take the copy's votes and
-            // acknowledgements for its own.
-            let claim = claim_to_wire(&mark.claim(receiver.0));
-            write_message(&claim, usize::MAX, buffer).expect("a claim is short");
-        }
-    }
-
-    /// Appends the frames of the batch to the buffer.
-    async fn encode(&self, batch: Batch, mut buffer: BytesMut) -> io::Result<BytesMut> {
-        let Dialer { identity, peer, config, .. } = &self.dialer;
-        let encoder = Encoder { from: identity.member, to: *peer, limit: config.frame_bytes_max };
-        if batch.bytes <= SMALL_BYTES_MAX {
-            encoder.write_all(batch, &mut buffer);
-            return Ok(buffer);
-        }
-        off_runtime::run(move || {
-            encoder.write_all(batch, &mut buffer);
-            buffer
-        })
-        .await
-    }
-}
-
-/// Writes the frames of one connection, on any thread.
-struct Encoder {
-    from: NodeId,
-    to: NodeId,
-    /// Maximum bytes of a frame.
-    limit: usize,
-}
-
-impl Encoder {
-    fn write_all(self, batch: Batch, buffer: &mut BytesMut) {
-        let Self { from, to, limit } = self;
-        let report = |error| {
-            // The replica sends it again, in smaller parts if possible.
-            tracing::warn!(peer = %hex(to), %error, "cannot send a message to peer");
+            // The peer sends nothing here, so any result is the end.
+            Ok(receiving.read(&mut [0]).await.map(drop)?)
         };
-        for message in batch.messages {
-            write_message(&envelope_to_wire(&message), limit, buffer).unwrap_or_else(report);
-        }
-        for notice in batch.notices {
-            write_message(&notice_to_wire(from, to, notice), limit, buffer).unwrap_or_else(report);
+        let lane = if purpose == Purpose::Messages { Lane::Small } else { Lane::Large };
+        tokio::select! {
+            error = Link::run(sending, Greeted { dialer, receiver, shown }, &queue, lane) => error.into(),
+            ended = receive => ended.err().unwrap_or(OutboundError::Closed),
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::url::Url;
 /// The connections of one member to its peers.
 pub struct PeerTransport {
     peers: Peers,
-    inbound: Arc<Inbound>,
+    pub(super) inbound: Arc<Inbound>,
     pub(super) snapshots: SnapshotSender,
     known: Mutex<Known>,
 }

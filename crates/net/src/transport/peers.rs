@@ -2,6 +2,7 @@
 //! stays connected for a while, so that it learns of its removal.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use super::addresses::Addresses;
 use super::dial::Dialer;
-use super::inbound::Inbound;
+use super::inbound::{Inbound, ReturnPath};
 use super::known::{Known, Standing};
 use super::notice::Notice;
 use super::outbound::Outbound;
@@ -132,6 +133,8 @@ impl Peers {
             history: inbound.history.clone(),
         };
         let queue = Arc::new(SendQueue::new(&inbound.config));
+        let path = ReturnPath { dialer: dialer.clone(), queue: Arc::clone(&queue) };
+        inbound.return_paths().insert(peer, path);
         let outbound = Outbound::new(dialer.clone(), Arc::clone(&queue), Arc::clone(inbound));
         let task = self.runtime.spawn(outbound.run()).abort_handle();
         Peer { dialer, queue, task, leaving: None }
@@ -142,9 +145,13 @@ impl Peers {
         let task = self.runtime.spawn(async move {
             let wait = Duration::from_millis(peers.inbound.config.leaving_ms_max);
             tokio::time::sleep(wait).await;
-            peers.inbound.links.metrics.forget(id);
-            if let Some(peer) = peers.lock().remove(&id) {
-                peer.task.abort();
+            // Another thread may have configured the member again since this task was woken.
+            if let Entry::Occupied(peer) = peers.lock().entry(id)
+                && peer.get().leaving.is_some()
+            {
+                peer.remove().task.abort();
+                peers.inbound.return_paths().remove(&id);
+                peers.inbound.links.metrics.forget(id);
             }
             peers.inbound.close(id);
         });
@@ -152,15 +159,10 @@ impl Peers {
     }
 
     /// Queues the messages. Drops those to unknown peers.
-    pub(super) fn send(&self, messages: Vec<Envelope>) {
-        let mut by_peer: BTreeMap<NodeId, Vec<Envelope>> = BTreeMap::new();
-        for message in messages {
-            by_peer.entry(message.to).or_default().push(message);
-        }
-        let peers = self.lock();
-        for (id, messages) in by_peer {
-            if let Some(peer) = peers.get(&id) {
-                peer.queue.push(messages);
+    pub(super) fn send(&self, mut messages: Vec<Envelope>) {
+        for (&id, peer) in &*self.lock() {
+            if messages.iter().any(|message| message.to == id) {
+                peer.queue.push(messages.extract_if(.., |message| message.to == id));
             }
         }
     }

@@ -1,5 +1,5 @@
-//! The messages waiting to be sent to one peer. The consensus thread fills the queue and must never
-//! wait, so the queue drops messages beyond its limits.
+//! The messages waiting to be sent to one peer. The steps of consensus fill the queue and must
+//! never wait, so the queue drops messages beyond its limits.
 //!
 //! Messages with entries or proposals can be large. They wait in a lane of their own, so that votes,
 //! heartbeats and answers overtake them. Beyond the limits new large messages are dropped, because
@@ -7,43 +7,51 @@
 //! messages the oldest are dropped.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use quorate_raft::{Entry, Envelope, Message, Term};
-use tokio::sync::Notify;
+use tokio::sync::{Mutex as AsyncMutex, Notify};
 
 use super::config::TransportConfig;
+use super::link::Link;
 use super::notice::Notice;
 
 /// Large messages are written in batches of this size, which bounds the send buffer. A
 /// longer message is a batch of its own.
 const BATCH_BYTES: usize = 1 << 20;
+/// A thread writes at most this many bytes of entries itself. It has other work, which would wait.
+const AT_ONCE_BYTES_MAX: usize = 256 << 10;
 
 /// What a connection carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
-    /// Everything except entries and proposals.
+    /// Everything that the other lanes do not.
     Small,
     /// Entries and proposals.
     Large,
+    /// The answers to appends, while the peer has a connection for them.
+    Answers,
 }
 
+const LANES: [Lane; 3] = [Lane::Small, Lane::Large, Lane::Answers];
+
 /// A bounded queue. Writers never wait; the readers do, one for each lane.
-#[derive(Debug)]
 pub(super) struct SendQueue {
     state: Mutex<State>,
-    /// Something was added to the small lane, or to the large one.
-    small_added: Notify,
-    large_added: Notify,
+    /// For each lane: its task has work.
+    needs_task: [Notify; LANES.len()],
     messages_max: usize,
     bytes_max: usize,
     notices_max: usize,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct State {
     small: VecDeque<Envelope>,
     large: VecDeque<Envelope>,
+    answers: VecDeque<Envelope>,
+    /// For each lane. A link ends with its task.
+    links: [Weak<AsyncMutex<Link>>; LANES.len()],
     /// The bytes in `large`, and those of the batch that is being written.
     waiting_bytes: usize,
     writing_bytes: usize,
@@ -53,6 +61,8 @@ struct State {
     /// Without a connection everything is dropped. It would be stale by the next one, and the
     /// replica knows that it was lost.
     connected: bool,
+    /// How often the history had grown before the last handshake.
+    shown: u64,
 }
 
 /// Messages to write together.
@@ -64,50 +74,46 @@ pub(super) struct Batch {
     pub(super) bytes: usize,
 }
 
-impl Batch {
-    fn is_empty(&self) -> bool {
-        self.messages.is_empty() && self.notices.is_empty()
-    }
-}
-
 impl SendQueue {
     pub(super) fn new(config: &TransportConfig) -> Self {
         Self {
             state: Mutex::default(),
-            small_added: Notify::new(),
-            large_added: Notify::new(),
+            needs_task: Default::default(),
             messages_max: config.queue_messages_max,
             bytes_max: config.queue_bytes_max,
             notices_max: config.queue_lease_messages_max,
         }
     }
 
-    /// Adds the messages, and drops what exceeds the limits.
-    pub(super) fn push(&self, messages: Vec<Envelope>) {
+    /// Adds the messages, and drops what exceeds the limits. Writes them if their links are idle.
+    pub(super) fn push(&self, messages: impl IntoIterator<Item = Envelope>) {
         let mut state = self.lock();
         if !state.connected {
             return;
         }
-        let (mut small, mut large) = (false, false);
+        let mut is_used = [false; LANES.len()];
         for message in messages {
-            if is_large(&message) {
-                large = true;
-                state.push_large(message, self.messages_max, self.bytes_max);
-            } else {
-                if state.is_resignation(&message) {
-                    large = true;
-                    state.push_large(message.clone(), self.messages_max, self.bytes_max);
-                }
-                small = true;
-                state.push_small(message, self.messages_max);
+            let lane = state.lane_of(&message);
+            if state.is_resignation(&message) {
+                is_used[Lane::Large as usize] = true;
+                state.push_large(message.clone(), self.messages_max, self.bytes_max);
+            }
+            is_used[lane as usize] = true;
+            match lane {
+                Lane::Large => state.push_large(message, self.messages_max, self.bytes_max),
+                Lane::Small => push_small(&mut state.small, message, self.messages_max),
+                Lane::Answers => push_small(&mut state.answers, message, self.messages_max),
             }
         }
+        let link = |lane| is_used[lane as usize].then(|| state.links[lane as usize].upgrade());
+        let links = LANES.map(link);
         drop(state);
-        if small {
-            self.small_added.notify_one();
-        }
-        if large {
-            self.large_added.notify_one();
+        for (lane, link) in LANES.into_iter().zip(links) {
+            let Some(link) = link else { continue };
+            let idle = link.as_ref().and_then(|link| link.try_lock().ok());
+            if !idle.is_some_and(|mut link| link.write_at_once(self, lane)) {
+                self.needs_task[lane as usize].notify_one();
+            }
         }
     }
 
@@ -119,7 +125,7 @@ impl SendQueue {
         }
         state.notices.push_back(notice);
         drop(state);
-        self.small_added.notify_one();
+        self.needs_task[Lane::Small as usize].notify_one();
         true
     }
 
@@ -127,29 +133,48 @@ impl SendQueue {
         self.lock().connected
     }
 
-    /// Waits for the first message of the lane, and takes the next batch: all small messages, and
-    /// large ones up to [`BATCH_BYTES`]. The previous batch of the lane has been written.
-    pub(super) async fn take(&self, lane: Lane) -> Batch {
-        loop {
-            let batch = self.lock().take(lane);
-            if !batch.is_empty() {
-                return batch;
-            }
-            match lane {
-                Lane::Small => self.small_added.notified().await,
-                Lane::Large => self.large_added.notified().await,
-            }
+    pub(super) fn shown(&self) -> u64 {
+        self.lock().shown
+    }
+
+    pub(super) fn attach(&self, lane: Lane, link: &Arc<AsyncMutex<Link>>) {
+        let mut state = self.lock();
+        state.links[lane as usize] = Arc::downgrade(link);
+        if lane == Lane::Answers {
+            // They were meant for an earlier connection, perhaps of another process.
+            state.answers.clear();
         }
     }
 
+    /// Waits until the lane has messages that their thread has not written.
+    pub(super) async fn needs_task(&self, lane: Lane) {
+        self.needs_task[lane as usize].notified().await;
+    }
+
+    /// Takes the next batch of the lane: all small messages, and large ones up to [`BATCH_BYTES`].
+    /// The previous batch of the lane has been written.
+    pub(super) fn take(&self, lane: Lane) -> Option<Batch> {
+        Some(self.lock().take(lane)).filter(|it| !it.messages.is_empty() || !it.notices.is_empty())
+    }
+
+    /// The same if that batch is short, and leaves nothing behind. `may_send` runs after the last of its
+    /// messages was added.
+    pub(super) fn take_all_if(&self, lane: Lane, may_send: impl FnOnce() -> bool) -> Option<Batch> {
+        let mut state = self.lock();
+        let is_short = lane != Lane::Large || state.waiting_bytes <= AT_ONCE_BYTES_MAX;
+        (is_short && may_send()).then(|| state.take(lane))
+    }
+
     /// There is a new connection: accepts messages from now on.
-    pub(super) fn open(&self) {
-        *self.lock() = State { connected: true, ..State::default() };
+    pub(super) fn open(&self, shown: u64) {
+        let mut state = self.lock();
+        state.clear();
+        (state.connected, state.shown) = (true, shown);
     }
 
     /// Drops everything queued, and all messages until the next `open`.
     pub(super) fn close(&self) {
-        *self.lock() = State::default();
+        self.lock().clear();
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -158,23 +183,43 @@ impl SendQueue {
 }
 
 impl State {
+    /// The link for answers belongs to the peer's connection, and so outlasts this member's own.
+    fn clear(&mut self) {
+        let (links, shown) = (std::mem::take(&mut self.links), self.shown);
+        *self = Self { links, shown, ..Self::default() };
+    }
+
+    fn lane_of(&self, envelope: &Envelope) -> Lane {
+        let has_link = |lane: Lane| self.links[lane as usize].strong_count() > 0;
+        match envelope.message {
+            // Those without entries too, because a request that overtakes an earlier one is rejected.
+            Message::AppendRequest { .. } | Message::Forward { .. } => Lane::Large,
+            Message::AppendResponse { .. } if has_link(Lane::Answers) => Lane::Answers,
+            _ => Lane::Small,
+        }
+    }
+
     fn take(&mut self, lane: Lane) -> Batch {
         let mut batch = Batch::default();
-        if lane == Lane::Small {
-            batch.messages = std::mem::take(&mut self.small);
-            batch.notices = std::mem::take(&mut self.notices);
-        } else {
-            self.writing_bytes = 0;
-            while let Some(next) = self.large.front() {
-                let bytes = entry_bytes(next);
-                if self.writing_bytes > 0 && self.writing_bytes + bytes > BATCH_BYTES {
-                    break;
-                }
-                self.writing_bytes += bytes;
-                self.waiting_bytes -= bytes;
-                batch.messages.extend(self.large.pop_front());
+        match lane {
+            Lane::Small => {
+                batch.messages = std::mem::take(&mut self.small);
+                batch.notices = std::mem::take(&mut self.notices);
             }
-            batch.bytes = self.writing_bytes;
+            Lane::Answers => batch.messages = std::mem::take(&mut self.answers),
+            Lane::Large => {
+                self.writing_bytes = 0;
+                while let Some(next) = self.large.front() {
+                    let bytes = entry_bytes(next);
+                    if self.writing_bytes > 0 && self.writing_bytes + bytes > BATCH_BYTES {
+                        break;
+                    }
+                    self.writing_bytes += bytes;
+                    self.waiting_bytes -= bytes;
+                    batch.messages.extend(self.large.pop_front());
+                }
+                batch.bytes = self.writing_bytes;
+            }
         }
         batch
     }
@@ -200,19 +245,13 @@ impl State {
             self.large.push_back(message);
         }
     }
-
-    fn push_small(&mut self, message: Envelope, messages_max: usize) {
-        if self.small.len() >= messages_max {
-            self.small.pop_front();
-        }
-        self.small.push_back(message);
-    }
 }
 
-/// Whether the message can have entries or proposals. Those without go the same way, because a
-/// request that overtakes an earlier one is rejected.
-fn is_large(envelope: &Envelope) -> bool {
-    matches!(envelope.message, Message::AppendRequest { .. } | Message::Forward { .. })
+fn push_small(lane: &mut VecDeque<Envelope>, message: Envelope, messages_max: usize) {
+    if lane.len() >= messages_max {
+        lane.pop_front();
+    }
+    lane.push_back(message);
 }
 
 /// The bytes of entries and proposals in the message.
@@ -266,24 +305,24 @@ mod tests {
         })
     }
 
-    async fn taken(queue: &SendQueue, lane: Lane) -> Vec<Envelope> {
-        queue.take(lane).await.messages.into()
+    fn taken(queue: &SendQueue, lane: Lane) -> Vec<Envelope> {
+        queue.take(lane).unwrap().messages.into()
     }
 
-    #[tokio::test]
-    async fn small_messages_overtake_large_ones() {
+    #[test]
+    fn small_messages_overtake_large_ones() {
         let queue = queue(9, usize::MAX);
-        queue.open();
+        queue.open(0);
         queue.push(vec![append(1), heartbeat(1), append(2), heartbeat(2)]);
-        assert_eq!(taken(&queue, Lane::Small).await, [heartbeat(1), heartbeat(2)]);
-        assert_eq!(taken(&queue, Lane::Large).await, [append(1), append(2)]);
+        assert_eq!(taken(&queue, Lane::Small), [heartbeat(1), heartbeat(2)]);
+        assert_eq!(taken(&queue, Lane::Large), [append(1), append(2)]);
     }
 
     /// One in 200 leaders with a stalled disk was replaced only after a second election timeout.
-    #[tokio::test]
-    async fn a_resignation_also_follows_the_last_append() {
+    #[test]
+    fn a_resignation_also_follows_the_last_append() {
         let queue = queue(9, usize::MAX);
-        queue.open();
+        queue.open(0);
         let request = |term| Envelope {
             term: Term(term),
             ..envelope(Message::PreVoteRequest {
@@ -292,65 +331,65 @@ mod tests {
             })
         };
         queue.push(vec![append(1), request(1), request(2)]);
-        assert_eq!(taken(&queue, Lane::Small).await, [request(1), request(2)]);
-        assert_eq!(taken(&queue, Lane::Large).await, [append(1), request(1)]);
+        assert_eq!(taken(&queue, Lane::Small), [request(1), request(2)]);
+        assert_eq!(taken(&queue, Lane::Large), [append(1), request(1)]);
     }
 
-    #[tokio::test]
-    async fn large_messages_are_taken_in_batches() {
+    #[test]
+    fn large_messages_are_taken_in_batches() {
         let queue = queue(9, usize::MAX);
-        queue.open();
+        queue.open(0);
         let long = |index| command(index, BATCH_BYTES / 2);
         queue.push(vec![long(1), append(2), long(3), command(4, 3 * BATCH_BYTES), append(5)]);
-        assert_eq!(taken(&queue, Lane::Large).await, [long(1), append(2)]);
-        assert_eq!(taken(&queue, Lane::Large).await, [long(3)]);
-        assert_eq!(taken(&queue, Lane::Large).await, [command(4, 3 * BATCH_BYTES)]);
-        assert_eq!(taken(&queue, Lane::Large).await, [append(5)]);
+        assert_eq!(taken(&queue, Lane::Large), [long(1), append(2)]);
+        assert_eq!(taken(&queue, Lane::Large), [long(3)]);
+        assert_eq!(taken(&queue, Lane::Large), [command(4, 3 * BATCH_BYTES)]);
+        assert_eq!(taken(&queue, Lane::Large), [append(5)]);
     }
 
-    #[tokio::test]
-    async fn the_bytes_that_wait_and_are_being_written_are_limited() {
+    #[test]
+    fn the_bytes_that_wait_and_are_being_written_are_limited() {
         let one = entry_bytes(&append(1));
         let queue = queue(9, 2 * one);
-        queue.open();
+        queue.open(0);
         queue.push(vec![append(1), append(2), append(3), heartbeat(1)]);
-        assert_eq!(taken(&queue, Lane::Large).await, [append(1), append(2)]);
+        assert_eq!(taken(&queue, Lane::Large), [append(1), append(2)]);
         // The first two are being written. One may wait beyond the limit, or a message longer than
         // it could never be sent.
         queue.push(vec![append(3), append(4), heartbeat(2)]);
-        assert_eq!(taken(&queue, Lane::Large).await, [append(3)]);
+        assert_eq!(taken(&queue, Lane::Large), [append(3)]);
         queue.push(vec![append(4), append(5)]);
-        assert_eq!(taken(&queue, Lane::Large).await, [append(4)]);
-        assert_eq!(taken(&queue, Lane::Small).await, [heartbeat(1), heartbeat(2)]);
+        assert_eq!(taken(&queue, Lane::Large), [append(4)]);
+        assert_eq!(taken(&queue, Lane::Small), [heartbeat(1), heartbeat(2)]);
     }
 
-    #[tokio::test]
-    async fn each_lane_has_room_for_its_own_messages() {
+    #[test]
+    fn each_lane_has_room_for_its_own_messages() {
         let queue = queue(2, usize::MAX);
-        queue.open();
-        queue.push((1..=3).map(append).chain((1..=3).map(heartbeat)).collect());
-        assert_eq!(taken(&queue, Lane::Small).await, [heartbeat(2), heartbeat(3)]);
-        assert_eq!(taken(&queue, Lane::Large).await, [append(1), append(2)]);
+        queue.open(0);
+        queue.push((1..=3).map(append).chain((1..=3).map(heartbeat)));
+        assert_eq!(taken(&queue, Lane::Small), [heartbeat(2), heartbeat(3)]);
+        assert_eq!(taken(&queue, Lane::Large), [append(1), append(2)]);
     }
 
-    #[tokio::test]
-    async fn notices_have_a_limit_of_their_own() {
+    #[test]
+    fn notices_have_a_limit_of_their_own() {
         let config = TransportConfig { queue_lease_messages_max: 1, ..TransportConfig::default() };
         let queue = SendQueue::new(&config);
         let message = |byte| Notice { kind: NoticeKind::Request, body: vec![byte].into() };
         assert!(!queue.push_notice(message(1)), "no connection");
-        queue.open();
+        queue.open(0);
         assert!(queue.push_notice(message(2)));
         assert!(!queue.push_notice(message(3)), "no room");
-        assert_eq!(queue.take(Lane::Small).await.notices, [message(2)]);
+        assert_eq!(queue.take(Lane::Small).unwrap().notices, [message(2)]);
     }
 
-    #[tokio::test]
-    async fn drops_everything_without_a_connection() {
+    #[test]
+    fn drops_everything_without_a_connection() {
         let queue = queue(9, 9);
         queue.push(vec![heartbeat(1)]);
-        queue.open();
+        queue.open(0);
         queue.push(vec![heartbeat(2)]);
-        assert_eq!(taken(&queue, Lane::Small).await, [heartbeat(2)]);
+        assert_eq!(taken(&queue, Lane::Small), [heartbeat(2)]);
     }
 }

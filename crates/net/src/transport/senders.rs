@@ -93,7 +93,7 @@ impl Senders {
 
     /// Ends the connections of this peer.
     pub(super) fn disconnect(&mut self, peer: NodeId) {
-        for purpose in [Purpose::Messages, Purpose::LargeMessages] {
+        for purpose in [Purpose::Messages, Purpose::LargeMessages, Purpose::Appends] {
             if let Some(connected) = self.connected.remove(&(peer, purpose)) {
                 connected.abort();
             }

@@ -3,6 +3,7 @@
 mod admission;
 mod histories;
 mod large;
+mod links;
 mod old_peers;
 mod tls;
 
