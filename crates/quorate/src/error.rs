@@ -30,7 +30,8 @@ impl Cause {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The request timeout passed before this member reached a leader with a majority.
+    /// The request timeout passed before this member reached a leader with a majority. Or the member
+    /// stopped its threads, for example for a repair, while the command waited for a leader.
     #[error("this member reaches no leader, or has not caught up with it; nothing was changed")]
     Unavailable,
     /// Too many requests waited for the whole request timeout.

@@ -85,6 +85,7 @@ impl<M: StateMachine> std::fmt::Debug for Member<M> {
 
 impl<M: StateMachine> Drop for Shared<M> {
     fn drop(&mut self) {
+        self.intake.begin_stop();
         self.stop.notify_one();
     }
 }
@@ -107,7 +108,7 @@ impl<M: StateMachine> Member<M> {
         let (tls, to_peers) = config.open_tls()?.unzip();
         let (phase, group) = (watch::Sender::new(Phase::Starting), watch::Sender::default());
         let shared = Arc::new(Shared {
-            intake: Intake::new(config.request_timeout),
+            intake: Intake::new(config.request_timeout, group.subscribe()),
             config: Arc::new(config),
             timers: Arc::new(Timers::new().map_err(StartError::System)?),
             address: address_of(&own),
@@ -147,12 +148,16 @@ impl<M: StateMachine> Member<M> {
         command: &M::Command,
     ) -> impl Future<Output = Result<M::Response, Error>> + Send + use<'_, M> {
         let encoded = self.encode(command);
-        async move { self.admit(Command::plain(&encoded?), None).await?.await }
+        async move {
+            // In a statement of its own, so that the future need not keep the bytes.
+            let admitted = self.admit(Command::plain(&encoded?), None);
+            admitted.await?.await
+        }
     }
 
     /// As [`propose`](Self::propose), but returns as soon as the member has queued the command. So one
-    /// task can keep many commands in flight, in their order. It waits while the member has 16,384
-    /// commands or 32 MiB in flight.
+    /// task can keep many commands in flight, in their order. It waits while the member has as many
+    /// in flight as its state machine applies in a tenth of the request timeout, or 16,384, or 32 MiB.
     ///
     /// A command that fails does not stop the later ones. If its outcome is unknown, it may be applied
     /// after them.
@@ -164,7 +169,7 @@ impl<M: StateMachine> Member<M> {
         command: &M::Command,
     ) -> impl Future<Output = Result<Pending<M::Response>, Error>> + Send + use<'_, M> {
         let encoded = self.encode(command);
-        async move { self.admit(Command::plain(&encoded?), None).await }
+        async move { self.admit(Command::plain(&encoded?), None).await.map(Pending::detach) }
     }
 
     /// Begins a series of [tickets](Ticket), and returns the first.
@@ -185,7 +190,7 @@ impl<M: StateMachine> Member<M> {
 
     /// As [`propose`](Self::propose), but also retries after an unknown outcome. The group applies
     /// only the first command with this ticket. All later calls with it, on any member, return the
-    /// response of that command.
+    /// response of that command. A retry can follow later commands of this member.
     ///
     /// # Errors
     /// After [`Error::OutcomeUnknown`] or [`Error::Unavailable`], call again with the same ticket.
@@ -304,8 +309,8 @@ impl<M: StateMachine> Member<M> {
         &self,
         command: Command<'_>,
         deadline: Option<Instant>,
-    ) -> impl Future<Output = Result<Pending<M::Response>, Error>> {
-        self.shared.intake.admit(command, deadline, &self.shared.timers)
+    ) -> impl Future<Output = Result<Pending<M::Response>, Error>> + use<'_, M> {
+        self.shared.intake.admit(command, deadline).wait(&self.shared.timers)
     }
 
     async fn commit_once(&self, ticket: Ticket, bytes: &[u8]) -> Result<M::Response, Error> {

@@ -36,6 +36,8 @@ use crate::{entry, group, level};
 const HEARTBEATS_PER_ELECTION: u64 = 10;
 /// How long a proposal waits for a leader before the call tries again.
 pub(crate) const LEADER_WAIT_MS: u64 = 250;
+/// Under load, a follower applies the commands of this time together.
+const APPLY_PAUSE_MS: u64 = 5;
 /// Together, how long a start waits for an address that is in use.
 const BIND_RETRIES_MAX: usize = 20;
 const BIND_PAUSE: Duration = Duration::from_millis(50);
@@ -96,8 +98,12 @@ impl<M: StateMachine> Opener<M> {
             mends_entries: true,
             news: &news,
             replica: replica_config(config, own),
-            // Its timers would need the callers to run on tokio.
-            config: RuntimeConfig { request_timeout_ms: None, ..RuntimeConfig::default() },
+            config: RuntimeConfig {
+                // Its timers would need the callers to run on tokio.
+                request_timeout_ms: None,
+                apply_pause_ms: APPLY_PAUSE_MS,
+                ..RuntimeConfig::default()
+            },
             options: Options {
                 gatherer: Some(self.intake.gatherer(signals.level.subscribe())),
                 ..Options::default()

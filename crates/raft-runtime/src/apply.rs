@@ -59,7 +59,10 @@ impl<M: HostedMachine> ApplyThread<M> {
                 self.handle(item)?;
             }
             if let Some(index) = self.applied.take() {
-                self.notify(Event::Applied(index));
+                // The step may confirm reads, which then look for the state machine at once.
+                self.shared.lender.lend(self.machine);
+                self.shared.report(Event::Applied(index));
+                self.machine = self.shared.lender.take_back();
             }
             if taken == Taken::Closed {
                 return Ok(());
@@ -147,7 +150,9 @@ impl<M: HostedMachine> ApplyThread<M> {
                 let times = CommandTimes { committed, began, applied: Instant::now() };
                 return Ok(Some((respond, Ok((response, times)))));
             }
-            (Some(Waiter::Batch(mut batch)), Some(response), _) => batch.answer(Ok(response)),
+            (Some(Waiter::Batch(mut batch)), Some(response), _) => {
+                batch.applied(response, began.elapsed());
+            }
             (Some(Waiter::Change(respond)), _, Payload::Configuration { configuration, .. }) => {
                 respond.send(Ok(Configuration::clone(configuration)));
             }

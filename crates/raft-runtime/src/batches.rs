@@ -2,6 +2,7 @@
 //! once in each direction, and has one ID and one deadline.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{self, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -45,13 +46,22 @@ pub struct Batch<R> {
     pub deadline: Instant,
     pub callers: Arc<dyn BatchCallers<R>>,
     /// Dropped when the member has finished with the entry, which can be after a timeout.
-    pub room: Box<dyn Send>,
+    pub room: Box<dyn BatchRoom>,
+}
+
+/// The share of a batch in the commands that a member admits.
+pub trait BatchRoom: Send {
+    /// Reports how long the state machine has needed for the batch.
+    fn applied_in(&mut self, time: Duration);
 }
 
 /// The callers that wait for a batch.
 pub trait BatchCallers<R>: Send + Sync {
     /// Only the first outcome counts.
     fn answer(&self, outcome: Result<R, ProposeError>);
+
+    /// Whether the batch must go on even if the callers have dropped their references.
+    fn is_detached(&self) -> bool;
 }
 
 /// A batch within the member. If it is dropped unanswered, the member has stopped.
@@ -59,12 +69,26 @@ pub(super) struct BatchWaiter<R> {
     pub(super) commands: usize,
     /// `None` once they have their answer.
     callers: Option<Arc<dyn BatchCallers<R>>>,
-    room: Option<Box<dyn Send>>,
+    room: Option<Box<dyn BatchRoom>>,
     _pending: PendingProposal,
     failed: Counter,
 }
 
 impl<R> BatchWaiter<R> {
+    pub(super) fn is_abandoned(&self) -> bool {
+        let is_last = |callers: &&Arc<_>| Arc::strong_count(callers) == 1;
+        // The fence makes a caller's last writes visible, as in the drop of an `Arc`.
+        self.callers.as_ref().filter(is_last).is_some_and(|callers| {
+            atomic::fence(Ordering::Acquire);
+            !callers.is_detached()
+        })
+    }
+
+    pub(super) fn applied(&mut self, response: R, time: Duration) {
+        self.room.iter_mut().for_each(|room| room.applied_in(time));
+        self.answer(Ok(response));
+    }
+
     pub(super) fn answer(&mut self, outcome: Result<R, ProposeError>) {
         // First, because the callers return with their next commands at once.
         self.room = None;
@@ -152,6 +176,10 @@ impl<R> Batches<R> {
         batches.into_iter().map(admit).collect()
     }
 
+    pub(super) fn close(&self) {
+        self.gatherer.close();
+    }
+
     fn time_out(&mut self, now: Instant) {
         let is_over = |it: &mut Timeout<R>| it.at <= now || it.callers.strong_count() == 0;
         while let Some(timeout) = self.timeouts.pop_front_if(is_over) {
@@ -164,7 +192,6 @@ impl<R> Batches<R> {
 
 impl<R> Drop for Batches<R> {
     fn drop(&mut self) {
-        self.gatherer.close();
         // The state machine may never return from the entries that it has.
         for callers in self.timeouts.iter().filter_map(|timeout| timeout.callers.upgrade()) {
             callers.answer(Err(ProposeError::Stopped));

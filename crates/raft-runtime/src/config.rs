@@ -49,6 +49,9 @@ pub struct RuntimeConfig {
     /// Milliseconds after which a request is answered as timed out, whatever its outcome. `None` if
     /// callers wait without limit.
     pub request_timeout_ms: Option<u64>,
+    /// Milliseconds for which a follower gathers committed entries that no caller waits for. It may
+    /// apply them twice this time later.
+    pub apply_pause_ms: u64,
 }
 
 impl Default for RuntimeConfig {
@@ -63,6 +66,8 @@ impl Default for RuntimeConfig {
             log_writes_waiting_max: 1024,
             queries_max: 1024,
             request_timeout_ms: Some(7000),
+            // Watchers wait for all entries.
+            apply_pause_ms: 0,
         }
     }
 }

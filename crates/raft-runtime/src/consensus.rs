@@ -1,12 +1,8 @@
-//! The consensus thread. It owns the replica's host, passes all inputs to it, and passes its
-//! actions to the other threads. The host runs as a task, so that the connections to peers can share
-//! its thread: a message then needs no second thread to enter or leave.
+//! Owns the replica's host, passes all inputs to it, and passes its actions to the other threads.
 
-use std::future::poll_fn;
-use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorate_net::description::Description;
 use quorate_net::identity::Incarnation;
@@ -19,28 +15,34 @@ use quorate_raft::{
 };
 use quorate_replica::repair::RepairStatus;
 use quorate_replica::{Action, Event, Host, HostConfig, Reinstatement, Replica, StopCause};
-use tokio::time::{Sleep, sleep_until};
 
+use super::apply_pause::ApplyPause;
 use super::batches::{self, Batches, Gatherer};
 use super::clock::Clock;
 use super::commit_notices::CommitNotices;
 use super::config::HostedMachine;
 use super::error::{ProposeError, ReadError, StopReason};
 use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Waiter};
-use super::mailbox::{Mailbox, Taken};
+use super::mailbox::Taken;
 use super::marking::note_position;
 use super::shared::Shared;
 use super::snapshots::Outgoing;
 use super::watchdog::{Steps, Watchdog};
 
 /// A leader whose timer is later than this has missed a heartbeat at etcd's default interval.
-const HEARTBEAT_DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(100);
+const HEARTBEAT_DELAY_MAX: Duration = Duration::from_millis(100);
 
 pub(super) struct Consensus<M: HostedMachine> {
     shared: Arc<Shared<M>>,
     host: Host<Waiter<M>, Reader<M>, StagedState<M::Staged>>,
     transport: Arc<dyn Transport>,
     clock: Clock,
+    /// The host's next deadline, as of the last step.
+    timer_due: Option<Instant>,
+    /// Empty between two steps.
+    inputs: Vec<Input<M>>,
+    pace: Pace,
+    apply_pause: ApplyPause,
     member: NodeId,
     /// Whether any member is known to have lost its data.
     has_reborn: bool,
@@ -49,6 +51,13 @@ pub(super) struct Consensus<M: HostedMachine> {
     notices: CommitNotices,
     batches: Option<Batches<M::Response>>,
     watchdog: Watchdog,
+}
+
+/// Why there are no more steps.
+pub(super) enum Ended {
+    /// The member stops. The thread that has closed its mailboxes has the reason.
+    Closed,
+    Failed(StopReason),
 }
 
 /// The new record of a learner that was added to become a voter, once it is one.
@@ -93,11 +102,16 @@ impl<M: HostedMachine> Consensus<M> {
         }
         let repair_status = RepairStatus::default();
         let (notices, watchdog) = Default::default();
+        let pause = Duration::from_millis(shared.config.apply_pause_ms);
         Self {
             shared,
             host,
             transport,
             clock,
+            timer_due: None,
+            inputs: Vec::new(),
+            pace: Pace::new(Instant::now()),
+            apply_pause: ApplyPause::new(pause, Instant::now()),
             member,
             has_reborn,
             repair_status,
@@ -109,50 +123,51 @@ impl<M: HostedMachine> Consensus<M> {
 
     pub(super) fn take_batches_of(&mut self, gatherer: Arc<dyn Gatherer<M::Response>>) {
         let shared = Arc::clone(&self.shared);
-        let wake = Arc::new(move || shared.inputs.push(Input::Requests));
+        let wake = Arc::new(move || shared.inputs.push(Input::Wake));
         self.batches = Some(Batches::open(gatherer, wake));
     }
 
-    pub(super) async fn run(mut self) -> Result<(), StopReason> {
-        let ended = self.serve_inputs().await;
-        // Their callers must learn that these commands have had no effect.
-        self.host.close_queue();
-        self.fail_unsent();
-        ended
+    /// Passes all inputs that are due to the host, and carries out its actions. Returns when the next
+    /// step is due even without an input.
+    pub(super) fn step(&mut self, result: Option<Event>) -> Result<Option<Instant>, Ended> {
+        let (now, mut inputs) = (Instant::now(), std::mem::take(&mut self.inputs));
+        let is_late = |due| now.saturating_duration_since(due) > HEARTBEAT_DELAY_MAX;
+        if self.timer_due.is_some_and(is_late)
+            && self.host.replica().node().role().role == Role::Leader
+        {
+            self.shared.metrics.late_heartbeats.inc();
+        }
+        if self.shared.inputs.take(&mut inputs, Some(now)) == Taken::Closed {
+            return Err(Ended::Closed);
+        }
+        inputs.extend(result.map(Input::Event));
+        self.take_due_requests(&mut inputs, now);
+        self.take_due_batches(now);
+        self.pass_to_host(&mut inputs, now);
+        self.inputs = inputs;
+        self.act().map_err(Ended::Failed)?;
+        if self.apply_pause.take_wake(now, || self.host.waiting_reads().next().is_some()) {
+            self.shared.applies.wake_reader();
+        }
+        Ok(self.next_due())
     }
 
-    async fn serve_inputs(&mut self) -> Result<(), StopReason> {
-        let mut inputs = Vec::new();
-        let mut pace = Pace::new(Instant::now());
-        let mut timer = pin!(sleep_until(Instant::now().into()));
-        loop {
-            // The replica has actions from the start, before any input.
-            self.act()?;
-            let timer_due = self.host.next_deadline().and_then(|at| self.clock.instant(at));
-            let (requests, now) = (&self.shared.requests, Instant::now());
-            let goal = pace.goal(self.in_progress(), now);
-            requests.wake_at(goal.requests);
-            let requests_due = if requests.reach(goal.requests) { Some(now) } else { goal.until };
-            let batches_due = self.batches.as_ref().and_then(|it| it.due(self.queued(), now));
-            let dues = [timer_due, requests_due, batches_due, self.notices.due()];
-            let deadline = dues.into_iter().flatten().min();
-            wait(&self.shared.inputs, timer.as_mut(), deadline).await;
-            let now = Instant::now();
-            if timer_due.is_some_and(|due| now.saturating_duration_since(due) > HEARTBEAT_DELAY_MAX)
-                && self.host.replica().status().role.role == quorate_raft::Role::Leader
-            {
-                self.shared.metrics.late_heartbeats.inc();
-            }
-            if self.shared.inputs.take(&mut inputs, Some(now)) == Taken::Closed {
-                return Ok(());
-            }
-            self.take_due_requests(&mut pace, &mut inputs, now);
-            self.take_due_batches(now);
-            self.pass_to_host(&mut inputs);
-        }
+    /// Also tells the callers how many of them the next round waits for.
+    fn next_due(&mut self) -> Option<Instant> {
+        self.timer_due = self.host.next_deadline().and_then(|at| self.clock.instant(at));
+        let (requests, now) = (&self.shared.requests, Instant::now());
+        let goal = self.pace.goal(self.in_progress(), now);
+        requests.wake_at(goal.requests);
+        let requests_due = if requests.reach(goal.requests) { Some(now) } else { goal.until };
+        let batches_due = self.batches.as_ref().and_then(|it| it.due(self.queued(), now));
+        [self.timer_due, requests_due, batches_due, self.notices.due(), self.apply_pause.due()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn take_due_batches(&mut self, now: Instant) {
+        self.host.drop_queued(|it| matches!(it, Waiter::Batch(batch) if batch.is_abandoned()));
         let queued = self.queued();
         let Some(batches) = &mut self.batches else { return };
         for taken in batches.take_due(queued, now, &self.shared.metrics) {
@@ -172,8 +187,9 @@ impl<M: HostedMachine> Consensus<M> {
         }
     }
 
-    fn take_due_requests(&self, pace: &mut Pace, inputs: &mut Vec<Input<M>>, now: Instant) {
-        let (requests, in_progress) = (&self.shared.requests, self.in_progress());
+    fn take_due_requests(&mut self, inputs: &mut Vec<Input<M>>, now: Instant) {
+        let (in_progress, requests, pace) =
+            (self.in_progress(), &self.shared.requests, &mut self.pace);
         let (goal, open) = (pace.goal(in_progress, now), in_progress + requests.count());
         // A follower's read starts a round in any case.
         let joins = !goal.awaits_earlier_rounds() && inputs.iter().any(is_read_request);
@@ -192,10 +208,10 @@ impl<M: HostedMachine> Consensus<M> {
         self.host.waiting_proposals().size_hint().0 + self.host.waiting_reads().count()
     }
 
-    fn pass_to_host(&mut self, inputs: &mut Vec<Input<M>>) {
+    fn pass_to_host(&mut self, inputs: &mut Vec<Input<M>>, now: Instant) {
         let waiting_writes = self.shared.writes.waiting();
         let log_is_behind = waiting_writes >= self.shared.config.log_writes_waiting_max;
-        let now = self.clock.now();
+        let now = self.clock.at(now);
         self.host.begin(now, log_is_behind);
         let reinstates = self.has_reborn && self.shared.reinstates.load(Ordering::Relaxed);
         self.host.set_reinstating(reinstates);
@@ -204,7 +220,7 @@ impl<M: HostedMachine> Consensus<M> {
         }
         for input in inputs.drain(..) {
             match input {
-                Input::Requests => {}
+                Input::Wake => {}
                 Input::Event(event) => {
                     self.host.event(event);
                 }
@@ -304,9 +320,10 @@ impl<M: HostedMachine> Consensus<M> {
                 Action::Stop(cause) => stop = Some(cause),
             }
         }
-        self.send(messages);
         self.fail_unsent();
+        // First, because a peer may act on a message before this thread goes on.
         self.publish_status();
+        self.send(messages);
         match stop {
             None => self.repair(),
             Some(StopCause::Fault(fault)) => Err(StopReason::Fault(fault)),
@@ -380,13 +397,25 @@ impl<M: HostedMachine> Consensus<M> {
         self.shared.role.send_if_modified(|held| std::mem::replace(held, role) != role);
     }
 
-    fn apply(&self, entries: Vec<(Entry, Option<Waiter<M>>)>) {
+    fn apply(&mut self, entries: Vec<(Entry, Option<Waiter<M>>)>) {
         for (entry, _) in &entries {
             if let Payload::Configuration { configuration, .. } = &entry.payload {
                 self.transport.committed(configuration.version);
             }
         }
-        self.shared.applies.push(ApplyItem::Apply { entries, committed: Instant::now() });
+        let is_unawaited = |(entry, waiter): &(Entry, Option<_>)| {
+            waiter.is_none() && matches!(entry.payload, Payload::Command { .. })
+        };
+        let may_wait = self.shared.config.apply_pause_ms > 0
+            && self.host.replica().node().role().role == Role::Follower
+            && entries.iter().all(is_unawaited);
+        let item = ApplyItem::Apply { entries, committed: Instant::now() };
+        if may_wait {
+            self.shared.applies.push_quietly(item);
+            self.apply_pause.add_entries();
+        } else {
+            self.shared.applies.push(item);
+        }
     }
 
     /// The state machine has applied everything that these readers must see.
@@ -434,17 +463,13 @@ fn is_read_request<M: HostedMachine>(input: &Input<M>) -> bool {
     )
 }
 
-/// Waits for an input or the deadline. The connections get a turn even if either is there already.
-async fn wait<T>(inputs: &Mailbox<T>, mut timer: Pin<&mut Sleep>, deadline: Option<Instant>) {
-    if inputs.waiting() > 0 || deadline.is_some_and(|deadline| deadline <= Instant::now()) {
-        return tokio::task::yield_now().await;
-    }
-    if let Some(deadline) = deadline {
-        timer.as_mut().reset(deadline.into());
-    }
-    tokio::select! {
-        () = poll_fn(|context| inputs.poll_ready(context)) => {}
-        () = timer, if deadline.is_some() => {}
+impl<M: HostedMachine> Drop for Consensus<M> {
+    fn drop(&mut self) {
+        // First, or the room of the failed commands would admit others, which can wait for a restart.
+        self.batches.iter().for_each(Batches::close);
+        // Their callers must learn that these commands have had no effect.
+        self.host.close_queue();
+        self.fail_unsent();
     }
 }
 

@@ -228,7 +228,7 @@ impl<M: HostedMachine> Handle<M> {
         answer
     }
 
-    /// Runs `look` on the consensus thread, so it must take only microseconds. `None` if the member
+    /// Runs `look` within a step of consensus, so it must take only microseconds. `None` if the member
     /// is overloaded or has stopped.
     pub async fn inspect<T: Send + 'static>(
         &self,
@@ -345,7 +345,7 @@ impl<M: HostedMachine> Shared<M> {
     fn request(self: &Arc<Self>, request: Input<M>) -> Result<(), Refused> {
         let wake = || {
             let shared = Arc::clone(self);
-            self.callers.after_ready_ones(move || shared.inputs.push(Input::Requests));
+            self.callers.after_ready_ones(move || shared.inputs.push(Input::Wake));
         };
         self.requests.push(request, self.request_limit(), wake)
     }

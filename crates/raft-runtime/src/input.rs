@@ -91,8 +91,8 @@ impl<S> StagedState<S> {
 /// An item for the consensus thread, which assigns request IDs. All reads that it finds waiting
 /// share one.
 pub(super) enum Input<M: StateMachine> {
-    /// Requests of clients wait in their own mailbox.
-    Requests,
+    /// Only causes a step: requests wait in their own mailbox, or a deadline has moved.
+    Wake,
     Event(Event),
     Propose {
         command: Arc<[u8]>,

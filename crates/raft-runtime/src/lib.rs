@@ -18,7 +18,8 @@
 //!
 //! Each thread takes everything from its mailbox and handles it at once: many commands in one
 //! proposal, one append to the log, one sync. Threads sleep until something arrives or the
-//! replica's next deadline.
+//! replica's next deadline. The log thread and the apply thread pass their results to the replica
+//! themselves, if no other thread is using it.
 //!
 //! Between its batches, the apply thread lends the state machine to the threads of its callers, which
 //! read it side by side: see [`Handle::read_shared`].
@@ -37,6 +38,7 @@
 //! panic. [`upkeep`] decides whether the member starts again.
 
 mod apply;
+mod apply_pause;
 mod batches;
 mod callers;
 mod clock;
@@ -67,13 +69,14 @@ mod shared;
 mod shared_reads;
 mod snapshots;
 mod standing;
+mod stepper;
 mod store;
 #[cfg(test)]
 mod tests;
 pub mod upkeep;
 mod watchdog;
 
-pub use batches::{Batch, BatchCallers, Gathered, Gatherer};
+pub use batches::{Batch, BatchCallers, BatchRoom, Gathered, Gatherer};
 pub use clock::Clock;
 pub use config::{HostedMachine, Parts, RuntimeConfig};
 pub use error::{Failure, ProposeError, ReadError, StopReason};

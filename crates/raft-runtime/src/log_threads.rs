@@ -108,7 +108,7 @@ fn append<M: StateMachine>(
         let began = Instant::now();
         log.append(batch, commit)?;
         shared.metrics.log_appends.observe(began.elapsed().as_secs_f64());
-        shared.inputs.push(Input::Event(Event::Persisted(last)));
+        shared.report(Event::Persisted(last));
         batch.clear();
     }
     Ok(())

@@ -84,6 +84,18 @@ impl<T> Mailbox<T> {
         let _ = self.try_push(item, usize::MAX);
     }
 
+    /// As `push`, but lets the reader sleep until the next wake.
+    pub(crate) fn push_quietly(&self, item: T) {
+        let mut state = self.lock();
+        if !state.closed {
+            state.items.push(item);
+        }
+    }
+
+    pub(crate) fn wake_reader(&self) {
+        self.wake(self.lock());
+    }
+
     /// Moves all items into `items`, which must be empty. Waits for the first item until
     /// `deadline`, or without limit.
     pub(crate) fn take(&self, items: &mut Vec<T>, deadline: Option<Instant>) -> Taken {

@@ -49,7 +49,7 @@ impl<M: HostedMachine> Shared<M> {
         }
     }
 
-    /// Starts an action. Runs on the consensus thread, and fails if the member must stop.
+    /// Starts an action. Runs within a step of consensus, and fails if the member must stop.
     pub(super) fn carry_out(
         self: &Arc<Self>,
         transport: &dyn Transport,

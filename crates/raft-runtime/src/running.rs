@@ -22,6 +22,7 @@ use super::log::{LogReader, LogWriter};
 use super::log_threads::{run_reader, run_writer};
 use super::repairer::{Repairer, Repairs};
 use super::shared::{DISK_NAME, Shared};
+use super::stepper::Stepper;
 use super::{history, marking, repair, store};
 
 pub struct Options<M: StateMachine> {
@@ -90,8 +91,10 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader>(
     let _ = shared.transport.set(Arc::downgrade(&transport));
     transport.committed(host.committed.version);
     let apply = ApplyThread::new(Arc::clone(&shared), machine);
-    let mut consensus = Consensus::new(shared, replica, transport, clock, host, remains);
+    let mut consensus =
+        Consensus::new(Arc::clone(&shared), replica, transport, clock, host, remains);
     gatherer.into_iter().for_each(|gatherer| consensus.take_batches_of(gatherer));
+    let stepper = Arc::new(Stepper::new(shared, consensus));
 
     let (keep, released) = oneshot::channel();
     let mut running = Running { handle, threads: Vec::new(), keep_connections: Some(keep) };
@@ -104,7 +107,7 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader>(
     }
     running.spawn("apply", move |_| apply.run())?;
     running.spawn("consensus", move |shared| {
-        runtime.take().block_on(run_consensus(shared, consensus, released));
+        runtime.take().block_on(run_consensus(shared, stepper, released));
         Ok(())
     })?;
     Ok(running)
@@ -113,13 +116,12 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader>(
 /// Runs the replica, and then only the connections to peers until they are `released`.
 async fn run_consensus<M: HostedMachine>(
     shared: &Shared<M>,
-    consensus: Consensus<M>,
+    stepper: Arc<Stepper<M>>,
     released: oneshot::Receiver<()>,
 ) {
     // Spawned, because the connections wake a task without a system call.
-    let ended = tokio::spawn(consensus.run()).await;
-    if let Err(reason) = ended.unwrap_or(Err(StopReason::Panicked { thread: "consensus" })) {
-        shared.stop(reason);
+    if tokio::spawn(stepper.run()).await.is_err() {
+        shared.stop(StopReason::Panicked { thread: "consensus" });
     }
     let _ = released.await;
 }

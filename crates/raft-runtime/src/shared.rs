@@ -24,6 +24,7 @@ use super::questions::Listeners;
 use super::repairer::Repairer;
 use super::requests::Requests;
 use super::standing::StandingConfirmation;
+use super::stepper::TakesResults;
 use super::upkeep::HistoryFile;
 
 pub(super) const DISK_NAME: &str = "the disk";
@@ -77,6 +78,7 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) standing: StandingConfirmation,
     /// Set after the start, because the transport is made from a handle, which it keeps.
     pub(super) transport: OnceLock<Weak<dyn Transport>>,
+    pub(super) stepper: OnceLock<Weak<dyn TakesResults>>,
     pub(super) listeners: Listeners,
     pub(super) history_file: OnceLock<HistoryFile>,
 }
@@ -121,6 +123,7 @@ impl<M: StateMachine> Shared<M> {
             holds_notices: false.into(),
             standing: StandingConfirmation::default(),
             transport: OnceLock::new(),
+            stepper: OnceLock::new(),
             listeners: Listeners::default(),
             history_file: OnceLock::new(),
         }

@@ -20,6 +20,8 @@ pub(super) struct Answers<R> {
     outcome: Mutex<Outcome<R>>,
     /// Whether the program has asked the member to stop.
     is_stopping: Arc<AtomicBool>,
+    /// Whether a command was submitted, and so must go on without its caller.
+    is_detached: AtomicBool,
 }
 
 /// The lists follow the order of the batch's commands.
@@ -32,7 +34,11 @@ enum Outcome<R> {
 
 impl<R> Answers<R> {
     pub(super) fn new(is_stopping: Arc<AtomicBool>) -> Arc<Self> {
-        Arc::new(Self { outcome: Mutex::new(Outcome::Awaited(Vec::new())), is_stopping })
+        Arc::new(Self {
+            outcome: Mutex::new(Outcome::Awaited(Vec::new())),
+            is_stopping,
+            is_detached: AtomicBool::new(false),
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, Outcome<R>> {
@@ -65,6 +71,10 @@ impl<R: Send> BatchCallers<Applied<R>> for Answers<R> {
         drop(outcome);
         wakers.into_iter().flatten().for_each(Waker::wake);
     }
+
+    fn is_detached(&self) -> bool {
+        self.is_detached.load(Ordering::Relaxed)
+    }
 }
 
 /// The outcome of a command that [`Member::submit`](crate::Member::submit) has queued. Await it, or
@@ -81,6 +91,11 @@ pub struct Pending<R> {
 impl<R> Pending<R> {
     pub(super) fn new(answers: &Arc<Answers<R>>, place: usize) -> Self {
         Self { answers: Arc::clone(answers), place }
+    }
+
+    pub(crate) fn detach(self) -> Self {
+        self.answers.is_detached.store(true, Ordering::Relaxed);
+        self
     }
 }
 

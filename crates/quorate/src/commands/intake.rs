@@ -12,22 +12,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_raft::DropReason;
-use quorate_raft_runtime::{Batch, Gathered, Gatherer, ProposeError};
+use quorate_raft_runtime::{Batch, BatchRoom, Gathered, Gatherer, ProposeError};
 use tokio::sync::{oneshot, watch};
 
 use super::answers::{Answers, Pending};
+use super::window::Window;
 use crate::entry::{BATCH_BYTES_MAX, BatchWriter, Command, Entry};
 use crate::error::Error;
+use crate::group::Group;
 use crate::level::Level;
 use crate::replicated::Applied;
 use crate::timers::Timers;
 
-/// Commands that are admitted and not applied. This also bounds the backlog of a slow state machine.
-const ADMITTED_COMMANDS_MAX: usize = 16_384;
-/// Their bytes. One command is always admitted.
+/// The bytes of the commands that are admitted and not applied. One command is always admitted.
 const ADMITTED_BYTES_MAX: usize = 32 << 20;
-/// Reads wait for a whole entry, and a larger one would save nothing.
-const BATCH_COMMANDS_MAX: usize = 1024;
 /// The clock is read for one of this many commands.
 const COMMANDS_PER_CLOCK: usize = 16;
 /// Commands from the line share a batch, and so its deadline, if theirs differ by less than this.
@@ -40,6 +38,7 @@ pub(crate) struct Intake<R> {
     state: Mutex<State<R>>,
     request_timeout: Duration,
     is_stopping: Arc<AtomicBool>,
+    group: watch::Receiver<Group>,
 }
 
 enum Threads {
@@ -58,6 +57,7 @@ struct State<R> {
     goal: usize,
     last_arrival: Instant,
     admitted: Size,
+    window: Window,
     line: BTreeMap<u64, Waiting<R>>,
     line_number_last: u64,
 }
@@ -100,7 +100,7 @@ struct Arrival<'a> {
 }
 
 impl<R: Send + 'static> Intake<R> {
-    pub(crate) fn new(request_timeout: Duration) -> Arc<Self> {
+    pub(crate) fn new(request_timeout: Duration, group: watch::Receiver<Group>) -> Arc<Self> {
         let state = State {
             threads: Threads::Starting,
             level: Level::FIRST,
@@ -109,47 +109,52 @@ impl<R: Send + 'static> Intake<R> {
             goal: usize::MAX,
             last_arrival: Instant::now(),
             admitted: Size::default(),
+            window: Window::new(request_timeout),
             line: BTreeMap::new(),
             line_number_last: 0,
         };
-        Arc::new(Self { state: Mutex::new(state), request_timeout, is_stopping: Arc::default() })
+        Arc::new(Self {
+            state: Mutex::new(state),
+            request_timeout,
+            is_stopping: Arc::default(),
+            group,
+        })
     }
 
-    /// Waits for room, and queues the command. Without a deadline, it has the whole request timeout.
-    pub(crate) async fn admit(
+    /// Queues the command, or puts it into the line. Without a deadline, it has the whole request
+    /// timeout.
+    pub(crate) fn admit(
         &self,
         command: Command<'_>,
         deadline: Option<Instant>,
-        timers: &Timers,
-    ) -> Result<Pending<R>, Error> {
+    ) -> Admission<'_, R> {
         let encode = || Arc::from(Entry::Command(command).encode());
         let entry = (command.bytes.len() > BATCH_BYTES_MAX).then(encode);
-        let in_line = {
-            let mut state = self.lock();
-            if state.line.is_empty() && state.has_room_for(command) {
-                let pending = self.gather(&mut state, Arrival { command, entry, deadline });
-                wake_if_due(state);
-                return Ok(pending);
-            }
-            if matches!(state.threads, Threads::Stopped) {
-                return Err(Error::Stopped);
-            }
-            let deadline = deadline.unwrap_or_else(|| Instant::now() + self.request_timeout);
-            let ((admitted, admission), entry) = (oneshot::channel(), entry.unwrap_or_else(encode));
-            state.line_number_last += 1;
-            let number = state.line_number_last;
+        let mut state = self.lock();
+        if state.line.is_empty() && state.has_room_for(command) {
+            let pending = self.gather(&mut state, Arrival { command, entry, deadline });
+            wake_if_due(state);
+            return Admission::Queued(pending);
+        }
+        let deadline = deadline.unwrap_or_else(|| Instant::now() + self.request_timeout);
+        let (admitted, admission) = oneshot::channel();
+        state.line_number_last += 1;
+        let number = state.line_number_last;
+        // Otherwise the dropped sender reports the stop.
+        if !matches!(state.threads, Threads::Stopped) {
+            let entry = entry.unwrap_or_else(encode);
             state.line.insert(number, Waiting { entry, deadline, admitted });
-            InLine { intake: self, number, deadline, admission }
-        };
-        // Boxed, so that the future of each usual call stays small.
-        Box::pin(in_line.wait(timers)).await
+        }
+        Admission::InLine(InLine { intake: self, number, deadline, admission })
     }
 
     fn gather(&self, state: &mut State<R>, arrival: Arrival<'_>) -> Pending<R> {
         let Arrival { command, entry, deadline } = arrival;
         let bytes = command.bytes.len();
         let is_shared = state.level >= Level::BATCHES
-            && state.batches.last().is_some_and(|last| last.takes(bytes, deadline));
+            && state.batches.last().is_some_and(|last| {
+                last.size.commands < state.window.batch_commands_max && last.takes(bytes, deadline)
+            });
         if !is_shared || state.gathered.is_multiple_of(COMMANDS_PER_CLOCK) {
             state.last_arrival = Instant::now();
         }
@@ -210,8 +215,8 @@ impl<R: Send + 'static> Intake<R> {
 impl<R> State<R> {
     fn has_room_for(&self, command: Command<'_>) -> bool {
         let Size { commands, bytes } = self.admitted;
-        let fits =
-            commands < ADMITTED_COMMANDS_MAX && bytes + command.bytes.len() <= ADMITTED_BYTES_MAX;
+        let fits = commands < self.window.commands_max
+            && bytes + command.bytes.len() <= ADMITTED_BYTES_MAX;
         matches!(self.threads, Threads::Running(_)) && (fits || commands == 0)
     }
 }
@@ -222,7 +227,7 @@ impl<R> OpenBatch<R> {
         let shares_deadline = deadline.map_or(!self.is_from_line, |deadline| {
             (self.deadline..self.deadline + DEADLINE_SPREAD_MAX).contains(&deadline)
         });
-        shares_deadline && self.size.commands < BATCH_COMMANDS_MAX && writer.has_room_for(bytes)
+        shares_deadline && writer.has_room_for(bytes)
     }
 }
 
@@ -237,8 +242,24 @@ fn wake_if_due<R>(mut state: MutexGuard<'_, State<R>>) {
     }
 }
 
+pub(crate) enum Admission<'a, R: Send + 'static> {
+    Queued(Pending<R>),
+    InLine(InLine<'a, R>),
+}
+
+impl<R: Send + 'static> Admission<'_, R> {
+    /// Waits until the command is queued.
+    pub(crate) async fn wait(self, timers: &Timers) -> Result<Pending<R>, Error> {
+        match self {
+            Self::Queued(pending) => Ok(pending),
+            // Boxed, so that the future of each usual call stays small.
+            Self::InLine(in_line) => Box::pin(in_line.wait(timers)).await,
+        }
+    }
+}
+
 /// A caller's place in the line. Dropping it takes the command out, unless that is admitted.
-struct InLine<'a, R: Send + 'static> {
+pub(crate) struct InLine<'a, R: Send + 'static> {
     intake: &'a Intake<R>,
     number: u64,
     deadline: Instant,
@@ -261,10 +282,10 @@ impl<R: Send + 'static> InLine<'_, R> {
     fn leave(&self) -> Option<Error> {
         let mut state = self.intake.lock();
         state.line.remove(&self.number)?;
-        let is_running = matches!(state.threads, Threads::Running(_));
         // A smaller command behind this one may fit.
         self.intake.advance_line(state);
-        Some(if is_running { Error::Overloaded } else { Error::Unavailable })
+        let has_leader = self.intake.group.borrow().leader.is_some();
+        Some(if has_leader { Error::Overloaded } else { Error::Unavailable })
     }
 }
 
@@ -278,11 +299,21 @@ impl<R: Send + 'static> Drop for InLine<'_, R> {
 struct Room<R: Send + 'static> {
     intake: Arc<Intake<R>>,
     size: Size,
+    apply_time: Option<Duration>,
+}
+
+impl<R: Send + 'static> BatchRoom for Room<R> {
+    fn applied_in(&mut self, time: Duration) {
+        self.apply_time = Some(time);
+    }
 }
 
 impl<R: Send + 'static> Drop for Room<R> {
     fn drop(&mut self) {
         let mut state = self.intake.lock();
+        if let Some(time) = self.apply_time {
+            state.window.observe(self.size.commands, time);
+        }
         state.admitted.commands -= self.size.commands;
         state.admitted.bytes -= self.size.bytes;
         self.intake.advance_line(state);
@@ -343,7 +374,7 @@ impl<R: Send + 'static> Gatherer<Applied<R>> for Outlet<R> {
             commands: size.commands,
             deadline,
             callers: answers,
-            room: Box::new(Room { intake: Arc::clone(&self.intake), size }),
+            room: Box::new(Room { intake: Arc::clone(&self.intake), size, apply_time: None }),
         };
         Gathered { batches: open.into_iter().map(close).collect(), last_arrival }
     }

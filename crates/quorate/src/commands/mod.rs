@@ -11,6 +11,7 @@
 
 mod answers;
 mod intake;
+mod window;
 
 pub use answers::Pending;
 pub(crate) use intake::{Intake, IntakeOwner};

@@ -3,7 +3,8 @@
 use std::io::{self, Write};
 use std::ops::Deref;
 
-const INLINE_BYTES: usize = 96;
+/// More would make each move of a call's future slower.
+const INLINE_BYTES: usize = 64;
 
 #[derive(Debug)]
 pub(crate) enum Encoded {

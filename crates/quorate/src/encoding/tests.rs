@@ -72,7 +72,7 @@ fn a_nil_within_some_is_counted_at_every_position() {
 fn all_other_values_are_plain_messagepack() {
     for value in [None, Some(Some(7))].map(everything) {
         let bytes = encode(&value).unwrap();
-        assert_eq!(bytes, rmp_serde::to_vec_named(&value).unwrap());
+        assert_eq!(*bytes, rmp_serde::to_vec_named(&value).unwrap());
         assert_eq!(decode::<Everything>(&bytes).unwrap(), value);
     }
 }

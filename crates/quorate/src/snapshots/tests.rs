@@ -104,6 +104,16 @@ fn the_first_format_is_written_and_read() {
 }
 
 #[test]
+fn the_version_is_the_level_of_the_group() {
+    let raised = Header { level: Level::BATCHES, ..header(5) };
+    let mut bytes = raised.encode();
+    assert_eq!((&bytes[..7], &bytes[7..]), (&b"QRSNAP\x02"[..], &header(5).encode()[7..]));
+    assert_eq!(Header::read(&mut &bytes[..]), Ok(raised));
+    bytes[6] += 1;
+    assert_eq!(Header::read(&mut &bytes[..]), Err(HeaderError::Version(3)));
+}
+
+#[test]
 fn states_around_the_end_of_a_block_come_back() {
     let fits = (256 << 10) - header(5).encode().len();
     for length in [0, fits - 1, fits, fits + 1] {
@@ -221,7 +231,7 @@ fn a_file_of_another_group_or_a_later_version_is_refused() {
     let snapshots = load(&disk, &log(0, 0)).unwrap().snapshots;
     snapshots.save(&Header { cluster: 1, ..header(5) }, Blob::default().snapshot()).unwrap();
     assert!(matches!(load(&disk, &log(5, 5)), Err(MachineError::Foreign { .. })));
-    assert_eq!(Header::read(&mut &b"QRSNAP\x02"[..]), Err(HeaderError::Version(2)));
+    assert_eq!(Header::read(&mut &b"QRSNAP\x03"[..]), Err(HeaderError::Version(3)));
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Commands that share entries: their order, their limits, and the format level that allows them.
 
 use std::io::{self, Read};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use quorate::blocking::Member;
@@ -11,10 +11,7 @@ use quorate::testing::Cluster;
 use quorate::{Bytes, Config, Error, Pending, Snapshot, StateMachine, Ticket};
 
 use crate::trio::{Trio, start, stop};
-use crate::{Counter, count, eventually, increment, snapshots, until};
-
-/// The limit that `submit` documents.
-const IN_FLIGHT_MAX: u32 = 16_384;
+use crate::{Counter, count, eventually, increment, levels, until};
 
 /// Keeps the numbers in their order. It applies nothing while the test holds the gate.
 #[derive(Default)]
@@ -63,11 +60,15 @@ fn alone(trio: &Trio, timeout: Duration, gate: &Arc<Mutex<()>>) -> Member<List> 
     member
 }
 
-/// The format levels of a member's snapshots.
-fn levels(trio: &Trio, index: usize) -> Vec<u8> {
-    let directory = trio.directory(index);
-    let read = |name: String| std::fs::read(directory.join("snapshots").join(name)).ok();
-    snapshots(&directory).into_iter().filter_map(|name| read(name)?.get(6).copied()).collect()
+fn poll<F: Future>(future: Pin<&mut F>) -> Poll<F::Output> {
+    future.poll(&mut Context::from_waker(Waker::noop()))
+}
+
+/// Submits 0, 1, 2 and so on, while the member has room. Returns the first number without room.
+fn fill(member: &Member<List>) -> u32 {
+    let member = quorate::Member::from(member.clone());
+    let lacks_room = |number: &u32| poll(pin!(member.submit(&small(*number)))).is_pending();
+    (0..=16_384).find(lacks_room).expect("the member admits no more than it documents")
 }
 
 #[test]
@@ -117,12 +118,12 @@ fn commands_without_room_wait_in_order_and_a_dropped_one_leaves_the_line() {
     let (trio, gate) = (Trio::new(), Arc::default());
     let member = alone(&trio, Duration::from_secs(600), &gate);
     let closed = gate.lock();
-    (0..IN_FLIGHT_MAX).for_each(|number| drop(member.submit(&small(number)).unwrap()));
-    let (asynchronous, last) = (quorate::Member::from(member.clone()), IN_FLIGHT_MAX + 2);
-    let mut in_line = [IN_FLIGHT_MAX, u32::MAX, IN_FLIGHT_MAX + 1]
+    let first = fill(&member);
+    let (asynchronous, last) = (quorate::Member::from(member.clone()), first + 2);
+    let mut in_line = [first, u32::MAX, first + 1]
         .map(|number| Some(Box::pin(asynchronous.propose(&small(number)))));
     for call in in_line.iter_mut().flatten() {
-        assert!(call.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        assert!(poll(call.as_mut()).is_pending());
     }
     in_line[1] = None;
     drop(closed);
@@ -136,11 +137,49 @@ fn a_command_without_room_fails_without_effect() {
     let (trio, gate) = (Trio::new(), Arc::default());
     let member = alone(&trio, Duration::from_secs(2), &gate);
     let closed = gate.lock();
-    (0..IN_FLIGHT_MAX).for_each(|number| drop(member.submit(&small(number)).unwrap()));
+    fill(&member);
     assert!(matches!(member.propose(&small(u32::MAX)), Err(Error::Overloaded)));
     drop(closed);
     eventually(|| member.propose(&small(0)));
     assert!(!numbers(&member).contains(&u32::MAX));
+}
+
+#[test]
+fn a_slow_state_machine_admits_few_commands() {
+    let (trio, gate) = (Trio::new(), Arc::default());
+    let member = alone(&trio, Duration::from_secs(10), &gate);
+    let closed = gate.lock();
+    let slow = member.submit(&small(0)).unwrap();
+    // Once a read fails to get its turn, the command has run for that long.
+    let reader = quorate::Member::from(member.clone());
+    until("the command is slow", || {
+        let mut read = pin!(reader.read_local(|_| ()));
+        (0..30).all(|_| {
+            std::thread::park_timeout(Duration::from_millis(10));
+            poll(read.as_mut()).is_pending()
+        })
+    });
+    drop(closed);
+    slow.wait().unwrap();
+    let _closed = gate.lock();
+    assert!(fill(&member) < 10);
+}
+
+#[test]
+fn without_a_leader_a_dropped_call_ends_and_a_submitted_command_goes_on() {
+    let trio = Trio::new();
+    let patient = |index| start(trio.config(index).request_timeout(Duration::from_secs(600)));
+    let members = [0, 1, 2].map(patient);
+    assert_eq!(count(&members[0]), 0);
+    stop(&members[1..]);
+    until("there is no leader", || members[0].group().leader.is_none());
+    let asynchronous = quorate::Member::from(members[0].clone());
+    assert!(poll(pin!(asynchronous.propose(&100))).is_pending());
+    let has_failed = || members[0].metrics().contains("etcd_server_proposals_failed_total 1\n");
+    until("the member has given the command up", has_failed);
+    drop(members[0].submit(&1).unwrap());
+    let _returned = patient(1);
+    assert_eq!(members[0].propose(&10).unwrap(), 11);
 }
 
 #[test]
@@ -149,7 +188,7 @@ fn a_stop_ends_the_commands_that_wait_for_founders_or_a_leader() {
     let patient = |index| start(trio.config(index).request_timeout(Duration::from_secs(600)));
     let founder = quorate::Member::from(patient(0));
     let mut call = pin!(founder.propose(&1));
-    let mut poll = || call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    let mut poll = || poll(call.as_mut());
     assert!(poll().is_pending());
     Member::from(founder.clone()).stop();
     until("the call has ended", || {
@@ -176,21 +215,21 @@ fn the_level_rises_only_when_no_member_holds_it_and_then_outlasts_restarts() {
         increment(member, 40);
     };
     members.iter().for_each(crowd);
-    until("there is a snapshot", || !levels(&trio, 0).is_empty());
-    assert!((0..3).flat_map(|index| levels(&trio, index)).all(|level| level == 1));
+    until("there is a snapshot", || !levels(&trio.directory(0)).is_empty());
+    assert!((0..3).flat_map(|index| levels(&trio.directory(index))).all(|level| level == 1));
 
     members[2].stop();
     members[2] = trio.start(2);
     until("the level has risen", || {
         crowd(&members[0]);
-        (0..3).all(|index| levels(&trio, index).contains(&2))
+        (0..3).all(|index| levels(&trio.directory(index)).contains(&2))
     });
     let total = count(&members[0]);
     stop(&members);
     let members = [0, 1, 2].map(holding);
     assert_eq!(members.each_ref().map(count), [total; 3]);
     crowd(&members[0]);
-    assert!(levels(&trio, 0).contains(&2));
+    assert!(levels(&trio.directory(0)).contains(&2));
 }
 
 #[test]
@@ -199,7 +238,7 @@ fn a_stray_ticket_of_the_same_issuer_does_not_outdate_a_series() {
     let members = [0, 1, 2].map(|index| trio.start(index));
     until("the level has risen", || {
         increment(&members[0], 40);
-        levels(&trio, 0).contains(&2)
+        levels(&trio.directory(0)).contains(&2)
     });
     let (own, before) = (eventually(|| members[0].ticket()), count(&members[0]));
     let text = own.to_string();

@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use crate::{eventually, free_addresses, snapshots, until};
+use crate::{eventually, free_addresses, levels, snapshots, until};
 
 /// Acknowledged increments between two faults.
 const STEP: usize = 40;
@@ -166,15 +166,21 @@ fn no_increment_is_lost_in_a_rolling_upgrade() {
     let ledger = Arc::<Mutex<Ledger>>::default();
     let mut processes = [0, 1, 2].map(|index| Some(start(&released, index).under_load(&ledger)));
     until_progress(&ledger);
+    let first_levels = || levels(&root.path().join("0"));
     // While the second member is down, the quorum has one process of each release.
     for (index, slot) in processes.iter_mut().enumerate() {
         *slot = None;
         until_progress(&ledger);
+        assert!(
+            first_levels().iter().all(|level| *level == 1),
+            "the level waits for the last member"
+        );
         let upgraded = start(&built, index);
         upgraded.ask("count");
         *slot = Some(upgraded.under_load(&ledger));
         until_progress(&ledger);
     }
+    until("the level has risen", || first_levels().contains(&2));
     drop(processes);
     assert_counts(&[0, 1, 2].map(|index| start(&built, index)), &ledger);
 }

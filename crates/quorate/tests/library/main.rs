@@ -79,6 +79,12 @@ fn snapshots(directory: &std::path::Path) -> Vec<String> {
     entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
 }
 
+/// The format levels of those snapshots.
+fn levels(directory: &std::path::Path) -> Vec<u8> {
+    let read = |name: String| std::fs::read(directory.join("snapshots").join(name)).ok();
+    snapshots(directory).into_iter().filter_map(|name| read(name)?.get(6).copied()).collect()
+}
+
 fn free_addresses<const COUNT: usize>() -> [String; COUNT] {
     [(); COUNT].map(|()| free_address())
 }

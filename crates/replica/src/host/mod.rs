@@ -77,7 +77,8 @@ pub struct Reinstatement {
 /// `P` waits for a proposal, `R` for a read, and `S` is a completely received snapshot.
 ///
 /// Invariants:
-/// - Each `P` and `R` leaves in exactly one [`Action`] or [`Unsent`], unless the member stops first.
+/// - Each `P` and `R` leaves in exactly one [`Action`] or [`Unsent`], unless the member stops first or
+///   its host drops it.
 /// - An `S` that the log may refer to leaves only to be installed, or after a later one was.
 #[derive(Debug)]
 pub struct Host<P, R, S> {
@@ -243,6 +244,11 @@ impl<P, R, S> Host<P, R, S> {
         self.queue.unplaced()
     }
 
+    /// Drops the queued commands that are not proposed, and whose requests no longer wait.
+    pub fn drop_queued(&mut self, is_abandoned: impl Fn(&P) -> bool) {
+        self.queue.drop_waiting(is_abandoned);
+    }
+
     /// Gives up the queued commands that are not proposed, because the member stops.
     pub fn close_queue(&mut self) {
         self.queue.close();
@@ -337,6 +343,9 @@ impl<P, R, S> Host<P, R, S> {
     }
 
     fn submit_queued(&mut self) {
+        // The time may end this member's leadership. The round would then wait in the replica, and reach
+        // the next leader before the earlier commands are decided.
+        self.replica.handle(self.now, Event::Tick);
         self.queue.expire(self.now, self.replica.node());
         if self.log_is_behind {
             return self.queue.refused(DropReason::Overload, self.now);
@@ -396,7 +405,8 @@ impl<P, R, S> Host<P, R, S> {
         actions.push(match effect {
             Effect::Send(envelope) => Action::Send(envelope),
             Effect::Persist(persist) => {
-                self.queue.place(persist.entries.iter().filter_map(|it| it.payload.request()));
+                let requests = persist.entries.iter().filter_map(|entry| entry.payload.request());
+                self.queue.place(requests, self.now);
                 Action::Persist { persist, commit }
             }
             Effect::CompactLog(meta) => Action::CompactLog(meta),

@@ -25,8 +25,13 @@ use quorate_raft::{DropReason, Millis, Node, Proposal, ProposalOutcome, RequestI
 const ROUND_COMMANDS_MAX: usize = 4096;
 /// Milliseconds between a refusal and the next round.
 const RETRY_PAUSE_MS: u64 = 10;
-/// Milliseconds until a forward is repeated. The pause doubles each time.
-const FIRST_REPEAT_MS: u64 = 200;
+/// Milliseconds until a forward is repeated, at least. The pause doubles a few times.
+const REPEAT_MS_MIN: u64 = 200;
+const REPEAT_DOUBLINGS_MAX: u32 = 3;
+/// Copies would congest a slow link. So the pause also covers the round's bytes at this rate, and twice
+/// the time that the previous round took, up to a limit.
+const SLOW_LINK_BYTES_PER_MS: usize = 512;
+const PLACING_MS_MAX: u64 = 1000;
 
 /// A queued command that no log has, and none will get.
 #[derive(Debug, PartialEq, Eq)]
@@ -53,10 +58,13 @@ struct Attempt<P> {
     is_placed: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Repeat {
-    due: Millis,
-    pause_ms: u64,
+/// The times of the latest round.
+#[derive(Clone, Copy, Debug, Default)]
+struct Timing {
+    began: Millis,
+    first_pause_ms: u64,
+    repeats: u32,
+    repeat_due: Millis,
 }
 
 /// Invariants:
@@ -71,7 +79,9 @@ pub(super) struct Queue<P> {
     attempts: BTreeMap<RequestId, Attempt<P>>,
     term: Term,
     unplaced: usize,
-    repeat: Repeat,
+    timing: Timing,
+    /// How long the latest round that was placed has taken.
+    placing_ms: u64,
     paused_until: Millis,
     /// The latest refusal, until a command is placed.
     refusal: Option<DropReason>,
@@ -89,7 +99,8 @@ impl<P> Queue<P> {
             attempts: BTreeMap::new(),
             term: Term::default(),
             unplaced: 0,
-            repeat: Repeat { due: Millis(0), pause_ms: FIRST_REPEAT_MS },
+            timing: Timing::default(),
+            placing_ms: 0,
             paused_until: Millis(0),
             refusal: None,
             unsent: Vec::new(),
@@ -125,7 +136,7 @@ impl<P> Queue<P> {
     pub(super) fn next_deadline(&self, node: &Node) -> Option<Millis> {
         let expiry = self.deadlines.first().map(|&(deadline, _)| deadline);
         let round = self.may_begin_round(node).then_some(self.paused_until);
-        let repeat = self.awaits_forward(node).then_some(self.repeat.due);
+        let repeat = self.awaits_forward(node).then_some(self.timing.repeat_due);
         [expiry, round, repeat].into_iter().flatten().min()
     }
 
@@ -151,6 +162,12 @@ impl<P> Queue<P> {
             let refusal = self.refusal.filter(|_| node.leader().is_some());
             let reason = refusal.unwrap_or(DropReason::NoLeader);
             self.unsent.push(Unsent { waiting: command.waiting, reason });
+        }
+    }
+
+    pub(super) fn drop_waiting(&mut self, is_abandoned: impl Fn(&P) -> bool) {
+        for (number, command) in self.waiting.extract_if(.., |_, it| is_abandoned(&it.waiting)) {
+            self.deadlines.remove(&(command.deadline, number));
         }
     }
 
@@ -183,35 +200,40 @@ impl<P> Queue<P> {
             return round;
         }
         while let Some(first) = self.waiting.first_entry() {
-            bytes += first.get().data.len();
-            let is_full = bytes > self.round_bytes_max || round.len() == ROUND_COMMANDS_MAX;
+            let more = bytes + first.get().data.len();
+            let is_full = more > self.round_bytes_max || round.len() == ROUND_COMMANDS_MAX;
             if is_full && !round.is_empty() {
                 break;
             }
+            bytes = more;
             let ((number, command), request) = (first.remove_entry(), next_request());
             self.deadlines.remove(&(command.deadline, number));
             round.push(Proposal { request, data: Arc::clone(&command.data) });
             self.attempts.insert(request, Attempt { number, command, is_placed: false });
         }
         (self.term, self.unplaced) = (node.term(), round.len());
-        self.repeat = Repeat { due: now.after(FIRST_REPEAT_MS), pause_ms: FIRST_REPEAT_MS };
+        let first_pause_ms =
+            REPEAT_MS_MIN + 2 * self.placing_ms + (bytes / SLOW_LINK_BYTES_PER_MS) as u64;
+        let repeat_due = now.after(first_pause_ms);
+        self.timing = Timing { began: now, first_pause_ms, repeats: 0, repeat_due };
         round
     }
 
     /// The proposals to forward again, if that is due.
     pub(super) fn take_repeats(&mut self, now: Millis, node: &Node) -> Option<Vec<Proposal>> {
-        if now < self.repeat.due || !self.awaits_forward(node) {
+        if now < self.timing.repeat_due || !self.awaits_forward(node) {
             return None;
         }
-        let pause_ms = self.repeat.pause_ms.saturating_mul(2);
-        self.repeat = Repeat { due: now.after(pause_ms), pause_ms };
+        let Timing { first_pause_ms, repeats, repeat_due, .. } = &mut self.timing;
+        *repeats = (*repeats + 1).min(REPEAT_DOUBLINGS_MAX);
+        *repeat_due = now.after(*first_pause_ms << *repeats);
         let again =
             |request| Proposal { request, data: Arc::clone(&self.attempts[&request].command.data) };
         Some(self.unplaced().map(|(request, _)| again(request)).collect())
     }
 
     /// Notes the requests of entries that the log is about to write.
-    pub(super) fn place(&mut self, mut requests: impl Iterator<Item = RequestId>) {
+    pub(super) fn place(&mut self, mut requests: impl Iterator<Item = RequestId>, now: Millis) {
         while self.unplaced > 0
             && let Some(request) = requests.next()
         {
@@ -219,6 +241,7 @@ impl<P> Queue<P> {
                 attempt.is_placed = true;
                 self.unplaced -= 1;
                 self.refusal = None;
+                self.placing_ms = now.since(self.timing.began).min(PLACING_MS_MAX);
             }
         }
     }

@@ -38,7 +38,6 @@ fn receive(host: &mut TestHost, now: u64, term: u64, message: Message) -> Vec<Te
 
 fn enqueue(host: &mut TestHost, now: u64, names: &[&'static str]) -> Vec<TestAction> {
     host.begin(Millis(now), false);
-    host.event(Event::Tick);
     names.iter().for_each(|name| host.enqueue(name.as_bytes().into(), DEADLINE, name));
     settle(host, now)
 }
@@ -92,6 +91,10 @@ fn a_lost_forward_is_repeated_under_its_id_until_it_is_placed() {
     }
     append(&mut host, 700, 1, &[Some(&first[0])], 1);
     assert_eq!(forwarded(&enqueue(&mut host, 1500, &[])), []);
+    // The link has been slow, so the next round gets more time.
+    enqueue(&mut host, 1500, &["b"]);
+    append(&mut host, 2400, 1, &[], 1);
+    assert_eq!(forwarded(&enqueue(&mut host, 2400, &[])), []);
 }
 
 #[test]
@@ -103,4 +106,23 @@ fn a_command_is_given_up_at_its_deadline_with_the_latest_refusal() {
     assert_eq!((host.take_unsent(), host.next_deadline()), (vec![], Some(DEADLINE)));
     assert_eq!(forwarded(&enqueue(&mut host, 5005, &[])), []);
     assert_eq!(host.take_unsent(), [Unsent { waiting: "a", reason: DropReason::Overload }]);
+}
+
+#[test]
+fn a_leader_whose_time_is_over_begins_no_round() {
+    let mut host = host(&[1, 2, 3]);
+    host.begin(Millis(0), false);
+    host.event(Event::Campaign);
+    let campaign_term = Term(1);
+    receive(&mut host, 0, 0, Message::PreVoteResponse { campaign_term, granted: true });
+    receive(&mut host, 0, 1, Message::VoteResponse { granted: true });
+    assert_eq!(host.replica().status().role.role, Role::Leader);
+    enqueue(&mut host, 1, &["a"]);
+    // Only this command shows the member the time, and no peer has answered since.
+    enqueue(&mut host, 3000, &["b"]);
+    assert_eq!(host.replica().node().leader(), None);
+    let (previous, commit) = (EntryId::default(), LogIndex(1));
+    let entries = vec![Entry { id: EntryId::new(2, 1), payload: Payload::Empty }];
+    let replacement = Message::AppendRequest { sequence: 0, previous, entries, commit };
+    assert_eq!(names(&forwarded(&receive(&mut host, 3001, 2, replacement))), ["a", "b"]);
 }
