@@ -14,8 +14,6 @@ use crate::program::{Program, target_directory};
 use crate::run::{self, command, root, run_command};
 
 const MEMBERS: usize = 3;
-const MANY_CLIENTS: u32 = 256;
-const MOST_CLIENTS: u32 = 2000;
 const BLOCK: Duration = Duration::from_millis(1500);
 const ELECTION_WAIT_MAX: Duration = Duration::from_secs(30);
 const PAIRS_DEFAULT: usize = 10;
@@ -46,10 +44,50 @@ impl<'a> Options<'a> {
     }
 }
 
+/// What the clients of a member do.
+#[derive(Clone, Copy)]
+struct Load {
+    clients: u32,
+    /// `submit` or `follower`. Only Quorate's member gets it, because the others have no such calls.
+    variant: Option<&'static str>,
+}
+
+const ONE: Load = Load { clients: 1, variant: None };
+const MANY: Load = Load { clients: 256, variant: None };
+const MOST: Load = Load { clients: 2000, variant: None };
+
+impl Load {
+    const fn with(self, variant: &'static str) -> Self {
+        Self { variant: Some(variant), ..self }
+    }
+}
+
+/// One table of `versus-openraft`.
+struct Comparison {
+    flags: &'static [&'static str],
+    loads: &'static [Load],
+}
+
+const BESIDE_OPENRAFT: [Comparison; 7] = [
+    Comparison {
+        flags: &[],
+        loads: &[ONE, MANY, MOST, ONE.with("follower"), MANY.with("follower")],
+    },
+    Comparison { flags: &["--pipeline"], loads: &[ONE, MANY, MOST] },
+    Comparison {
+        flags: &["--batch"],
+        loads: &[MANY, MOST, MANY.with("submit"), MOST.with("submit")],
+    },
+    Comparison { flags: &["--batch", "--pipeline"], loads: &[MANY, MOST] },
+    Comparison { flags: &["--floor"], loads: &[MANY, MOST] },
+    Comparison { flags: &["--large"], loads: &[MANY] },
+    Comparison { flags: &["--large", "--batch"], loads: &[MANY] },
+];
+
 /// Quorate's figures, divided by those of the other library.
 struct Ratios {
     throughput: f64,
-    one_client_latency: f64,
+    latency: f64,
 }
 
 #[derive(Clone, Copy)]
@@ -80,15 +118,16 @@ impl Group {
         Ok(group)
     }
 
-    /// Has the leader run the clients for one block.
-    fn measure(&mut self, clients: u32) -> Result<Block> {
+    /// Has the first member that fits the load run the clients for one block.
+    fn measure(&mut self, Load { clients, variant }: Load) -> Result<Block> {
         let deadline = Instant::now() + ELECTION_WAIT_MAX;
         while Instant::now() < deadline {
             for position in 0..MEMBERS {
                 let (before, member) = (self.processor_time()?, &mut self.members[position]);
                 let (input, output) =
                     member.stdin.as_mut().zip(member.stdout.as_mut()).expect("piped");
-                writeln!(input, "{clients} {}", BLOCK.as_millis())?;
+                let variant = variant.map(|word| format!(" {word}")).unwrap_or_default();
+                writeln!(input, "{clients} {}{variant}", BLOCK.as_millis())?;
                 let mut line = String::new();
                 ensure!(BufReader::new(output).read_line(&mut line)? > 0, "a member has ended");
                 if let Some((rate, median)) = line.trim().split_once(' ') {
@@ -134,16 +173,16 @@ pub(crate) fn hashicorp(options: &[&str]) -> Result<()> {
     let theirs = target_directory().join("dist/hashicorp-member");
     let mut go = command("go", &["build", "-o"]);
     run_command(go.arg(&theirs).current_dir(root().join("tools/hashicorp-raft")))?;
-    let groups = [Group::start(&ours, &[])?, Group::start(&theirs, &[])?];
-    let ratios = compare(groups, "hashicorp/raft", pairs)?;
+    let mut groups = [Group::start(&ours, &[])?, Group::start(&theirs, &[])?];
+    print_heading("hashicorp/raft");
+    let many = compare(&mut groups, MANY, pairs)?;
+    compare(&mut groups, MOST, pairs)?;
+    let one = compare(&mut groups, ONE, pairs)?;
     ensure!(
-        ratios.throughput >= HASHICORP_THROUGHPUT_RATIO_MIN,
+        many.throughput >= HASHICORP_THROUGHPUT_RATIO_MIN,
         "fewer than three times the commits"
     );
-    ensure!(
-        ratios.one_client_latency <= HASHICORP_LATENCY_RATIO_MAX,
-        "a higher latency with one client"
-    );
+    ensure!(one.latency <= HASHICORP_LATENCY_RATIO_MAX, "a higher latency with one client");
     Ok(())
 }
 
@@ -158,10 +197,11 @@ pub(crate) fn openraft(options: &[&str]) -> Result<()> {
     );
     run_command(cargo.arg(&directory))?;
     let theirs = directory.join("release/openraft-member");
-    let peers =
-        [("openraft", &[][..]), ("openraft with batching", &["--batch"]), ("floor", &["--floor"])];
-    for (name, flags) in peers {
-        compare([Group::start(&ours, &[])?, Group::start(&theirs, flags)?], name, pairs)?;
+    for Comparison { flags, loads } in BESIDE_OPENRAFT {
+        let shared = Vec::from_iter(flags.iter().copied().filter(|flag| *flag == "--large"));
+        let mut groups = [Group::start(&ours, &shared)?, Group::start(&theirs, flags)?];
+        print_heading(&[&["openraft"], flags].concat().join(" "));
+        loads.iter().try_for_each(|load| compare(&mut groups, *load, pairs).map(drop))?;
     }
     Ok(())
 }
@@ -175,34 +215,32 @@ fn quorate_member(program: Program<'_>) -> Result<PathBuf> {
     })
 }
 
-/// Prints the table of Quorate's group, which is the first, beside the group of this name.
-fn compare(mut groups: [Group; 2], name: &str, pairs: usize) -> Result<Ratios> {
+fn print_heading(name: &str) {
     println!("\n| figure | Quorate | {name} | ratio (lowest to highest pair) |\n|---|--:|--:|--:|");
-    let many = alternate(&mut groups, MANY_CLIENTS, pairs)?;
-    let throughput = print_row("commits a second, 256 clients", &many, |it| it.commits_per_second);
-    print_row("median latency in µs, 256 clients", &many, |it| it.median_us);
-    print_row("processor µs for a command, 256 clients", &many, |it| it.processor_us);
-    let most = alternate(&mut groups, MOST_CLIENTS, pairs)?;
-    print_row("commits a second, 2,000 clients", &most, |it| it.commits_per_second);
-    print_row("processor µs for a command, 2,000 clients", &most, |it| it.processor_us);
-    let one = alternate(&mut groups, 1, pairs)?;
-    let one_client_latency =
-        print_row("median latency in µs, one client", &one, |it| it.median_us);
-    Ok(Ratios { throughput, one_client_latency })
+}
+
+/// Prints the rows of one load. Quorate's group is the first.
+fn compare(groups: &mut [Group; 2], load: Load, pairs: usize) -> Result<Ratios> {
+    let blocks = alternate(groups, load, pairs)?;
+    let variant = load.variant.map(|word| format!(", {word}")).unwrap_or_default();
+    let row = |name, figure| {
+        print_row(&format!("{name}, {} at once{variant}", load.clients), &blocks, figure)
+    };
+    let throughput = row("commits a second", |it| it.commits_per_second);
+    let latency = row("median latency in µs", |it| it.median_us);
+    row("processor µs for a command", |it| it.processor_us);
+    Ok(Ratios { throughput, latency })
 }
 
 /// Measures in the order AB BA AB, after one pair that warms up.
-fn alternate(
-    [ours, theirs]: &mut [Group; 2],
-    clients: u32,
-    pairs: usize,
-) -> Result<Vec<[Block; 2]>> {
+fn alternate([ours, theirs]: &mut [Group; 2], load: Load, pairs: usize) -> Result<Vec<[Block; 2]>> {
+    let plain = Load { variant: None, ..load };
     let mut measure = |pair: usize| {
         if pair.is_multiple_of(2) {
-            return Ok([ours.measure(clients)?, theirs.measure(clients)?]);
+            return Ok([ours.measure(load)?, theirs.measure(plain)?]);
         }
-        let first = theirs.measure(clients)?;
-        Ok([ours.measure(clients)?, first])
+        let first = theirs.measure(plain)?;
+        Ok([ours.measure(load)?, first])
     };
     measure(0)?;
     (1..=pairs).map(measure).collect()
@@ -217,7 +255,7 @@ fn print_row(name: &str, pairs: &[[Block; 2]], figure: fn(Block) -> f64) -> f64 
     let ratios = || pairs.iter().map(|&[ours, theirs]| figure(ours) / figure(theirs));
     let (lowest, highest) = (ratios().fold(f64::MAX, f64::min), ratios().fold(0.0, f64::max));
     let (ours, theirs) = (mean(0), mean(1));
-    let decimals = usize::from(ours.min(theirs) < 100.0);
+    let decimals = [10.0, 100.0].into_iter().filter(|limit| ours.min(theirs) < *limit).count();
     println!(
         "| {name} | {ours:.decimals$} | {theirs:.decimals$} | {:.2} ({lowest:.2} to {highest:.2}) |",
         ours / theirs

@@ -6,9 +6,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use crate::{COMMAND_BYTES, Command, Failure, Raft, Several, Total};
+use crate::{Command, Failure, Raft, Several, Total};
 
-const COMMAND: Command = [0; COMMAND_BYTES];
 pub(crate) const BATCH_COMMANDS_MAX: usize = 4096;
 /// The leader can sync one batch while the followers sync the other. More would split the
 /// commands among more syncs.
@@ -68,31 +67,36 @@ async fn propose_batches(raft: Raft, queue: Arc<Mutex<mpsc::Receiver<Waiting>>>)
 /// Runs the clients for this time. Returns the commits a second, and their median latency.
 pub(crate) async fn measure(
     proposer: &Proposer,
+    command: &Command,
     clients: u32,
     duration: Duration,
 ) -> Result<(f64, Duration), Failure> {
     let (began, mut running) = (Instant::now(), JoinSet::new());
     for _ in 0..clients {
-        running.spawn(run_client(proposer.clone(), began + duration));
+        running.spawn(run_client(proposer.clone(), command.clone(), began + duration));
     }
     let mut latencies = Vec::new();
     while let Some(client) = running.join_next().await {
         latencies.append(&mut client??);
     }
     let rate = latencies.len() as f64 / began.elapsed().as_secs_f64();
-    latencies.sort_unstable();
-    Ok((rate, *latencies.get(latencies.len() / 2).ok_or("no command was proposed")?))
+    let middle = latencies.len() / 2;
+    Ok((rate, *latencies.select_nth_unstable(middle).1))
 }
 
 /// Returns the latency of each command.
-async fn run_client(proposer: Proposer, end: Instant) -> Result<Vec<Duration>, Failure> {
+async fn run_client(
+    proposer: Proposer,
+    command: Command,
+    end: Instant,
+) -> Result<Vec<Duration>, Failure> {
     let mut latencies = Vec::new();
     loop {
         let began = Instant::now();
         if began >= end {
             return Ok(latencies);
         }
-        proposer.propose(COMMAND).await?;
+        proposer.propose(command.clone()).await?;
         latencies.push(began.elapsed());
     }
 }

@@ -14,9 +14,11 @@ use tokio::sync::mpsc;
 
 use crate::clients::{BATCH_COMMANDS_MAX, Proposer, Waiting};
 use crate::segments::Segments;
-use crate::{COMMAND_BYTES, Failure, Total};
+use crate::{Failure, Total};
 
 const LENGTH_BYTES: usize = size_of::<u32>();
+/// One system call reads a frame of short commands.
+const READ_BUFFER_BYTES: usize = 128 << 10;
 /// Together, how long the leader waits for a follower to start.
 const CONNECT_ATTEMPTS_MAX: usize = 300;
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
@@ -56,13 +58,14 @@ fn lead(
     let (mut waiting, mut frame, mut total) = (Vec::new(), Vec::new(), 0);
     while queue.blocking_recv_many(&mut waiting, BATCH_COMMANDS_MAX) > 0 {
         frame.clear();
-        frame.extend(((waiting.len() * COMMAND_BYTES) as u32).to_le_bytes());
-        waiting.iter().for_each(|(command, _)| frame.extend(command));
+        let bytes: usize = waiting.iter().map(|(command, _)| command.bytes().len()).sum();
+        frame.extend((bytes as u32).to_le_bytes());
+        waiting.iter().for_each(|(command, _)| frame.extend(command.bytes()));
         followers.iter().try_for_each(|mut follower| follower.write_all(&frame))?;
         segments.append(&frame)?;
         followers.iter().try_for_each(|mut follower| follower.read_exact(&mut [0]))?;
         for (command, answer) in waiting.drain(..) {
-            total += command.len() as Total;
+            total += command.bytes().len() as Total;
             // A client is gone only after another one has failed the measurement.
             let _ = answer.send(total);
         }
@@ -73,8 +76,7 @@ fn lead(
 fn follow(listener: &TcpListener, mut segments: Segments) -> io::Result<()> {
     let (leader, _) = listener.accept()?;
     leader.set_nodelay(true)?;
-    let frame_bytes_max = LENGTH_BYTES + BATCH_COMMANDS_MAX * COMMAND_BYTES;
-    let mut input = BufReader::with_capacity(frame_bytes_max, &leader);
+    let mut input = BufReader::with_capacity(READ_BUFFER_BYTES, &leader);
     let (mut length, mut commands) = ([0; LENGTH_BYTES], Vec::new());
     loop {
         input.read_exact(&mut length)?;

@@ -26,7 +26,7 @@ impl State {
     fn apply(&mut self, entry: EntryOf<Types>) -> Several<Total> {
         self.applied = Some(entry.log_id);
         let mut add = |command: &Command| {
-            self.total += command.len() as Total;
+            self.total += command.bytes().len() as Total;
             self.total
         };
         match entry.payload {

@@ -1,6 +1,10 @@
 //! One member of a group of openraft, for `cargo xtask versus-openraft`. It takes the same arguments
-//! and lines as the example `benchmark_member` of the crate `quorate`. With `--batch` before them,
-//! waiting commands share an entry. With `--floor`, it runs [without Raft](floor).
+//! and lines as the example `benchmark_member` of the crate `quorate`. These flags can precede them:
+//!
+//! - `--large`: a command has 1 KiB instead of 16 bytes.
+//! - `--batch`: waiting commands share an entry.
+//! - `--pipeline`: the leader sends appends without a wait for the answers.
+//! - `--floor`: it runs [without Raft](floor).
 
 mod clients;
 mod floor;
@@ -13,8 +17,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
+use std::{fmt, io, iter};
 
+use bytes::Bytes;
 use openraft::{BasicNode, Config, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
@@ -24,8 +29,8 @@ use log::Log;
 use machine::Machine;
 use network::Network;
 
-const USAGE: &str = "usage: openraft-member [--batch | --floor] DIRECTORY ADDRESS PEER...";
-const COMMAND_BYTES: usize = 16;
+const USAGE: &str = "usage: openraft-member [FLAG...] DIRECTORY ADDRESS PEER...";
+const FLAGS: [&str; 4] = ["--large", "--batch", "--pipeline", "--floor"];
 /// As in Quorate. With the default of 150 ms, a slow sync could start an election.
 const ELECTION_TIMEOUT_MS: u64 = 1000;
 /// openraft also uses this as the timeout of an append, which includes the follower's sync.
@@ -43,6 +48,22 @@ openraft::declare_raft_types!(
         R = Several<Total>,
 );
 
+/// As in Quorate's member, a short command needs no allocation, and the callers share a long one.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Command {
+    Short([u8; 16]),
+    Long(Bytes),
+}
+
+impl Command {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Short(bytes) => bytes,
+            Self::Long(bytes) => bytes,
+        }
+    }
+}
+
 /// The commands of an entry, or their answers. A single one needs no allocation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Several<T> {
@@ -58,7 +79,6 @@ impl<T: fmt::Debug> fmt::Display for Several<T> {
 
 /// The position of a member among the peers.
 type Id = u64;
-type Command = [u8; COMMAND_BYTES];
 /// The answer to a command: the sum of the lengths of all commands so far.
 type Total = u64;
 type Raft = openraft::Raft<Types, Machine>;
@@ -67,45 +87,54 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     let mut arguments = std::env::args().skip(1).peekable();
-    let flag = arguments.next_if(|first| first.starts_with("--"));
+    let flags =
+        Vec::from_iter(iter::from_fn(|| arguments.next_if(|it| FLAGS.contains(&it.as_str()))));
+    let has = |flag: &str| flags.iter().any(|given| given == flag);
     let arguments = Vec::from_iter(arguments);
     let [directory, address, peers @ ..] = &arguments[..] else {
         return Err(USAGE.into());
     };
     let directory = Path::new(directory);
-    match flag.as_deref() {
-        Some("--floor") => {
-            let leader = floor::start(directory, address, peers)?;
-            answer_lines(|| leader.as_ref()).await
-        }
-        None | Some("--batch") => {
-            let raft = start(directory, address, peers).await?;
-            let proposer = match flag {
-                Some(_) => Proposer::batching(&raft),
-                None => Proposer::Direct(raft.clone()),
-            };
-            answer_lines(|| raft.is_leader().then_some(&proposer)).await
-        }
-        Some(_) => Err(USAGE.into()),
+    let command = if has("--large") {
+        Command::Long(Bytes::from_static(&[0; 1024]))
+    } else {
+        Command::Short([0; 16])
+    };
+    if has("--floor") {
+        let leader = floor::start(directory, address, peers)?;
+        return answer_lines(&command, || leader.as_ref()).await;
     }
+    let network = if has("--pipeline") { Network::Pipelined } else { Network::Sequential };
+    let raft = start(directory, address, peers, network).await?;
+    let proposer =
+        if has("--batch") { Proposer::batching(&raft) } else { Proposer::Direct(raft.clone()) };
+    answer_lines(&command, || raft.is_leader().then_some(&proposer)).await
 }
 
-async fn answer_lines<'a>(as_leader: impl Fn() -> Option<&'a Proposer>) -> Result<(), Failure> {
+async fn answer_lines<'a>(
+    command: &Command,
+    as_leader: impl Fn() -> Option<&'a Proposer>,
+) -> Result<(), Failure> {
     for line in io::stdin().lines() {
         let line = line?;
         let (clients, milliseconds) = line.split_once(' ').ok_or("expected two numbers")?;
         let (clients, duration) = (clients.parse()?, Duration::from_millis(milliseconds.parse()?));
         let Some(proposer) = as_leader() else {
-            println!("follower");
+            println!("skipped");
             continue;
         };
-        let (rate, median) = clients::measure(proposer, clients, duration).await?;
+        let (rate, median) = clients::measure(proposer, command, clients, duration).await?;
         println!("{rate} {}", median.as_micros());
     }
     Ok(())
 }
 
-async fn start(directory: &Path, address: &str, peers: &[String]) -> Result<Raft, Failure> {
+async fn start(
+    directory: &Path,
+    address: &str,
+    peers: &[String],
+    network: Network,
+) -> Result<Raft, Failure> {
     let members = BTreeMap::from_iter((FOUNDER..).zip(peers.iter().map(BasicNode::new)));
     let own = members.iter().find(|(_, node)| node.addr == address);
     let (&id, _) = own.ok_or("the peers must include the member's address")?;
@@ -123,7 +152,7 @@ async fn start(directory: &Path, address: &str, peers: &[String]) -> Result<Raft
     let log = Log::create(directory)
         .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
     let raft =
-        Raft::new(id, Arc::new(config.validate()?), Network, log, Machine::default()).await?;
+        Raft::new(id, Arc::new(config.validate()?), network, log, Machine::default()).await?;
     tokio::spawn(network::serve(listener, raft.clone()));
     if id == FOUNDER {
         raft.initialize(members).await?;

@@ -1,10 +1,13 @@
-//! Calls between members, over TCP connections that stay open. openraft makes one call at a time on each.
+//! Calls between members, over TCP connections that stay open. openraft makes one call at a time on each,
+//! unless appends are pipelined.
 
 use std::io;
 
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
 use openraft::BasicNode;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse,
 };
@@ -12,7 +15,9 @@ use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, VoteOf};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
 
 use crate::machine::Snapshot;
 use crate::{Failure, Id, Raft, Total, Types};
@@ -28,8 +33,14 @@ type Called<T> = Result<T, RPCError<Types>>;
 #[derive(Serialize, Deserialize)]
 enum Request {
     Append(AppendEntriesRequest<Types>),
+    /// Only appends follow on this connection, without a wait for their answers.
+    Pipeline,
     Vote(VoteRequest<Types>),
-    Snapshot { vote: VoteOf<Types>, meta: SnapshotMetaOf<Types>, total: Total },
+    Snapshot {
+        vote: VoteOf<Types>,
+        meta: SnapshotMetaOf<Types>,
+        total: Total,
+    },
 }
 
 /// openraft's error has no encoding. A conflict's hint only shortens the search after an election.
@@ -39,18 +50,56 @@ enum Refusal {
     HigherVote(VoteOf<Types>),
 }
 
+type Answer = Result<Option<LogIdOf<Types>>, Refusal>;
+
+fn to_answer(result: AppendResult<Types>) -> Answer {
+    result.map_err(|error| match error {
+        AppendError::Conflict { log_id, .. } => Refusal::Conflict(log_id),
+        AppendError::HigherVote(vote) => Refusal::HigherVote(vote),
+    })
+}
+
+fn from_answer(answer: Answer) -> AppendResult<Types> {
+    answer.map_err(|refusal| match refusal {
+        Refusal::Conflict(log_id) => AppendError::Conflict { log_id, hint: None },
+        Refusal::HigherVote(vote) => AppendError::HigherVote(vote),
+    })
+}
+
 /// Carries messages, each behind its length.
 struct Connection {
-    stream: BufReader<TcpStream>,
+    output: Output,
+    input: Input,
+}
+
+struct Output {
+    stream: OwnedWriteHalf,
+    buffer: Vec<u8>,
+}
+
+struct Input {
+    stream: BufReader<OwnedReadHalf>,
     buffer: Vec<u8>,
 }
 
 impl Connection {
     fn new(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
-        Ok(Self { stream: BufReader::with_capacity(READ_BUFFER_BYTES, stream), buffer: Vec::new() })
+        let (reading, writing) = stream.into_split();
+        let reading = BufReader::with_capacity(READ_BUFFER_BYTES, reading);
+        Ok(Self {
+            output: Output { stream: writing, buffer: Vec::new() },
+            input: Input { stream: reading, buffer: Vec::new() },
+        })
     }
 
+    async fn open(address: &str) -> Called<Self> {
+        let opened = TcpStream::connect(address).await.and_then(Self::new);
+        Ok(opened.map_err(|error| Unreachable::new(&error))?)
+    }
+}
+
+impl Output {
     async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
         self.buffer.clear();
         self.buffer.extend([0; LENGTH_BYTES]);
@@ -59,6 +108,13 @@ impl Connection {
         let length = u32::try_from(self.buffer.len() - LENGTH_BYTES).map_err(io::Error::other)?;
         self.buffer[..LENGTH_BYTES].copy_from_slice(&length.to_le_bytes());
         self.stream.write_all(&self.buffer).await
+    }
+}
+
+impl Input {
+    /// All further messages. Any error ends them, and openraft then begins another stream.
+    fn into_stream<T: DeserializeOwned + Send + 'static>(self) -> BoxStream<'static, T> {
+        stream::unfold(self, async |mut input| Some((input.receive().await.ok()?, input))).boxed()
     }
 
     async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
@@ -84,38 +140,47 @@ pub(crate) async fn serve(listener: TcpListener, raft: Raft) {
 }
 
 async fn answer_calls(stream: TcpStream, raft: Raft) -> Result<(), Failure> {
-    let mut connection = Connection::new(stream)?;
+    let Connection { mut output, mut input } = Connection::new(stream)?;
     loop {
-        match connection.receive().await? {
+        match input.receive().await? {
             Request::Append(call) => {
-                let answer = raft.append_entries(call).await?.map_err(|error| match error {
-                    AppendError::Conflict { log_id, .. } => Refusal::Conflict(log_id),
-                    AppendError::HigherVote(vote) => Refusal::HigherVote(vote),
-                });
-                connection.send(&answer).await?;
+                output.send(&to_answer(raft.append_entries(call).await?)).await?
             }
-            Request::Vote(call) => connection.send(&raft.vote(call).await?).await?,
+            Request::Pipeline => {
+                let mut results = raft.stream_append(input.into_stream()).boxed();
+                while let Some(result) = results.next().await {
+                    output.send(&to_answer(result?)).await?;
+                }
+                return Ok(());
+            }
+            Request::Vote(call) => output.send(&raft.vote(call).await?).await?,
             Request::Snapshot { vote, meta, total } => {
                 let installed =
                     raft.install_full_snapshot(vote, Snapshot { meta, snapshot: total });
-                connection.send(&installed.await?).await?;
+                output.send(&installed.await?).await?;
             }
         }
     }
 }
 
-pub(crate) struct Network;
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Network {
+    /// openraft's default.
+    Sequential,
+    Pipelined,
+}
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, _: Id, node: &BasicNode) -> Peer {
-        Peer { address: node.addr.clone(), idle: None }
+        Peer { address: node.addr.clone(), network: *self, idle: None }
     }
 }
 
 pub(crate) struct Peer {
     address: String,
+    network: Network,
     /// A call takes the connection out. If openraft cancels the call, the connection closes, and a
     /// late answer cannot reach the next call.
     idle: Option<Connection>,
@@ -125,13 +190,10 @@ impl Peer {
     async fn call<T: DeserializeOwned>(&mut self, request: Request) -> Called<T> {
         let mut connection = match self.idle.take() {
             Some(connection) => connection,
-            None => TcpStream::connect(&self.address)
-                .await
-                .and_then(Connection::new)
-                .map_err(|error| Unreachable::new(&error))?,
+            None => Connection::open(&self.address).await?,
         };
-        connection.send(&request).await.map_err(|error| NetworkError::new(&error))?;
-        let answer = connection.receive().await.map_err(|error| NetworkError::new(&error))?;
+        connection.output.send(&request).await.map_err(|error| NetworkError::new(&error))?;
+        let answer = connection.input.receive().await.map_err(|error| NetworkError::new(&error))?;
         self.idle = Some(connection);
         Ok(answer)
     }
@@ -145,11 +207,37 @@ impl RaftNetworkV2<Types> for Peer {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Called<AppendResult<Types>> {
-        let answer: Result<_, Refusal> = self.call(Request::Append(request)).await?;
-        Ok(answer.map_err(|refusal| match refusal {
-            Refusal::Conflict(log_id) => AppendError::Conflict { log_id, hint: None },
-            Refusal::HigherVote(vote) => AppendError::HigherVote(vote),
-        }))
+        self.call(Request::Append(request)).await.map(from_answer)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        mut requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Called<BoxStream<'s, Called<AppendResult<Types>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
+    {
+        if self.network == Network::Sequential {
+            return stream_append_sequential(self, requests, option);
+        }
+        Box::pin(async move {
+            let Connection { mut output, input } = Connection::open(&self.address).await?;
+            // The set ends the task when openraft drops the answers.
+            let mut sending = JoinSet::new();
+            sending.spawn(async move {
+                output.send(&Request::Pipeline).await?;
+                while let Some(request) = requests.next().await {
+                    output.send(&request).await?;
+                }
+                io::Result::Ok(())
+            });
+            let answers = input.into_stream().map(move |answer| {
+                let _kept = &sending;
+                Ok(from_answer(answer))
+            });
+            Ok(answers.boxed())
+        })
     }
 
     async fn vote(
