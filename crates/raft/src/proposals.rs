@@ -11,6 +11,8 @@ use crate::types::{Entry, NodeId, Payload, RequestId, Term};
 /// How many of a member's latest proposals a leader remembers. Older ones are ignored: their
 /// clients get no answer, but nothing is applied twice.
 const SEEN_WINDOW: u64 = 65_536;
+/// How many refusals of one process a leader remembers: as many as a queue forwards at once.
+const REFUSALS_MAX: usize = 4096;
 /// How many processes a leader remembers proposals of. The oldest is dropped first.
 const SEEN_BOOTS_MAX: usize = 1024;
 
@@ -29,6 +31,8 @@ pub(crate) struct SeenForwards {
 struct Seen {
     highest: u64,
     recent: BTreeSet<u64>,
+    /// A copy of a refused proposal is refused again, because the first answer may be lost.
+    refused: BTreeMap<u64, DropReason>,
 }
 
 impl SeenForwards {
@@ -60,6 +64,18 @@ impl SeenForwards {
             }
         }
         true
+    }
+
+    fn note_refusal(&mut self, request: RequestId, reason: DropReason) {
+        let Some(seen) = self.boots.get_mut(&(request.member, request.boot)) else { return };
+        seen.refused.insert(request.sequence, reason);
+        if seen.refused.len() > REFUSALS_MAX {
+            seen.refused.pop_first();
+        }
+    }
+
+    fn refusal(&self, request: RequestId) -> Option<DropReason> {
+        self.boots.get(&(request.member, request.boot))?.refused.get(&request.sequence).copied()
     }
 }
 
@@ -141,9 +157,13 @@ impl Node {
         let mut refused: Vec<(DropReason, Vec<RequestId>)> = Vec::new();
         for proposal in proposals {
             let request = proposal.request;
-            if self.forwards.is_new(request)
-                && let Err(reason) = self.accept(proposal)
-            {
+            let refusal = if self.forwards.is_new(request) {
+                self.accept(proposal).err()
+            } else {
+                self.forwards.refusal(request)
+            };
+            if let Some(reason) = refusal {
+                self.forwards.note_refusal(request, reason);
                 match refused.iter_mut().find(|(other, _)| *other == reason) {
                     Some((_, requests)) => requests.push(request),
                     None => refused.push((reason, Vec::from([request]))),
