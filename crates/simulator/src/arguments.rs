@@ -26,7 +26,7 @@ Usage: quorate-simulate [OPTIONS]
                        addresses; runs one seed at a time
   --copies             simulate copied and rolled-back disks; runs one seed at a time
   --focus SITUATION    make a rare situation frequent: heartbeats, late-messages, lost-majorities,
-                       repairs, every-sector, early-peers, restores
+                       repairs, every-sector, early-peers, restores, queues
   --twice              run each seed twice and compare the traces
   --seeds FROM..TO     run these seeds, without TO
   --count N            run this many seeds (20)

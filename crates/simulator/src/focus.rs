@@ -26,11 +26,13 @@ pub enum Focus {
     /// In the end, members are restored from backups that have copied each file at another moment.
     /// Then all copies of the last write are damaged.
     Restores,
+    /// Many clients share each member's queue of commands, as in the library.
+    Queues,
 }
 
 impl Focus {
     /// All situations, with their names on the command line.
-    pub const ALL: [(&str, Self); 7] = [
+    pub const ALL: [(&str, Self); 8] = [
         ("heartbeats", Self::Heartbeats),
         ("late-messages", Self::LateMessages),
         ("lost-majorities", Self::LostMajorities),
@@ -38,25 +40,14 @@ impl Focus {
         ("every-sector", Self::EverySector),
         ("early-peers", Self::EarlyPeers),
         ("restores", Self::Restores),
+        ("queues", Self::Queues),
     ];
 
     /// Adjusts the options of a seed.
     pub fn apply(self, options: &mut Options) {
         let election_ms = options.raft.election_timeout.minimum_ms();
         match self {
-            Self::Heartbeats => {
-                let raft = &mut options.raft;
-                raft.replication = Replication::OnHeartbeat;
-                // Without these, a follower that waits for a snapshot soon starts an election.
-                (raft.pre_vote, raft.check_quorum, raft.sticky_leader) = (false, false, false);
-                (raft.lease_reads, raft.fast_failover_ms) = (None, 0);
-                (raft.snapshot_retry_ms, raft.snapshot_timeout_ms) = (2000, 10_000);
-                options.network.break_permille = 300;
-                options.host.snapshot_resume_ms = election_ms;
-                let flush = &mut options.storage.flush;
-                (flush.flush_bytes, flush.log_retained_bytes) = (4096, 0);
-                (flush.log_retained_bytes_max, flush.compaction_bytes_min) = (4096, 1);
-            }
+            Self::Heartbeats => replicate_on_heartbeats(options),
             Self::LateMessages => {
                 options.members = options.members.max(3);
                 options.first_members = options.members;
@@ -71,6 +62,12 @@ impl Focus {
                 options.faults.interval_ms = election_ms;
                 options.faults.outage_ms_max = election_ms * 3;
                 options.faults.leader_permille = 900;
+            }
+            Self::Queues => {
+                options.queues_commands = true;
+                options.clients.count = options.clients.count.max(12);
+                // Without these, a queue would wait until its commands time out.
+                (options.raft.forward_proposals, options.raft.entry_on_election) = (true, true);
             }
             Self::EarlyPeers => {
                 options.loses_majorities = false;
@@ -117,4 +114,19 @@ impl Focus {
         let members = options.members as u64;
         options.raft.priorities.retain(|&NodeId(id), _| id <= members);
     }
+}
+
+fn replicate_on_heartbeats(options: &mut Options) {
+    let election_ms = options.raft.election_timeout.minimum_ms();
+    let raft = &mut options.raft;
+    raft.replication = Replication::OnHeartbeat;
+    // Without these, a follower that waits for a snapshot soon starts an election.
+    (raft.pre_vote, raft.check_quorum, raft.sticky_leader) = (false, false, false);
+    (raft.lease_reads, raft.fast_failover_ms) = (None, 0);
+    (raft.snapshot_retry_ms, raft.snapshot_timeout_ms) = (2000, 10_000);
+    options.network.break_permille = 300;
+    options.host.snapshot_resume_ms = election_ms;
+    let flush = &mut options.storage.flush;
+    (flush.flush_bytes, flush.log_retained_bytes) = (4096, 0);
+    (flush.log_retained_bytes_max, flush.compaction_bytes_min) = (4096, 1);
 }

@@ -80,6 +80,10 @@ impl<W: Workload> Simulation<W> {
                     let taken = life.host.event(event);
                     self.counters.add(Counter::MessagesTurnedAway, u64::from(!taken));
                 }
+                Input::Propose(operation, data) if self.options.queues_commands => {
+                    let deadline = local.after(self.options.raft.proposal_timeout_ms);
+                    life.host.enqueue(data, deadline, operation);
+                }
                 Input::Propose(operation, data) => match life.host.propose(data, operation) {
                     Ok(request) => {
                         self.history.proposed_as(operation, request);
@@ -114,6 +118,11 @@ impl<W: Workload> Simulation<W> {
             self.counters.count(Counter::OwnChanges);
             self.checkers.outcomes.proposed(request);
         }
+        for (request, &operation) in life.host.queued_attempts() {
+            self.history.proposed_as(operation, request);
+            self.checkers.outcomes.proposed(request);
+        }
+        rejected.extend(life.host.take_unsent().into_iter().map(|unsent| unsent.waiting));
         for operation in rejected {
             self.finish(operation, Outcome::Failed, None);
         }
@@ -177,7 +186,14 @@ impl<W: Workload> Simulation<W> {
                 self.queue_log_work(place, LogWork::Commit(commit));
             }
             Action::CompactLog(at) => self.queue_compaction(place, at)?,
-            Action::Apply(entries) => self.queue_apply(place, ApplyItem::Entries(entries)),
+            Action::Apply(entries) => {
+                if self.options.queues_commands {
+                    let mut answered = entries.iter().filter_map(|&(_, operation)| operation);
+                    answered
+                        .try_for_each(|it| self.checkers.outcomes.queued_committed(place, it))?;
+                }
+                self.queue_apply(place, ApplyItem::Entries(entries));
+            }
             Action::Load(load) => {
                 self.counters.count(Counter::Loads);
                 self.note(format_args!("{id} loads {}..{}", load.from, load.to));

@@ -394,7 +394,8 @@ impl<W: Workload> Life<W> {
                 unanswered.push((*id, false));
             }
         }
-        unanswered.extend(self.host.waiting_proposals().map(|&id| (id, true)));
+        unanswered
+            .extend(self.host.waiting_proposals().chain(self.host.queued()).map(|&id| (id, true)));
         for item in &self.applies {
             if let ApplyItem::Entries(entries) = item {
                 unanswered.extend(entries.iter().filter_map(|&(_, id)| Some((id?, true))));

@@ -36,6 +36,8 @@ pub struct Options {
     pub first_members: usize,
     /// Whether a majority of the disks is lost now and then.
     pub loses_majorities: bool,
+    /// Whether commands go through the host's queue, which keeps their order and retries them.
+    pub queues_commands: bool,
     /// The configuration of each Raft core, except for its ID and seed.
     pub raft: Config,
     /// The limits of the log.
@@ -227,6 +229,7 @@ impl Options {
             members,
             first_members: members,
             loses_majorities: seed % 20 == 16,
+            queues_commands: false,
             network: draw_network(&mut rng, election_ms),
             host: draw_host(&mut rng, election_ms),
             faults: draw_faults(&mut rng, election_ms),

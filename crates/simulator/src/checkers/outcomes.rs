@@ -1,6 +1,6 @@
 //! Checks that every proposal and every read ends exactly once, unless its member dies. A
 //! superseded or dropped proposal is never applied, and a committed one is applied as the reported
-//! entry.
+//! entry. The commands of a queue are committed in their order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,9 @@ use quorate_raft::{ProposalOutcome, ReadId, RequestId};
 
 use super::Verdict;
 use super::state_machine_safety::StateMachineSafety;
+use crate::schedule::Place;
 use crate::violation::Checker;
+use crate::workload::OperationId;
 
 const CHECKER: Checker = Checker::Outcomes;
 
@@ -18,6 +20,8 @@ pub(crate) struct Outcomes {
     /// Each with the number of the member's life, because lives may use the same read IDs.
     open_reads: BTreeSet<(u64, ReadId)>,
     ended: BTreeMap<RequestId, ProposalOutcome>,
+    /// The last command that each member's queue has seen committed.
+    queued_last: BTreeMap<Place, OperationId>,
 }
 
 impl Outcomes {
@@ -36,6 +40,14 @@ impl Outcomes {
         })?;
         self.ended.insert(request, outcome);
         Ok(())
+    }
+
+    /// Operations are numbered in the order in which they are queued.
+    pub(crate) fn queued_committed(&mut self, place: Place, operation: OperationId) -> Verdict {
+        let before = self.queued_last.insert(place, operation);
+        CHECKER.require(before < Some(operation), || {
+            format!("the queued {operation:?} is committed after the later {before:?}")
+        })
     }
 
     pub(crate) fn read_asked(&mut self, life: u64, read: ReadId) {

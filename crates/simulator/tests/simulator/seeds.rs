@@ -29,6 +29,23 @@ fn seeds_keep_every_promise() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn queued_commands_keep_their_order() {
+    let (length, mut counters) =
+        (Length { duration_ms_min: 20_000, operations_min: 300 }, Counters::default());
+    for seed in 1..=10 {
+        let mut options = Options::draw(seed, length);
+        Focus::Queues.apply(&mut options);
+        let report = Simulation::new(options, KvWorkload::default(), TraceMode::Off).run();
+        assert_eq!(report.violation, None, "seed {seed}");
+        counters.merge(&report.counters);
+    }
+    for counter in [Counter::ProposalsSuperseded, Counter::ProposalsDropped] {
+        assert!(counters.value(counter) > 0, "{} was reached", counter.name());
+    }
+}
+
+#[test]
 fn without_faults_nothing_fails() {
     let length = Length { duration_ms_min: 5000, operations_min: 200 };
     let mut options = Options::draw(1, length).without_faults();
