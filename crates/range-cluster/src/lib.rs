@@ -80,7 +80,7 @@ mod usage;
 mod watchdog;
 
 pub use quorate_range_host::{
-    Done, HostError, Idle, Job, Lane, News, Origin, Setup, SystemNews, Worker, found,
+    Done, HostError, Idle, Job, Lane, News, Origin, Setup, SystemNews, Trust, Worker, found,
 };
 pub use quorate_range_placement::LevelTooLow;
 

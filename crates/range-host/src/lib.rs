@@ -53,7 +53,7 @@ pub use loan::{LOAN_SPANS_MAX, LoanAnswer, LoanPart, LoanStep, Remnant};
 pub use message::PeerMessage;
 pub use request::{Change, News, Notice, RangeStatus, Refusal, Reply, Request, SplitAt};
 pub use salvage::{SalvageError, salvage};
-pub use start::{Origin, Setup, Started, found, start};
+pub use start::{Origin, Setup, Started, Trust, found, start};
 pub use states::{Applied, States};
 pub use tombstone::Proof;
 pub use workers::{Done, Idle, InTurn, Job, Lane, Pool, PoolTask, Worker};

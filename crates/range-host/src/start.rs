@@ -59,11 +59,21 @@ pub struct Setup {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Origin {
     /// Whether it may be an outdated copy.
-    pub is_doubtful: bool,
-    /// Whether an operator has given up the writes that this copy lacks, and no running node has.
-    pub is_vouched_for: bool,
+    pub trust: Trust,
     /// The cluster that its log names, if it was separated from that one.
     pub log_cluster: Option<u64>,
+}
+
+/// How far a node can rely on its data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Trust {
+    /// It has all that the node has written.
+    #[default]
+    Full,
+    /// It may be an outdated copy.
+    Doubtful,
+    /// It may be outdated too, but an operator has given up the writes that no running node has.
+    VouchedFor,
 }
 
 /// The parts of a node that has opened its data.
@@ -76,12 +86,12 @@ pub struct Started {
     pub states: States,
 }
 
-impl Origin {
+impl Trust {
     fn missing_end(self) -> MissingEnd {
         match self {
-            Self { is_doubtful: false, .. } => MissingEnd::Refused,
-            Self { is_vouched_for: false, .. } => MissingEnd::AtPeers,
-            Self { .. } => MissingEnd::GivenUp,
+            Self::Full => MissingEnd::Refused,
+            Self::Doubtful => MissingEnd::AtPeers,
+            Self::VouchedFor => MissingEnd::GivenUp,
         }
     }
 }
@@ -147,7 +157,7 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
     let opening = Opening {
         states: flushed.collect(),
         records_written: setup.roster.level >= FormatLevel::FOUR,
-        missing_end: setup.origin.missing_end(),
+        missing_end: setup.origin.trust.missing_end(),
     };
     let log = directory.join("log");
     let mut opened =
@@ -156,7 +166,7 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
             Err(WalError::LastCopyDamaged { .. }) => return Err(HostError::LastCopyCut(log)),
             opened => opened?,
         };
-    if setup.origin.is_doubtful {
+    if setup.origin.trust != Trust::Full {
         catch_up_with_engine(&mut opened, &applier)?;
     }
     let count = opened.groups.remove(&flush_count::GROUP).as_ref().map(FlushCount::of_log);
@@ -187,7 +197,7 @@ pub fn start(setup: &Setup, now_ms: impl FnOnce() -> u64) -> Result<Started, Hos
 
     // Doubts and fences must be in place before any replica takes its first step.
     let mut host = Host::new(config.clone(), *process, logs, opened.log.bytes(), now_ms());
-    if setup.origin.is_doubtful {
+    if setup.origin.trust != Trust::Full {
         applier.is_doubtful = true;
         host.begin_doubt();
     }

@@ -151,7 +151,7 @@ fn assert_lost_log_is_refused(level: FormatLevel, work: impl FnOnce(&mut Started
         assert!(matches!(crate::start(&setup, || 0), Err(HostError::LogLost(_))));
     }
     // A copy asks its peers for what its log has missed, and then starts like any other node.
-    let origin = crate::Origin { is_doubtful: true, ..setup.origin };
+    let origin = crate::Origin { trust: crate::Trust::Doubtful, ..setup.origin };
     assert!(crate::start(&Setup { origin, ..setup.clone() }, || 0).unwrap().host.is_doubtful());
     assert!(crate::start(&setup, || 0).is_ok());
 }

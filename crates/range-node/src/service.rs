@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use quorate_disk::{Disk, RealDisk};
 use quorate_net::random_u64;
-use quorate_range_cluster::{Input, Node, Origin, Setup, Started, boot_in};
+use quorate_range_cluster::{Input, Node, Origin, Setup, Started, Trust, boot_in};
 use quorate_range_placement::{Process, Roster};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
@@ -185,13 +185,17 @@ pub(crate) fn setup(shared: &Shared, file: &NodeFile, disk: Arc<dyn Disk>) -> Se
     let flags = &shared.flags;
     let Seat { number, roster } = file.seat().expect("the node has entered its cluster");
     let (epoch, is_doubtful) = shared.mark().read(|mark| (mark.epoch, mark.is_doubtful));
-    let is_vouched_for = is_doubtful && !shared.mark().needs_all_peers();
+    let trust = match is_doubtful {
+        false => Trust::Full,
+        true if shared.mark().needs_all_peers() => Trust::Doubtful,
+        true => Trust::VouchedFor,
+    };
     let mut config = quorate_range_host::Config::new(flags.memory());
     config.apply_threads = apply_threads();
     config.engine.open_tables_max = (open_files_max() / TABLES_DIVISOR).clamp(1, OPEN_TABLES_MAX);
     Setup {
         disk,
-        origin: Origin { is_doubtful, is_vouched_for, log_cluster: shared.log_cluster },
+        origin: Origin { trust, log_cluster: shared.log_cluster },
         directory: flags.data_dir.join(RANGES),
         process: Process { node: *number, boot: boot_in(epoch, random_u64()) },
         roster: Roster::clone(roster),

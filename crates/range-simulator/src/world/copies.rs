@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_disk::{Disk as _, MemoryDisk, OpenOptions};
 use quorate_raft_founding::elections::{Election, Position};
 use quorate_raft_founding::mark::{Doubting, Files, Mark, Start};
-use quorate_range_cluster::{HostError, SystemNews};
+use quorate_range_cluster::{HostError, SystemNews, Trust};
 use quorate_range_placement::{NodeNumber, Release, Roster};
 
 use super::machine::Machine;
@@ -114,7 +114,7 @@ impl World {
             mixed.mark = image.mark.clone();
         }
         let mut trial = self.setup(image.node);
-        (trial.disk, trial.origin.is_doubtful) = (Arc::new(mixed.disk.fork()), true);
+        (trial.disk, trial.origin.trust) = (Arc::new(mixed.disk.fork()), Trust::Doubtful);
         match quorate_range_host::start(&trial, || 0) {
             Ok(_) => {
                 self.journal.count("copies: from two moments", 1);

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use quorate_raft_founding::mark::Mark;
 use quorate_range_cluster::{
-    Access, Config, HostError, Input, Lane, LinkEvent, Node, Origin, Setup, Space, boot_in,
+    Access, Config, HostError, Input, Lane, LinkEvent, Node, Origin, Setup, Space, Trust, boot_in,
 };
 use quorate_range_placement::{self as placement, NodeNumber, RangeId, Release, Roster};
 
@@ -93,8 +93,13 @@ impl World {
     pub(super) fn setup(&mut self, node: NodeNumber) -> Setup {
         let Machine { mark: Mark { epoch, is_doubtful, .. }, is_vouched_for, .. } =
             self.machines[position(node)];
+        let trust = match is_doubtful {
+            false => Trust::Full,
+            true if is_vouched_for => Trust::VouchedFor,
+            true => Trust::Doubtful,
+        };
         Setup {
-            origin: Origin { is_doubtful, is_vouched_for, log_cluster: None },
+            origin: Origin { trust, log_cluster: None },
             disk: Arc::new(self.storage(node).disk.clone()),
             directory: DIRECTORY.into(),
             roster: Roster::clone(&self.machines[position(node)].roster),
