@@ -43,11 +43,10 @@ impl Shared {
         if survey.report(node).is_some() || self.knowledge.read().reaches(node) {
             return Err(NodeRefusal::AddressInUse(node).into());
         }
-        let mut ranges = Vec::new();
-        for range in &survey.ranges {
+        let mut ranges = Vec::from_iter(survey.leaderless().map(|it| survey.availability(it)));
+        for range in survey.ranges.iter().filter(|range| range.leader.is_some()) {
             let voters = survey.availability(&range.descriptor);
-            let is_named = range.descriptor.replica_on(node).is_some();
-            if range.leader.is_none() || is_named && !voters.has_quorum() {
+            if range.descriptor.replica_on(node).is_some() && !voters.has_quorum() {
                 ranges.push(voters);
             }
         }

@@ -141,6 +141,19 @@ impl Survey {
         }
     }
 
+    /// Whether a leader has reported every range.
+    pub fn is_complete(&self) -> bool {
+        self.gaps.is_empty() && self.leaderless().next().is_none()
+    }
+
+    /// The ranges that no leader has reported, apart from the unknown ranges in `gaps`.
+    pub fn leaderless(&self) -> impl Iterator<Item = &Descriptor> {
+        let has_system = self.ranges.first().is_some_and(|it| it.descriptor.id == RangeId::SYSTEM);
+        let reported = self.ranges.iter().filter(|range| range.leader.is_none());
+        let unreported = (!has_system).then_some(&*self.roster.system);
+        unreported.into_iter().chain(reported.map(|range| &*range.descriptor))
+    }
+
     /// Sets `ranges` and `gaps` from the reports of all replicas.
     pub fn set_ranges(&mut self, mut replicas: Vec<RangeReport>) {
         keep_latest(&mut replicas, |it| &it.descriptor, |it| (it.term, it.leader));

@@ -42,7 +42,7 @@ use std::collections::BTreeSet;
 use self::draft::Draft;
 pub use self::health::{Cause, Health, Obstacle, health};
 pub use self::rules::rule_of;
-use crate::{Action, NodeNumber, NodeState, RangeId, Step, Survey};
+use crate::{Action, NodeNumber, NodeState, Step, Survey};
 
 /// Steps that one stage adds to a plan at most. The next plan has the rest.
 pub const STAGE_STEPS_MAX: usize = 1024;
@@ -71,24 +71,17 @@ pub fn plan(survey: &Survey) -> Plan {
         balance::balance_replicas(&mut draft);
     }
     balance::balance_leaders(&mut draft);
-    if may_move && is_complete(survey) {
+    if may_move && survey.is_complete() {
         merges::merge(&mut draft, &runs);
     }
     Plan { steps: draft.steps, obstacles: draft.obstacles, emptied: emptied(survey) }
-}
-
-/// Whether a leader has reported every range.
-fn is_complete(survey: &Survey) -> bool {
-    survey.gaps.is_empty()
-        && survey.ranges.first().is_some_and(|range| range.descriptor.id == RangeId::SYSTEM)
-        && survey.ranges.iter().all(|range| range.leader.is_some())
 }
 
 fn emptied(survey: &Survey) -> Vec<NodeNumber> {
     let leaving = survey.roster.nodes.iter().filter(|node| node.state != NodeState::Active);
     let mut empty = BTreeSet::from_iter(leaving.map(|node| node.number));
     empty.retain(|&node| survey.report(node).is_none_or(|report| report.replicas == 0));
-    if empty.is_empty() || !is_complete(survey) {
+    if empty.is_empty() || !survey.is_complete() {
         return Vec::new();
     }
     let reported = survey.ranges.iter().map(|range| &range.descriptor);
