@@ -36,8 +36,7 @@ pub(crate) async fn supervise(
 ) -> Result<(), Error> {
     let Options { source, announcement, drain_timeout, .. } = options;
     let (stop, ready) = (stop_requested(), Notify::new());
-    let verdicts = Followed::fixed(Verdicts::new());
-    let mut ports = Ports { client: client.clone(), workers, verdicts, open: BTreeMap::new() };
+    let mut ports = Ports { client: client.clone(), workers, open: BTreeMap::new() };
     let mut announced = None;
     let announce = async {
         ready.notified().await;
@@ -120,8 +119,6 @@ impl Identity {
 struct Ports {
     client: Client,
     workers: Arc<Workers>,
-    /// Empty until there is a plan.
-    verdicts: Followed<Verdicts>,
     open: BTreeMap<Url, Port>,
 }
 
@@ -129,7 +126,7 @@ impl Ports {
     /// Notifies `ready` once all ports are open. Until then, a port that cannot open is fatal.
     async fn serve(&mut self, source: PlanSource, ready: &Notify) -> Result<!, Error> {
         let mut plans = follow_plan(&self.client, source).await?;
-        self.verdicts = chains::follow(self.client.clone(), plans.clone());
+        let verdicts = chains::follow(self.client.clone(), plans.clone());
         let mut identity = Identity::follow(&self.client, &plans.known().await.service);
         let (mut is_ready, warning) = (false, Warning::default());
         loop {
@@ -139,7 +136,7 @@ impl Ports {
                 self.close(|_, _| true).await;
             }
             let is_known = identity.is_known();
-            let applied = self.apply(&plan, &identity).await;
+            let applied = self.apply(&plan, &identity, &verdicts).await;
             let must_retry = applied.is_err();
             match applied {
                 Err(error) if is_ready => warning.log(format_args!("{error}; trying again")),
@@ -161,7 +158,12 @@ impl Ports {
     }
 
     /// Opens all ports that it can, and returns the first error.
-    async fn apply(&mut self, plan: &Plan, identity: &Identity) -> Result<(), Error> {
+    async fn apply(
+        &mut self,
+        plan: &Plan,
+        identity: &Identity,
+        verdicts: &Followed<Verdicts>,
+    ) -> Result<(), Error> {
         // While the proxy cannot admit callers, a closed port fails its health check, and sends
         // them to other instances.
         let public = plan.public.as_ref().filter(|_| identity.is_known());
@@ -172,7 +174,7 @@ impl Ports {
         .await;
         let mut outcome = Ok(());
         for upstream in &plan.upstreams {
-            outcome = outcome.and(self.apply_upstream(upstream, identity).await);
+            outcome = outcome.and(self.apply_upstream(upstream, identity, verdicts).await);
         }
         if let Some(public) = public {
             outcome = outcome.and(self.apply_public(public, identity).await);
@@ -197,13 +199,14 @@ impl Ports {
         &mut self,
         upstream: &Upstream,
         identity: &Identity,
+        verdicts: &Followed<Verdicts>,
     ) -> Result<(), Error> {
         let Upstream { listen, destination, socket_mode, .. } = upstream;
         let current = self.open.get(listen).map(Port::route);
         if matches!(current, Some(Route::Outbound(outbound)) if outbound.upstream == *upstream) {
             return Ok(());
         }
-        let (credentials, verdicts) = (identity.credentials.clone(), self.verdicts.clone());
+        let (credentials, verdicts) = (identity.credentials.clone(), verdicts.clone());
         let outbound = Outbound::new(&self.client, credentials, verdicts, upstream.clone());
         self.set_route(listen, *socket_mode, Route::Outbound(Arc::new(outbound))).await?;
         tracing::info!("listening on {} for calls to {destination}", listen.address());
