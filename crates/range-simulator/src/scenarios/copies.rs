@@ -312,26 +312,26 @@ fn a_lone_replica_whose_range_has_grown_catches_up() -> Checked {
     Ok(())
 }
 
-#[test]
-fn a_lone_replica_whose_range_has_left_is_removed() -> Checked {
+/// Node 1 returns from a copy with the only replica of a range that has since moved to node 2.
+fn with_restored_replica_whose_range_has_left() -> Checked<Scene> {
     let (mut scene, image) = with_image_of_lone_replica()?;
     scene.execute(FIRST, Action::Move { add: Some(N2), remove: None })?;
     scene.lead(FIRST, N2)?;
     scene.execute(FIRST, removal(N1))?;
     scene.put(N2, &["a"])?;
     scene.restore(image);
-    scene.finish()
+    Ok(scene)
+}
+
+#[test]
+fn a_lone_replica_whose_range_has_left_is_removed() -> Checked {
+    with_restored_replica_whose_range_has_left()?.finish()
 }
 
 /// A log without its last segments needs a vouch before the start, also while all other nodes run.
 #[test]
 fn a_vouch_before_the_start_skips_no_node_that_is_still_connecting() -> Checked {
-    let (mut scene, image) = with_image_of_lone_replica()?;
-    scene.execute(FIRST, Action::Move { add: Some(N2), remove: None })?;
-    scene.lead(FIRST, N2)?;
-    scene.execute(FIRST, removal(N1))?;
-    scene.put(N2, &["a"])?;
-    scene.restore(image);
+    let mut scene = with_restored_replica_whose_range_has_left()?;
     scene.partition(&[N1], 2000 * MS);
     scene.run_until("the start", 1, |world| world.replica(N1, FIRST).is_some())?;
     scene.call(N1, async |client| client.node.vouch())?;
