@@ -35,7 +35,7 @@ use crate::shared::Shared;
 const PAUSE_MS_MIN: u64 = 100;
 const PAUSE_MS_MAX: u64 = 2000;
 /// Milliseconds after a start in which the other nodes can connect. An operator who vouches for a stopped
-/// node gives up those that are down, and not those that it has yet to reach.
+/// node gives up the nodes that are down, and not the nodes that it has yet to reach.
 const CONNECTING_MS: u64 = 5000;
 /// With more unmatched replicas, the next census compares all again.
 const UNMATCHED_MAX: usize = 256;

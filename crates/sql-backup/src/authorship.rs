@@ -146,7 +146,7 @@ impl Authorship {
         }
     }
 
-    /// Leaves a series that another cluster writes to, for one that the location does not have.
+    /// Leaves a series that another cluster writes to, for a series that the location does not have.
     pub(crate) async fn leave(store: &Store, series: Series, listing: &StoredBackups) -> Result {
         let of_cluster = listing.0.keys().filter(|name| name.series.cluster == series.cluster);
         let taken = BTreeSet::from_iter(of_cluster.map(|name| name.series.branch()));

@@ -13,9 +13,9 @@
 //! after it. It pauses, and then finds entries 60 to 90 further on. Entries 41 to 59 seem to be committed
 //! and lost, perhaps on all members. But this is just the log at entry 40, so a copy owes nothing for them.
 //!
-//! A write that the disk has lost looks just like such a tear, and a deleted segment like one that the
-//! backup has missed. Peers return the entries in either case. A member without peers cannot get them, so
-//! [only an operator](LogStart::refuse_lone_loss) gives them up.
+//! A write that the disk has lost looks just like such a tear, and a deleted segment like a segment that
+//! the backup has missed. Peers return the entries in either case. A member without peers cannot get them,
+//! so [only an operator](LogStart::refuse_lone_loss) gives them up.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub struct LogStart {
     directory: PathBuf,
     config: WalConfig,
     recovered: Recovered,
-    /// Of this loss and of earlier ones that are not repaired yet.
+    /// Of this loss and of earlier losses that are not repaired yet.
     summary: Option<Summary>,
     /// Whether an earlier loss is not repaired yet.
     has_remains: bool,
@@ -207,7 +207,7 @@ impl LogStart {
         }
     }
 
-    /// Whether the problem is one that no power failure explains.
+    /// Whether the log has a problem that no power failure explains.
     pub fn is_damaged(&self) -> bool {
         self.problem().is_some_and(|problem| !problem.is_doubtful_end())
     }

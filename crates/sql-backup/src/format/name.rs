@@ -7,10 +7,10 @@
 //! ```
 //!
 //! `CLUSTER` is the cluster's random ID. Each forced recovery raises `SERIES` by 1. It is higher by
-//! 1,000 in an unconfirmed cluster, and by a multiple of 2,000 in one that has met a clone's backups.
-//! `CHAIN` is the position of the full backup. The folder also has the files `NUMBER-ATTEMPT.index`
-//! and `POSITION.marker`. So a list of the location returns two names for each backup, however large
-//! that is.
+//! 1,000 in an unconfirmed cluster, and by a multiple of 2,000 in a cluster that has met a clone's
+//! backups. `CHAIN` is the position of the full backup. The folder also has the files
+//! `NUMBER-ATTEMPT.index` and `POSITION.marker`. So a list of the location returns two names for each
+//! backup, however large that is.
 
 use std::fmt;
 

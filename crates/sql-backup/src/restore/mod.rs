@@ -117,7 +117,7 @@ pub(crate) async fn restore(job: &Job, request: &RestoreRequest) -> Result<Compl
     Ok(Completion { at, notices })
 }
 
-/// At its location, a backup that has lost its manifest looks like one that was never acknowledged.
+/// At its location, a backup that has lost its manifest looks like an unfinished backup.
 fn refuse_lost_backup(acknowledged: Option<Name>, newest: Name) -> Result {
     let lost = acknowledged.filter(|own| own.series == newest.series && own.at > newest.at);
     let Some(lost) = lost else { return Ok(()) };

@@ -166,7 +166,7 @@ async fn without_auto_repair_a_full_disk_stops_the_member_and_loses_nothing() {
     cluster.start_member(0);
     cluster.wait_until_it_serves(0).await;
     until("the level", async || format_level(&cluster.client_address(0)).await > 0).await;
-    // An earlier flush may lack the level, so wait for one that has a later put.
+    // An earlier flush may lack the level, so wait for a flush that has a later put.
     let empty_bytes = cluster.status(0).await.expect("it serves").db_size_in_use;
     cluster.kv(0).put(put("first".to_owned(), "x".repeat(10_000))).await.expect("it has room");
     until("a flush with the level", async || {

@@ -1,4 +1,4 @@
-//! Client agents whose `retry_join` leads to other servers than those that they remember.
+//! Client agents whose `retry_join` leads to servers that they do not remember.
 
 use testkit::process::{quorate, run, until};
 
