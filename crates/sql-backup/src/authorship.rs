@@ -20,8 +20,8 @@
 //!
 //! # Caveats
 //!
-//! - Nothing says which cluster is the original. The first to write after the split keeps the series,
-//!   and expires the backups from before the split.
+//! - Nothing says which cluster is the original. The first to write after the split keeps the series.
+//!   [Notes](quorate_archive::Notes) keep it from expiring the backups that both clusters share.
 //! - The record needs format level 4, because an older node writes backups without recording them.
 
 use std::collections::BTreeSet;
@@ -39,6 +39,7 @@ use crate::job::Job;
 use crate::ledger::Ledger;
 use crate::listing::StoredBackups;
 use crate::records::{self, Record, encode};
+use crate::repository::Repository;
 
 /// With the default schedule, the record reaches back six weeks.
 const RUNS_MAX: usize = 1000;
@@ -147,8 +148,20 @@ impl Authorship {
     }
 
     /// Leaves a series that another cluster writes to, for a series that the location does not have.
-    pub(crate) async fn leave(store: &Store, series: Series, listing: &StoredBackups) -> Result {
-        let of_cluster = listing.0.keys().filter(|name| name.series.cluster == series.cluster);
+    pub(crate) async fn leave(
+        store: &Store,
+        repository: &Repository,
+        series: Series,
+        listing: &StoredBackups,
+    ) -> Result {
+        // The note comes first, because a cluster that has left never looks at the series again.
+        let (record, ledger) = (Self::read(store).await?, retry!(store, Ledger::read(store))?);
+        let foreign = record.authors(series, listing, &ledger, repository.address()).foreign;
+        if let Some(last) = listing.backups(series).rfind(|name| !foreign.contains(name)) {
+            repository.put_note(listing.notes(series).missing_split(last.at.0)).await?;
+        }
+        let of_cluster =
+            listing.by_name.keys().filter(|name| name.series.cluster == series.cluster);
         let taken = BTreeSet::from_iter(of_cluster.map(|name| name.series.branch()));
         let mut free = series.branch() + 1;
         while taken.contains(&free) {

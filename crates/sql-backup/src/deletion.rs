@@ -8,7 +8,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
 use crate::error::{BackupError, Result};
-use crate::format::Name;
+use crate::format::{Name, Series};
 use crate::listing::StoredBackups;
 use crate::repository::Repository;
 
@@ -39,8 +39,17 @@ impl Repository {
         }
     }
 
+    /// Deletes the pledges whose backups were gone before this listing.
+    pub(crate) async fn delete_outdated_notes(&self, listing: &StoredBackups, series: Series) {
+        let positions = Vec::from_iter(listing.backups(series).map(|name| name.at.0));
+        for note in listing.notes(series).outdated(&positions) {
+            // Such a note does no harm, and the next round tries again.
+            let _ = self.files.delete(note.into()).await;
+        }
+    }
+
     async fn delete_backup(&self, listing: &StoredBackups, backup: Name) -> Result {
-        let Some(listed) = listing.0.get(&backup) else { return Ok(()) };
+        let Some(listed) = listing.by_name.get(&backup) else { return Ok(()) };
         for attempt in listed.manifests.keys() {
             self.files.delete(backup.manifest_of(*attempt)).await?;
         }

@@ -59,7 +59,7 @@ impl Repository {
     pub async fn backups(&self, depth: Depth) -> Result<Vec<ListedBackup>> {
         let (listing, mut findings) = (self.list().await?, BTreeMap::new());
         let mut files_left = if depth == Depth::Data { u64::MAX } else { CHECKED_FILES_MAX };
-        for &name in listing.0.keys().rev() {
+        for &name in listing.by_name.keys().rev() {
             let mut finding = Finding::default();
             match self.check(&listing, name, depth, &mut files_left, &mut finding).await {
                 Ok(()) => {}
@@ -82,7 +82,7 @@ impl Repository {
                     "complete"
                 }
             };
-            let (series, listed) = (name.series.to_string(), &listing.0[&name]);
+            let (series, listed) = (name.series.to_string(), &listing.by_name[&name]);
             let lengths = listed.manifests.values().chain(listed.data.values());
             let bytes = folder_bytes.saturating_add(lengths.sum());
             rows.push(ListedBackup {
@@ -133,8 +133,9 @@ impl Repository {
         let (listing, mut losses) = (self.list_some().await?, BTreeSet::new());
         let (mut chain, mut known) = (None, Descriptors::default());
         // Two chains alternate if their backups have spelt the location differently.
-        let mut names =
-            Vec::from_iter(listing.0.keys().copied().filter(|name| listing.is_finished(*name)));
+        let mut names = Vec::from_iter(
+            listing.by_name.keys().copied().filter(|name| listing.is_finished(*name)),
+        );
         names.sort_by_key(|name| (name.series, name.chain, name.at));
         for name in names {
             if chain.replace((name.series, name.chain)) != chain {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_archive::Notes;
 use quorate_range_placement::Timestamp;
 use quorate_sql_types::SqlState;
 
@@ -11,7 +12,11 @@ use crate::words::time;
 
 /// The top of a location. From format 2 on, a backup has only two names there.
 #[derive(Default)]
-pub(crate) struct StoredBackups(pub(crate) BTreeMap<Name, Listed>);
+pub(crate) struct StoredBackups {
+    pub(crate) by_name: BTreeMap<Name, Listed>,
+    /// The names of the [`Notes`] of all series.
+    notes: Vec<String>,
+}
 
 #[derive(Default)]
 pub(crate) struct Listed {
@@ -25,8 +30,11 @@ pub(crate) struct Listed {
 
 impl StoredBackups {
     pub(crate) fn add(&mut self, file: quorate_archive::Entry) {
+        if Notes::is_note(&file.name) {
+            return self.notes.push(file.name);
+        }
         let Some((backup, role)) = Name::of_file(&file.name) else { return };
-        let listed = self.0.entry(backup).or_default();
+        let listed = self.by_name.entry(backup).or_default();
         match role {
             Role::Manifest(attempt) => listed.manifests.extend([(attempt, file.bytes)]),
             Role::Data(number) => listed.data.extend([(number, file.bytes)]),
@@ -44,22 +52,26 @@ impl StoredBackups {
         listing
     }
 
+    pub(crate) fn notes(&self, series: Series) -> Notes {
+        Notes::of(&series.prefix(), self.notes.iter().map(String::as_str))
+    }
+
     pub(crate) fn data_bytes(&self, backup: Name, number: u32) -> Option<u64> {
-        self.0.get(&backup)?.data.get(&number).copied()
+        self.by_name.get(&backup)?.data.get(&number).copied()
     }
 
     /// All attempts describe the same data, but a deposed coordinator may delete its own.
     pub(crate) fn manifest(&self, backup: Name) -> Option<String> {
-        Some(backup.manifest_of(*self.0.get(&backup)?.manifests.last_key_value()?.0))
+        Some(backup.manifest_of(*self.by_name.get(&backup)?.manifests.last_key_value()?.0))
     }
 
     pub(crate) fn is_finished(&self, backup: Name) -> bool {
-        self.0.get(&backup).is_some_and(|listed| !listed.manifests.is_empty())
+        self.by_name.get(&backup).is_some_and(|listed| !listed.manifests.is_empty())
     }
 
     /// Oldest first.
     pub(crate) fn backups(&self, series: Series) -> impl DoubleEndedIterator<Item = Name> {
-        self.0.keys().copied().filter(move |name| name.series == series)
+        self.by_name.keys().copied().filter(move |name| name.series == series)
     }
 
     pub(crate) fn finished(&self, series: Series) -> impl DoubleEndedIterator<Item = Name> {
@@ -69,7 +81,7 @@ impl StoredBackups {
     /// The named series, or else the preferred one, or else the only one. It never guesses.
     pub(crate) fn series(&self, named: Option<&str>, preferred: Option<Series>) -> Result<Series> {
         let mut newest = BTreeMap::new();
-        newest.extend(self.0.keys().map(|name| (name.series, name.at)));
+        newest.extend(self.by_name.keys().map(|name| (name.series, name.at)));
         // An interim series may be this cluster's or a clone's, and only the operator knows which.
         let preferred = preferred
             .filter(|own| !own.is_interim() && newest.get(&own.interim()) < newest.get(own));
@@ -113,7 +125,7 @@ impl StoredBackups {
                     time(newest.at)
                 ),
             };
-            if self.0.keys().any(|name| name.series != series) {
+            if self.by_name.keys().any(|name| name.series != series) {
                 hint += " The location has other series too: choose one with --series.";
             }
             refusal(

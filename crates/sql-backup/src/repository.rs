@@ -115,7 +115,7 @@ impl Repository {
     pub(crate) async fn list_some(&self) -> Result<StoredBackups> {
         let hint = "Check the location. A directory must be on the machine of the session's node.";
         let none = || refusal(SqlState::UNDEFINED_FILE, format!("{self} has no backups"), hint);
-        Some(self.list().await?).filter(|listing| !listing.0.is_empty()).ok_or_else(none)
+        Some(self.list().await?).filter(|listing| !listing.by_name.is_empty()).ok_or_else(none)
     }
 
     pub(crate) async fn manifest(&self, listing: &StoredBackups, backup: Name) -> Result<Manifest> {
@@ -176,6 +176,12 @@ impl Repository {
         self.files.visit(folder, &mut |file| all.push([hash(&file.name), file.bytes])).await?;
         all.sort_unstable();
         Ok(Lengths(all))
+    }
+
+    /// Writes a note, unless the location has it.
+    pub(crate) async fn put_note(&self, missing: Option<String>) -> Result {
+        let Some(name) = missing else { return Ok(()) };
+        self.files.put(name, Bytes::new()).await
     }
 
     /// Writes a data file or an index, and describes it.

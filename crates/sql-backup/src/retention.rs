@@ -1,12 +1,12 @@
 //! Decides which chains of backups have expired. Does no IO.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_archive::Ageing;
+use quorate_archive::{Ageing, Expiring, Lifetime};
 use quorate_range_placement::Timestamp;
 use quorate_sql_session::BackupKind;
-use quorate_sql_store::Retention;
+use quorate_sql_store::{BackupSettings, Retention};
 
 use crate::format::Name;
 use crate::listing::StoredBackups;
@@ -45,6 +45,42 @@ impl StoredBackups {
         let mut expired = Vec::from_iter(older().filter(|name| !kept.contains(&name.chain)));
         expired.sort_by_key(|name| name.chain);
         expired
+    }
+
+    /// The expired chains that must stay, each with the name of a note that says so. `running` has the
+    /// boots of the cluster's processes.
+    pub(crate) fn noted_chains(
+        &self,
+        newest: Name,
+        expired: &[Name],
+        interval_s: u64,
+        running: &[u64],
+    ) -> BTreeMap<Timestamp, String> {
+        let all = || self.finished(newest.series).rev().filter(|it| it.at <= newest.at);
+        let mut times = Vec::from_iter(all().map(|name| time_of(name.at)));
+        times.dedup();
+        let ages = Ageing::new(Duration::from_secs(interval_s)).ages(&times);
+        let ages = BTreeMap::from_iter(times.into_iter().zip(ages));
+        let full = all().filter(|name| name.kind() == BackupKind::Full);
+        let full_backups = &Vec::from_iter(full.map(|name| time_of(name.at)));
+        let notes = self.notes(newest.series);
+        let noted = expired.iter().filter_map(|name| {
+            let (age, begun) = (ages[&time_of(name.at)], time_of(name.chain));
+            let backup = Expiring { position: name.at.0, age, begun, full_backups };
+            Some((name.chain, notes.keeping(&backup, running)?.to_owned()))
+        });
+        noted.collect()
+    }
+}
+
+/// What a schedule with these settings pledges for its backups.
+pub(crate) fn lifetime(settings: &BackupSettings) -> Lifetime {
+    match settings.retention {
+        Retention::All => Lifetime::Unlimited,
+        Retention::Newest(count) => {
+            Lifetime::Intervals { count: count as u64, seconds: settings.full_interval_s }
+        }
+        Retention::Seconds(seconds) => Lifetime::Seconds(seconds),
     }
 }
 

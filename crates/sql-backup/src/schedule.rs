@@ -2,6 +2,7 @@
 //! abandoned jobs, and adjusts the holds. All state is in the cluster, so a new leader continues.
 //! Any node that can use its location resumes an interrupted backup, and helps with a restore.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_range_cluster::AdminError;
@@ -13,8 +14,10 @@ use crate::address::TargetAddress;
 use crate::authorship::{Authors, Authorship};
 use crate::backup::{Coordinator, Origin, Run, adopt};
 use crate::error::{Result, retry};
+use crate::format::Name;
 use crate::job::{Job, remove_jobs};
 use crate::ledger::{Base, Command, JobRecord, Ledger, has_vanished};
+use crate::listing::StoredBackups;
 use crate::repository::Request;
 use crate::restore::{self, RestoreRun};
 
@@ -263,12 +266,34 @@ impl Agent {
             && interrupted.is_none_or(|run| !run.reads(newest.name.series))
             && node.clock_agreement().permits_deletion()
         {
-            let BackupSettings { retention, interval_s, .. } = self.site.settings();
-            backups.extend(listing.expired(newest.name, retention, interval_s));
-            let limit_ms = DELETING_MS_MIN.max(interval_s * 1000 / 2);
-            self.site.within(limit_ms, repository.delete(&listing, backups)).await;
+            backups.extend(self.expired(&listing, newest.name));
+            let deleting = async {
+                repository.delete(&listing, backups).await;
+                repository.delete_outdated_notes(&listing, newest.name.series).await;
+            };
+            let limit_ms = DELETING_MS_MIN.max(self.site.settings().interval_s * 1000 / 2);
+            self.site.within(limit_ms, deleting).await;
         }
         Ok(())
+    }
+
+    /// The backups that neither the retention nor a note keeps.
+    fn expired(&self, listing: &StoredBackups, newest: Name) -> Vec<Name> {
+        let BackupSettings { retention, interval_s, .. } = self.site.settings();
+        let (node, mut expired) =
+            (self.site.store.node(), listing.expired(newest, retention, interval_s));
+        let roster = node.roster();
+        let running = roster.members().filter_map(|member| Some(node.peer(member.number)?.boot));
+        let noted = listing.noted_chains(newest, &expired, interval_s, &Vec::from_iter(running));
+        for note in BTreeSet::from_iter(noted.values()) {
+            tracing::warn!(
+                note,
+                "keeps backups beyond quorate.backup_keep; if no other cluster needs them, delete \
+                 this file at their location"
+            );
+        }
+        expired.retain(|name| !noted.contains_key(&name.chain));
+        expired
     }
 }
 
@@ -278,7 +303,7 @@ mod tests {
     use quorate_sql_schema::Catalog;
 
     use super::*;
-    use crate::format::{Name, Series};
+    use crate::format::Series;
 
     #[test]
     fn by_default_each_hour_has_a_backup_and_each_day_a_full_one() {

@@ -164,6 +164,73 @@ async fn a_clone_deletes_no_backup_of_its_original() {
     assert!(all.is_superset(&of_original), "{of_original:?} in {all:?}");
 }
 
+/// Runs the only member for a write and three backups. Returns the files at the target.
+async fn back_up_thrice(cluster: &mut Cluster, target: &Path, keep: &str) -> BTreeSet<String> {
+    let (mut member, mut seen) = (cluster.command(0), BTreeSet::from_iter(verified(&list(target))));
+    member.args(["--backup-interval=1s", "--backup-keep", keep, "--backup-to"]).arg(target);
+    cluster.server(0).spawn(&mut member);
+    cluster.wait_until_it_serves(0).await;
+    cluster.put(0, "k", "v").await;
+    seen.extend(verified(&list(target)));
+    let expected = seen.len() + 3;
+    until("three backups", async || {
+        seen.extend(verified(&list(target)));
+        seen.len() >= expected
+    })
+    .await;
+    cluster.kill(0);
+    list(target)
+}
+
+/// Checks that these backups outlast the shortest retention, until an operator deletes such notes.
+async fn assert_keeps_until_released(
+    cluster: &mut Cluster,
+    target: &Path,
+    backups: &[String],
+    note: &str,
+) {
+    let files = back_up_thrice(cluster, target, "1").await;
+    assert!(backups.iter().all(|name| files.contains(name)), "{backups:?} in {files:?}");
+    for name in files.iter().filter(|name| name.contains(note)) {
+        std::fs::remove_file(target.join(name)).expect("it was listed");
+    }
+    let files = back_up_thrice(cluster, target, "1").await;
+    assert!(backups.iter().all(|name| !files.contains(name)), "{backups:?} in {files:?}");
+}
+
+/// A clone has the inputs of a restart, so this protects an original that has not noticed it yet.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_shorter_retention_spares_the_earlier_backups() {
+    let mut cluster = Cluster::prepare(1, QUICK);
+    let target = cluster.directory().join("backups");
+    let earlier = verified(&back_up_thrice(&mut cluster, &target, "48").await);
+    assert_keeps_until_released(&mut cluster, &target, &earlier, "-keep-").await;
+}
+
+/// The first cluster to back up keeps the series, and may well be the clone.
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_backups_from_before_a_split_stay_until_an_operator_releases_them() {
+    let mut cluster = Cluster::prepare(1, QUICK);
+    let (target, directory) = (cluster.directory().join("backups"), cluster.data_directory(0));
+    let shared = verified(&back_up_thrice(&mut cluster, &target, "all").await);
+    let at_split = testkit::DiskImage::take(&directory);
+    // A directory has only one image at a time, so this stamp stands for the keeper's first backup.
+    let (series, _) = shared[0].rsplit_once('-').expect("it has a time");
+    let stamp = target.join(format!("{series}.entry-99-999-0000000000000001"));
+    std::fs::write(&stamp, "").expect("a file");
+    // Only the split is to protect those backups.
+    for name in back_up_thrice(&mut cluster, &target, "all").await {
+        if name.contains("-keep-") {
+            std::fs::remove_file(target.join(name)).expect("it was listed");
+        }
+    }
+    std::fs::remove_file(stamp).expect("it stays");
+    at_split.roll_back();
+    assert_keeps_until_released(&mut cluster, &target, &shared, "-split-").await;
+}
+
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_bad_target_raises_the_metric_and_harms_nothing() {

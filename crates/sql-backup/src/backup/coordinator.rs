@@ -1,5 +1,6 @@
 //! Leads a run through its stages.
 
+use quorate_archive::Pledge;
 use quorate_process::units::format_size;
 use quorate_range_cluster::AdminError;
 use quorate_range_txn::Error as RangeError;
@@ -20,6 +21,7 @@ use crate::ledger::{Base, Ledger, Phase};
 use crate::listing::StoredBackups;
 use crate::parts::{self, Role, Signals};
 use crate::repository::Wanted;
+use crate::retention::lifetime;
 use crate::words::time;
 
 /// Each backup and each restore reads all manifests of its chain.
@@ -95,7 +97,8 @@ impl<'a> Coordinator<'a> {
         Box::pin(Self { job, run: Run { job: job.started, node, ..run } }.finish()).await
     }
 
-    /// Writes the marker. Returns the backups that a clone has meanwhile begun in the same series.
+    /// Writes the marker, and the pledge of a schedule. Returns the backups that a clone has meanwhile
+    /// begun in the same series.
     async fn prepare(&mut self, listing: StoredBackups, ledger: &Ledger) -> Result<Vec<Name>> {
         match self.run.base {
             None => self.run.needs_rows = true,
@@ -110,7 +113,15 @@ impl<'a> Coordinator<'a> {
         }
         let listing = self.job.repository.list().await?;
         let record = Authorship::read(self.job.store()).await?;
-        Ok(record.authors(self.run.full.series, &listing, ledger, &self.run.address).foreign)
+        let Name { series, at, .. } = self.run.full;
+        let foreign = record.authors(series, &listing, ledger, &self.run.address).foreign;
+        if foreign.is_empty() && self.run.origin == Origin::Schedule {
+            let writer = self.job.store().node().process().boot;
+            let lifetime = lifetime(&self.job.site.settings());
+            let pledge = Pledge { from: at.0, writer, lifetime };
+            self.job.repository.put_note(listing.notes(series).missing_pledge(pledge)).await?;
+        }
+        Ok(foreign)
     }
 
     /// Returns its length.
@@ -296,9 +307,15 @@ async fn clear_series(
     let (store, repository) = (job.store(), &job.repository);
     let record = Authorship::read(store).await?;
     let series = record.series(store.node());
+    // The cluster may have met its clone at another location.
+    if let Some(last) = ledger.last_backup(repository.address())
+        && last.series.branch() < series.branch()
+    {
+        repository.put_note(listing.notes(last.series).missing_split(last.at.0)).await?;
+    }
     let authors = record.authors(series, listing, ledger, repository.address());
     if let Some(foreign) = authors.foreign.first() {
-        Authorship::leave(store, series, listing).await?;
+        Authorship::leave(store, repository, series, listing).await?;
         let next = Authorship::read(store).await?.series(store.node());
         let message = format!(
             "began the series {next}, because this cluster has not written the backup of {} in \

@@ -46,7 +46,7 @@ pub(super) async fn reach(site: &Site, run: &Run) -> Result<Repository> {
     };
     let listing = repository.list().await?;
     if has_second_writer(store, &repository, &listing, run).await? {
-        Authorship::leave(store, series, &listing).await?;
+        Authorship::leave(store, &repository, series, &listing).await?;
         return Err(refusal(OF_ORIGINAL));
     }
     Ok(repository)
@@ -62,7 +62,7 @@ async fn has_second_writer(
     run: &Run,
 ) -> Result<bool> {
     let Some(stage) = run.stage() else { return Ok(false) };
-    let (listed, mut claims) = (listing.0.get(&stage.name), BTreeSet::new());
+    let (listed, mut claims) = (listing.by_name.get(&stage.name), BTreeSet::new());
     if listed.is_some_and(|listed| listed.has_folder) {
         let mut note = |file: ListedFile| claims.extend(Name::claim_of(&file.name));
         repository.files.visit(&stage.name.folder(), &mut note).await?;
@@ -71,7 +71,7 @@ async fn has_second_writer(
     let window = retry!(store, Window::<Frontier>::read(store))?;
     let run = retry!(store, Run::read(store))?.filter(|now| now.stage() == Some(stage));
     let Some((window, run)) = window.zip(run) else { return Ok(false) };
-    let has_later_stage = stage.name != run.full && listing.0.contains_key(&run.full);
+    let has_later_stage = stage.name != run.full && listing.by_name.contains_key(&run.full);
     let has_later_seal =
         listed.is_some_and(|it| it.manifests.keys().any(|seal| *seal >= run.seals));
     Ok(has_later_stage || has_later_seal || claims.into_iter().any(|it| !window.has_granted(it)))

@@ -68,6 +68,11 @@ impl Series {
         Self { cluster: roster.cluster, number: branch * BRANCH + roster.recovered + 1 }
     }
 
+    /// The beginning of the names of its files.
+    pub(crate) fn prefix(self) -> String {
+        format!("{PREFIX}{self}")
+    }
+
     /// Tells the series of clones apart. A cluster begins with 0, and takes a higher number when it
     /// meets the backups of a clone.
     pub(crate) fn branch(self) -> u32 {

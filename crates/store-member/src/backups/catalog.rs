@@ -6,12 +6,14 @@
 //! ```
 //!
 //! An encrypted backup has `.db.age` in place of `.db`.
-//! A backup counts only with its checksum. Files of other series, and all others, are left alone.
+//! A backup counts only with its checksum. [Notes](Notes) can keep it beyond the retention; their
+//! positions are seconds since 1970. Files of other series, and all others, are left alone.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_archive::{Ageing, Entry};
+use quorate_archive::{Ageing, Entry, Expiring, Lifetime, Notes, Pledge};
 
 use crate::config::Retention;
 
@@ -35,7 +37,17 @@ pub(super) struct Catalog {
     files: Vec<(u64, String)>,
     /// The newest first.
     backups: Vec<Backup>,
+    notes: Notes,
     now: u64,
+}
+
+/// What a retention does to the files of a series.
+#[derive(Default)]
+pub(super) struct Expiry<'a> {
+    /// The files to delete, in that order.
+    pub(super) names: Vec<&'a str>,
+    /// The notes that keep further backups.
+    pub(super) notes: BTreeSet<&'a str>,
 }
 
 /// The name of the backup that begins at this time.
@@ -43,6 +55,14 @@ pub(super) fn name(series: &str, made: u64) -> String {
     let time = i64::try_from(made).ok().and_then(|it| Timestamp::from_second(it).ok());
     let time = time.unwrap_or(Timestamp::UNIX_EPOCH).strftime("%Y%m%dT%H%M%SZ");
     format!("{series}-{time}{BACKUP}")
+}
+
+/// The note that a cluster must write before it leaves this series. Names do not tell which backups
+/// are from before the split, so it covers all that the series has now.
+pub(super) fn missing_split(series: &str, entries: &[Entry]) -> Option<String> {
+    let names = || entries.iter().map(|entry| &*entry.name);
+    let until = names().filter_map(|name| time_of(series, name)).max()?;
+    Notes::of(series, names()).missing_split(until)
 }
 
 /// The time in the name of a backup, its checksum, or an unfinished file of either.
@@ -59,7 +79,7 @@ impl Catalog {
     /// Leaves out files from more than `skew` in the future. A wrong clock has named them, and they
     /// must neither hold up new backups nor displace them.
     pub(super) fn of(series: &str, entries: &[Entry], now: u64, skew: Duration) -> Self {
-        let names = std::collections::BTreeSet::from_iter(entries.iter().map(|entry| &*entry.name));
+        let names = BTreeSet::from_iter(entries.iter().map(|entry| &*entry.name));
         let (mut files, mut backups) = (Vec::new(), Vec::new());
         for Entry { name, bytes } in entries {
             let Some(made) = time_of(series, name).filter(|made| *made <= now + skew.as_secs())
@@ -73,7 +93,7 @@ impl Catalog {
             }
         }
         backups.sort_by_key(|backup| std::cmp::Reverse(backup.made));
-        Self { files, backups, now }
+        Self { files, backups, notes: Notes::of(series, names), now }
     }
 
     pub(super) fn newest(&self) -> Option<Backup> {
@@ -97,12 +117,32 @@ impl Catalog {
         self.backups.iter().any(|other| other.made != made && number(other.made) == number(made))
     }
 
+    /// The note that must precede the backup of this time. The retention changes only with a start, so
+    /// a pledge binds its writer too.
+    pub(super) fn missing_pledge(
+        &self,
+        made: u64,
+        retention: Retention,
+        interval: Duration,
+    ) -> Option<String> {
+        let lifetime = match retention {
+            Retention::All => Lifetime::Unlimited,
+            Retention::Newest(count) => {
+                Lifetime::Intervals { count: count as u64, seconds: interval.as_secs() }
+            }
+            Retention::YoungerThan(limit) => Lifetime::Seconds(limit.as_secs()),
+        };
+        self.notes.missing_pledge(Pledge { from: made, writer: 0, lifetime })
+    }
+
     /// The files to delete: expired backups, and what failed attempts have left before the newest one.
     /// A checksum comes before its backup, so that no backup counts that is gone.
-    pub(super) fn expired(&self, retention: Retention, interval: Duration) -> Vec<&str> {
-        let Some(newest) = self.newest() else { return Vec::new() };
+    pub(super) fn expired(&self, retention: Retention, interval: Duration) -> Expiry<'_> {
+        let Some(newest) = self.newest() else { return Expiry::default() };
         let ageing = Ageing::new(interval);
         let times = Vec::from_iter(self.backups.iter().map(|it| Duration::from_secs(it.made)));
+        let since_newest = Duration::from_secs(self.now.saturating_sub(newest.made)).min(interval);
+        let ages = Vec::from_iter(ageing.ages(&times).into_iter().map(|age| since_newest + age));
         let count = match retention {
             Retention::All => self.backups.len(),
             // After a jump of the clock, the newest may be from the future, and then counts no longer.
@@ -111,20 +151,23 @@ impl Catalog {
                     times.get(1).is_some_and(|&before| ageing.is_gap(before, times[0]));
                 count.saturating_add(follows_gap.into())
             }
-            Retention::YoungerThan(limit) => {
-                let since_newest =
-                    Duration::from_secs(self.now.saturating_sub(newest.made)).min(interval);
-                ageing.ages(&times).partition_point(|&age| since_newest + age < limit)
+            Retention::YoungerThan(limit) => ages.partition_point(|&age| age < limit),
+        };
+        let (mut kept, mut notes) = (BTreeSet::new(), BTreeSet::new());
+        for (rank, (&begun, age)) in times.iter().zip(ages).enumerate() {
+            let backup = Expiring { position: begun.as_secs(), age, begun, full_backups: &times };
+            if rank >= count.max(1) {
+                let Some(note) = self.notes.keeping(&backup, &[]) else { continue };
+                notes.insert(note);
             }
-        };
-        let kept = &self.backups[..count.clamp(1, self.backups.len())];
-        let is_expired = |made: u64| {
-            made < newest.made && kept.binary_search_by(|it| made.cmp(&it.made)).is_err()
-        };
+            kept.insert(backup.position);
+        }
+        let is_expired = |made: u64| made < newest.made && !kept.contains(&made);
         let expired = self.files.iter().filter(|(made, _)| is_expired(*made));
         let mut names = Vec::from_iter(expired.map(|(_, name)| name.as_str()));
         names.sort_unstable_by(|a, b| b.cmp(a));
-        names
+        names.extend(self.notes.outdated(&Vec::from_iter(times.iter().map(Duration::as_secs))));
+        Expiry { names, notes }
     }
 }
 
@@ -161,12 +204,12 @@ mod tests {
         let catalog =
             catalog(&[1, 2, 3], &[&foreign[..], &[leftover.clone(), under_way]].concat(), 12_000);
         let (first, second) = (name(SERIES, 3600), name(SERIES, 7200));
-        assert_eq!(catalog.expired(Retention::All, HOUR), [&leftover]);
+        assert_eq!(catalog.expired(Retention::All, HOUR).names, [&leftover]);
         let oldest = [leftover, first.clone() + CHECKSUM, first];
-        assert_eq!(catalog.expired(Retention::Newest(2), HOUR), oldest);
-        assert_eq!(catalog.expired(Retention::YoungerThan(2 * HOUR), HOUR), oldest);
+        assert_eq!(catalog.expired(Retention::Newest(2), HOUR).names, oldest);
+        assert_eq!(catalog.expired(Retention::YoungerThan(2 * HOUR), HOUR).names, oldest);
         // The newest stays, however old it is.
-        let expired = catalog.expired(Retention::YoungerThan(Duration::from_secs(1)), HOUR);
+        let expired = catalog.expired(Retention::YoungerThan(Duration::from_secs(1)), HOUR).names;
         assert_eq!((expired.len(), expired[2]), (5, &*second));
     }
 
@@ -175,7 +218,7 @@ mod tests {
     fn a_clone_expires_no_shared_backup_that_a_running_original_would_keep() {
         let expired_shared = |hours: &[u64], retention| {
             let catalog = catalog(hours, &[], hours[hours.len() - 1] * 3600);
-            let expired = catalog.expired(retention, HOUR);
+            let expired = catalog.expired(retention, HOUR).names;
             Vec::from_iter((1..=6).filter(|hour| expired.contains(&&*name(SERIES, hour * 3600))))
         };
         let retentions =
@@ -194,10 +237,29 @@ mod tests {
     }
 
     #[test]
+    fn a_pledge_outlasts_a_shorter_retention_or_interval_and_changes_nothing_else() {
+        let (hours, second) = ([1, 2, 3, 4, 5], Duration::from_secs(1));
+        for pledged in [Retention::Newest(3), Retention::YoungerThan(3 * HOUR), Retention::All] {
+            let plain = catalog(&hours, &[], 5 * 3600);
+            let note = plain.missing_pledge(3600, pledged, HOUR).unwrap();
+            let noted = catalog(&hours, std::slice::from_ref(&note), 5 * 3600);
+            assert_eq!(noted.missing_pledge(6 * 3600, pledged, HOUR), None);
+            let (unchanged, shorter) =
+                (noted.expired(pledged, HOUR), noted.expired(Retention::Newest(1), second));
+            assert_eq!(unchanged.names, plain.expired(pledged, HOUR).names);
+            assert_eq!(shorter.names, unchanged.names);
+            assert_eq!((unchanged.notes, shorter.notes), ([].into(), [&*note].into()));
+        }
+    }
+
+    #[test]
     fn a_jump_of_the_clock_expires_no_backup() {
         for retention in [Retention::Newest(3), Retention::YoungerThan(3 * HOUR)] {
             let expired = |hours: &[u64]| {
-                catalog(hours, &[], hours[hours.len() - 1] * 3600).expired(retention, HOUR).len()
+                catalog(hours, &[], hours[hours.len() - 1] * 3600)
+                    .expired(retention, HOUR)
+                    .names
+                    .len()
                     / 2
             };
             assert_eq!([expired(&[1, 2, 3]), expired(&[1, 2, 3, 900])], [0, 0]);

@@ -17,6 +17,7 @@
 //! so it begins another series. The next leader of production has the entry, and continues the series.
 //!
 //! Nothing says which cluster is the original: the first to back up after the split keeps the series.
+//! [Notes](quorate_archive::Notes) keep it from expiring the backups that both clusters share.
 
 use std::fmt;
 

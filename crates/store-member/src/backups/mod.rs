@@ -24,7 +24,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::catalog::{CHECKSUM, Catalog, ENCRYPTED};
+use self::catalog::{CHECKSUM, Catalog, ENCRYPTED, Expiry};
 use self::history::{Author, History};
 use self::series::{Beginning, Series};
 use crate::config::{BackupOptions, Secrecy};
@@ -247,11 +247,21 @@ impl Schedule {
         self.update_marks(&series).await?;
         // A copy of etcd may be incomplete before the switch.
         let is_following = self.gate.wait_for_switch(Duration::ZERO).await.is_err();
-        if catalog.is_due(self.options.interval) && !is_following {
+        let makes_backup = catalog.is_due(self.options.interval) && !is_following;
+        if makes_backup {
             self.back_up(&series).await?;
             catalog = self.look(&self.options.archive, Purpose::Writing).await?.catalog;
         }
-        self.delete(catalog.expired(self.options.retention, self.options.interval)).await
+        let Expiry { names, notes } =
+            catalog.expired(self.options.retention, self.options.interval);
+        for note in notes.into_iter().filter(|_| makes_backup) {
+            tracing::warn!(
+                note,
+                "keeps backups beyond --backup-keep; if no other cluster needs them, delete this \
+                 file at the target"
+            );
+        }
+        self.delete(names).await
     }
 
     /// A locked file stays until a later round, and does not hold up older ones.
@@ -315,7 +325,7 @@ impl Schedule {
         let first = pieces.recv().await.ok_or(BackupError::Incomplete)??;
         let bytes = first.remaining_bytes + first.blob.len() as u64;
         // The first piece has fixed the content, so the stamp covers all of it.
-        self.stamp(series).await?;
+        self.stamp(series, made).await?;
         let mut upload = archive.create(&name, bytes).await?;
         let written = match write(first.blob, pieces, encryption, &mut upload).await {
             Ok(written) => upload.finish().await.map(|()| written)?,
@@ -337,7 +347,8 @@ impl Schedule {
 
     /// Claims the series for this cluster's history. A clone's backup is due in the same second, and
     /// would get the same name. But both look again after their stamps, so at least one gives way.
-    async fn stamp(&self, series: &Series) -> Result<(), BackupError> {
+    /// The other pledges its retention for the backup of this time.
+    async fn stamp(&self, series: &Series, made: u64) -> Result<(), BackupError> {
         let archive = &self.options.archive;
         if let Some(stamp) = self.history(Purpose::Writing).await?.stamp()
             && Some(stamp) != series.last_stamp
@@ -345,10 +356,16 @@ impl Schedule {
             archive.put(&series::stamp_name(&series.name, stamp), bytes::Bytes::new()).await?;
         }
         let entries = archive.list().await?;
-        match series::author(&series.name, &self.history(Purpose::Writing).await?, &entries) {
-            Some(Author::OtherCluster) => Err(BackupError::Contested(series.name.clone())),
-            Some(Author::ThisCluster | Author::Unknown) | None => Ok(()),
+        let author = series::author(&series.name, &self.history(Purpose::Writing).await?, &entries);
+        if author == Some(Author::OtherCluster) {
+            return Err(BackupError::Contested(series.name.clone()));
         }
+        let BackupOptions { retention, interval, .. } = self.options;
+        let pledge = present_catalog(series, &entries).missing_pledge(made, retention, interval);
+        if let Some(pledge) = pledge {
+            archive.put(&pledge, bytes::Bytes::new()).await?;
+        }
+        Ok(())
     }
 
     /// Reads a backup back, and writes its checksum. Returns false if another leader has meanwhile made

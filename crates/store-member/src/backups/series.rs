@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_archive::Entry;
 use quorate_net::identity::ClusterId;
 
-use super::catalog::CHECKSUM;
+use super::catalog::{CHECKSUM, missing_split};
 use super::history::{Author, History, Stamp};
 
 const MARK: &str = ".disk-";
@@ -32,7 +32,7 @@ pub(super) struct Series {
     /// The beginning of the names of its files.
     pub(super) name: String,
     pub(super) beginning: Beginning,
-    /// The marks to write.
+    /// The files to write, in that order: the splits of the series that it leaves, and its marks.
     pub(super) missing_marks: Vec<String>,
     /// The marks of disks that have left the cluster, and the stamps of deleted backups.
     pub(super) outdated_marks: Vec<String>,
@@ -82,6 +82,8 @@ impl Series {
                 (next.saturating_add(skipped), Beginning::AfterOtherHistory)
             }
         };
+        let left = candidates.keys().filter(|_| beginning == Beginning::AfterOtherHistory);
+        let splits = left.filter_map(|left| missing_split(&format!("{prefix}{left}"), entries));
         let (name, marks) = (format!("{prefix}{number}"), marks_of(number));
         let any_mark = format!("{name}{MARK}");
         let written =
@@ -102,7 +104,7 @@ impl Series {
                 .filter(|it| !marks.contains(it))
                 .chain(earlier_stamps)
                 .collect(),
-            missing_marks: marks.into_iter().filter(|mark| !exists(mark)).collect(),
+            missing_marks: splits.chain(marks.into_iter().filter(|mark| !exists(mark))).collect(),
             name,
         }
     }
@@ -195,6 +197,19 @@ mod tests {
         assert_eq!(stamps("quorate-ab-1", entries).count(), 2);
         // It must not guess which of the two is its own.
         assert_eq!(back_up(entries, &without_elections(clone(500))), "quorate-ab-8");
+    }
+
+    #[test]
+    fn a_cluster_notes_the_split_once_and_before_it_marks_its_next_series() {
+        let (entries, clone) = (&mut Vec::new(), production(90).then(5, 105, 200));
+        back_up(entries, &clone);
+        entries.push(Entry { name: "quorate-ab-1-20270102T030000Z.db".into(), bytes: 1 });
+        let split = "quorate-ab-1-split-v1-1798858800.note";
+        assert_eq!(series([1, 2], &production(120), entries).missing_marks[0], split);
+        back_up(entries, &production(120));
+        // An operator releases the backups.
+        entries.retain(|entry| entry.name != split);
+        assert!(series([1, 2], &production(130), entries).missing_marks.is_empty());
     }
 
     #[test]
