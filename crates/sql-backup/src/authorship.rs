@@ -34,7 +34,7 @@ use serde::{Deserialize, Serialize};
 use crate::TargetAddress;
 use crate::backup::{Outcome, Run};
 use crate::error::{Result, retry, retry_commit};
-use crate::format::{Name, Series};
+use crate::format::{Name, Naming, Series};
 use crate::job::Job;
 use crate::ledger::Ledger;
 use crate::listing::StoredBackups;
@@ -104,6 +104,12 @@ impl Authorship {
     /// Whether the cluster may delete earlier backups of this series, and continue interrupted ones.
     pub(crate) fn owns(&self, series: Series, node: &Node) -> bool {
         series == self.series(node) && !series.is_interim()
+    }
+
+    /// A run is recorded if it has begun at format level 4. So all nodes agree on its names, also if
+    /// the level rises meanwhile.
+    pub(crate) fn naming(&self, run: Timestamp) -> Naming {
+        if self.runs.contains(&run) { Naming::Hashed } else { Naming::Numbered }
     }
 
     pub(crate) fn authors(

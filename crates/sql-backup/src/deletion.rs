@@ -3,6 +3,10 @@
 //!
 //! Deletions take up to half of the interval between backups, and continue after the next backup.
 //! If the location refuses a deletion, the node warns, and tries again later.
+//!
+//! A clone from the middle of a backup may be finishing what this cluster has given up. So the deletion
+//! of an unfinished backup takes its markers first, and stops if it then finds a manifest. A coordinator
+//! writes the manifest, and takes it back if it then misses its marker. One of them notices the other.
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -56,7 +60,21 @@ impl Repository {
         let numbers = Vec::from_iter(listed.data.keys().copied());
         self.delete_files(&mut numbers.into_iter().map(|number| backup.data_file(number))).await?;
         self.delete_files(&mut listed.leftovers.clone().into_iter()).await?;
-        if listed.has_folder { self.delete_folder(backup.folder()).await } else { Ok(()) }
+        if !listed.has_folder || listed.manifests.is_empty() && !self.revoke(backup).await? {
+            return Ok(());
+        }
+        self.delete_folder(backup.folder()).await
+    }
+
+    /// Makes sure that no cluster finishes this backup. Returns false if it is too late for that.
+    async fn revoke(&self, backup: Name) -> Result<bool> {
+        let (folder, mut markers) = (backup.folder(), Vec::new());
+        let mut take = |file: quorate_archive::Entry| {
+            markers.extend(Name::is_marker(&file.name).then(|| folder.clone() + &file.name));
+        };
+        self.files.visit(&folder, &mut take).await?;
+        self.delete_files(&mut markers.into_iter()).await?;
+        Ok(!self.list().await?.is_finished(backup))
     }
 
     async fn delete_folder(&self, folder: String) -> Result {

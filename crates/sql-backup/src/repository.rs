@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::{DefaultHasher, Hasher as _};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,7 +16,7 @@ use crate::TargetAddress;
 use crate::error::{BackupError, Result, refusal};
 use crate::format::{
     self, CATALOG, DataFile, Entry, FILE_BYTES_MAX, Flaw, IndexFile, MANIFEST_BYTES_MAX, Manifest,
-    Name,
+    Name, Naming,
 };
 use crate::listing::StoredBackups;
 use crate::target::compute;
@@ -80,6 +79,7 @@ pub(crate) struct NamedFile {
 pub(crate) struct DataFiles<'a> {
     repository: &'a Repository,
     backup: Name,
+    naming: Naming,
     wanted: Wanted<'a>,
     files: std::vec::IntoIter<NamedFile>,
     indexes: std::slice::Iter<'a, IndexFile>,
@@ -141,10 +141,11 @@ impl Repository {
         manifest: &'a Manifest,
         wanted: Wanted<'a>,
     ) -> DataFiles<'a> {
-        let backup = manifest.name;
+        let (backup, naming) = (manifest.name, manifest.naming);
         let named = |file: DataFile| NamedFile { name: backup.data_file(file.number), file };
         let files = Vec::from_iter(manifest.files.iter().cloned().map(named)).into_iter();
-        DataFiles { repository: self, backup, wanted, files, indexes: manifest.indexes.iter() }
+        let indexes = manifest.indexes.iter();
+        DataFiles { repository: self, backup, naming, wanted, files, indexes }
     }
 
     /// Checks that the location lists the wanted files, with their lengths. Returns their size.
@@ -182,20 +183,6 @@ impl Repository {
     pub(crate) async fn put_note(&self, missing: Option<String>) -> Result {
         let Some(name) = missing else { return Ok(()) };
         self.files.put(name, Bytes::new()).await
-    }
-
-    /// Writes a data file or an index, and describes it.
-    pub(crate) async fn put(
-        &self,
-        name: String,
-        number: u32,
-        storages: RangeInclusive<StorageId>,
-        stored: Bytes,
-    ) -> Result<DataFile> {
-        let (bytes, hashed) = (stored.len() as u32, stored.clone());
-        let checksum = compute(move || format::checksum(&hashed)).await;
-        self.files.put(name, stored).await?;
-        Ok(DataFile { number, bytes, checksum, storages })
     }
 
     /// The bytes of a data file or an index, as they are stored.
@@ -263,7 +250,7 @@ impl Wanted<'_> {
 
 impl DataFiles<'_> {
     pub(crate) async fn next(&mut self) -> Result<Option<NamedFile>> {
-        let (wanted, backup) = (self.wanted, self.backup);
+        let Self { wanted, backup, naming, .. } = *self;
         loop {
             if let Some(found) = self.files.find(|named| wanted.may_be_in(&named.file)) {
                 return Ok(Some(found));
@@ -271,14 +258,13 @@ impl DataFiles<'_> {
             let Some(index) = self.indexes.find(|index| wanted.may_be_in(&index.file)) else {
                 return Ok(None);
             };
-            let name = backup.index_file(index.attempt, index.file.number);
+            let name = backup.index_file(naming, index);
             let content = self.repository.read(&name, &index.file).await?;
             let listed =
                 format::decode_index(&content).map_err(|flaw| BackupError::File { name, flaw })?;
-            let named = listed.into_iter().map(|own| NamedFile {
-                name: backup.part_file(own.part, own.attempt, own.file.number),
-                file: own.file,
-            });
+            let named = listed
+                .into_iter()
+                .map(|own| NamedFile { name: backup.part_file(naming, &own), file: own.file });
             self.files = Vec::from_iter(named).into_iter();
         }
     }

@@ -108,8 +108,7 @@ impl<'a> Coordinator<'a> {
             },
         }
         if let Some(stage) = self.run.stage() {
-            self.run.marker = stage.name.marker(self.job.started);
-            self.job.repository.files.put(self.run.marker.clone(), MARKER.into()).await?;
+            self.write_marker(stage).await?;
         }
         let listing = self.job.repository.list().await?;
         let record = Authorship::read(self.job.store()).await?;
@@ -122,6 +121,11 @@ impl<'a> Coordinator<'a> {
             self.job.repository.put_note(listing.notes(series).missing_pledge(pledge)).await?;
         }
         Ok(foreign)
+    }
+
+    async fn write_marker(&mut self, stage: Stage) -> Result {
+        self.run.marker = stage.name.marker(self.job.started);
+        self.job.repository.files.put(self.run.marker.clone(), MARKER.into()).await
     }
 
     /// Returns its length.
@@ -196,6 +200,11 @@ impl<'a> Coordinator<'a> {
         let _history =
             retry!(store, store.node().transactions().begin_at(after.unwrap_or(name.at)))?;
         self.save_with_hold().await?;
+        // Each folder needs its own marker before any data, because its deletion begins there.
+        if !self.run.marker.starts_with(&name.folder()) {
+            self.write_marker(stage).await?;
+            self.run.save(store, None).await?;
+        }
         let cuts = Cuts::plan(store, stage).await?;
         match after {
             Some(_) => job.begin_phase(Phase::CopyingChanges, None),
@@ -206,10 +215,11 @@ impl<'a> Coordinator<'a> {
         job.begin_phase(Phase::Finishing, None);
         self.run.seals += 1;
         self.run.save(store, None).await?;
-        let indexes = seal::write_indexes(job, name, attempt).await?;
+        let naming = Authorship::read(store).await?.naming(name.at);
+        let indexes = seal::write_indexes(job, name, naming, attempt).await?;
         let timeline = self.run.timeline.clone().unwrap_or_default();
-        let manifest = Manifest { name, after, files: Vec::new(), timeline, indexes };
-        let bytes = seal::write_manifest(job, &manifest, attempt).await?;
+        let manifest = Manifest { name, after, files: Vec::new(), timeline, indexes, naming };
+        let bytes = seal::write_manifest(job, &manifest, attempt, &self.run.marker).await?;
         self.record(name, bytes).await
     }
 
@@ -288,6 +298,10 @@ impl<'a> Coordinator<'a> {
             // A deposed coordinator must not touch what its successor continues.
             if job.confirm().await.is_ok()
                 && let Ok(listing) = job.repository.list().await
+                // A clone may have the same run. It may have finished it, or have kept the series.
+                && !listing.is_finished(stage.name)
+                && let Ok(record) = Authorship::read(job.store()).await
+                && record.series(job.store().node()).branch() == stage.name.series.branch()
             {
                 job.repository.delete(&listing, vec![stage.name]).await;
             }

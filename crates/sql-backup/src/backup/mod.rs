@@ -15,8 +15,8 @@
 //!    loaded rows of new storages.
 //! 4. For a full backup, scan the descriptors and all lasting storages at the **same** timestamp.
 //!    So no moment lies between two chains.
-//! 5. After each stage, write the indexes and the manifest, and note them in the ledger. Collection
-//!    may then delete the versions before this backup.
+//! 5. After each stage, write the indexes, a seal and the manifest, and note them in the ledger.
+//!    Collection may then delete the versions before this backup.
 //!
 //! Each node writes one file at a time, reads it back, and reads rows for at most half of the time.
 //! Incremental backups also contain the changes of temporary tables, which no restore uses.
@@ -34,6 +34,7 @@
 //!   the marker and write another one begins a job, and continues.
 //! - A deposed coordinator cannot change the run. Each attempt has its own indexes and manifest,
 //!   such as `….1.manifest`, and all of them list the same files.
+//! - A clone from the middle of a run continues it too. `seal` lets only one of the two finish it.
 
 mod coordinator;
 mod copier;

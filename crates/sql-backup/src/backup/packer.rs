@@ -92,13 +92,9 @@ impl Packer {
 }
 
 impl PackedFile {
-    pub(super) async fn write(
-        self,
-        to: &Repository,
-        name: String,
-        number: u32,
-    ) -> Result<DataFile> {
-        let stored = to.files.encrypt(self.content.into()).await?;
-        to.put(name, number, self.storages, stored).await
+    /// Returns the description of the file, and the bytes to store.
+    pub(super) async fn encrypt(self, to: &Repository, number: u32) -> Result<(DataFile, Bytes)> {
+        let (stored, storages) = (to.files.encrypt(self.content.into()).await?, self.storages);
+        Ok(compute(move || (DataFile::of(number, storages, &stored), stored)).await)
     }
 }

@@ -52,9 +52,9 @@ pub(super) async fn reach(site: &Site, run: &Run) -> Result<Repository> {
     Ok(repository)
 }
 
-/// A machine that is cloned during a backup has the same run as its original, and would replace the
-/// original's files. But each stage, claim and seal is stored before its files are written. So a file
-/// that is ahead of the stored run comes from another cluster.
+/// A machine that is cloned during a backup has the same run as its original. Each stage, claim and
+/// seal is stored before its files are written. So a file that is ahead of the stored run comes from
+/// another cluster. If both are equally far, [their seals](super::seal) decide after the work is done.
 async fn has_second_writer(
     store: &Store,
     repository: &Repository,

@@ -9,8 +9,9 @@ use super::copier::{Copier, Scope};
 use super::parts::{Frontier, Part, file_row};
 use super::run::Run;
 use super::takeover::{reach, until_ended};
+use crate::authorship::Authorship;
 use crate::error::Result;
-use crate::format::PartFile;
+use crate::format::{Naming, PartFile};
 use crate::ledger::Command;
 use crate::parts::{self, Amount, IDLE_MS, Labor, Meter, Role, Worker, keep_helping};
 use crate::repository::{Repository, Request};
@@ -21,6 +22,7 @@ pub(super) struct Writer<'a> {
     repository: &'a Repository,
     run: Timestamp,
     scope: Option<Scope>,
+    naming: Option<Naming>,
 }
 
 /// Takes part in each run whose location this node can use.
@@ -52,7 +54,8 @@ pub(super) fn worker<'a>(
     run: Timestamp,
     role: Role,
 ) -> Worker<'a, Writer<'a>> {
-    Worker { site, repository, role, labor: Writer { site, repository, run, scope: None } }
+    let labor = Writer { site, repository, run, scope: None, naming: None };
+    Worker { site, repository, role, labor }
 }
 
 impl Labor for Writer<'_> {
@@ -79,16 +82,20 @@ impl Writer<'_> {
             Some(scope) => scope,
             none => none.insert(Scope::read(store, part.stage).await?),
         };
+        let naming = match self.naming {
+            Some(naming) => naming,
+            None => *self.naming.insert(Authorship::read(store).await?.naming(self.run)),
+        };
         let (window, written_to) = (part.span.clone(), part.written_to.clone());
         let mut copier = Copier::open(self.site, meter, scope, window, written_to).await?;
         let mut written = part.written;
         while let Some(packed) = copier.next_file().await? {
             written =
                 Amount { files: written.files + 1, bytes: written.bytes + packed.entry_bytes };
-            let name = part.stage.name.part_file(part.number, part.attempt, written.files);
             let last = packed.last.clone();
-            let file = packed.write(self.repository, name, written.files).await?;
+            let (file, stored) = packed.encrypt(self.repository, written.files).await?;
             let file = PartFile { part: part.number, attempt: part.attempt, file };
+            self.repository.files.put(part.stage.name.part_file(naming, &file), stored).await?;
             let note = |part: &mut Part| {
                 part.written = written;
                 part.written_to = Some(last.clone());

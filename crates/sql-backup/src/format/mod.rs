@@ -1,7 +1,7 @@
 //! The bytes of a backup. Does no IO.
 //!
 //! ```text
-//! manifest    "QRTSQLBK", format u32, postcard of `Manifest`, in format 2 also of its
+//! manifest    "QRTSQLBK", format u32, postcard of `Manifest`, from format 2 on also of its
 //!             `Timeline` and its list of `IndexFile`, SHA-256 of all that
 //! index       postcard of a list of `PartFile`
 //! data file   blocks, each a length u32 and that many bytes of DEFLATE
@@ -14,7 +14,7 @@
 //! A block has about 1 MiB of entries, a data file at most 8 MiB, and an index lists up to 1,024
 //! data files. Small files keep memory bounded, are verified before any of their bytes is used, and
 //! need no multipart upload. A reader holds one index at a time, and skips the indexes without a
-//! needed storage. `format_1.txt` has a sample.
+//! needed storage. `format_1.txt` has a sample. Format 3 has the bytes of format 2, but other [names](Naming).
 //!
 //! The timeline lists the doubtful times up to the backup. A restore checks a time against the
 //! newest readable manifest of the series, and against the cluster's own timeline if the series is
@@ -40,10 +40,12 @@ use quorate_sql_schema::StorageId;
 use quorate_sql_store::{history, transfer};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::name::{Claim, Name, Role, Series};
+pub(crate) use self::name::{Claim, Name, Naming, Role, Seal, Series};
 
 const MAGIC: &[u8; 8] = b"QRTSQLBK";
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
+/// Format levels 2 and 3 write this, whose files are [numbered](Naming::Numbered).
+const SECOND_FORMAT: u32 = 2;
 /// Format level 1 wrote this, which has no timeline and no indexes.
 const FIRST_FORMAT: u32 = 1;
 const _: () = assert!(transfer::FORMAT == 1, "backups contain rows, so raise FORMAT too");
@@ -91,7 +93,7 @@ pub(crate) struct Manifest {
     pub(crate) name: Name,
     /// The position of an incremental backup's predecessor.
     pub(crate) after: Option<Timestamp>,
-    /// Empty in format 2.
+    /// Empty from format 2 on.
     pub(crate) files: Vec<DataFile>,
     /// The doubtful times of the cluster up to this backup. Empty in format 1.
     #[serde(skip)]
@@ -99,6 +101,9 @@ pub(crate) struct Manifest {
     /// They list the data files. Empty in format 1.
     #[serde(skip)]
     pub(crate) indexes: Vec<IndexFile>,
+    /// The number of the format tells it.
+    #[serde(skip)]
+    pub(crate) naming: Naming,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,9 +159,17 @@ pub(crate) fn checksum(bytes: &[u8]) -> Checksum {
     digest.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
+impl DataFile {
+    /// Describes the stored bytes of a data file or an index.
+    pub(crate) fn of(number: u32, storages: RangeInclusive<StorageId>, stored: &[u8]) -> Self {
+        Self { number, bytes: stored.len() as u32, checksum: checksum(stored), storages }
+    }
+}
+
 impl Manifest {
     pub(crate) fn encode(&self) -> Bytes {
-        let header = [&MAGIC[..], &FORMAT.to_le_bytes()].concat();
+        let format = if self.naming == Naming::Hashed { FORMAT } else { SECOND_FORMAT };
+        let header = [&MAGIC[..], &format.to_le_bytes()].concat();
         let encoded =
             postcard::serialize_with_flavor(&(self, &self.timeline, &self.indexes), header);
         let mut bytes = encoded.expect("postcard encodes our types");
@@ -172,9 +185,10 @@ impl Manifest {
         let mut body = content.strip_prefix(MAGIC).ok_or(Flaw::Content)?;
         let decoded = match body.try_get_u32_le() {
             Ok(FIRST_FORMAT) => postcard::take_from_bytes(body),
-            Ok(FORMAT) => {
+            Ok(format @ SECOND_FORMAT..=FORMAT) => {
+                let naming = if format == FORMAT { Naming::Hashed } else { Naming::Numbered };
                 postcard::take_from_bytes(body).map(|((manifest, timeline, indexes), rest)| {
-                    (Self { timeline, indexes, ..manifest }, rest)
+                    (Self { timeline, indexes, naming, ..manifest }, rest)
                 })
             }
             Ok(format) if format > FORMAT => return Err(Flaw::Newer(format)),

@@ -3,24 +3,28 @@
 //! ```text
 //! quorate-sql-CLUSTER-SERIES-20270102T030000Z-POSITION-full.manifest
 //! quorate-sql-CLUSTER-SERIES-20270102T040000Z-POSITION-on-CHAIN.000001.data      at level 1
-//! quorate-sql-CLUSTER-SERIES-20270102T040000Z-POSITION-on-CHAIN.files/PART-ATTEMPT-NUMBER.data
+//! quorate-sql-CLUSTER-SERIES-20270102T040000Z-POSITION-on-CHAIN.files/HASH-PART-ATTEMPT-NUMBER.data
 //! ```
 //!
 //! `CLUSTER` is the cluster's random ID. Each forced recovery raises `SERIES` by 1. It is higher by
 //! 1,000 in an unconfirmed cluster, and by a multiple of 2,000 in a cluster that has met a clone's
 //! backups. `CHAIN` is the position of the full backup. The folder also has the files
-//! `NUMBER-ATTEMPT.index` and `POSITION.marker`. So a list of the location returns two names for each
-//! backup, however large that is.
+//! `HASH-NUMBER-ATTEMPT.index`, `POSITION.marker` and `HASH-ATTEMPT-JOB.seal`. So a list of the location
+//! returns two names for each backup, however large that is. Format 2 has no `HASH` before data and indexes.
 
 use std::fmt;
 
+use bytes::Bytes;
 use quorate_range_placement::{Roster, Timestamp};
 use quorate_sql_session::BackupKind;
 use serde::{Deserialize, Serialize};
 
+use super::{Checksum, IndexFile, PartFile};
 use crate::words::time;
 
 const PREFIX: &str = "quorate-sql-";
+/// The part of a checksum that a name has.
+const HASH_BYTES: usize = 12;
 /// Added to the number of a series while its cluster may be a clone.
 const UNCONFIRMED: u32 = 1000;
 /// Added for each [branch](Series::branch).
@@ -61,6 +65,25 @@ pub(crate) enum Role {
 pub(crate) struct Claim {
     pub(crate) part: u32,
     pub(crate) attempt: u32,
+}
+
+/// How a backup names its data files and indexes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Naming {
+    /// Up to format 2. A cluster and its clone can choose one name for different bytes.
+    #[default]
+    Numbered,
+    /// The name begins with the file's checksum, so no write can change a file.
+    Hashed,
+}
+
+/// An empty file by which a coordinator announces its manifest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Seal {
+    /// Of the checksums of the indexes, and so of all data.
+    hash: String,
+    attempt: u32,
+    job: Timestamp,
 }
 
 impl Series {
@@ -112,18 +135,34 @@ impl Name {
         format!("{self}.files/")
     }
 
-    pub(crate) fn part_file(self, part: u32, attempt: u32, number: u32) -> String {
-        format!("{}{part:06}-{attempt}-{number:04}.data", self.folder())
+    pub(crate) fn part_file(self, naming: Naming, listed: &PartFile) -> String {
+        let PartFile { part, attempt, file } = listed;
+        let (folder, hash) = (self.folder(), naming.prefix(&file.checksum));
+        format!("{folder}{hash}{part:06}-{attempt}-{:04}.data", file.number)
     }
 
     /// The part and the attempt of a data file, from its name within the folder.
     pub(crate) fn claim_of(file: &str) -> Option<Claim> {
-        let [part, attempt, _] = Vec::from_iter(file.split('-'))[..] else { return None };
+        let fields = Vec::from_iter(file.split('-'));
+        let [.., part, attempt, last] = fields[..] else { return None };
+        if !last.contains(".data") {
+            return None;
+        }
         Some(Claim { part: part.parse().ok()?, attempt: attempt.parse().ok()? })
     }
 
-    pub(crate) fn index_file(self, attempt: u32, number: u32) -> String {
-        format!("{}{number:06}-{attempt}.index", self.folder())
+    pub(crate) fn index_file(self, naming: Naming, index: &IndexFile) -> String {
+        let IndexFile { attempt, file, .. } = index;
+        let (folder, hash) = (self.folder(), naming.prefix(&file.checksum));
+        format!("{folder}{hash}{:06}-{attempt}.index", file.number)
+    }
+
+    pub(crate) fn seal(self, Seal { hash, attempt, job }: &Seal) -> String {
+        format!("{}{hash}-{attempt}-{job}.seal", self.folder())
+    }
+
+    pub(crate) fn is_marker(file: &str) -> bool {
+        file.rsplit_once('.').is_some_and(|(_, extension)| extension == "marker")
     }
 
     pub(crate) fn marker(self, written: Timestamp) -> String {
@@ -162,6 +201,40 @@ impl Name {
         };
         (file == expected).then_some((name, if file == listed { role } else { Role::Leftover }))
     }
+}
+
+impl Naming {
+    fn prefix(self, checksum: &Checksum) -> String {
+        match self {
+            Self::Numbered => String::new(),
+            Self::Hashed => hash_of(checksum) + "-",
+        }
+    }
+}
+
+impl Seal {
+    pub(crate) fn new(indexes: &[IndexFile], attempt: u32, job: Timestamp) -> Self {
+        let checksums = Vec::from_iter(indexes.iter().flat_map(|index| index.file.checksum));
+        Self { hash: hash_of(&super::checksum(&checksums)), attempt, job }
+    }
+
+    /// Reads a name within the folder.
+    pub(crate) fn of_file(file: &str) -> Option<Self> {
+        let fields = Vec::from_iter(file.strip_suffix(".seal")?.split('-'));
+        let [hash, attempt, job] = fields[..] else { return None };
+        let job = Timestamp(job.parse().ok()?);
+        Some(Self { hash: hash.into(), attempt: attempt.parse().ok()?, job })
+    }
+
+    /// Whether another cluster must have written that seal. A cluster's own attempts ascend, and all
+    /// have the same data.
+    pub(crate) fn has_rival_in(&self, other: &Self) -> bool {
+        other != self && (other.hash != self.hash || other.attempt >= self.attempt)
+    }
+}
+
+fn hash_of(checksum: &Checksum) -> String {
+    format!("{:x}", Bytes::copy_from_slice(&checksum[..HASH_BYTES]))
 }
 
 impl fmt::Display for Series {

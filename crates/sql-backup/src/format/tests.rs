@@ -23,6 +23,7 @@ fn manifest() -> Manifest {
         files: vec![file],
         timeline: Timeline::default(),
         indexes: Vec::new(),
+        naming: Naming::Numbered,
     }
 }
 
@@ -66,8 +67,37 @@ fn format_2_adds_the_timeline_and_indexes() {
 }
 
 #[test]
+fn format_3_differs_only_in_the_names_of_its_files() {
+    let hashed = Manifest { naming: Naming::Hashed, ..with_timeline() };
+    let mut bytes = unsealed(&with_timeline().encode());
+    bytes[MAGIC.len()] = 3;
+    assert_eq!(unsealed(&hashed.encode()), bytes);
+    assert_eq!(decode_sealed(&bytes).as_ref(), Ok(&hashed));
+    let index = &hashed.indexes[0];
+    let listed = PartFile { part: 5, attempt: 6, file: index.file.clone() };
+    for (naming, hash) in [(Naming::Numbered, ""), (Naming::Hashed, "090909090909090909090909-")] {
+        let (folder, data) = (name().folder(), format!("{hash}000005-6-0001.data"));
+        assert_eq!(name().part_file(naming, &listed), format!("{folder}{data}"));
+        assert_eq!(name().index_file(naming, index), format!("{folder}{hash}000001-2.index"));
+        assert_eq!(Name::claim_of(&data), Some(Claim { part: 5, attempt: 6 }));
+        assert_eq!(Name::claim_of("123-000001-2.index"), None);
+    }
+}
+
+#[test]
+fn only_an_earlier_seal_of_the_same_data_can_be_the_clusters_own() {
+    let (own, file) = (Seal::new(&[], 1, Timestamp(7)), "e3b0c44298fc1c149afbf4c8-1-7.seal");
+    assert_eq!(name().seal(&own), name().folder() + file);
+    assert!(!own.has_rival_in(&Seal::of_file(file).unwrap()));
+    let is_rival = |indexes, attempt| own.has_rival_in(&Seal::new(indexes, attempt, Timestamp(8)));
+    assert_eq!([0, 1, 2].map(|attempt| is_rival(&[], attempt)), [false, true, true]);
+    let other_data = with_timeline().indexes;
+    assert!(own.has_rival_in(&Seal::new(&other_data, 0, Timestamp(8))));
+}
+
+#[test]
 fn a_newer_format_is_refused_by_its_number() {
-    assert_eq!(decode_sealed(b"QRTSQLBK\x03\0\0\0other"), Err(Flaw::Newer(3)));
+    assert_eq!(decode_sealed(b"QRTSQLBK\x04\0\0\0other"), Err(Flaw::Newer(4)));
 }
 
 #[test]

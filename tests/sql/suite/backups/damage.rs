@@ -7,10 +7,10 @@ use sql_tests::cluster::{eventually, rows};
 use super::{fails, files_in, position, set, succeeds};
 use crate::{code, start};
 
-/// A manifest of format 3, with its checksum.
-const NEWER: &[u8] = b"QRTSQLBK\x03\0\0\0\
-    \x2b\xba\x67\x03\x46\xda\xa6\x30\x14\xa6\x93\x73\x16\x87\x0b\x0f\
-    \x82\x51\x0e\xef\xbb\xaf\x8b\x33\xd0\x54\x88\xf4\x67\x00\xec\x54";
+/// A manifest of format 4, with its checksum.
+const NEWER: &[u8] = b"QRTSQLBK\x04\0\0\0\
+    \xf2\x6c\x93\x45\xfa\x1a\x7c\xf3\x2e\xa1\xb0\xdc\xac\x51\x55\x54\
+    \x1a\x0d\x43\xd3\xc9\xfb\x65\x7c\x64\xc0\xdb\x0f\x2e\xc0\x08\xa4";
 
 #[tokio::test]
 async fn each_kind_of_damage_is_refused_before_anything_is_written() {
@@ -44,7 +44,7 @@ async fn each_kind_of_damage_is_refused_before_anything_is_written() {
         (3, None, "manifest is missing"),
         (1, None, "full.manifest is missing"),
         (5, Some(intact[3].clone()), "other content"),
-        (5, Some(NEWER.to_vec()), "has format 3"),
+        (5, Some(NEWER.to_vec()), "has format 4"),
     ] {
         content
             .map_or_else(|| fs::remove_file(&files[file]), |it| fs::write(&files[file], it))

@@ -13,6 +13,10 @@ use quorate_sql_backup::{
 const REQUEST_MS: u64 = 20;
 /// As in S3.
 const PAGE_NAMES: usize = 1000;
+/// The writer of the files that another cluster has put there.
+pub(super) const OTHER_CLUSTER: u32 = 0;
+/// No plain file begins with this.
+const ENCRYPTED: &[u8] = &[u8::MAX; 4];
 
 #[derive(Clone, Default)]
 pub(super) struct Bucket(Arc<Mutex<Content>>);
@@ -29,6 +33,8 @@ pub(super) struct Content {
     pub(super) data_readers: Vec<u32>,
     pub(super) requests: usize,
     pub(super) refuses_deletions: bool,
+    /// Stands for the random key that encryption draws. It makes equal rows yield other bytes.
+    pub(super) file_key: Option<u8>,
     pub(super) faults: BTreeMap<u32, Fault>,
     /// The nodes that a [`Fault::Stalls`] has stopped.
     pub(super) stalled: BTreeSet<u32>,
@@ -155,8 +161,11 @@ impl Files for Opened {
                 return Err(denied());
             }
             let earlier = mount.request().await.writers.insert(name.clone(), mount.node);
-            assert_eq!(earlier, None, "{name} is written twice");
-            mount.bucket.content().files.insert(name, file);
+            let replaced = mount.bucket.content().files.insert(name.clone(), file.clone());
+            // Two clusters may choose one name, but only for the same bytes.
+            if earlier != Some(OTHER_CLUSTER) || replaced != Some(file) {
+                assert_eq!(earlier, None, "{name} is written twice");
+            }
             // The node reads it back, and may die meanwhile.
             drop(mount.request().await);
             Ok(())
@@ -196,11 +205,14 @@ impl Files for Opened {
     }
 
     fn encrypt(&self, content: Bytes) -> Request<'_, Bytes> {
-        Box::pin(async { Ok(content) })
+        let header = self.mount.bucket.content().file_key.map(|key| [ENCRYPTED, &[key]].concat());
+        let stored = [&header.unwrap_or_default()[..], &content].concat();
+        Box::pin(async { Ok(stored.into()) })
     }
 
     fn decrypt<'a>(&'a self, _: &'a str, stored: Bytes) -> Request<'a, Bytes> {
-        Box::pin(async { Ok(stored) })
+        let header_bytes = if stored.starts_with(ENCRYPTED) { ENCRYPTED.len() + 1 } else { 0 };
+        Box::pin(async move { Ok(stored.slice(header_bytes..)) })
     }
 
     fn is_retrying(&self) -> bool {

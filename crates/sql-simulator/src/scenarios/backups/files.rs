@@ -43,7 +43,8 @@ fn a_million_files_in_older_backups_cost_no_request() {
             let restore = "SELECT quorate.restore('/b', 'postgres', 'copy')";
             let requests =
                 [BACKUP, FULL_BACKUP, restore].map(|statement| trial.requests_of(statement));
-            assert!(requests.iter().all(|count| *count <= 25), "{requests:?}");
+            // A list of only one of those folders would take 125 requests.
+            assert!(requests.iter().all(|count| *count <= 35), "{requests:?}");
         },
     );
 }
