@@ -127,7 +127,9 @@ fn answer(content: &Content, head: &Parts, body: Bytes) -> (StatusCode, Vec<u8>)
             let Some(mut bytes) = files.get(&name).cloned() else {
                 return (StatusCode::NOT_FOUND, Vec::new());
             };
-            bytes[0] ^= u8::from(content.flips_bits.load(Ordering::Relaxed));
+            if let Some(first) = bytes.first_mut() {
+                *first ^= u8::from(content.flips_bits.load(Ordering::Relaxed));
+            }
             return (StatusCode::OK, bytes);
         }
         Method::DELETE if content.refuses_deletions.load(Ordering::Relaxed) => {

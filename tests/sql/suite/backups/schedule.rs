@@ -33,7 +33,9 @@ async fn the_schedule_outlasts_a_node_that_is_killed_during_its_backup() {
     // The restart shows at once that the job has ended.
     cluster.start_node(victim);
     until_true(session, "SELECT bool_or(state = 'complete') FROM quorate.backups").await;
-    let first = bucket.names();
+    let mut first = bucket.names();
+    // The note of the retention also covers later chains.
+    first.retain(|name| !name.contains("-keep-"));
     eventually("the first chain to expire", async || bucket.names().is_disjoint(&first)).await;
     drop(cluster);
 
