@@ -6,7 +6,7 @@
 //! ```
 //!
 //! An encrypted backup has `.db.age` in place of `.db`.
-//! A backup counts only with its checksum. [Notes](Notes) can keep it beyond the retention; their
+//! A backup counts only with its checksum. [`Notes`] can keep it beyond the retention; their
 //! positions are seconds since 1970. Files of other series, and all others, are left alone.
 
 use std::collections::BTreeSet;
