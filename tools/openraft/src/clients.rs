@@ -13,17 +13,17 @@ pub(crate) const BATCH_COMMANDS_MAX: usize = 4096;
 /// commands among more syncs.
 const BATCHES_IN_FLIGHT_MAX: usize = 2;
 
-pub(crate) type Waiting = (Command, oneshot::Sender<Total>);
+pub(crate) type Waiting<C> = (C, oneshot::Sender<Total>);
 
 #[derive(Clone)]
-pub(crate) enum Proposer {
+pub(crate) enum Proposer<C> {
     /// Each command is an entry. openraft syncs and sends the waiting entries together.
     Direct(Raft),
     /// Waiting commands share an entry.
-    Batching(mpsc::Sender<Waiting>),
+    Batching(mpsc::Sender<Waiting<C>>),
 }
 
-impl Proposer {
+impl<C: Command> Proposer<C> {
     pub(crate) fn batching(raft: &Raft) -> Self {
         let (sender, queue) = mpsc::channel(BATCH_COMMANDS_MAX);
         let queue = Arc::new(Mutex::new(queue));
@@ -33,12 +33,14 @@ impl Proposer {
         Self::Batching(sender)
     }
 
-    async fn propose(&self, command: Command) -> Result<Total, Failure> {
+    async fn propose(&self, command: C) -> Result<Total, Failure> {
         match self {
-            Self::Direct(raft) => match raft.client_write(Several::One(command)).await?.data {
-                Several::One(total) => Ok(total),
-                Several::Many(_) => Err("one command has several answers".into()),
-            },
+            Self::Direct(raft) => {
+                match raft.client_write(C::entry(Several::One(command))).await?.data {
+                    Several::One(total) => Ok(total),
+                    Several::Many(_) => Err("one command has several answers".into()),
+                }
+            }
             Self::Batching(queue) => {
                 let (answer, answered) = oneshot::channel();
                 queue.send((command, answer)).await?;
@@ -48,11 +50,12 @@ impl Proposer {
     }
 }
 
-async fn propose_batches(raft: Raft, queue: Arc<Mutex<mpsc::Receiver<Waiting>>>) {
+async fn propose_batches<C: Command>(raft: Raft, queue: Arc<Mutex<mpsc::Receiver<Waiting<C>>>>) {
     let mut waiting = Vec::new();
     while queue.lock().await.recv_many(&mut waiting, BATCH_COMMANDS_MAX).await > 0 {
         let (commands, answers): (Vec<_>, Vec<_>) = waiting.drain(..).unzip();
-        match raft.client_write(Several::Many(commands)).await.map(|written| written.data) {
+        match raft.client_write(C::entry(Several::Many(commands))).await.map(|written| written.data)
+        {
             Ok(Several::Many(totals)) => {
                 for (answer, total) in answers.into_iter().zip(totals) {
                     // A client is gone only after another one has failed the measurement.
@@ -65,15 +68,14 @@ async fn propose_batches(raft: Raft, queue: Arc<Mutex<mpsc::Receiver<Waiting>>>)
 }
 
 /// Runs the clients for this time. Returns the commits a second, and their median latency.
-pub(crate) async fn measure(
-    proposer: &Proposer,
-    command: &Command,
+pub(crate) async fn measure<C: Command>(
+    proposer: &Proposer<C>,
     clients: u32,
     duration: Duration,
 ) -> Result<(f64, Duration), Failure> {
     let (began, mut running) = (Instant::now(), JoinSet::new());
     for _ in 0..clients {
-        running.spawn(run_client(proposer.clone(), command.clone(), began + duration));
+        running.spawn(run_client(proposer.clone(), began + duration));
     }
     let mut latencies = Vec::new();
     while let Some(client) = running.join_next().await {
@@ -85,9 +87,8 @@ pub(crate) async fn measure(
 }
 
 /// Returns the latency of each command.
-async fn run_client(
-    proposer: Proposer,
-    command: Command,
+async fn run_client<C: Command>(
+    proposer: Proposer<C>,
     end: Instant,
 ) -> Result<Vec<Duration>, Failure> {
     let mut latencies = Vec::new();
@@ -96,7 +97,7 @@ async fn run_client(
         if began >= end {
             return Ok(latencies);
         }
-        proposer.propose(command.clone()).await?;
+        proposer.propose(C::SAMPLE).await?;
         latencies.push(began.elapsed());
     }
 }

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::clients::{BATCH_COMMANDS_MAX, Proposer, Waiting};
 use crate::segments::Segments;
-use crate::{Failure, Total};
+use crate::{Command, Failure, Total};
 
 const LENGTH_BYTES: usize = size_of::<u32>();
 /// One system call reads a frame of short commands.
@@ -24,11 +24,11 @@ const CONNECT_ATTEMPTS_MAX: usize = 300;
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Returns the leader's proposer, or `None` on a follower.
-pub(crate) fn start(
+pub(crate) fn start<C: Command>(
     directory: &Path,
     address: &str,
     peers: &[String],
-) -> Result<Option<Proposer>, Failure> {
+) -> Result<Option<Proposer<C>>, Failure> {
     let (leader, followers) = peers.split_first().ok_or("there are no peers")?;
     let segments = Segments::create(directory)?;
     if leader != address {
@@ -50,22 +50,22 @@ fn connect(address: &str) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-fn lead(
-    mut queue: mpsc::Receiver<Waiting>,
+fn lead<C: Command>(
+    mut queue: mpsc::Receiver<Waiting<C>>,
     followers: &[TcpStream],
     mut segments: Segments,
 ) -> io::Result<()> {
     let (mut waiting, mut frame, mut total) = (Vec::new(), Vec::new(), 0);
     while queue.blocking_recv_many(&mut waiting, BATCH_COMMANDS_MAX) > 0 {
         frame.clear();
-        let bytes: usize = waiting.iter().map(|(command, _)| command.bytes().len()).sum();
+        let bytes: usize = waiting.iter().map(|(command, _)| command.as_ref().len()).sum();
         frame.extend((bytes as u32).to_le_bytes());
-        waiting.iter().for_each(|(command, _)| frame.extend(command.bytes()));
+        waiting.iter().for_each(|(command, _)| frame.extend(command.as_ref()));
         followers.iter().try_for_each(|mut follower| follower.write_all(&frame))?;
         segments.append(&frame)?;
         followers.iter().try_for_each(|mut follower| follower.read_exact(&mut [0]))?;
         for (command, answer) in waiting.drain(..) {
-            total += command.bytes().len() as Total;
+            total += command.as_ref().len() as Total;
             // A client is gone only after another one has failed the measurement.
             let _ = answer.send(total);
         }

@@ -10,7 +10,7 @@ use openraft::type_config::alias::{
 };
 use openraft::{EntryPayload, SnapshotMeta};
 
-use crate::{Command, Several, Total, Types};
+use crate::{Command, Commands, Several, Total, Types};
 
 type Membership = StoredMembershipOf<Types>;
 pub(crate) type Snapshot = SnapshotOf<Types, Total>;
@@ -25,20 +25,25 @@ struct State {
 impl State {
     fn apply(&mut self, entry: EntryOf<Types>) -> Several<Total> {
         self.applied = Some(entry.log_id);
-        let mut add = |command: &Command| {
-            self.total += command.bytes().len() as Total;
-            self.total
-        };
         match entry.payload {
-            EntryPayload::Normal(Several::One(command)) => Several::One(add(&command)),
-            EntryPayload::Normal(Several::Many(commands)) => {
-                Several::Many(commands.iter().map(add).collect())
-            }
+            EntryPayload::Normal(Commands::Short(commands)) => self.add(&commands),
+            EntryPayload::Normal(Commands::Long(commands)) => self.add(&commands),
             EntryPayload::Membership(membership) => {
                 self.membership = Membership::new(self.applied, membership);
                 Several::One(self.total)
             }
             EntryPayload::Blank => Several::One(self.total),
+        }
+    }
+
+    fn add<C: Command>(&mut self, commands: &Several<C>) -> Several<Total> {
+        let mut add = |command: &C| {
+            self.total += command.as_ref().len() as Total;
+            self.total
+        };
+        match commands {
+            Several::One(command) => Several::One(add(command)),
+            Several::Many(commands) => Several::Many(commands.iter().map(add).collect()),
         }
     }
 

@@ -44,24 +44,38 @@ const FOUNDER: Id = 0;
 
 openraft::declare_raft_types!(
     pub(crate) Types:
-        D = Several<Command>,
+        D = Commands,
         R = Several<Total>,
 );
 
 /// As in Quorate's member, a short command needs no allocation, and the callers share a long one.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-enum Command {
-    Short([u8; 16]),
-    Long(Bytes),
+trait Command: AsRef<[u8]> + Clone + Send + Sync + 'static {
+    const SAMPLE: Self;
+
+    fn entry(commands: Several<Self>) -> Commands;
 }
 
-impl Command {
-    fn bytes(&self) -> &[u8] {
-        match self {
-            Self::Short(bytes) => bytes,
-            Self::Long(bytes) => bytes,
-        }
+impl Command for [u8; 16] {
+    const SAMPLE: Self = [0; 16];
+
+    fn entry(commands: Several<Self>) -> Commands {
+        Commands::Short(commands)
     }
+}
+
+impl Command for Bytes {
+    const SAMPLE: Self = Self::from_static(&[0; 1024]);
+
+    fn entry(commands: Several<Self>) -> Commands {
+        // Boxed, so that the entries of short commands stay small.
+        Commands::Long(Box::new(commands))
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Commands {
+    Short(Several<[u8; 16]>),
+    Long(Box<Several<Bytes>>),
 }
 
 /// The commands of an entry, or their answers. A single one needs no allocation.
@@ -71,7 +85,7 @@ enum Several<T> {
     Many(Vec<T>),
 }
 
-impl<T: fmt::Debug> fmt::Display for Several<T> {
+impl fmt::Display for Commands {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{self:?}")
     }
@@ -91,29 +105,31 @@ async fn main() -> Result<(), Failure> {
         Vec::from_iter(iter::from_fn(|| arguments.next_if(|it| FLAGS.contains(&it.as_str()))));
     let has = |flag: &str| flags.iter().any(|given| given == flag);
     let arguments = Vec::from_iter(arguments);
-    let [directory, address, peers @ ..] = &arguments[..] else {
+    if has("--large") {
+        run::<Bytes>(has, &arguments).await
+    } else {
+        run::<[u8; 16]>(has, &arguments).await
+    }
+}
+
+async fn run<C: Command>(has: impl Fn(&str) -> bool, arguments: &[String]) -> Result<(), Failure> {
+    let [directory, address, peers @ ..] = arguments else {
         return Err(USAGE.into());
     };
     let directory = Path::new(directory);
-    let command = if has("--large") {
-        Command::Long(Bytes::from_static(&[0; 1024]))
-    } else {
-        Command::Short([0; 16])
-    };
     if has("--floor") {
-        let leader = floor::start(directory, address, peers)?;
-        return answer_lines(&command, || leader.as_ref()).await;
+        let leader = floor::start::<C>(directory, address, peers)?;
+        return answer_lines(|| leader.as_ref()).await;
     }
     let network = if has("--pipeline") { Network::Pipelined } else { Network::Sequential };
     let raft = start(directory, address, peers, network).await?;
-    let proposer =
+    let proposer: Proposer<C> =
         if has("--batch") { Proposer::batching(&raft) } else { Proposer::Direct(raft.clone()) };
-    answer_lines(&command, || raft.is_leader().then_some(&proposer)).await
+    answer_lines(|| raft.is_leader().then_some(&proposer)).await
 }
 
-async fn answer_lines<'a>(
-    command: &Command,
-    as_leader: impl Fn() -> Option<&'a Proposer>,
+async fn answer_lines<'a, C: Command>(
+    as_leader: impl Fn() -> Option<&'a Proposer<C>>,
 ) -> Result<(), Failure> {
     for line in io::stdin().lines() {
         let line = line?;
@@ -123,7 +139,7 @@ async fn answer_lines<'a>(
             println!("skipped");
             continue;
         };
-        let (rate, median) = clients::measure(proposer, command, clients, duration).await?;
+        let (rate, median) = clients::measure(proposer, clients, duration).await?;
         println!("{rate} {}", median.as_micros());
     }
     Ok(())
