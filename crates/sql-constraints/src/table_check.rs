@@ -158,7 +158,8 @@ impl TableCheck {
         Ok(true)
     }
 
-    /// Says how many rows may be in a wrong partition without a finding.
+    /// Says how many rows may be in a wrong partition without a finding. By its code, a client tells it
+    /// from the warnings of users' functions.
     pub fn omission(&self) -> Option<Notice> {
         let UnplacedRows { count, first_error } = self.unplaced.as_ref()?;
         let message = format!(
@@ -166,7 +167,7 @@ impl TableCheck {
              cannot be computed outside a write: {}",
             self.table.name, first_error.message
         );
-        Some(Notice::warning(SqlState::WARNING, message))
+        Some(Notice::warning(SqlState::FEATURE_NOT_SUPPORTED, message))
     }
 
     pub fn finish(self) -> Vec<Finding> {

@@ -86,7 +86,7 @@ impl Failure for CheckError {
 struct Totals {
     checked_tables: usize,
     findings: usize,
-    /// The tables and databases that could not be checked.
+    /// The tables and databases that could not be checked, or only in part.
     failures: usize,
 }
 
@@ -117,6 +117,8 @@ struct DatabaseCheck<'a> {
     name: String,
     /// `None` after an error.
     connection: Option<Connection>,
+    /// The parts of its check that the last query has left out.
+    omissions: usize,
 }
 
 pub(crate) fn run(flags: &CheckFlags) -> ExitCode {
@@ -137,7 +139,7 @@ async fn check_all(flags: &CheckFlags) -> Result<(), CheckError> {
     for name in databases.into_iter().flatten().flatten() {
         let mut target = target.clone();
         target.parameters.insert("database".into(), name.clone());
-        let mut database = DatabaseCheck { flags, target, name, connection: None };
+        let mut database = DatabaseCheck { flags, target, name, connection: None, omissions: 0 };
         match database.run(&mut totals).await {
             Err(CheckError::Client(error)) if is_whole_cluster => {
                 complain(format_args!("cannot check database {}: {error}", database.name));
@@ -171,6 +173,7 @@ impl DatabaseCheck<'_> {
                     print_findings(&place, &findings)?;
                     totals.checked_tables += 1;
                     totals.findings += findings.len();
+                    totals.failures += self.omissions;
                 }
                 // It has been dropped since the listing.
                 Err(error) if error.sqlstate() == Some("42P01") => {}
@@ -240,13 +243,17 @@ impl DatabaseCheck<'_> {
         };
         connection.send(&Frontend::Query(Query::new(sql.to_owned())))?;
         let mut rows = Vec::new();
+        self.omissions = 0;
         loop {
             match connection.receive().await? {
                 Backend::DataRow(row) => rows.push(fields_of(&row)?),
                 Backend::NoticeResponse(notice) => {
                     let report = Report(notice.fields);
-                    // A warning names what the check has left out.
-                    if !self.flags.quiet || report.field(b'V').is_some_and(|own| own == "WARNING") {
+                    let is_warning = report.field(b'V').is_some_and(|own| own == "WARNING");
+                    if is_warning && report.field(b'C').is_some_and(|code| code == "0A000") {
+                        self.omissions += 1;
+                    }
+                    if !self.flags.quiet || is_warning {
                         complain(format_args!("    {}", report.field(b'M').unwrap_or_default()));
                     }
                 }

@@ -73,6 +73,8 @@ async fn the_command_counts_the_rows_whose_partition_it_cannot_check() {
         CREATE TABLE t (a int) PARTITION BY LIST (shard(a)); \
         CREATE TABLE part PARTITION OF t FOR VALUES IN (1, 2); INSERT INTO t VALUES (1), (2)";
     rows(&mut cluster.connect(0).await, schema).await;
-    let said = check(&cluster, 0, &["--quiet"]).await.stderr;
+    let Ended { status, stderr: said, .. } = check(&cluster, 0, &["--quiet"]).await;
+    assert_eq!(status, Some(1), "{said}");
+    assert!(said.contains("1 further check could not run"), "{said}");
     assert!(said.contains(r#"table "part": did not check the partition of 2 of its"#), "{said}");
 }
