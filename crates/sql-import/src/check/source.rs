@@ -186,6 +186,12 @@ const DIFFERENCES: &[Rule] = &[
     },
     Rule {
         verdict: Verdict::Note,
+        subjects: "SELECT 'pg_hba.conf'",
+        problem: "PostgreSQL's access rules belong to its server, and are not copied.",
+        advice: "If they limit who may log in, give them to the nodes with --hba-file.",
+    },
+    Rule {
+        verdict: Verdict::Note,
         subjects: "SELECT current_user WHERE NOT pg_has_role('pg_signal_backend', 'USAGE')",
         problem: "The user cannot end the sessions of other roles at the switch.",
         advice: "Grant it pg_signal_backend, or stop those clients yourself.",
