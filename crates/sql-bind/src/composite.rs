@@ -2,7 +2,7 @@
 
 use quorate_sql_parser::ast::{self, ExprKind, Subscript};
 use quorate_sql_plan::expr::{Expr, Op};
-use quorate_sql_types::{ARRAY_DIMENSIONS_MAX, CastContext, Result, Type, Typmod};
+use quorate_sql_types::{ARRAY_DIMENSIONS_MAX, CastContext, Result, SqlError, Type, Typmod};
 
 use crate::coerce::array_of;
 use crate::domain::without_domain;
@@ -12,7 +12,7 @@ use crate::{Binder, error};
 pub(crate) fn subscripted(array: Type, subscripts: &[Subscript]) -> Result<Type> {
     if subscripts.len() > ARRAY_DIMENSIONS_MAX {
         let problem = "number of array dimensions exceeds the maximum allowed";
-        return Err(error!(PROGRAM_LIMIT_EXCEEDED, 0, "{problem} ({ARRAY_DIMENSIONS_MAX})"));
+        return Err(SqlError::shared_limit(format!("{problem} ({ARRAY_DIMENSIONS_MAX})")));
     }
     array.element().ok_or_else(|| {
         let reason = "it does not support subscripting";

@@ -140,10 +140,14 @@ fn check_no_generated_input(expr: &Expr, own: &Column, table: &Table) -> Result<
 }
 
 fn require_immutable(expr: &Expr, message: &str) -> Result<()> {
-    if expr.clone().folded().any(&|part| !counts_as_immutable(part)) {
-        return Err(error!(INVALID_OBJECT_DEFINITION, 0, "{message}"));
+    let expr = expr.clone().folded();
+    if !expr.any(&|part| !counts_as_immutable(part)) {
+        return Ok(());
     }
-    Ok(())
+    let error = error!(INVALID_OBJECT_DEFINITION, 0, "{message}");
+    // PostgreSQL takes some operations of SQL/JSON for immutable, although they depend on the session.
+    let has_json = expr.any(&|part| matches!(part.op, Op::Json(..)) && !counts_as_immutable(part));
+    Err(if has_json { error.only_in_quorate() } else { error })
 }
 
 fn counts_as_immutable(expr: &Expr) -> bool {

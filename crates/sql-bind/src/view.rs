@@ -37,7 +37,7 @@ pub fn view_column_origins(view: &View, scope: &Scope<'_>) -> Result<Vec<Option<
     binder.inliner.allow(Inlining::Nothing);
     match binder.within_view(view, Binder::query) {
         Ok(rows) => Ok(rows.columns.iter().map(|column| column.origin).collect()),
-        // A view that leads back to itself shows nothing, nor does one that only an earlier release
+        // A view that leads back to itself shows nothing, nor does a view that only an earlier release
         // could run. They must not fail a query on all views.
         Err(error)
             if [SqlState::INVALID_OBJECT_DEFINITION, SqlState::FEATURE_NOT_SUPPORTED]

@@ -49,8 +49,12 @@ fn may_see_rows(lookup: Lookup<'_>, table: &Table) -> bool {
 }
 
 fn explain_rebuild(lookup: Lookup<'_>, mut error: SqlError, table: &Table) -> SqlError {
-    if !may_see_rows(lookup, table) && !error.is_missing_feature {
+    let is_missing_feature =
+        error.code == SqlState::FEATURE_NOT_SUPPORTED && error.is_only_in_quorate();
+    if !may_see_rows(lookup, table) && !is_missing_feature {
+        let parity = error.parity;
         error = SqlError::new(error.code, error.message.clone());
+        error.parity = parity;
     }
     if error.code != SqlState::UNIQUE_VIOLATION {
         return error;

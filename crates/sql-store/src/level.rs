@@ -21,6 +21,7 @@ pub(crate) async fn require_level(node: &Node, level: u32, feature: &str) -> Res
     Box::pin(node.require_level(level)).await.map_err(|obstacles| {
         let message = format!("{feature} is not available yet: {obstacles}");
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .only_in_quorate()
             .with_hint("The view quorate.nodes shows the release of each node.")
     })
 }

@@ -157,7 +157,7 @@ impl Nesting {
             "cannot change rows of \"{}\" because this session is rewriting or validating it",
             table.name
         );
-        Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
+        Err(SqlError::new(SqlState::OBJECT_IN_USE, message).only_in_quorate())
     }
 
     pub(crate) fn check_is_current(&self, row: RowId, operation: Operation) -> Result<()> {

@@ -95,6 +95,7 @@ impl SqlTransaction {
             if self.reads_past() {
                 let message = "xmin is not available for a time before its first use in this table";
                 return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .only_in_quorate()
                     .with_hint("Read a later time. This statement counts as the first use."));
             }
             self.confirm_catalog().await?;

@@ -49,12 +49,12 @@ fn subscript_error(message: &str) -> SqlError {
 
 pub(crate) fn too_large() -> SqlError {
     let message = format!("array size exceeds the maximum allowed ({ARRAY_ELEMENTS_MAX})");
-    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+    SqlError::shared_limit(message)
 }
 
 pub(crate) fn too_many_dimensions() -> SqlError {
     let message = "number of array dimensions exceeds the maximum allowed (6)";
-    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+    SqlError::shared_limit(message)
 }
 
 impl Array {
@@ -88,7 +88,7 @@ impl Array {
             let length = usize::try_from(dimension.length).map_err(|_| too_large())?;
             if dimension.lower.checked_add(dimension.length).is_none() {
                 let message = format!("array lower bound is too large: {}", dimension.lower);
-                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+                return Err(SqlError::shared_limit(message));
             }
             count.checked_mul(length).filter(|n| *n <= ARRAY_ELEMENTS_MAX).ok_or_else(too_large)
         })

@@ -47,9 +47,22 @@ pub struct Report {
     /// Whether it comes from RAISE. Its code then says nothing about the cluster.
     #[serde(skip)]
     pub is_raised: bool,
-    /// Whether its 0A000 stands for a feature that Quorate lacks, and not for a rule of PostgreSQL.
+    /// Whether PostgreSQL would fail too.
     #[serde(skip)]
-    pub is_missing_feature: bool,
+    pub parity: Parity,
+}
+
+/// Whether PostgreSQL has an error too.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Parity {
+    /// A limit then counts as Quorate's own, and any other error as PostgreSQL's. So a new limit cannot be
+    /// forgotten, and neither can a limit that a range reports.
+    #[default]
+    Unstated,
+    /// PostgreSQL would have gone on.
+    OnlyQuorate,
+    /// PostgreSQL has the same limit.
+    SharedLimit,
 }
 
 macro_rules! setters {
@@ -81,7 +94,7 @@ impl SqlError {
             datatype: None,
             internal_query: None,
             is_raised: false,
-            is_missing_feature: false,
+            parity: Parity::Unstated,
         }))
     }
 
@@ -97,9 +110,31 @@ impl SqlError {
 
     /// 0A000 for what Quorate lacks. A handler for OTHERS does not catch it.
     pub fn missing_feature(message: impl Into<String>) -> Self {
-        let mut error = Self::new(SqlState::FEATURE_NOT_SUPPORTED, message);
-        error.is_missing_feature = true;
+        Self::new(SqlState::FEATURE_NOT_SUPPORTED, message).only_in_quorate()
+    }
+
+    /// Marks a refusal that PostgreSQL does not make. A handler for OTHERS does not catch it.
+    #[must_use]
+    pub fn only_in_quorate(mut self) -> Self {
+        self.parity = Parity::OnlyQuorate;
+        self
+    }
+
+    /// 54000 for a limit that PostgreSQL has too.
+    pub fn shared_limit(message: impl Into<String>) -> Self {
+        let mut error = Self::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message);
+        error.parity = Parity::SharedLimit;
         error
+    }
+
+    /// Whether PostgreSQL may have gone on, so that the author of a routine cannot expect it.
+    pub fn is_only_in_quorate(&self) -> bool {
+        let limits = [SqlState::PROGRAM_LIMIT_EXCEEDED, SqlState::STATEMENT_TOO_COMPLEX];
+        match self.parity {
+            Parity::Unstated => !self.is_raised && limits.contains(&self.code),
+            Parity::OnlyQuorate => true,
+            Parity::SharedLimit => false,
+        }
     }
 
     /// XX000: a fault of Quorate's.

@@ -47,7 +47,7 @@ pub use base::unread::LargeRef;
 pub use collation::{Collating, Collation, CollationId};
 pub use datetime::{Date, Interval, Time, TimeTz, TimeZone, Timestamp};
 pub use encoding::Encoding;
-pub use error::{Notice, Report, Result, Severity, SqlError};
+pub use error::{Notice, Parity, Report, Result, Severity, SqlError};
 pub use identifier::{Keyword, NAME_BYTES_MAX, quote_identifier, quote_literal};
 pub use identifier::{split_identifiers, truncate_name};
 pub use inet::Inet;

@@ -64,10 +64,9 @@ impl Precision {
         match count {
             0 => Err(invalid(format!("{ty} must have at least 1 dimension"))),
             1..=DIMENSIONS_MAX => Ok(()),
-            _ => Err(SqlError::new(
-                SqlState::PROGRAM_LIMIT_EXCEEDED,
-                format!("{ty} cannot have more than {DIMENSIONS_MAX} dimensions"),
-            )),
+            _ => Err(SqlError::shared_limit(format!(
+                "{ty} cannot have more than {DIMENSIONS_MAX} dimensions"
+            ))),
         }
     }
 

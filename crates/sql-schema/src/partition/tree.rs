@@ -82,7 +82,7 @@ impl Catalog {
         }
         let message =
             format!("cannot use \"{}\" while this session alters its partitions", root.name);
-        Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
+        Err(SqlError::new(SqlState::OBJECT_IN_USE, message).only_in_quorate())
     }
 
     pub(crate) fn add_partition(&mut self, table: &Table) {

@@ -44,11 +44,16 @@ impl Runner<'_> {
             let disturbs_queries =
                 matches!(before.relation(oid), Some(Relation::Table(_) | Relation::View(_)))
                     && !command.ends_with("TRIGGER");
-            if (disturbs_queries
-                && (is_written(oid) || open.is_queried(oid) && changed.contains(&oid)))
-                || open.may_be_under_ddl(oid, &environment.path)
+            if disturbs_queries
+                && changed.contains(&oid)
+                && (is_written(oid) || open.is_queried(oid))
             {
                 return Err(in_use(ddl, header.name));
+            }
+            // PostgreSQL protects only the relation that a query uses itself.
+            if disturbs_queries && is_written(oid) || open.may_be_under_ddl(oid, &environment.path)
+            {
+                return Err(in_use(ddl, header.name).only_in_quorate());
             }
         }
         Ok(())

@@ -191,6 +191,7 @@ impl Rewritten<'_> {
             self.new.name
         );
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .only_in_quorate()
             .with_detail("Subscribers could not find the rows to update.")
             .with_hint(format!(
                 "First make a primary key or a unique index its REPLICA IDENTITY. Or {WAY_OUT}."

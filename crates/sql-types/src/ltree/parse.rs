@@ -99,12 +99,9 @@ impl<'a> Parser<'a> {
     fn dotted<T>(mut self, noun: &str, item: impl Fn(&mut Self) -> Result<T>) -> Result<Vec<T>> {
         let (ty, count) = (self.ty, work::stepping(self.text.split('.')).count());
         if count > LABELS_MAX {
-            return Err(SqlError::new(
-                SqlState::PROGRAM_LIMIT_EXCEEDED,
-                format!(
-                    "number of {ty} {noun} ({count}) exceeds the maximum allowed ({LABELS_MAX})"
-                ),
-            ));
+            return Err(SqlError::shared_limit(format!(
+                "number of {ty} {noun} ({count}) exceeds the maximum allowed ({LABELS_MAX})"
+            )));
         }
         let items = self.list('.', item)?;
         if self.rest.is_empty() { Ok(items) } else { Err(self.unexpected()) }
@@ -162,7 +159,7 @@ impl<'a> Parser<'a> {
         match digits.parse() {
             _ if digits.is_empty() => Ok(None),
             Ok(limit @ 0..=LABELS_MAX) => Ok(Some(limit)),
-            _ => Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "lquery syntax error")
+            _ => Err(SqlError::shared_limit("lquery syntax error")
                 .with_detail(format!("A level can match at most {LABELS_MAX} labels."))),
         }
     }

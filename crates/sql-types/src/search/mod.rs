@@ -7,7 +7,7 @@ mod vector;
 
 use std::fmt::{self, Write};
 
-use crate::{Oid, SqlError, SqlState};
+use crate::{Oid, SqlError};
 pub use builder::QueryBuilder;
 pub use parse::{empty_query_notice, is_query_operator, parse_query};
 pub use query::{Connective, QUERY_DEPTH_MAX, QueryNode, Term, TsQuery, WeightSet};
@@ -52,5 +52,5 @@ fn write_quoted(lexeme: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 }
 
 fn exceeded(message: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+    SqlError::shared_limit(message)
 }

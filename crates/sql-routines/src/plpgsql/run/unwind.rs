@@ -27,8 +27,8 @@ impl Open<'_> {
 fn takes(handler: &Handler, error: &SqlError) -> bool {
     let code = error.code;
     handler.conditions.iter().any(|condition| match condition {
-        // The author expects errors about data, and would take a missing feature for one.
-        Condition::Others if error.is_missing_feature => false,
+        // The author expects errors about data, and would take a refusal of Quorate's for one.
+        Condition::Others if error.is_only_in_quorate() => false,
         Condition::Others => !matches!(code, SqlState::QUERY_CANCELED | SqlState::ASSERT_FAILURE),
         Condition::Code(named) => {
             let named = named.as_str();
