@@ -22,7 +22,10 @@ const PARAMETERS_MAX: u32 = 65_535;
 impl Binder<'_> {
     pub(crate) fn expr(&mut self, expr: &ast::Expr) -> Result<Expr> {
         self.budget.spend(1)?;
-        let mut bound = self.nested(|binder| binder.dispatch(expr)).map_err(at(expr.position))?;
+        let narrowings = self.xids.narrowed.enter();
+        let bound = self.nested(|binder| binder.dispatch(expr)).map_err(at(expr.position));
+        let mut bound = bound.inspect_err(|_| self.xids.narrowed.abandon(narrowings))?;
+        self.check_narrowing(expr, &bound, narrowings)?;
         self.lookup.check_explicit(bound.collation).map_err(at(expr.position))?;
         self.xids.check_use_of_xmin(&self.plan, &bound).map_err(at(expr.position))?;
         self.records.keep_fields(&self.lookup, &mut self.budget, &mut bound);

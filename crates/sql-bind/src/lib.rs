@@ -110,6 +110,7 @@ mod lookup;
 mod marks;
 mod merge;
 mod names;
+mod narrowed_id;
 mod operator;
 mod order;
 mod overload;

@@ -6,6 +6,8 @@ use quorate_sql_plan::{Plan, Subquery, SubqueryKind};
 use quorate_sql_schema::SystemColumn;
 use quorate_sql_types::{Category, Result, SqlError, Type};
 
+use crate::narrowed_id::NarrowedIds;
+
 /// Follows two kinds of values through the variables of a plan. An `xmin` here comes from a counter
 /// of its own, so comparing it with the ID of a transaction would give a wrong answer without an error.
 /// Any bound can be such an ID. And the rows from before the first use of `xmin` have no order.
@@ -15,6 +17,7 @@ pub(crate) struct TransactionIds {
     xmin_vars: Vec<Var>,
     /// The variables that are computed from the ID of the session's transaction.
     transaction_id_vars: Vec<Var>,
+    pub(crate) narrowed: NarrowedIds,
 }
 
 impl TransactionIds {
@@ -33,6 +36,7 @@ impl TransactionIds {
 
     /// Lets the checks follow a value into the variable that stands for it.
     pub(crate) fn trace_xids(&mut self, plan: &Plan, value: &Expr, var: Var) {
+        self.narrowed.trace(plan, value, var);
         if self.holds_xmin(plan, value) {
             self.xmin_vars.push(var);
         } else if self.uses_transaction_id(plan, value) {
@@ -88,7 +92,7 @@ impl TransactionIds {
 }
 
 /// Empty unless the subquery's value is that of its column.
-fn subquery_outputs(plan: &Plan, subquery: SubqueryRef) -> &[Expr] {
+pub(crate) fn subquery_outputs(plan: &Plan, subquery: SubqueryRef) -> &[Expr] {
     match plan.subqueries.get(subquery.id) {
         Some(Subquery { kind: SubqueryKind::Scalar, tree: Some(tree), .. }) => &tree.outputs,
         _ => &[],
@@ -101,7 +105,7 @@ fn asks_session(expr: &Expr) -> bool {
         if function.volatility() != Volatility::Immutable && expr.args.is_empty())
 }
 
-fn uncast(expr: &Expr) -> &Expr {
+pub(crate) fn uncast(expr: &Expr) -> &Expr {
     match expr.op {
         Op::Cast(_) | Op::Fit(..) | Op::Collate(_) => uncast(&expr.args[0]),
         _ => expr,
