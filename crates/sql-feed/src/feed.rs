@@ -7,12 +7,13 @@ use std::sync::{Arc, Mutex};
 use futures_util::TryStreamExt as _;
 use futures_util::stream::{BoxStream, try_unfold};
 use quorate_range_placement::Timestamp;
+use quorate_sql_types::Result;
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Oid, Result};
 
 use crate::poll::Subscription;
 use crate::recent::{Alarm, Period};
 use crate::regroupings::Regroupings;
+use crate::replaced::Replacements;
 use crate::schema::Schema;
 use crate::service::Shared;
 use crate::table_rows::{Direction, TableRows};
@@ -248,9 +249,14 @@ impl Reader {
         let logged = Vec::from_iter(logged.map(|followed| followed.table.oid));
         // A transaction logs its truncations only if each rewrite of a published table has an entry.
         let elsewhere = regroupings.replaced_elsewhere(&schema.catalog);
+        let replacements =
+            Replacements { shared: &self.shared, before: &self.schema, after: &schema, commit: at };
+        if self.interest.detail == Detail::EachChange {
+            replacements.refuse_rewrites(regroupings, &logged).await?;
+        }
         let mut emptied = match self.interest.detail {
             _ if !logged.is_empty() => Vec::new(),
-            Detail::EachChange => maybe_rewritten(&self.shared, &self.schema, &schema, at).await?,
+            Detail::EachChange => replacements.emptied_by_row().await?,
             Detail::NetEffect => schema.emptied_by_row(&self.schema),
         };
         let rewritten = regroupings.rewritten(&schema.catalog, &logged);
@@ -295,44 +301,4 @@ impl Reader {
             self.queue.extend(has_moved.then_some(Event::Progress(position)));
         }
     }
-}
-
-/// The tables with a new storage that a slot must not truncate, since that would also remove a
-/// subscriber's rows from other sources. The others were truncated. It decides for commits whose
-/// rewrites have no entries, as below format level 4.
-async fn maybe_rewritten(
-    shared: &Shared,
-    before: &Schema,
-    after: &Schema,
-    commit: Timestamp,
-) -> Result<Vec<Oid>> {
-    let (mut tables, replaced) = (Vec::new(), after.replaced_since(before));
-    for old in &replaced {
-        if before.catalog.partial_publication(old).is_some() {
-            continue;
-        }
-        if !before.catalog.identifies_published_rows(old) {
-            let own = before.shown_as(old.oid);
-            if !own.tables.is_empty() {
-                // Like ALTER TABLE, this sees the transaction's own deletes in the former storage.
-                let next = Timestamp(commit.0 + 1);
-                let mut rows = TableRows::before(shared, own, next, Direction::Delete).await?;
-                if rows.next(shared, Detail::EachChange).await?.is_some() {
-                    continue;
-                }
-            }
-        }
-        tables.push(old.oid);
-    }
-    // A table was truncated together with its parent, unless the commit has dropped that foreign key.
-    let is_truncated = |oid, tables: &[Oid]| {
-        !tables.contains(&oid) && replaced.iter().any(|table| table.oid == oid)
-    };
-    while let Some(place) = tables.iter().position(|oid| {
-        let [old, new] = [before, after].map(|schema| schema.parents_of(*oid));
-        old.intersection(&new).any(|parent| is_truncated(*parent, &tables))
-    }) {
-        tables.remove(place);
-    }
-    Ok(tables)
 }

@@ -39,6 +39,7 @@ mod notify;
 mod poll;
 mod recent;
 mod regroupings;
+mod replaced;
 mod schema;
 mod service;
 mod sorter;

@@ -169,7 +169,7 @@ async fn a_published_table_is_not_rewritten_below_format_level_4() {
 /// Release 0.5.0 commits a rewrite as a new storage without an entry, and with the rows as inserts.
 /// Below level 4, a truncation leaves the same if another table is rewritten and then published.
 #[tokio::test]
-async fn a_new_storage_without_an_entry_arrives_as_deletes_if_it_may_be_a_rewrite() {
+async fn a_new_storage_without_an_entry_ends_the_stream_if_it_may_be_a_rewrite() {
     let cluster = start(1, &["--hold-format-level=3"]).await;
     let session = &mut cluster.connect(0).await;
     rows(session, SCHEMA).await;
@@ -177,12 +177,17 @@ async fn a_new_storage_without_an_entry_arrives_as_deletes_if_it_may_be_a_rewrit
     let mut consumer = Consumer::connect(cluster.nodes[0].port).await;
     consumer.start("p").await.unwrap();
     let steps = [
-        ("TRUNCATE keyed; INSERT INTO keyed VALUES (2)", "D K(1); I N(2)"),
-        ("TRUNCATE parts; INSERT INTO parts VALUES (4, 6)", "D K(4,null); I N(4,6)"),
+        ("TRUNCATE keyed; INSERT INTO keyed VALUES (2)", Err("keyed")),
+        ("TRUNCATE parts; INSERT INTO parts VALUES (4, 6)", Err("part")),
+        ("TRUNCATE bare; INSERT INTO bare VALUES (3)", Err("bare")),
+        // No row has lived on in these.
+        ("TRUNCATE keyed", Ok("D K(2)")),
+        ("TRUNCATE keyed; INSERT INTO keyed VALUES (3)", Ok("I N(3)")),
+        ("TRUNCATE parts", Ok("D K(4,null)")),
         // A subscriber could not apply the deletes of a table without an identity.
-        ("TRUNCATE bare; INSERT INTO bare VALUES (3)", "T 1; I N(3)"),
+        ("TRUNCATE bare", Ok("T 1")),
         // Nor could it truncate a parent without its child.
-        ("TRUNCATE parent, child", "T 2"),
+        ("TRUNCATE parent, child", Ok("T 2")),
     ];
     for (number, (sql, expected)) in steps.into_iter().enumerate() {
         let new = format!("new{number}");
@@ -190,6 +195,22 @@ async fn a_new_storage_without_an_entry_arrives_as_deletes_if_it_may_be_a_rewrit
         let hide =
             format!("ALTER TABLE {new} ADD PRIMARY KEY (a); ALTER PUBLICATION q ADD TABLE {new}");
         rows(session, &format!("{hide}; {sql}")).await;
-        assert_eq!(changes(&mut consumer).await.join("; "), expected, "{sql}");
+        match expected {
+            Ok(messages) => assert_eq!(changes(&mut consumer).await.join("; "), messages, "{sql}"),
+            Err(table) => {
+                let error = consumer.connection.answer().await.expect_err(sql);
+                assert_eq!(error.sqlstate(), Some("55000"), "{sql}");
+                let error = error.to_string();
+                let (_, rest) =
+                    error.split_once(&format!("\"{table}\" at position ")).expect(&error);
+                let position = rest.split_whitespace().next().unwrap();
+                rows(session, &format!("SELECT pg_replication_slot_advance('s', '{position}')"))
+                    .await;
+                consumer.start("p").await.unwrap();
+            }
+        }
     }
+    // A truncation with an entry needs no guess.
+    rows(session, "TRUNCATE keyed; INSERT INTO keyed VALUES (4)").await;
+    assert_eq!(changes(&mut consumer).await, ["T 1", "I N(4)"]);
 }
