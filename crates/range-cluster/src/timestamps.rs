@@ -104,6 +104,11 @@ impl Timestamps {
 }
 
 impl Node {
+    /// The latest timestamp that this node has seen, or zero. It sends no message.
+    pub fn latest_timestamp(&self) -> Timestamp {
+        self.shared.timestamps.latest().unwrap_or_default()
+    }
+
     /// The milliseconds by which timestamps are ahead of the cluster's time, or 0 if they follow it.
     pub fn timestamps_ahead_ms(&self) -> u64 {
         let latest = self.shared.timestamps.latest().unwrap_or_default();

@@ -36,6 +36,7 @@ mod transaction_ids;
 pub mod transfer;
 mod upkeep;
 mod verify;
+mod writers;
 mod xmin;
 mod zones;
 

@@ -35,10 +35,12 @@
 //! readers that store the bound as their position would go back. A statement fences the nodes that it
 //! knows to be gone before it takes its snapshot, so that error needs a failure in between.
 //!
-//! Clocks only decide when a member is expelled. A transaction without an ID touches none of this.
+//! Clocks only decide when a member is expelled. A [writer](crate::writers) without an ID has a stand-in,
+//! which counts like an ID.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 use quorate_range_placement::{NodeNumber, Timestamp};
@@ -52,6 +54,7 @@ use crate::rows::RowAccess;
 use crate::schema::{BanScope, Head};
 use crate::sessions::lock;
 use crate::store::Shared;
+use crate::writers::Cohort;
 
 /// The commits that a node remembers. A snapshot from before the oldest has no bound.
 const COMMITS_MAX: usize = 1 << 15;
@@ -65,7 +68,11 @@ const RETRY_MS: u64 = 100;
 pub(crate) struct IdRegister {
     /// By the order of their requests.
     open: BTreeMap<u64, OpenId>,
-    /// Oldest first.
+    /// New writers join it.
+    present_cohort: Arc<Cohort>,
+    /// The earlier cohorts that had an open writer at the last look.
+    open_cohorts: Vec<Arc<Cohort>>,
+    /// Oldest first. An ended cohort counts as one commit.
     commits: VecDeque<Commit>,
     /// No commit that has left the list is later.
     forgotten_until: Timestamp,
@@ -98,8 +105,12 @@ impl IdRegister {
         if let Some(OpenId { epoch, id: Some(id), .. }) = self.open.remove(&number)
             && let Some(visible_from) = committed_by
         {
-            self.commits.push_back(Commit { epoch, id, visible_from });
+            self.remember(Commit { epoch, id, visible_from });
         }
+    }
+
+    fn remember(&mut self, commit: Commit) {
+        self.commits.push_back(commit);
         if self.commits.len() > COMMITS_MAX
             && let Some(oldest) = self.commits.pop_front()
         {
@@ -107,9 +118,42 @@ impl IdRegister {
         }
     }
 
+    pub(crate) fn present_cohort(&self) -> Arc<Cohort> {
+        Arc::clone(&self.present_cohort)
+    }
+
+    /// Takes a timestamp that the node has seen, so that new writers hold back only recent IDs.
+    pub(crate) fn follow(&mut self, seen: Timestamp) {
+        if seen > self.present_cohort.stand_in {
+            self.begin_cohort(self.present_cohort.epoch, seen);
+        }
+    }
+
+    /// The stand-in never falls.
+    pub(crate) fn begin_cohort(&mut self, epoch: Epoch, seen: Timestamp) {
+        let stand_in = seen.max(self.present_cohort.stand_in);
+        let new = Arc::new(Cohort { epoch, stand_in, ..Cohort::default() });
+        let mut earlier = std::mem::take(&mut self.open_cohorts);
+        earlier.push(std::mem::replace(&mut self.present_cohort, new));
+        for cohort in earlier {
+            match Arc::try_unwrap(cohort) {
+                Ok(Cohort { epoch, stand_in: id, visible_from }) => {
+                    let visible_from = Timestamp(visible_from.load(Ordering::Relaxed));
+                    if visible_from > Timestamp::ZERO {
+                        self.remember(Commit { epoch, id, visible_from });
+                    }
+                }
+                Err(open) => self.open_cohorts.push(open),
+            }
+        }
+    }
+
     /// Leaves out the IDs of earlier epochs, which readers have already passed.
-    fn bound(&self, epoch: Epoch, snapshot: Timestamp) -> Option<Timestamp> {
+    fn bound(&mut self, epoch: Epoch, snapshot: Timestamp) -> Option<Timestamp> {
+        self.begin_cohort(self.present_cohort.epoch, snapshot);
+        let cohorts = self.open_cohorts.iter().filter(|cohort| cohort.epoch == epoch);
         let open = self.open.values().filter(|open| open.epoch == epoch).filter_map(|open| open.id);
+        let open = open.chain(cohorts.map(|cohort| cohort.stand_in));
         let is_unseen = |commit: &&Commit| commit.epoch == epoch && commit.visible_from > snapshot;
         let unseen = self.commits.iter().filter(is_unseen).map(|commit| commit.id);
         (self.forgotten_until <= snapshot).then(|| open.chain(unseen).fold(snapshot, Ord::min))
@@ -142,15 +186,20 @@ impl Drop for IdGuard {
             return ids.close(number, None);
         }
         drop(ids);
-        // The outcome is final now, so any new timestamp follows the commit.
         self.shared.node.runtime().spawn(Box::pin(async move {
-            loop {
-                match new_timestamp(&shared).await {
-                    Ok(now) => return lock(&shared.ids).close(number, Some(now)),
-                    Err(_) => shared.sleep(RETRY_MS).await,
-                }
-            }
+            let now = timestamp_after_commit(&shared).await;
+            lock(&shared.ids).close(number, Some(now));
         }));
+    }
+}
+
+/// For a commit without an answer. Once its outcome is final, any new timestamp follows it.
+pub(crate) async fn timestamp_after_commit(shared: &Shared) -> Timestamp {
+    loop {
+        match new_timestamp(shared).await {
+            Ok(now) => return now,
+            Err(_) => shared.sleep(RETRY_MS).await,
+        }
     }
 }
 
@@ -268,7 +317,8 @@ pub(crate) async fn fence_lost_members(shared: &Shared) -> Attempt {
     fence(shared, &head.departed).await
 }
 
-async fn fence(shared: &Shared, departed: &[Pass]) -> Attempt {
+/// Afterwards, every new snapshot sees all that these former members will ever commit.
+pub(crate) async fn fence(shared: &Shared, departed: &[Pass]) -> Attempt {
     let mut passes = departed.to_vec();
     passes.retain(|pass| lock(&shared.ids).fenced_since(*pass).is_none());
     if passes.is_empty() {
@@ -309,6 +359,25 @@ mod tests {
         assert_eq!(ids.bound(EPOCH, Timestamp(110)), Some(Timestamp(100)));
         assert_eq!(ids.bound(EPOCH, Timestamp(130)), Some(Timestamp(130)));
         assert_eq!(ids.bound(Epoch(8), Timestamp(110)), Some(Timestamp(110)));
+    }
+
+    #[test]
+    fn a_later_writer_neither_takes_the_bound_back_nor_inherits_an_old_stand_in() {
+        let mut ids = IdRegister::default();
+        ids.begin_cohort(EPOCH, Timestamp(100));
+        let first = ids.present_cohort();
+        assert_eq!(ids.bound(EPOCH, Timestamp(110)), Some(Timestamp(100)));
+        let second = ids.present_cohort();
+        first.visible_from.store(125, Ordering::Relaxed);
+        drop(first);
+        assert_eq!(ids.bound(EPOCH, Timestamp(120)), Some(Timestamp(100)));
+        assert_eq!(ids.bound(EPOCH, Timestamp(130)), Some(Timestamp(110)));
+        drop(second);
+        assert_eq!(ids.bound(EPOCH, Timestamp(140)), Some(Timestamp(140)));
+        // A reader with an old snapshot does not lower the next stand-in.
+        assert_eq!(ids.bound(EPOCH, Timestamp(135)), Some(Timestamp(135)));
+        let _third = ids.present_cohort();
+        assert_eq!(ids.bound(EPOCH, Timestamp(150)), Some(Timestamp(140)));
     }
 
     #[test]

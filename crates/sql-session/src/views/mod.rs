@@ -83,17 +83,17 @@ impl Environment {
                 self.sequence_rows(scan, storage).await
             }
             "pg_stat_activity" | "pg_stat_gssapi" | "pg_stat_ssl" => {
-                Ok(activity::activity_rows(&self.sessions().await, self.access(), out()))
+                Ok(activity::activity_rows(&self.sessions().await?, self.access(), out()))
             }
             "pg_replication_slots" | "pg_stat_replication_slots" => {
                 slots::slot_rows(&self.service.store, &self.catalog, out()).await
             }
             view @ (progress::ANALYZE | progress::COPY | progress::CREATE_INDEX) => {
-                let sessions = self.sessions().await;
+                let sessions = self.sessions().await?;
                 Ok(progress::progress_rows(&sessions, self.access(), view, out()))
             }
             "pg_stat_replication" => {
-                let sessions = self.sessions().await;
+                let sessions = self.sessions().await?;
                 let now = self.slots.current_position().await?;
                 Ok(slots::stream_rows(&sessions, now, self.access(), out()))
             }
@@ -107,7 +107,7 @@ impl Environment {
             "pg_locks" => {
                 // A query can seek the row of its own transaction before it asks for the ID.
                 self.assigned_transaction_id(storage).await?;
-                Ok(activity::lock_rows(&self.sessions().await, &self.catalog, out()))
+                Ok(activity::lock_rows(&self.sessions().await?, &self.catalog, out()))
             }
             "pg_stat_all_tables" | "pg_stat_user_tables" => {
                 let usage = self.usage().await;

@@ -5,20 +5,32 @@ use std::sync::Arc;
 
 use quorate_sql_schema::StorageId;
 use quorate_sql_store::{SessionReport, Store, Usage};
-use quorate_sql_types::Oid;
+use quorate_sql_types::{Oid, Result};
 
 /// Fetches each set of figures at its first use. A function may ask for it once for each row, and two
 /// views in a join must agree.
 #[derive(Default)]
 pub(crate) struct StatisticsSnapshot {
     sessions: Option<Arc<[SessionReport]>>,
+    /// Signals need no whole list, and must work without a quorum.
+    reachable_sessions: Option<Arc<[SessionReport]>>,
     sizes: Option<BTreeMap<StorageId, u64>>,
     usage: Option<Arc<Usage>>,
 }
 
 impl StatisticsSnapshot {
-    pub(crate) async fn sessions(&mut self, store: &Store) -> Arc<[SessionReport]> {
-        match &mut self.sessions {
+    pub(crate) async fn sessions(&mut self, store: &Store) -> Result<Arc<[SessionReport]>> {
+        Ok(match &mut self.sessions {
+            Some(known) => Arc::clone(known),
+            none => Arc::clone(none.insert(Box::pin(store.all_sessions()).await?.into())),
+        })
+    }
+
+    pub(crate) async fn reachable_sessions(&mut self, store: &Store) -> Arc<[SessionReport]> {
+        if let Some(all) = &self.sessions {
+            return Arc::clone(all);
+        }
+        match &mut self.reachable_sessions {
             Some(known) => Arc::clone(known),
             none => Arc::clone(none.insert(store.sessions().await.into())),
         }
@@ -46,6 +58,7 @@ impl StatisticsSnapshot {
     /// Follows COMMIT or ROLLBACK in a procedure, which may wait in a loop for these to change.
     pub(crate) fn forget_sessions_and_sizes(&mut self) {
         self.sessions = None;
+        self.reachable_sessions = None;
         self.sizes = None;
     }
 }

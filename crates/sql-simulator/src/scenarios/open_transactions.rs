@@ -31,6 +31,14 @@ impl Scene<'_> {
             format!("SELECT string_agg(id::text, ' ' ORDER BY tx) FROM outbox WHERE tx < {BOUND}");
         self.query(session, &query).rows[0][0].take().unwrap_or_default()
     }
+
+    fn new_id(&mut self) -> String {
+        self.query('a', "SELECT pg_current_xact_id()").rows[0][0].take().unwrap()
+    }
+
+    fn has_passed(&mut self, id: &str) -> bool {
+        self.query('a', &format!("SELECT {BOUND} >= '{id}'")).rows[0][0].as_deref() == Some("t")
+    }
 }
 
 #[test]
@@ -38,15 +46,98 @@ fn the_bound_waits_for_an_open_writer_on_another_node() {
     tell(|scene| {
         scene.query('b', "INSERT INTO outbox VALUES (1)");
         scene.query('c', "BEGIN; INSERT INTO outbox VALUES (2)");
-        scene.query('e', "BEGIN; INSERT INTO orders VALUES (1)");
+        scene.query('e', "BEGIN; TABLE orders");
         scene.query('b', "INSERT INTO outbox VALUES (3)");
         assert_eq!(scene.released('a'), "1");
         scene.query('c', "COMMIT");
-        assert_eq!(scene.released('a'), "1 2 3", "a writer without an ID holds nothing back");
+        assert_eq!(scene.released('a'), "1 2 3", "a reader holds nothing back");
         scene.query('c', "BEGIN; SELECT pg_current_xact_id()");
         scene.query('b', "INSERT INTO outbox VALUES (4)");
         scene.error('c', "SELECT 1 / 0");
         assert_eq!(scene.released('a'), "1 2 3 4", "a failed block cannot commit");
+    });
+}
+
+#[test]
+fn a_writer_without_an_id_holds_the_bound_below_later_ids() {
+    let writes = [
+        "BEGIN; INSERT INTO orders VALUES (1)",
+        "BEGIN; LOCK orders IN EXCLUSIVE MODE; INSERT INTO orders VALUES (1)",
+    ];
+    for write in writes {
+        tell(|scene| {
+            scene.query('c', write);
+            let id = scene.new_id();
+            assert!(!scene.has_passed(&id), "{write}");
+            scene.query('c', "SELECT pg_current_xact_id()");
+            assert!(!scene.has_passed(&id), "its own ID is a later one");
+            scene.query('c', "COMMIT");
+            assert!(scene.has_passed(&id), "{write}");
+        });
+    }
+}
+
+#[test]
+fn a_lone_statement_holds_the_bound_until_the_snapshot_sees_it() {
+    for write in [
+        "INSERT INTO orders SELECT 2 FROM pg_sleep(0.5)",
+        "UPDATE counts SET n = n + 1 WHERE id = 1",
+    ] {
+        tell(|scene| {
+            scene.query(
+                'b',
+                "CREATE TABLE counts (id int PRIMARY KEY, n int); INSERT INTO counts VALUES (1, 0)",
+            );
+            scene.query('b', "BEGIN; SELECT FROM counts FOR SHARE");
+            scene.send('c', write);
+            scene.direct("wait 100");
+            let id = scene.new_id();
+            assert!(!scene.has_passed(&id), "{write}");
+            scene.query('a', "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE orders");
+            scene.query('b', "COMMIT");
+            assert!(scene.receive('c').is_some_and(|outcome| !outcome.contains("error")));
+            assert!(!scene.has_passed(&id), "{write}");
+            scene.query('a', "COMMIT");
+            assert!(scene.has_passed(&id), "{write}");
+        });
+    }
+}
+
+#[test]
+fn overlapping_writers_let_the_bound_advance() {
+    tell(|scene| {
+        scene.query('c', "BEGIN; INSERT INTO orders VALUES (1)");
+        let id = scene.new_id();
+        assert!(!scene.has_passed(&id));
+        scene.query('f', "BEGIN; INSERT INTO orders VALUES (2)");
+        scene.query('c', "COMMIT");
+        assert!(scene.has_passed(&id));
+    });
+}
+
+#[test]
+fn a_statement_can_delete_all_rows_below_the_bound() {
+    tell(|scene| {
+        scene.query('b', "INSERT INTO outbox VALUES (1)");
+        let taken = scene.query('c', &format!("DELETE FROM outbox WHERE tx < {BOUND}"));
+        assert_eq!(taken.tag, "DELETE 1");
+    });
+}
+
+#[test]
+fn a_session_that_the_activity_omits_cannot_commit() {
+    const OPEN: &str = "SELECT count(*) FROM pg_stat_activity WHERE state = 'idle in transaction'";
+    tell(|scene| {
+        // It has no row lock to lose.
+        scene.query('c', "BEGIN; TABLE orders");
+        assert_eq!(scene.query('a', OPEN).rows, [[Some("1".to_owned())]]);
+        scene.direct("isolate 3");
+        let began = scene.cluster.now();
+        assert_eq!(scene.query('a', OPEN).rows, [[Some("0".to_owned())]]);
+        assert!(scene.cluster.now() - began < 5000 * MS);
+        scene.direct("heal");
+        let error = scene.error('c', "INSERT INTO orders VALUES (1); COMMIT");
+        assert_eq!(error.code, SqlState::SERIALIZATION_FAILURE);
     });
 }
 
@@ -161,6 +252,11 @@ impl Trial<'_> {
     /// Some writers stay open long enough for others to overtake them.
     fn write(&mut self) -> Request {
         let id = self.request_count;
+        // A writer without an ID must not take the bound back.
+        if id.is_multiple_of(5) {
+            return self
+                .send(format!("INSERT INTO orders SELECT {id} FROM pg_sleep({} * 0.05)", id % 3));
+        }
         self.send(format!(
             "BEGIN; INSERT INTO outbox VALUES ({id}); SELECT pg_sleep({} * 0.05); \
              INSERT INTO orders VALUES ({id}); COMMIT",

@@ -115,6 +115,10 @@ impl SqlTransaction {
         mode: TableLock,
         wait: Wait,
     ) -> Attempt<bool> {
+        // This precedes the statement's first `nextval`.
+        if mode == TableLock::RowExclusive && self.drawn_id().is_none() {
+            self.locks.writer.enlist(&self.access.shared);
+        }
         if self.has_lock(object, mode) {
             return Ok(false);
         }

@@ -12,6 +12,7 @@ use super::{Request, RequestId};
 use crate::message::Question;
 use crate::schema::Delta;
 use crate::store::Shared;
+use crate::writers::Writer;
 
 /// So many locks are searched in turn. A scan of partitions can take thousands.
 const UNSORTED_MAX: usize = 32;
@@ -28,6 +29,8 @@ pub(crate) struct HeldLocks {
     locks: Vec<Held>,
     /// The object and the place of each lock after the unsorted ones.
     sorted: BTreeSet<(Oid, usize)>,
+    /// It is here because it too must outlast a commit without an answer.
+    pub(crate) writer: Writer,
 }
 
 struct Held {
@@ -46,7 +49,7 @@ pub(crate) struct Listed {
 
 impl HeldLocks {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, locks: Vec::new(), sorted: BTreeSet::new() }
+        Self { shared, locks: Vec::new(), sorted: BTreeSet::new(), writer: Writer::default() }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -147,6 +150,7 @@ impl HeldLocks {
 impl Drop for HeldLocks {
     fn drop(&mut self) {
         self.truncate(0);
+        self.writer.finish(&self.shared);
     }
 }
 

@@ -256,7 +256,12 @@ impl SqlTransaction {
             Arc::new(mem::replace(&mut self.locks, HeldLocks::new(self.access.shared.clone())));
         let holds = self.advisory.holds_for_commit(&self.access.session);
         self.access.inner.keep_until_decided(Box::new((locks.clone(), holds)));
+        locks.writer.begin_commit();
         let outcome = self.access.inner.change_alone(&change.request).await;
+        locks.writer.end_commit(outcome.as_ref().map(|outcome| match outcome {
+            LoneOutcome::Committed { at, .. } => Some(*at),
+            _ => None,
+        }));
         let outcome = outcome.map_err(|error| self.explain(error))?;
         self.access.inner.keep_until_decided(Box::new(()));
         self.locks = Arc::into_inner(locks).expect("the other owner was just dropped");

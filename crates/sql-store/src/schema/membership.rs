@@ -36,7 +36,7 @@ use quorate_sql_types::{Result, SqlError, SqlState};
 use super::recovery::repair_catalog;
 use super::{Head, Member};
 use crate::Store;
-use crate::errors::Attempt;
+use crate::errors::{Attempt, Fault};
 use crate::message::{Answer, MemberQuestion, Question};
 use crate::sequences::raise_oid_counter;
 use crate::sessions::lock;
@@ -105,6 +105,7 @@ impl Shared {
             if matches!(self.node.sickness(), Some(Sickness::Withdrawn(_))) {
                 lock(&self.tickets).give_up();
             }
+            lock(&self.ids).follow(self.node.latest_timestamp());
             self.sleep(WATCH_MS).await;
         }
     }
@@ -170,7 +171,9 @@ impl Shared {
 
         // Step 2: become a member. The former epoch of this node departs, and its advisory locks end.
         let own = head.admit(self.node.process());
-        head.commit(transaction).await?;
+        head.write(&mut transaction).await?;
+        let joined_at = transaction.commit().await.map_err(Fault::of_side_commit)?;
+        lock(&self.ids).begin_cohort(own.epoch, joined_at.expect("the head was written"));
         self.state().joined = own.epoch;
         lock(&self.tickets).give_up();
 

@@ -1,6 +1,7 @@
 //! The sessions of a node, as the whole cluster can see and interrupt them.
 
 mod ages;
+mod census;
 mod contention;
 mod details;
 mod limits;

@@ -1,6 +1,7 @@
 //! Collects sessions, locks and statistics from all nodes, and passes signals to them.
 //!
-//! Nothing here needs a quorum. A node that does not answer is left out.
+//! Nothing here needs a quorum. A node that does not answer is left out. For a [whole list](super::census),
+//! that is not enough.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -271,21 +272,23 @@ impl Peers<'_> {
     }
 
     pub(super) async fn sessions_of(&self, node: NodeNumber) -> Vec<SessionReport> {
+        self.list_sessions(node).await.unwrap_or_default()
+    }
+
+    /// `None` if the node misses a question.
+    pub(super) async fn list_sessions(&self, node: NodeNumber) -> Option<Vec<SessionReport>> {
         let mut all = Vec::new();
         let mut rest = Some(0);
         while let Some(from) = rest {
-            rest = match self.ask(node, SessionQuestion::DetailedList { from }).await {
-                Some(SessionAnswer::DetailedPage { sessions, next }) => {
-                    for (mut session, details) in sessions {
-                        session.activity.details = details;
-                        all.push(session);
-                    }
-                    next
-                }
-                _ => None,
-            };
+            let answer = self.ask(node, SessionQuestion::DetailedList { from }).await?;
+            let SessionAnswer::DetailedPage { sessions, next } = answer else { return None };
+            for (mut session, details) in sessions {
+                session.activity.details = details;
+                all.push(session);
+            }
+            rest = next;
         }
-        all
+        Some(all)
     }
 
     pub(crate) async fn blockers(&self, waiter: &SessionReport, all: &[SessionReport]) -> Vec<i32> {

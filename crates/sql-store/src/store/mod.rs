@@ -8,7 +8,7 @@
 //! | `Counters` | the reserved and cached values of sequences |
 //! | `IndexPrograms` | the compiled expressions of indexes |
 //! | `Tickets` | advisory locks |
-//! | `IdRegister` | the transaction IDs that are open, or have lately committed |
+//! | `IdRegister` | the transaction IDs and writers that are open, or have lately committed |
 //! | `State` | the cached catalog, the membership, the table locks, and what follows the catalog |
 //!
 //! `Shared` itself has the protocols that need the catalog or the membership, and the background tasks.

@@ -143,7 +143,12 @@ impl SqlTransaction {
         if !self.reads_past() {
             self.enter().await?;
         }
-        self.own_id.make().draw(&self.access).await.map_err(|fault| self.explain(fault))
+        let id = self.own_id.make().draw(&self.access).await;
+        // An ID from before the first write needs no stand-in.
+        if id.is_ok() && !self.has_written() {
+            self.locks.writer.withdraw();
+        }
+        id.map_err(|fault| self.explain(fault))
     }
 
     /// The same, if it has one already.
@@ -156,7 +161,13 @@ impl SqlTransaction {
     /// # Errors
     /// 40001 if a node has failed around the snapshot, or has forgotten the commits since.
     pub async fn id_bound(&mut self) -> Result<Timestamp> {
-        self.own_id.make().bound(&mut self.access).await.map_err(|fault| self.explain(fault))
+        // A statement that deletes the rows below the bound must not hold it back itself.
+        let will_write = !self.has_written() && self.locks.writer.withdraw();
+        let bound = self.own_id.make().bound(&mut self.access).await;
+        if will_write {
+            self.locks.writer.enlist(&self.access.shared);
+        }
+        bound.map_err(|fault| self.explain(fault))
     }
 
     /// Comes before a statement that will call [`Self::id_bound`], so that earlier failures cause no error.

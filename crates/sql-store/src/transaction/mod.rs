@@ -368,7 +368,9 @@ impl SqlTransaction {
         // If the locks ended while the commit was in doubt, DDL could overlook its rows.
         let locks = Arc::new(locks);
         inner.keep_until_decided(Box::new((locks.clone(), shared_locks, holds, id.clone())));
+        locks.writer.begin_commit();
         let committed = Box::pin(inner.commit()).await;
+        locks.writer.end_commit(committed.as_ref().copied());
         let at =
             committed.map_err(|error| explain(&shared, epoch, &draft.catalog, error.into()))?;
         if let Some(id) = id {
