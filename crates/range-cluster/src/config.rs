@@ -21,6 +21,10 @@ pub trait Runtime: Send + Sync + 'static {
     fn may_be_clone(&self) -> bool {
         false
     }
+    /// Present if this node has just started from a copy, and all others may have done so too.
+    fn cluster_copied_while(&self) -> Option<CopiedWhile> {
+        None
+    }
     /// The use of the processors since the last call, if the system tells it.
     fn measure_processors(&self) -> Option<Processors> {
         None
@@ -29,6 +33,15 @@ pub trait Runtime: Send + Sync + 'static {
     fn wake(&self);
     /// Requests an [`Exchange::send`](crate::Exchange::send) that begins after this call.
     fn wake_sender(&self);
+}
+
+/// What a node did when its disk was copied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopiedWhile {
+    /// It had stopped cleanly.
+    Stopped,
+    /// It ran or had crashed, or the copy does not tell.
+    Running,
 }
 
 impl dyn Runtime {

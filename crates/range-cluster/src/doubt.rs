@@ -75,11 +75,17 @@ impl Node {
         self.shared.knowledge.read().forks.clone()
     }
 
+    /// Whether an operator has ended its doubt since its start, so that the cluster may have lost writes.
+    pub fn is_vouched_for(&self) -> bool {
+        self.shared.knowledge.read().was_vouched_for
+    }
+
     /// Stops waiting for the nodes that are down. **Writes that only they have may be lost.**
     pub fn vouch(&self) {
         let vouch = |doubt: &mut Doubt| !mem::replace(&mut doubt.is_vouched_for, true);
         let is_news = self.shared.knowledge.write().doubt.as_mut().is_some_and(vouch);
         if is_news {
+            self.shared.knowledge.write().was_vouched_for = true;
             self.shared.orders.push(Order::Host(Request::Vouch));
         }
     }

@@ -49,6 +49,8 @@ pub(crate) struct Knowledge {
     pub(crate) spare_capacity: SpareCapacity,
     pub(crate) is_stopping: bool,
     pub(crate) doubt: Option<Doubt>,
+    /// It outlasts the doubt.
+    pub(crate) was_vouched_for: bool,
     pub(crate) sickness: Option<Sickness>,
     /// The addresses that the driver does not call.
     pub(crate) withheld: Vec<String>,
@@ -157,6 +159,7 @@ impl SharedKnowledge {
             spare_capacity: SpareCapacity::default(),
             is_stopping: false,
             doubt: None,
+            was_vouched_for: false,
             sickness: None,
             withheld: Vec::new(),
             steps: Vec::new(),

@@ -85,7 +85,7 @@ pub use quorate_range_host::{
 pub use quorate_range_placement::LevelTooLow;
 
 pub use self::clock::{Agreement, CLOCKS_APART_MS_MAX};
-pub use self::config::{Config, Runtime};
+pub use self::config::{Config, CopiedWhile, Runtime};
 pub use self::core::{Core, Input, Outputs, Space, Started, start};
 pub use self::deliveries::Deliveries;
 pub use self::doubt::{Doubt, boot_in};

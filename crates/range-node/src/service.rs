@@ -224,8 +224,8 @@ fn open(shared: &Shared, file: &NodeFile) -> Result<Opened, NodeError> {
     let runtime = tasks::start_threads(thread_count).map_err(NodeError::Threads)?;
     let (events, receiver) = mpsc::unbounded_channel();
     let stepper = Arc::new(Stepper::new(Events(events)));
-    let tasks =
-        Arc::new(Tasks::new(runtime.handle().clone(), Arc::clone(&stepper), Arc::clone(&mark)));
+    let copies = shared.state().copies.clone();
+    let tasks = Arc::new(Tasks::new(runtime.handle().clone(), Arc::clone(&stepper), &copies));
     let Started { core, exchange, workers, node } = quorate_range_cluster::start(
         &setup,
         flags.cluster_config(file.required_level()),

@@ -7,12 +7,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use quorate_net::mark::OwnMark;
+use quorate_range_cluster::CopiedWhile;
 use quorate_range_placement::Processors;
 use quorate_range_txn::Task;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
+use crate::copies::{Copies, Origin};
 use crate::processors::Sample;
 use crate::stepper::{Stepper, lock};
 
@@ -33,16 +35,19 @@ pub(crate) struct Tasks {
     pub(crate) handle: Handle,
     pub(crate) stepper: Arc<Stepper>,
     mark: Arc<OwnMark>,
+    /// Present if the data was doubtful when it was opened.
+    origin: Option<Origin>,
     /// One permit for each call of `maybe_run_aside` that may begin.
     long_programs: Semaphore,
     last_sample: Mutex<Option<Sample>>,
 }
 
 impl Tasks {
-    pub(crate) fn new(handle: Handle, stepper: Arc<Stepper>, mark: Arc<OwnMark>) -> Self {
+    pub(crate) fn new(handle: Handle, stepper: Arc<Stepper>, copies: &Copies) -> Self {
+        let (mark, origin) = (Arc::clone(&copies.mark), copies.origin());
         let long_programs = Semaphore::new(handle.metrics().num_workers().max(LONG_PROGRAMS_MIN));
         handle.spawn(Arc::clone(&stepper).step_for_orders());
-        Self { handle, stepper, mark, long_programs, last_sample: Mutex::default() }
+        Self { handle, stepper, mark, origin, long_programs, last_sample: Mutex::default() }
     }
 }
 
@@ -94,6 +99,13 @@ impl quorate_range_cluster::Runtime for Tasks {
 
     fn may_be_clone(&self) -> bool {
         self.mark.read(|mark| mark.is_unconfirmed)
+    }
+
+    fn cluster_copied_while(&self) -> Option<CopiedWhile> {
+        match self.origin? {
+            Origin::Copy(copied) => self.may_be_clone().then_some(copied),
+            Origin::Separation => Some(CopiedWhile::Running),
+        }
     }
 
     fn maybe_run_aside(&self, work: &mut dyn FnMut()) {

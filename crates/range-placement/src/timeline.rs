@@ -23,6 +23,8 @@ const NOTICE_MS: u64 = 3000;
 const DOUBTFUL_MAX: usize = 64;
 /// Beyond this many outages, the shortest is forgotten.
 const OUTAGES_MAX: usize = 16;
+/// Milliseconds by which the first timestamp after an outage can precede the reading that has ended it.
+const CORRECTION_MS: u64 = 500;
 
 /// The cluster's time at a reservation of timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +56,18 @@ impl Timeline {
     /// The doubtful period that includes this time, if there is one.
     pub fn doubt_about(&self, unix_ms: u64) -> Option<Range<u64>> {
         self.doubtful.iter().find(|period| period.contains(&unix_ms)).cloned()
+    }
+
+    /// Whether this history has no timestamp with this time, because it lies in an outage.
+    pub fn was_down_at(&self, unix_ms: u64) -> bool {
+        self.outages.iter().any(|outage| {
+            outage.start + RESERVED_MS < unix_ms && unix_ms + CORRECTION_MS < outage.end
+        })
+    }
+
+    /// Whether it has never had to forget an outage.
+    pub fn has_all_outages(&self) -> bool {
+        self.outages.len() < OUTAGES_MAX
     }
 
     /// Whether the record had begun at this time. Otherwise a doubt may be missing.

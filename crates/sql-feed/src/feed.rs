@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use futures_util::TryStreamExt as _;
 use futures_util::stream::{BoxStream, try_unfold};
 use quorate_range_placement::Timestamp;
+use quorate_range_txn::Error;
 use quorate_sql_types::Result;
 use quorate_sql_types::work::yield_now;
 
@@ -62,6 +63,8 @@ struct Reader {
     /// All commits up to here are queued or sent.
     position: Timestamp,
     end: Timestamp,
+    /// As the store had it at the start.
+    doubtful_before: Timestamp,
     /// Whether the end had passed at the start, so that the feed need not wait for the poll.
     is_past: bool,
     progress_ms: u64,
@@ -88,6 +91,7 @@ impl Reader {
         let Options { start, until, progress_ms, tables: selector, detail } = options;
         let (Start::After(at) | Start::RowsAt(at)) = start;
         let shared = Arc::clone(&feeds.0);
+        let doubtful_before = shared.store.doubtful_before();
         let schema = Schema::new(feeds.catalog_at(at).await?, &selector);
         let (first, initial) = if start == Start::RowsAt(at) {
             let tables = Schema::new(Arc::clone(&schema.catalog), &selector);
@@ -111,6 +115,7 @@ impl Reader {
             schema,
             position: at,
             end,
+            doubtful_before,
             is_past,
             progress_ms,
             steps: 0,
@@ -193,6 +198,10 @@ impl Reader {
         let period = Period { after: after.min(self.end), until: until.min(self.end) };
         let window = Window::read(&self.shared, &self.schema, &self.interest, period);
         self.window = Some(Box::pin(window).await?);
+        // A vouch gives up commits while other nodes and their feeds run on.
+        if self.shared.store.doubtful_before() > self.doubtful_before {
+            return Err(self.shared.store.explain_past(Error::TooOld));
+        }
         Ok(())
     }
 

@@ -119,7 +119,7 @@ impl Shared {
         self.expired.fetch_add(1, Relaxed);
         SqlError::new(error.code, format!("position {position} is older than the kept history"))
             .with_detail(
-                "The cluster has deleted those changes, or was recovered or restored since.",
+                "The cluster has deleted those changes, or was recovered, restored or rolled back since.",
             )
             .with_hint(
                 "Discard your copy, and start a new feed with the initial rows. \

@@ -20,6 +20,7 @@ mod old_snapshots;
 mod past;
 mod past_rights;
 mod placement;
+mod rollbacks;
 mod routines;
 mod rows;
 #[cfg(test)]

@@ -4,6 +4,7 @@ use quorate_sql_schema::{Message, StoredObject};
 
 use crate::advisory::Place;
 use crate::message::{Answer, Question};
+use crate::rollbacks::Rollbacks;
 use crate::rows::{ChangeRecipe, Ranking, Recipe};
 use crate::schema::Head;
 use crate::sequences::counter::Counter;
@@ -22,6 +23,7 @@ fn stored_and_sent_types_match_their_samples() {
     samples.add::<Claim<'_>>();
     samples.add::<Counter>();
     samples.add::<StoredZones>();
+    samples.add::<Rollbacks>();
     samples.add::<Place>();
     samples.add::<Slot>();
     samples.add::<Notification>();

@@ -20,17 +20,18 @@ const ERASURE_PAUSE_FACTOR: u64 = 9;
 const DROPPED_PAGE: usize = 256;
 
 impl Shared {
-    /// Nothing here affects results, and the next round repeats what fails. The look at the head
-    /// brings other nodes' counts, and shows an idle node that it was expelled.
+    /// The next round repeats what fails. The look at the head brings other nodes' counts, shows an idle
+    /// node that it was expelled, and shows a join, which can have recorded a rollback.
     pub(crate) async fn keep_current(self: Arc<Self>) {
-        let mut tidied = None;
+        let (mut tidied, mut last_epoch) = (None, None);
         loop {
             self.sleep(INTERVAL_MS).await;
             let head = self.refresh().await;
             self.state().is_catalog_lost =
                 matches!(&head, Err(Fault::Range(Error::Unavailable(why))) if !why.has_quorum());
-            if head.is_err() {
-                continue;
+            let Ok(head) = head else { continue };
+            if last_epoch != Some(head.last_epoch) && self.load_rollbacks().await.is_ok() {
+                last_epoch = Some(head.last_epoch);
             }
             let definitions = self.catalog().definitions_version();
             if tidied.replace(definitions) != Some(definitions) {

@@ -40,7 +40,7 @@ const FIRST_WRITER: i64 = 3;
 const WRITERS: Series =
     Series { increment: 1, min: FIRST_WRITER, max: u32::MAX as i64, cycles: true };
 
-/// More than the numbers that a forced recovery can make the counter forget.
+/// More than the numbers that a forced recovery or a rollback can make the counter forget.
 const RECOVERY_LEAP: i64 = 1 << 24;
 
 /// Rows can outlive the reservation of their numbers in such a recovery.

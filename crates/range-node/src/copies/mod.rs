@@ -11,11 +11,11 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_net::mark::{MarkError, Opening, OwnMark};
+use quorate_net::mark::{FoundMark, MarkError, Opening, OwnMark};
 use quorate_raft::{EntryId, Term};
 use quorate_raft_founding::elections::{Elections, Position};
-use quorate_raft_founding::mark::Doubting;
-use quorate_range_cluster::{Node, SystemNews};
+use quorate_raft_founding::mark::{Doubting, Epoch};
+use quorate_range_cluster::{CopiedWhile, Node, SystemNews};
 use quorate_range_placement::NodeNumber;
 use tokio::time::timeout;
 
@@ -45,6 +45,16 @@ pub(crate) struct Copies {
     forks: BTreeSet<NodeNumber>,
     /// The process behind each link that has carried frames lately.
     pub(crate) live_runs: Vec<(NodeNumber, u64)>,
+    /// Counts only while the mark is doubtful.
+    origin: Origin,
+}
+
+/// Where a doubtful directory comes from.
+#[derive(Clone, Copy)]
+pub(crate) enum Origin {
+    Copy(CopiedWhile),
+    /// Its mark no longer shows that all nodes are copies.
+    Separation,
 }
 
 impl Copies {
@@ -53,6 +63,19 @@ impl Copies {
         // A node that still waits for its cluster may correct its address.
         let has_served = matches!(file.stage, Stage::Serving(_));
         let address = if has_served { flags.advertised().to_string() } else { String::new() };
+        let origin = match FoundMark::read(&flags.data_dir)?.map(|found| found.mark) {
+            Some(found)
+                if found.is_doubtful
+                    && found.epoch == Epoch::default()
+                    && separation::exists_in(&flags.data_dir) =>
+            {
+                Origin::Separation
+            }
+            Some(found) if !found.is_running && !found.is_doubtful => {
+                Origin::Copy(CopiedWhile::Stopped)
+            }
+            _ => Origin::Copy(CopiedWhile::Running),
+        };
         let mark = OwnMark::open(Opening {
             directory: &flags.data_dir,
             owner: file.incarnation,
@@ -71,7 +94,12 @@ impl Copies {
             true => mem::take(&mut mark.elections),
             false => Elections::default(),
         });
-        Ok(Self { mark, owner: file.incarnation, is_outdated, withheld, forks, live_runs })
+        Ok(Self { mark, owner: file.incarnation, is_outdated, withheld, forks, live_runs, origin })
+    }
+
+    /// `None` once the doubt has ended.
+    pub(crate) fn origin(&self) -> Option<Origin> {
+        self.mark.read(|mark| mark.is_doubtful).then_some(self.origin)
     }
 
     /// Takes the position of the system range's replica, if any. Call it before the first frame.

@@ -3,7 +3,7 @@
 //! The log and the system range keep the old ID, so the command rewrites no data. The file `separated`
 //! has a version byte, a [`Separation`] in postcard's encoding, and the CRC-32C of both, little-endian.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
@@ -74,6 +74,10 @@ impl Separation {
         let is_intact = crc32c::crc32c(content) == u32::from_le_bytes(*checksum);
         postcard::from_bytes(content.strip_prefix(&[VERSION]).filter(|_| is_intact)?).ok()
     }
+}
+
+pub(super) fn exists_in(directory: &Path) -> bool {
+    directory.join(FILE).exists()
 }
 
 /// FNV-1a, starting from the original's ID. All nodes must get the same result, in every release.

@@ -74,6 +74,7 @@ impl Environment {
         };
         let (catalog, current) = (feeds.catalog_at(at).await?, store.confirmed_catalog().await?);
         if after.is_some() && !is_initial {
+            store.check_position(at).await?;
             refuse_namesake(self.view().path.database, &catalog, &current)?;
         }
         let tables = Tables::resolve(names, self.view(), &catalog, &current)?;

@@ -124,6 +124,7 @@ impl Stream {
             )));
         }
         let slot = environment.slots.acquire(slot).await?;
+        slot.check_start(requested).await?;
         let sender = Sender::new(SenderSettings {
             selection: selection.clone(),
             is_binary: options.is_binary,

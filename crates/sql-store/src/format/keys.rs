@@ -15,6 +15,7 @@
 //! 0x0a object ID               the owner or the grants with which an object was dropped
 //! 0x0b storage                 the sample of a table
 //! 0x0c                         the cluster's rules of time zones
+//! 0x0d                         the cluster's last start from copies
 //! 0x10 storage                 the counter of a sequence
 //! 0x10 storage columns         a row, or an entry of a unique index
 //! 0x10 storage columns row     any other entry, which ends with the columns of its row's key
@@ -63,6 +64,7 @@ const LEDGER: u8 = 0x09;
 const LAST_RIGHTS: u8 = 0x0a;
 const SAMPLE: u8 = 0x0b;
 const ZONES: u8 = 0x0c;
+const ROLLBACKS: u8 = 0x0d;
 const DATA: u8 = quorate_range_txn::FIRST_DATA_BYTE;
 pub(crate) const AFTER_COLUMNS: u8 = 0xff;
 /// These follow `AFTER_COLUMNS`. No row ID begins with them.
@@ -85,6 +87,10 @@ pub(crate) fn head() -> Bytes {
 
 pub(crate) fn zones() -> Bytes {
     Bytes::from_static(&[ZONES])
+}
+
+pub(crate) fn rollbacks() -> Bytes {
+    Bytes::from_static(&[ROLLBACKS])
 }
 
 pub(crate) fn ledger() -> Bytes {

@@ -93,6 +93,9 @@ impl Shared {
 
     pub(crate) async fn stay_member(self: Arc<Self>) {
         loop {
+            if self.has_vouch_to_report() {
+                self.state().serving = None;
+            }
             let has_to_join = {
                 let state = self.state();
                 state.serving.is_none() && !state.has_resigned
@@ -150,7 +153,8 @@ impl Shared {
         let mut transaction = self.side_transaction();
         let mut head = Head::lock(&mut transaction, LockMode::Update).await?;
 
-        // Step 1: create the catalog of a new cluster, or repair it after a forced recovery.
+        // Step 1: create the catalog of a new cluster, or repair it after a forced recovery. Record a
+        // rollback.
         if self.recovered < head.recovered.max(self.node.roster().recovered) {
             let message = "the node must reopen its data after a forced recovery";
             return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).into());
@@ -168,12 +172,17 @@ impl Shared {
             head.add_version(&mut transaction, &first.into(), self.node.format_level()).await?;
             raise_oid_counter(&mut transaction, oids::FIRST_FREE).await?;
         }
+        let evidence = self.evidence_of_rollback(&head);
+        if let Some(evidence) = evidence {
+            Box::pin(self.record_rollback(&mut transaction, evidence)).await?;
+        }
 
         // Step 2: become a member. The former epoch of this node departs, and its advisory locks end.
         let own = head.admit(self.node.process());
         head.write(&mut transaction).await?;
         let joined_at = transaction.commit().await.map_err(Fault::of_side_commit)?;
         lock(&self.ids).begin_cohort(own.epoch, joined_at.expect("the head was written"));
+        self.rollbacks.note_reported(evidence);
         self.state().joined = own.epoch;
         lock(&self.tickets).give_up();
 
@@ -186,6 +195,7 @@ impl Shared {
         }
 
         // Step 4: load the catalog, and serve unless another node has expelled this one meanwhile.
+        self.load_rollbacks().await?;
         if self.refresh().await?.has_member(own.epoch) {
             self.state().serving = Some(own.epoch);
         }

@@ -104,7 +104,7 @@ impl SlotProgress {
 pub enum SlotLoss {
     /// The cluster no longer keeps its history.
     Lag,
-    /// A forced recovery may have lost commits that the consumer has.
+    /// A forced recovery or a rollback may have lost commits that the consumer has.
     Recovery,
 }
 

@@ -66,7 +66,7 @@ impl<'a> SlotRow<'a> {
         let lag_max_ms = 1000 * lag_max_s(&shared.catalog());
         // The expiry only ends a hold that a lost lock has left behind.
         let expires = Timestamp::of_unix_ms(now_ms + 2 * lag_max_ms);
-        let loss = if slot.recovered < shared.recovered {
+        let loss = if slot.precedes_loss(shared) {
             SlotLoss::Recovery
         } else if at.unix_ms() + lag_max_ms < now_ms
             && shared.node.clock_agreement().permits_deletion()
@@ -94,6 +94,11 @@ fn hold_failed(error: &AdminError) -> SqlError {
 }
 
 impl Slot {
+    /// Whether the cluster may have lost commits since its creation.
+    pub(super) fn precedes_loss(&self, shared: &Shared) -> bool {
+        self.recovered < shared.recovered || self.snapshot < shared.rollbacks.doubtful_before()
+    }
+
     /// The process ID of the session that uses it, in the result of [`Store::slots`].
     pub fn user(&self) -> Option<i32> {
         self.owner.map(|owner| owner.process_id)

@@ -183,6 +183,28 @@ impl SlotUse {
         self.progress
     }
 
+    /// Takes the position that the consumer has named, or zero.
+    ///
+    /// # Errors
+    /// 72000 if the consumer may have commits that a [rollback](crate::rollbacks) has lost, and 55000 if
+    /// only its position could tell.
+    pub async fn check_start(&self, requested: Lsn) -> Result<()> {
+        let (shared, confirmed) = (&self.ticket.shared, self.progress.confirmed);
+        if requested > confirmed {
+            return shared.check_position(requested.timestamp(), &requested.to_string()).await;
+        }
+        if requested != Lsn::default() || confirmed.timestamp() >= shared.rollbacks.last_start() {
+            return Ok(());
+        }
+        let problem = "needs its consumer's position, because the cluster has started from copies";
+        Err(refusal(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, &self.stored.name, problem)
+            .with_detail("The consumer may have received commits that the copies lack.")
+            .with_hint(format!(
+                "If the cluster has only moved, start the stream at {confirmed}. Otherwise drop the \
+                 slot, and start its consumer again with a new copy of the tables."
+            )))
+    }
+
     /// Raises them in memory.
     pub fn advance(&mut self, progress: SlotProgress) {
         self.progress.raise(progress);
@@ -262,8 +284,10 @@ fn check_name(name: &str) -> Result<()> {
 
 fn check_valid(slot: &Slot, shared: &Shared) -> Result<()> {
     let cause = match slot.loss {
-        None if slot.recovered >= shared.recovered => return Ok(()),
-        None | Some(SlotLoss::Recovery) => "a forced recovery, which may have lost commits",
+        None if !slot.precedes_loss(shared) => return Ok(()),
+        None | Some(SlotLoss::Recovery) => {
+            "a forced recovery or a rollback, which may have lost commits"
+        }
         Some(SlotLoss::Lag) => "a lag above quorate.slot_max_lag",
     };
     let message = format!("can no longer access replication slot \"{}\"", slot.name);

@@ -9,6 +9,7 @@
 //! | `IndexPrograms` | the compiled expressions of indexes |
 //! | `Tickets` | advisory locks |
 //! | `IdRegister` | the transaction IDs and writers that are open, or have lately committed |
+//! | `KnownRollbacks` | when the cluster may have lost commits |
 //! | `State` | the cached catalog, the membership, the table locks, and what follows the catalog |
 //!
 //! `Shared` itself has the protocols that need the catalog or the membership, and the background tasks.
@@ -30,6 +31,7 @@ use crate::errors::Attempt;
 use crate::locks::{Listed, LockTable, RequestId};
 use crate::notifications::NudgeHandler;
 use crate::past::PastCatalog;
+use crate::rollbacks::KnownRollbacks;
 use crate::rows::IndexPrograms;
 use crate::schema::Member;
 use crate::sequences::Counters;
@@ -71,6 +73,7 @@ impl Store {
             counters: Counters::default(),
             tickets: Mutex::default(),
             ids: Mutex::default(),
+            rollbacks: KnownRollbacks::default(),
         });
         shared.node.transactions().extend(Arc::<Shared>::downgrade(&shared));
         let tasks: [Task<()>; _] = [
@@ -149,6 +152,7 @@ pub(crate) struct Shared {
     pub(crate) programs: IndexPrograms,
     pub(crate) tickets: Mutex<Tickets>,
     pub(crate) ids: Mutex<IdRegister>,
+    pub(crate) rollbacks: KnownRollbacks,
 }
 
 /// One mutex covers all of this, so that a statement reads the catalog together with the epoch under

@@ -3,6 +3,7 @@
 mod commands;
 mod copies;
 mod growth;
+mod rollbacks;
 
 use quorate_sql_client::Connection;
 use sql_tests::cluster::{Node, rows};
