@@ -169,6 +169,9 @@ impl Leader {
         self.reborn_before = 0;
         self.lease = Lease::default();
         self.preference = Preference::new(CANONICAL_NOW, 0);
+        for watched in self.unaided.watched.iter_mut().chain(&mut self.throttled.watched) {
+            watched.since = clock.past(watched.since);
+        }
         self.retire_by = self.retire_by.map(|due| clock.due(due));
         if let Some(transfer) = &mut self.transfer {
             transfer.deadline = clock.due(transfer.deadline);

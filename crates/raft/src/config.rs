@@ -82,7 +82,8 @@ pub struct Config {
     pub memory_bytes_max: usize,
     /// Bytes of entries per second sent to a follower that is so far behind that its entries must
     /// be loaded, until it is up to date. This leaves CPU, disk and network to clients; `u64::MAX`
-    /// means no limit. If the group writes faster than this, the follower never catches up.
+    /// means no limit. If the group writes faster than this, the follower never catches up. The
+    /// limit does not hold while the [quorum needs](crate::Node::quorum_needs) the follower.
     pub catch_up_bytes_per_second_max: u64,
     /// Bytes of entries in memory above which durable entries are dropped before they are applied.
     /// They are loaded again when needed.

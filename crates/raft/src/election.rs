@@ -28,6 +28,7 @@ use core::cmp::Reverse;
 
 use crate::StepDown;
 use crate::config::ElectionTimeout;
+use crate::fitness::Fitness;
 use crate::message::Message;
 use crate::node::{Node, RoleState};
 use crate::quorum::is_quorum;
@@ -147,7 +148,7 @@ impl Node {
         matches!(self.role, RoleState::Follower { leader: Some(_) }) && self.fails_over_fast()
     }
 
-    fn fails_over_fast(&self) -> bool {
+    pub(crate) fn fails_over_fast(&self) -> bool {
         self.config.fast_failover_ms > 0 && self.config.pre_vote
     }
 
@@ -170,6 +171,9 @@ impl Node {
         let own_vote_open = matches!(self.role, RoleState::Candidate { .. })
             && !self.durability.hard_state_is_durable();
         if self.may_campaign() && !own_vote_open {
+            if self.delay_candidacy() {
+                return;
+            }
             if self.watches_leader() {
                 self.doubt_leader();
             }
@@ -278,6 +282,8 @@ impl Node {
         let may_hurry = self.fails_over_fast() && failed_terms <= terms_max;
         if is_free && !self.is_up_to_date(last) && may_hurry {
             self.hurry_until = self.now.after(self.config.election_timeout.minimum_ms());
+            // That candidate had its turn, and this member may be the only voter that can win.
+            self.has_delayed_candidacy = self.fitness != Fitness::Fit;
             // Other voters may still elect it.
             self.hurry_after(self.config.fast_failover_ms);
         }

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::fault::Fault;
+use crate::fitness::Fitness;
 use crate::log::Appended;
 use crate::message::{AppendResult, Message};
 use crate::node::{Node, RoleState};
@@ -25,6 +26,7 @@ impl Node {
             _ => self.become_follower(self.term(), Some(from)),
         }
         self.hurry_until = self.now;
+        self.has_delayed_candidacy = false;
         self.promise();
         self.reset_election_timer();
         true
@@ -39,6 +41,10 @@ impl Node {
         commit: LogIndex,
     ) {
         if !self.is_well_formed(previous, &entries) || !self.hear_leader(from) {
+            return;
+        }
+        // The leader has missed the report, or knows none. To it, the request is lost.
+        if self.fitness == Fitness::Full && !entries.is_empty() {
             return;
         }
         let result = match self.log.append_from_leader(previous, entries) {
@@ -88,6 +94,9 @@ impl Node {
             if self.is_as_leader_believes() {
                 self.log.commit_to(commit);
             }
+        }
+        if self.fitness != Fitness::Fit {
+            self.report_fitness(from);
         }
         self.send(from, Message::HeartbeatResponse { sequence });
     }

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 
 use crate::config::Replication;
+use crate::fitness::Wait;
 use crate::lease::Lease;
 use crate::message::Message;
 use crate::node::{Node, RoleState};
@@ -33,6 +34,10 @@ pub(crate) struct Leader {
     pub(crate) retire_by: Option<Millis>,
     /// Own entries that are not committed yet.
     pub(crate) uncommitted: Window,
+    /// The wait for a quorum without the followers that are held back.
+    pub(crate) unaided: Wait,
+    /// The wait for a commit while the quorum needs a full follower.
+    pub(crate) throttled: Wait,
 }
 
 impl Leader {
@@ -71,6 +76,7 @@ impl Node {
     pub(crate) fn become_leader(&mut self) {
         assert!(matches!(self.role, RoleState::Candidate { .. }), "only candidates win");
         self.forwards = SeenForwards::of_term(self.term());
+        self.has_delayed_candidacy = false;
         let mut peers = self.log.configuration().replicas();
         peers.remove(&self.config.id);
         let new = Progress::new(self.log.last(), self.now);
@@ -140,6 +146,7 @@ impl Node {
             return self.resign(StepDown::DiskStalled);
         }
         self.give_up_overdue_snapshots();
+        self.watch_waits();
         self.hand_over_to_preferred();
         match self.config.replication {
             Replication::Immediate => self.broadcast_heartbeat(),

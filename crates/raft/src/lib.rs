@@ -66,7 +66,8 @@
 //! A leader sends new entries to all followers while its own disk writes them. An entry is committed
 //! once a majority has it on disk, and only along with an entry of the leader's own term (section
 //! 5.4.2, figure 8). A new leader therefore appends an entry without a command. Recent entries stay in
-//! memory; the host loads older ones for slow followers ([`Load`]).
+//! memory; the host loads older ones for slow followers ([`Load`]). A follower that applies slowly
+//! gets entries only if the quorum needs it, and leads only if no other member can ([`fitness`]).
 //!
 //! ## Durability
 //!
@@ -122,6 +123,7 @@ mod durability;
 mod election;
 mod entry_ids;
 mod fault;
+pub mod fitness;
 mod follower;
 pub mod forced;
 mod leader;
@@ -160,6 +162,7 @@ pub use configuration::{Configuration, Member};
 pub use configuration_change::{ChangeRefusal, ConfigurationChange, MemberChange};
 pub use entry_ids::EntryIds;
 pub use fault::Fault;
+pub use fitness::Fitness;
 pub use lease::{LeaseConflict, LeaseReads};
 pub use message::{AppendResult, Envelope, Message, Proposal};
 pub use node::Node;

@@ -70,7 +70,7 @@ pub enum Message {
         /// The leader's commit index. The receiver commits at most up to the request's last entry.
         commit: LogIndex,
     },
-    /// Answers an AppendRequest.
+    /// Answers an AppendRequest, or [reports the sender's fitness](crate::fitness#the-report).
     AppendResponse {
         /// Copied from the request.
         sequence: u64,

@@ -9,6 +9,7 @@ use crate::config::{Config, ElectionTimeout, Replication};
 use crate::doubt::Doubt;
 use crate::durability::Durability;
 use crate::fault::Fault;
+use crate::fitness::Fitness;
 use crate::leader::Leader;
 use crate::loads::Loads;
 use crate::log::{Log, Slice};
@@ -68,6 +69,9 @@ pub struct Node {
     hand_out_allowed: HandOut,
     /// Refuses proposals, forwarded ones included.
     pub(crate) overloaded: bool,
+    pub(crate) fitness: Fitness,
+    /// Since it last heard a leader, it has let fitter voters campaign first.
+    pub(crate) has_delayed_candidacy: bool,
     /// A campaign after a timeout skips fewer terms than this.
     pub(crate) term_spread: u64,
     pub(crate) ready: Ready,
@@ -150,6 +154,8 @@ impl Node {
             unstarted: Unstarted::default(),
             hand_out_allowed: HandOut::default(),
             overloaded: false,
+            fitness: Fitness::Fit,
+            has_delayed_candidacy: false,
             term_spread: 0,
             ready: Ready::default(),
             election_due: now,

@@ -5,7 +5,8 @@
 //! - *Elections*: a member waits one more election timeout for each higher priority among the
 //!   voters, three at most. So the preferred member campaigns first, then the next one.
 //! - *Transfers*: after [`Config::priority_patience_ms`](crate::Config::priority_patience_ms) a
-//!   leader hands over to the voter with the highest priority above its own that has caught up.
+//!   leader hands over to the voter with the highest priority above its own that has caught up,
+//!   and is [fit](crate::fitness).
 //!
 //! Voters never refuse a candidate because of its priority. In raft-rs they do, so it needs an
 //! exception for when the preferred member lags behind and cannot win (raft-rs #511). Here a
@@ -58,7 +59,9 @@ impl Node {
         }
         let own = self.priority(self.config.id);
         let fit = configuration.voters.iter().copied().filter(|&voter| {
-            self.priority(voter) > own && !self.reborn.contains(&voter) && self.has_caught_up(voter)
+            self.priority(voter) > own
+                && !self.reborn.contains(&voter)
+                && self.is_fit_to_lead(voter)
         });
         let Some(preferred) = fit.max_by_key(|&voter| self.priority(voter)) else { return };
         self.transfer_leadership(preferred);

@@ -22,6 +22,7 @@
 //!
 //! With `Replication::OnHeartbeat` there is no *Replicate*: answers lead to *Probe*.
 
+use crate::fitness::Fitness;
 use crate::types::{LoadId, LogIndex, Millis};
 use crate::window::Window;
 
@@ -53,6 +54,10 @@ pub(crate) struct Progress {
     pub(crate) catching_up: bool,
     /// No more entries are sent before this.
     pub(crate) paced_until: Option<Millis>,
+    /// As it was reported last.
+    pub(crate) fitness: Fitness,
+    /// When it last reported that it is not fit.
+    pub(crate) unfit_at: Option<Millis>,
     /// The entry that removed it from the group, while the follower may not know.
     pub(crate) removed_by: Option<LogIndex>,
 }
@@ -88,6 +93,8 @@ impl Progress {
             loading: None,
             catching_up: false,
             paced_until: None,
+            fitness: Fitness::Fit,
+            unfit_at: None,
             removed_by: None,
         }
     }

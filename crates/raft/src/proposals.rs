@@ -3,6 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
+use crate::fitness::Fitness;
 use crate::message::{Message, Proposal};
 use crate::node::Node;
 use crate::outcome::{DropReason, ProposalOutcome};
@@ -180,7 +181,10 @@ impl Node {
         if proposal.data.len() > self.config.command_bytes_max {
             return Err(DropReason::TooLarge);
         }
-        if self.overloaded || leader.uncommitted.bytes >= self.config.uncommitted_bytes_max {
+        let applies_too_slowly =
+            self.fitness == Fitness::Full || leader.throttled.is_overdue_at(self.log.commit());
+        let is_window_full = leader.uncommitted.bytes >= self.config.uncommitted_bytes_max;
+        if self.overloaded || applies_too_slowly || is_window_full {
             return Err(DropReason::Overload);
         }
         let Proposal { request, data } = proposal;

@@ -11,6 +11,7 @@
 use alloc::vec::Vec;
 
 use crate::config::Replication;
+use crate::fitness::Fitness;
 use crate::log::Slice;
 use crate::message::{AppendResult, Message};
 use crate::node::{Node, RoleState};
@@ -19,7 +20,7 @@ use crate::types::{Entry, EntryId, LogIndex, NodeId};
 
 /// What to send to a peer next.
 enum Next {
-    /// The peer owes an answer, its window is full, or it has everything.
+    /// The peer owes an answer, its window is full, it lags, or it has everything.
     Nothing,
     /// Entries from this index on.
     Entries(LogIndex),
@@ -51,16 +52,18 @@ impl Node {
     /// so that the rate holds at any moment.
     pub(crate) fn request_bytes_max(&self, peer: NodeId) -> usize {
         const PORTIONS_PER_SECOND: u64 = 100;
-        let rate = self.config.catch_up_bytes_per_second_max;
         let whole = self.config.append_bytes_max;
-        let catching_up = self.role.progress(peer).is_some_and(|progress| progress.catching_up);
-        let portion = usize::try_from(rate / PORTIONS_PER_SECOND).unwrap_or(usize::MAX);
-        if catching_up { whole.min(portion) } else { whole }
+        let is_limited = self.role.progress(peer).is_some_and(|it| self.limits_rate(it));
+        if !is_limited || self.quorum_needs(peer) {
+            return whole;
+        }
+        let portion = self.config.catch_up_bytes_per_second_max / PORTIONS_PER_SECOND;
+        whole.min(usize::try_from(portion).unwrap_or(usize::MAX))
     }
 
     fn next_for(&self, peer: NodeId) -> Next {
         let Some(progress) = self.role.progress(peer) else { return Next::Nothing };
-        if progress.loading.is_some() {
+        if progress.loading.is_some() || self.spares(peer, progress) {
             return Next::Nothing;
         }
         let probing = match &progress.state {
@@ -73,7 +76,7 @@ impl Node {
             let can_send = progress.removed_by.is_none() && !self.log.is_installing();
             return if can_send { Next::Snapshot } else { Next::Nothing };
         }
-        if progress.paced_until.is_some_and(|until| self.now < until) {
+        if progress.paced_until.is_some_and(|until| self.now < until) && !self.quorum_needs(peer) {
             return Next::Nothing;
         }
         let has_more = progress.next <= self.log.last();
@@ -171,7 +174,10 @@ impl Node {
             AppendResult::Accepted { matched } if matched > self.log.last() => {}
             AppendResult::Accepted { matched } => self.accepted_by(from, matched),
             AppendResult::Rejected { previous, hint } => {
-                self.rejected_by(from, sequence, previous, hint);
+                match Fitness::of_report(sequence, previous) {
+                    Some(fitness) => self.handle_fitness_report(from, fitness),
+                    None => self.rejected_by(from, sequence, previous, hint),
+                }
             }
         }
     }
@@ -226,6 +232,7 @@ impl Node {
         if is_overdue {
             self.find_lost_requests(from);
         }
+        self.expire_fitness_report(from);
         self.confirm_reads();
         self.count_reborn();
     }

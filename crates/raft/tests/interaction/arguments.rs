@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use quorate_raft::{EntryId, Member, MemberChange, NodeId};
+use quorate_raft::{EntryId, Fitness, Member, MemberChange, NodeId};
 
 /// `on` or `off`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +39,24 @@ pub(crate) enum By {
 pub(crate) struct Step {
     pub(crate) text: String,
     pub(crate) change: MemberChange,
+}
+
+/// A [`Fitness`] in lower case.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FitnessName(pub(crate) Fitness);
+
+impl FromStr for FitnessName {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        Ok(Self(match text {
+            "fit" => Fitness::Fit,
+            "restoring" => Fitness::Restoring,
+            "lagging" => Fitness::Lagging,
+            "full" => Fitness::Full,
+            _ => return Err(format!("no such fitness: {text}")),
+        }))
+    }
 }
 
 impl FromStr for Step {

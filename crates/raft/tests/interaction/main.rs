@@ -127,6 +127,11 @@ fn doubt() {
 }
 
 #[test]
+fn fitness() {
+    run_scripts("fitness");
+}
+
+#[test]
 fn plain() {
     run_scripts("plain");
 }

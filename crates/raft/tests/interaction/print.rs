@@ -31,6 +31,9 @@ pub(crate) fn kind(message: &Message) -> &'static str {
 }
 
 pub(crate) fn message(message: &Message) -> String {
+    if let Some(fitness) = message.reported_fitness() {
+        return format!("reports {fitness:?}");
+    }
     let name = kind(message);
     let answer = |granted: &bool| if *granted { "granted" } else { "refused" };
     match message {

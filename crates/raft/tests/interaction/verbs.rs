@@ -9,7 +9,7 @@ use quorate_raft::{
     LogIndex, Message, NodeId, Payload, Term,
 };
 
-use crate::arguments::{By, Id, Lease, Priorities, Step, Switch};
+use crate::arguments::{By, FitnessName, Id, Lease, Priorities, Step, Switch};
 use crate::cluster::{Cluster, Manual};
 use crate::disks::write_disk;
 use crate::limits::set_limit;
@@ -120,6 +120,8 @@ pub(crate) enum Verb {
     HandOut { node: u64, which: String },
     /// Sets whether a member refuses proposals as overload.
     Overload { node: u64, is: Switch },
+    /// Sets how well a member applies: `fit`, `restoring`, `lagging` or `full`.
+    Fitness { node: u64, is: FitnessName },
     /// Reports that the receiver of a snapshot makes progress.
     SnapshotAdvanced { node: u64, to: u64 },
     /// Makes a member forget its leader until it hears one again.
@@ -372,6 +374,7 @@ impl Script {
             Verb::Overload { node, is } => {
                 cluster.with(NodeId(*node), |node| node.set_overloaded(*is == Switch::On));
             }
+            Verb::Fitness { node, is } => cluster.with(NodeId(*node), |it| it.set_fitness(is.0)),
             Verb::SnapshotAdvanced { node, to } => {
                 cluster.with(NodeId(*node), |node| node.snapshot_advanced(NodeId(*to)));
             }
