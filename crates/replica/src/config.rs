@@ -24,6 +24,8 @@ pub struct ReplicaConfig {
     /// When to store the state and truncate the log. `None` if the state machine stores nothing:
     /// then the log keeps everything.
     pub flush: Option<FlushConfig>,
+    /// How far applying may fall behind the log.
+    pub lag: LagConfig,
     /// The rules for learners that have never started. With any but the default, the host must report
     /// each peer with [`Host::peer_connected`](crate::Host::peer_connected), or no learner gets a vote.
     pub unstarted: Unstarted,
@@ -70,6 +72,59 @@ impl Default for FlushConfig {
     }
 }
 
+/// How far applying may fall behind the log. See the module [`lag`](crate::lag). Only a replica with
+/// a [`FlushConfig`] knows the size of its log, so only there the backlog has limits in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LagConfig {
+    /// Milliseconds for which a committed entry may wait to be applied, before the member lags.
+    pub wait_ms_max: u64,
+    /// Bytes of committed entries that may wait to be applied, before the member lags.
+    pub lagging_bytes: u64,
+    /// Bytes of such entries at which it takes no more, even if the quorum needs it.
+    pub backlog_bytes_max: u64,
+    /// Bytes of new entries that a lagging follower takes before callers have to slow down.
+    pub allowance_bytes: u64,
+    /// Milliseconds of lag after which a leader hands over; `None` if the host decides that.
+    pub hand_over_after_ms: Option<u64>,
+}
+
+impl LagConfig {
+    /// For a member that is never held back.
+    pub const UNLIMITED: Self = Self {
+        wait_ms_max: u64::MAX,
+        lagging_bytes: u64::MAX,
+        backlog_bytes_max: u64::MAX,
+        allowance_bytes: u64::MAX,
+        hand_over_after_ms: None,
+    };
+
+    /// Limits in proportion to the log that is kept anyway. A member that the quorum comes to need has
+    /// room for all that its leader keeps for it.
+    pub fn for_log(flush: &FlushConfig) -> Self {
+        /// A healthy member has a few of the largest commands in its backlog.
+        const LAGGING_BYTES_MIN: u64 = 4 << 20;
+        /// Entries are under way when it begins to lag, and the leader truncates its log late.
+        const OVERSHOOT_FACTOR: u64 = 3;
+        let lagging_bytes = flush.log_retained_bytes.max(LAGGING_BYTES_MIN);
+        let own_bytes = lagging_bytes.saturating_mul(OVERSHOOT_FACTOR);
+        Self {
+            wait_ms_max: 500,
+            lagging_bytes,
+            backlog_bytes_max: own_bytes.saturating_add(flush.log_retained_bytes_max),
+            allowance_bytes: 256 << 10,
+            hand_over_after_ms: Some(3000),
+        }
+    }
+}
+
+/// A member lags after half a second or 64 MiB, and a leader hands over after three seconds.
+impl Default for LagConfig {
+    fn default() -> Self {
+        Self::for_log(&FlushConfig::default())
+    }
+}
+
 impl ReplicaConfig {
     /// Proposals wait for a leader as long as for an outcome. Like etcd, repeats reads every 500
     /// ms.
@@ -84,6 +139,7 @@ impl ReplicaConfig {
             leader_wait_ms,
             held_proposals_max: raft.proposals_max,
             flush: None,
+            lag: LagConfig::default(),
             unstarted: Unstarted::default(),
             raft,
         }

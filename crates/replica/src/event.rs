@@ -76,6 +76,9 @@ pub enum Event {
     /// The state machine has stored everything up to this index, so the log may discard it. Only
     /// for hosts without `ReplicaConfig::flush`.
     Compact(LogIndex),
+    /// The host had stopped this replica's clock for this many milliseconds, because its group was
+    /// idle. Committed entries have waited for the state machine all the same.
+    Rested(u64),
     /// Change the election timeout and restart the timer.
     SetElectionTimeout(ElectionTimeout),
     /// Change the members' priorities (`quorate_raft::Config::priorities`).

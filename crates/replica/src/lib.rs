@@ -71,6 +71,7 @@ mod effect;
 mod event;
 pub mod flush;
 mod host;
+pub mod lag;
 mod machine;
 #[cfg(feature = "protobuf")]
 pub mod protobuf;
@@ -83,7 +84,7 @@ pub mod retention;
 mod sessions;
 mod snapshot_intake;
 
-pub use config::{FlushConfig, ReplicaConfig};
+pub use config::{FlushConfig, LagConfig, ReplicaConfig};
 pub use effect::Effect;
 pub use event::Event;
 pub use flush::StoreStatus;

@@ -13,6 +13,7 @@ use crate::config::ReplicaConfig;
 use crate::effect::Effect;
 use crate::event::Event;
 use crate::flush::{FlushPolicy, StoreStatus};
+use crate::lag::LagPolicy;
 use crate::readiness::{Readiness, Start};
 use crate::reads::Reads;
 
@@ -36,6 +37,7 @@ pub struct Replica {
     stopping: bool,
     /// `None` if the state machine stores nothing.
     flush_policy: Option<FlushPolicy>,
+    lag_policy: LagPolicy,
     /// `None` if the log does not store the commit index.
     commit_note: Option<CommitNote>,
     /// `None` once clients may be served.
@@ -62,6 +64,7 @@ impl Replica {
         node.treat_unstarted(config.unstarted);
         Self {
             flush_policy,
+            lag_policy: LagPolicy::new(config.lag),
             node,
             core_read_last: ReadId(config.boot),
             config,
@@ -150,6 +153,10 @@ impl Replica {
         }
     }
 
+    pub(crate) fn set_repairing(&mut self, is_repairing: bool) {
+        self.lag_policy.is_repairing = is_repairing;
+    }
+
     pub(crate) fn reinstate(&mut self, member: NodeId) {
         self.node.reinstate(member);
     }
@@ -182,14 +189,7 @@ impl Replica {
             }
             Event::Read(read) => self.read(read),
             Event::Persisted(write) => self.node.persisted(write),
-            Event::Applied(index) => {
-                // A stand-in applies nothing, so this reports an installed state.
-                if self.lacks_state() {
-                    self.machine = MachineUse::Everything;
-                    self.node.set_hand_out(HandOut::Committed);
-                }
-                self.node.applied(index);
-            }
+            Event::Applied(index) => self.applied(index),
             Event::EntriesLoaded { load, entries } => self.node.entries_loaded(load, entries),
             Event::ChangeConfiguration { request, change } => {
                 self.change_configuration(request, change);
@@ -225,10 +225,26 @@ impl Replica {
                 }
             }
             Event::Compact(index) => self.node.compact(index),
+            Event::Rested(ms) => {
+                self.lag_policy.rested(ms);
+                // The next event may bring entries.
+                self.steer();
+            }
             Event::SetElectionTimeout(timeout) => self.node.set_election_timeout(timeout),
             Event::SetPriorities(priorities) => self.node.set_priorities(priorities),
             Event::SetHeartbeatInterval(ms) => self.node.set_heartbeat_interval(ms),
         }
+    }
+
+    fn applied(&mut self, index: LogIndex) {
+        // A stand-in applies nothing, so this reports an installed state.
+        if self.lacks_state() {
+            self.machine = MachineUse::Everything;
+            self.node.set_hand_out(HandOut::Committed);
+        }
+        let bytes_before = self.node.applying_bytes();
+        self.node.applied(index);
+        self.lag_policy.applied(bytes_before - self.node.applying_bytes());
     }
 
     /// Returns everything that the host must do now.
@@ -236,13 +252,9 @@ impl Replica {
         self.release_held();
         self.repeat_reads();
         self.request_reads();
-        if let Some(policy) = &self.flush_policy {
-            policy.steer(self.now, &mut self.node);
-        }
-        if self.machine != MachineUse::Everything {
-            self.node.set_hand_out(HandOut::Nothing);
-        }
+        self.steer();
         let ready = self.node.take_ready();
+        self.lag_policy.observe(&ready, &self.node);
         if let Some(policy) = &mut self.flush_policy {
             policy.observe(&ready, self.now);
         }
@@ -267,6 +279,21 @@ impl Replica {
             self.effects.push(Effect::FailRead(read, ReadFailure::TimedOut));
         }
         std::mem::take(&mut self.effects)
+    }
+
+    /// Tells the core what the state machine can take.
+    fn steer(&mut self) {
+        let mut backlog_bytes = 0;
+        if let Some(policy) = &self.flush_policy {
+            let unapplied_bytes = policy.unapplied_bytes(&self.node);
+            policy.steer(self.now, unapplied_bytes, &mut self.node);
+            // The size may be too high by this much, which must not make a healthy member lag.
+            backlog_bytes = unapplied_bytes.saturating_sub(policy.retention.sizes.mark_bytes);
+        }
+        self.lag_policy.steer(self.now, backlog_bytes, &mut self.node);
+        if self.machine != MachineUse::Everything {
+            self.node.set_hand_out(HandOut::Nothing);
+        }
     }
 
     fn translate(&mut self, ready: Ready) {

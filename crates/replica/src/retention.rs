@@ -132,7 +132,7 @@ impl Retention {
 ///   are after `first`.
 #[derive(Debug)]
 pub(crate) struct LogSizes {
-    mark_bytes: u64,
+    pub(crate) mark_bytes: u64,
     /// Some entries, each with the total bytes up to it, counted from somewhere at or before
     /// `first`.
     marks: VecDeque<(LogIndex, u64)>,

@@ -166,7 +166,9 @@ impl Repair {
 
     /// Does all that is due.
     pub(crate) fn step(&mut self, now: Millis, replica: &mut Replica) {
-        if self.is_idle() {
+        let is_idle = self.is_idle();
+        replica.set_repairing(!is_idle);
+        if is_idle {
             return;
         }
         self.step_doubt(now, replica);

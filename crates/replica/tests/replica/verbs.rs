@@ -50,6 +50,8 @@ pub(crate) enum Verb {
         unapplied_max: Option<u64>,
         #[arg(key)]
         unapplied_bytes_max: Option<u64>,
+        #[arg(key)]
+        allowance: Option<u64>,
     },
 
     /// Sets what happens to a RequestVote: `vote "t1:0->3 #1 drop"`.
@@ -302,7 +304,9 @@ impl Script {
             return;
         };
         let Verb::StartStores { retained, retained_max, compaction_min, .. } = verb else { return };
-        let Verb::StartStores { unapplied_max, unapplied_bytes_max, .. } = verb else { return };
+        let Verb::StartStores { unapplied_max, unapplied_bytes_max, allowance, .. } = verb else {
+            return;
+        };
         let flush = FlushConfig {
             flush_bytes: flush_bytes.unwrap_or(FAR),
             flush_interval_ms: flush_interval.unwrap_or(FAR),
@@ -314,7 +318,8 @@ impl Script {
             unapplied_bytes_max: unapplied_bytes_max.unwrap_or(FAR),
         };
         self.host = Host::new(*nodes, Show::Store, |id| {
-            let config = ReplicaConfig::new(Config::new(id, 1), 1);
+            let mut config = ReplicaConfig::new(Config::new(id, 1), 1);
+            config.lag.allowance_bytes = allowance.unwrap_or(FAR);
             ReplicaConfig { flush: Some(flush), ..config }
         });
         self.host.handle(NodeId(0), [Event::Campaign]);
