@@ -17,7 +17,7 @@ use quorate_raft_runtime::upkeep::{
     FoundState, Launch, OpenedLog, RepairLog, Scrubber, finish_log, read_log,
 };
 use quorate_raft_runtime::{Options, Running, RuntimeConfig};
-use quorate_replica::{FlushConfig, ReplicaConfig};
+use quorate_replica::{FlushConfig, LagConfig, ReplicaConfig};
 use quorate_wal::Identity;
 use tokio::sync::Notify;
 
@@ -197,6 +197,7 @@ fn replica_config(config: &Config, member: NodeId) -> ReplicaConfig {
     ReplicaConfig {
         leader_wait_ms: LEADER_WAIT_MS,
         flush: Some(flush),
+        lag: LagConfig::for_log(&flush),
         ..ReplicaConfig::new(raft, random_u64())
     }
 }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorate_net::threads::Reply;
 use quorate_raft::{Configuration, Entry, LogIndex, Payload};
@@ -18,6 +18,9 @@ use super::mailbox::Taken;
 use super::query::{BoxedRead, Stepped};
 use super::shared::Shared;
 
+/// How often a long batch reports its progress. The replica judges the member by it.
+const REPORT_INTERVAL: Duration = Duration::from_millis(50);
+
 type Outcome<R> = Result<(R, CommandTimes), ProposeError>;
 /// The outcome of a command, with its caller.
 type Answer<R> = (Reply<Outcome<R>>, Outcome<R>);
@@ -28,6 +31,8 @@ pub(super) struct ApplyThread<M: HostedMachine> {
     machine: Box<Applier<M>>,
     /// The last applied entry, until it is reported.
     applied: Option<LogIndex>,
+    /// When the first entry since the last report began.
+    unreported_since: Option<Instant>,
     /// Reads with steps left.
     reads: Vec<BoxedRead<M>>,
     /// Background work has found damage, and is not repeated.
@@ -37,7 +42,14 @@ pub(super) struct ApplyThread<M: HostedMachine> {
 impl<M: HostedMachine> ApplyThread<M> {
     pub(super) fn new(shared: Arc<Shared<M>>, machine: M) -> Self {
         let machine = Box::new(Applier::new(machine));
-        Self { shared, machine, applied: None, reads: Vec::new(), has_failed: false }
+        Self {
+            shared,
+            machine,
+            applied: None,
+            unreported_since: None,
+            reads: Vec::new(),
+            has_failed: false,
+        }
     }
 
     pub(super) fn run(mut self) -> Result<(), StopReason> {
@@ -58,6 +70,7 @@ impl<M: HostedMachine> ApplyThread<M> {
             for item in items.drain(..) {
                 self.handle(item)?;
             }
+            self.unreported_since = None;
             if let Some(index) = self.applied.take() {
                 // The step may confirm reads, which then look for the state machine at once.
                 self.shared.lender.lend(self.machine);
@@ -71,6 +84,13 @@ impl<M: HostedMachine> ApplyThread<M> {
             if self.has_background_work() {
                 self.step_background()?;
             }
+        }
+    }
+
+    fn report_applied(&mut self) {
+        self.unreported_since = None;
+        if let Some(index) = self.applied.take() {
+            self.notify(Event::Applied(index));
         }
     }
 
@@ -96,7 +116,6 @@ impl<M: HostedMachine> ApplyThread<M> {
                 let applied: Result<(), StopReason> =
                     entries.into_iter().try_for_each(|(entry, waiter)| {
                         answers.extend(self.apply(&entry, waiter, committed)?);
-                        self.shared.applied_entries.fetch_add(1, Ordering::Relaxed);
                         Ok(())
                     });
                 Reply::send_all(answers);
@@ -140,6 +159,10 @@ impl<M: HostedMachine> ApplyThread<M> {
     ) -> Result<Option<Answer<M::Response>>, StopReason> {
         let index = entry.id.index;
         let began = Instant::now();
+        if self.unreported_since.is_some_and(|since| began - since >= REPORT_INTERVAL) {
+            self.report_applied();
+        }
+        self.unreported_since.get_or_insert(began);
         let response = self
             .machine
             .apply(entry)

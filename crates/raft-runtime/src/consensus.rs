@@ -26,8 +26,8 @@ use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Wa
 use super::mailbox::Taken;
 use super::marking::note_position;
 use super::shared::Shared;
-use super::snapshots::Outgoing;
-use super::watchdog::{Steps, Watchdog};
+use super::snapshots::{Outgoing, Urgencies};
+use super::watchdog::Watchdog;
 
 /// A leader whose timer is later than this has missed a heartbeat at etcd's default interval.
 const HEARTBEAT_DELAY_MAX: Duration = Duration::from_millis(100);
@@ -51,6 +51,7 @@ pub(super) struct Consensus<M: HostedMachine> {
     notices: CommitNotices,
     batches: Option<Batches<M::Response>>,
     watchdog: Watchdog,
+    urgencies: Urgencies,
 }
 
 /// Why there are no more steps.
@@ -101,7 +102,7 @@ impl<M: HostedMachine> Consensus<M> {
             host.lack_state();
         }
         let repair_status = RepairStatus::default();
-        let (notices, watchdog) = Default::default();
+        let (notices, watchdog, urgencies) = Default::default();
         let pause = Duration::from_millis(shared.config.apply_pause_ms);
         Self {
             shared,
@@ -118,6 +119,7 @@ impl<M: HostedMachine> Consensus<M> {
             notices,
             batches: None,
             watchdog,
+            urgencies,
         }
     }
 
@@ -253,16 +255,14 @@ impl<M: HostedMachine> Consensus<M> {
             }
         }
         self.hand_over_if_sick(now);
+        self.urgencies.review(self.host.replica().node());
     }
 
     /// A leader's heartbeats make this run often enough.
     fn hand_over_if_sick(&mut self, now: Millis) {
         let log_reads = self.shared.log_reads.load(Ordering::Relaxed);
-        let steps = Steps {
-            applied: self.shared.applied_entries.load(Ordering::Relaxed),
-            log_read: (log_reads % 2 == 1).then_some(log_reads),
-        };
-        if let Some((to, why)) = self.watchdog.examine(self.host.replica().node(), steps, now) {
+        let log_read = (log_reads % 2 == 1).then_some(log_reads);
+        if let Some((to, why)) = self.watchdog.examine(self.host.replica().node(), log_read, now) {
             tracing::warn!(to = %format_args!("{:x}", to.0), "transferring leadership: {why}");
             self.host.event(Event::TransferLeadership(to));
         }
@@ -435,7 +435,7 @@ impl<M: HostedMachine> Consensus<M> {
     }
 
     /// Sends the latest durable state, on threads of the transport.
-    fn send_snapshot(&self, to: NodeId) {
+    fn send_snapshot(&mut self, to: NodeId) {
         let source = self.shared.source().clone();
         let sent = source.is_some_and(|source| {
             let outgoing = Outgoing {
@@ -444,6 +444,7 @@ impl<M: HostedMachine> Consensus<M> {
                 from: self.member,
                 to,
                 term: Some(self.host.replica().status().role.term),
+                urgency: self.urgencies.of(to),
                 reader: None,
             };
             self.transport.send_snapshot(to, Box::new(outgoing))

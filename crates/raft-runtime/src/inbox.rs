@@ -104,6 +104,7 @@ impl<M: HostedMachine> Inbox for Handle<M> {
             from: self.status().id,
             to,
             term: None,
+            urgency: Default::default(),
             reader: None,
         }))
     }

@@ -48,8 +48,6 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) loads: Mailbox<Load>,
     /// Rises before and after each read of the log, so it is odd during one.
     pub(super) log_reads: AtomicU64,
-    /// Rises with each entry, for the watchdog.
-    pub(super) applied_entries: AtomicU64,
     pub(super) jobs: Mailbox<StoreItem<M>>,
     /// Reads that only need the disk any more.
     pub(super) finishes: Mailbox<BoxedRead<M>>,
@@ -104,7 +102,6 @@ impl<M: StateMachine> Shared<M> {
             writes: Mailbox::new(),
             loads: Mailbox::new(),
             log_reads: 0.into(),
-            applied_entries: 0.into(),
             jobs: Mailbox::new(),
             finishes: Mailbox::new(),
             source: Mutex::new(None),

@@ -1,13 +1,16 @@
 //! Connects the transport's snapshots, which are numbered chunks of bytes, with those of the state
-//! machine. All of it runs on threads of the transport.
+//! machine. The transfers run on threads of the transport.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use quorate_net::transport::{IncomingSnapshot, OutgoingSnapshot, SnapshotFailed, SnapshotOffer};
-use quorate_raft::{Envelope, GroupId, Message, NodeId, SnapshotMeta, Term};
+use quorate_net::transport::{
+    IncomingSnapshot, OutgoingSnapshot, SnapshotFailed, SnapshotOffer, Urgency,
+};
+use quorate_raft::{Envelope, GroupId, Message, Node, NodeId, SnapshotMeta, Term};
 use quorate_replica::{Event, SnapshotReader, SnapshotSink};
 
 use super::config::HostedMachine;
@@ -22,7 +25,29 @@ pub(super) struct Outgoing<M: HostedMachine> {
     pub(super) to: NodeId,
     /// The leader's term. `None` for a repair, which gets the member's term once the state is fixed.
     pub(super) term: Option<Term>,
+    pub(super) urgency: Urgency,
     pub(super) reader: Option<Box<dyn SnapshotReader<M>>>,
+}
+
+/// Tells the transfers of a leader whether the quorum needs their receivers.
+#[derive(Default)]
+pub(super) struct Urgencies(BTreeMap<NodeId, Urgency>);
+
+impl Urgencies {
+    /// A repeated request continues the transfer under way, so all transfers to a peer share it.
+    pub(super) fn of(&mut self, peer: NodeId) -> Urgency {
+        self.0.entry(peer).or_default().clone()
+    }
+
+    /// Call it after each batch of events.
+    pub(super) fn review(&mut self, node: &Node) {
+        if !self.0.is_empty() {
+            self.0.retain(|&peer, urgency| {
+                urgency.set(node.quorum_needs(peer));
+                urgency.is_shared()
+            });
+        }
+    }
 }
 
 /// A snapshot being received. It uses the disk from the first chunk on.
@@ -65,6 +90,10 @@ impl<M: HostedMachine> OutgoingSnapshot for Outgoing<M> {
         }
         self.reader = Some(reader);
         Ok(SnapshotOffer { announcement, bytes_estimate })
+    }
+
+    fn urgency(&self) -> Urgency {
+        self.urgency.clone()
     }
 
     fn chunk(&mut self, number: u64) -> Result<Option<Bytes>, SnapshotFailed> {

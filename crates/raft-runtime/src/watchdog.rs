@@ -1,21 +1,18 @@
 //! Makes a sick leader hand over, although it still sends heartbeats.
 //!
-//! Raft itself notices only a log that completes no write. But a leader whose state machine stands
-//! still soon refuses all proposals as overload, and so does a leader whose log falls ever further
-//! behind. A leader that cannot read its log brings no follower up to date.
+//! Raft itself notices only a log that completes no write. But a leader whose log falls ever further
+//! behind soon refuses all proposals as overload, and a leader that cannot read its log brings no
+//! follower up to date. The replica itself [watches its state machine](quorate_replica::lag).
 //!
 //! The only remedy is a transfer to a voter that has all committed entries. So a sick member still
 //! votes and follows, and leads if no other member can.
 
 use std::fmt;
 
-use quorate_raft::{LogIndex, Millis, Node, NodeId, ProgressState, Role, Status};
+use quorate_raft::{Fitness, LogIndex, Millis, Node, NodeId, ProgressState, Status};
 
 /// Milliseconds without progress after which a member is sick.
 const STALL_MS: u64 = 3000;
-/// The same for a state machine that stood still before its member began to lead. A long command or
-/// snapshot stalls all members alike, and each transfer would only cost their clients more.
-const INHERITED_STALL_MS: u64 = 30_000;
 /// Milliseconds from which the log lags behind a quorum. Such lags in a row add up to a stall.
 const LAG_MS: u64 = 250;
 /// Milliseconds between two examinations, at least.
@@ -24,11 +21,12 @@ const INTERVAL_MS: u64 = 50;
 const RETRY_MS: u64 = 3000;
 /// Milliseconds of silence after which a peer is no successor.
 const SILENCE_MS: u64 = 1000;
+/// Milliseconds between two warnings about a slow state machine.
+const WARNING_INTERVAL_MS: u64 = 60_000;
 
 /// Why a member should not lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sickness {
-    StalledMachine,
     HungRead,
     SlowLog,
 }
@@ -36,28 +34,17 @@ pub(super) enum Sickness {
 impl fmt::Display for Sickness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::StalledMachine => "this member applies no committed entries",
             Self::HungRead => "a read from this member's log hangs",
             Self::SlowLog => "this member writes its log far more slowly than the others",
         })
     }
 }
 
-/// What the other threads have done so far.
-#[derive(Clone, Copy)]
-pub(super) struct Steps {
-    /// The entries that the state machine has applied. Raft learns of them only in large batches.
-    pub(super) applied: u64,
-    /// Identifies the read of the log that is under way.
-    pub(super) log_read: Option<u64>,
-}
-
 #[derive(Default)]
 pub(super) struct Watchdog {
     examination_due: Millis,
-    /// The last examination at which the member did not lead.
-    followed_at: Millis,
-    applying: Step,
+    lagging: Step,
+    warning_due: Millis,
     reading: Step,
     log_lag: LogLag,
     transfer_due: Millis,
@@ -65,11 +52,12 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
-    /// Returns the voter to which this member should hand over now, and why.
+    /// Returns the voter to which this member should hand over now, and why. `log_read` identifies
+    /// the read of the log that is under way.
     pub(super) fn examine(
         &mut self,
         node: &Node,
-        steps: Steps,
+        log_read: Option<u64>,
         now: Millis,
     ) -> Option<(NodeId, Sickness)> {
         if now < self.examination_due {
@@ -77,10 +65,9 @@ impl Watchdog {
         }
         self.examination_due = now.after(INTERVAL_MS);
         let status = node.status();
-        if node.role().role != Role::Leader {
-            self.followed_at = now;
-        }
-        let sickness = self.sickness(&status, steps, now).filter(|_| now >= self.transfer_due)?;
+        self.log_fitness(node, now);
+        let sickness =
+            self.sickness(&status, log_read, now).filter(|_| now >= self.transfer_due)?;
         // Only a leader has the progress of its peers.
         let current = node.progress().filter(|peer| {
             node.configuration().is_voter(peer.id)
@@ -88,7 +75,10 @@ impl Watchdog {
                 && peer.matched >= status.commit
                 && node.silence(peer.id).is_some_and(|(silent_ms, _)| silent_ms < SILENCE_MS)
         });
-        let successors = Vec::from_iter(current.map(|peer| peer.id));
+        let mut successors = Vec::from_iter(current.map(|peer| peer.id));
+        if successors.iter().any(|&peer| node.is_fit_to_lead(peer)) {
+            successors.retain(|&peer| node.is_fit_to_lead(peer));
+        }
         // They take turns, because one may be sick too.
         let successor = successors[self.transfers.checked_rem(successors.len())?];
         self.transfers += 1;
@@ -96,16 +86,26 @@ impl Watchdog {
         Some((successor, sickness))
     }
 
-    fn sickness(&mut self, status: &Status, steps: Steps, now: Millis) -> Option<Sickness> {
-        let applying = (status.applied < status.commit).then_some(steps.applied);
-        let applying_ms = self.applying.waited_ms(applying, now);
-        let is_inherited = self.applying.since <= self.followed_at;
-        let reading_ms = self.reading.waited_ms(steps.log_read, now);
+    /// The replica acts on its fitness by itself. This only tells the operator.
+    fn log_fitness(&mut self, node: &Node, now: Millis) {
+        let lags = matches!(node.fitness(), Fitness::Lagging | Fitness::Full);
+        if self.lagging.waited_ms(lags.then_some(0), now) >= STALL_MS && now >= self.warning_due {
+            self.warning_due = now.after(WARNING_INTERVAL_MS);
+            let unapplied = node.commit_index().0 - node.applied_index().0;
+            tracing::warn!(unapplied, "this member applies committed entries too slowly");
+        }
+    }
+
+    fn sickness(
+        &mut self,
+        status: &Status,
+        log_read: Option<u64>,
+        now: Millis,
+    ) -> Option<Sickness> {
+        let reading_ms = self.reading.waited_ms(log_read, now);
         let lag_ms = self.log_lag.total_ms(status.commit, status.durable, now);
         if reading_ms >= STALL_MS {
             Some(Sickness::HungRead)
-        } else if applying_ms >= if is_inherited { INHERITED_STALL_MS } else { STALL_MS } {
-            Some(Sickness::StalledMachine)
         } else {
             (lag_ms >= STALL_MS).then_some(Sickness::SlowLog)
         }

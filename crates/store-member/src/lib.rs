@@ -42,6 +42,8 @@ mod space;
 mod split;
 mod start_error;
 mod stop_reason;
+#[cfg(test)]
+mod tests;
 mod traces;
 
 use std::cell::Cell;
@@ -62,7 +64,7 @@ use quorate_raft::unstarted::Unstarted;
 use quorate_raft::{Config, Configuration, ElectionTimeout, LeaseReads, NodeId};
 use quorate_raft_runtime::upkeep::{Launch, Scrubber};
 use quorate_raft_runtime::{Handle, Running, RuntimeConfig, StopReason};
-use quorate_replica::{FlushConfig, ReplicaConfig};
+use quorate_replica::{FlushConfig, LagConfig, ReplicaConfig};
 use quorate_store_group::runtime::options;
 use quorate_store_service::Gate;
 use quorate_store_service::machine::{KvMachine, UNSTARTED_LEVEL};
@@ -316,7 +318,8 @@ async fn start_member(
     tracing::info!(count = spawner.thread_count(), "client threads");
     let request_timeout_ms = ApiLimits::request_timeout_ms_for(config.election_timeout_ms);
     let mut replica = ReplicaConfig::new(raft_config(config, info.member_id), random_u64());
-    replica.flush = Some(flush_config(config));
+    let flush = flush_config(config);
+    (replica.flush, replica.lag) = (Some(flush), LagConfig::for_log(&flush));
     replica.unstarted = unstarted_rules(machine.required_level());
     if let Some(interposer) = &config.interposer {
         replica = interposer.configure(replica);

@@ -91,6 +91,6 @@ pub use restores::RESTORED_VERSION;
 pub use roster::{Roster, RosterError, ask_roster};
 pub use rosters::Tie;
 pub use snapshot::state::{
-    Admission, Delivery, IncomingSnapshot, OutgoingSnapshot, SnapshotFailed, SnapshotOffer,
+    Admission, Delivery, IncomingSnapshot, OutgoingSnapshot, SnapshotFailed, SnapshotOffer, Urgency,
 };
 pub use snapshot::{PeerState, StateError};

@@ -12,6 +12,7 @@ mod membership;
 mod recovery;
 mod second_group;
 mod simulation;
+mod slow_member;
 mod starts;
 mod trio;
 

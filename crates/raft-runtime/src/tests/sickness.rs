@@ -155,7 +155,7 @@ async fn a_leader_whose_apply_thread_stalls_hands_over() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_stall_of_all_state_machines_causes_at_most_one_transfer() {
+async fn a_stall_of_all_state_machines_causes_no_transfer() {
     let trio = Trio::start().await;
     let term = trio.handle(1).role().term;
     trio.applies.set(HANG_MS);
@@ -169,7 +169,7 @@ async fn a_stall_of_all_state_machines_causes_at_most_one_transfer() {
         attempts.tick().await;
         let _ = tokio::time::timeout(RETRY, trio.handle(2).propose(vec![1])).await;
     }
-    assert_eq!(trio.handle(1).role().term.0, term.0 + 1);
+    assert_eq!(trio.handle(1).role().term, term);
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use super::super::dial::{DialError, Dialer};
 use super::super::handshake::Purpose;
 use super::super::inbox::Inbox;
 use super::background;
-use super::state::{Delivery, OutgoingSnapshot, SnapshotFailed, SnapshotOffer};
+use super::state::{Delivery, OutgoingSnapshot, SnapshotFailed, SnapshotOffer, Urgency};
 use super::wire::{FrameStream, Part, Reply, WireError, WireLimits, send_part};
 use crate::identity::hex;
 use crate::random::random_u64;
@@ -27,6 +27,8 @@ use crate::tls::Stream;
 
 /// How often a transfer reports its progress to the inbox.
 const ADVANCED_INTERVAL: Duration = Duration::from_millis(500);
+/// How often a transfer that pauses for its rate looks whether it has become urgent.
+const URGENCY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Sends snapshots to the peers, to each one at a time.
 pub(in crate::transport) struct SnapshotSender {
@@ -68,7 +70,7 @@ impl SnapshotSender {
         if under_way.contains_key(&to) {
             return;
         }
-        let sending = Sending::new(dialer, Arc::clone(&self.inbox));
+        let sending = Sending::new(dialer, Arc::clone(&self.inbox), snapshot.urgency());
         let transfer = sending.transfer;
         let (inbox, done) = (Arc::clone(&self.inbox), Arc::clone(&self.under_way));
         let task = self.runtime.spawn(async move {
@@ -103,6 +105,7 @@ struct Sending {
     dialer: Dialer,
     inbox: Arc<dyn Inbox>,
     limits: WireLimits,
+    urgency: Urgency,
     /// Names it to the receiver, over however many connections.
     transfer: u64,
 }
@@ -141,9 +144,9 @@ struct Achieved {
 }
 
 impl Sending {
-    fn new(dialer: Dialer, inbox: Arc<dyn Inbox>) -> Self {
+    fn new(dialer: Dialer, inbox: Arc<dyn Inbox>, urgency: Urgency) -> Self {
         let limits = dialer.config.snapshot_wire_limits();
-        Self { dialer, inbox, limits, transfer: random_u64() }
+        Self { dialer, inbox, limits, urgency, transfer: random_u64() }
     }
 
     async fn run(self, snapshot: Box<dyn OutgoingSnapshot>) -> Delivery {
@@ -264,11 +267,11 @@ impl Sending {
         let mut next_at = Instant::now();
         let mut advanced_at = next_at;
         while let Some(data) = chunks.recv().await {
-            tokio::time::sleep_until(next_at).await;
+            self.pause_until(next_at).await;
             let bytes = data.len() as u64;
             send_part(sending, Part::Chunk { number, data }, self.limits).await?;
             // What was late is not made up for: after a stall there is no burst.
-            next_at = next_at.max(Instant::now()) + self.time_for(bytes);
+            next_at = Instant::now() + self.time_for(bytes);
             number += 1;
             achieved.chunks += 1;
             achieved.bytes += bytes;
@@ -278,6 +281,13 @@ impl Sending {
             }
         }
         Ok(number)
+    }
+
+    /// Keeps to the rate, unless clients wait for the transfer.
+    async fn pause_until(&self, until: Instant) {
+        while Instant::now() < until && !self.urgency.is_urgent() {
+            tokio::time::sleep_until(until.min(Instant::now() + URGENCY_INTERVAL)).await;
+        }
     }
 
     fn time_for(&self, bytes: u64) -> Duration {

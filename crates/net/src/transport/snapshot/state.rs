@@ -1,5 +1,8 @@
 //! The ends of a snapshot transfer, which the member provides.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 use quorate_raft::Envelope;
 use thiserror::Error;
@@ -19,6 +22,31 @@ pub trait OutgoingSnapshot: Send + 'static {
     /// # Errors
     /// It cannot be read.
     fn chunk(&mut self, number: u64) -> Result<Option<Bytes>, SnapshotFailed>;
+
+    /// Says during the transfer whether clients wait for it. By default they never do.
+    fn urgency(&self) -> Urgency {
+        Urgency::default()
+    }
+}
+
+/// Whether clients wait for a transfer. Its rate is limited for their sake, so then it is not. Clones
+/// share the value.
+#[derive(Clone, Debug, Default)]
+pub struct Urgency(Arc<AtomicBool>);
+
+impl Urgency {
+    pub fn set(&self, is_urgent: bool) {
+        self.0.store(is_urgent, Ordering::Relaxed);
+    }
+
+    /// Whether a transfer, or any other clone, still has it.
+    pub fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
+    pub(super) fn is_urgent(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 /// What is offered to a peer.

@@ -13,6 +13,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::super::handshake::Refusal;
 use super::super::{Transport, TransportConfig, frame};
+use super::state::{OutgoingSnapshot, SnapshotFailed, SnapshotOffer, Urgency};
 use super::wire::{Part, Reply, send_reply};
 use harness::*;
 
@@ -267,6 +268,34 @@ async fn a_snapshot_is_sent_no_faster_than_allowed() {
     // After half a second, the transfer reports its progress.
     expect(&mut us.events, [Event::Advanced(PEER), Event::Sent(PEER, true)]).await;
     assert!(began.elapsed() >= Duration::from_millis(700), "{:?}", began.elapsed());
+}
+
+#[tokio::test]
+async fn the_rate_ends_when_clients_wait_for_the_snapshot() {
+    struct Awaited(Box<dyn OutgoingSnapshot>, Urgency);
+
+    impl OutgoingSnapshot for Awaited {
+        fn open(&mut self) -> Result<SnapshotOffer, SnapshotFailed> {
+            self.0.open()
+        }
+
+        fn chunk(&mut self, number: u64) -> Result<Option<Bytes>, SnapshotFailed> {
+            self.0.chunk(number)
+        }
+
+        fn urgency(&self) -> Urgency {
+            self.1.clone()
+        }
+    }
+
+    // The second chunk is due after 100 seconds.
+    let rate = TransportConfig { snapshot_bytes_per_second_max: 1, ..config() };
+    let (mut us, mut peer) = two_members(&rate).await;
+    let urgency = Urgency::default();
+    assert!(us.transport.send_snapshot(PEER, Box::new(Awaited(chunks(8), urgency.clone()))));
+    while !matches!(next(&mut peer.events).await, Event::Chunk(0, _)) {}
+    urgency.set(true);
+    while next(&mut us.events).await != Event::Sent(PEER, true) {}
 }
 
 #[tokio::test]

@@ -1,0 +1,201 @@
+//! A member that applies slowly, or catches up at a limited rate, harms no one.
+
+use std::io::{self, Read};
+use std::path::Path;
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
+
+use quorate::blocking::Member;
+use quorate::{Bytes, Config, Snapshot, StateMachine};
+
+use crate::trio::Trio;
+use crate::{eventually, until};
+
+/// The size of a command that fills disks.
+const LARGE_BYTES: usize = 128 << 10;
+
+/// Stops a state machine, or lets it take a while for each command.
+#[derive(Default)]
+struct Brake {
+    delay: Mutex<Duration>,
+    changed: Condvar,
+}
+
+impl Brake {
+    /// Outlasts a test.
+    const STOP: Duration = Duration::from_secs(3600);
+
+    fn set(&self, delay: Duration) {
+        *self.delay.lock().unwrap() = delay;
+        self.changed.notify_all();
+    }
+
+    fn wait(&self) {
+        let guard = self.delay.lock().unwrap();
+        let delay = *guard;
+        drop(self.changed.wait_timeout_while(guard, delay, |now| *now == delay));
+    }
+}
+
+/// Counts commands, and keeps the last one.
+struct Tally {
+    count: u64,
+    last: Bytes,
+    brake: Arc<Brake>,
+}
+
+impl StateMachine for Tally {
+    type Command = Bytes;
+    type Response = u64;
+
+    fn apply(&mut self, command: Bytes) -> u64 {
+        self.brake.wait();
+        self.last = command;
+        self.count += 1;
+        self.count
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        Snapshot::of((self.count, self.last.clone()))
+    }
+
+    fn restore(&mut self, input: &mut dyn Read) -> io::Result<()> {
+        (self.count, self.last) = Snapshot::read(input)?;
+        Ok(())
+    }
+}
+
+struct Braked {
+    member: Member<Tally>,
+    brake: Arc<Brake>,
+    config: Config,
+    /// Its place in the trio.
+    index: usize,
+}
+
+impl Braked {
+    fn start(config: Config, index: usize) -> Self {
+        let brake = Arc::<Brake>::default();
+        let shared = Arc::clone(&brake);
+        let initial = move || Tally { count: 0, last: Bytes::new(), brake: Arc::clone(&shared) };
+        Self { member: Member::start(config.clone(), initial).unwrap(), brake, config, index }
+    }
+
+    fn leads(&self) -> bool {
+        self.member.group().leader.as_deref() == Some(self.member.address())
+    }
+
+    fn write(&self, bytes: usize) -> u64 {
+        let command = Bytes::from(vec![7; bytes]);
+        eventually(|| self.member.propose(&command))
+    }
+
+    fn reaches(&self, count: u64) {
+        until("it catches up", || self.member.read(|it| it.count).is_ok_and(|own| own >= count));
+    }
+}
+
+/// A member stops only between two commands.
+impl Drop for Braked {
+    fn drop(&mut self) {
+        self.brake.set(Duration::ZERO);
+    }
+}
+
+/// The leader first, and then the followers in the order of their places.
+fn start(trio: &Trio, adjust: impl Fn(Config) -> Config) -> [Braked; 3] {
+    let mut members = [0, 1, 2].map(|index| Braked::start(adjust(trio.config(index)), index));
+    let count = members[0].write(0);
+    members.iter().for_each(|member| member.reaches(count));
+    members.sort_by_key(|member| !member.leads());
+    members
+}
+
+fn bytes_below(path: &Path) -> u64 {
+    let Ok(entries) = std::fs::read_dir(path) else {
+        return path.metadata().map_or(0, |file| file.len());
+    };
+    entries.flatten().map(|entry| bytes_below(&entry.path())).sum()
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_group_serves_after_its_leader_has_stopped_beside_a_slow_member() {
+    // Among equals, the leader always chooses the same follower.
+    for slow in [1, 2] {
+        let trio = Trio::new();
+        let members = start(&trio, |config| config);
+        let (leader, fast, slow) = (&members[0], &members[3 - slow], &members[slow]);
+        slow.brake.set(Brake::STOP);
+        for _ in 0..20 {
+            leader.write(16);
+        }
+        leader.member.stop();
+        let count = fast.write(16);
+        assert!(fast.leads());
+        slow.brake.set(Duration::ZERO);
+        slow.reaches(count);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_slow_leader_hands_over() {
+    let trio = Trio::new();
+    let [leader, follower, _other] = &start(&trio, |config| config);
+    leader.brake.set(Duration::from_millis(700));
+    until("another member leads", || {
+        follower.write(16);
+        follower.member.group().leader.is_some_and(|it| it != leader.member.address())
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_log_of_a_slow_member_is_bounded() {
+    const WRITTEN_BYTES: usize = 48 << 20;
+    let trio = Trio::new();
+    let [leader, _fast, slow] = &start(&trio, |config| config.snapshot_after_bytes(1 << 20));
+    slow.brake.set(Brake::STOP);
+    let count = (0..WRITTEN_BYTES / LARGE_BYTES).map(|_| leader.write(LARGE_BYTES)).max();
+    let bytes = bytes_below(&trio.directory(slow.index));
+    assert!(bytes < 24 << 20, "{bytes} bytes");
+    slow.brake.set(Duration::ZERO);
+    slow.reaches(count.unwrap());
+}
+
+#[test]
+#[ignore = "slow"]
+fn callers_slow_down_if_the_quorum_needs_a_slow_member() {
+    const WRITES_MAX: usize = (48 << 20) / LARGE_BYTES;
+    let trio = Trio::new();
+    let [leader, stopped, slow] = &start(&trio, |config| {
+        config.snapshot_after_bytes(1 << 20).request_timeout(Duration::from_secs(2))
+    });
+    stopped.member.stop();
+    slow.brake.set(Brake::STOP);
+    let command = Bytes::from(vec![7; LARGE_BYTES]);
+    let writes = (0..WRITES_MAX).take_while(|_| leader.member.propose(&command).is_ok()).count();
+    assert!(writes < WRITES_MAX / 4, "{writes} writes");
+    // They go on at its pace.
+    slow.brake.set(Duration::from_millis(100));
+    let count = (0..5).map(|_| leader.write(LARGE_BYTES)).max();
+    slow.brake.set(Duration::ZERO);
+    slow.reaches(count.unwrap());
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_member_that_the_quorum_needs_catches_up_without_a_limit() {
+    let trio = Trio::new();
+    // At this rate, its snapshot would take a quarter of an hour.
+    let [leader, other, absent] = start(&trio, |config| config.catch_up_bytes_per_second(1 << 10));
+    absent.member.stop();
+    for _ in 0..8 {
+        leader.write(1 << 20);
+    }
+    let returned = Braked::start(absent.config.clone(), absent.index);
+    leader.write(1 << 20);
+    other.member.stop();
+    returned.reaches(leader.write(16));
+}
