@@ -3,7 +3,7 @@
 use quorate_raft::{ElectionTimeout, GroupId, NodeId};
 use quorate_range_mvcc::{COMMAND_BYTES_MAX, timestamp_of_row};
 use quorate_range_placement::RangeId;
-use quorate_replica::ReplicaConfig;
+use quorate_replica::{LagConfig, ReplicaConfig};
 use quorate_wal::WalConfig;
 
 /// Memory that does not shrink with the budget: the program, and the slices that are under way.
@@ -133,8 +133,22 @@ impl Config {
             snapshot_retry_ms: 3 * self.heartbeat_ms,
             ..quorate_raft::Config::new(id, seed)
         };
-        ReplicaConfig::new(raft, boot)
+        ReplicaConfig { lag: lag_config(range), ..ReplicaConfig::new(raft, boot) }
     }
+}
+
+/// A follower with a backlog can neither take over quickly, nor vote in the new range after a split.
+fn lag_config(range: RangeId) -> LagConfig {
+    // Work that drains a backlog needs timestamps, and the system range writes little.
+    if range == RangeId::SYSTEM {
+        return LagConfig::UNLIMITED;
+    }
+    let mut config = LagConfig::default();
+    // An allowance for each range would grow with their number.
+    config.allowance_bytes = 0;
+    // All ranges of a node share its applier, so the node sheds its leaderships as a whole.
+    config.hand_over_after_ms = None;
+    config
 }
 
 fn with_timestamps(mut engine: quorate_range_engine::Config) -> quorate_range_engine::Config {

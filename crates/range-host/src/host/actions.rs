@@ -44,7 +44,6 @@ impl Host {
             let repairs = group.raft.take_repair_actions();
             let commit = group.node().commit_index();
             let applied = group.node().applied_index();
-            group.watch_applying(commit, applied, self.now);
             // Raft has the proposed split or merge now, so it ends with the log at the latest.
             let last = || group.node().status().last.index;
             let reshaping = group.reshaping_until.map(|index| index.min(last()));

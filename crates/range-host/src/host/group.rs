@@ -27,16 +27,6 @@ use crate::workers::ApplyJob;
 
 pub(super) type Action = quorate_replica::Action<Proposers, BarrierNumber, SnapshotName>;
 
-/// Milliseconds for which a committed entry may wait to be applied, before its replica refuses more.
-const APPLY_LAG_MS_MAX: u64 = 500;
-
-/// An entry that was known to be committed at some time, and was not applied.
-#[derive(Clone, Copy)]
-struct Unapplied {
-    index: LogIndex,
-    since: Millis,
-}
-
 pub(super) struct Group {
     pub(super) raft: quorate_replica::Host<Proposers, BarrierNumber, SnapshotName>,
     /// Proposals that Raft gets when the replica's actions are taken next.
@@ -67,7 +57,6 @@ pub(super) struct Group {
     pub(super) is_fenced: bool,
     /// An outdated copy also asks members that its descriptor lacks.
     pub(super) asked_in_doubt: BTreeSet<NodeId>,
-    unapplied: Option<Unapplied>,
     /// The status that the node's tasks know.
     reported: Option<RangeStatus>,
 }
@@ -115,7 +104,6 @@ impl Group {
             damage: None,
             is_fenced: false,
             asked_in_doubt: BTreeSet::new(),
-            unapplied: None,
             reported: None,
         }
     }
@@ -165,25 +153,6 @@ impl Group {
         {
             refusals.extend(proposers.refusals(Refusal::Busy));
         }
-    }
-
-    /// Times one committed entry after another on its way to the state.
-    pub(super) fn watch_applying(&mut self, commit: LogIndex, applied: LogIndex, now: Millis) {
-        if self.unapplied.is_none_or(|watched| watched.index <= applied) {
-            self.unapplied = (applied < commit).then_some(Unapplied { index: commit, since: now });
-        }
-    }
-
-    /// A follower acknowledges entries before it applies them, and keeps the unapplied ones only on
-    /// disk. So nothing else would slow its leader, and it could fall behind without a limit. It could
-    /// then neither take over quickly, nor vote in the new range after a split.
-    pub(super) fn applies_too_slowly(&self, now: Millis) -> bool {
-        // A repair and a snapshot delay applying too, but they need the leader's entries.
-        self.unapplied.is_some_and(|watched| now.since(watched.since) > APPLY_LAG_MS_MAX)
-            && self.damage.is_none()
-            && !self.is_fenced
-            && self.after_installation.is_none()
-            && !self.leads()
     }
 
     /// Reports the end of its leadership, because the replica is removed.

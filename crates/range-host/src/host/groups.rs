@@ -168,7 +168,12 @@ impl Groups {
         slot.stirred_at = self.now;
         slot.used_until = slot.used_until.max(self.now.after(ms));
         if let Some(since) = slot.resting_since.take() {
-            slot.rested_ms += self.now.since(since);
+            let rested_ms = self.now.since(since);
+            slot.rested_ms += rested_ms;
+            let node = slot.group.node();
+            if node.applied_index() < node.commit_index() {
+                slot.group.raft.event(Event::Rested(rested_ms));
+            }
             self.resting_count -= 1;
         }
         Some(slot)
@@ -180,10 +185,9 @@ impl Groups {
         if !mem::replace(&mut slot.is_touched, true) {
             self.touched.push_back(range);
         }
-        let is_behind = self.is_behind || slot.group.applies_too_slowly(self.now);
         // Work that drains the backlog needs timestamps, and the system range writes little.
         let clock = slot.clock(self.now);
-        slot.group.raft.begin(clock, is_behind && range != RangeId::SYSTEM);
+        slot.group.raft.begin(clock, self.is_behind && range != RangeId::SYSTEM);
         Some(&mut slot.group)
     }
 

@@ -52,7 +52,8 @@ impl Host {
         // Among equals, each range prefers another node.
         let best = followers.max_by_key(|peer| {
             let node = node_of(peer.id);
-            (self.healthy.contains(&node), peer.matched, u64::from(node.0) ^ range.0)
+            let keeps_up = group.node().is_fit_to_lead(peer.id);
+            (self.healthy.contains(&node), keeps_up, peer.matched, u64::from(node.0) ^ range.0)
         });
         if let Some(best) = best {
             group.raft.event(Event::TransferLeadership(best.id));

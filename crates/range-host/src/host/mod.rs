@@ -16,8 +16,8 @@
 //! # Backpressure
 //!
 //! When the write buffers are full, applying waits. When the backlog of entries is full too, leaders
-//! refuse proposals and followers drop appends, and both are repeated. A follower also drops appends while
-//! it [applies too slowly](Group::applies_too_slowly). The system range is exempt, because every commit
+//! refuse proposals and followers drop appends, and both are repeated. A follower that
+//! [applies too slowly](quorate_replica::lag) is held back, or slows its leader. The system range is exempt, because every commit
 //! needs its timestamps.
 //!
 //! # Modules

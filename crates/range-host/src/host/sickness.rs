@@ -64,9 +64,11 @@ impl Host {
                 && peer.state != ProgressState::Snapshot
                 && peer.matched >= raft.status().commit
         });
-        let healthy =
-            current.map(|peer| node_of(peer.id)).filter(|node| self.healthy.contains(node));
+        let healthy = current.filter(|peer| self.healthy.contains(&node_of(peer.id)));
         // Among equals, each range prefers another node.
-        healthy.max_by_key(|node| u64::from(node.0) ^ range.0)
+        let best = healthy.max_by_key(|peer| {
+            (raft.is_fit_to_lead(peer.id), u64::from(node_of(peer.id).0) ^ range.0)
+        });
+        best.map(|peer| node_of(peer.id))
     }
 }
