@@ -9,6 +9,7 @@ use crate::counters::Counter;
 use crate::member::{ApplyItem, Input};
 use crate::schedule::{Place, Task};
 use crate::simulation::Simulation;
+use crate::slow_member::SLOW_APPLY_MS;
 use crate::storage::Death;
 use crate::store::stopped;
 use crate::trace::Run;
@@ -40,7 +41,10 @@ impl<W: Workload> Simulation<W> {
         let Some(life) = &mut self.members[place].life else { return };
         if !life.applying && !life.applies.is_empty() {
             life.applying = true;
-            let delay_ms = self.host_rng.between(0, self.options.host.apply_ms_max);
+            let is_slow = self.slow_member == Some(place)
+                && matches!(life.applies.front(), Some(ApplyItem::Entries(_)));
+            let drawn_ms = self.host_rng.between(0, self.options.host.apply_ms_max);
+            let delay_ms = if is_slow { SLOW_APPLY_MS } else { drawn_ms };
             self.schedule_task(place, delay_ms, Task::FinishApply);
         }
     }
@@ -69,7 +73,8 @@ impl<W: Workload> Simulation<W> {
         place: Place,
         mut entries: Vec<(Entry, Option<OperationId>)>,
     ) -> Verdict {
-        let batch_max = self.options.host.apply_batch_max;
+        let is_slow = self.slow_member == Some(place);
+        let batch_max = if is_slow { 1 } else { self.options.host.apply_batch_max };
         let Some(life) = &mut self.members[place].life else { return Ok(()) };
         if entries.len() > batch_max {
             let rest = entries.split_off(batch_max);

@@ -52,6 +52,7 @@ counters! {
     Work Messages "messages sent",
     Work Commits "entries committed",
     Work Applied "entries applied, on all members",
+    Fault SlowMembers "members that stayed slow",
     Fault MessagesDropped "messages dropped",
     Fault MessagesDuplicated "messages duplicated",
     Fault MessagesReplayed "old messages replayed",

@@ -9,6 +9,7 @@ use crate::checkers::Verdict;
 use crate::member::{Member, PendingFaults};
 use crate::schedule::{Occurrence, Place, Task};
 use crate::simulation::Simulation;
+use crate::slow_member::serve_beside_slow_member;
 use crate::storage::Death;
 use crate::violation::{Checker, Violation};
 use crate::workload::{Outcome, Workload};
@@ -54,6 +55,7 @@ impl<W: Workload> Simulation<W> {
         }
         self.await_expiry()?;
         self.converge()?;
+        serve_beside_slow_member(self)?;
         if self.workload.keeps_state() { self.tidy_up() } else { Ok(()) }
     }
 

@@ -62,6 +62,7 @@ mod runner;
 mod scenario;
 mod schedule;
 mod simulation;
+mod slow_member;
 mod start;
 mod storage;
 mod store;

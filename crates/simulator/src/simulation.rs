@@ -70,6 +70,8 @@ pub struct Simulation<W: Workload> {
     pub(crate) failed_read: Option<Violation>,
     /// Whether the faults are over.
     pub(crate) healed: bool,
+    /// The member whose state machine is slow now.
+    pub(crate) slow_member: Option<Place>,
     /// The term of the leader when a probe last wrote something.
     pub(crate) written_under: Option<Term>,
 }
@@ -142,6 +144,7 @@ impl<W: Workload> Simulation<W> {
             asked_beside: BTreeMap::new(),
             failed_read: None,
             healed: false,
+            slow_member: None,
             written_under: None,
             members,
             options,

@@ -268,6 +268,7 @@ impl<W: Workload> Simulation<W> {
         let raft = Config { id: member.id, seed, quarantined, ..self.options.raft.clone() };
         let mut config = ReplicaConfig::new(raft, boot);
         config.flush = self.workload.keeps_state().then_some(self.options.storage.flush);
+        config.lag = self.options.lag();
         let now = member.clock.local(self.schedule.now_ms());
         let mut replica = Replica::new(config, recovered, now);
         replica.resume_commit(wal.commit());

@@ -107,6 +107,9 @@ impl fmt::Display for Shown<'_> {
                 let entries = Run::new(entries.first(), entries.last());
                 write!(f, "Append #{sequence} after {previous} {entries} commit {commit}")
             }
+            report if let Some(fitness) = report.reported_fitness() => {
+                write!(f, "Fitness {fitness:?}")
+            }
             Message::AppendResponse { sequence, result } => match result {
                 AppendResult::Accepted { matched } => {
                     write!(f, "AppendAnswer #{sequence} matched {matched}")

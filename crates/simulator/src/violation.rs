@@ -42,7 +42,7 @@ checkers! {
     Outcomes "outcomes" "Every proposal and read ends once, with the reported outcome.",
     Fault "fault" "No member detects a broken invariant of its own.",
     Panic "panic" "No assertion fails.",
-    Liveness "liveness" "After the last fault, the cluster serves clients and converges.",
+    Liveness "liveness" "After the last fault, the cluster serves clients and converges, also beside a slow member.",
 }
 
 impl Checker {

@@ -67,6 +67,19 @@ fn a_cluster_without_progress_is_found() {
     assert_eq!(report.violation.map(|violation| violation.checker), Some(Checker::Liveness));
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_member_that_stays_slow_harms_no_one() {
+    let (length, mut counters) =
+        (Length { duration_ms_min: 2000, operations_min: 20 }, Counters::default());
+    for seed in (10..=200).step_by(10) {
+        let report = run_seed_of(seed, length, TraceMode::Off, KvWorkload::default());
+        assert_eq!(report.violation, None, "seed {seed}");
+        counters.merge(&report.counters);
+    }
+    assert!(counters.value(Counter::SlowMembers) >= 5, "enough seeds have a slow member");
+}
+
 /// A seed is useful only if its run can be repeated.
 #[test]
 #[ignore = "slow"]
