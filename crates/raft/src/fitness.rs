@@ -230,8 +230,9 @@ impl Node {
         }
         // A full follower has dropped the requests that were under way.
         if was_full && fitness != Fitness::Full {
-            match progress.state {
+            match &progress.state {
                 State::Probe { .. } => progress.become_probe(progress.next),
+                State::Replicate(window) if window.is_empty() => {}
                 State::Replicate(_) => progress.become_probe(progress.matched.next()),
                 State::Snapshot { .. } => {}
             }
