@@ -9,12 +9,13 @@ use crate::program::{self, Profile, test_command};
 use crate::run::{self, run_command};
 
 /// The workloads of the store's simulator, each with its number of seeds in one round.
-const WORKLOADS: [(&str, u32); 9] = [
+const WORKLOADS: [(&str, u32); 10] = [
     ("--from 1", 12),
     ("--from 601 --watch --leases", 6),
     ("--from 901 --leases --users", 1),
     ("--from 951 --focus repairs --seconds-min 8 --operations-min 60", 2),
     ("--focus restores --seconds-min 2 --operations-min 20", 2),
+    ("--focus queues --seconds-min 8 --operations-min 100", 2),
     ("--registry", 1),
     ("--pilot", 4),
     ("--founding --from 41", 20),
