@@ -7,7 +7,7 @@
 //! | [`Fitness`] | gets entries and snapshots | is a successor | campaigns |
 //! |---|---|---|---|
 //! | `Fit` | always | first | at once |
-//! | `Restoring` | always | last | after a delay |
+//! | `Behind` | always | last | after a delay |
 //! | `Lagging` | while the quorum needs it | last | after a delay |
 //! | `Full` | never | last | after a delay |
 //!
@@ -19,6 +19,9 @@
 //! A leader *holds back* followers that lag, and followers that catch up at a limited rate. Both
 //! protect clients, but only while the other voters can commit. So the leader holds back no voter
 //! if the others are no quorum, are silent, or store nothing for half an election timeout.
+//!
+//! A follower that was spared catches up without a limit on the rate. Its own state machine limits it,
+//! and a rate below the group's would keep it behind for ever.
 //!
 //! If commits wait for a full follower, so do their callers. After an election timeout of that, the
 //! leader refuses proposals as overload, so that no queue grows whose callers have given up.
@@ -54,9 +57,9 @@ pub enum Fitness {
     /// It applies committed entries soon.
     #[default]
     Fit,
-    /// It is behind because it installs a snapshot or repairs damage, for which it needs entries.
-    Restoring,
-    /// It is behind, and takes entries only if the quorum needs it.
+    /// It should not lead, but takes all entries: it applies late, installs a snapshot or repairs damage.
+    Behind,
+    /// Its backlog is large, so it takes entries only if the quorum needs it.
     Lagging,
     /// It takes no entries until it has applied more. As a leader, it refuses proposals.
     Full,
@@ -67,7 +70,7 @@ impl Fitness {
     fn sequence(self) -> u64 {
         match self {
             Self::Fit => u64::MAX,
-            Self::Restoring => u64::MAX - 1,
+            Self::Behind => u64::MAX - 1,
             Self::Lagging => u64::MAX - 2,
             Self::Full => u64::MAX - 3,
         }
@@ -80,12 +83,12 @@ impl Fitness {
     }
 
     pub(crate) fn of_report(sequence: u64, previous: EntryId) -> Option<Self> {
-        let all = [Self::Fit, Self::Restoring, Self::Lagging, Self::Full];
+        let all = [Self::Fit, Self::Behind, Self::Lagging, Self::Full];
         all.into_iter().find(|it| it.sequence() == sequence && previous == EntryId::default())
     }
 
     pub(crate) fn takes_all_entries(self) -> bool {
-        matches!(self, Self::Fit | Self::Restoring)
+        matches!(self, Self::Fit | Self::Behind)
     }
 }
 
@@ -206,7 +209,7 @@ impl Node {
     }
 
     pub(crate) fn limits_rate(&self, progress: &Progress) -> bool {
-        progress.catching_up && self.config.catch_up_bytes_per_second_max != u64::MAX
+        progress.is_paced() && self.config.catch_up_bytes_per_second_max != u64::MAX
     }
 
     /// Whether the peer gets neither entries nor a snapshot now, because of its backlog.
@@ -216,7 +219,7 @@ impl Node {
             _ => false,
         };
         match progress.fitness {
-            Fitness::Fit | Fitness::Restoring => false,
+            Fitness::Fit | Fitness::Behind => false,
             Fitness::Lagging => !self.quorum_needs(peer) && !is_successor(),
             Fitness::Full => true,
         }
@@ -224,12 +227,13 @@ impl Node {
 
     pub(crate) fn handle_fitness_report(&mut self, from: NodeId, fitness: Fitness) {
         let Some(progress) = self.role.progress_mut(from) else { return };
-        let was_full = core::mem::replace(&mut progress.fitness, fitness) == Fitness::Full;
+        let earlier = core::mem::replace(&mut progress.fitness, fitness);
+        progress.was_spared |= !earlier.takes_all_entries() || !fitness.takes_all_entries();
         if fitness != Fitness::Fit {
             progress.unfit_at = Some(self.now);
         }
         // A full follower has dropped the requests that were under way.
-        if was_full && fitness != Fitness::Full {
+        if earlier == Fitness::Full && fitness != Fitness::Full {
             match &progress.state {
                 State::Probe { .. } => progress.become_probe(progress.next),
                 State::Replicate(window) if window.is_empty() => {}

@@ -67,7 +67,8 @@
 //! once a majority has it on disk, and only along with an entry of the leader's own term (section
 //! 5.4.2, figure 8). A new leader therefore appends an entry without a command. Recent entries stay in
 //! memory; the host loads older ones for slow followers ([`Load`]). A follower that applies slowly
-//! gets entries only if the quorum needs it, and leads only if no other member can ([`fitness`]).
+//! campaigns later than the others. With a large backlog, it gets entries only if the quorum needs it
+//! ([`fitness`]).
 //!
 //! ## Durability
 //!

@@ -52,6 +52,8 @@ pub(crate) struct Progress {
     pub(crate) loading: Option<LoadId>,
     /// It is far behind, and catches up at a limited rate.
     pub(crate) catching_up: bool,
+    /// Entries were withheld from it because of its backlog, and it has not got them all since.
+    pub(crate) was_spared: bool,
     /// No more entries are sent before this.
     pub(crate) paced_until: Option<Millis>,
     /// As it was reported last.
@@ -92,6 +94,7 @@ impl Progress {
             sent_bytes: 0,
             loading: None,
             catching_up: false,
+            was_spared: false,
             paced_until: None,
             fitness: Fitness::Fit,
             unfit_at: None,
@@ -131,11 +134,17 @@ impl Progress {
         self.sequence
     }
 
+    /// Whether the rate for catching up applies to its entries.
+    pub(crate) fn is_paced(&self) -> bool {
+        self.catching_up && !self.was_spared
+    }
+
     /// Makes a follower that catches up wait for as long as `bytes` take at `rate` bytes a second.
     pub(crate) fn pace(&mut self, bytes: usize, rate: u64, now: Millis, up_to_date: bool) {
         const MILLIS_PER_SECOND: u64 = 1000;
         self.catching_up &= !up_to_date;
-        if self.catching_up {
+        self.was_spared &= !up_to_date;
+        if self.is_paced() {
             let wait_ms = (bytes as u64).saturating_mul(MILLIS_PER_SECOND) / rate.max(1);
             self.paced_until = (wait_ms > 0).then(|| now.after(wait_ms));
         }

@@ -33,7 +33,7 @@ impl Node {
     }
 
     /// Transfers leadership to the most advanced voter that was heard within an election timeout.
-    /// Voters that are [fit to lead](Self::is_fit_to_lead) come first.
+    /// Voters that are [fit to lead](Self::is_fit_to_lead) and have all committed entries come first.
     /// Returns the voter, or `None` if there is none or this member does not lead.
     pub fn hand_over(&mut self) -> Option<NodeId> {
         let RoleState::Leader(leader) = &self.role else { return None };
@@ -43,8 +43,9 @@ impl Node {
                 && !self.reborn.contains(id)
                 && self.now.since(progress.heard_at) < limit
         });
-        let (&best, _) =
-            heard.max_by_key(|(id, progress)| (self.is_fit_to_lead(**id), progress.matched))?;
+        let (&best, _) = heard.max_by_key(|(id, progress)| {
+            (self.is_fit_to_lead(**id) && progress.matched >= self.log.commit(), progress.matched)
+        })?;
         self.transfer_leadership(best);
         Some(best)
     }

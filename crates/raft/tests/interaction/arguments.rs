@@ -51,7 +51,7 @@ impl FromStr for FitnessName {
     fn from_str(text: &str) -> Result<Self, String> {
         Ok(Self(match text {
             "fit" => Fitness::Fit,
-            "restoring" => Fitness::Restoring,
+            "behind" => Fitness::Behind,
             "lagging" => Fitness::Lagging,
             "full" => Fitness::Full,
             _ => return Err(format!("no such fitness: {text}")),

@@ -120,7 +120,7 @@ pub(crate) enum Verb {
     HandOut { node: u64, which: String },
     /// Sets whether a member refuses proposals as overload.
     Overload { node: u64, is: Switch },
-    /// Sets how well a member applies: `fit`, `restoring`, `lagging` or `full`.
+    /// Sets how well a member applies: `fit`, `behind`, `lagging` or `full`.
     Fitness { node: u64, is: FitnessName },
     /// Reports that the receiver of a snapshot makes progress.
     SnapshotAdvanced { node: u64, to: u64 },

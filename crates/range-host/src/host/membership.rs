@@ -52,7 +52,8 @@ impl Host {
         // Among equals, each range prefers another node.
         let best = followers.max_by_key(|peer| {
             let node = node_of(peer.id);
-            let keeps_up = group.node().is_fit_to_lead(peer.id);
+            let keeps_up =
+                group.node().is_fit_to_lead(peer.id) && peer.matched >= group.node().commit_index();
             (self.healthy.contains(&node), keeps_up, peer.matched, u64::from(node.0) ^ range.0)
         });
         if let Some(best) = best {
