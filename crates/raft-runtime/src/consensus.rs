@@ -27,7 +27,7 @@ use super::mailbox::Taken;
 use super::marking::note_position;
 use super::shared::Shared;
 use super::snapshots::{Outgoing, Urgencies};
-use super::watchdog::Watchdog;
+use super::watchdog::{Sickness, Watchdog, log_transfer};
 
 /// A leader whose timer is later than this has missed a heartbeat at etcd's default interval.
 const HEARTBEAT_DELAY_MAX: Duration = Duration::from_millis(100);
@@ -263,8 +263,11 @@ impl<M: HostedMachine> Consensus<M> {
         let log_reads = self.shared.log_reads.load(Ordering::Relaxed);
         let log_read = (log_reads % 2 == 1).then_some(log_reads);
         if let Some((to, why)) = self.watchdog.examine(self.host.replica().node(), log_read, now) {
-            tracing::warn!(to = %format_args!("{:x}", to.0), "transferring leadership: {why}");
+            log_transfer(to, why);
             self.host.event(Event::TransferLeadership(to));
+        }
+        if let Some(to) = self.watchdog.note_transfer(self.host.replica().transfer_for_lag()) {
+            log_transfer(to, Sickness::SlowMachine);
         }
     }
 

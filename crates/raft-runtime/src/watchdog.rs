@@ -5,7 +5,7 @@
 //! follower up to date. The replica itself [watches its state machine](quorate_replica::lag).
 //!
 //! The only remedy is a transfer to a voter that has all committed entries. So a sick member still
-//! votes and follows, and leads if no other member can.
+//! votes and follows, and may be elected again.
 
 use std::fmt;
 
@@ -29,6 +29,7 @@ const WARNING_INTERVAL_MS: u64 = 60_000;
 pub(super) enum Sickness {
     HungRead,
     SlowLog,
+    SlowMachine,
 }
 
 impl fmt::Display for Sickness {
@@ -36,8 +37,13 @@ impl fmt::Display for Sickness {
         f.write_str(match self {
             Self::HungRead => "a read from this member's log hangs",
             Self::SlowLog => "this member writes its log far more slowly than the others",
+            Self::SlowMachine => "this member applies committed entries too slowly",
         })
     }
+}
+
+pub(super) fn log_transfer(to: NodeId, why: Sickness) {
+    tracing::warn!(to = %format_args!("{:x}", to.0), "transferring leadership: {why}");
 }
 
 #[derive(Default)]
@@ -49,6 +55,7 @@ pub(super) struct Watchdog {
     log_lag: LogLag,
     transfer_due: Millis,
     transfers: usize,
+    noted_transfer: Option<(Millis, NodeId)>,
 }
 
 impl Watchdog {
@@ -86,13 +93,19 @@ impl Watchdog {
         Some((successor, sickness))
     }
 
+    /// Returns the successor once for each transfer that the replica has begun by itself.
+    pub(super) fn note_transfer(&mut self, latest: Option<(Millis, NodeId)>) -> Option<NodeId> {
+        let earlier = std::mem::replace(&mut self.noted_transfer, latest);
+        latest.filter(|_| latest != earlier).map(|(_, successor)| successor)
+    }
+
     /// The replica acts on its fitness by itself. This only tells the operator.
     fn log_fitness(&mut self, node: &Node, now: Millis) {
-        let lags = matches!(node.fitness(), Fitness::Lagging | Fitness::Full);
+        let lags = node.fitness() != Fitness::Fit;
         if self.lagging.waited_ms(lags.then_some(0), now) >= STALL_MS && now >= self.warning_due {
             self.warning_due = now.after(WARNING_INTERVAL_MS);
             let unapplied = node.commit_index().0 - node.applied_index().0;
-            tracing::warn!(unapplied, "this member applies committed entries too slowly");
+            tracing::warn!(unapplied, "{}", Sickness::SlowMachine);
         }
     }
 
@@ -177,6 +190,14 @@ mod tests {
         assert_eq!(lag_after(&[800; 4]), 3150);
         assert_eq!(lag_after(&[800, 800, 0, 800, 800, 100, 800]), 1550);
         assert_eq!(lag_after(&[200; 30]), 0);
+    }
+
+    #[test]
+    fn each_transfer_of_the_replica_is_noted_once() {
+        let (mut watchdog, to) = (Watchdog::default(), NodeId(2));
+        let looks = [None, Some(1), Some(1), Some(4000)].map(|at| at.map(|at| (Millis(at), to)));
+        let noted = looks.map(|latest| watchdog.note_transfer(latest));
+        assert_eq!(noted, [None, Some(to), None, Some(to)]);
     }
 
     #[test]

@@ -113,10 +113,6 @@ impl Log {
         self.handed_out
     }
 
-    pub(crate) fn applying_bytes(&self) -> usize {
-        self.applying.bytes
-    }
-
     /// The last entry, or the snapshot's last one if the log is empty.
     pub(crate) fn last_id(&self) -> EntryId {
         let term = self.term(self.last).expect("the last entry's term is known");

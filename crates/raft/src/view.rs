@@ -86,12 +86,6 @@ impl Node {
         self.log.handed_out()
     }
 
-    /// The size of the entries that were handed out and are not applied.
-    #[inline]
-    pub fn applying_bytes(&self) -> usize {
-        self.log.applying_bytes()
-    }
-
     /// A leader's view of the other members, ordered by ID. Empty if this member does not lead.
     pub fn progress(&self) -> impl Iterator<Item = PeerProgress> {
         let leader = match &self.role {

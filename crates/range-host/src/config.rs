@@ -144,8 +144,8 @@ fn lag_config(range: RangeId) -> LagConfig {
         return LagConfig::UNLIMITED;
     }
     let mut config = LagConfig::default();
-    // An allowance for each range would grow with their number.
-    config.allowance_bytes = 0;
+    // A bound in bytes for each range would grow with their number.
+    config.late_follower_is_full = true;
     // All ranges of a node share its applier, so the node sheds its leaderships as a whole.
     config.hand_over_after_ms = None;
     config

@@ -72,30 +72,32 @@ impl Default for FlushConfig {
     }
 }
 
-/// How far applying may fall behind the log. See the module [`lag`](crate::lag). Only a replica with
-/// a [`FlushConfig`] knows the size of its log, so only there the backlog has limits in bytes.
+/// How far applying may fall behind the log. See the module [`lag`](crate::lag).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LagConfig {
-    /// Milliseconds for which a committed entry may wait to be applied, before the member lags.
+    /// Milliseconds for which a committed entry may wait to be applied, before the member should not lead.
     pub wait_ms_max: u64,
-    /// Bytes of committed entries that may wait to be applied, before the member lags.
+    /// Bytes of committed entries that may wait to be applied, before the leader spares the member.
     pub lagging_bytes: u64,
     /// Bytes of such entries at which it takes no more, even if the quorum needs it.
     pub backlog_bytes_max: u64,
-    /// Bytes of new entries that a lagging follower takes before callers have to slow down.
-    pub allowance_bytes: u64,
+    /// Whether a follower beyond `wait_ms_max` takes no entries, even if the quorum needs it.
+    pub late_follower_is_full: bool,
     /// Milliseconds of lag after which a leader hands over; `None` if the host decides that.
     pub hand_over_after_ms: Option<u64>,
 }
 
 impl LagConfig {
+    /// A host must admit less work than its state machine does in this time, or load moves the leader.
+    pub const DEFAULT_WAIT_MS_MAX: u64 = 500;
+
     /// For a member that is never held back.
     pub const UNLIMITED: Self = Self {
         wait_ms_max: u64::MAX,
         lagging_bytes: u64::MAX,
         backlog_bytes_max: u64::MAX,
-        allowance_bytes: u64::MAX,
+        late_follower_is_full: false,
         hand_over_after_ms: None,
     };
 
@@ -109,16 +111,16 @@ impl LagConfig {
         let lagging_bytes = flush.log_retained_bytes.max(LAGGING_BYTES_MIN);
         let own_bytes = lagging_bytes.saturating_mul(OVERSHOOT_FACTOR);
         Self {
-            wait_ms_max: 500,
+            wait_ms_max: Self::DEFAULT_WAIT_MS_MAX,
             lagging_bytes,
             backlog_bytes_max: own_bytes.saturating_add(flush.log_retained_bytes_max),
-            allowance_bytes: 256 << 10,
+            late_follower_is_full: false,
             hand_over_after_ms: Some(3000),
         }
     }
 }
 
-/// A member lags after half a second or 64 MiB, and a leader hands over after three seconds.
+/// A member is unfit after half a second and spared after 64 MiB. A leader hands over after three seconds.
 impl Default for LagConfig {
     fn default() -> Self {
         Self::for_log(&FlushConfig::default())

@@ -84,7 +84,7 @@ impl FlushPolicy {
             flushing: self.flushing.map(|(index, _)| index),
             backlog_bytes: self.backlog_bytes(),
             is_paused: self.is_backlog_full(),
-            is_overloaded: self.is_overloaded(node, self.unapplied_bytes(node)),
+            is_overloaded: self.is_overloaded(node),
             log_bytes: self.retention.sizes.bytes(),
         }
     }
@@ -97,19 +97,14 @@ impl FlushPolicy {
         self.backlog_bytes() >= self.config.backlog_bytes_max
     }
 
-    /// The size of the committed entries that are not applied.
-    pub(crate) fn unapplied_bytes(&self, node: &Node) -> u64 {
-        let (applied, commit) = (node.applied_index(), node.commit_index());
-        if applied < commit { self.retention.sizes.bytes_between(applied, commit) } else { 0 }
-    }
-
-    fn is_overloaded(&self, node: &Node, bytes: u64) -> bool {
+    fn is_overloaded(&self, node: &Node) -> bool {
+        let bytes = self.retention.sizes.unapplied_bytes(node);
         let entries = node.commit_index().0 - node.applied_index().0;
         entries > self.config.unapplied_entries_max || bytes > self.config.unapplied_bytes_max
     }
 
     /// Tells the core which entries to hand out, and whether to accept proposals.
-    pub(crate) fn steer(&self, now: Millis, unapplied_bytes: u64, node: &mut Node) {
+    pub(crate) fn steer(&self, now: Millis, node: &mut Node) {
         node.set_hand_out(if self.is_backlog_full() {
             HandOut::Nothing
         } else if self.is_due(now) {
@@ -117,21 +112,12 @@ impl FlushPolicy {
         } else {
             HandOut::Committed
         });
-        node.set_overloaded(self.is_overloaded(node, unapplied_bytes));
+        node.set_overloaded(self.is_overloaded(node));
     }
 
     /// Records the core's output.
     pub(crate) fn observe(&mut self, ready: &Ready, now: Millis) {
-        let sizes = &mut self.retention.sizes;
-        if let Some(persist) = &ready.persist {
-            if let Some(snapshot) = &persist.snapshot {
-                sizes.restart(snapshot.last.index);
-            }
-            sizes.append(&persist.entries);
-        }
-        if let Some(snapshot) = &ready.compact {
-            sizes.compact(snapshot.last.index);
-        }
+        self.retention.sizes.observe(ready);
         if !ready.committed.is_empty() {
             self.waiting_since.get_or_insert(now);
         }

@@ -4,21 +4,22 @@
 //! The *backlog* is the committed entries that are not applied. Their number says little, because an
 //! entry may hold one command or thousands. So it is measured in time and in bytes:
 //!
-//! - A member *lags* if an entry has waited too long, or if the backlog is large. Its leader then sends
-//!   it nothing while the quorum can do without it. It catches up later, from the log or a snapshot.
-//! - If the quorum needs it, it first takes all entries that were committed without it, so that the
-//!   group serves again at once. New entries cost *credit*, which it earns by applying. Without credit
-//!   it is *full*. So callers slow down, until the backlog is gone.
-//! - It is also full if the backlog reaches its bound, whatever the quorum needs.
-//! - A leader that lags for long hands over, if a voter is fit. A long command delays all members alike,
-//!   so it causes no transfer.
+//! - A member is *behind* if an entry has waited too long. That only decides who leads. Withheld entries
+//!   would leave a gap in its log after each stall, which a failover would have to close first.
+//! - It *lags* from the time at which its backlog is large, until it is fit again. Its leader sends it
+//!   nothing while the quorum can do without it. It catches up later, from the log or a snapshot.
+//! - If the quorum needs it, it takes entries until the backlog reaches its bound. Then it is *full*, and
+//!   callers slow down to its pace. A repair lifts the bound, because it may need entries to end.
+//! - A host with many groups cannot afford that bound for each. It
+//!   [makes](LagConfig::late_follower_is_full) a follower full as soon as it is behind.
+//! - A leader that is behind for long hands over, if a voter is fit. A long command delays all members
+//!   alike, so it causes no transfer.
 
-use quorate_raft::{Entry, Fitness, LogIndex, Millis, Node, NodeId, Ready, Role};
+use quorate_raft::{Fitness, LogIndex, Millis, Node, NodeId, Ready, Recovered, Role};
 
 use crate::config::LagConfig;
+use crate::retention::{LogSizes, mark_bytes};
 
-/// Bytes that a lagging member must apply for each new byte. With more than 1, its backlog shrinks.
-const APPLIED_BYTES_PER_NEW_BYTE: i64 = 2;
 /// Milliseconds between two transfers. A failing transfer blocks the group's proposals.
 const TRANSFER_RETRY_MS: u64 = 3000;
 
@@ -27,19 +28,18 @@ const TRANSFER_RETRY_MS: u64 = 3000;
 #[derive(Debug)]
 pub(crate) struct LagPolicy {
     config: LagConfig,
+    sizes: LogSizes,
     /// One committed entry after another is timed on its way to the state.
     watched: Option<Unapplied>,
     /// The sum of the waits in a row that were too long.
     earlier_lag_ms: u64,
-    /// Applied bytes that new entries have not used up. Entries that were under way make it negative.
-    credit_bytes: i64,
-    /// The credit with which it begins to lag.
-    allowance_bytes: i64,
+    /// When the latest of those waits ended.
+    wait_ended: Millis,
     /// The last entry of the latest snapshot that was handed out to be installed.
     installing: LogIndex,
     /// A repair may delay applying, and may need the leader's entries to end.
     pub(crate) is_repairing: bool,
-    transfer_due: Millis,
+    pub(crate) latest_transfer: Option<(Millis, NodeId)>,
     transfers: usize,
 }
 
@@ -59,31 +59,32 @@ impl Unapplied {
 }
 
 impl LagPolicy {
-    pub(crate) fn new(config: LagConfig) -> Self {
-        let allowance = i64::try_from(config.allowance_bytes).unwrap_or(i64::MAX);
-        let allowance_bytes = allowance.saturating_mul(APPLIED_BYTES_PER_NEW_BYTE);
+    pub(crate) fn new(config: LagConfig, recovered: &Recovered) -> Self {
+        let Recovered { snapshot, last, sizes, .. } = recovered;
+        let mark_bytes = mark_bytes(config.lagging_bytes);
         Self {
             config,
+            sizes: LogSizes::recovered(mark_bytes, snapshot.last.index, *last, sizes),
             watched: None,
             earlier_lag_ms: 0,
-            credit_bytes: allowance_bytes,
-            allowance_bytes,
+            wait_ended: Millis(0),
             installing: LogIndex(0),
             is_repairing: false,
-            transfer_due: Millis(0),
+            latest_transfer: None,
             transfers: 0,
         }
     }
 
     /// Tells the core how fit it is, and lets a slow leader hand over.
-    pub(crate) fn steer(&mut self, now: Millis, backlog_bytes: u64, node: &mut Node) {
+    pub(crate) fn steer(&mut self, now: Millis, node: &mut Node) {
+        // The size may be too high by a mark's distance, which must not make a healthy member lag.
+        let backlog_bytes = self.sizes.unapplied_bytes(node).saturating_sub(self.sizes.mark_bytes);
         let waited_ms = self.watch(now, node);
         let is_late = waited_ms.is_some_and(|waited_ms| {
             // The entry behind a late one has waited too, before it was watched.
             waited_ms > self.config.wait_ms_max || self.earlier_lag_ms > 0
         });
         if !is_late && backlog_bytes <= self.config.lagging_bytes {
-            self.credit_bytes = self.allowance_bytes;
             if node.fitness() != Fitness::Fit {
                 node.set_fitness(Fitness::Fit);
             }
@@ -108,27 +109,35 @@ impl LagPolicy {
             let goes_on = || applied < commit || node.role().role == Role::Leader;
             let was_late = waited_ms > self.config.wait_ms_max && goes_on();
             self.earlier_lag_ms = if was_late { self.earlier_lag_ms + waited_ms } else { 0 };
+            self.wait_ended = now;
+        }
+        // A member that had time to be idle has kept up.
+        if self.watched.is_none() && now.since(self.wait_ended) > self.config.wait_ms_max {
+            self.earlier_lag_ms = 0;
         }
         let newest = Unapplied { index: commit, since: now, rested_ms: 0 };
         (applied < commit).then(|| self.watched.get_or_insert(newest).waited_ms(now))
     }
 
     fn unfitness(&self, backlog_bytes: u64, node: &Node) -> Fitness {
+        let was_spared = matches!(node.fitness(), Fitness::Lagging | Fitness::Full);
         if self.is_repairing {
-            Fitness::Restoring
+            Fitness::Behind
         } else if backlog_bytes >= self.config.backlog_bytes_max {
             Fitness::Full
         } else if node.applied_index() < self.installing {
-            Fitness::Restoring
-        } else if self.credit_bytes <= 0 && node.role().role != Role::Leader {
+            Fitness::Behind
+        } else if self.config.late_follower_is_full && node.role().role != Role::Leader {
             Fitness::Full
-        } else {
+        } else if was_spared || backlog_bytes > self.config.lagging_bytes {
             Fitness::Lagging
+        } else {
+            Fitness::Behind
         }
     }
 
     fn maybe_hand_over(&mut self, now: Millis, node: &mut Node) {
-        if now < self.transfer_due {
+        if self.latest_transfer.is_some_and(|(began, _)| now.since(began) < TRANSFER_RETRY_MS) {
             return;
         }
         // Only a leader has the progress of its peers. A follower reports before it answers a heartbeat.
@@ -142,23 +151,16 @@ impl LagPolicy {
         // They take turns, because a voter may be unable to campaign.
         let Some(turn) = self.transfers.checked_rem(successors.len()) else { return };
         self.transfers += 1;
-        self.transfer_due = now.after(TRANSFER_RETRY_MS);
+        self.latest_transfer = Some((now, successors[turn]));
         node.transfer_leadership(successors[turn]);
     }
 
     /// Records the core's output.
-    pub(crate) fn observe(&mut self, ready: &Ready, node: &Node) {
+    pub(crate) fn observe(&mut self, ready: &Ready) {
         if let Some(snapshot) = &ready.install {
             self.installing = snapshot.last.index;
         }
-        if matches!(node.fitness(), Fitness::Lagging | Fitness::Full)
-            && node.role().role != Role::Leader
-            && let Some(persist) = &ready.persist
-        {
-            let new = persist.entries.iter().filter(|entry| entry.id.index > node.commit_index());
-            let bytes: usize = new.map(Entry::size_bytes).sum();
-            self.credit_bytes -= bytes as i64 * APPLIED_BYTES_PER_NEW_BYTE;
-        }
+        self.sizes.observe(ready);
     }
 
     /// Records that the replica's clock stood still.
@@ -166,12 +168,5 @@ impl LagPolicy {
         if let Some(watched) = &mut self.watched {
             watched.rested_ms = watched.rested_ms.saturating_add(ms);
         }
-    }
-
-    /// Records that entries of this size were applied.
-    pub(crate) fn applied(&mut self, bytes: usize) {
-        // Credit cannot be saved up for a burst. But any credit is enough for one more request.
-        let credit_bytes_max = self.allowance_bytes.max(1);
-        self.credit_bytes = self.credit_bytes.saturating_add(bytes as i64).min(credit_bytes_max);
     }
 }

@@ -60,11 +60,12 @@ impl Replica {
     /// Starts as a follower, from what the log's recovery found.
     pub fn new(config: ReplicaConfig, recovered: Recovered, now: Millis) -> Self {
         let flush_policy = config.flush.map(|flush| FlushPolicy::new(flush, &recovered));
+        let lag_policy = LagPolicy::new(config.lag, &recovered);
         let mut node = Node::new(config.raft.clone(), recovered, now);
         node.treat_unstarted(config.unstarted);
         Self {
             flush_policy,
-            lag_policy: LagPolicy::new(config.lag),
+            lag_policy,
             node,
             core_read_last: ReadId(config.boot),
             config,
@@ -151,6 +152,12 @@ impl Replica {
             self.machine = MachineUse::Everything;
             self.node.set_hand_out(HandOut::Committed);
         }
+    }
+
+    /// The latest transfer that this member began because it [applies slowly](crate::lag), for the
+    /// host's log: its time and the successor.
+    pub fn transfer_for_lag(&self) -> Option<(Millis, NodeId)> {
+        self.lag_policy.latest_transfer
     }
 
     pub(crate) fn set_repairing(&mut self, is_repairing: bool) {
@@ -242,9 +249,7 @@ impl Replica {
             self.machine = MachineUse::Everything;
             self.node.set_hand_out(HandOut::Committed);
         }
-        let bytes_before = self.node.applying_bytes();
         self.node.applied(index);
-        self.lag_policy.applied(bytes_before - self.node.applying_bytes());
     }
 
     /// Returns everything that the host must do now.
@@ -254,7 +259,7 @@ impl Replica {
         self.request_reads();
         self.steer();
         let ready = self.node.take_ready();
-        self.lag_policy.observe(&ready, &self.node);
+        self.lag_policy.observe(&ready);
         if let Some(policy) = &mut self.flush_policy {
             policy.observe(&ready, self.now);
         }
@@ -283,14 +288,10 @@ impl Replica {
 
     /// Tells the core what the state machine can take.
     fn steer(&mut self) {
-        let mut backlog_bytes = 0;
         if let Some(policy) = &self.flush_policy {
-            let unapplied_bytes = policy.unapplied_bytes(&self.node);
-            policy.steer(self.now, unapplied_bytes, &mut self.node);
-            // The size may be too high by this much, which must not make a healthy member lag.
-            backlog_bytes = unapplied_bytes.saturating_sub(policy.retention.sizes.mark_bytes);
+            policy.steer(self.now, &mut self.node);
         }
-        self.lag_policy.steer(self.now, backlog_bytes, &mut self.node);
+        self.lag_policy.steer(self.now, &mut self.node);
         if self.machine != MachineUse::Everything {
             self.node.set_hand_out(HandOut::Nothing);
         }

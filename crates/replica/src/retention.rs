@@ -21,16 +21,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_raft::{Entry, LogIndex, NodeId, PeerProgress, ProgressState};
+use quorate_raft::{Entry, LogIndex, Node, NodeId, PeerProgress, ProgressState, Ready};
 
 use crate::config::FlushConfig;
 
 /// Distance between two marks of [`LogSizes`]: small enough for the smallest limit, large enough
 /// that the marks take little memory.
-fn mark_bytes(config: &FlushConfig) -> u64 {
+pub(crate) fn mark_bytes(smallest_limit_bytes: u64) -> u64 {
     const MARKS_PER_BOUND: u64 = 64;
     const MARK_BYTES_MAX: u64 = 1 << 20;
-    (config.log_retained_bytes / MARKS_PER_BOUND).clamp(1, MARK_BYTES_MAX)
+    (smallest_limit_bytes / MARKS_PER_BOUND).clamp(1, MARK_BYTES_MAX)
 }
 
 #[derive(Debug)]
@@ -59,7 +59,7 @@ impl Retention {
         last: LogIndex,
         marks: &[(LogIndex, u64)],
     ) -> Self {
-        let sizes = LogSizes::recovered(mark_bytes(&config), first, last, marks);
+        let sizes = LogSizes::recovered(mark_bytes(config.log_retained_bytes), first, last, marks);
         Self { config, sizes, sending: BTreeMap::new() }
     }
 
@@ -143,7 +143,7 @@ pub(crate) struct LogSizes {
 }
 
 impl LogSizes {
-    fn recovered(
+    pub(crate) fn recovered(
         mark_bytes: u64,
         first: LogIndex,
         last: LogIndex,
@@ -162,6 +162,19 @@ impl LogSizes {
     /// The size of the whole log.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes - self.bytes_to(self.first)
+    }
+
+    /// Records what the core's output does to the log.
+    pub(crate) fn observe(&mut self, ready: &Ready) {
+        if let Some(persist) = &ready.persist {
+            if let Some(snapshot) = &persist.snapshot {
+                self.restart(snapshot.last.index);
+            }
+            self.append(&persist.entries);
+        }
+        if let Some(snapshot) = &ready.compact {
+            self.compact(snapshot.last.index);
+        }
     }
 
     /// Records a write, which replaces the log from its first entry on.
@@ -194,6 +207,12 @@ impl LogSizes {
         let enough = self.marks.partition_point(|&(_, before)| before + bytes <= self.bytes);
         let newest = self.marks.range(..enough).next_back().map(|&(index, _)| index);
         newest.unwrap_or(self.first).max(self.first)
+    }
+
+    /// The size of the committed entries that are not applied.
+    pub(crate) fn unapplied_bytes(&self, node: &Node) -> u64 {
+        let (applied, commit) = (node.applied_index(), node.commit_index());
+        if applied < commit { self.bytes_between(applied, commit) } else { 0 }
     }
 
     /// The size of the entries after `from` up to `to`.

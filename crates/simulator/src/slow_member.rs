@@ -4,7 +4,7 @@
 //! 1. One member begins to take seconds for each entry, and gets a backlog. If it leads, it hands over.
 //! 2. The others commit at their own pace, and its log does not grow.
 //! 3. So many members stop that the quorum needs it. A fit member is elected, and commits at once.
-//! 4. Clients write as fast as they can, and its backlog does not grow.
+//! 4. Clients write as fast as they can, and its backlog stays within its bound.
 
 use quorate_raft::{Replication, Status};
 use quorate_replica::LagConfig;
@@ -28,9 +28,15 @@ const WRITES: u64 = 20;
 const NEEDED_MS: u64 = 20_000;
 /// Milliseconds between two of their writes.
 const WRITE_PAUSE_MS: u64 = 100;
-/// Entries by which its backlog may grow meanwhile: its allowance, and the writes that the leader takes
-/// before it refuses more.
-const GROWTH_ENTRIES_MAX: u64 = 40;
+/// The backlog at which it is spared. The writes of the first step exceed it.
+const LAGGING_BYTES: u64 = 1 << 10;
+/// The bound of its backlog. Only the writes of the last step reach it.
+const BACKLOG_BYTES_MAX: u64 = 1 << 13;
+/// The size of an entry without a command.
+const ENTRY_BYTES_MIN: u64 = 64;
+/// Entries by which its backlog may exceed the bound: the writes that the leader takes before it refuses
+/// more.
+const EXCESS_ENTRIES_MAX: u64 = 20;
 
 impl Options {
     /// It depends on the seed's number, to leave other seeds unchanged.
@@ -42,9 +48,8 @@ impl Options {
     pub(crate) fn lag(&self) -> LagConfig {
         let mut config = LagConfig::default();
         if self.has_slow_member() {
-            config.lagging_bytes = 1 << 12;
-            config.backlog_bytes_max = 1 << 16;
-            config.allowance_bytes = 1 << 8;
+            config.lagging_bytes = LAGGING_BYTES;
+            config.backlog_bytes_max = BACKLOG_BYTES_MAX;
         }
         config
     }
@@ -82,7 +87,6 @@ pub(crate) fn serve_beside_slow_member<W: Workload>(simulation: &mut Simulation<
     let slow = simulation.fault_rng.position(simulation.members.len());
     let fast = (slow + 1) % simulation.members.len();
     simulation.note(format_args!("{} becomes slow", simulation.id_of(slow)));
-    simulation.counters.count(Counter::SlowMembers);
     simulation.slow_member = Some(slow);
     let mut trial = Trial { simulation, slow, fast };
     trial.commit_without()?;
@@ -112,6 +116,7 @@ impl<W: Workload> Trial<'_, W> {
         if before.applied == before.commit {
             return Ok(());
         }
+        self.simulation.counters.count(Counter::SlowMembers);
         Checker::Liveness
             .require(!self.simulation.members[self.slow].leads(), || format!("slow {id} leads"))?;
         (0..WRITES).try_for_each(|_| self.simulation.probe(self.fast, true))?;
@@ -157,8 +162,9 @@ impl<W: Workload> Trial<'_, W> {
         let after = self.status();
         let backlog = |status: &Status| status.last.index.0 - status.applied.0;
         let (before, after) = (backlog(&before), backlog(&after));
+        let entries_max = BACKLOG_BYTES_MAX / ENTRY_BYTES_MIN + EXCESS_ENTRIES_MAX;
         let is_restoring = self.status().compacted.index > began.last.index;
-        Checker::Liveness.require(after <= before + GROWTH_ENTRIES_MAX || is_restoring, || {
+        Checker::Liveness.require(after <= entries_max || is_restoring, || {
             format!("the backlog of slow {id} grows from {before} to {after} entries")
         })
     }

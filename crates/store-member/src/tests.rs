@@ -2,7 +2,7 @@
 //! thread that applies entries.
 
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_kv::PutRequest;
 use quorate_net::transport::{PeerTransport, Transport};
@@ -18,6 +18,8 @@ use crate::interposer::Interposer;
 
 const RETRY: Duration = Duration::from_millis(20);
 const LARGE_BYTES: usize = 256 << 10;
+/// A member is unfit after half a second. The rest lets its leader learn that on a busy machine.
+const KNOWN_UNFIT: Duration = Duration::from_secs(2);
 
 /// Passes a member's handle to the test.
 #[derive(Debug)]
@@ -145,9 +147,13 @@ async fn the_cluster_serves_after_its_leader_has_stopped_beside_a_slow_member() 
         let root = TempDir::new().unwrap();
         let mut members = cluster(&root, &[]).await;
         members[slow].stand_still().await;
-        for key in 0..20 {
-            members[0].put(key, 16).await;
-        }
+        members[0].put(0, 16).await;
+        let began = Instant::now();
+        until("the leader knows of the stall", async || {
+            members[0].put(0, 16).await;
+            began.elapsed() > KNOWN_UNFIT
+        })
+        .await;
         members[0].process = None;
         members[3 - slow].put(0, 16).await;
         assert!(members[3 - slow].leads());

@@ -19,7 +19,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_raft::{DropReason, Millis, Node, Proposal, ProposalOutcome, RequestId, Term};
+use quorate_raft::{DropReason, Fitness, Millis, Node, Proposal, ProposalOutcome, RequestId, Term};
 
 /// Commands in a round. A message between members has room for more.
 const ROUND_COMMANDS_MAX: usize = 4096;
@@ -159,8 +159,12 @@ impl<P> Queue<P> {
         {
             self.deadlines.pop_first();
             let command = self.waiting.remove(&number).expect("each deadline has its command");
-            let refusal = self.refusal.filter(|_| node.leader().is_some());
-            let reason = refusal.unwrap_or(DropReason::NoLeader);
+            let reason = match node.leader() {
+                None => DropReason::NoLeader,
+                // A leader that spares this member does not show it that a round is placed.
+                Some(_) if node.fitness() != Fitness::Fit => DropReason::Overload,
+                Some(_) => self.refusal.unwrap_or(DropReason::NoLeader),
+            };
             self.unsent.push(Unsent { waiting: command.waiting, reason });
         }
     }

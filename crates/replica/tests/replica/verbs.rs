@@ -51,7 +51,11 @@ pub(crate) enum Verb {
         #[arg(key)]
         unapplied_bytes_max: Option<u64>,
         #[arg(key)]
-        allowance: Option<u64>,
+        lagging: Option<u64>,
+        #[arg(key)]
+        full: Option<u64>,
+        #[arg(key)]
+        late_is_full: Option<bool>,
     },
 
     /// Sets what happens to a RequestVote: `vote "t1:0->3 #1 drop"`.
@@ -304,9 +308,8 @@ impl Script {
             return;
         };
         let Verb::StartStores { retained, retained_max, compaction_min, .. } = verb else { return };
-        let Verb::StartStores { unapplied_max, unapplied_bytes_max, allowance, .. } = verb else {
-            return;
-        };
+        let Verb::StartStores { unapplied_max, unapplied_bytes_max, .. } = verb else { return };
+        let Verb::StartStores { lagging, full, late_is_full, .. } = verb else { return };
         let flush = FlushConfig {
             flush_bytes: flush_bytes.unwrap_or(FAR),
             flush_interval_ms: flush_interval.unwrap_or(FAR),
@@ -319,7 +322,9 @@ impl Script {
         };
         self.host = Host::new(*nodes, Show::Store, |id| {
             let mut config = ReplicaConfig::new(Config::new(id, 1), 1);
-            config.lag.allowance_bytes = allowance.unwrap_or(FAR);
+            config.lag.late_follower_is_full = late_is_full.unwrap_or(false);
+            config.lag.lagging_bytes = lagging.unwrap_or(FAR);
+            config.lag.backlog_bytes_max = full.unwrap_or(FAR);
             ReplicaConfig { flush: Some(flush), ..config }
         });
         self.host.handle(NodeId(0), [Event::Campaign]);

@@ -126,3 +126,22 @@ fn a_leader_whose_time_is_over_begins_no_round() {
     let replacement = Message::AppendRequest { sequence: 0, previous, entries, commit };
     assert_eq!(names(&forwarded(&receive(&mut host, 3001, 2, replacement))), ["a", "b"]);
 }
+
+#[test]
+fn a_command_that_waits_for_a_slow_member_is_given_up_as_overload() {
+    let mut host = follower();
+    let (previous, commit) = (EntryId::new(1, 1), LogIndex(2));
+    let entries = vec![Entry { id: EntryId::new(1, 2), payload: Payload::Empty }];
+    host.event(Event::Peer(from_leader(
+        1,
+        Message::AppendRequest { sequence: 0, previous, entries, commit },
+    )));
+    // The entry is never applied.
+    host.take_actions();
+    host.take_actions();
+    append(&mut host, 4990, 1, &[], 2);
+    enqueue(&mut host, 4991, &["a"]);
+    enqueue(&mut host, 4992, &["b"]);
+    enqueue(&mut host, 5005, &[]);
+    assert_eq!(host.take_unsent(), [Unsent { waiting: "b", reason: DropReason::Overload }]);
+}
