@@ -157,7 +157,8 @@ impl<M: StateMachine> Member<M> {
 
     /// As [`propose`](Self::propose), but returns as soon as the member has queued the command. So one
     /// task can keep many commands in flight, in their order. It waits while the member has as many
-    /// in flight as its state machine applies in a tenth of the request timeout, or 16,384, or 32 MiB.
+    /// in flight as its state machine applies in 100 ms or a tenth of the request timeout, whichever is
+    /// shorter. The most is 16,384 commands or 32 MiB.
     ///
     /// A command that fails does not stop the later ones. If its outcome is unknown, it may be applied
     /// after them.

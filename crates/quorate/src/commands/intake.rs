@@ -2,8 +2,8 @@
 //!
 //! A caller appends its command to the open batch. The consensus thread takes the batches when a round
 //! begins, which for a lone command is at once. Without room, or while the member's threads do not run,
-//! callers wait in a *line*. Whoever makes room moves their commands on, so that no later caller can
-//! overtake them before they are polled again.
+//! callers wait in a *line*. The thread that makes room moves their commands on, so that no later caller
+//! can overtake them before they are polled again.
 
 use std::collections::BTreeMap;
 use std::mem;

@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use quorate_replica::LagConfig;
+
 const COMMANDS_MAX: usize = 16_384;
 /// Enough to keep the state machine busy during the next round.
 const COMMANDS_MIN: usize = 4;
@@ -13,8 +15,10 @@ const COMMANDS_MIN: usize = 4;
 const BATCH_COMMANDS_MAX: usize = 1024;
 /// Reads and responses wait for a whole entry.
 const BATCH_TIME_MAX: Duration = Duration::from_millis(20);
-/// The backlog gets this part of the request timeout, because other members add theirs.
+/// The backlog gets at most this part of the request timeout, because other members add theirs.
 const BACKLOG_DIVISOR: u32 = 10;
+/// The windows of five members together must not make a healthy member unfit to lead.
+const BACKLOG_TIME_MAX: Duration = Duration::from_millis(LagConfig::DEFAULT_WAIT_MS_MAX / 5);
 /// The estimate before the first command.
 const FIRST_COMMAND_TIME: Duration = Duration::from_millis(4);
 
@@ -29,7 +33,7 @@ pub(super) struct Window {
 
 impl Window {
     pub(super) fn new(request_timeout: Duration) -> Self {
-        Self::of(request_timeout / BACKLOG_DIVISOR, FIRST_COMMAND_TIME)
+        Self::of(BACKLOG_TIME_MAX.min(request_timeout / BACKLOG_DIVISOR), FIRST_COMMAND_TIME)
     }
 
     fn of(backlog_time_max: Duration, command_time: Duration) -> Self {
@@ -57,9 +61,10 @@ fn the_limits_follow_the_time_of_a_command() {
         (0..batches).for_each(|_| window.observe(commands, Duration::from_millis(time_ms)));
         (window.commands_max, window.batch_commands_max)
     };
-    assert_eq!(after(0, 1, 0), (250, 5));
-    assert_eq!(after(1, 5, 0), (500, 10));
+    assert_eq!(after(0, 1, 0), (25, 5));
+    assert_eq!(after(1, 5, 0), (50, 10));
     assert_eq!(after(100, 5, 0), (COMMANDS_MAX, BATCH_COMMANDS_MAX));
-    assert_eq!(after(1, 1000, 1000), (1000, 20));
+    assert_eq!(after(1, 1000, 1000), (100, 20));
     assert_eq!(after(1, 1, 60_000), (COMMANDS_MIN, 1));
+    assert_eq!(Window::new(Duration::from_millis(400)).commands_max, 10);
 }

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate::blocking::Member;
 use quorate::{Bytes, Config, Snapshot, StateMachine};
@@ -13,6 +13,8 @@ use crate::{eventually, until};
 
 /// The size of a command that fills disks.
 const LARGE_BYTES: usize = 128 << 10;
+/// A member is unfit after half a second. The rest lets its leader learn that on a busy machine.
+const KNOWN_UNFIT: Duration = Duration::from_secs(2);
 
 /// Stops a state machine, or lets it take a while for each command.
 #[derive(Default)]
@@ -127,9 +129,12 @@ fn the_group_serves_after_its_leader_has_stopped_beside_a_slow_member() {
         let members = start(&trio, |config| config);
         let (leader, fast, slow) = (&members[0], &members[3 - slow], &members[slow]);
         slow.brake.set(Brake::STOP);
-        for _ in 0..20 {
+        leader.write(16);
+        let began = Instant::now();
+        until("the leader knows of the stall", || {
             leader.write(16);
-        }
+            began.elapsed() > KNOWN_UNFIT
+        });
         leader.member.stop();
         let count = fast.write(16);
         assert!(fast.leads());
@@ -152,6 +157,27 @@ fn a_slow_leader_hands_over() {
 
 #[test]
 #[ignore = "slow"]
+fn a_saturated_leader_keeps_leading() {
+    /// They take longer than a slow leader needs to hand over.
+    const COMMANDS: usize = 6000;
+    // In the second group, the followers are fitter than the leader.
+    for braked in [3, 1] {
+        let trio = Trio::new();
+        // A busy machine must cause no election.
+        let members = start(&trio, |config| config.election_timeout(Duration::from_secs(2)));
+        members[..braked].iter().for_each(|it| it.brake.set(Duration::from_millis(1)));
+        let leader = &members[0].member;
+        let term = leader.group().term;
+        let pending = Vec::from_iter((0..COMMANDS).map(|_| leader.submit(&Bytes::new()).unwrap()));
+        for command in pending {
+            command.wait().unwrap();
+        }
+        assert_eq!(leader.group().term, term, "with {braked} slow members");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn the_log_of_a_slow_member_is_bounded() {
     const WRITTEN_BYTES: usize = 48 << 20;
     let trio = Trio::new();
@@ -167,16 +193,22 @@ fn the_log_of_a_slow_member_is_bounded() {
 #[test]
 #[ignore = "slow"]
 fn callers_slow_down_if_the_quorum_needs_a_slow_member() {
-    const WRITES_MAX: usize = (48 << 20) / LARGE_BYTES;
+    /// Three times the 4 MiB at which it is spared, and the 8 MiB that its leader keeps for it.
+    const BOUND_WRITES: usize = (20 << 20) / LARGE_BYTES;
+    /// A member measures its backlog in steps, and learns of a commit late.
+    const ERROR_WRITES_MAX: usize = 4;
     let trio = Trio::new();
     let [leader, stopped, slow] = &start(&trio, |config| {
         config.snapshot_after_bytes(1 << 20).request_timeout(Duration::from_secs(2))
     });
     stopped.member.stop();
     slow.brake.set(Brake::STOP);
+    for _ in 0..BOUND_WRITES - ERROR_WRITES_MAX {
+        leader.write(LARGE_BYTES);
+    }
     let command = Bytes::from(vec![7; LARGE_BYTES]);
-    let writes = (0..WRITES_MAX).take_while(|_| leader.member.propose(&command).is_ok()).count();
-    assert!(writes < WRITES_MAX / 4, "{writes} writes");
+    let more = (0..BOUND_WRITES).take_while(|_| leader.member.propose(&command).is_ok()).count();
+    assert!(more <= 2 * ERROR_WRITES_MAX, "{more} more writes");
     // They go on at its pace.
     slow.brake.set(Duration::from_millis(100));
     let count = (0..5).map(|_| leader.write(LARGE_BYTES)).max();
