@@ -192,16 +192,19 @@ impl Node {
     /// to date. A host then sends the voter's snapshot without a limit on its rate.
     pub fn quorum_needs(&self, peer: NodeId) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
-        let silence_ms_max =
-            self.config.heartbeat_interval_ms.saturating_mul(SILENT_HEARTBEATS_MAX);
-        let is_reliable = self.reported(leader, true, |progress| {
-            matches!(progress.state, State::Replicate(_))
-                && !self.holds_back(progress)
-                && self.now.since(progress.heard_at) <= silence_ms_max
-        });
+        let is_reliable = self.reported(leader, true, |progress| self.is_reliable(progress));
         let configuration = self.log.configuration();
         configuration.is_voter(peer)
             && (leader.unaided.is_overdue || !is_quorum(configuration, is_reliable))
+    }
+
+    /// Whether the follower answers, and gets new entries without a delay.
+    pub(crate) fn is_reliable(&self, progress: &Progress) -> bool {
+        let silence_ms_max =
+            self.config.heartbeat_interval_ms.saturating_mul(SILENT_HEARTBEATS_MAX);
+        matches!(progress.state, State::Replicate(_))
+            && !self.holds_back(progress)
+            && self.now.since(progress.heard_at) <= silence_ms_max
     }
 
     fn holds_back(&self, progress: &Progress) -> bool {

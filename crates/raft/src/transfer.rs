@@ -33,7 +33,8 @@ impl Node {
     }
 
     /// Transfers leadership to the most advanced voter that was heard within an election timeout.
-    /// Voters that are [fit to lead](Self::is_fit_to_lead) and have all committed entries come first.
+    /// Voters that are [fit to lead](Self::is_fit_to_lead) come first, if they have all committed
+    /// entries or are about to.
     /// Returns the voter, or `None` if there is none or this member does not lead.
     pub fn hand_over(&mut self) -> Option<NodeId> {
         let RoleState::Leader(leader) = &self.role else { return None };
@@ -44,7 +45,10 @@ impl Node {
                 && self.now.since(progress.heard_at) < limit
         });
         let (&best, _) = heard.max_by_key(|(id, progress)| {
-            (self.is_fit_to_lead(**id) && progress.matched >= self.log.commit(), progress.matched)
+            // A slow member may have acknowledged the latest entries first.
+            let is_about_to = self.is_reliable(progress) && !progress.catching_up;
+            let is_current = progress.matched >= self.log.commit() || is_about_to;
+            (self.is_fit_to_lead(**id) && is_current, progress.matched)
         })?;
         self.transfer_leadership(best);
         Some(best)
