@@ -74,6 +74,11 @@ impl Shared {
         {
             return self.queue_answer(caller, &Answer::System(self.timestamps_answer(first, None)));
         }
+        if let Call::System(SystemCall::NumberedTimestamps(request), term_report) = &call
+            && let Some(answer) = self.hand_out_numbered_at_once(*term_report, request)
+        {
+            return self.queue_answer(caller, &Answer::System(answer));
+        }
         self.count_load(&call, caller.process.node);
         self.serve(call, move |shared, answer| shared.send_answer(caller, &answer));
     }

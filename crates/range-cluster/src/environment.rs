@@ -8,8 +8,8 @@ use futures_util::{FutureExt, TryFutureExt};
 use quorate_range_host::{Command, Outcome, Proposal, Refusal, Request};
 use quorate_range_mvcc as mvcc;
 use quorate_range_placement::{
-    Ban, Bans, Descriptor, FormatLevel, NodeNumber, Process, RangeId, Redirect, ReplicaId, Route,
-    TermReport, Timestamp, Unavailable, system,
+    Ban, Bans, Descriptor, FormatLevel, NodeNumber, NumberedTimestamp, Process, RangeId, Redirect,
+    ReplicaId, Route, TermReport, Timestamp, Unavailable, system,
 };
 use quorate_range_txn::{
     self as txn, Deposed, Environment, Leadership, ProposeError, RangeView, Task, Unreachable,
@@ -60,6 +60,10 @@ impl Environment for NodeEnvironment {
 
     fn timestamp(&self) -> Task<Result<Timestamp, Unavailable>> {
         self.0.timestamp().boxed()
+    }
+
+    fn numbered_timestamp(&self) -> Task<Result<NumberedTimestamp, Unavailable>> {
+        self.0.numbered_timestamp().boxed()
     }
 
     fn store_bans(&self, bans: Bans) -> Task<Result<(), Unavailable>> {

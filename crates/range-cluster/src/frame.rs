@@ -94,7 +94,12 @@ impl Encoded {
     pub(crate) fn call(call: &Call) -> Self {
         let is_for_timestamps = matches!(
             call,
-            Call::System(SystemCall::Timestamps(_) | SystemCall::PolledTimestamps { .. }, _)
+            Call::System(
+                SystemCall::Timestamps(_)
+                    | SystemCall::PolledTimestamps { .. }
+                    | SystemCall::NumberedTimestamps(_),
+                _
+            )
         );
         Self { variant: 1, body: Self::body(call), is_for_timestamps }
     }
@@ -106,6 +111,7 @@ impl Encoded {
                 SystemAnswer::Timestamps(_)
                     | SystemAnswer::UnconfirmedTimestamps { .. }
                     | SystemAnswer::TimestampsAfterBans { .. }
+                    | SystemAnswer::NumberedTimestamps { .. }
             )
         );
         Self { variant: 2, body: Self::body(answer), is_for_timestamps }

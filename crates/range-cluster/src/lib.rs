@@ -78,6 +78,7 @@ mod unnested;
 mod unresolved;
 mod usage;
 mod watchdog;
+mod writer_numbers;
 
 pub use quorate_range_host::{
     Done, HostError, Idle, Job, Lane, News, Origin, Setup, SystemNews, Trust, Worker, found,

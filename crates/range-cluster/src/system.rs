@@ -6,8 +6,8 @@ use bytes::Bytes;
 use quorate_range_engine::View;
 use quorate_range_host::States;
 use quorate_range_placement::{
-    Bans, Descriptor, RangeId, ReplicaId, Route, TermReport, Timeline, Timestamp, Unavailable,
-    system,
+    Bans, Descriptor, NumberedTimestamp, RangeId, ReplicaId, Route, TermReport, Timeline,
+    Timestamp, Unavailable, system,
 };
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,7 @@ use crate::bans::load_bans;
 use crate::calls::{Answer, Attempts, Call};
 use crate::orders::{Order, Orders};
 use crate::shared::Shared;
+use crate::writer_numbers::NumberedRequest;
 
 /// Milliseconds for which a call is repeated. They outlast an election.
 pub(crate) const PATIENCE_MS: u64 = 3000;
@@ -37,6 +38,21 @@ pub(crate) enum SystemCall {
     },
     /// Needs format level 3.
     Bans,
+    /// Needs format level 4.
+    NumberedTimestamps(NumberedRequest),
+}
+
+impl SystemCall {
+    /// The same request for timestamps, from a caller that asks these voters for their terms.
+    fn polling(self, voters: Vec<ReplicaId>) -> Self {
+        match self {
+            Self::Timestamps(count) => Self::PolledTimestamps { count, voters },
+            Self::NumberedTimestamps(request) => {
+                Self::NumberedTimestamps(NumberedRequest { voters: Some(voters), ..request })
+            }
+            other => other,
+        }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -60,6 +76,12 @@ pub(crate) enum SystemAnswer {
         bans_version: u64,
     },
     Bans(Bans),
+    /// The fields mean the same as in `TimestampsAfterBans`.
+    NumberedTimestamps {
+        first: NumberedTimestamp,
+        term: Option<u64>,
+        bans_version: u64,
+    },
 }
 
 /// Calls the leader of the system range, wherever that is.
@@ -98,16 +120,17 @@ impl Shared {
         call: SystemCall,
     ) -> Option<SystemAnswer> {
         let route = self.knowledge.read().directory.system.clone();
-        if let SystemCall::Timestamps(count) = call
+        if let SystemCall::Timestamps(_) | SystemCall::NumberedTimestamps(_) = call
             && let Some(transactions) = self.knowledge.transactions()
             && let Some(poll) = transactions.poll_terms(&route)
         {
-            let call = SystemCall::PolledTimestamps { count, voters: poll.replicas() };
+            let call = call.polling(poll.replicas());
             return match self.send_to_system(attempts, &route, call).await? {
                 SystemAnswer::UnconfirmedTimestamps { first, term } => {
                     poll.confirm(term).await.then_some(SystemAnswer::Timestamps(first))
                 }
-                answer @ SystemAnswer::TimestampsAfterBans { term: Some(term), .. } => {
+                answer @ (SystemAnswer::TimestampsAfterBans { term: Some(term), .. }
+                | SystemAnswer::NumberedTimestamps { term: Some(term), .. }) => {
                     poll.confirm(term).await.then_some(answer)
                 }
                 answer => Some(answer),
@@ -163,6 +186,9 @@ impl Shared {
             SystemCall::Timestamps(count) | SystemCall::PolledTimestamps { count, .. } => {
                 let first = self.hand_out(&leadership, term_report, count).await?;
                 Some(self.timestamps_answer(first, None))
+            }
+            SystemCall::NumberedTimestamps(request) => {
+                self.hand_out_numbered(&leadership, term_report, &request).await
             }
             SystemCall::Change(command) => {
                 let is_ban = matches!(command, system::Command::Ban(_));

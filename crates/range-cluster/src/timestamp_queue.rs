@@ -6,13 +6,16 @@
 //!
 //! Those can overtake each other, but timestamps must rise in the order of the calls. So an answer
 //! serves the oldest callers, whichever request has counted them, and an overtaken answer is dropped.
+//! A request therefore asks for enough [numbers](crate::writer_numbers) for any of the waiting callers.
 
 use std::collections::VecDeque;
 
 use futures_channel::oneshot::Sender;
-use quorate_range_placement::{Timestamp, Unavailable};
+use quorate_range_placement::{NumberedTimestamp, Timestamp, Unavailable, WantedNumbers};
 
+use crate::system::SystemCall;
 use crate::timestamps::STEP;
+use crate::writer_numbers::NumberedRequest;
 
 /// The requests under way across a network.
 const REQUESTS_MAX: usize = 8;
@@ -20,12 +23,28 @@ const REQUESTS_MAX: usize = 8;
 /// answers then come from load, which more requests would only raise.
 const NEAR_MS: u64 = 1000;
 
-type Caller = Sender<Result<Timestamp, Unavailable>>;
+pub(crate) type Reply<T> = Sender<Result<T, Unavailable>>;
+
+pub(crate) enum Caller {
+    Plain(Reply<Timestamp>),
+    Numbered(Reply<NumberedTimestamp>),
+}
+
+impl Caller {
+    fn fail(self, error: &Unavailable) {
+        match self {
+            Self::Plain(reply) => drop(reply.send(Err(error.clone()))),
+            Self::Numbered(reply) => drop(reply.send(Err(error.clone()))),
+        }
+    }
+}
 
 #[derive(Default)]
 pub(crate) struct TimestampQueue {
     /// Oldest first.
     waiting: VecDeque<Caller>,
+    /// How many of them want a number.
+    numbered: usize,
     /// The callers that have left the queue.
     served: u64,
     last_given: Timestamp,
@@ -39,13 +58,26 @@ pub(crate) struct TimestampQueue {
 }
 
 pub(crate) struct TimestampRequest {
-    pub(crate) count: u16,
+    count: u16,
+    numbers: u16,
     /// The callers that had come when it was sent. Its timestamps are too old for any later one.
     arrived: u64,
     sent_ms: u64,
 }
 
 impl TimestampRequest {
+    pub(crate) fn call(&self) -> SystemCall {
+        if self.numbers == 0 {
+            return SystemCall::Timestamps(self.count);
+        }
+        let numbers = WantedNumbers::next(self.numbers.into());
+        SystemCall::NumberedTimestamps(NumberedRequest {
+            timestamps: self.count,
+            numbers,
+            voters: None,
+        })
+    }
+
     pub(crate) fn last(&self, first: Timestamp) -> Timestamp {
         Timestamp(first.0 + STEP * u64::from(self.count - 1))
     }
@@ -54,6 +86,7 @@ impl TimestampRequest {
 impl TimestampQueue {
     /// Returns whether the caller must start a task.
     pub(crate) fn join(&mut self, caller: Caller) -> bool {
+        self.numbered += usize::from(matches!(caller, Caller::Numbered(_)));
         self.waiting.push_back(caller);
         let needs_task = !self.is_task_starting && self.tasks < self.tasks_max();
         self.is_task_starting |= needs_task;
@@ -80,13 +113,14 @@ impl TimestampQueue {
         let count = u16::try_from(missing).unwrap_or(u16::MAX);
         self.requested += usize::from(count);
         let arrived = self.served + self.waiting.len() as u64;
-        Some(TimestampRequest { count, arrived, sent_ms: now_ms })
+        let numbers = u16::try_from(self.numbered).unwrap_or(u16::MAX).min(count);
+        Some(TimestampRequest { count, numbers, arrived, sent_ms: now_ms })
     }
 
     pub(crate) fn answer(
         &mut self,
         request: &TimestampRequest,
-        first: Result<Timestamp, Unavailable>,
+        first: Result<NumberedTimestamp, Unavailable>,
         now_ms: u64,
     ) {
         if now_ms == request.sent_ms {
@@ -96,18 +130,28 @@ impl TimestampQueue {
         self.requested -= usize::from(request.count);
         let entitled = request.arrived.saturating_sub(self.served);
         match first {
-            Ok(first) if first > self.last_given => {
+            Ok(first) if first.at > self.last_given => {
                 let count = entitled.min(request.count.into());
+                let mut number = first.number;
                 for (caller, place) in self.waiting.drain(..count as usize).zip(0..) {
-                    self.last_given = Timestamp(first.0 + STEP * place);
-                    let _ = caller.send(Ok(self.last_given));
+                    self.last_given = Timestamp(first.at.0 + STEP * place);
+                    match caller {
+                        Caller::Plain(reply) => drop(reply.send(Ok(self.last_given))),
+                        Caller::Numbered(reply) => {
+                            drop(reply.send(Ok(NumberedTimestamp { at: self.last_given, number })));
+                            number.0 += 1;
+                            self.numbered -= 1;
+                        }
+                    }
                 }
+                debug_assert!(number.0 - first.number.0 <= request.numbers.into());
                 self.served += count;
             }
             // Later callers fail too, or they could wait twice as long.
             Err(error) if entitled > 0 => {
                 self.served += self.waiting.len() as u64;
-                self.waiting.drain(..).for_each(|caller| drop(caller.send(Err(error.clone()))));
+                self.numbered = 0;
+                self.waiting.drain(..).for_each(|caller| caller.fail(&error));
             }
             Ok(_) | Err(_) => {}
         }
@@ -117,6 +161,7 @@ impl TimestampQueue {
 #[cfg(test)]
 mod tests {
     use futures_channel::oneshot::{self, Receiver};
+    use quorate_range_placement::WriterNumber;
 
     use super::*;
 
@@ -128,17 +173,57 @@ mod tests {
     impl Call {
         fn join(queue: &mut TimestampQueue) -> Self {
             let (caller, timestamp) = oneshot::channel();
-            Self { timestamp, request: queue.join(caller).then(|| queue.first_request(0).unwrap()) }
+            let needs_task = queue.join(Caller::Plain(caller));
+            Self { timestamp, request: needs_task.then(|| queue.first_request(0).unwrap()) }
         }
 
         fn answer(&mut self, queue: &mut TimestampQueue, first: u64, now_ms: u64) {
-            queue.answer(&self.request.take().unwrap(), Ok(Timestamp(first)), now_ms);
+            queue.answer(&self.request.take().unwrap(), Ok(drawn(first, 0)), now_ms);
             self.request = queue.next_request(now_ms);
         }
 
         fn result(&mut self) -> Option<u64> {
             self.timestamp.try_recv().unwrap().map(|result| result.unwrap().0)
         }
+    }
+
+    fn drawn(at: u64, number: u64) -> NumberedTimestamp {
+        NumberedTimestamp { at: Timestamp(at), number: WriterNumber(number) }
+    }
+
+    fn join_numbered(
+        queue: &mut TimestampQueue,
+    ) -> Receiver<Result<NumberedTimestamp, Unavailable>> {
+        let (caller, answer) = oneshot::channel();
+        queue.join(Caller::Numbered(caller));
+        answer
+    }
+
+    #[test]
+    fn a_mixed_batch_draws_only_the_wanted_numbers() {
+        let mut queue = TimestampQueue::default();
+        let mut first = join_numbered(&mut queue);
+        let mut plain = Call::join(&mut queue);
+        let mut last = join_numbered(&mut queue);
+        let request = queue.first_request(0).unwrap();
+        assert_eq!([request.count, request.numbers], [3, 2]);
+        queue.answer(&request, Ok(drawn(1000, 7)), 0);
+        assert_eq!(first.try_recv(), Ok(Some(Ok(drawn(1000, 7)))));
+        assert_eq!(plain.result(), Some(1000 + STEP));
+        assert_eq!(last.try_recv(), Ok(Some(Ok(drawn(1000 + 2 * STEP, 8)))));
+        Call::join(&mut queue);
+        assert!(matches!(queue.next_request(0).unwrap().call(), SystemCall::Timestamps(1)));
+    }
+
+    #[test]
+    fn a_request_that_overtakes_has_a_number_for_the_older_caller() {
+        let mut queue = queue_after_answer_in(2);
+        let mut early = join_numbered(&mut queue);
+        queue.first_request(0).unwrap();
+        let overtaking = Call::join(&mut queue).request.unwrap();
+        assert_eq!([overtaking.count, overtaking.numbers], [1, 1]);
+        queue.answer(&overtaking, Ok(drawn(1000, 7)), 4);
+        assert_eq!(early.try_recv(), Ok(Some(Ok(drawn(1000, 7)))));
     }
 
     fn queue_after_answer_in(ms: u64) -> TimestampQueue {

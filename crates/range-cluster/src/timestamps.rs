@@ -13,7 +13,8 @@ use std::sync::{Arc, Mutex};
 
 use futures_channel::oneshot;
 use quorate_range_placement::{
-    FormatLevel, LEAD_MS_MAX, RESERVED_MS, RangeId, TermReport, Timestamp, Unavailable, system,
+    FormatLevel, LEAD_MS_MAX, NumberedTimestamp, RESERVED_MS, RangeId, TermReport, Timestamp,
+    Unavailable, WriterNumber, system,
 };
 use quorate_range_txn::Leadership;
 
@@ -21,8 +22,9 @@ use crate::bans::{fetch_bans, load_bans};
 use crate::clock::CLOCKS_APART_MS_MAX;
 use crate::node::Node;
 use crate::shared::{Shared, lock};
-use crate::system::{CallSystem, SystemAnswer, SystemCall};
-use crate::timestamp_queue::TimestampQueue;
+use crate::system::{CallSystem, SystemAnswer};
+use crate::timestamp_queue::{Caller, Reply, TimestampQueue};
+use crate::writer_numbers::NumberStock;
 
 /// Milliseconds between two reservations.
 const RENEWAL_MS: u64 = 1000;
@@ -36,14 +38,22 @@ pub(crate) const STEP: u64 = 256;
 pub(crate) struct Timestamps {
     callers: Mutex<TimestampQueue>,
     reservation: Mutex<Reservation>,
+    pub(crate) numbers: Mutex<NumberStock>,
     /// The latest timestamp that this node has seen, and when it did.
     latest: Mutex<Option<(Timestamp, u64)>>,
 }
 
 /// The answer to a request for timestamps.
 struct Drawn {
-    first: Timestamp,
+    first: NumberedTimestamp,
     bans_version: u64,
+}
+
+impl Drawn {
+    /// For a request whose callers want no number.
+    fn unnumbered(at: Timestamp, bans_version: u64) -> Self {
+        Self { first: NumberedTimestamp { at, number: WriterNumber::default() }, bans_version }
+    }
 }
 
 /// The timestamps that this node may hand out while it leads `term`.
@@ -122,8 +132,23 @@ impl Shared {
     pub(crate) fn timestamp(
         self: &Arc<Self>,
     ) -> impl Future<Output = Result<Timestamp, Unavailable>> + use<> {
+        self.join_queue(Caller::Plain)
+    }
+
+    /// The same with a [number](crate::writer_numbers).
+    pub(crate) fn numbered_timestamp(
+        self: &Arc<Self>,
+    ) -> impl Future<Output = Result<NumberedTimestamp, Unavailable>> + use<> {
+        self.join_queue(Caller::Numbered)
+    }
+
+    #[inline]
+    fn join_queue<T>(
+        self: &Arc<Self>,
+        caller: fn(Reply<T>) -> Caller,
+    ) -> impl Future<Output = Result<T, Unavailable>> + use<T> {
         let (reply, timestamp) = oneshot::channel();
-        let needs_task = lock(&self.timestamps.callers).join(reply);
+        let needs_task = lock(&self.timestamps.callers).join(caller(reply));
         if needs_task {
             self.spawn(Self::fetch_timestamps);
         }
@@ -136,16 +161,18 @@ impl Shared {
 
     async fn fetch_timestamps(self: Arc<Self>) {
         let expected = |answer| match answer {
-            SystemAnswer::Timestamps(first) => Some(Drawn { first, bans_version: 0 }),
+            SystemAnswer::Timestamps(first) => Some(Drawn::unnumbered(first, 0)),
             SystemAnswer::TimestampsAfterBans { first, bans_version, .. } => {
+                Some(Drawn::unnumbered(first, bans_version))
+            }
+            SystemAnswer::NumberedTimestamps { first, bans_version, .. } => {
                 Some(Drawn { first, bans_version })
             }
             _ => None,
         };
         let mut next = lock(&self.timestamps.callers).first_request(self.runtime.now_ms());
         while let Some(request) = next {
-            let call = SystemCall::Timestamps(request.count);
-            let fetched = match self.call_system(call, expected).await {
+            let fetched = match self.call_system(request.call(), expected).await {
                 Ok(Drawn { first, bans_version }) if bans_version > self.bans.version() => {
                     Box::pin(fetch_bans(&self.knowledge, &self.bans, &self, bans_version))
                         .await
@@ -155,7 +182,7 @@ impl Shared {
             };
             let now_ms = self.runtime.now_ms();
             if let Ok(first) = fetched {
-                self.timestamps.observe(request.last(first), now_ms);
+                self.timestamps.observe(request.last(first.at), now_ms);
             }
             let mut callers = lock(&self.timestamps.callers);
             callers.answer(&request, fetched, now_ms);

@@ -20,6 +20,7 @@ pub mod system;
 mod timeline;
 mod timestamp;
 mod usage;
+mod writer_number;
 
 pub use bans::{Ban, Bans};
 pub use descriptor::{Descriptor, MergeRole, Redirect, Route, TermReport, Unavailable};
@@ -34,3 +35,4 @@ pub use survey::{Action, NodeReport, Presence, RangeReport, Step, Survey};
 pub use timeline::{ClockReading, LEAD_MS_MAX, RESERVED_MS, Timeline};
 pub use timestamp::Timestamp;
 pub use usage::{Processors, RangeUsage};
+pub use writer_number::{NumberedTimestamp, WantedNumbers, WriterNumber};

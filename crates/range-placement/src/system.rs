@@ -12,6 +12,7 @@
 //! | `1 c` | the counters |
 //! | `1 d` start key | the descriptor of a range |
 //! | `1 h` ID | a hold |
+//! | `1 n` | the limit of the writers' numbers, from format level 4 on |
 //! | `1 p` | the policy |
 //! | `1 r` | the roster |
 //! | `1 t` | the timeline, from format level 2 on |
@@ -28,7 +29,7 @@ use serde::{Deserialize, Serialize};
 pub use self::nodes::{NodeChange, NodeRefusal, Recovery};
 use crate::{
     Bans, ClockReading, Descriptor, FormatLevel, Policy, RangeId, Roster, RosterVersion, Span,
-    Timeline, Timestamp,
+    Timeline, Timestamp, WantedNumbers, WriterNumber,
 };
 
 /// Timestamps that a reservation has at least, however far the clock is behind.
@@ -45,6 +46,7 @@ enum Table {
     Counters = b'c',
     Directory = b'd',
     Holds = b'h',
+    Numbers = b'n',
     Policy = b'p',
     Roster = b'r',
     Timeline = b't',
@@ -92,6 +94,8 @@ pub enum Command {
     },
     /// Adds to the stored bans. Needs format level 3.
     Ban(Bans),
+    /// Reserves the numbers from the present limit up to the last wanted number. Needs format level 4.
+    ReserveNumbers(WantedNumbers),
 }
 
 /// Keeps the versions that a read at a timestamp needs.
@@ -123,6 +127,8 @@ pub enum Outcome {
     Roster(Arc<Roster>),
     /// The roster stays as it is.
     Refused(NodeRefusal),
+    /// Only the proposer may hand out these numbers, and only in its present term.
+    ReservedNumbers(Range<WriterNumber>),
 }
 
 /// A row of the system range cannot be read.
@@ -181,6 +187,7 @@ pub fn apply(writer: &mut Writer, command: &Command) -> Result<Outcome, SystemEr
             counters.reserve(*until)
         }
         Command::Ban(new) => add_bans(writer, new)?,
+        Command::ReserveNumbers(wanted) => reserve_numbers(writer, *wanted)?,
         Command::NameRange => {
             counters.last_range.0 += 1;
             Outcome::Named(counters.last_range)
@@ -240,6 +247,14 @@ fn add_bans(writer: &mut Writer, new: &Bans) -> Result<Outcome, SystemError> {
     all.add_all(new);
     Table::Bans.put(writer, &[], &all);
     Ok(Outcome::Done)
+}
+
+fn reserve_numbers(writer: &mut Writer, wanted: WantedNumbers) -> Result<Outcome, SystemError> {
+    let row = writer.get(&Table::Numbers.key(&[]))?;
+    let from = row.map_or(Ok(WriterNumber::default()), |row| decode(&row))?;
+    let limit = wanted.end(from);
+    Table::Numbers.put(writer, &[], &limit);
+    Ok(Outcome::ReservedNumbers(from..limit))
 }
 
 fn note_clock(

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use quorate_range_engine::View;
 use quorate_range_mvcc::{Command, Journal, Outcome, RangeState, StorageError, Store};
 use quorate_range_placement::{
-    Ban, Bans, Descriptor, FormatLevel, NodeNumber, Process, RangeId, Redirect, ReplicaId, Route,
-    TermReport, Timestamp, Unavailable,
+    Ban, Bans, Descriptor, FormatLevel, NodeNumber, NumberedTimestamp, Process, RangeId, Redirect,
+    ReplicaId, Route, TermReport, Timestamp, Unavailable,
 };
 
 use crate::{Request, Response};
@@ -43,6 +43,9 @@ pub trait Environment: Send + Sync + 'static {
     /// A unique timestamp above all that were handed out anywhere before this call. Calls on one
     /// node get rising timestamps in call order. Fails after 3 s without a quorum.
     fn timestamp(&self) -> Task<Result<Timestamp, Unavailable>>;
+
+    /// The same with a number, at no further cost in the usual case. Needs format level 4.
+    fn numbered_timestamp(&self) -> Task<Result<NumberedTimestamp, Unavailable>>;
 
     /// Afterwards, `is_banned` covers them on each node that gets a new timestamp. Needs format level 3.
     fn store_bans(&self, bans: Bans) -> Task<Result<(), Unavailable>>;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_range_mvcc::{RowRef, TransactionId};
+use quorate_range_mvcc::{Change, RowRef, Step, TransactionId};
+use quorate_range_placement::WriterNumber;
 use serde::{Deserialize, Serialize};
 
 use crate::Task;
@@ -22,8 +23,37 @@ pub trait Extension: Send + Sync {
         None
     }
 
+    /// If a written value has a placeholder for its [transaction's number](crate::Transaction::request_number),
+    /// returns the value with that number. The value must not grow.
+    ///
+    /// The input of [`rewrite`](Self::rewrite) can still have the placeholder of the previous change, so
+    /// a program must not keep that.
+    fn fill_in(&self, _key: &[u8], _value: &[u8], _number: WriterNumber) -> Option<Bytes> {
+        None
+    }
+
     /// The transactions that an [`ExternalWait`](crate::ExternalWait) waits for on this node.
     fn blockers(&self, lock: &[u8], waiter: TransactionId, edges: Edges) -> Vec<TransactionId>;
+}
+
+/// Puts a transaction's number into its writes.
+#[derive(Clone)]
+pub(crate) struct Numberer {
+    pub(crate) extension: Arc<dyn Extension>,
+    pub(crate) number: WriterNumber,
+}
+
+impl Numberer {
+    pub(crate) fn fill_in(&self, key: &[u8], steps: &mut [Step]) {
+        for step in steps {
+            if let Change::Put(value) = &mut step.change
+                && let Some(filled) = self.extension.fill_in(key, value, self.number)
+            {
+                assert!(filled.len() <= value.len(), "the value still meets all limits");
+                *value = filled;
+            }
+        }
+    }
 }
 
 /// What a program makes of a row.

@@ -84,13 +84,14 @@ impl Request {
             Operation::Read(query) | Operation::Reduce { query, .. } => {
                 return Some((header.range, query.spans.first()?.clone()));
             }
-            Operation::Change(request) => &request.meta.home,
+            Operation::Change(request) | Operation::NumberedChange(request) => &request.meta.home,
             Operation::Lock(request) => &request.want.key,
             Operation::LockAll(request)
             | Operation::LockFree { request, .. }
             | Operation::LockBeside { request, .. } => &request.wants.first()?.key,
             Operation::CommitOne(CommitOne { claims, .. })
             | Operation::CommitLast(CommitOne { claims, .. })
+            | Operation::NumberedCommitOne(CommitOne { claims, .. })
             | Operation::Prepare { prepare: Prepare { claims, .. }, .. } => &claims.first()?.key,
             _ => return None,
         };
@@ -113,6 +114,7 @@ impl Request {
         match operation {
             Operation::CommitOne(CommitOne { claims, .. })
             | Operation::CommitLast(CommitOne { claims, .. })
+            | Operation::NumberedCommitOne(CommitOne { claims, .. })
             | Operation::Prepare { prepare: Prepare { claims, .. }, .. } => {
                 matches!(&claims[..], [first, .., last] if first.key < key && last.key >= key)
             }
@@ -228,6 +230,10 @@ pub(crate) enum Operation {
         request: LockAllRequest,
         around: Span,
     },
+    /// Like `CommitOne`, and the leader fills in the transaction's number. Since level 4.
+    NumberedCommitOne(CommitOne),
+    /// The same for `Change`.
+    NumberedChange(LoneRequest),
 }
 
 impl Operation {
@@ -236,9 +242,9 @@ impl Operation {
             Self::Read(query) | Self::Reduce { query, .. } => {
                 query.spans.iter().all(|span| range.covers(span))
             }
-            Self::Record(meta) | Self::Change(LoneRequest { meta, .. }) => {
-                range.contains(&meta.home)
-            }
+            Self::Record(meta)
+            | Self::Change(LoneRequest { meta, .. })
+            | Self::NumberedChange(LoneRequest { meta, .. }) => range.contains(&meta.home),
             Self::Lock(request) => range.contains(&request.want.key),
             Self::Reserve(wants)
             | Self::LockAll(LockAllRequest { wants, .. })
@@ -249,7 +255,9 @@ impl Operation {
             Self::Release { keys, .. } | Self::Resolve(Resolution { keys, .. }) => {
                 keys.iter().all(|key| range.contains(key))
             }
-            Self::CommitOne(commit) | Self::CommitLast(commit) => commit.is_within(range),
+            Self::CommitOne(commit)
+            | Self::CommitLast(commit)
+            | Self::NumberedCommitOne(commit) => commit.is_within(range),
             Self::Prepare { prepare, .. } => {
                 prepare.claims.iter().all(|claim| range.contains(&claim.key))
             }
@@ -267,6 +275,7 @@ impl Operation {
                 | Self::Record(_)
                 | Self::Lock(_)
                 | Self::Change(_)
+                | Self::NumberedChange(_)
                 | Self::Reduce { .. }
                 | Self::LockAll(_)
                 | Self::LockFree { .. }

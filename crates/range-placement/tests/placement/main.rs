@@ -15,7 +15,7 @@ use quorate_range_engine::{Config, Engine, Read, Writer};
 use quorate_range_placement::system::{self, Command, Hold, NodeChange, Outcome, Recovery};
 use quorate_range_placement::{
     Applicant, Ban, Bans, Descriptor, NodeNumber, NodeRecord, NodeState, Policy, RangeId, Roster,
-    Span, Timestamp, Unavailable,
+    Span, Timestamp, Unavailable, WantedNumbers, WriterNumber,
 };
 
 fn roster(zones: &[&str]) -> Roster {
@@ -82,6 +82,10 @@ impl goldenscript::Runner for Script {
                 last_range: RangeId(number(2)),
             }),
             "ban" => Command::Ban(Bans::from_iter([Ban { node: node(0), epoch: number(1) }])),
+            "reserve_numbers" => Command::ReserveNumbers(WantedNumbers {
+                at_least: WriterNumber(number(0)),
+                count: number(1) as u32,
+            }),
             "bans" => {
                 let bans = system::bans(&self.0)?;
                 return Ok(format!("version {}: {bans:?}", bans.version()));

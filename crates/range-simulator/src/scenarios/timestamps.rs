@@ -1,5 +1,7 @@
 //! Leaders that do not know that they are deposed, and wrong clocks (pd #4884, #8836, #9157).
 
+use quorate_range_placement::WantedNumbers;
+
 use super::*;
 
 impl Scene {
@@ -137,6 +139,29 @@ fn a_leader_that_is_elected_again_continues_above_its_successor() -> Checked {
         scene.call(N3, async |client| client.timestamp().await)?.unwrap();
     }
     scene.finish()
+}
+
+/// Node 1 still has numbers from its term. Node 4 has no replica, so it polls the voters.
+#[test]
+fn a_deposed_leader_hands_out_no_number() -> Checked {
+    let draw = async |client: Client| client.node.draw_numbers(WantedNumbers::next(1)).await;
+    for caller in [N1, N4] {
+        let mut scene = Scene::patient(without_detours(large_log(4)))?;
+        scene.call(caller, draw)?.unwrap();
+        for node in [N2, N3] {
+            scene.cut(N1, node, LONG);
+            scene.cut(node, N1, LONG);
+        }
+        scene.successor(SYSTEM)?;
+        let earlier = scene.call(N3, draw)?.unwrap();
+        assert!(scene.status(N1).replicas.iter().all(|replica| replica.serves));
+        let later = scene.spawn(caller, draw);
+        scene.run_for(100 * MS)?;
+        scene.heal()?;
+        assert!(scene.join(&later)?.unwrap().unwrap() > earlier);
+        scene.finish()?;
+    }
+    Ok(())
 }
 
 /// The answer to the first caller is on its way when another node gets a later timestamp.

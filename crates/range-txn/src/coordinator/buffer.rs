@@ -7,6 +7,7 @@ use quorate_range_mvcc::{
 use quorate_range_placement::Span;
 
 use crate::call::Keyed;
+use crate::extension::Numberer;
 use crate::sorted_map::SortedMap;
 
 /// About the memory of an entry, without its key and steps.
@@ -113,6 +114,15 @@ impl Buffer {
             prune(steps, &boundaries());
         }
         self.bytes += memory(key_bytes, steps);
+    }
+
+    pub(super) fn fill_in(&mut self, numberer: &Numberer) {
+        self.steps.retain(|key, steps| {
+            self.bytes -= memory(key.len(), steps);
+            numberer.fill_in(key, steps);
+            self.bytes += memory(key.len(), steps);
+            true
+        });
     }
 
     /// A granted lock on the key that is at least as strong as `mode`.

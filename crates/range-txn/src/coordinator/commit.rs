@@ -110,6 +110,7 @@ impl Transaction {
         let mut fresh = Self::new(self.node.clone(), self.isolation);
         fresh.id = self.id.second_attempt();
         fresh.buffer = self.buffer.clone();
+        fresh.numbering = self.numbering.clone();
         fresh.next_sequence = self.next_sequence;
         fresh.lock_timeout_ms = self.lock_timeout_ms;
         fresh.epoch = self.epoch;
@@ -185,7 +186,12 @@ impl Transaction {
             // Set first, since the client may drop this future.
             self.progress.footprint = Footprint::Locks;
             self.progress.is_in_doubt = true;
-            let reply = call.attempt(&route, Operation::CommitOne(commit)).await;
+            let operation = if self.awaits_number() {
+                Operation::NumberedCommitOne
+            } else {
+                Operation::CommitOne
+            };
+            let reply = call.attempt(&route, operation(commit)).await;
             self.progress.is_in_doubt = call.is_in_doubt;
             let Some(reply) = reply? else { continue };
             if matches!(reply, Reply::Outcome(Outcome::Refused(Refusal::ReadsUnchecked))) {
@@ -201,6 +207,14 @@ impl Transaction {
         meta: &TransactionMeta,
         reads: &[Span],
     ) -> Result<Decision, Error> {
+        if self.awaits_number() {
+            // An attempt without an answer may have committed with the leader's number. Intents with
+            // another number would then replace some of its versions. So the record must decide first.
+            if self.progress.is_in_doubt {
+                return Err(Conflict::Aborted.into());
+            }
+            self.draw_number().await?;
+        }
         // A large transaction prepares its rest as a spill, so that the cleanup resolves it by spans.
         if self.buffer.is_bulk || self.commits_by_spans() {
             self.spill().await?;
@@ -312,6 +326,9 @@ impl Transaction {
             return Err(Limit::Rollbacks.into());
         }
         let meta = self.fix_meta().await?;
+        if self.awaits_number() {
+            self.draw_number().await?;
+        }
         let claims = Vec::from_iter(self.buffer.claim_refs());
         let slices = self.node.slices(&claims).await?;
         // Note the spans first. Even a spill that fails or is dropped can leave intents.
@@ -352,6 +369,7 @@ impl Transaction {
         claims: &[impl Clone + Into<Claim>],
         stage: Stage,
     ) -> Operation {
+        assert!(!self.awaits_number(), "no intent has a placeholder");
         let prepare = Prepare {
             meta: meta.clone(),
             claims: claims.iter().cloned().map(Into::into).collect(),

@@ -151,7 +151,9 @@ impl Transaction {
             // Set first, since the client may drop this future.
             self.progress.footprint = Footprint::Locks;
             self.progress.is_in_doubt = true;
-            let reply = call.attempt(&route, Operation::Change(request.clone())).await;
+            let operation =
+                if self.awaits_number() { Operation::NumberedChange } else { Operation::Change };
+            let reply = call.attempt(&route, operation(request.clone())).await;
             self.progress.is_in_doubt = call.is_in_doubt;
             match reply? {
                 Some(Reply::Lone(LoneOutcome::Queued)) => return Ok(LoneOutcome::Queued),

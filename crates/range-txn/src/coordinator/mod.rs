@@ -11,6 +11,7 @@
 //! | `verify`, `deadlock` | lost locks, and cycles of waits |
 //! | `read`, `scan` | reads; `fan_out`, `read_ahead` and `empty_ranges` make scans quicker |
 //! | `commit` | the commit protocol; `reserve`, `contention` and `lone` are its special cases |
+//! | `number` | the number that a transaction can put into its values |
 //! | `registry`, `cleanup` | what other nodes learn, and what follows the outcome |
 
 mod buffer;
@@ -24,6 +25,7 @@ mod load;
 mod lock_ahead;
 mod lock_all;
 mod lone;
+mod number;
 pub(crate) mod pace;
 mod read;
 mod read_ahead;

@@ -132,6 +132,7 @@ impl Transaction {
     /// If the savepoint belongs to another transaction.
     pub fn rollback_to(&mut self, savepoint: &Savepoint) {
         self.free_spare_locks();
+        self.retire_number();
         let undone = savepoint.sequence(self.id)..self.next_sequence;
         assert!(undone.start <= undone.end, "sequences are never reused after a rollback");
         if undone.is_empty() {

@@ -13,6 +13,7 @@ use super::Savepoint;
 use super::buffer::Buffer;
 use super::contention::Contention;
 use super::lock_ahead::SpareLocks;
+use super::number::Numbering;
 use super::pace::Pace;
 use super::row_sizes::RowSizes;
 use super::savepoint::Boundaries;
@@ -80,6 +81,7 @@ pub struct Transaction {
     pub(super) statement: Option<Savepoint>,
     pub(super) boundaries: Boundaries,
     pub(super) buffer: Buffer,
+    pub(super) numbering: Numbering,
     pub(super) spare: SpareLocks,
     pub(super) row_sizes: RowSizes,
     /// What a serializable transaction has read. Rollbacks keep it, since the client saw the rows.
@@ -142,6 +144,7 @@ impl Transaction {
             statement: None,
             boundaries: Boundaries::default(),
             buffer: Buffer::default(),
+            numbering: Numbering::default(),
             spare: SpareLocks::default(),
             row_sizes: RowSizes::default(),
             reads: SpanSet::new(node.config.spans_bytes_max),

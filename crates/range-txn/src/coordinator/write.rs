@@ -19,6 +19,7 @@ use quorate_range_mvcc::{
 use quorate_range_placement::Span;
 
 use super::cleanup::Leftovers;
+use super::number::Numbering;
 use super::transaction::{Footprint, SHRINKABLE_BYTES_MIN, check_key};
 use super::{Answers, Isolation, Transaction};
 use crate::call::Call;
@@ -318,7 +319,11 @@ impl Transaction {
         Ok(())
     }
 
-    fn push(&mut self, key: Bytes, step: Step) {
+    fn push(&mut self, key: Bytes, mut step: Step) {
+        // A spill can have drawn the number since the client built this value.
+        if let Numbering::Drawn(numberer) = &self.numbering {
+            numberer.fill_in(&key, std::slice::from_mut(&mut step));
+        }
         self.buffer.push(key, step, || self.boundaries.sequences());
     }
 

@@ -38,7 +38,7 @@ mod sweep;
 mod tables;
 mod write;
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 pub use lock_table::{LockTable, MovedLock, Ticket};
 use quorate_range_mvcc::{Command, Outcome, Pass, Refusal, StorageError};
@@ -49,7 +49,7 @@ pub(crate) use tables::Tables;
 use self::acquire::{FilteredKey, PendingVersions};
 use crate::message::{Failure, Header, Operation, ReadTerms, Reply};
 use crate::node::Node;
-use crate::{Leadership, ProposeError, RangeView, Urgency};
+use crate::{Extension, Leadership, ProposeError, RangeView, Urgency};
 
 /// Serves one request, within one term and one generation of its range.
 ///
@@ -64,11 +64,20 @@ pub(crate) struct Leader<'a> {
     relies_on_poll: bool,
     /// The key that a lock's filter has read. The grant need not read it again.
     filtered: OnceLock<Box<FilteredKey>>,
+    /// Present if the commit has placeholders for its number, which this extension replaces.
+    numbering: Option<Arc<dyn Extension>>,
 }
 
 impl<'a> Leader<'a> {
     fn new(node: &'a Node, leadership: Leadership, header: Header) -> Self {
-        Self { node, leadership, header, relies_on_poll: false, filtered: OnceLock::new() }
+        Self {
+            node,
+            leadership,
+            header,
+            relies_on_poll: false,
+            filtered: OnceLock::new(),
+            numbering: None,
+        }
     }
 
     /// For the node's own work in the background.
@@ -136,7 +145,11 @@ impl<'a> Leader<'a> {
         header: Header,
         operation: Operation,
     ) -> Result<Reply, Failure> {
-        let leader = Self::of(node, header, &operation)?;
+        let mut leader = Self::of(node, header, &operation)?;
+        if matches!(operation, Operation::NumberedCommitOne(_) | Operation::NumberedChange(_)) {
+            // A node that is just starting has no extension yet.
+            leader.numbering = Some(node.extension().ok_or(Failure::Retry)?);
+        }
         match operation {
             Operation::Read(query) => leader.read(&query, None).await,
             Operation::Changes(query) => Box::pin(leader.read_changes(&query)).await,
@@ -157,12 +170,16 @@ impl<'a> Leader<'a> {
             Operation::Reserve(wants) => {
                 leader.acquire_with(&wants, PendingVersions::Ignore).await.map(|_| Reply::DONE)
             }
-            Operation::Change(request) => Box::pin(leader.change_alone(&request)).await,
+            Operation::Change(request) | Operation::NumberedChange(request) => {
+                Box::pin(leader.change_alone(&request)).await
+            }
             Operation::Release { id, verdict, keys } => {
                 node.tables().learn(id, &verdict, &keys);
                 Ok(Reply::DONE)
             }
-            Operation::CommitOne(commit) => leader.commit_one(commit).await.map(Reply::Outcome),
+            Operation::CommitOne(commit) | Operation::NumberedCommitOne(commit) => {
+                leader.commit_one(commit).await.map(Reply::Outcome)
+            }
             Operation::CommitLast(commit) => leader.commit_last(commit).await.map(Reply::Outcome),
             Operation::Prepare { prepare, stage } => leader.prepare(prepare, stage).await,
             Operation::Resolve(part) => leader.resolve_shared(part).await.map(Reply::Outcome),

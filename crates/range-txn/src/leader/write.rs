@@ -27,20 +27,26 @@ use bytes::Bytes;
 use quorate_range_mvcc::{
     Command, CommitOne, Outcome, Pass, Prepare, Record, Refusal, Target, TransactionId, Verdict,
 };
-use quorate_range_placement::{Timestamp, Unavailable};
+use quorate_range_placement::{NumberedTimestamp, Timestamp, Unavailable};
 
 use super::acquire::DecidedIntents;
 use super::marks::{Mark, Turn};
 use super::{Leader, Tables};
+use crate::extension::Numberer;
 use crate::message::{Failure, Reply, Stage, Want};
 use crate::node::Node;
-use crate::{Task, Urgency};
+use crate::{Extension, Task, Urgency};
 
 /// A commit in one round that readers wait for.
 pub(super) struct Announced {
     pub(super) mark: Mark,
     turn: Turn,
-    timestamp: Task<Result<Timestamp, Unavailable>>,
+    timestamp: RequestedTimestamp,
+}
+
+enum RequestedTimestamp {
+    Plain(Task<Result<Timestamp, Unavailable>>),
+    Numbered(Task<Result<NumberedTimestamp, Unavailable>>, Arc<dyn Extension>),
 }
 
 /// A group of locks ends with its request.
@@ -90,7 +96,14 @@ impl Leader<'_> {
     pub(super) fn announce(&self, tables: &mut Tables, keys: Vec<Bytes>) -> Announced {
         let mark = tables.marks.place(self.header.range, keys);
         let turn = tables.marks.take_turn(&mark);
-        Announced { mark, turn, timestamp: self.node.environment.timestamp() }
+        let environment = &self.node.environment;
+        let timestamp = match &self.numbering {
+            None => RequestedTimestamp::Plain(environment.timestamp()),
+            Some(extension) => {
+                RequestedTimestamp::Numbered(environment.numbered_timestamp(), extension.clone())
+            }
+        };
+        Announced { mark, turn, timestamp }
     }
 
     /// Waits for the timestamp and the turn, proposes the entry that `commit` builds, and ends the
@@ -100,11 +113,25 @@ impl Leader<'_> {
         Announced { mark, mut turn, timestamp }: Announced,
         commit: impl FnOnce(Timestamp) -> CommitOne,
     ) -> Result<Outcome, Failure> {
-        let timestamp = timestamp.await;
+        let mut numberer = None;
+        let timestamp = match timestamp {
+            RequestedTimestamp::Plain(request) => request.await,
+            RequestedTimestamp::Numbered(request, extension) => {
+                request.await.map(|NumberedTimestamp { at, number }| {
+                    numberer = Some(Numberer { extension, number });
+                    at
+                })
+            }
+        };
         // Wait even without a timestamp. Otherwise the next commit could overtake the previous one.
         turn.wait().await;
         let proposal = timestamp.map_err(Failure::Unavailable).and_then(|at| {
-            let commit = commit(at);
+            let mut commit = commit(at);
+            if let Some(numberer) = numberer {
+                for claim in &mut commit.claims {
+                    numberer.fill_in(&claim.key, &mut claim.steps);
+                }
+            }
             if self.node.is_banned(commit.meta.pass()) {
                 return Err(Failure::Banned);
             }

@@ -17,6 +17,7 @@ mod loads;
 mod lock_table;
 mod locks;
 mod lone;
+mod numbers;
 mod pace;
 mod passes;
 mod queues;

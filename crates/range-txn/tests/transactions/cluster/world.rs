@@ -13,8 +13,8 @@ use quorate_range_mvcc::{
     COMMAND_BYTES_MAX, Command, Journal, Outcome, RangeState, StorageError, apply,
 };
 use quorate_range_placement::{
-    Ban, Bans, Descriptor, FormatLevel, NodeNumber, Process, RangeId, Redirect, ReplicaId, Route,
-    TermReport, Timestamp, Unavailable,
+    Ban, Bans, Descriptor, FormatLevel, NodeNumber, NumberedTimestamp, Process, RangeId, Redirect,
+    ReplicaId, Route, TermReport, Timestamp, Unavailable, WriterNumber,
 };
 use quorate_range_txn::{
     Deposed, Environment, Leadership, ProposeError, RangeView, Request, Response, Task,
@@ -37,6 +37,7 @@ pub(super) struct State {
     pub(super) ranges: BTreeMap<RangeId, Range>,
     pub(super) routes: BTreeMap<u32, Vec<Route>>,
     pub(super) last_timestamp: u64,
+    pub(super) last_number: u64,
     pub(super) recent: BTreeMap<u32, Timestamp>,
     pub(super) bans: Bans,
     /// The bans at each node's last timestamp.
@@ -196,6 +197,14 @@ impl Environment for Host {
         let bans = state.bans.clone();
         state.known_bans.insert(self.node, bans);
         passage.passed.map(move |()| Ok(timestamp)).boxed()
+    }
+
+    fn numbered_timestamp(&self) -> Task<Result<NumberedTimestamp, Unavailable>> {
+        let timestamp = self.timestamp();
+        let mut state = self.world.state();
+        state.last_number += 1;
+        let number = WriterNumber(state.last_number);
+        timestamp.map(move |at| Ok(NumberedTimestamp { at: at?, number })).boxed()
     }
 
     fn store_bans(&self, bans: Bans) -> Task<Result<(), Unavailable>> {
