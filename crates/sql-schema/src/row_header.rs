@@ -54,6 +54,10 @@ impl RowHeader {
     /// The first byte of a row that has large values, and of its handle once it is locked.
     pub const WITH_REFERENCES: u8 = LARGE_FORMAT;
 
+    /// Stands for the number of a writer that has not drawn it yet. No stored row has it, and no
+    /// number has a longer encoding.
+    pub const PENDING_WRITER: NonZeroU32 = NonZeroU32::MAX;
+
     /// For a new row, or an entry.
     pub fn new(id: RowId) -> Self {
         Self { id, has_moved: false, revision: 0, writer: None }
@@ -238,6 +242,9 @@ impl SystemColumn {
         let _read_at = codec::take_varint(&mut rest)?;
         Ok(match self {
             Self::Ctid => header.ctid(rest).into(),
+            _ if header.writer == Some(RowHeader::PENDING_WRITER) => {
+                return Err(SqlError::internal("the writer of a row has no number yet"));
+            }
             Self::Xmin => Value::Oid(header.xmin(FIRST_XID, XID_COUNT)),
             Self::TrackedXmin { block_start } => {
                 Value::Oid(header.xmin(block_start.into(), XminTracking::BLOCK.into()))

@@ -37,6 +37,7 @@ mod transaction_ids;
 pub mod transfer;
 mod upkeep;
 mod verify;
+mod writer_numbers;
 mod writers;
 mod xmin;
 mod zones;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_range_cluster::Node;
-use quorate_range_placement::{NodeNumber, Timestamp};
+use quorate_range_placement::{NodeNumber, Timestamp, WriterNumber};
 use quorate_range_txn::{Edges, Effort, Extension, Reducer, Rewritten, Task, TransactionId};
 use quorate_sql_schema::TableLock;
 use quorate_sql_types::Oid;
@@ -21,6 +21,7 @@ use crate::slots::Owner;
 use crate::statistics;
 use crate::store::Shared;
 use crate::transaction_ids::member_bound;
+use crate::writer_numbers;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Question {
@@ -152,6 +153,11 @@ impl Extension for Shared {
 
     fn rewrite(&self, program: &[u8], value: &[u8]) -> Option<Rewritten> {
         ChangeRecipe::rewrite(self.services.evaluator, program, value)
+    }
+
+    fn fill_in(&self, key: &[u8], value: &[u8], number: WriterNumber) -> Option<Bytes> {
+        self.writer_mark.note(&self.node, number);
+        writer_numbers::fill_in(key, value, number)
     }
 
     fn blockers(&self, lock: &[u8], waiter: TransactionId, edges: Edges) -> Vec<TransactionId> {

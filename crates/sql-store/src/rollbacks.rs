@@ -25,7 +25,7 @@ use crate::errors::{Attempt, Fault};
 use crate::format::{keys, record};
 use crate::schema::Head;
 use crate::store::Shared;
-use crate::xmin::leap_writer_counter;
+use crate::writer_numbers::leap_writer_counter;
 
 /// The stored row, from format level 4 on. Zero stands for never.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -105,7 +105,7 @@ impl Shared {
         }
         transaction.put_blind(keys::rollbacks(), record::encode(&rollbacks)).await?;
         // A sync job may have seen the `xmin` of a lost row, and would pass over new rows below that.
-        leap_writer_counter(transaction, 1).await
+        leap_writer_counter(&self.node, transaction, 1).await
     }
 
     /// Comes before the node serves, and after each join of another node.

@@ -6,9 +6,10 @@
 //! **If a transaction begins to write after a read has ended, its rows have a higher `xmin` than all
 //! rows of that read.**
 //!
-//! Timestamps have that order, but too many bits. So a writer draws a number from a
-//! [counter](crate::sequences::counter) of the cluster, and stores it in its rows. That is a round
-//! trip, because another node may just have shown a higher number. Most tables need not pay it:
+//! Timestamps have that order, but too many bits. So a writer stores a [number](crate::writer_numbers)
+//! in its rows, which usually comes with the timestamp of its commit. Until then, its rows have a
+//! placeholder. A writer that reads its own `xmin`, or that writes intents, draws the number earlier,
+//! which is a round trip. Most tables need pay neither that nor the bytes:
 //!
 //! 1. The first statement that reads a table's `xmin` adds `XminTracking` to the catalog, in a
 //!    transaction of its own, and then plans again. All nodes see that commit at once.
@@ -23,35 +24,16 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use quorate_range_placement::{FormatLevel, Timestamp};
-use quorate_range_txn::{Isolation, LockMode, Transaction};
+use quorate_range_placement::{FormatLevel, Timestamp, WantedNumbers};
+use quorate_range_txn::{Error, Isolation};
 use quorate_sql_schema::{Object, ObjectId, RelationUse, Table, XminTracking, oids};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
-use crate::errors::{Attempt, Fault, not_serializable};
-use crate::format::keys::{self, WRITER_COUNTER};
-use crate::format::record;
-use crate::sequences::{Series, counter};
-use crate::{Begun, Claim, Position, SqlTransaction};
-
-/// Lower transaction IDs have special meanings in PostgreSQL.
-const FIRST_WRITER: i64 = 3;
-/// Like those IDs, the numbers wrap around.
-const WRITERS: Series =
-    Series { increment: 1, min: FIRST_WRITER, max: u32::MAX as i64, cycles: true };
-
-/// More than the numbers that a forced recovery or a rollback can make the counter forget.
-const RECOVERY_LEAP: i64 = 1 << 24;
-
-/// Rows can outlive the reservation of their numbers in such a recovery.
-pub(crate) async fn leap_writer_counter(transaction: &mut Transaction, recoveries: u32) -> Attempt {
-    let row = transaction.get(keys::counter(WRITER_COUNTER)).await?;
-    let stored = row.map(|row| record::decode::<counter::Counter>(&row.value)).transpose()?;
-    let used = stored.map_or(0, |counter| counter.limit.value - WRITERS.min);
-    let leapt = (used + RECOVERY_LEAP * i64::from(recoveries)) % (WRITERS.max - WRITERS.min);
-    let position = Position { value: WRITERS.min + leapt, is_called: true };
-    counter::write(transaction, WRITER_COUNTER, position).await
-}
+use crate::errors::{Attempt, not_serializable};
+use crate::format::keys;
+use crate::format::row::Header;
+use crate::writer_numbers::in_rows;
+use crate::{Begun, Claim, SqlTransaction};
 
 impl SqlTransaction {
     /// Comes before a statement with these relations that reads the `xmin` of these tables.
@@ -67,6 +49,7 @@ impl SqlTransaction {
         {
             return Ok(Begun::Ready);
         }
+        self.number_own_rows().await?;
         let mut untracked = Vec::new();
         for &table in tables {
             match self.catalog().xmin_tracking(table) {
@@ -104,8 +87,12 @@ impl SqlTransaction {
     }
 
     async fn put_tracking(&mut self, table: Oid) -> Result<()> {
-        let first = self.draw_writer_numbers(XminTracking::BLOCK).await?.get();
-        let block_start = first.min(u32::MAX - XminTracking::BLOCK);
+        self.access.count_side_trip();
+        let shared = &self.access.shared;
+        let drawn = shared.node.draw_numbers(WantedNumbers::next(XminTracking::BLOCK)).await;
+        let first = drawn.map_err(|error| self.explain(Error::from(error)))?;
+        shared.writer_mark.note(&shared.node, first);
+        let block_start = in_rows(first).get().min(u32::MAX - XminTracking::BLOCK);
         self.put(Object::XminTracking(XminTracking { table, since: 0, block_start }));
         Ok(())
     }
@@ -172,48 +159,45 @@ impl SqlTransaction {
         Ok(())
     }
 
-    /// Whether the transaction must [draw its number](Self::draw_writer_number) before it writes a row
-    /// of this table.
+    /// The writer for the header of a new version in this table. It can be the placeholder.
     #[inline]
-    pub fn lacks_writer_number(&self, table: &Table) -> bool {
+    pub(crate) fn writer_in(&mut self, table: &Table) -> Option<NonZeroU32> {
         // A statement can have begun before the tracking, and write its first row only now.
         let shared = &self.access.shared;
         let is_tracked_by_now = || {
             shared.has_tracking.load(Ordering::Acquire)
                 && shared.catalog().needs_writer_number(table)
         };
-        self.writer_number.is_none()
-            && (self.catalog().needs_writer_number(table) || is_tracked_by_now())
+        let is_numbered = self.access.inner.wants_number()
+            || self.catalog().needs_writer_number(table)
+            || is_tracked_by_now();
+        is_numbered
+            .then(|| self.access.inner.request_number().map_or(Header::PENDING_WRITER, in_rows))
     }
 
-    /// All later rows of the transaction get this number, until it rolls back to a savepoint.
-    pub async fn draw_writer_number(&mut self) -> Result<()> {
-        self.writer_number = Some(self.draw_writer_numbers(1).await?);
-        Ok(())
+    /// Whether rows with this writer must wait for the [number](Self::draw_writer_number).
+    #[inline]
+    pub(crate) fn must_draw_for(&self, writer: Option<NonZeroU32>, table: &Table) -> bool {
+        // A load passes no buffer, so nothing would fill in its rows.
+        let may_load = || self.access.statement.is_ddl || self.draft.has_created(table.storage);
+        // A statement that has called a routine can lock that routine's rows, and then read their `xmin`.
+        let may_be_read = || self.has_read_xmin && self.access.inner.has_other_readers();
+        writer == Some(Header::PENDING_WRITER) && (may_load() || may_be_read())
     }
 
-    /// Returns the first.
-    async fn draw_writer_numbers(&mut self, count: u32) -> Result<NonZeroU32> {
-        let drawn = async {
-            match self.draw(WRITER_COUNTER, WRITERS, count as usize).await {
-                Err(Fault::MissingCounter(_)) => {
-                    self.create_writer_counter().await?;
-                    self.draw(WRITER_COUNTER, WRITERS, count as usize).await
-                }
-                drawn => drawn,
-            }
-        };
-        let numbers = drawn.await.map_err(|fault| self.explain(fault))?;
-        let number = numbers.first().and_then(|number| NonZeroU32::new((*number).try_into().ok()?));
-        number.ok_or_else(|| SqlError::corrupt("counter"))
+    /// All rows of the transaction get this number, until it rolls back to a savepoint.
+    pub(crate) async fn draw_writer_number(&mut self) -> Result<NonZeroU32> {
+        self.access.inner.draw_number().await.map(in_rows).map_err(|error| self.explain(error))
     }
 
-    async fn create_writer_counter(&self) -> Attempt {
-        let mut side = self.access.shared.side_transaction();
-        if side.lock_for_write(keys::counter(WRITER_COUNTER), LockMode::Update).await?.is_none() {
-            let first = Position { value: WRITERS.min, is_called: false };
-            counter::write(&mut side, WRITER_COUNTER, first).await?;
+    /// Comes before a statement that can show the `xmin` of the transaction's own rows.
+    async fn number_own_rows(&mut self) -> Result<()> {
+        self.has_read_xmin = true;
+        if self.access.inner.wants_number() {
+            self.draw_writer_number().await?;
+            // These copies can be older than the number.
+            self.access.forget_locked_rows();
         }
-        side.commit().await.map(drop).map_err(Fault::of_side_commit)
+        Ok(())
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::counts::Unit;
 
 /// Cases of one [`System`] share their servers, and run in this order.
-pub(crate) const CASES: [Case; 16] = [
+pub(crate) const CASES: [Case; 17] = [
     Case { layout: Layout::One, load: Load::Read },
     Case { layout: Layout::One, load: Load::Range },
     Case { layout: Layout::One, load: Load::Scan },
@@ -14,6 +14,7 @@ pub(crate) const CASES: [Case; 16] = [
     Case { layout: Layout::One, load: Load::Tpcb },
     Case { layout: Layout::One, load: Load::Copy },
     Case { layout: Layout::One, load: Load::Delete },
+    Case { layout: Layout::One, load: Load::Tracked },
     Case { layout: Layout::Near, load: Load::Read },
     Case { layout: Layout::Far, load: Load::Read },
     Case { layout: Layout::Far, load: Load::Update },
@@ -61,6 +62,8 @@ pub(crate) enum Load {
     Tpcb,
     Copy,
     Delete,
+    /// Like `Update`, after a read of the table's `xmin`. That lasts, so it is the last load on its servers.
+    Tracked,
     Put,
     Get,
     Write,
@@ -130,7 +133,9 @@ impl Case {
         let in_one_tick = |operations| Sample { operations, pause: TICK / operations, rows: 1 };
         match self.load {
             Load::Read => in_one_tick(100),
-            Load::Range | Load::Update | Load::Put | Load::Get | Load::Write => in_one_tick(50),
+            Load::Range | Load::Update | Load::Tracked | Load::Put | Load::Get | Load::Write => {
+                in_one_tick(50)
+            }
             Load::Tpcb => in_one_tick(25),
             Load::Scan => Sample { operations: 1, pause: Duration::ZERO, rows: build.table_rows() },
             Load::Copy | Load::Delete => {

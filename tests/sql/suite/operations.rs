@@ -81,6 +81,31 @@ async fn a_survivor_that_was_restarted_names_the_tables_and_recovers_them() {
     assert_eq!(rows(session, &feed("NULL")).await.len(), 1);
 }
 
+/// The second recovery founds the system range anew, so only the catalog knows of the first leap.
+#[tokio::test]
+async fn xmin_rises_after_each_loss_of_the_system_range() {
+    let mut cluster = start(1, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE TABLE t (n int); SELECT xmin FROM t").await;
+    let insert = "INSERT INTO t VALUES (1) RETURNING xmin";
+    let mut last: u32 = rows(session, insert).await[0].parse().unwrap();
+    for survivor in [1, 2] {
+        cluster.add_node(&[&format!("--zone=z{survivor}")]).await;
+        let session = &mut cluster.connect(survivor - 1).await;
+        rows(session, &format!("ALTER SYSTEM SET quorate.zones = 'z{survivor}'")).await;
+        let replicas = format!("SELECT replicas FROM quorate.nodes WHERE id >= {survivor}");
+        eventually("the move", async || rows(session, &replicas).await == ["1", "1"]).await;
+        cluster.nodes[survivor - 1].kill();
+        let recover = format!("recover {survivor} --accept-data-loss");
+        let has_recovered =
+            async || run(cluster.nodes[survivor].admin(&recover)).await.status == Some(0);
+        eventually("the recovery", has_recovered).await;
+        let next = rows(&mut cluster.connect(survivor).await, insert).await[0].parse().unwrap();
+        assert!(next > last + 1_000_000, "{next} follows {last}");
+        last = next;
+    }
+}
+
 #[tokio::test]
 async fn a_node_that_cannot_reach_the_catalog_is_not_ready() {
     let mut cluster = start(1, &[]).await;

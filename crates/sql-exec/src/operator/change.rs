@@ -338,7 +338,11 @@ impl<'a> Writer<'a> {
         // The triggers of a view have made the change themselves.
         let Some(table) = self.stored().table() else { return Ok(false) };
         let is_full = run.storage.hold(table, write)?;
-        if run.plan.reads_system_columns && operation != Operation::Delete {
+        // Only RETURNING can show the new version, whose `xmin` can cost a round trip.
+        if run.plan.reads_system_columns
+            && self.change.returning.is_some()
+            && operation != Operation::Delete
+        {
             let handle = run.storage.held_handle().await?;
             run.state.row.set(self.change.new.last(), handle);
         }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use quorate_sql_exec::{LonePlan, LonePrograms};
 use quorate_sql_plan::Plan;
-use quorate_sql_schema::Operation;
 use quorate_sql_store::{LoneChange, LoneResult, LoneStatement};
 use quorate_sql_types::{Result, SqlError, SqlState, Type, Value};
 
@@ -23,9 +22,6 @@ impl Runner<'_> {
         lone: &LonePlan,
         arguments: &[Value],
     ) -> Result<Option<Outcome>> {
-        if lone.operation == Operation::Update && self.storage().lacks_writer_number(&lone.table) {
-            Box::pin(self.storage().draw_writer_number()).await?;
-        }
         let Some(mut change) = self.prepare_change(plan, lone, arguments) else { return Ok(None) };
         self.fail_for_tests()?;
         for _ in 0..WAITS_MAX {

@@ -26,3 +26,4 @@ mod seeds;
 mod statistics;
 mod tenants;
 mod vectors;
+mod writer_numbers;

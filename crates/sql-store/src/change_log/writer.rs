@@ -144,6 +144,8 @@ impl LogWriter<'_> {
             let follows_others = std::mem::replace(&mut self.change_log.make().has_changes, true);
             let ordinal = self.access.shared.new_number();
             if read_at <= self.bulk.last_own_version(table) {
+                // The writer can be the placeholder, which is replaced only in rows.
+                let header = header.by(None);
                 let version = encode_referring(table, header, row, &references_of(table, row)?)?;
                 self.write_entry(table, LogEntry::Overwrite { ordinal, version }).await?;
             } else if follows_others {

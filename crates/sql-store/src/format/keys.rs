@@ -6,7 +6,7 @@
 //! 0x03 claim                   never has a row; DDL locks it
 //! 0x04 storage                 dropped data that awaits erasure
 //! 0x05                         the counter of OIDs
-//! 0x05 0x01                    the counter of writers, for `xmin`
+//! 0x05 0x01                    the mark below the writers' numbers, for `xmin`
 //! 0x06 database key            the queue of an advisory lock
 //! 0x07 epoch number            notifications of one transaction
 //! 0x08 name                    a replication slot
@@ -78,8 +78,6 @@ const PREFIX_BYTES: usize = 5;
 
 /// The counter of OIDs and storages. It lies in the catalog, so that TRUNCATE works on a full disk.
 pub(crate) const OID_COUNTER: StorageId = StorageId(0);
-/// The counter of [writers](crate::xmin). It lies in the catalog too, so no backup has it.
-pub(crate) const WRITER_COUNTER: StorageId = StorageId(2);
 
 pub(crate) fn head() -> Bytes {
     Bytes::from_static(&[HEAD])
@@ -91,6 +89,11 @@ pub(crate) fn zones() -> Bytes {
 
 pub(crate) fn rollbacks() -> Bytes {
     Bytes::from_static(&[ROLLBACKS])
+}
+
+/// It lies in the catalog, so no backup has it.
+pub(crate) fn writer_mark() -> Bytes {
+    Bytes::from_static(&[OIDS, 1])
 }
 
 pub(crate) fn ledger() -> Bytes {
@@ -186,7 +189,6 @@ fn followed_by(key: &[u8], byte: u8) -> Vec<u8> {
 pub(crate) fn counter(storage: StorageId) -> Bytes {
     match storage {
         OID_COUNTER => Bytes::from_static(&[OIDS]),
-        WRITER_COUNTER => Bytes::from_static(&[OIDS, 1]),
         _ => prefix(storage).into(),
     }
 }
@@ -206,6 +208,11 @@ pub(crate) fn all_of(storage: StorageId) -> Span {
 pub(crate) fn split(key: &[u8]) -> Option<(StorageId, &[u8])> {
     let (storage, rest) = key.strip_prefix(&[DATA])?.split_first_chunk()?;
     Some((StorageId(u32::from_be_bytes(*storage)), rest))
+}
+
+/// Whether it is the key of a row or of an index entry.
+pub(crate) fn has_header(key: &[u8]) -> bool {
+    split(key).is_some_and(|(_, rest)| rest.first().is_some_and(|byte| *byte != AFTER_COLUMNS))
 }
 
 /// The same key in another storage, unless it is a forward or in the change log. No term has so high

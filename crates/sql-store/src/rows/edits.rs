@@ -27,7 +27,7 @@ pub(super) struct Edits<'a> {
     pub(super) freed: Vec<Bytes>,
     /// The events of the last row for exclusion constraints, each with the constraint's OID.
     pub(super) exclusive: Vec<(Oid, Row)>,
-    /// The transaction's number, for the rows' `xmin`.
+    /// The transaction's number or its placeholder, for the rows' `xmin`.
     pub(super) writer: Option<NonZeroU32>,
     share: Share,
     memory: Reservation,

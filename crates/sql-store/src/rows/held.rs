@@ -92,22 +92,24 @@ impl SqlTransaction {
     }
 
     pub(super) async fn handle_of_last_held(&mut self) -> Result<Value> {
-        if self.held.target.as_ref().is_some_and(|(table, _)| self.lacks_writer_number(table)) {
-            Box::pin(self.draw_writer_number()).await?;
+        let (table, _) = self.held.target.clone().expect("a row is held");
+        let table = &*table;
+        let mut writer = self.writer_in(table);
+        if writer == Some(Header::PENDING_WRITER) {
+            writer = Some(Box::pin(self.draw_writer_number()).await?);
         }
         while self.held.drawn_ids.len() < self.held.rows.len() {
             let id = self.access.new_row_id();
             self.held.drawn_ids.push(id);
         }
-        let HeldRows { target, rows, drawn_ids, updates, .. } = &self.held;
-        let (table, _) = target.as_ref().expect("a row is held");
+        let HeldRows { rows, drawn_ids, updates, .. } = &self.held;
         let (header, row) = match updates.last() {
             Some(RowChange { old, new }) => {
                 (Handle::of_row(table, old)?.header.revised(self.access.revision_seed()), new)
             }
             None => (Header::new(drawn_ids[rows.len() - 1]), &rows[rows.len() - 1]),
         };
-        let (key, header) = (keys::row(table, header.id, row), header.by(self.writer_number));
+        let (key, header) = (keys::row(table, header.id, row), header.by(writer));
         Ok(Handle { header, key, read_at: Timestamp::default() }.to_value())
     }
 

@@ -84,7 +84,7 @@ pub(crate) struct ChangeRecipe {
     update: Option<UpdateRecipe>,
     /// After a long wait, the header of the awaited row. A row that replaces it is no match.
     awaited: Option<Vec<u8>>,
-    /// The new row's `xmin`. It follows the other fields only if present, so from format level 4 on.
+    /// The new row's writer. It follows the other fields only if present, so from format level 4 on.
     #[serde(skip)]
     writer: Option<NonZeroU32>,
 }
@@ -220,8 +220,7 @@ impl SqlTransaction {
     }
 
     /// For a statement that [may change alone](Self::may_change_alone). `None` if it is too large.
-    /// An update must not [lack its number](Self::lacks_writer_number).
-    pub fn prepare_change<'a>(&self, statement: LoneStatement<'a>) -> Option<LoneChange<'a>> {
+    pub fn prepare_change<'a>(&mut self, statement: LoneStatement<'a>) -> Option<LoneChange<'a>> {
         let LoneStatement { table, operation, key, assigned, assign, review, returns_row } =
             statement;
         let is_required = |position: &usize| table.columns[*position].not_null.is_some();
@@ -232,13 +231,14 @@ impl SqlTransaction {
             revision_seed: self.access.revision_seed(),
         });
         let mode = if update.is_some() { LockMode::NoKeyUpdate } else { LockMode::Update };
+        let writer = if update.is_some() { self.writer_in(table) } else { None };
         let recipe = ChangeRecipe {
             projection: Projection::whole(table),
             assign: assign.into(),
             review: review.map(Bytes::from),
             update,
             awaited: None,
-            writer: self.writer_number,
+            writer,
         };
         let program = Some(recipe.encode()).filter(|code| code.len() <= PROGRAM_BYTES_MAX)?;
         let key = primary_key(table, &key).ok()??;

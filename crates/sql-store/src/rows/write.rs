@@ -57,8 +57,9 @@ impl SqlTransaction {
         mut drawn_ids: &[RowId],
         triggers: Vec<RowTrigger>,
     ) -> Attempt {
-        if self.lacks_writer_number(table) {
-            Box::pin(self.draw_writer_number()).await?;
+        let mut writer = self.writer_in(table);
+        if self.must_draw_for(writer, table) {
+            writer = Some(Box::pin(self.draw_writer_number()).await?);
         }
         self.written.entry(table.storage).or_default().note_inserts(rows.len());
         // A rewrite only copies the rows.
@@ -76,7 +77,7 @@ impl SqlTransaction {
         };
         while !rows.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.access.share);
-            edits.writer = self.writer_number;
+            edits.writer = writer;
             let admitted = rows;
             while let Some(row) = edits.admit(&mut rows) {
                 let id = drawn_ids
@@ -128,8 +129,9 @@ impl SqlTransaction {
         mut changes: &[RowChange],
         triggers: Vec<RowTrigger>,
     ) -> Attempt {
-        if self.lacks_writer_number(table) {
-            Box::pin(self.draw_writer_number()).await?;
+        let mut writer = self.writer_in(table);
+        if self.must_draw_for(writer, table) {
+            writer = Some(Box::pin(self.draw_writer_number()).await?);
         }
         self.nesting.outdate(
             &self.draft.catalog,
@@ -145,7 +147,7 @@ impl SqlTransaction {
         let seed = self.access.revision_seed();
         while !changes.is_empty() {
             let mut edits = Edits::new(table, &indexers, &self.access.share);
-            edits.writer = self.writer_number;
+            edits.writer = writer;
             while let Some(mut change) = edits.admit(&mut changes) {
                 let prepared;
                 if !references_of(table, &change.old)?.is_empty() {

@@ -25,7 +25,7 @@ use super::{Changes, Head};
 use crate::errors::Attempt;
 use crate::format::{descriptor, keys, record, row};
 use crate::sequences::{first_undrawn_oid, raise_oid_counter};
-use crate::xmin::leap_writer_counter;
+use crate::writer_numbers::leap_writer_counter;
 
 /// More than the joins between two recoveries. Each row stores an epoch, so it should stay short.
 const EPOCH_LEAP: u64 = 1 << 24;
@@ -71,7 +71,7 @@ pub(super) async fn repair_catalog(
     let free_oid = highest.max(first_undrawn_oid(transaction).await?).saturating_add(leap);
     raise_oid_counter(transaction, free_oid.saturating_add(1)).await?;
     if node.format_level() >= FormatLevel::FOUR {
-        leap_writer_counter(transaction, recovered - head.recovered).await?;
+        leap_writer_counter(node, transaction, recovered - head.recovered).await?;
     }
 
     // Step 3: create what an operator needs to log in, and to reach the surviving objects.

@@ -126,9 +126,7 @@ impl Counters {
 
     pub(crate) fn retain(&self, is_used: impl Fn(StorageId) -> bool) {
         let mut memory = self.memory();
-        let is_kept = |storage| {
-            matches!(storage, keys::OID_COUNTER | keys::WRITER_COUNTER) || is_used(storage)
-        };
+        let is_kept = |storage| storage == keys::OID_COUNTER || is_used(storage);
         memory.blocks.retain(|storage, _| is_kept(*storage));
         memory.owners.retain(|storage, _| is_kept(*storage));
         memory.cached.retain(|storage, _| is_used(*storage));

@@ -9,4 +9,3 @@ pub(crate) use calls::{OwnCounters, first_undrawn_oid, raise_oid_counter};
 pub(crate) use counter::{Counters, Draw};
 pub(crate) use owner::Offer;
 pub use position::Position;
-pub(crate) use position::Series;

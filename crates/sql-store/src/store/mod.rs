@@ -10,6 +10,7 @@
 //! | `Tickets` | advisory locks |
 //! | `IdRegister` | the transaction IDs and writers that are open, or have lately committed |
 //! | `KnownRollbacks` | when the cluster may have lost commits |
+//! | `WriterMark` | how far the catalog knows the writers' numbers |
 //! | `State` | the cached catalog, the membership, the table locks, and what follows the catalog |
 //!
 //! `Shared` itself has the protocols that need the catalog or the membership, and the background tasks.
@@ -39,6 +40,7 @@ use crate::sessions::{Monitor, Peers};
 use crate::slots::SlotState;
 use crate::statistics::{Growth, SampleCache};
 use crate::transaction_ids::IdRegister;
+use crate::writer_numbers::WriterMark;
 use crate::{Services, SqlTransaction, level};
 
 /// The SQL data of a cluster, as one node sees it. Cheap to clone.
@@ -74,6 +76,7 @@ impl Store {
             tickets: Mutex::default(),
             ids: Mutex::default(),
             rollbacks: KnownRollbacks::default(),
+            writer_mark: WriterMark::default(),
         });
         shared.node.transactions().extend(Arc::<Shared>::downgrade(&shared));
         let tasks: [Task<()>; _] = [
@@ -142,6 +145,7 @@ pub(crate) struct Shared {
     pub(crate) settings_version: AtomicU64,
     /// Whether the cached catalog tracks the `xmin` of any table. Writers ask this without a lock.
     pub(crate) has_tracking: AtomicBool,
+    pub(crate) writer_mark: WriterMark,
     pub(crate) built_in: Arc<Catalog>,
     /// One task at a time loads the catalog.
     pub(crate) loading: futures_util::lock::Mutex<()>,

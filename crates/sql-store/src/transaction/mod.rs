@@ -22,7 +22,6 @@ mod facade;
 mod statement;
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -77,8 +76,8 @@ pub struct SqlTransaction {
     pub(crate) held: HeldRows,
     pub(crate) verified: Verified,
     pub(crate) written: BTreeMap<StorageId, Written>,
-    /// The [`xmin`](crate::xmin) of its rows, once it has written a table that tracks that.
-    pub(crate) writer_number: Option<NonZeroU32>,
+    /// Whether any of its statements reads an [`xmin`](crate::xmin).
+    pub(crate) has_read_xmin: bool,
 
     // Each of the following parts is a null pointer or an empty list until its feature is used.
     pub(crate) advisory: AdvisoryLocks,
@@ -190,7 +189,7 @@ impl SqlTransaction {
             held: HeldRows::default(),
             verified: Verified::default(),
             written: BTreeMap::new(),
-            writer_number: None,
+            has_read_xmin: false,
             advisory: AdvisoryLocks::default(),
             shared_locks: None,
             bulk: OnDemand::default(),
@@ -302,8 +301,6 @@ impl SqlTransaction {
         self.nesting.restore(savepoint.nesting);
         self.scheduler().restore_deferrals(&savepoint.deferrals);
         self.written.clone_from(&savepoint.written);
-        // The client may have kept the `xmin` of an undone row.
-        self.writer_number = None;
         self.draft.truncate(savepoint.change_count, &self.access.shared);
         self.verified.note_unlocked_reads(
             &self.access.inner,

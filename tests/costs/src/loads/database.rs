@@ -25,6 +25,7 @@ const READ: &str = "select balance from accounts where id = $1";
 const RANGE: &str = "select * from accounts where id >= $1 order by id limit 20";
 const RANGE_ROWS: u32 = 20;
 const SCAN: &str = "select count(*), sum(balance) from accounts";
+const READ_XMIN: &str = "select xmin from accounts where id = 1";
 const ADD_TO_ACCOUNT: &str = "update accounts set balance = balance + $2 where id = $1";
 const ADD_TO_TELLER: &str = "update tellers set balance = balance + $2 where id = $1";
 const ADD_TO_BRANCH: &str = "update branches set balance = balance + $2 where id = $1";
@@ -121,6 +122,9 @@ impl Database {
 
 impl Client for Database {
     async fn prepare(&mut self, rig: &Rig<'_>, case: Case) -> Result<()> {
+        if case.load == Load::Tracked {
+            return self.sessions[0].query(rig, READ_XMIN).await.map(drop);
+        }
         if case.layout != Layout::Split {
             return Ok(());
         }
@@ -150,7 +154,7 @@ impl Client for Database {
                 ensure!(*count == Some(rows.to_string()), "the scan found {count:?} rows");
                 Ok(())
             }
-            Load::Update => {
+            Load::Update | Load::Tracked => {
                 session.execute(rig, ADD_TO_ACCOUNT, &[key, 1], "UPDATE 1").await.map(drop)
             }
             Load::Tpcb => tpcb(session, rig, key).await,
