@@ -20,7 +20,7 @@ pub use self::encryption::{
     ENCRYPTION_MARK, Encryption, KeyError, KeyFile, KeyKind, OVERHEAD_BYTES_MAX, Recipients,
 };
 pub use self::location::{Location, LocationError, S3Options};
-pub use self::notes::{Expiring, Lifetime, Notes, Pledge};
+pub use self::notes::{Lifetime, Notes, Pledge};
 use self::s3::{Bucket, BucketUpload};
 
 /// How long requests are repeated, unless the operator chooses another time.

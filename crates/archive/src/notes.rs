@@ -54,23 +54,8 @@ pub struct Pledge {
 pub enum Lifetime {
     /// The backup never expires.
     Unlimited,
-    /// It expires at this age.
+    /// It expires once the newest backup is this much later.
     Seconds(u64),
-    /// It expires once `count` later intervals have a full backup. So further ones displace nothing.
-    Intervals { count: u64, seconds: u64 },
-}
-
-/// A backup that the present retention would delete.
-#[derive(Clone, Copy, Debug)]
-pub struct Expiring<'a> {
-    /// As in the notes.
-    pub position: u64,
-    /// See [`Ageing`](crate::Ageing).
-    pub age: Duration,
-    /// When its full backup began, since 1970.
-    pub begun: Duration,
-    /// The same for all full backups of the series.
-    pub full_backups: &'a [Duration],
 }
 
 #[derive(Debug)]
@@ -102,6 +87,11 @@ impl Notes {
         name.ends_with(ENDING)
     }
 
+    /// Whether a note is a split, which only an operator ends.
+    pub fn is_split(name: &str) -> bool {
+        name.contains("-split-")
+    }
+
     /// The file that a cluster must write before it leaves the series.
     pub fn missing_split(&self, until: u64) -> Option<String> {
         let is_stored = self.splits.iter().any(|stored| stored.note >= until);
@@ -117,10 +107,13 @@ impl Notes {
 
     /// The name of a note that keeps this backup. The pledges of `running` writers do not count, so
     /// their cluster can shorten its retention.
-    pub fn keeping(&self, backup: &Expiring<'_>, running: &[u64]) -> Option<&str> {
-        let split = self.splits.iter().find(|stored| backup.position <= stored.note);
-        let pledge = self.covering(backup.position).find(|Stored { note, .. }| {
-            !running.contains(&note.writer) && note.lifetime.keeps(backup)
+    ///
+    /// `age` is the plain time up to the newest backup. A count of the backups in between would never
+    /// grow, because a shorter retention deletes them.
+    pub fn keeping(&self, position: u64, age: Duration, running: &[u64]) -> Option<&str> {
+        let split = self.splits.iter().find(|stored| position <= stored.note);
+        let pledge = self.covering(position).find(|Stored { note, .. }| {
+            !running.contains(&note.writer) && note.lifetime.keeps(age)
         });
         split.map(|stored| &*stored.name).or(pledge.map(|stored| &*stored.name))
     }
@@ -159,24 +152,13 @@ impl Lifetime {
         if text == "all" {
             return Some(Self::Unlimited);
         }
-        let text = text.strip_suffix('s')?;
-        let Some((count, seconds)) = text.split_once('x') else {
-            return text.parse().ok().map(Self::Seconds);
-        };
-        let seconds = seconds.parse().ok().filter(|seconds| *seconds > 0)?;
-        Some(Self::Intervals { count: count.parse().ok()?, seconds })
+        text.strip_suffix('s')?.parse().ok().map(Self::Seconds)
     }
 
-    fn keeps(self, backup: &Expiring<'_>) -> bool {
+    fn keeps(self, age: Duration) -> bool {
         match self {
             Self::Unlimited => true,
-            Self::Seconds(seconds) => backup.age < Duration::from_secs(seconds),
-            Self::Intervals { count, seconds } => {
-                let interval = |time: &Duration| time.as_secs() / seconds;
-                let intervals = backup.full_backups.iter().map(interval);
-                let later = intervals.filter(|other| *other > interval(&backup.begun));
-                (BTreeSet::from_iter(later).len() as u64) < count
-            }
+            Self::Seconds(seconds) => age < Duration::from_secs(seconds),
         }
     }
 }
@@ -186,7 +168,6 @@ impl fmt::Display for Lifetime {
         match self {
             Self::Unlimited => write!(f, "all"),
             Self::Seconds(seconds) => write!(f, "{seconds}s"),
-            Self::Intervals { count, seconds } => write!(f, "{count}x{seconds}s"),
         }
     }
 }
@@ -197,19 +178,18 @@ mod tests {
 
     const SERIES: &str = "quorate-ab-1";
     const WEEK: &str = "quorate-ab-1-keep-v1-10-2a-604800s.note";
-    const TWO_HOURS: &str = "quorate-ab-1-keep-v1-20-0-2x3600s.note";
+    const TWO_HOURS: &str = "quorate-ab-1-keep-v1-20-0-7200s.note";
     const ALL: &str = "quorate-ab-1-keep-v1-30-0-all.note";
     const SPLIT: &str = "quorate-ab-1-split-v1-15.note";
 
-    fn backup(position: u64, age_days: u64) -> Expiring<'static> {
-        let age = Duration::from_hours(24 * age_days);
-        Expiring { position, age, begun: Duration::ZERO, full_backups: &[] }
+    fn days(count: u64) -> Duration {
+        Duration::from_hours(24 * count)
     }
 
     #[test]
     fn version_1_stays() {
         let (empty, stored) = (Notes::of(SERIES, []), Notes::of(SERIES, [WEEK, TWO_HOURS, ALL]));
-        let two_hours = Lifetime::Intervals { count: 2, seconds: 3600 };
+        let two_hours = Lifetime::Seconds(7200);
         for (name, pledge) in [
             (WEEK, Pledge { from: 10, writer: 42, lifetime: Lifetime::Seconds(604_800) }),
             (TWO_HOURS, Pledge { from: 20, writer: 0, lifetime: two_hours }),
@@ -226,14 +206,14 @@ mod tests {
     #[test]
     fn a_split_keeps_the_backups_up_to_it_at_any_age() {
         let notes = Notes::of(SERIES, [SPLIT, "quorate-ab-10-split-v1-99.note"]);
-        assert_eq!([15, 16].map(|at| notes.keeping(&backup(at, 900), &[])), [Some(SPLIT), None]);
+        assert_eq!([15, 16].map(|at| notes.keeping(at, days(900), &[])), [Some(SPLIT), None]);
     }
 
     #[test]
     fn a_note_that_cannot_be_read_keeps_all_backups() {
         for name in ["quorate-ab-1-split-v2-1.note", "quorate-ab-1-keep-v1-1-0-1x0s.note"] {
             let notes = Notes::of(SERIES, [name]);
-            assert_eq!(notes.keeping(&backup(99, 900), &[]), Some(name));
+            assert_eq!(notes.keeping(99, days(900), &[]), Some(name));
             assert!(notes.outdated(&[99]).is_empty());
         }
     }
@@ -241,21 +221,10 @@ mod tests {
     #[test]
     fn a_pledge_binds_all_but_the_cluster_in_which_its_writer_runs() {
         let notes = Notes::of(SERIES, [ALL, WEEK]);
-        let keeping = |position, age_days| notes.keeping(&backup(position, age_days), &[]);
+        let keeping = |position, age_days| notes.keeping(position, days(age_days), &[]);
         assert_eq!([keeping(5, 6), keeping(29, 6), keeping(29, 7)], [Some(WEEK), Some(WEEK), None]);
         assert_eq!(keeping(30, 900), Some(ALL));
-        assert_eq!(notes.keeping(&backup(29, 6), &[42]), None);
-    }
-
-    #[test]
-    fn a_count_takes_one_full_backup_from_each_interval() {
-        let is_kept = |minutes: &[u64]| {
-            let full_backups = &Vec::from_iter(minutes.iter().copied().map(Duration::from_mins));
-            let backup = Expiring { full_backups, ..backup(20, 0) };
-            Notes::of(SERIES, [TWO_HOURS]).keeping(&backup, &[]).is_some()
-        };
-        assert!(is_kept(&[0, 1, 2, 60, 61, 119]));
-        assert!(!is_kept(&[0, 60, 120]));
+        assert_eq!(notes.keeping(29, days(6), &[42]), None);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_archive::{Ageing, Expiring, Lifetime};
+use quorate_archive::{Ageing, Lifetime};
 use quorate_range_placement::Timestamp;
 use quorate_sql_session::BackupKind;
 use quorate_sql_store::{BackupSettings, Retention};
@@ -53,21 +53,12 @@ impl StoredBackups {
         &self,
         newest: Name,
         expired: &[Name],
-        interval_s: u64,
         running: &[u64],
     ) -> BTreeMap<Timestamp, String> {
-        let all = || self.finished(newest.series).rev().filter(|it| it.at <= newest.at);
-        let mut times = Vec::from_iter(all().map(|name| time_of(name.at)));
-        times.dedup();
-        let ages = Ageing::new(Duration::from_secs(interval_s)).ages(&times);
-        let ages = BTreeMap::from_iter(times.into_iter().zip(ages));
-        let full = all().filter(|name| name.kind() == BackupKind::Full);
-        let full_backups = &Vec::from_iter(full.map(|name| time_of(name.at)));
         let notes = self.notes(newest.series);
         let noted = expired.iter().filter_map(|name| {
-            let (age, begun) = (ages[&time_of(name.at)], time_of(name.chain));
-            let backup = Expiring { position: name.at.0, age, begun, full_backups };
-            Some((name.chain, notes.keeping(&backup, running)?.to_owned()))
+            let age = time_of(newest.at).saturating_sub(time_of(name.at));
+            Some((name.chain, notes.keeping(name.at.0, age, running)?.to_owned()))
         });
         noted.collect()
     }
@@ -78,7 +69,7 @@ pub(crate) fn lifetime(settings: &BackupSettings) -> Lifetime {
     match settings.retention {
         Retention::All => Lifetime::Unlimited,
         Retention::Newest(count) => {
-            Lifetime::Intervals { count: count as u64, seconds: settings.full_interval_s }
+            Lifetime::Seconds(settings.full_interval_s.saturating_mul(count as u64))
         }
         Retention::Seconds(seconds) => Lifetime::Seconds(seconds),
     }

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorate_archive::Notes;
 use quorate_range_cluster::AdminError;
 use quorate_sql_session::BackupKind;
 use quorate_sql_store::BackupSettings;
@@ -40,17 +41,20 @@ pub struct Health {
     pub failure: Option<String>,
     /// Seconds of history that backups hold, for any location.
     pub held_s: u64,
+    /// The note of a split that keeps expired backups. Only the node that runs the schedule knows it.
+    pub split: Option<String>,
 }
 
 /// What a node remembers for [`Health`].
 pub(crate) struct Seen {
     pub(crate) ledger: Ledger,
     unscheduled_ms: u64,
+    split: Option<String>,
 }
 
 impl Seen {
     pub(crate) fn new(now_ms: u64) -> Self {
-        Self { ledger: Ledger::default(), unscheduled_ms: now_ms }
+        Self { ledger: Ledger::default(), unscheduled_ms: now_ms, split: None }
     }
 }
 
@@ -92,6 +96,7 @@ impl Agent {
             bytes: base.map_or(0, |base| base.bytes),
             failure: seen.ledger.failure.clone(),
             held_s,
+            split: seen.split.clone().filter(|_| self.leads()),
         }
     }
 
@@ -284,7 +289,8 @@ impl Agent {
             (self.site.store.node(), listing.expired(newest, retention, interval_s));
         let roster = node.roster();
         let running = roster.members().filter_map(|member| Some(node.peer(member.number)?.boot));
-        let noted = listing.noted_chains(newest, &expired, interval_s, &Vec::from_iter(running));
+        let noted = listing.noted_chains(newest, &expired, &Vec::from_iter(running));
+        self.seen().split = noted.values().find(|note| Notes::is_split(note)).cloned();
         for note in BTreeSet::from_iter(noted.values()) {
             tracing::warn!(
                 note,

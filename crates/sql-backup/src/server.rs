@@ -26,6 +26,12 @@ impl Host for Server {
         self.runtime.spawn(task);
     }
 
+    /// A generator within the process would be cloned too, while the kernel's can notice a clone.
+    fn random(&self) -> u64 {
+        let drawn = ring::rand::generate(&ring::rand::SystemRandom::new());
+        u64::from_le_bytes(drawn.expect("the kernel has random numbers").expose())
+    }
+
     fn open(&self, address: &TargetAddress, usage: Usage) -> Result<Arc<dyn Files>> {
         let patience = match usage {
             Usage::View => Duration::ZERO,

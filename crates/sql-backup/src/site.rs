@@ -20,6 +20,9 @@ pub trait Host: Send + Sync {
     /// Polls a task until it ends, or the node stops.
     fn spawn(&self, task: Task<()>);
 
+    /// A number that differs also in a machine that was cloned with its memory.
+    fn random(&self) -> u64;
+
     /// Fails unless the node has credentials for the location. Sends no request.
     fn open(&self, address: &TargetAddress, usage: Usage) -> Result<Arc<dyn Files>>;
 }

@@ -34,7 +34,8 @@
 //!   the marker and write another one begins a job, and continues.
 //! - A deposed coordinator cannot change the run. Each attempt has its own indexes and manifest,
 //!   such as `….1.manifest`, and all of them list the same files.
-//! - A clone from the middle of a run continues it too. `seal` lets only one of the two finish it.
+//! - A clone from the middle of a run continues it too. With `seal`, the two never finish it with
+//!   different data.
 
 mod coordinator;
 mod copier;

@@ -48,7 +48,7 @@ pub(super) async fn write_manifest(
 ) -> Result<u64> {
     let repository = &job.repository;
     let (seal, no_listing) =
-        (Seal::new(&manifest.indexes, attempt, job.started), StoredBackups::default());
+        (Seal::new(&manifest.indexes, attempt, job.site.host.random()), StoredBackups::default());
     let (excluded, checked) = tokio::join!(
         biased;
         exclude_rival(job, manifest.name, &seal),

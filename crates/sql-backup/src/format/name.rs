@@ -9,7 +9,7 @@
 //! `CLUSTER` is the cluster's random ID. Each forced recovery raises `SERIES` by 1. It is higher by
 //! 1,000 in an unconfirmed cluster, and by a multiple of 2,000 in a cluster that has met a clone's
 //! backups. `CHAIN` is the position of the full backup. The folder also has the files
-//! `HASH-NUMBER-ATTEMPT.index`, `POSITION.marker` and `HASH-ATTEMPT-JOB.seal`. So a list of the location
+//! `HASH-NUMBER-ATTEMPT.index`, `POSITION.marker` and `HASH-ATTEMPT-RANDOM.seal`. So a list of the location
 //! returns two names for each backup, however large that is. Format 2 has no `HASH` before data and indexes.
 
 use std::fmt;
@@ -83,7 +83,9 @@ pub(crate) struct Seal {
     /// Of the checksums of the indexes, and so of all data.
     hash: String,
     attempt: u32,
-    job: Timestamp,
+    /// A machine that is cloned with its memory has all else in common with its original. Both would
+    /// write one manifest, and the clone's failure would delete it.
+    random: u64,
 }
 
 impl Series {
@@ -157,8 +159,8 @@ impl Name {
         format!("{folder}{hash}{:06}-{attempt}.index", file.number)
     }
 
-    pub(crate) fn seal(self, Seal { hash, attempt, job }: &Seal) -> String {
-        format!("{}{hash}-{attempt}-{job}.seal", self.folder())
+    pub(crate) fn seal(self, Seal { hash, attempt, random }: &Seal) -> String {
+        format!("{}{hash}-{attempt}-{random}.seal", self.folder())
     }
 
     pub(crate) fn is_marker(file: &str) -> bool {
@@ -213,17 +215,20 @@ impl Naming {
 }
 
 impl Seal {
-    pub(crate) fn new(indexes: &[IndexFile], attempt: u32, job: Timestamp) -> Self {
+    pub(crate) fn new(indexes: &[IndexFile], attempt: u32, random: u64) -> Self {
         let checksums = Vec::from_iter(indexes.iter().flat_map(|index| index.file.checksum));
-        Self { hash: hash_of(&super::checksum(&checksums)), attempt, job }
+        Self { hash: hash_of(&super::checksum(&checksums)), attempt, random }
     }
 
     /// Reads a name within the folder.
     pub(crate) fn of_file(file: &str) -> Option<Self> {
         let fields = Vec::from_iter(file.strip_suffix(".seal")?.split('-'));
-        let [hash, attempt, job] = fields[..] else { return None };
-        let job = Timestamp(job.parse().ok()?);
-        Some(Self { hash: hash.into(), attempt: attempt.parse().ok()?, job })
+        let [hash, attempt, random] = fields[..] else { return None };
+        Some(Self {
+            hash: hash.into(),
+            attempt: attempt.parse().ok()?,
+            random: random.parse().ok()?,
+        })
     }
 
     /// Whether another cluster must have written that seal. A cluster's own attempts ascend, and all

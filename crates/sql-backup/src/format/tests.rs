@@ -86,13 +86,13 @@ fn format_3_differs_only_in_the_names_of_its_files() {
 
 #[test]
 fn only_an_earlier_seal_of_the_same_data_can_be_the_clusters_own() {
-    let (own, file) = (Seal::new(&[], 1, Timestamp(7)), "e3b0c44298fc1c149afbf4c8-1-7.seal");
+    let (own, file) = (Seal::new(&[], 1, 7), "e3b0c44298fc1c149afbf4c8-1-7.seal");
     assert_eq!(name().seal(&own), name().folder() + file);
     assert!(!own.has_rival_in(&Seal::of_file(file).unwrap()));
-    let is_rival = |indexes, attempt| own.has_rival_in(&Seal::new(indexes, attempt, Timestamp(8)));
+    let is_rival = |indexes, attempt| own.has_rival_in(&Seal::new(indexes, attempt, 8));
     assert_eq!([0, 1, 2].map(|attempt| is_rival(&[], attempt)), [false, true, true]);
     let other_data = with_timeline().indexes;
-    assert!(own.has_rival_in(&Seal::new(&other_data, 0, Timestamp(8))));
+    assert!(own.has_rival_in(&Seal::new(&other_data, 0, 8)));
 }
 
 #[test]

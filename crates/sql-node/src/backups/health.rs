@@ -4,7 +4,7 @@ use quorate_range_node::{MetricsPage, Warning};
 use quorate_sql_backup::Health;
 
 pub(crate) fn metrics(health: &Health, page: &mut MetricsPage) {
-    let Health { interval_s, age_s, bytes, ref failure, held_s } = *health;
+    let Health { interval_s, age_s, bytes, ref failure, held_s, .. } = *health;
     for (name, help, value) in [
         (
             "backup_age_seconds",
@@ -34,7 +34,26 @@ pub(crate) fn warning(health: &Health) -> Option<Warning> {
             format!("the cluster has made no backup for {} s", health.age_s),
             "see quorate.backup_progress, and raise quorate.backup_rate or quorate.backup_interval",
         ),
-        None => return None,
+        None => (
+            format!(
+                "expired backups stay, because another cluster has left their series: {}",
+                health.split.as_ref()?
+            ),
+            "find that clone. Once it needs none of them, delete all `-split-` notes of the series at \
+             quorate.backup_to (docs/runbooks/sql-copies.md)",
+        ),
     };
     Some(Warning { problem, remedy: remedy.into() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_split_that_holds_backups_is_a_warning() {
+        assert!(warning(&Health::default()).is_none());
+        let health = Health { split: Some("a-split-v1-7.note".into()), ..Health::default() };
+        assert!(warning(&health).unwrap().problem.ends_with("a-split-v1-7.note"));
+    }
 }

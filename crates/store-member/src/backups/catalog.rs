@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_archive::{Ageing, Entry, Expiring, Lifetime, Notes, Pledge};
+use quorate_archive::{Ageing, Entry, Lifetime, Notes, Pledge};
 
 use crate::config::Retention;
 
@@ -38,6 +38,8 @@ pub(super) struct Catalog {
     /// The newest first.
     backups: Vec<Backup>,
     notes: Notes,
+    /// The latest time in any name, also from the future.
+    latest: Option<u64>,
     now: u64,
 }
 
@@ -63,6 +65,15 @@ pub(super) fn missing_split(series: &str, entries: &[Entry]) -> Option<String> {
     let names = || entries.iter().map(|entry| &*entry.name);
     let until = names().filter_map(|name| time_of(series, name)).max()?;
     Notes::of(series, names()).missing_split(until)
+}
+
+/// How long a schedule without a pause keeps each backup. `None` is for ever.
+fn lifetime(retention: Retention, interval: Duration) -> Option<Duration> {
+    match retention {
+        Retention::All => None,
+        Retention::Newest(count) => interval.checked_mul(count.try_into().ok()?),
+        Retention::YoungerThan(limit) => Some(limit),
+    }
 }
 
 /// The time in the name of a backup, its checksum, or an unfinished file of either.
@@ -93,7 +104,8 @@ impl Catalog {
             }
         }
         backups.sort_by_key(|backup| std::cmp::Reverse(backup.made));
-        Self { files, backups, notes: Notes::of(series, names), now }
+        let latest = names.iter().filter_map(|name| time_of(series, name)).max();
+        Self { files, backups, notes: Notes::of(series, names), latest, now }
     }
 
     pub(super) fn newest(&self) -> Option<Backup> {
@@ -125,14 +137,11 @@ impl Catalog {
         retention: Retention,
         interval: Duration,
     ) -> Option<String> {
-        let lifetime = match retention {
-            Retention::All => Lifetime::Unlimited,
-            Retention::Newest(count) => {
-                Lifetime::Intervals { count: count as u64, seconds: interval.as_secs() }
-            }
-            Retention::YoungerThan(limit) => Lifetime::Seconds(limit.as_secs()),
-        };
-        self.notes.missing_pledge(Pledge { from: made, writer: 0, lifetime })
+        // A clone whose clock is behind must not replace the pledge of existing backups.
+        let from = self.latest.map_or(made, |latest| made.max(latest + 1));
+        let lifetime = lifetime(retention, interval)
+            .map_or(Lifetime::Unlimited, |it| Lifetime::Seconds(it.as_secs()));
+        self.notes.missing_pledge(Pledge { from, writer: 0, lifetime })
     }
 
     /// The files to delete: expired backups, and what failed attempts have left before the newest one.
@@ -154,13 +163,15 @@ impl Catalog {
             Retention::YoungerThan(limit) => ages.partition_point(|&age| age < limit),
         };
         let (mut kept, mut notes) = (BTreeSet::new(), BTreeSet::new());
-        for (rank, (&begun, age)) in times.iter().zip(ages).enumerate() {
-            let backup = Expiring { position: begun.as_secs(), age, begun, full_backups: &times };
+        // Backups begin a little late, so an unchanged pledge would often keep one more.
+        let age_min = lifetime(retention, interval).unwrap_or_default();
+        for (rank, &Backup { made, .. }) in self.backups.iter().enumerate() {
             if rank >= count.max(1) {
-                let Some(note) = self.notes.keeping(&backup, &[]) else { continue };
+                let age = Duration::from_secs(newest.made - made).max(age_min);
+                let Some(note) = self.notes.keeping(made, age, &[]) else { continue };
                 notes.insert(note);
             }
-            kept.insert(backup.position);
+            kept.insert(made);
         }
         let is_expired = |made: u64| made < newest.made && !kept.contains(&made);
         let expired = self.files.iter().filter(|(made, _)| is_expired(*made));
@@ -250,6 +261,29 @@ mod tests {
             assert_eq!(shorter.names, unchanged.names);
             assert_eq!((unchanged.notes, shorter.notes), ([].into(), [&*note].into()));
         }
+    }
+
+    #[test]
+    fn after_a_shorter_retention_the_earlier_backups_and_their_note_expire() {
+        let mut names = BTreeSet::new();
+        for hour in 1..=100 {
+            let (now, retention) =
+                (hour * 3600, Retention::Newest(if hour <= 50 { 48 } else { 2 }));
+            let look = |names: &BTreeSet<String>| catalog(&[], &Vec::from_iter(names.clone()), now);
+            names.extend(look(&names).missing_pledge(now, retention, HOUR));
+            names.extend([name(SERIES, now), name(SERIES, now) + CHECKSUM]);
+            for expired in look(&names).expired(retention, HOUR).names {
+                names.remove(expired);
+            }
+            assert_eq!(names.contains(&name(SERIES, 50 * 3600)), (50..98).contains(&hour));
+        }
+        assert_eq!(names.len(), 5, "two backups and one note: {names:?}");
+    }
+
+    #[test]
+    fn a_pledge_from_a_slow_clock_begins_after_all_backups() {
+        let note = catalog(&[1, 2, 9], &[], 0).missing_pledge(0, Retention::Newest(1), HOUR);
+        assert_eq!(note.as_deref(), Some("quorate-ab-1-keep-v1-32401-0-3600s.note"));
     }
 
     #[test]

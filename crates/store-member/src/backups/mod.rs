@@ -137,7 +137,10 @@ impl Schedule {
             let leads = roles.borrow_and_update().role == Role::Leader;
             let outcome = match leads {
                 true => self.back_up_if_due().await,
-                false => self.first_look(Purpose::Metrics).await.map(drop),
+                false => {
+                    self.metrics.set_held_by_split(false);
+                    self.first_look(Purpose::Metrics).await.map(drop)
+                }
             };
             self.metrics.attempted(&outcome);
             if let Err(error) = outcome {
@@ -254,6 +257,8 @@ impl Schedule {
         }
         let Expiry { names, notes } =
             catalog.expired(self.options.retention, self.options.interval);
+        self.metrics
+            .set_held_by_split(notes.iter().any(|note| quorate_archive::Notes::is_split(note)));
         for note in notes.into_iter().filter(|_| makes_backup) {
             tracing::warn!(
                 note,

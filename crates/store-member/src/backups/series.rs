@@ -82,8 +82,12 @@ impl Series {
                 (next.saturating_add(skipped), Beginning::AfterOtherHistory)
             }
         };
-        let left = candidates.keys().filter(|_| beginning == Beginning::AfterOtherHistory);
-        let splits = left.filter_map(|left| missing_split(&format!("{prefix}{left}"), entries));
+        let left = match beginning {
+            Beginning::AfterOtherHistory => last_written(&prefix, &candidates, history, entries),
+            Beginning::None | Beginning::AfterOtherDisks => Vec::new(),
+        };
+        let splits =
+            left.iter().filter_map(|left| missing_split(&format!("{prefix}{left}"), entries));
         let (name, marks) = (format!("{prefix}{number}"), marks_of(number));
         let any_mark = format!("{name}{MARK}");
         let written =
@@ -119,6 +123,24 @@ fn choose(candidates: &BTreeMap<u64, Option<Author>>) -> Option<u64> {
         // Several candidates mean that a clone has used the archive, and may be the unknown author.
         .or_else(|| with(Some(Author::Unknown)).next().filter(|_| candidates.len() == 1));
     chosen.map(|(number, _)| *number)
+}
+
+/// The series with the cluster's latest stamp. It has left the others long ago, and an operator may have
+/// released their backups. Without such a stamp, any candidate may be the last.
+fn last_written(
+    prefix: &str,
+    candidates: &BTreeMap<u64, Option<Author>>,
+    history: &History,
+    entries: &[Entry],
+) -> Vec<u64> {
+    let with_own_stamp = candidates.keys().filter_map(|number| {
+        let name = format!("{prefix}{number}");
+        let own = stamps(&name, entries).filter(|it| history.author(*it) == Author::ThisCluster);
+        Some((own.map(|stamp| stamp.entry.index).max()?, *number))
+    });
+    with_own_stamp
+        .max()
+        .map_or_else(|| candidates.keys().copied().collect(), |(_, last)| vec![last])
 }
 
 /// Which cluster writes the series with this name. `None` if it has no stamp.
@@ -210,6 +232,19 @@ mod tests {
         // An operator releases the backups.
         entries.retain(|entry| entry.name != split);
         assert!(series([1, 2], &production(130), entries).missing_marks.is_empty());
+    }
+
+    #[test]
+    fn a_second_split_spares_the_series_that_the_cluster_has_left_before() {
+        let (entries, clone) = (&mut Vec::new(), production(90).then(5, 105, 200));
+        let first = back_up(entries, &clone);
+        let second = back_up(entries, &production(120));
+        let backups = [&first, &second].map(|series| format!("{series}-20270102T030000Z.db"));
+        let taken = stamp_name(&second, clone.stamp().unwrap());
+        entries.extend(backups.into_iter().chain([taken]).map(|name| Entry { name, bytes: 1 }));
+        let mut splits = series([1, 2], &production(130), entries).missing_marks;
+        splits.retain(|name| name.contains("-split-"));
+        assert_eq!(splits, [format!("{second}-split-v1-1798858800.note")]);
     }
 
     #[test]

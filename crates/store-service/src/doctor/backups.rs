@@ -26,7 +26,14 @@ pub(super) fn examine(cluster: &ClusterFacts) -> Vec<Finding> {
         findings.push(Finding::warning(
             "all members run on copied disks or at new addresses, so earlier backups do not expire",
             "if the original cluster is gone for good, run `quorate copy confirm --data-dir DIR` on one \
-             member. On a clone, that would delete the original's backups (docs/runbooks/store-copies.md)",
+             member. A confirmed clone can take over the original's series (docs/runbooks/store-copies.md)",
+        ));
+    }
+    if scheduled.iter().any(|member| number(member, "quorate_backup_held_by_split") == Some(1)) {
+        findings.push(Finding::warning(
+            "expired backups stay, because another cluster has left their series",
+            "find that clone. Once it needs none of them, delete all `-split-` notes of the series at \
+             --backup-to (docs/runbooks/store-copies.md)",
         ));
     }
     for member in &cluster.members {

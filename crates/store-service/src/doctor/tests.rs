@@ -274,6 +274,20 @@ fn the_newest_backup_that_any_member_sees_counts() {
 }
 
 #[test]
+fn a_split_that_holds_backups_is_a_warning() {
+    let found = problems(|cluster| {
+        for (member, is_held) in cluster.members.iter_mut().zip([0, 1, 0]) {
+            member.page = Some(Page::parse(&format!(
+                "quorate_build_info{{version=\"{}\",commit=\"aa\"}} 1\n\
+                 quorate_backup_interval_seconds 60\nquorate_backup_held_by_split {is_held}\n",
+                quorate_version::VERSION
+            )));
+        }
+    });
+    assert_eq!(found, ["expired backups stay, because another cluster has left their series"]);
+}
+
+#[test]
 fn a_founder_without_urls_may_run_with_data_from_before_a_restore() {
     let found = problems(|cluster| {
         (cluster.members[2].urls, cluster.members[2].status) = (Vec::new(), Err(String::new()));

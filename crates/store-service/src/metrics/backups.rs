@@ -17,6 +17,7 @@ pub struct BackupMetrics {
     bytes: Gauge,
     failing: Gauge,
     unconfirmed: Gauge,
+    held_by_split: Gauge,
     /// The time from which the age counts.
     latest: Arc<Mutex<Option<SystemTime>>>,
 }
@@ -42,6 +43,10 @@ impl BackupMetrics {
                 "quorate_backup_unconfirmed",
                 "Whether earlier backups are left alone, because the cluster may be a clone",
             ),
+            held_by_split: gauge(
+                "quorate_backup_held_by_split",
+                "Whether this member leads, and keeps expired backups for a cluster that has left their series",
+            ),
             latest: Arc::default(),
         }
     }
@@ -66,6 +71,11 @@ impl BackupMetrics {
     /// Records whether the cluster may be a clone.
     pub fn set_unconfirmed(&self, is_unconfirmed: bool) {
         self.unconfirmed.set(is_unconfirmed.into());
+    }
+
+    /// Records whether the note of a split keeps expired backups.
+    pub fn set_held_by_split(&self, is_held: bool) {
+        self.held_by_split.set(is_held.into());
     }
 
     pub(super) fn look_up(&self) {

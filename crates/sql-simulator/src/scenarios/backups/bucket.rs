@@ -103,6 +103,10 @@ impl Host for Mount {
         self.runtime.spawn(task);
     }
 
+    fn random(&self) -> u64 {
+        self.runtime.unix_ms()
+    }
+
     fn open(&self, address: &TargetAddress, _: Usage) -> Result<Arc<dyn Files>, BackupError> {
         if self.fault() == Some(Fault::NoCredentials) {
             return Err(denied());

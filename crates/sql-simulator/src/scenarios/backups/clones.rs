@@ -268,6 +268,27 @@ fn after_a_restart_a_shorter_retention_spares_the_earlier_backups() {
 }
 
 #[test]
+fn after_a_shorter_retention_the_earlier_backups_and_their_note_expire() {
+    run(
+        Conditions::Alone,
+        |_| {},
+        |trial| {
+            for (name, value) in [("keep", "30"), ("interval", "1s"), ("full_interval", "1s")] {
+                trial.set(name, value);
+            }
+            trial.run_two_rounds();
+            let (earlier, with_note) = (trial.backups(), trial.stored());
+            trial.restart();
+            trial.run_schedule();
+            trial.assert_keeps(&earlier);
+            trial.cluster.run_for(30 * SECOND).unwrap();
+            trial.run_schedule();
+            assert!(with_note.keys().all(|name| !trial.stored().contains_key(name)));
+        },
+    );
+}
+
+#[test]
 fn after_a_restart_further_full_backups_displace_no_earlier_chain() {
     run(
         Conditions::Alone,
