@@ -18,7 +18,7 @@ pub struct Dimension {
 impl Dimension {
     fn spanning(lower: i32, upper: i32) -> Result<Self> {
         let length = i32::try_from(i64::from(upper) - i64::from(lower) + 1);
-        Ok(Self { lower, length: length.map_err(|_| too_large())? })
+        Ok(Self { lower, length: length.map_err(|_| overflows())? })
     }
 
     /// The last subscript.
@@ -49,7 +49,12 @@ fn subscript_error(message: &str) -> SqlError {
 
 pub(crate) fn too_large() -> SqlError {
     let message = format!("array size exceeds the maximum allowed ({ARRAY_ELEMENTS_MAX})");
-    SqlError::shared_limit(message)
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+}
+
+/// For a size beyond 32 bits. Otherwise PostgreSQL allows more elements than Quorate.
+pub(crate) fn overflows() -> SqlError {
+    SqlError::shared_limit(too_large().message.clone())
 }
 
 pub(crate) fn too_many_dimensions() -> SqlError {
@@ -85,7 +90,7 @@ impl Array {
             return Err(too_many_dimensions());
         }
         dimensions.iter().try_fold(usize::from(!dimensions.is_empty()), |count, dimension| {
-            let length = usize::try_from(dimension.length).map_err(|_| too_large())?;
+            let length = usize::try_from(dimension.length).map_err(|_| overflows())?;
             if dimension.lower.checked_add(dimension.length).is_none() {
                 let message = format!("array lower bound is too large: {}", dimension.lower);
                 return Err(SqlError::shared_limit(message));

@@ -104,10 +104,9 @@ pub(super) fn check_dimensions(column: &IndexColumn, table: &Table) -> Result<()
     match column.typmod(table).0 {
         ..0 => Err(error!(INVALID_PARAMETER_VALUE, "column does not have dimensions")),
         count if count <= count_max => Ok(()),
-        _ => Err(error!(
-            PROGRAM_LIMIT_EXCEEDED,
+        _ => Err(quorate_sql_types::SqlError::shared_limit(format!(
             "column cannot have more than {count_max} dimensions for a vector index"
-        )),
+        ))),
     }
 }
 

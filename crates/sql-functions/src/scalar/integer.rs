@@ -92,7 +92,7 @@ fn chr(call: &mut Call<'_>) -> Result<Value> {
             None => format!("requested character not valid for encoding: {code}"),
         },
     };
-    Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
+    Err(SqlError::shared_limit(message))
 }
 
 fn factorial(call: &mut Call<'_>) -> Result<Value> {

@@ -1,6 +1,6 @@
 //! The text forms of arrays and vectors.
 
-use crate::array::{too_large, too_many_dimensions};
+use crate::array::{overflows, too_many_dimensions};
 use crate::text::{is_digits, is_space, output, put, split_sign};
 use crate::{ARRAY_DIMENSIONS_MAX, Array, Dimension, FormatContext, Result, SqlError};
 use crate::{SqlState, Type, Value, check_size};
@@ -81,7 +81,7 @@ impl Parser<'_> {
                 return Err(self.malformed("A bound in brackets is not a number."));
             }
             let (Ok(lower), Ok(upper)) = (lower.parse::<i32>(), upper.parse::<i32>()) else {
-                return Err(too_large());
+                return Err(overflows());
             };
             if upper < lower {
                 let message = "upper bound cannot be less than lower bound";

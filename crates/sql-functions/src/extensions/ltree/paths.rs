@@ -1,7 +1,7 @@
 //! Cuts, joins and compares paths.
 
 use quorate_sql_types::ltree::{LABELS_MAX, labels, parse_path};
-use quorate_sql_types::{Result, SqlError, SqlState, Value, work};
+use quorate_sql_types::{Result, SqlError, Value, work};
 
 use super::{members, path};
 use crate::call::Call;
@@ -30,8 +30,7 @@ pub(super) fn concatenate(call: &mut Call<'_>) -> Result<Value> {
     }
     match all.len() {
         0..=LABELS_MAX => Ok(joined(&all)),
-        count => Err(SqlError::new(
-            SqlState::PROGRAM_LIMIT_EXCEEDED,
+        count => Err(SqlError::shared_limit(
             format!("number of ltree levels ({count}) exceeds the maximum allowed ({LABELS_MAX})"),
         )),
     }
