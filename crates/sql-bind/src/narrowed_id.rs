@@ -12,7 +12,7 @@ use quorate_sql_functions::{Comparison, SessionFunction};
 use quorate_sql_parser::ast::{self, ExprKind};
 use quorate_sql_plan::Plan;
 use quorate_sql_plan::expr::{Expr, Op, Var};
-use quorate_sql_types::{Category, Result, SqlError, Type, Value};
+use quorate_sql_types::{Category, Numeric, Result, SqlError, Type, Value};
 
 use crate::transaction_id::{subquery_outputs, uncast};
 use crate::{Binder, at};
@@ -75,12 +75,6 @@ impl NarrowedIds {
     }
 
     fn narrows(&self, plan: &Plan, expr: &Expr) -> bool {
-        // A small divisor or mask only spreads transactions over a few classes.
-        let cuts = |id, by: &Expr| {
-            self.holds_id(plan, id)
-                && !matches!(uncast(&by.clone().folded()).op,
-                    Op::Constant(Value::Int(number)) if (0..i64::from(i32::MAX)).contains(&number))
-        };
         match (&expr.op, &expr.args[..]) {
             (Op::Cast(_) | Op::Call(_), [id]) if expr.ty == Type::XID => {
                 id.ty == Type::XID8 && !matches!(uncast(id).op, Op::Constant(_))
@@ -88,12 +82,7 @@ impl NarrowedIds {
             (Op::Cast(_) | Op::Call(_) | Op::Fit(..), [id, ..]) if expr.ty == Type::BIT => {
                 self.holds_id(plan, id)
             }
-            (Op::Call(function), [left, right]) => match function.name() {
-                "%" | "mod" | "int8mod" => cuts(left, right),
-                "&" | "int8and" => cuts(left, right) || cuts(right, left),
-                _ => false,
-            },
-            _ => false,
+            _ => cut_to_32_bits(expr).is_some_and(|value| self.holds_id(plan, value)),
         }
     }
 }
@@ -141,6 +130,26 @@ impl Binder<'_> {
             _ => false,
         }
     }
+}
+
+/// The number whose low 32 bits an expression takes. Any other divisor or mask only spreads numbers over
+/// classes, which works with these IDs too.
+pub(crate) fn cut_to_32_bits(expr: &Expr) -> Option<&Expr> {
+    let (Op::Call(function), [left, right]) = (&expr.op, &expr.args[..]) else { return None };
+    match function.name() {
+        "%" | "mod" | "int8mod" | "&" | "int8and" if is_32_bit_span(right) => Some(left),
+        "&" | "int8and" if is_32_bit_span(left) => Some(right),
+        _ => None,
+    }
+}
+
+/// Whether it is the constant 2^32 or 2^32 - 1.
+fn is_32_bit_span(expr: &Expr) -> bool {
+    [1 << 32, (1 << 32) - 1].into_iter().any(|span: i64| match &uncast(&expr.clone().folded()).op {
+        Op::Constant(Value::Int(number)) => *number == span,
+        Op::Constant(Value::Numeric(number)) => *number == Numeric::from(span),
+        _ => false,
+    })
 }
 
 fn is_id_column(expr: &ast::Expr) -> bool {

@@ -6,7 +6,7 @@ use quorate_sql_plan::{Plan, Subquery, SubqueryKind};
 use quorate_sql_schema::SystemColumn;
 use quorate_sql_types::{Category, Result, SqlError, Type};
 
-use crate::narrowed_id::NarrowedIds;
+use crate::narrowed_id::{NarrowedIds, cut_to_32_bits};
 
 /// Follows two kinds of values through the variables of a plan. An `xmin` here comes from a counter
 /// of its own, so comparing it with the ID of a transaction would give a wrong answer without an error.
@@ -56,14 +56,18 @@ impl TransactionIds {
             }
     }
 
-    /// Whether the value is computed from a call such as `txid_current()`, also in a subquery.
+    /// Whether the value is computed from a call such as `txid_current()`, also in a subquery. A number
+    /// that is cut to 32 bits counts too, since an ID can come through a variable or a parameter.
     fn uses_transaction_id(&self, plan: &Plan, expr: &Expr) -> bool {
         expr.any(&|part| match part.op {
             Op::Var(var) => self.transaction_id_vars.contains(&var),
             Op::Subquery(own) => subquery_outputs(plan, own)
                 .iter()
                 .any(|output| self.uses_transaction_id(plan, output)),
-            _ => matches!(part.ty, Type::XID8 | Type::INT8) && asks_session(part),
+            _ => {
+                (matches!(part.ty, Type::XID8 | Type::INT8) && asks_session(part))
+                    || cut_to_32_bits(part).is_some()
+            }
         })
     }
 
