@@ -68,7 +68,7 @@ impl Environment {
             SessionFunction::RestoreTable => self.restore_table(arguments).await?,
             SessionFunction::AwaitBackup => self.await_backup().await?,
             SessionFunction::CancelBackup => self.cancel_backup().await?,
-            SessionFunction::BlockingPids => self.blocking_sessions(process_id).await?,
+            SessionFunction::BlockingPids => self.blocking_sessions(process_id).await,
             SessionFunction::ResetStatements => {
                 let pattern =
                     StatementKey { user: oid(0), database: oid(1), fingerprint: number(2) };
@@ -241,17 +241,22 @@ impl Environment {
         self.step.statistics.sessions(&self.service.store).await
     }
 
-    async fn blocking_sessions(&mut self, process_id: i32) -> Result<Value> {
-        let all = self.sessions().await?;
+    /// For all uses from which no job can take a watermark. It expels no node.
+    pub(crate) async fn reachable_sessions(&mut self) -> Arc<[SessionReport]> {
+        self.step.statistics.reachable_sessions(&self.service.store).await
+    }
+
+    async fn blocking_sessions(&mut self, process_id: i32) -> Value {
+        let all = self.reachable_sessions().await;
         let blockers = match all.iter().find(|session| session.process_id == process_id) {
             Some(waiter) => self.service.store.blockers(waiter, &all).await,
             None => Vec::new(),
         };
-        Ok(Value::array(blockers.into_iter().map(Value::from).collect()))
+        Value::array(blockers.into_iter().map(Value::from).collect())
     }
 
     async fn signal(&mut self, process_id: i32, signal: Signal) -> Result<bool> {
-        let sessions = self.step.statistics.reachable_sessions(&self.service.store).await;
+        let sessions = self.reachable_sessions().await;
         if let Some(target) = sessions.iter().find(|session| session.process_id == process_id)
             && self.service.store.signal(process_id, signal, permit(self.access(), target)?).await
         {

@@ -82,18 +82,16 @@ impl Environment {
                 self.load_snapshot_catalog(storage).await?;
                 self.sequence_rows(scan, storage).await
             }
-            "pg_stat_activity" | "pg_stat_gssapi" | "pg_stat_ssl" => {
-                Ok(activity::activity_rows(&self.sessions().await?, self.access(), out()))
-            }
+            "pg_stat_activity" | "pg_stat_gssapi" | "pg_stat_ssl" => self.activity_rows(scan).await,
             "pg_replication_slots" | "pg_stat_replication_slots" => {
                 slots::slot_rows(&self.service.store, &self.catalog, out()).await
             }
             view @ (progress::ANALYZE | progress::COPY | progress::CREATE_INDEX) => {
-                let sessions = self.sessions().await?;
+                let sessions = self.reachable_sessions().await;
                 Ok(progress::progress_rows(&sessions, self.access(), view, out()))
             }
             "pg_stat_replication" => {
-                let sessions = self.sessions().await?;
+                let sessions = self.reachable_sessions().await;
                 let now = self.slots.current_position().await?;
                 Ok(slots::stream_rows(&sessions, now, self.access(), out()))
             }
@@ -132,6 +130,15 @@ impl Environment {
                 self.as_of_snapshot().view().rows(scan)
             }
         }
+    }
+
+    /// Only `pg_stat_activity` can give a job its watermark, so only that view may expel a node.
+    async fn activity_rows(&mut self, scan: VirtualScan<'_>) -> Result<Vec<Row>> {
+        let sessions = match &*scan.table.name {
+            "pg_stat_activity" => self.sessions().await?,
+            _ => self.reachable_sessions().await,
+        };
+        Ok(activity::activity_rows(&sessions, self.access(), Sink::new(scan)))
     }
 
     /// The catalog leaves the sequence's OID in the last column, in place of its value.

@@ -12,7 +12,7 @@ use quorate_sql_types::{Oid, Result};
 #[derive(Default)]
 pub(crate) struct StatisticsSnapshot {
     sessions: Option<Arc<[SessionReport]>>,
-    /// Signals need no whole list, and must work without a quorum.
+    /// Signals and most views need no whole list, and must work without a quorum.
     reachable_sessions: Option<Arc<[SessionReport]>>,
     sizes: Option<BTreeMap<StorageId, u64>>,
     usage: Option<Arc<Usage>>,

@@ -45,6 +45,8 @@ impl Scene<'_> {
 fn the_bound_waits_for_an_open_writer_on_another_node() {
     tell(|scene| {
         scene.query('b', "INSERT INTO outbox VALUES (1)");
+        // The poll renews the stand-ins, which could otherwise precede that row.
+        assert_eq!(scene.released('a'), "1");
         scene.query('c', "BEGIN; INSERT INTO outbox VALUES (2)");
         scene.query('e', "BEGIN; TABLE orders");
         scene.query('b', "INSERT INTO outbox VALUES (3)");
@@ -101,6 +103,37 @@ fn a_lone_statement_holds_the_bound_until_the_snapshot_sees_it() {
             assert!(scene.has_passed(&id), "{write}");
         });
     }
+}
+
+#[test]
+fn an_id_that_follows_a_serial_value_does_not_release_the_bound() {
+    tell(|scene| {
+        scene.query('b', "CREATE TABLE events (id serial, pause text, tx xid8)");
+        scene.query('c', "BEGIN");
+        scene.send(
+            'c',
+            "INSERT INTO events VALUES (DEFAULT, pg_sleep(0.5)::text, pg_current_xact_id())",
+        );
+        scene.direct("wait 100");
+        let id = scene.new_id();
+        scene.direct("wait 1000");
+        assert!(scene.receive('c').is_some_and(|outcome| !outcome.contains("error")));
+        assert!(!scene.has_passed(&id));
+        scene.query('c', "COMMIT");
+        assert!(scene.has_passed(&id));
+    });
+}
+
+#[test]
+fn the_other_views_of_sessions_expel_no_node() {
+    tell(|scene| {
+        scene.query('c', "BEGIN; TABLE orders");
+        scene.direct("isolate 3");
+        scene.query('a', "SELECT pg_blocking_pids(1), (SELECT count(*) FROM pg_stat_ssl), (SELECT count(*) FROM pg_stat_progress_copy)");
+        scene.direct("heal");
+        scene.direct("wait 1000");
+        scene.query('c', "INSERT INTO orders VALUES (1); COMMIT");
+    });
 }
 
 #[test]

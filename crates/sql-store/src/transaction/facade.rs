@@ -143,12 +143,7 @@ impl SqlTransaction {
         if !self.reads_past() {
             self.enter().await?;
         }
-        let id = self.own_id.make().draw(&self.access).await;
-        // An ID from before the first write needs no stand-in.
-        if id.is_ok() && !self.has_written() {
-            self.locks.writer.withdraw();
-        }
-        id.map_err(|fault| self.explain(fault))
+        self.own_id.make().draw(&self.access).await.map_err(|fault| self.explain(fault))
     }
 
     /// The same, if it has one already.
