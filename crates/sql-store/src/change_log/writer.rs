@@ -45,13 +45,13 @@ pub(super) struct Truncation {
     pub(super) former: StorageId,
     successor: StorageId,
     table: Oid,
-    /// If not, the table was unpublished, and only a later regrouping needs the truncation.
+    /// If not, the table was unpublished, and only a later regrouping or publication needs the truncation.
     is_logged: bool,
 }
 
 impl ChangeLog {
     pub(crate) fn has_truncations(&self) -> bool {
-        self.truncations.iter().any(|truncation| truncation.is_logged)
+        !self.truncations.is_empty()
     }
 
     /// A slot must be able to tell on which side of it each change of the table lies.
@@ -179,6 +179,13 @@ impl LogWriter<'_> {
 
     /// Comes before the commit, when the last storage of each table is known.
     pub(crate) async fn write_truncations(&mut self) -> Attempt {
+        // A slot sends the new storage of a table that has since joined a publication, too. Without an
+        // entry, that would look like a rewrite.
+        let Draft { catalog, committed, .. } = self.draft;
+        for truncation in &mut self.change_log.make().truncations {
+            truncation.is_logged |= committed.table(truncation.table).is_some()
+                && catalog.table(truncation.table).is_some_and(|now| catalog.is_published(now));
+        }
         let mut entries = Vec::new();
         for object in self.draft.changes().into_values().flatten() {
             let Object::Table(table) = object else { continue };

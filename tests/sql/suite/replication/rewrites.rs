@@ -71,6 +71,18 @@ const STEPS: &[(&str, Result<&str, &str>)] = &[
         Ok("I N(6,6); T 1; I N(7,1); U N(7,2); T 1"),
     ),
     ("TRUNCATE parts; ALTER TABLE parts ALTER b TYPE int USING 1", Ok("T 1")),
+    // A table can join or return to the publication after its truncation.
+    ("CREATE TABLE joining (a int); INSERT INTO later VALUES (2)", Ok("I N(2)")),
+    (
+        "INSERT INTO later VALUES (5); TRUNCATE later, joining; INSERT INTO later VALUES (3);
+         ALTER PUBLICATION p ADD TABLE joining",
+        Ok("I N(5); T 2; I N(3)"),
+    ),
+    (
+        "ALTER PUBLICATION p DROP TABLE later; TRUNCATE later; INSERT INTO later VALUES (4);
+         ALTER PUBLICATION p ADD TABLE later",
+        Ok("T 1; I N(4)"),
+    ),
     // A subscriber can truncate a parent only together with its child.
     ("ALTER TABLE other ALTER a TYPE text; TRUNCATE parent, child", Ok("T 2")),
     ("INSERT INTO parent VALUES (2); INSERT INTO child VALUES (2)", Ok("I N(2); I N(2)")),
