@@ -25,6 +25,12 @@ pub trait Runtime: Send + Sync + 'static {
     fn cluster_copied_while(&self) -> Option<CopiedWhile> {
         None
     }
+    /// Whether this node has just started from a copy that was made without a clean stop.
+    fn is_copy_of_running_node(&self) -> bool {
+        false
+    }
+    /// Follows the node's join to the catalog, after which nothing needs the evidence of a copy.
+    fn note_joined(&self) {}
     /// The use of the processors since the last call, if the system tells it.
     fn measure_processors(&self) -> Option<Processors> {
         None

@@ -74,7 +74,7 @@ pub struct StartFlags {
     /// Format level above which the cluster must not rise, so that nodes can return to an older release. At least 3.
     #[arg(long, value_name = "LEVEL", value_parser = format_level)]
     pub(crate) hold_format_level: Option<FormatLevel>,
-    /// Ask all other nodes before voting, at each start. Protects against disks that are rolled back in place.
+    /// Ask all other nodes before voting, at each start. Protects against disks that are rolled back in place. A start of all nodes after a crash, or a vouch, then ends all feeds and slots.
     #[arg(long)]
     pub(crate) doubt_every_start: bool,
     #[command(flatten)]

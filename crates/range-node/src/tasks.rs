@@ -108,6 +108,14 @@ impl quorate_range_cluster::Runtime for Tasks {
         }
     }
 
+    fn is_copy_of_running_node(&self) -> bool {
+        matches!(self.origin, Some(Origin::Copy(CopiedWhile::Running)))
+    }
+
+    fn note_joined(&self) {
+        self.mark.defer_confirmation(false);
+    }
+
     fn maybe_run_aside(&self, work: &mut dyn FnMut()) {
         if let Ok(_permit) = self.long_programs.try_acquire() {
             tokio::task::block_in_place(work);

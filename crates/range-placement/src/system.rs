@@ -264,7 +264,7 @@ fn note_clock(
 ) -> Result<(), SystemError> {
     let before = timeline(writer)?;
     let mut after = before.clone();
-    after.note(clock, limit.unix_ms());
+    after.note(clock, limit.unix_ms(), roster(writer)?.level);
     if after != before {
         Table::Timeline.put(writer, &[], &after);
     }

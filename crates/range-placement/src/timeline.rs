@@ -12,6 +12,8 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use crate::FormatLevel;
+
 /// Milliseconds by which timestamps can lead the clock after a mere change of the leader.
 pub const LEAD_MS_MAX: u64 = 7000;
 /// Milliseconds by which a reservation reaches beyond the clock. A new leader's timestamps are at
@@ -23,6 +25,8 @@ const NOTICE_MS: u64 = 3000;
 const DOUBTFUL_MAX: usize = 64;
 /// Beyond this many outages, the shortest is forgotten.
 const OUTAGES_MAX: usize = 16;
+/// From format level 4 on, so many of the latest outages stay too, however short they are.
+const RECENT_OUTAGES: usize = 8;
 /// Milliseconds by which the first timestamp after an outage can precede the reading that has ended it.
 const CORRECTION_MS: u64 = 500;
 
@@ -58,16 +62,28 @@ impl Timeline {
         self.doubtful.iter().find(|period| period.contains(&unix_ms)).cloned()
     }
 
-    /// Whether this history has no timestamp with this time, because it lies in an outage.
+    /// Whether this history has no timestamp with this time, because it lies in a long outage.
     pub fn was_down_at(&self, unix_ms: u64) -> bool {
         self.outages.iter().any(|outage| {
-            outage.start + RESERVED_MS < unix_ms && unix_ms + CORRECTION_MS < outage.end
+            outage.start + RESERVED_MS + LEAD_MS_MAX < outage.end
+                && outage.start + RESERVED_MS < unix_ms
+                && unix_ms + CORRECTION_MS < outage.end
         })
     }
 
-    /// Whether it has never had to forget an outage.
-    pub fn has_all_outages(&self) -> bool {
-        self.outages.len() < OUTAGES_MAX
+    /// The end of all reservations from before a start of the whole cluster at this time. `None` if they
+    /// have not run out in between. Needs format level 4.
+    pub fn limit_before(&self, start_ms: u64) -> Option<u64> {
+        self.outages_since(start_ms).map(|outage| outage.start + RESERVED_MS).min()
+    }
+
+    /// Whether it has forgotten no outage that has ended since this time. Needs format level 4.
+    pub fn has_outages_since(&self, start_ms: u64) -> bool {
+        self.outages_since(start_ms).count() < RECENT_OUTAGES
+    }
+
+    fn outages_since(&self, start_ms: u64) -> impl Iterator<Item = &Range<u64>> {
+        self.outages.iter().filter(move |outage| outage.end >= start_ms)
     }
 
     /// Whether the record had begun at this time. Otherwise a doubt may be missing.
@@ -87,7 +103,7 @@ impl Timeline {
     }
 
     /// Takes a reading. `limit_ms` is the end of all earlier reservations.
-    pub fn note(&mut self, clock: ClockReading, limit_ms: u64) {
+    pub fn note(&mut self, clock: ClockReading, limit_ms: u64, level: FormatLevel) {
         let (now_ms, is_first) = (clock.unix_ms, self.since_ms.is_none());
         self.since_ms.get_or_insert(now_ms);
         // The clocks have passed these times, also if the cluster was down meanwhile.
@@ -103,16 +119,28 @@ impl Timeline {
             // Clocks that return into an outage show that it was a jump.
             let jumps = self.outages.extract_if(.., |outage| outage.contains(&now_ms));
             Vec::from_iter(jumps).into_iter().for_each(|jump| self.doubt(jump));
-        } else if now_ms > limit_ms + LEAD_MS_MAX && !is_first {
+        } else if now_ms > limit_ms && !is_first {
             let skipped = limit_ms.saturating_sub(RESERVED_MS)..now_ms;
-            if clock.has_jumped { self.doubt(skipped) } else { self.note_outage(skipped) }
+            let is_long = now_ms > limit_ms + LEAD_MS_MAX;
+            if is_long && clock.has_jumped {
+                self.doubt(skipped);
+            } else if level >= FormatLevel::FOUR {
+                self.note_outage(skipped, RECENT_OUTAGES);
+            } else if is_long {
+                self.note_outage(skipped, 0);
+            }
         }
     }
 
-    fn note_outage(&mut self, outage: Range<u64>) {
+    fn note_outage(&mut self, outage: Range<u64>, recent: usize) {
         self.outages.push(outage);
-        self.outages.sort_by_key(|outage| std::cmp::Reverse(outage.end - outage.start));
-        self.outages.truncate(OUTAGES_MAX);
+        if recent > 0 {
+            self.outages.sort_by_key(|outage| std::cmp::Reverse(outage.end));
+        }
+        if let Some(older) = self.outages.get_mut(recent..) {
+            older.sort_by_key(|outage| std::cmp::Reverse(outage.end - outage.start));
+        }
+        self.outages.truncate(recent + OUTAGES_MAX);
     }
 
     fn doubt(&mut self, mut period: Range<u64>) {

@@ -91,7 +91,11 @@ impl Reader {
         let Options { start, until, progress_ms, tables: selector, detail } = options;
         let (Start::After(at) | Start::RowsAt(at)) = start;
         let shared = Arc::clone(&feeds.0);
-        let doubtful_before = shared.store.doubtful_before();
+        let doubtful_before = match start {
+            // The bound may have risen since the check of this position.
+            Start::After(at) if at > Timestamp::ZERO => shared.store.doubtful_before().min(at),
+            _ => shared.store.doubtful_before(),
+        };
         let schema = Schema::new(feeds.catalog_at(at).await?, &selector);
         let (first, initial) = if start == Start::RowsAt(at) {
             let tables = Schema::new(Arc::clone(&schema.catalog), &selector);

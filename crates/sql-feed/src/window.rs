@@ -107,25 +107,24 @@ impl Window {
         mut period: Period,
     ) -> Result<Self> {
         loop {
-            let (earliest, latest) = (period.until, period.after);
-            let (former, published) = Default::default();
+            let (commits, former, published) = Default::default();
             let mut gatherer = Gatherer {
                 shared,
                 period,
                 bytes: 0,
-                earliest,
-                latest,
+                commits,
                 former,
                 published,
                 has_large_values: false,
             };
             let result = gatherer.gather(schema, interest).await;
-            let middle = Timestamp(gatherer.earliest.0.midpoint(gatherer.latest.0));
-            match result {
-                Err(error) if LACKS_OF_ROOM.contains(&error.code) && middle < period.until => {
+            match (result, gatherer.commits.middle()) {
+                (Err(error), Some(middle))
+                    if LACKS_OF_ROOM.contains(&error.code) && middle < period.until =>
+                {
                     period.until = middle;
                 }
-                result => return Ok(gatherer.window(result?)),
+                (result, _) => return Ok(gatherer.window(result?)),
             }
         }
     }
@@ -174,13 +173,34 @@ impl Window {
     }
 }
 
+/// Some of the commits that were found, with the first and the last among them.
+#[derive(Default)]
+struct CommitSample(BTreeSet<Timestamp>);
+
+impl CommitSample {
+    const COUNT_MAX: usize = 256;
+
+    fn add(&mut self, at: Timestamp) {
+        self.0.insert(at);
+        // The count is odd, so both ends stay.
+        if self.0.len() > Self::COUNT_MAX {
+            self.0 = self.0.iter().copied().step_by(2).collect();
+        }
+    }
+
+    /// Where a shorter window ends. That becomes a consumer's position, and any other time could lie in
+    /// an outage, where it would look like a position from a lost history.
+    fn middle(&self) -> Option<Timestamp> {
+        let middle = Timestamp(self.0.first()?.0.midpoint(self.0.last()?.0));
+        self.0.range(..=middle).next_back().copied()
+    }
+}
+
 struct Gatherer<'a> {
     shared: &'a Shared,
     period: Period,
     bytes: u64,
-    /// The first and the last commit that it has found.
-    earliest: Timestamp,
-    latest: Timestamp,
+    commits: CommitSample,
     /// The storages that logged truncations and regroupings name.
     former: BTreeSet<StorageId>,
     /// The storages that may have had rows before these commits gave them to a followed table.
@@ -294,9 +314,9 @@ impl Gatherer<'_> {
     async fn add(&mut self, changes: Vec<KeyChange>, sorter: &mut Sorter) -> Result<()> {
         for mut change in changes {
             let at = change.at;
-            (self.earliest, self.latest) = (self.earliest.min(at), self.latest.max(at));
+            self.commits.add(at);
             self.bytes += memory_size(&change) as u64;
-            if self.bytes > BYTES_MAX && self.earliest < self.latest {
+            if self.bytes > BYTES_MAX && self.commits.0.len() > 1 {
                 return Err(SqlError::new(SqlState::DISK_FULL, "the feed's backlog is too large"));
             }
             let Some(storage) = storage_of(&change.key) else {
@@ -368,4 +388,17 @@ impl Gatherer<'_> {
 
 fn row_rank(at: Timestamp, [high, low]: [u64; 2], storage: StorageId, ordinal: u64) -> Rank {
     [at.0, high, low, storage.0.into(), ordinal]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shorter_window_ends_at_a_commit_and_not_in_the_outage_after_it() {
+        let mut commits = CommitSample::default();
+        (1..=1000).chain(90_000..91_000).for_each(|at| commits.add(Timestamp(at)));
+        assert!(commits.middle().is_some_and(|at| (1..=1000).contains(&at.0)));
+        assert_eq!(commits.0.last(), Some(&Timestamp(90_999)));
+    }
 }

@@ -67,6 +67,7 @@ pub struct OwnMark {
     has_new_segment: AtomicBool,
     /// Whether the file belongs to a later start in this process. Changes only under `stored_log`.
     is_replaced: AtomicBool,
+    is_confirmation_deferred: AtomicBool,
     changes: AtomicU64,
     changed: Notify,
 }
@@ -120,6 +121,7 @@ impl OwnMark {
             // A log without a term holds no promise, and a database node may still create it anew.
             has_new_segment: AtomicBool::new(term != Term(0)),
             is_replaced: AtomicBool::new(false),
+            is_confirmation_deferred: AtomicBool::new(false),
             changes: AtomicU64::new(0),
             changed: Notify::new(),
         };
@@ -255,6 +257,11 @@ impl OwnMark {
             .inspect_err(|_| _ = self.has_new_segment.fetch_or(has_new_segment, Ordering::SeqCst))
     }
 
+    /// Lets [`Decision::Confirm`] wait, since it erases the evidence that all members are copies.
+    pub fn defer_confirmation(&self, is_deferred: bool) {
+        self.is_confirmation_deferred.store(is_deferred, Ordering::SeqCst);
+    }
+
     /// Stores each change, and follows an operator's decisions. Calls `on_vouch` repeatedly after
     /// [`Decision::Vouch`], until the doubt has ended. Never returns.
     pub async fn maintain(self: Arc<Self>, on_vouch: impl Fn()) {
@@ -276,6 +283,8 @@ impl OwnMark {
             if is_vouched {
                 on_vouch();
             }
+            let is_confirmed =
+                is_confirmed && !self.is_confirmation_deferred.load(Ordering::SeqCst);
             self.edit(|mark| mark.is_unconfirmed &= !is_confirmed);
             if let Err(error) = &result
                 && failures.report().is_some()

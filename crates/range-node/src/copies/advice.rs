@@ -60,8 +60,8 @@ pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
             UNCONFIRMED,
             format!(
                 "if this cluster has replaced its original, run `quorate copy confirm --data-dir \
-                 {directory}` on that machine, once for all nodes. A confirmed clone deletes its \
-                 original's backups, so use `quorate sql separate` for a clone (docs/runbooks/sql-copies.md)"
+                 {directory}` on that machine, once for all nodes. A confirmed clone can take over \
+                 its original's series of backups, so use `quorate sql separate` for a clone (docs/runbooks/sql-copies.md)"
             ),
         ));
     }
@@ -88,8 +88,8 @@ fn of_doubt(doubt: &Doubt, directory: &str) -> Finding {
         format!("{problem}, and waits for {silent} ({ranges} to go)"),
         format!(
             "start {silent}{otherwise}. If you cannot, run `quorate copy vouch --data-dir {directory}` on the \
-             waiting machine. That can lose the writes since the copy was made. If other nodes have \
-             moved too, name a present address in --join instead (docs/runbooks/sql-copies.md)"
+             waiting machine. That can lose the writes since the copy was made, and ends all feeds and \
+             slots. If other nodes have moved too, name a present address in --join instead (docs/runbooks/sql-copies.md)"
         ),
     )
 }

@@ -89,6 +89,8 @@ impl Copies {
         if has_served {
             set_position(&mark, None);
         }
+        // The join to the catalog must first record a rollback.
+        mark.defer_confirmation(mark.read(|mark| mark.is_doubtful));
         let (is_outdated, forks, live_runs) = Default::default();
         let withheld = mark.edit(|mark| match mark.is_doubtful {
             true => mem::take(&mut mark.elections),

@@ -27,7 +27,7 @@ impl Leader {
     }
 
     fn read(&mut self, clock: ClockReading) {
-        self.timeline.note(clock, self.limit_ms);
+        self.timeline.note(clock, self.limit_ms, quorate_range_placement::FormatLevel::FOUR);
         self.limit_ms = (self.limit_ms + 500).max(clock.unix_ms + RESERVED_MS);
     }
 
@@ -102,4 +102,18 @@ fn the_limit_on_periods_forgets_no_doubt() {
     }
     assert_eq!(leader.timeline.doubtful().len(), DOUBTFUL_MAX);
     assert!((1..199).all(|hour| leader.doubts([hour * HOUR_S + 100]) == [true]));
+}
+
+#[test]
+fn the_latest_outage_stays_however_short_it_is() {
+    let (mut timeline, level) = (Timeline::default(), quorate_range_placement::FormatLevel::FOUR);
+    let reading = |unix_ms| ClockReading { unix_ms, has_jumped: false };
+    for hour in 1..40 {
+        timeline.note(reading(hour * 3_600_000), (hour - 1) * 3_600_000 + 3000, level);
+    }
+    let limit_ms = 39 * 3_600_000 + 3000;
+    timeline.note(reading(limit_ms + 10), limit_ms, level);
+    assert!(timeline.has_outages_since(limit_ms) && !timeline.has_outages_since(0));
+    assert_eq!(timeline.limit_before(limit_ms), Some(limit_ms));
+    assert_eq!(timeline.limit_before(limit_ms + 11), None);
 }

@@ -172,7 +172,7 @@ impl Shared {
             head.add_version(&mut transaction, &first.into(), self.node.format_level()).await?;
             raise_oid_counter(&mut transaction, oids::FIRST_FREE).await?;
         }
-        let evidence = self.evidence_of_rollback(&head);
+        let evidence = Box::pin(self.evidence_of_rollback(&head)).await?;
         if let Some(evidence) = evidence {
             Box::pin(self.record_rollback(&mut transaction, evidence)).await?;
         }
@@ -183,6 +183,7 @@ impl Shared {
         let joined_at = transaction.commit().await.map_err(Fault::of_side_commit)?;
         lock(&self.ids).begin_cohort(own.epoch, joined_at.expect("the head was written"));
         self.rollbacks.note_reported(evidence);
+        self.node.runtime().note_joined();
         self.state().joined = own.epoch;
         lock(&self.tickets).give_up();
 

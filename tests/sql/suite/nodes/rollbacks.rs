@@ -118,10 +118,9 @@ async fn an_outdated_copy_of_a_stopped_node_refuses_only_later_positions() {
     let kept = insert_and_consume(&cluster.nodes[0], 1).await;
     let images = images_of_stopped(&mut cluster).await;
     cluster.nodes[0].start();
-    // The cluster records no shorter outage.
-    rows(&mut log_in(&cluster.nodes[0]).await, "SELECT pg_sleep(11)").await;
     let lost = insert_and_consume(&cluster.nodes[0], 2).await;
-    rows(&mut log_in(&cluster.nodes[0]).await, "SELECT pg_sleep(1)").await;
+    // The reservation of timestamps in the copy must run out.
+    rows(&mut log_in(&cluster.nodes[0]).await, "SELECT pg_sleep(3)").await;
 
     let session = &mut start_from(&mut cluster, &images).await;
     assert_eq!(resume_feed(session, &lost).await, "72000");
@@ -131,11 +130,32 @@ async fn an_outdated_copy_of_a_stopped_node_refuses_only_later_positions() {
 }
 
 #[tokio::test]
+async fn one_copy_of_a_crashed_node_counts_despite_an_early_confirmation() {
+    let mut cluster = publisher(3).await;
+    let earlier = insert_and_consume(&cluster.nodes[0], 1).await;
+    cluster.nodes[2].kill();
+    cluster.nodes[0].stop().await;
+    cluster.nodes[1].stop().await;
+    for node in &cluster.nodes {
+        DiskImage::take(&node.data_directory()).copy_to(&node.data_directory());
+    }
+    cluster.nodes[0].start();
+    cluster.nodes[0].until_logged("quorate copy vouch").await;
+    Decision::Confirm.make(&cluster.nodes[0].data_directory()).unwrap();
+    // Sleep (timer): the node looks for decisions twice a second, and must not act on this one yet.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    cluster.nodes[1..].iter_mut().for_each(Node::start);
+    cluster.until_ready().await;
+    assert_eq!(resume_feed(&mut log_in(&cluster.nodes[2]).await, &earlier).await, "72000");
+}
+
+#[tokio::test]
 async fn a_vouch_ends_the_feeds_and_slots_of_other_nodes() {
     let mut cluster = publisher(3).await;
     let earlier = insert_and_consume(&cluster.nodes[0], 1).await;
     let follower = &mut cluster.connect(0).await;
     copy(follower, "SELECT * FROM quorate.feed(progress => '100 ms')").await;
+    let poller = &mut cluster.connect(0).await;
     cluster.nodes[2].kill();
     let copied = &mut cluster.nodes[1];
     copied.stop().await;
@@ -144,6 +164,20 @@ async fn a_vouch_ends_the_feeds_and_slots_of_other_nodes() {
     copied.until_logged("quorate copy vouch").await;
     Decision::Vouch.make(&copied.data_directory()).unwrap();
 
+    let mut position = earlier.feed.clone();
+    let polling = async {
+        loop {
+            let next = rows(poller, "SELECT quorate.current_position()").await.remove(0);
+            let poll = format!("SELECT * FROM quorate.feed(after => {position}, until => {next})");
+            match code(poller.query(&poll).await).as_str() {
+                "ok" => position = next,
+                "72000" => break,
+                _ => {}
+            }
+        }
+    };
+    let ended = tokio::time::timeout(std::time::Duration::from_mins(1), polling).await;
+    ended.expect("the poller has got past the vouch");
     assert_eq!(code(follower.answer().await), "72000");
     assert_eq!(resume_feed(&mut log_in(&cluster.nodes[0]).await, &earlier).await, "72000");
     assert_eq!(resume_slot(&cluster.nodes[0], earlier.slot).await, "55000");
