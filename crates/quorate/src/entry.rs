@@ -22,6 +22,7 @@ use crate::level::Level;
 use crate::ticket::Ticket;
 
 const VERSION: u8 = 1;
+const COMMAND_HEAD: [u8; 2] = [VERSION, 0];
 const BATCH_HEAD: [u8; 2] = [VERSION, 5];
 /// The most that an entry, or an item of a batch, adds to its command.
 pub(crate) const OVERHEAD_BYTES: usize = 23;
@@ -52,7 +53,7 @@ impl<'a> Command<'a> {
 impl<'a> Entry<'a> {
     pub(crate) fn encode(self) -> Vec<u8> {
         let (kind, numbers, rest): (u8, &[u64], &[u8]) = match self {
-            Self::Command(Command { ticket: None, bytes }) => (0, &[], bytes),
+            Self::Command(Command { ticket: None, bytes }) => (COMMAND_HEAD[1], &[], bytes),
             Self::BeginSeries { ref first } => (1, first.as_slice(), &[]),
             Self::Command(Command { ticket: Some(ticket), bytes }) => {
                 (2, &[ticket.series, ticket.sequence], bytes)
@@ -72,7 +73,7 @@ impl<'a> Entry<'a> {
     pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let mut decoder = Decoder::new(bytes);
         let entry = match decoder.array().ok()? {
-            [VERSION, 0] => return Some(Self::Command(Command::plain(decoder.rest()))),
+            COMMAND_HEAD => return Some(Self::Command(Command::plain(decoder.rest()))),
             [VERSION, 1] if decoder.is_empty() => Self::BeginSeries { first: None },
             [VERSION, 1] => Self::BeginSeries { first: Some(decoder.varint().ok()?) },
             [VERSION, 2] => {
@@ -138,6 +139,9 @@ impl BatchWriter {
     pub(crate) fn finish(self) -> Arc<[u8]> {
         let mut items = Items(&self.0[BATCH_HEAD.len()..]);
         match items.take() {
+            Some(Ok(Command { ticket: None, bytes })) if items.0.is_empty() => {
+                COMMAND_HEAD.iter().chain(bytes).copied().collect()
+            }
             Some(Ok(only)) if items.0.is_empty() => Entry::Command(only).encode().into(),
             _ => self.0.into(),
         }

@@ -142,19 +142,20 @@ impl<R> Batches<R> {
         round.into_iter().chain(self.timeouts.front().map(|first| first.at)).min()
     }
 
-    /// Returns the batches of the next round, if it is due.
+    /// Passes the batches of the next round to `enqueue`, if it is due.
     pub(super) fn take_due(
         &mut self,
         in_progress: usize,
         now: Instant,
         metrics: &RuntimeMetrics,
-    ) -> Vec<Taken<R>> {
+        enqueue: impl FnMut(Taken<R>),
+    ) {
         self.time_out(now);
         // This thread is awake, and looks again before it waits.
         let waiting = self.gatherer.wake_at(usize::MAX);
         if waiting < self.pace.goal(in_progress, now).requests {
             self.pace.observe(in_progress + waiting);
-            return Vec::new();
+            return;
         }
         let Gathered { batches, last_arrival } = self.gatherer.take();
         let taken: usize = batches.iter().map(|batch| batch.commands).sum();
@@ -173,7 +174,7 @@ impl<R> Batches<R> {
             };
             Taken { data, deadline, waiter }
         };
-        batches.into_iter().map(admit).collect()
+        batches.into_iter().map(admit).for_each(enqueue);
     }
 
     pub(super) fn close(&self) {

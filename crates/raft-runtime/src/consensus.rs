@@ -172,10 +172,10 @@ impl<M: HostedMachine> Consensus<M> {
         self.host.drop_queued(|it| matches!(it, Waiter::Batch(batch) if batch.is_abandoned()));
         let queued = self.queued();
         let Some(batches) = &mut self.batches else { return };
-        for taken in batches.take_due(queued, now, &self.shared.metrics) {
+        batches.take_due(queued, now, &self.shared.metrics, |taken| {
             let batches::Taken { data, deadline, waiter } = taken;
             self.host.enqueue(data, self.clock.at(deadline), Waiter::Batch(Box::new(waiter)));
-        }
+        });
     }
 
     /// The commands of the batches that the host has taken and not ended.

@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use bytes::BytesMut;
+use bytes::{Buf as _, BytesMut};
 use prometheus_client::metrics::counter::Counter;
 use quorate_raft::NodeId;
 use thiserror::Error;
@@ -119,10 +119,12 @@ impl Link {
         }
         let is_large = self.buffer.capacity() > BUFFER_BYTES_KEPT;
         while !self.buffer.is_empty() {
-            match self.socket.write_buf(&mut self.buffer).await? {
-                0 => return Err(io::ErrorKind::WriteZero.into()),
-                written => self.bytes_sent.inc_by(written as u64),
-            };
+            let written = self.socket.write(&self.buffer).await?;
+            if written == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            self.buffer.advance(written);
+            self.bytes_sent.inc_by(written as u64);
         }
         if is_large {
             self.buffer = BytesMut::new();

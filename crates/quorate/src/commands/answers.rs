@@ -29,6 +29,8 @@ enum Outcome<R> {
     Awaited(Vec<Option<Waker>>),
     /// Each caller takes its own result.
     Applied(Vec<Option<Applied<R>>>),
+    /// The same for an entry with one command.
+    AppliedAlone(Option<Applied<R>>),
     Failed(ProposeError),
 }
 
@@ -61,7 +63,7 @@ impl<R: Send> BatchCallers<Applied<R>> for Answers<R> {
     fn answer(&self, result: Result<Applied<R>, ProposeError>) {
         let ended = match result {
             Ok(Applied::Batch(all)) => Outcome::Applied(all.into_iter().map(Some).collect()),
-            Ok(only) => Outcome::Applied(vec![Some(only)]),
+            Ok(only) => Outcome::AppliedAlone(Some(only)),
             Err(error) => Outcome::Failed(error),
         };
         let mut outcome = self.lock();
@@ -121,10 +123,11 @@ impl<R: DeserializeOwned> Future for Pending<R> {
                 wakers[self.place] = Some(context.waker().clone());
                 return Poll::Pending;
             }
-            Outcome::Applied(all) => all[self.place].take().expect("a future ends only once"),
+            Outcome::Applied(all) => all[self.place].take(),
+            Outcome::AppliedAlone(only) => only.take(),
             Outcome::Failed(error) => return Poll::Ready(Err(self.answers.explain(*error))),
         };
-        Poll::Ready(response(applied))
+        Poll::Ready(response(applied.expect("a future ends only once")))
     }
 }
 
