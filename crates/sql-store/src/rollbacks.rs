@@ -145,7 +145,9 @@ impl Shared {
             || !timeline.has_outages_since(start_ms)
         {
             rollbacks.doubts_until_commit = true;
-        } else if let Some(limit_ms) = timeline.limit_before(start_ms) {
+        } else {
+            // Without an outage, the copies' reservation has lasted beyond this node's start.
+            let limit_ms = timeline.limit_before(start_ms).unwrap_or(start_ms);
             rollbacks.add_gap(Timestamp::of_unix_ms(limit_ms)..now);
         }
         transaction.put_blind(keys::rollbacks(), record::encode(&rollbacks)).await?;

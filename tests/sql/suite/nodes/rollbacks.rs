@@ -114,13 +114,22 @@ async fn a_move_of_all_nodes_keeps_positions_and_slots() {
 
 #[tokio::test]
 async fn an_outdated_copy_of_a_stopped_node_refuses_only_later_positions() {
+    // The reservation of timestamps in the copy has run out.
+    roll_back_after("SELECT pg_sleep(3)").await;
+}
+
+#[tokio::test]
+async fn a_copy_that_starts_within_its_reservation_refuses_later_positions_too() {
+    roll_back_after("SELECT 1").await;
+}
+
+async fn roll_back_after(pause: &str) {
     let mut cluster = publisher(1).await;
     let kept = insert_and_consume(&cluster.nodes[0], 1).await;
     let images = images_of_stopped(&mut cluster).await;
     cluster.nodes[0].start();
     let lost = insert_and_consume(&cluster.nodes[0], 2).await;
-    // The reservation of timestamps in the copy must run out.
-    rows(&mut log_in(&cluster.nodes[0]).await, "SELECT pg_sleep(3)").await;
+    rows(&mut log_in(&cluster.nodes[0]).await, pause).await;
 
     let session = &mut start_from(&mut cluster, &images).await;
     assert_eq!(resume_feed(session, &lost).await, "72000");
