@@ -312,7 +312,8 @@ impl<R: Send + 'static> Drop for Room<R> {
     fn drop(&mut self) {
         let mut state = self.intake.lock();
         if let Some(time) = self.apply_time {
-            state.window.observe(self.size.commands, time);
+            let admitted = state.admitted.commands;
+            state.window.observe(self.size.commands, time, admitted);
         }
         state.admitted.commands -= self.size.commands;
         state.admitted.bytes -= self.size.bytes;

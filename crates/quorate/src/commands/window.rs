@@ -17,7 +17,7 @@ const BATCH_COMMANDS_MAX: usize = 1024;
 const BATCH_TIME_MAX: Duration = Duration::from_millis(20);
 /// The backlog gets at most this part of the request timeout, because other members add theirs.
 const BACKLOG_DIVISOR: u32 = 10;
-/// The windows of five members together must not make a healthy member unfit to lead.
+/// The windows of a few members together must not make a healthy member unfit to lead.
 const BACKLOG_TIME_MAX: Duration = Duration::from_millis(LagConfig::DEFAULT_WAIT_MS_MAX / 5);
 /// The estimate before the first command.
 const FIRST_COMMAND_TIME: Duration = Duration::from_millis(4);
@@ -47,10 +47,13 @@ impl Window {
         }
     }
 
-    /// The window shrinks at once, and at most doubles with each batch.
-    pub(super) fn observe(&mut self, commands: usize, time: Duration) {
-        let measured = time.div_f64(commands as f64);
+    /// The window shrinks at once, and at most doubles with each batch. It grows only while it is used,
+    /// because a few cheap commands say nothing about the next burst.
+    pub(super) fn observe(&mut self, commands: usize, time: Duration, admitted: usize) {
+        let (measured, used_max) =
+            (time.div_f64(commands as f64), self.commands_max.max(2 * admitted));
         *self = Self::of(self.backlog_time_max, measured.max(self.command_time / 2));
+        self.commands_max = self.commands_max.min(used_max);
     }
 }
 
@@ -58,7 +61,9 @@ impl Window {
 fn the_limits_follow_the_time_of_a_command() {
     let mut window = Window::new(Duration::from_secs(10));
     let mut after = |batches: usize, commands: usize, time_ms: u64| {
-        (0..batches).for_each(|_| window.observe(commands, Duration::from_millis(time_ms)));
+        (0..batches).for_each(|_| {
+            window.observe(commands, Duration::from_millis(time_ms), window.commands_max)
+        });
         (window.commands_max, window.batch_commands_max)
     };
     assert_eq!(after(0, 1, 0), (25, 5));
@@ -67,4 +72,11 @@ fn the_limits_follow_the_time_of_a_command() {
     assert_eq!(after(1, 1000, 1000), (100, 20));
     assert_eq!(after(1, 1, 60_000), (COMMANDS_MIN, 1));
     assert_eq!(Window::new(Duration::from_millis(400)).commands_max, 10);
+}
+
+#[test]
+fn lone_commands_do_not_open_the_window() {
+    let mut window = Window::new(Duration::from_secs(10));
+    (0..100).for_each(|_| window.observe(1, Duration::ZERO, 1));
+    assert_eq!(window.commands_max, 25);
 }
