@@ -1,6 +1,6 @@
 //! Puts the numbers of writers into rows, and keeps those numbers from falling in a recovery.
 //!
-//! The system range counts in 64 bits, and a row has the low part. A forced recovery can turn that range
+//! The system range counts in 64 bits, and the number in a row wraps around. A forced recovery can turn that range
 //! back or found it anew, while the rows survive. So the catalog has a *mark* that trails the counter,
 //! and a recovery raises the counter far beyond that mark.
 

@@ -42,6 +42,8 @@ impl SqlTransaction {
     /// 40001 if the transaction's snapshot misses a write that has no number. 55000 in a read of a time
     /// before the tracking.
     pub async fn track_xmin(&mut self, tables: &[Oid], relations: &[RelationUse]) -> Result<Begun> {
+        // The catalog can have a tracking before this node has learned of the level.
+        self.number_own_rows().await?;
         // The statement's start reports a missing right.
         if self.access.format_level() < FormatLevel::FOUR
             || self.check_own_catalog(relations).is_err()
@@ -49,7 +51,6 @@ impl SqlTransaction {
         {
             return Ok(Begun::Ready);
         }
-        self.number_own_rows().await?;
         let mut untracked = Vec::new();
         for &table in tables {
             match self.catalog().xmin_tracking(table) {

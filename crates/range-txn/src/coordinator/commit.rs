@@ -41,7 +41,7 @@
 //!
 //! - Only the record at the home decides the transaction, and a final record never changes. So every
 //!   command may be repeated. After a split, the coordinator regroups its keys, and one round may
-//!   become two.
+//!   become two. But a numbered round in doubt is aborted instead, or it could get two numbers.
 //! - While an attempt to commit has no answer, the transaction is *in doubt*. The coordinator then
 //!   reports a failure only after `Abort` has confirmed it. Otherwise the outcome is unknown (40003).
 
