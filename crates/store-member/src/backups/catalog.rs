@@ -17,6 +17,11 @@ use quorate_archive::{Ageing, Entry, Lifetime, Notes, Pledge};
 
 use crate::config::Retention;
 
+/// How late in its interval a backup usually begins.
+const LATENESS_MAX: Duration = Duration::from_mins(5);
+/// A name from further in the future comes from a wrong clock, and must not delay a new pledge.
+const CLOCK_LEAD_MAX: Duration = Duration::from_hours(24);
+
 const BACKUP: &str = ".db";
 pub(super) const ENCRYPTED: &str = ".age";
 pub(super) const CHECKSUM: &str = ".sha256";
@@ -104,7 +109,8 @@ impl Catalog {
             }
         }
         backups.sort_by_key(|backup| std::cmp::Reverse(backup.made));
-        let latest = names.iter().filter_map(|name| time_of(series, name)).max();
+        let times = names.iter().filter_map(|name| time_of(series, name));
+        let latest = times.filter(|made| *made <= now + CLOCK_LEAD_MAX.as_secs()).max();
         Self { files, backups, notes: Notes::of(series, names), latest, now }
     }
 
@@ -167,7 +173,9 @@ impl Catalog {
         let age_min = lifetime(retention, interval).unwrap_or_default();
         for (rank, &Backup { made, .. }) in self.backups.iter().enumerate() {
             if rank >= count.max(1) {
-                let age = Duration::from_secs(newest.made - made).max(age_min);
+                let age = Duration::from_secs(newest.made - made);
+                let is_almost_due = age + LATENESS_MAX.min(interval / 2) >= age_min;
+                let age = if is_almost_due { age.max(age_min) } else { age };
                 let Some(note) = self.notes.keeping(made, age, &[]) else { continue };
                 notes.insert(note);
             }
@@ -194,6 +202,22 @@ mod tests {
         let backups = hours.iter().map(|hour| name(SERIES, hour * 3600));
         let names = backups.flat_map(|name| [name.clone() + CHECKSUM, name]).chain(others.to_vec());
         Catalog::of(SERIES, &Vec::from_iter(names.map(|name| Entry { name, bytes: 1 })), now, HOUR)
+    }
+
+    #[test]
+    fn a_longer_interval_does_not_shorten_a_pledge() {
+        let (hours, now) = (Vec::from_iter(1..=24), 24 * 3600);
+        let pledge = catalog(&[], &[], 0).missing_pledge(0, Retention::Newest(24), HOUR).unwrap();
+        let pledged = catalog(&hours, &[pledge], now);
+        assert_eq!(pledged.expired(Retention::Newest(1), 24 * HOUR).names, [""; 0]);
+    }
+
+    #[test]
+    fn a_name_from_a_wrong_clock_does_not_delay_a_pledge() {
+        let pledge = |hours: &[u64]| {
+            catalog(hours, &[], 7200).missing_pledge(7200, Retention::Newest(2), HOUR)
+        };
+        assert_eq!(pledge(&[1, 9000]), pledge(&[1]));
     }
 
     #[test]
