@@ -6,6 +6,8 @@ use crate::{Result, SqlError, SqlState, Value, check_size};
 pub const ARRAY_DIMENSIONS_MAX: usize = 6;
 /// So many elements fill the largest value.
 pub const ARRAY_ELEMENTS_MAX: usize = crate::VALUE_BYTES_MAX / 32;
+/// PostgreSQL's limit. A handler for OTHERS catches only a refusal beyond it.
+const POSTGRES_ELEMENTS_MAX: usize = 134_217_727;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dimension {
@@ -52,7 +54,7 @@ pub(crate) fn too_large() -> SqlError {
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
 }
 
-/// For a size beyond 32 bits. Otherwise PostgreSQL allows more elements than Quorate.
+/// For a size that PostgreSQL refuses too.
 pub(crate) fn overflows() -> SqlError {
     SqlError::shared_limit(too_large().message.clone())
 }
@@ -95,7 +97,11 @@ impl Array {
                 let message = format!("array lower bound is too large: {}", dimension.lower);
                 return Err(SqlError::shared_limit(message));
             }
-            count.checked_mul(length).filter(|n| *n <= ARRAY_ELEMENTS_MAX).ok_or_else(too_large)
+            match count.saturating_mul(length) {
+                count @ ..=ARRAY_ELEMENTS_MAX => Ok(count),
+                ..=POSTGRES_ELEMENTS_MAX => Err(too_large()),
+                _ => Err(overflows()),
+            }
         })
     }
 
