@@ -62,7 +62,7 @@ fn the_limits_follow_the_time_of_a_command() {
     let mut window = Window::new(Duration::from_secs(10));
     let mut after = |batches: usize, commands: usize, time_ms: u64| {
         (0..batches).for_each(|_| {
-            window.observe(commands, Duration::from_millis(time_ms), window.commands_max)
+            window.observe(commands, Duration::from_millis(time_ms), window.commands_max);
         });
         (window.commands_max, window.batch_commands_max)
     };
