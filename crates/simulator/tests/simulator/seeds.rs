@@ -104,7 +104,7 @@ fn different_seeds_give_different_runs() {
 #[test]
 #[ignore = "slow"]
 fn a_group_recovers_from_a_lost_majority() {
-    let report = run_seed_of(316, Length::default(), TraceMode::Off, KvWorkload::default());
+    let report = run_seed_of(336, Length::default(), TraceMode::Off, KvWorkload::default());
     assert_eq!(report.violation, None);
     let counters = report.counters;
     for counter in [
