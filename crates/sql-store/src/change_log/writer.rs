@@ -179,28 +179,22 @@ impl LogWriter<'_> {
 
     /// Comes before the commit, when the last storage of each table is known.
     pub(crate) async fn write_truncations(&mut self) -> Attempt {
-        // A table may have left its publication only within this transaction. Without an entry, its new
-        // storage would look like a rewrite.
+        // A slot sends the new storage of a table that has since joined a publication, too. Without an
+        // entry, that would look like a rewrite.
         let Draft { catalog, committed, .. } = self.draft;
         for truncation in &mut self.change_log.make().truncations {
-            truncation.is_logged |= [committed, catalog].into_iter().all(|catalog| {
-                catalog.table(truncation.table).is_some_and(|table| catalog.is_published(table))
-            });
+            truncation.is_logged |= committed.table(truncation.table).is_some()
+                && catalog.table(truncation.table).is_some_and(|now| catalog.is_published(now));
         }
         let mut entries = Vec::new();
         for object in self.draft.changes().into_values().flatten() {
             let Object::Table(table) = object else { continue };
             let truncations = self.change_log.truncations_to(table.storage);
             let first = truncations.last().map_or(table.storage, |truncation| truncation.former);
-            // Truncations from before the table has joined a publication are not sent.
-            let earlier = |storage, it: &Truncation| {
-                if it.successor == storage { it.former } else { storage }
-            };
-            let origin = self.change_log.truncations.iter().rev().fold(first, earlier);
             let committed = self.draft.committed.table(table.oid);
             // A slot begins with a rewrite that has no entry, and may truncate for it. Tables that
             // reference each other must be truncated together, so then all truncations come first.
-            if committed.is_some_and(|before| before.storage != origin)
+            if committed.is_some_and(|before| before.storage != first)
                 && !self.change_log.rewrites.get(&first).is_some_and(|rewrite| rewrite.is_logged)
                 && self.logs_changes_of(&table)
             {

@@ -76,7 +76,7 @@ const STEPS: &[(&str, Result<&str, &str>)] = &[
     (
         "INSERT INTO later VALUES (5); TRUNCATE later, joining; INSERT INTO later VALUES (3);
          ALTER PUBLICATION p ADD TABLE joining",
-        Ok("I N(5); T 1; I N(3)"),
+        Ok("I N(5); T 2; I N(3)"),
     ),
     (
         "ALTER PUBLICATION p DROP TABLE later; TRUNCATE later; INSERT INTO later VALUES (4);
