@@ -71,6 +71,33 @@ pub(crate) enum Failure {
     Unknown,
 }
 
+/// The attempts of one call.
+struct Attempts {
+    deadline: Instant,
+    may_have_applied: bool,
+}
+
+impl Attempts {
+    fn within(timeout: Duration) -> Self {
+        Self { deadline: Instant::now() + timeout, may_have_applied: false }
+    }
+
+    /// The error of the whole call, if this is the error of its last attempt.
+    fn end(&self, last: Error) -> Error {
+        if self.may_have_applied { Error::OutcomeUnknown } else { last }
+    }
+
+    /// Waits before the next attempt, and returns the time that is left for it. Fails if none is.
+    async fn pause(&self, last: Error, timers: &Timers) -> Result<Duration, Error> {
+        let left = self.deadline.saturating_duration_since(Instant::now() + RETRY_PAUSE);
+        if left.is_zero() {
+            return Err(self.end(last));
+        }
+        timers.sleep(RETRY_PAUSE).await;
+        Ok(left)
+    }
+}
+
 impl<M: StateMachine> Clone for Member<M> {
     fn clone(&self) -> Self {
         Self { shared: Arc::clone(&self.shared) }
@@ -149,7 +176,7 @@ impl<M: StateMachine> Member<M> {
     ) -> impl Future<Output = Result<M::Response, Error>> + Send + use<'_, M> {
         let encoded = self.encode(command);
         async move {
-            // In a statement of its own, so that the future need not keep the bytes.
+            // In a statement of its own, so that the bytes are freed before the wait.
             let admitted = self.admit(Command::plain(&encoded?), None);
             admitted.await?.await
         }
@@ -315,33 +342,30 @@ impl<M: StateMachine> Member<M> {
     }
 
     async fn commit_once(&self, ticket: Ticket, bytes: &[u8]) -> Result<M::Response, Error> {
-        let deadline = Instant::now() + self.shared.config.request_timeout;
+        let mut attempts = Attempts::within(self.shared.config.request_timeout);
         // The first attempt can then share a batch with any other command.
         let mut own_deadline = None;
         let cluster = if let Ok(run) = self.run() {
             run.cluster
         } else {
-            own_deadline = Some(deadline);
+            own_deadline = Some(attempts.deadline);
             Box::pin(self.retry(Repeat::Harmless, async |run| Ok(run.cluster))).await?
         };
         if ticket.is_foreign_to(cluster) {
             return Err(Error::TicketExpired);
         }
-        let (command, mut may_have_applied) = (Command { ticket: Some(ticket), bytes }, false);
+        let command = Command { ticket: Some(ticket), bytes };
         loop {
             let error = match async { self.admit(command, own_deadline).await?.await }.await {
                 Err(error @ (Error::OutcomeUnknown | Error::Unavailable | Error::Overloaded)) => {
                     error
                 }
-                Err(Error::Stopped) if may_have_applied => return Err(Error::OutcomeUnknown),
+                Err(Error::Stopped) => return Err(attempts.end(Error::Stopped)),
                 ended => return ended,
             };
-            may_have_applied |= error.may_have_applied();
-            if Instant::now() + RETRY_PAUSE >= deadline {
-                return Err(if may_have_applied { Error::OutcomeUnknown } else { error });
-            }
-            own_deadline = Some(deadline);
-            Box::pin(self.shared.timers.sleep(RETRY_PAUSE)).await;
+            attempts.may_have_applied |= error.may_have_applied();
+            Box::pin(attempts.pause(error, &self.shared.timers)).await?;
+            own_deadline = Some(attempts.deadline);
         }
     }
 
@@ -381,8 +405,8 @@ impl<M: StateMachine> Member<M> {
         attempt: impl Fn(Arc<Run<M>>) -> F,
     ) -> Result<T, Error> {
         let Shared { config, timers, .. } = &*self.shared;
-        let (mut left, mut may_have_applied) = (config.request_timeout, false);
-        let deadline = Instant::now() + left;
+        let mut left = config.request_timeout;
+        let attempts = Attempts::within(left);
         loop {
             // The network may lose a request without a sign, so a repeatable request is sent again.
             let patience = match repeat {
@@ -393,20 +417,16 @@ impl<M: StateMachine> Member<M> {
                 Ok(run) => timers.timeout(patience + GRACE, attempt(run)).await,
                 Err(failure) => Ok(Err(failure)),
             };
-            let (error, is_final) = match attempted.unwrap_or(Err(Failure::Unknown)) {
+            let error = match attempted.unwrap_or(Err(Failure::Unknown)) {
                 Ok(result) => return Ok(result),
-                Err(Failure::Transient(error)) => (error, false),
-                Err(Failure::Final(error)) => (error, true),
-                Err(Failure::Unknown) => {
-                    may_have_applied = repeat == Repeat::Never;
-                    (Error::Unavailable, repeat == Repeat::Never)
+                Err(Failure::Transient(error)) => error,
+                Err(Failure::Final(error)) => return Err(error),
+                Err(Failure::Unknown) if repeat == Repeat::Never => {
+                    return Err(Error::OutcomeUnknown);
                 }
+                Err(Failure::Unknown) => Error::Unavailable,
             };
-            left = deadline.saturating_duration_since(Instant::now() + RETRY_PAUSE);
-            if is_final || left.is_zero() {
-                return Err(if may_have_applied { Error::OutcomeUnknown } else { error });
-            }
-            timers.sleep(RETRY_PAUSE).await;
+            left = attempts.pause(error, timers).await?;
         }
     }
 }

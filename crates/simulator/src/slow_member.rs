@@ -147,7 +147,7 @@ impl<W: Workload> Trial<'_, W> {
         let began = self.status();
         self.simulation.probe(self.fast, true)?;
         let before = self.status();
-        // A snapshot skips entries, but only after those that were handed out.
+        // A snapshot skips entries, but only after the entries that were handed out.
         let has_waited =
             before.applied >= began.commit && began.commit.0 > began.applied.0 + WRITES / 2;
         Checker::Liveness
