@@ -18,6 +18,9 @@ use crate::{ClientError, PROTOCOL_NAME, server_name};
 
 /// The value of `sslrootcert` that stands for the system's authorities.
 const SYSTEM: &str = "system";
+/// libpq's files of authorities and of revoked certificates, below the user's home.
+const HOME_AUTHORITIES: &str = ".postgresql/root.crt";
+const HOME_REVOCATIONS: &str = ".postgresql/root.crl";
 
 /// `sslmode`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,9 +51,19 @@ pub(crate) struct Encryption {
     pub(crate) certificate: Option<PathBuf>,
     /// By default, the certificate's file has it too.
     pub(crate) key: Option<PathBuf>,
+    /// The default of `authorities`, if that file exists.
+    pub(crate) home_authorities: Option<PathBuf>,
+}
+
+fn file_in_home(name: &str) -> Option<PathBuf> {
+    Some(std::env::home_dir()?.join(name)).filter(|path| path.exists())
 }
 
 impl Encryption {
+    pub(crate) fn of_this_user() -> Self {
+        Self { home_authorities: file_in_home(HOME_AUTHORITIES), ..Self::default() }
+    }
+
     /// Anyone can get a certificate from one of the system's authorities, so its name must fit.
     pub(crate) fn effective_mode(&self) -> Mode {
         let trusts_system = self.authority_file().is_none();
@@ -59,6 +72,7 @@ impl Encryption {
             Mode::Prefer | Mode::Require if trusts_system && self.authorities.is_some() => {
                 Mode::VerifyFull
             }
+            Mode::Require if !trusts_system && self.authorities.is_none() => Mode::VerifyAuthority,
             mode => mode,
         }
     }
@@ -93,6 +107,9 @@ impl Encryption {
         if self.mode == Mode::Disable {
             return Ok(Stream::Plain(socket));
         }
+        if let Some(path) = self.authority_file().and_then(|_| file_in_home(HOME_REVOCATIONS)) {
+            return Err(ClientError::Revocations(path));
+        }
         let mut request = BytesMut::new();
         SslRequest::new().encode(&mut request)?;
         socket.write_all(&request).await?;
@@ -112,12 +129,18 @@ impl Encryption {
     }
 
     fn authority_file(&self) -> Option<&Path> {
-        self.authorities.as_deref().filter(|path| *path != Path::new(SYSTEM))
+        match &self.authorities {
+            Some(path) => Some(path.as_path()).filter(|path| *path != Path::new(SYSTEM)),
+            // If the check fails, libpq goes on without TLS. So the check would protect nothing.
+            None if self.mode == Mode::Prefer => None,
+            None => self.home_authorities.as_deref(),
+        }
     }
 
     /// With the system's authorities, the handshake has compared the alternative names.
     fn check_name(&self, stream: &Stream, host: &str) -> io::Result<()> {
-        let is_due = self.authority_file().is_some() && self.mode != Mode::VerifyAuthority;
+        let is_due =
+            self.authority_file().is_some() && self.effective_mode() != Mode::VerifyAuthority;
         if is_due && !server_name::is_certified(stream, host) {
             return Err(io::Error::other(format!(
                 "its certificate is not valid for the name {host}"

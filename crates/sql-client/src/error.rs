@@ -1,5 +1,6 @@
 //! What can go wrong for a client.
 
+use std::path::PathBuf;
 use std::{fmt, io};
 
 use pgwire::error::PgWireError;
@@ -28,6 +29,12 @@ pub enum ClientError {
     /// A file with certificates or a key is unusable.
     #[error("cannot use sslrootcert, sslcert or sslkey: {0}")]
     Certificates(#[from] TlsError),
+    /// libpq would check the server's certificate against this file.
+    #[error(
+        "lists of revoked certificates are not supported: move {} aside for this command",
+        .0.display()
+    )]
+    Revocations(PathBuf),
     /// The URL requires channel binding.
     #[error("the server offers no login with SCRAM over TLS, which channel_binding requires")]
     NoBinding,

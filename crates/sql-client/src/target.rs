@@ -134,7 +134,7 @@ impl Target {
             parameters: BTreeMap::from([("user".into(), "postgres".into())]),
             password: None,
             allows_older_logins: false,
-            encryption: Encryption::default(),
+            encryption: Encryption::of_this_user(),
             wanted: WantedSession::Any,
             timeout: CONNECT_TIMEOUT,
         };
@@ -182,7 +182,7 @@ impl Target {
     /// A URL for the same connection that is safe to print. It has no quote either.
     pub fn url_without_password(&self) -> String {
         let encode = |text: &str| utf8_percent_encode(text, ESCAPED).to_string();
-        let Encryption { mode, binding, authorities, certificate, key } = &self.encryption;
+        let Encryption { mode, binding, authorities, certificate, key, .. } = &self.encryption;
         let parameters = [
             ("sslmode", name_of(&MODES, mode).filter(|_| *mode != Mode::default())),
             ("sslrootcert", authorities.as_ref().map(Into::into)),

@@ -157,3 +157,39 @@ async fn a_common_name_counts_without_an_alternative_name_of_its_kind() {
         server.expect(host, "sslmode=verify-ca&sslrootcert=CA", Some("t")).await;
     }
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn the_authorities_in_the_home_directory_apply() {
+    let mut server = Server::start().await;
+    server.serve("other", "basicConstraints=CA:FALSE", "host").await;
+    server.openssl("req -x509 -nodes -subj /CN=stranger -keyout other.key -out other.crt").await;
+    let (files, home) = (server.files.path(), tempfile::tempdir().unwrap());
+    let trusted = home.path().join(".postgresql/root.crt");
+    std::fs::create_dir(trusted.parent().unwrap()).unwrap();
+    let connect = async |program: &str, mode: &str| {
+        let url = format!("postgres://postgres@127.0.0.1:{}?sslmode={mode}", server.postgres.port);
+        let mut client = match program {
+            "psql" => command("psql -wX"),
+            _ => crate::program().command(&["shell"]),
+        };
+        client.args([&url, "-c", "SELECT 1"]).env("HOME", home.path());
+        run(client).await
+    };
+    for (authority, mode, is_admitted) in [
+        ("other.crt", "prefer", true),
+        ("other.crt", "require", false),
+        ("ca.crt", "require", true),
+        ("ca.crt", "verify-ca", true),
+        ("ca.crt", "verify-full", false),
+    ] {
+        std::fs::copy(files.join(authority), &trusted).unwrap();
+        for program in ["psql", "quorate"] {
+            let ended = connect(program, mode).await;
+            let case = format!("{program}, {authority}, {mode}: {}", ended.stderr);
+            assert_eq!(ended.status == Some(0), is_admitted, "{case}");
+        }
+    }
+    std::fs::write(trusted.with_extension("crl"), "").unwrap();
+    assert!(connect("quorate", "require").await.stderr.contains("root.crl aside"));
+}
