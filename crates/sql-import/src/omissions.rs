@@ -1,9 +1,10 @@
 //! The parts of the source's server that no import can move. The user must name each, both at the
 //! start and at the switch, since the source can get more of them meanwhile.
 
+use crate::database::{MAINTENANCE, OWN_OID, READ_ONLY};
 use crate::side::Session;
 use crate::skips::Omission;
-use crate::{Result, settings};
+use crate::{Import, Result, settings};
 
 const SLOTS: &str = "SELECT slot_name FROM pg_replication_slots \
     WHERE database = current_database() AND NOT temporary AND slot_name !~ '^quorate_import_'";
@@ -11,8 +12,16 @@ const SLOTS: &str = "SELECT slot_name FROM pg_replication_slots \
 const TABLESPACES: &str = "SELECT spcname FROM pg_tablespace WHERE spcname !~ '^pg_' AND oid IN ( \
     SELECT reltablespace FROM pg_class WHERE relpersistence <> 't' \
     UNION SELECT dattablespace FROM pg_database WHERE datname = current_database())";
+const READS_RULES: &str = "has_table_privilege('pg_hba_file_rules', 'SELECT') \
+    AND has_function_privilege('pg_hba_file_rules()', 'EXECUTE')";
+/// Whether `pg_hba.conf` admits some logins from other machines, but not all.
+const LIMITS_LOGINS: &str = "(SELECT coalesce(bool_or(auth_method <> 'reject') AND ( \
+      bool_or(auth_method = 'reject') OR NOT bool_or(user_name = '{all}' \
+        AND (address = 'all' OR coalesce(netmask, '') IN ('0.0.0.0', '::')))), false) \
+    FROM pg_hba_file_rules WHERE type <> 'local' AND database <> '{replication}' \
+      AND address NOT IN ('127.0.0.1', '::1', 'localhost', 'samehost'))";
 
-pub(crate) async fn find(source: &mut Session) -> Result<Vec<Omission>> {
+pub(crate) async fn find(import: &Import<'_>, source: &mut Session) -> Result<Vec<Omission>> {
     let mut omissions = Vec::new();
     for name in source.column(SLOTS).await? {
         omissions.push(Omission {
@@ -35,5 +44,38 @@ pub(crate) async fn find(source: &mut Session) -> Result<Vec<Omission>> {
                 ALTER DATABASE ... SET",
         });
     }
+    if is_read_only(source).await? {
+        omissions.push(Omission {
+            label: format!("SETTING {READ_ONLY}"),
+            reason: "the switch makes the copy writable. To keep it read-only, repeat ALTER DATABASE \
+                ... SET there afterwards",
+        });
+    }
+    if loses_access_rules(import, source).await? {
+        omissions.push(Omission {
+            label: "ACCESS RULES".into(),
+            reason: "pg_hba.conf limits who may log in from where, but Quorate would admit each role \
+                from anywhere. Start its nodes with --hba-file",
+        });
+    }
     Ok(omissions)
+}
+
+/// The session has overridden that setting, but its first value remains.
+async fn is_read_only(source: &mut Session) -> Result<bool> {
+    let sql = format!(
+        "coalesce((SELECT split_part(setting, '=', 2) \
+           FROM pg_db_role_setting, unnest(setconfig) setting \
+           WHERE setdatabase = {OWN_OID} AND setrole = 0 AND setting ^@ '{READ_ONLY}='), \
+         (SELECT reset_val FROM pg_settings WHERE name = '{READ_ONLY}'))::bool"
+    );
+    source.holds(&sql).await
+}
+
+async fn loses_access_rules(import: &Import<'_>, source: &mut Session) -> Result<bool> {
+    if !(source.holds(READS_RULES).await? && source.holds(LIMITS_LOGINS).await?) {
+        return Ok(false);
+    }
+    let mut cluster = import.target.in_database(MAINTENANCE).open().await?;
+    cluster.holds("current_setting('hba_file') = ''").await
 }

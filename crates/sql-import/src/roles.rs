@@ -5,7 +5,7 @@ use crate::quote::{identifier, literal};
 use crate::settings::{self, Settings};
 use crate::side::Session;
 use crate::skips::Omission;
-use crate::{Import, ImportError, Result, gains, state};
+use crate::{Import, ImportError, Result, gains, slot, state};
 
 /// Version 16 has added two options, and a row for each grantor.
 pub(crate) const MEMBERSHIPS: &str = "SELECT g.rolname, u.rolname, 'ADMIN ' || bool_or(admin_option) \
@@ -117,10 +117,61 @@ pub(crate) async fn hand_over(
     compared.map(|()| copied)
 }
 
+/// The comments that mark a role of an abandoned import of this source, without and with a copied
+/// password.
+async fn leftover_marks(import: &Import<'_>) -> Result<[String; 2]> {
+    let mark = format!("Left by an abandoned import of {}", slot::identify(import).await?);
+    Ok([literal(&mark), literal(&format!("{mark}, with its password"))])
+}
+
+/// Roles outlast the copy and its state. Unmarked, they would keep outdated passwords and logins
+/// through the next import.
+pub(crate) async fn mark_leftovers(import: &Import<'_>, target: &mut Session) -> Result<()> {
+    let [plain, with_password] = leftover_marks(import).await?;
+    let sql = format!(
+        "SELECT format('COMMENT ON ROLE %I IS %L', rolname, \
+           CASE WHEN md5(rolpassword) = password_digest THEN {with_password} ELSE {plain} END) \
+         FROM quorate_import.roles JOIN pg_authid ON rolname = name"
+    );
+    run_each(target, &sql).await
+}
+
+/// Makes the roles that [`mark_leftovers`] has marked the import's own.
+pub(crate) async fn adopt_leftovers(import: &Import<'_>, target: &mut Session) -> Result<()> {
+    let [plain, with_password] = leftover_marks(import).await?;
+    let marked = format!(
+        "pg_authid a, shobj_description(a.oid, 'pg_authid') mark \
+         WHERE mark IN ({plain}, {with_password})"
+    );
+    let adopt = format!(
+        "INSERT INTO quorate_import.roles \
+         SELECT rolname, CASE WHEN mark = {with_password} THEN md5(rolpassword) END FROM {marked}"
+    );
+    target.query(&adopt).await?;
+    let unmark = format!("SELECT format('COMMENT ON ROLE %I IS NULL', rolname) FROM {marked}");
+    run_each(target, &unmark).await
+}
+
+/// Runs the statements that a query returns.
+async fn run_each(target: &mut Session, sql: &str) -> Result<()> {
+    for statement in target.column(sql).await? {
+        target.query(&statement).await?;
+    }
+    Ok(())
+}
+
 /// Lets a switch without `--skip` leave out the parts of the server that the user has named.
 pub(crate) async fn record_skipped(import: &Import<'_>, target: &mut Session) -> Result<()> {
-    let kinds =
-        ["ROLE ", "SETTING ", "PASSWORD ", "SLOT ", "TABLESPACE ", "CONFIGURATION ", ROLE_LABEL];
+    let kinds = [
+        "ROLE ",
+        "SETTING ",
+        "PASSWORD ",
+        "SLOT ",
+        "TABLESPACE ",
+        "CONFIGURATION ",
+        "ACCESS RULES",
+        ROLE_LABEL,
+    ];
     for label in &import.options.skip {
         if kinds.iter().any(|kind| label.starts_with(kind)) {
             state::record_skipped(target, label).await?;

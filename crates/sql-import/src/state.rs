@@ -10,7 +10,7 @@ use crate::quote::{identifier, list, literal};
 use crate::side::Session;
 use crate::slot::{self, Position};
 use crate::table::{self, Table};
-use crate::{Import, ImportError, Result, Server, grants};
+use crate::{Import, ImportError, Result, Server, grants, roles};
 
 /// Of the tables below, and of the query for definitions.
 const VERSION: &str = "2";
@@ -115,6 +115,7 @@ impl State {
         );
         let id = target.value(&sql).await?;
         import.role_map.record(target).await?;
+        roles::adopt_leftovers(import, target).await?;
         let mut steps = entries.to_vec();
         for entry in entries {
             grants::close_routine(&mut steps, entry);

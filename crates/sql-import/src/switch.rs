@@ -82,7 +82,7 @@ impl Work<'_> {
         let Self { import, source, target, .. } = self;
         import.skips.extend(state::skipped(target).await?);
         let problem = "not switched: these parts of the server do not move";
-        import.skips.require(omissions::find(source).await?, problem)?;
+        import.skips.require(omissions::find(import, source).await?, problem)?;
         roles::check_passwords(import, source, target).await?;
         if import.options.way_back {
             let members = way_back::members(import, source, target, tables).await?;

@@ -216,7 +216,7 @@ pub(super) async fn check_requirements(
     findings: &mut Findings,
 ) -> Result<()> {
     apply(REQUIREMENTS, import, source, findings).await?;
-    for Omission { label, reason } in omissions::find(source).await? {
+    for Omission { label, reason } in omissions::find(import, source).await? {
         if !import.skips.has(&label) {
             let advice = "To accept that, add --skip with each name, as in --skip 'KIND name'.";
             let problem = "These parts of the server do not move.";

@@ -22,6 +22,8 @@ const ATTRIBUTES: &str = "SELECT rolname, word FROM pg_roles, LATERAL (VALUES \
       (true, 'SUPERUSER', rolsuper), (true, 'CREATEROLE', rolcreaterole), \
       (true, 'CREATEDB', rolcreatedb), (true, 'REPLICATION', rolreplication), \
       (true, 'BYPASSRLS', rolbypassrls), (false, 'LOGIN', rolcanlogin), \
+      (false, 'VALID UNTIL ' || rolvaliduntil::text, rolvaliduntil < 'infinity'), \
+      (false, 'CONNECTION LIMIT ' || rolconnlimit, rolconnlimit >= 0 AND NOT rolsuper), \
       (true, 'power over roles that it has not created', \
         rolcreaterole AND current_setting('server_version_num')::int < 160000) \
     ) attributes (is_implied, word, has) WHERE has OR is_implied AND rolsuper";

@@ -292,3 +292,27 @@ async fn other_attributes_and_groups_stop_the_switch_unless_they_are_named() {
     rows(&mut shop.cluster.connect(0).await, correction).await;
     shop.switch_with(&["--allow-stronger-role=boss", "--skip=RIGHTS OF clerk"]).await;
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn an_abandoned_import_leaves_no_outdated_login() {
+    let users = "CREATE USER app PASSWORD 'old'; CREATE USER u_gone PASSWORD 'a'; \
+        CREATE USER u_locked PASSWORD 'a'; CREATE USER u_own VALID UNTIL '2020-01-01Z'";
+    let shop = Move::prepare(&format!("{SMALL}; {users}")).await;
+    let cluster = &mut shop.cluster.connect(0).await;
+    rows(cluster, "CREATE USER u_own").await;
+    drop(shop.following().await);
+    shop.expect(&["--abandon"], 0, "Abandoned").await;
+    rows(cluster, "DROP DATABASE shop (FORCE)").await;
+    let changes = "ALTER USER app PASSWORD 'new'; DROP USER u_gone; \
+        ALTER USER u_locked PASSWORD NULL";
+    rows(&mut shop.source().await, changes).await;
+    drop(shop.following().await);
+    shop.fails_with(&["--switch"], &["u_own loses VALID UNTIL 2020-01-01"]).await;
+    // This also compares the password of `app`.
+    shop.switch_with(&["--skip=RIGHTS OF u_own"]).await;
+    let sql = "SELECT rolname, rolcanlogin, rolpassword IS NULL, \
+          shobj_description(oid, 'pg_authid') IS NULL \
+        FROM pg_authid WHERE rolname IN ('u_gone', 'u_locked') ORDER BY 1";
+    assert_eq!(rows(cluster, sql).await, ["u_gone|f|f|t", "u_locked|t|t|t"]);
+}

@@ -158,3 +158,27 @@ async fn a_generated_column_from_another_time_zone_is_named() {
     shop.fails_with(&["--follow"], &["Only generated columns differ: at least one of \"day\""])
         .await;
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL 18: cargo xtask sql-import"]
+async fn limits_on_writes_and_logins_stay_behind_only_if_they_are_named() {
+    let frozen = "ALTER DATABASE shop SET default_transaction_read_only = yes";
+    let mut shop = Move::prepare(&format!("{SMALL}; {frozen}")).await;
+    shop.import_as("postgres");
+    let path = rows(&mut shop.source().await, "SHOW hba_file").await.remove(0);
+    let (own, setting) =
+        ("host all all 127.0.0.1/32 trust", "SETTING default_transaction_read_only");
+    for (rules, is_limited) in [
+        ("", false),
+        ("host all all 0.0.0.0/0 md5\nhost all clerk 192.0.2.0/24 md5", false),
+        ("host all clerk all reject\nhost all all all md5", true),
+        ("host all all 192.0.2.0/24 md5", true),
+    ] {
+        std::fs::write(&path, format!("{own}\n{rules}\n")).unwrap();
+        let refusal = shop.fails_with(&["--follow"], &[setting]).await;
+        assert_eq!(refusal.contains("ACCESS RULES"), is_limited, "{rules}: {refusal}");
+    }
+    let flags = ["--follow", &format!("--skip={setting}"), "--skip=ACCESS RULES"];
+    shop.spawn(&flags).until("Following").await;
+    shop.expect(&["--switch", "--watch=0"], 0, "Switched").await;
+}
