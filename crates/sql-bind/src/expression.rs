@@ -27,7 +27,7 @@ impl Binder<'_> {
         let mut bound = bound.inspect_err(|_| self.xids.narrowed.abandon(narrowings))?;
         self.check_narrowing(expr, &bound, narrowings)?;
         self.lookup.check_explicit(bound.collation).map_err(at(expr.position))?;
-        self.xids.check_use_of_xmin(&self.plan, &bound).map_err(at(expr.position))?;
+        self.check_use_of_xmin(&bound).map_err(at(expr.position))?;
         self.records.keep_fields(&self.lookup, &mut self.budget, &mut bound);
         let inner = [bound.position, bound.args.first().map_or(0, |first| first.position)];
         bound.position = inner.into_iter().filter(|inner| *inner > 0).fold(expr.position, u32::min);

@@ -111,7 +111,9 @@ fn bind_using<'a>(
             merged_column(&mut binder.typer(), join.kind, of_left.clone(), of_right.clone())?;
         let merged = columns.push_mut(merged);
         binder.printer.show(|out| out.merge([&of_left, &of_right], merged));
-        conditions.push(binder.typer().operator(of_left.expr, "=", of_right.expr)?);
+        let equal = binder.typer().operator(of_left.expr, "=", of_right.expr)?;
+        binder.check_use_of_xmin(&equal)?;
+        conditions.push(equal);
     }
     if let Some(alias) = alias {
         let merged = Entry { columns: columns.clone(), needs_qualifier: true, ..Entry::default() };

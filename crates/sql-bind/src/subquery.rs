@@ -190,7 +190,7 @@ impl<'a> Binder<'a> {
             })
             .collect();
         let test = self.typer().compare_rows(fields, operator, rows.exprs())?;
-        self.xids.check_use_of_xmin(&self.plan, &test)?;
+        self.check_use_of_xmin(&test)?;
         Ok(Compared { test, rows, operands })
     }
 

@@ -6,6 +6,7 @@ use quorate_sql_plan::{Plan, Subquery, SubqueryKind};
 use quorate_sql_schema::SystemColumn;
 use quorate_sql_types::{Category, Result, SqlError, Type};
 
+use crate::Binder;
 use crate::narrowed_id::{NarrowedIds, cut_to_32_bits};
 
 /// Follows two kinds of values through the variables of a plan. An `xmin` here comes from a counter
@@ -20,16 +21,22 @@ pub(crate) struct TransactionIds {
     pub(crate) narrowed: NarrowedIds,
 }
 
-impl TransactionIds {
+impl Binder<'_> {
     /// Refuses an operation that takes an `xmin` for a transaction ID, such as a search for new rows.
-    pub(crate) fn check_use_of_xmin(&self, plan: &Plan, expr: &Expr) -> Result<()> {
-        if plan.reads_system_columns && expr.any(&|part| self.misuses_xmin(plan, part)) {
+    /// A stored text can still be printed.
+    pub(crate) fn check_use_of_xmin(&self, expr: &Expr) -> Result<()> {
+        if self.plan.reads_system_columns
+            && !self.printer.is_active()
+            && expr.any(&|part| self.xids.misuses_xmin(&self.plan, part))
+        {
             return Err(not_a_transaction());
         }
         Ok(())
     }
+}
 
-    /// The same for a key that sorts rows, or that alone groups them.
+impl TransactionIds {
+    /// Refuses an `xmin` as a key that sorts rows, or that alone groups them.
     pub(crate) fn check_key_is_not_xmin(&self, plan: &Plan, key: &Expr) -> Result<()> {
         if self.holds_xmin(plan, key) { Err(not_a_transaction()) } else { Ok(()) }
     }
@@ -56,18 +63,33 @@ impl TransactionIds {
             }
     }
 
-    /// Whether the value is computed from a call such as `txid_current()`, also in a subquery. A number
-    /// that is cut to 32 bits counts too, since an ID can come through a variable or a parameter.
+    /// Also true for an array that is built from an `xmin`, as the right side of ANY.
+    fn offers_xmin(&self, plan: &Plan, side: &Expr) -> bool {
+        let side = uncast(side);
+        let values = match side.op {
+            Op::Array => side.args.as_slice(),
+            Op::Subquery(own) => match plan.subqueries.get(own.id) {
+                Some(Subquery { kind: SubqueryKind::Array, tree: Some(tree), .. }) => {
+                    &tree.outputs[..]
+                }
+                _ => std::slice::from_ref(side),
+            },
+            _ => std::slice::from_ref(side),
+        };
+        values.iter().any(|value| self.holds_xmin(plan, value))
+    }
+
+    /// Whether the value is computed from an `xid8`, or from a call such as `txid_current()`, also in a
+    /// subquery. A number that is cut to 32 bits counts too, since an ID can come through a variable or a
+    /// parameter.
     fn uses_transaction_id(&self, plan: &Plan, expr: &Expr) -> bool {
         expr.any(&|part| match part.op {
+            _ if part.ty == Type::XID8 => true,
             Op::Var(var) => self.transaction_id_vars.contains(&var),
             Op::Subquery(own) => subquery_outputs(plan, own)
                 .iter()
                 .any(|output| self.uses_transaction_id(plan, output)),
-            _ => {
-                (matches!(part.ty, Type::XID8 | Type::INT8) && asks_session(part))
-                    || cut_to_32_bits(part).is_some()
-            }
+            _ => (part.ty == Type::INT8 && asks_session(part)) || cut_to_32_bits(part).is_some(),
         })
     }
 
@@ -77,12 +99,12 @@ impl TransactionIds {
         };
         let gives_number = expr.ty.category() == Category::Numeric;
         match &expr.op {
-            // A subquery can supply the earlier `xmin`.
+            // The binder cannot tell whether two values of `xmin` belong to the same row.
             Op::Compare(Comparison::Eq | Comparison::Ne)
             | Op::IsDistinct
             | Op::Any(_)
             | Op::All(_) => {
-                expr.args.iter().all(is_xmin)
+                expr.args.iter().all(|side| self.offers_xmin(plan, side))
                     || expr.any(&asks_session)
                     || self.uses_transaction_id(plan, expr)
             }
@@ -122,6 +144,9 @@ fn is_xmin(expr: &Expr) -> bool {
 
 fn not_a_transaction() -> SqlError {
     SqlError::unsupported("xmin as a transaction ID")
-        .with_detail("A statement can only test whether it equals an earlier xmin of the same row.")
-        .with_hint("To find changed rows, compare the values in the client, or use a feed.")
+        .with_detail("A statement can only test whether it equals a saved xmin of the same row.")
+        .with_hint(
+            "Within one statement, compare ctid. To find changed rows, compare the values in the \
+             client, or use a feed.",
+        )
 }
