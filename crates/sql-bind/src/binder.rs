@@ -46,6 +46,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) generations: Vec<Var>,
     /// The calls so far of built-in functions that read the catalog or run a query.
     pub(crate) catalog_calls: usize,
+    /// The calls and the scans of the catalog so far that can tell one session from another.
+    pub(crate) session_uses: usize,
     /// Whether `$1` can be a parameter that the client supplies.
     pub(crate) takes_parameters: bool,
     /// Present if the plan serves only these values.
@@ -92,6 +94,7 @@ impl<'a> Binder<'a> {
             view_decisions: ViewDecisions::default(),
             generations: Vec::new(),
             catalog_calls: 0,
+            session_uses: 0,
             takes_parameters: matches!(parameters, Parameters::Inferred(_)),
             parameter_values: None,
         }
@@ -111,6 +114,7 @@ impl<'a> Binder<'a> {
             xids: &mut self.xids,
             printer: &mut self.printer,
             catalog_calls: &mut self.catalog_calls,
+            session_uses: &mut self.session_uses,
         };
         (typer, &mut self.text.names)
     }

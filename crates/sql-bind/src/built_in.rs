@@ -1,7 +1,7 @@
 //! Applies built-in functions to bound arguments.
 
 use quorate_sql_functions::{
-    Argument, FunctionKind, Resolved, Resolver, Role, SessionFunction, arrange_arguments,
+    Argument, Function, FunctionKind, Resolved, Resolver, Role, SessionFunction, arrange_arguments,
     resolve_function,
 };
 use quorate_sql_parser::ast;
@@ -56,7 +56,9 @@ impl Typer<'_, '_> {
         self.plan.has_feed |= function.is_feed();
         let reads_catalog = !function.is_operator() && function.reads_catalog();
         self.plan.reads_catalog |= reads_catalog;
-        *self.catalog_calls += usize::from(reads_catalog || function.query_runner().is_some());
+        let asks_catalog = reads_catalog || function.query_runner().is_some();
+        *self.catalog_calls += usize::from(asks_catalog);
+        *self.session_uses += usize::from(asks_catalog || identifies_session(function));
         self.lookup.check_explicit(Derivation::of_all(&args))?;
         if let FunctionKind::Aggregate | FunctionKind::Window(_) = function.kind() {
             // Their clauses come first.
@@ -149,6 +151,24 @@ impl Typer<'_, '_> {
         let arms = vec![Expr::connect(Op::And, tests), Expr::constant(if_empty, ty), call];
         Ok(Expr::new(Op::Let, vec![vector, Expr::new(Op::Case, arms, ty)], ty))
     }
+}
+
+/// Whether its result can tell a view who reads it. The clock cannot.
+fn identifies_session(function: Function) -> bool {
+    function.role() == Some(Role::Setting)
+        || function.session_function().is_some()
+        || function.view().is_some()
+        || matches!(
+            function.name(),
+            "current_user"
+                | "session_user"
+                | "system_user"
+                | "pg_backend_pid"
+                | "inet_client_addr"
+                | "inet_client_port"
+                | "currval"
+                | "lastval"
+        )
 }
 
 /// Unlike an empty array, an empty `int2vector` or `oidvector` has one dimension. Only its type tells that.

@@ -151,6 +151,7 @@ impl<'a> Binder<'a> {
             }
             Relation::Virtual(table) => {
                 self.plan.reads_catalog = true;
+                self.session_uses += 1;
                 let vars = self.plan.new_vars(table.columns.len());
                 let table = Arc::clone(table);
                 entry.columns = columns(&mut vars.iter());

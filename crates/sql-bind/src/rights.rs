@@ -74,6 +74,13 @@ impl Rights {
         self.mentions[mention].needs.policy_reads_catalog = true;
     }
 
+    /// Follows the query of the view, which cannot mention the view again.
+    pub(crate) fn note_view_asks_session(&mut self, view: Oid) {
+        if let Some(mention) = self.mentions.iter_mut().rfind(|own| own.needs.oid == view) {
+            mention.needs.view_asks_session = true;
+        }
+    }
+
     pub(crate) fn needs(&self, mention: usize) -> &RelationUse {
         &self.mentions[mention].needs
     }

@@ -126,6 +126,7 @@ impl<'a> Binder<'a> {
         mut args: Vec<Expr>,
         defined: &[Field],
     ) -> Result<Expr> {
+        self.session_uses += 1;
         let binding = self.pass_arguments(chosen, &mut args)?;
         let mut call = instantiate(chosen.routine, &binding, &args)?;
         define_fields(&mut call, defined)?;
@@ -292,6 +293,7 @@ impl Typer<'_, '_> {
             check_plain(resolved.function)?;
             return self.apply(&resolved, args);
         }
+        *self.session_uses += 1;
         let routine = self.lookup.routine_with_oid(oid)?;
         let declared = routine.input_types();
         let binding = self.lookup.resolver().bind_polymorphic(&declared, &types_of(&args))?;

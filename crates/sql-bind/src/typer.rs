@@ -27,6 +27,7 @@ pub(crate) struct Typer<'b, 'a> {
     pub(crate) xids: &'b mut TransactionIds,
     pub(crate) printer: &'b mut Printing<'a>,
     pub(crate) catalog_calls: &'b mut usize,
+    pub(crate) session_uses: &'b mut usize,
 }
 
 impl Typer<'_, '_> {

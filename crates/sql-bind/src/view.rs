@@ -79,9 +79,14 @@ impl<'a> Binder<'a> {
         bind: impl FnOnce(&mut Self, &ast::Query) -> Result<T>,
     ) -> Result<T> {
         let chain = self.text.chain.through_view(view)?;
-        self.within(&view.query, |binder| {
+        let earlier_uses = self.session_uses;
+        let bound = self.within(&view.query, |binder| {
             binder.text.chain = chain;
             bind(binder, &parse_query(&view.query.text)?)
-        })
+        })?;
+        if self.session_uses > earlier_uses && !is_security_invoker(view) {
+            self.rights.note_view_asks_session(view.oid);
+        }
+        Ok(bound)
     }
 }

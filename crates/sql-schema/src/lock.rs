@@ -61,6 +61,8 @@ pub struct RelationUse {
     pub columns: Vec<ColumnUse>,
     /// Whether a policy for SELECT calls a function that reads the catalog, such as `pg_has_role`.
     pub policy_reads_catalog: bool,
+    /// Whether it is a view with its owner's rights, whose rows can depend on who reads them.
+    pub view_asks_session: bool,
 }
 
 impl RelationUse {
@@ -73,6 +75,7 @@ impl RelationUse {
             privileges,
             columns: Vec::new(),
             policy_reads_catalog: false,
+            view_asks_session: false,
         }
     }
 }

@@ -229,13 +229,10 @@ impl PastRights {
             _ => Approach::ByName,
         };
         self.check(reader, used.oid, Some(planned), approach, |stage| {
-            // Another definition may have hidden some of these rows.
             if let Relation::View(view) = relation
-                && !stage.has_definition(view)
+                && let Some(detail) = stage.objection_to(view, used)
                 && !stage.catalog.rights_near(reader.user, relation).acts_as(view.owner)
             {
-                let detail =
-                    "The view has changed since that moment, so only its owner may read it there.";
                 return Err(planned.rights(reader.user, 0).refusal(used.oid).with_detail(detail));
             }
             stage.catalog.check_rights(reader.user, &read)?;
@@ -366,6 +363,20 @@ impl Stage<'_> {
             return Err(table.policy_refusal().with_detail(detail));
         }
         self.catalog.check_planned_policies(user, used, planned)
+    }
+
+    /// Why only its owner may read a view in the past.
+    fn objection_to(&self, view: &View, used: &RelationUse) -> Option<&'static str> {
+        if !self.has_definition(view) {
+            // Another definition may have hidden some of these rows.
+            return Some(
+                "The view has changed since that moment, so only its owner may read it there.",
+            );
+        }
+        // As for a policy, the replay does not see a row that has given or taken the right.
+        used.view_asks_session.then_some(
+            "The view depends on the session, so only its owner may read it in the past.",
+        )
     }
 
     /// The owner and the options decide whose rights the query has, so they belong to it.

@@ -235,6 +235,40 @@ async fn another_definition_of_a_view_needs_its_owner() {
 }
 
 #[tokio::test]
+async fn a_view_that_asks_the_session_needs_its_owner() {
+    let permissions = "CREATE TABLE s.allowed AS SELECT 'app'::name AS who; \
+        CREATE FUNCTION s.me() RETURNS name LANGUAGE sql STABLE RETURN current_user; \
+        CREATE VIEW s.myself WITH (security_invoker) AS SELECT current_user AS name; \
+        GRANT SELECT ON s.v TO app";
+    let as_invoker = "ALTER VIEW s.v SET (security_invoker); GRANT SELECT ON s.t, s.allowed TO app";
+    let as_owner = "GRANT SELECT ON s.t, s.allowed TO team; ALTER VIEW s.v OWNER TO team";
+    let stories: [(_, &[&str], _); _] = [
+        ("who = current_user", &[], REFUSED),
+        ("who = session_user", &[], REFUSED),
+        ("who = current_setting('application_name')", &[], REFUSED),
+        ("pg_has_role(who, 'member')", &[], REFUSED),
+        ("who = s.me()", &[], REFUSED),
+        ("who = (TABLE s.myself)", &[], REFUSED),
+        ("who IN (SELECT role_name::name FROM information_schema.enabled_roles)", &[], REFUSED),
+        ("who = current_user", &[as_invoker], ALLOWED),
+        ("who = current_user", &[as_owner, JOIN], ALLOWED),
+        ("who = 'app' AND now() IS NOT NULL", &[], ALLOWED),
+    ];
+    let scene = &mut Scene::open(1).await;
+    for (condition, more, expected) in stories {
+        let view = format!(
+            "CREATE OR REPLACE VIEW s.v AS SELECT * FROM s.t \
+             WHERE EXISTS (SELECT FROM s.allowed WHERE {condition})"
+        );
+        let before = [&[permissions, view.as_str()][..], more].concat();
+        let at = scene.play(&before, &["DELETE FROM s.allowed"]).await;
+        let queries = [read_at(at, "TABLE s.v"), imported(at, "TABLE s.v")];
+        scene.expect(expected, &queries, &before).await;
+        scene.clear().await;
+    }
+}
+
+#[tokio::test]
 async fn a_feed_needs_the_right_from_just_before_each_change() {
     let scene = &mut Scene::open(1).await;
     let (create, insert) = ("CREATE TABLE s.n (secret text)", "INSERT INTO s.n VALUES ('secret')");
