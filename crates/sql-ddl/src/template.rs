@@ -70,7 +70,11 @@ pub(crate) async fn copy_database(
         copies.push(without_own_attributes(object, &new));
         work::yield_now().await;
     }
-    let originals = Originals { objects: &original.objects, catalog: &original.catalog };
+    let originals = Originals {
+        objects: &original.objects,
+        catalog: &original.catalog,
+        template: Some(template),
+    };
     let unmatched = statement.transaction().put_copies(copies, originals, &new_oid).await?;
     if !statement.inputs.allows_unmatched_oids
         && let Some(error) = unmatched.refusal("copy the template")

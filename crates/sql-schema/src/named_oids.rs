@@ -1,7 +1,7 @@
 //! The new OIDs in a copy, for the values of types such as `regclass`. PostgreSQL calls these types
 //! aliases of `oid`.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
@@ -141,6 +141,16 @@ impl NamedOids {
     /// Whether values of this type, which belongs to this catalog, can name objects.
     pub fn concern(ty: Type, catalog: &Catalog) -> bool {
         !aliases_in(ty, catalog).is_empty()
+    }
+
+    /// The numbers of the plain type `oid` in a value, its elements and its fields.
+    pub fn plain_oids_in(value: &Value, ty: Type) -> Vec<Oid> {
+        let found = RefCell::new(Vec::new());
+        renumbered_parts(value, ty, &|oid| oid, &|oid, alias| {
+            found.borrow_mut().extend((alias == Type::OID).then_some(oid));
+            oid
+        });
+        found.into_inner()
     }
 
     /// Returns whether this value of the table has changed.

@@ -307,7 +307,8 @@ async fn publish(
     let plan = Plan::new(contents, numbering, transaction.catalog(), &transaction.roster())?;
     *warnings = plan.warnings;
     plan.removed.into_iter().for_each(|oid| transaction.remove(oid));
-    let originals = Originals { objects: &contents.objects, catalog: &contents.source };
+    let originals =
+        Originals { objects: &contents.objects, catalog: &contents.source, template: None };
     let new_oid = |old| plan.namesakes.new_oid(old, numbering);
     let unmatched = transaction.put_copies(plan.objects, originals, &new_oid).await?;
     // The rows may have taken hours to load, so the user's next command continues with them.

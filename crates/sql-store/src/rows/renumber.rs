@@ -2,13 +2,15 @@
 //!
 //! They can be in keys and in the expressions of indexes, so a table that has one is written again.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_sql_schema::{
-    Catalog, ColumnMap, NamedOids, Object, Scan, Storage, Table, UnmatchedOids,
+    Catalog, ColumnMap, LargeObjectSchema, LargeObjectTable, NamedOids, Object, Scan, Storage,
+    Table, UnmatchedOids,
 };
 use quorate_sql_types::work::yield_now;
-use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type};
 
 use crate::{SqlTransaction, is_about_row};
 
@@ -18,6 +20,8 @@ pub struct Originals<'a> {
     pub objects: &'a [Object],
     /// The catalog that they come from.
     pub catalog: &'a Catalog,
+    /// The database, if CREATE DATABASE copies it. Its values of the plain type `oid` are then checked.
+    pub template: Option<Oid>,
 }
 
 impl SqlTransaction {
@@ -46,6 +50,7 @@ impl SqlTransaction {
             self.draft.note_copied_indexes(&self.access.shared, source.catalog, original, new_oid);
         }
         Box::pin(self.follow_own_zones(&tables, source.catalog)).await?;
+        let plain = Box::pin(self.unmatched_plain_oids(&tables, &source, new_oid)).await?;
         let numbers = NamedOids::new(source.objects, source.catalog, self.catalog(), new_oid);
         if !numbers.is_empty() {
             tables.iter().for_each(|table| self.renumber_bound(*table, &numbers));
@@ -58,7 +63,75 @@ impl SqlTransaction {
                 Box::pin(self.renumber_table(table, &numbers)).await?;
             }
         }
-        Ok(numbers.unmatched())
+        let mut unmatched = numbers.unmatched();
+        unmatched.0.extend(plain);
+        Ok(unmatched)
+    }
+
+    /// A plain `oid` can be any number, so it stays as it is. Returns a clause for each table in which
+    /// such a value equals the OID of an object of the template.
+    async fn unmatched_plain_oids(
+        &mut self,
+        tables: &[Oid],
+        source: &Originals<'_>,
+        new_oid: &(dyn Fn(Oid) -> Oid + Sync),
+    ) -> Result<Vec<String>> {
+        let Some(template) = source.template else { return Ok(Vec::new()) };
+        // The OIDs of row types and array types follow from those of their definitions.
+        let is_renumbered = |oid: Oid| {
+            let definition = source.catalog.type_with_oid(template, oid).and_then(Type::definition);
+            new_oid(oid) != oid || definition.is_some_and(|own| new_oid(own) != own)
+        };
+        let catalog = Arc::clone(self.catalog());
+        // Large objects keep their OIDs, which can equal those of other objects.
+        let large_objects = match LargeObjectSchema::of(&catalog, new_oid(template)) {
+            Some(hidden) => {
+                self.plain_oids(hidden.table(LargeObjectTable::Metadata), &is_renumbered).await?
+            }
+            None => BTreeSet::new(),
+        };
+        let mut clauses = Vec::new();
+        for oid in tables {
+            let Some(table) = catalog.table(*oid) else { continue };
+            if catalog.is_hidden(table.schema) {
+                continue;
+            }
+            let found = self.plain_oids(table, &is_renumbered).await?;
+            if let Some(number) = found.difference(&large_objects).next() {
+                clauses.push(format!(
+                    "a value of type oid in table \"{}\" loses its meaning, because the object \
+                     {number} has a new OID",
+                    table.name
+                ));
+            }
+        }
+        Ok(clauses)
+    }
+
+    /// The wanted values of the plain type `oid` in the rows of a table.
+    async fn plain_oids(
+        &mut self,
+        table: &Arc<Table>,
+        is_wanted: &(dyn Fn(Oid) -> bool + Sync),
+    ) -> Result<BTreeSet<Oid>> {
+        let may_have_oids = |position: &usize| {
+            let leaf = table.columns[*position].ty.leaf();
+            leaf == Type::OID || leaf.is_composite()
+        };
+        let positions = Vec::from_iter((0..table.columns.len()).filter(may_have_oids));
+        let mut found = BTreeSet::new();
+        if positions.is_empty() || table.is_partitioned() {
+            return Ok(found);
+        }
+        let mut cursor = self.scan(Scan::all(table, &positions))?;
+        while let Some(rows) = self.next(&mut cursor).await? {
+            for (value, column) in rows.iter().flat_map(|row| row.iter().zip(&table.columns)) {
+                let oids = NamedOids::plain_oids_in(value, column.ty);
+                found.extend(oids.into_iter().filter(|oid| is_wanted(*oid)));
+            }
+            yield_now().await;
+        }
+        Ok(found)
     }
 
     fn renumber_bound(&mut self, oid: Oid, numbers: &NamedOids) {
