@@ -6,6 +6,7 @@ use quorate_sql_functions::{
 };
 use quorate_sql_parser::ast;
 use quorate_sql_plan::expr::{Derivation, Expr, Op};
+use quorate_sql_schema::LargeObjectSchema;
 use quorate_sql_types::{CastContext, Result, Type, Typmod, Value};
 
 use crate::call::{is_own, types_of};
@@ -120,14 +121,9 @@ impl Typer<'_, '_> {
             let call = self.apply(&resolved, args)?;
             return self.vector_shape(call, if_empty);
         }
-        let mut call = self.apply(&resolved, args)?;
-        if resolved.function.role() == Some(Role::Comment)
-            && !self.printer.is_active()
-            && call.args.get(1).and_then(Expr::as_constant).and_then(Value::as_str)
-                == Some("pg_largeobject")
-        {
-            call.args.truncate(1);
-            return self.function("quorate.large_object_comment", call.args);
+        let call = self.apply(&resolved, args)?;
+        if resolved.function.role() == Some(Role::Comment) && !self.printer.is_active() {
+            return self.with_large_object_comment(call);
         }
         if resolved.function.role() == Some(Role::TestsRecord)
             && call.args[0].ty.base().is_composite()
@@ -135,6 +131,28 @@ impl Typer<'_, '_> {
             return json_fits(self, call.args);
         }
         Ok(call)
+    }
+
+    /// Lets a call of `obj_description` find the comment of a large object, which is a row.
+    fn with_large_object_comment(&mut self, mut call: Expr) -> Result<Expr> {
+        const OF_LARGE_OBJECT: &str = "quorate.large_object_comment";
+        if let Some(table) = call.args.get(1) {
+            if table.as_constant().and_then(Value::as_str) != Some("pg_largeobject") {
+                return Ok(call);
+            }
+            call.args.truncate(1);
+            return self.function(OF_LARGE_OBJECT, call.args);
+        }
+        // The first large object changes the catalog, and so ends this plan.
+        if self.lookup.is_recording()
+            || LargeObjectSchema::of(self.lookup.catalog(), self.lookup.path().database).is_none()
+        {
+            return Ok(call);
+        }
+        let (ty, operand) = (call.ty, call.args[0].as_operand());
+        let object = std::mem::replace(&mut call.args[0], operand.clone());
+        let comments = vec![call, self.function(OF_LARGE_OBJECT, vec![operand])?];
+        Ok(Expr::new(Op::Let, vec![object, Expr::new(Op::Coalesce, comments, ty)], ty))
     }
 
     /// Adds the case of an empty vector to a call such as `array_length(vector, 1)`.

@@ -1,9 +1,13 @@
 //! The functions on large objects, and the tables of `pg_catalog` that show them.
 
+use std::collections::BTreeSet;
+
 use quorate_sql_catalog::{Sink, emit};
 use quorate_sql_functions::LargeObjectFunction;
 use quorate_sql_resources::{Reservation, row_size};
-use quorate_sql_schema::{LargeObjectTable, Row, Storage, VirtualScan, oids};
+use quorate_sql_schema::{
+    Class, LargeObjectSchema, LargeObjectTable, Row, Storage, VirtualScan, oids,
+};
 use quorate_sql_store::{LargeObjects, OpenMode, Whence};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Value};
 
@@ -194,6 +198,49 @@ pub(crate) async fn catalog_rows(
     };
     rows.extend(stored_rows(table, storage, session, Sink::new(scan)).await?);
     Ok(rows)
+}
+
+/// The rows of `pg_shdepend`, with the owners and grantees of the large objects of all databases.
+pub(crate) async fn role_dependency_rows(
+    scan: VirtualScan<'_>,
+    storage: &mut dyn Storage,
+    session: &Environment,
+) -> Result<Vec<Row>> {
+    let mut all = session.as_of_snapshot().view().rows(scan)?;
+    let transaction = transaction_in(storage)?;
+    // Nothing can drop a built-in role, so nothing depends on it.
+    let names_user_role = |database: &Oid| {
+        LargeObjectSchema::of(&session.catalog, *database).is_some_and(|hidden| {
+            hidden.schema.named_roles.iter().any(|role| *role >= oids::FIRST_FREE)
+        })
+    };
+    let databases =
+        Vec::from_iter(session.catalog.databases().map(|own| own.oid).filter(names_user_role));
+    let (mut out, mut memory) = (Sink::new(scan), Reservation::default());
+    for database in databases {
+        let mut objects = LargeObjects::of(transaction, database);
+        let Some(mut cursor) = objects.scan(LargeObjectTable::Metadata, None)? else { continue };
+        while let Some(rows) = objects.next_rows(&mut cursor).await? {
+            for row in rows {
+                let object = objects.object_in(&row).await?;
+                for role in BTreeSet::from_iter(object.roles()).split_off(&oids::FIRST_FREE) {
+                    emit!(
+                        out,
+                        dbid = database,
+                        classid = oids::PG_LARGEOBJECT,
+                        objid = object.oid,
+                        objsubid = 0_i16,
+                        refclassid = Class::Role,
+                        refobjid = role,
+                        deptype = if role == object.owner { b'o' } else { b'a' }
+                    );
+                    memory.grow(out.last_row().map_or(0, |row| row_size(row)), &session.share)?;
+                }
+            }
+        }
+    }
+    all.extend(out.finish());
+    Ok(all)
 }
 
 async fn stored_rows(

@@ -99,6 +99,10 @@ impl Environment {
                 self.load_snapshot_catalog(storage).await?;
                 Box::pin(large_objects::catalog_rows(scan, storage, self)).await
             }
+            "pg_shdepend" => {
+                self.load_snapshot_catalog(storage).await?;
+                Box::pin(large_objects::role_dependency_rows(scan, storage, self)).await
+            }
             "pg_stats" => self.sample_reader().distribution_rows(out()).await,
             "pg_prepared_statements" => Ok(self.statements.rows(out())),
             "pg_cursors" => Ok(self.portals.rows(out())),

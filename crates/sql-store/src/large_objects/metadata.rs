@@ -34,7 +34,8 @@ impl LargeObject {
         self.acl.clone().unwrap_or_else(|| Acl::initial(Securable::LargeObject, self.owner))
     }
 
-    fn roles(&self) -> Vec<Oid> {
+    /// Its owner, and the roles in its grants. A role can repeat.
+    pub fn roles(&self) -> Vec<Oid> {
         let items = self.acl.iter().flat_map(|acl| &acl.0);
         items.flat_map(|item| [item.grantee, item.grantor]).chain([self.owner]).collect()
     }
