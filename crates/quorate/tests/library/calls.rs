@@ -169,9 +169,9 @@ fn bad_commands_and_reads_leave_the_member_running() {
     let large = member.propose(&Request::Text("x".repeat(2 << 20)));
     assert!(matches!(large, Err(Error::TooLarge { .. })));
     let reader = member.clone();
-    assert!(
-        std::thread::spawn(move || reader.read::<()>(|_| panic!("a bad read"))).join().is_err()
-    );
+    // `panic!` may print a backtrace first, which on a busy machine outlasts the request timeout.
+    let bad_read = |_: &Echo| std::panic::resume_unwind(Box::new("a bad read"));
+    assert!(std::thread::spawn(move || reader.read::<()>(bad_read)).join().is_err());
 
     let ticket = member.ticket().unwrap();
     assert_eq!(member.propose_once(ticket, &Request::Bytes(5000)).unwrap().len(), 5000);
