@@ -185,7 +185,7 @@ async fn has_privilege(
     Ok(session.view().has_large_object_privilege(user.first(), grants, wanted)?.into())
 }
 
-/// The rows of `pg_largeobject_metadata`, `pg_largeobject` or `pg_description`.
+/// The rows of `pg_largeobject_metadata`, `pg_largeobject`, `pg_description` or `pg_shdepend`.
 pub(crate) async fn catalog_rows(
     scan: VirtualScan<'_>,
     storage: &mut dyn Storage,
@@ -194,6 +194,7 @@ pub(crate) async fn catalog_rows(
     let (mut rows, table) = match &*scan.table.name {
         "pg_largeobject_metadata" => (Vec::new(), LargeObjectTable::Metadata),
         "pg_largeobject" => (Vec::new(), LargeObjectTable::Pages),
+        "pg_shdepend" => return role_dependency_rows(scan, storage, session).await,
         _ => (session.as_of_snapshot().view().rows(scan)?, LargeObjectTable::Comments),
     };
     rows.extend(stored_rows(table, storage, session, Sink::new(scan)).await?);
@@ -201,7 +202,7 @@ pub(crate) async fn catalog_rows(
 }
 
 /// The rows of `pg_shdepend`, with the owners and grantees of the large objects of all databases.
-pub(crate) async fn role_dependency_rows(
+async fn role_dependency_rows(
     scan: VirtualScan<'_>,
     storage: &mut dyn Storage,
     session: &Environment,

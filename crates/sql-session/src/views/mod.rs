@@ -95,13 +95,9 @@ impl Environment {
                 let now = self.slots.current_position().await?;
                 Ok(slots::stream_rows(&sessions, now, self.access(), out()))
             }
-            "pg_description" | "pg_largeobject" | "pg_largeobject_metadata" => {
+            "pg_description" | "pg_largeobject" | "pg_largeobject_metadata" | "pg_shdepend" => {
                 self.load_snapshot_catalog(storage).await?;
                 Box::pin(large_objects::catalog_rows(scan, storage, self)).await
-            }
-            "pg_shdepend" => {
-                self.load_snapshot_catalog(storage).await?;
-                Box::pin(large_objects::role_dependency_rows(scan, storage, self)).await
             }
             "pg_stats" => self.sample_reader().distribution_rows(out()).await,
             "pg_prepared_statements" => Ok(self.statements.rows(out())),
