@@ -8,7 +8,7 @@
 //! - If a round fails, all storages leave the poll. Each returns once a feed has read it, so an
 //!   unavailable range stalls other feeds only once.
 //! - If a feed's storages have not changed, the poll moves its position, and does not wake it. DDL
-//!   wakes all feeds, but row counts do not.
+//!   and a node's join wake all feeds, but row counts do not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use quorate_range_placement::Timestamp;
-use quorate_range_txn::Error;
+use quorate_range_txn::{Error, KeyChange};
 use quorate_sql_store::history;
 
 use crate::recent::{Alarm, LOG_BYTES_MAX, Period, ReaderId, Round, Topic};
@@ -113,9 +113,12 @@ impl Shared {
             }
             *requests = changes.requests();
             round.values_mut().for_each(|changes| changes.sort_by_key(|change| change.at));
-            // New row counts and members concern no feed.
+            // New row counts and departed members concern no feed.
+            let concerns_feeds = |change: &KeyChange| {
+                history::is_definition(&change.key) || history::is_join(change)
+            };
             if let Some(changes) = round.get_mut(&Topic::Catalog)
-                && !changes.iter().any(|change| history::is_definition(&change.key))
+                && !changes.iter().any(concerns_feeds)
             {
                 changes.clear();
             }

@@ -23,7 +23,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use quorate_range_placement::Timestamp;
 use quorate_range_txn::{KeyChange, Row};
 use quorate_sql_schema::StorageId;
-use quorate_sql_store::history::{has_large_values, is_definition, row_id, rows_span, storage_of};
+use quorate_sql_store::history::{
+    PastError, has_large_values, is_definition, is_join, row_id, rows_span, storage_of,
+};
 use quorate_sql_store::{LogEntry, LoggedChange, PublishedRows, published_storages};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Result, SqlError, SqlState};
@@ -227,6 +229,9 @@ impl Gatherer<'_> {
         let mut catalog = Arc::clone(&schema.catalog);
         while let Some(at) = ddl.next_commit() {
             let commit = ddl.take_catalog(at)?;
+            if commit.iter().any(is_join) {
+                Box::pin(self.learn_of_rollbacks()).await?;
+            }
             if !commit.iter().any(|change| is_definition(&change.key)) {
                 continue;
             }
@@ -256,6 +261,17 @@ impl Gatherer<'_> {
         let further = former.flat_map(|storage| Topic::of_table(storage, interest.detail));
         self.read(further.filter(|topic| !topics.contains(topic)).collect(), &mut all).await?;
         all.finish()
+    }
+
+    /// The feed looks for a rollback before it sends anything of the window.
+    async fn learn_of_rollbacks(&self) -> Result<()> {
+        loop {
+            match self.shared.store.learn_of_rollbacks().await {
+                Ok(()) => return Ok(()),
+                Err(PastError::Range(error)) => self.shared.outlast(error).await?,
+                Err(PastError::Sql(error)) => return Err(error),
+            }
+        }
     }
 
     /// Asks the ranges only for what the node's recent changes lack.

@@ -45,6 +45,14 @@ pub fn is_definition(key: &[u8]) -> bool {
     !matches!(keys::object_id(key), None | Some(ObjectId::Statistics(_)))
 }
 
+/// Whether this is the change of the head by which a node has joined. Only such a commit can record a
+/// rollback.
+pub fn is_join(change: &KeyChange) -> bool {
+    let last_epoch = |stored: Option<&[u8]>| Some(record::decode::<Head>(stored?).ok()?.last_epoch);
+    change.key == keys::head()
+        && last_epoch(change.old.as_deref()) != last_epoch(change.new.as_deref())
+}
+
 /// Names a stored row through all its updates. Above zero, and ascending in each node's inserts.
 pub fn row_id(stored: &[u8]) -> Result<[u64; 2]> {
     Header::of(stored).map(|header| [header.id.epoch, header.id.number])

@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use crate::Store;
 use crate::errors::{Attempt, Fault};
 use crate::format::{keys, record};
+use crate::large::PastError;
 use crate::schema::Head;
 use crate::store::Shared;
 use crate::writer_numbers::leap_writer_counter;
@@ -203,6 +204,12 @@ impl Store {
     /// 72000 if the cluster may have lost commits that the consumer has.
     pub async fn check_position(&self, position: Timestamp) -> Result<()> {
         self.shared.check_position(position, &position.to_string()).await
+    }
+
+    /// A feed calls this before it passes a [join](crate::history::is_join). The node learns of a rollback
+    /// by itself too, but the feed could meanwhile hand out a position that no longer counts as doubtful.
+    pub async fn learn_of_rollbacks(&self) -> Result<(), PastError> {
+        self.shared.load_rollbacks().await.map(drop).map_err(|fault| self.past_error(fault))
     }
 
     /// Rises if the cluster may have lost commits. That ends the feeds that are open.

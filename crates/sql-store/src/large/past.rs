@@ -20,7 +20,7 @@ pub struct Origin {
     pub at: Timestamp,
 }
 
-/// Why a value of the past could not be read.
+/// Why a read for a feed has failed.
 #[derive(Debug)]
 pub enum PastError {
     /// Another attempt may succeed.
@@ -37,10 +37,14 @@ impl Store {
         value: LargeRef,
         share: &Share,
     ) -> Result<Value, PastError> {
-        self.search_around(origin, value, share).await.map_err(|fault| match fault {
+        self.search_around(origin, value, share).await.map_err(|fault| self.past_error(fault))
+    }
+
+    pub(crate) fn past_error(&self, fault: Fault) -> PastError {
+        match fault {
             Fault::Range(error) => PastError::Range(error),
             fault => PastError::Sql(fault.explain(&self.catalog())),
-        })
+        }
     }
 
     async fn search_around(

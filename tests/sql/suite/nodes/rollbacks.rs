@@ -1,7 +1,7 @@
 //! Feeds, slots and `xmin` after the cluster has started from copies.
 
 use quorate_net::mark::Decision;
-use quorate_sql_client::Connection;
+use quorate_sql_client::{Backend, Connection};
 use sql_tests::cluster::{Cluster, Node, rows};
 use testkit::DiskImage;
 
@@ -158,13 +158,8 @@ async fn one_copy_of_a_crashed_node_counts_despite_an_early_confirmation() {
     assert_eq!(resume_feed(&mut log_in(&cluster.nodes[2]).await, &earlier).await, "72000");
 }
 
-#[tokio::test]
-async fn a_vouch_ends_the_feeds_and_slots_of_other_nodes() {
-    let mut cluster = publisher(3).await;
-    let earlier = insert_and_consume(&cluster.nodes[0], 1).await;
-    let follower = &mut cluster.connect(0).await;
-    copy(follower, "SELECT * FROM quorate.feed(progress => '100 ms')").await;
-    let poller = &mut cluster.connect(0).await;
+/// Only the first node runs on.
+async fn vouch_for_a_copy(cluster: &mut Cluster) {
     cluster.nodes[2].kill();
     let copied = &mut cluster.nodes[1];
     copied.stop().await;
@@ -172,6 +167,35 @@ async fn a_vouch_ends_the_feeds_and_slots_of_other_nodes() {
     copied.start();
     copied.until_logged("quorate copy vouch").await;
     Decision::Vouch.make(&copied.data_directory()).unwrap();
+}
+
+/// No other reader makes the feed's node look for a rollback.
+#[tokio::test]
+async fn an_open_feed_hands_out_no_position_after_a_vouch() {
+    let mut cluster = publisher(3).await;
+    let follower = &mut cluster.connect(0).await;
+    let mut feed = copy(follower, "SELECT position FROM quorate.feed(progress => '1 ms')").await;
+    vouch_for_a_copy(&mut cluster).await;
+    let error = loop {
+        match follower.receive().await.unwrap() {
+            Backend::CopyData(line) => feed = String::from_utf8_lossy(&line.data).trim().into(),
+            Backend::ErrorResponse(error) => break error,
+            _ => {}
+        }
+    };
+    assert!(error.fields.contains(&(b'C', "72000".into())), "{error:?}");
+    let last = Positions { feed, slot: 0 };
+    assert_eq!(resume_feed(&mut log_in(&cluster.nodes[0]).await, &last).await, "72000");
+}
+
+#[tokio::test]
+async fn a_vouch_ends_the_feeds_and_slots_of_other_nodes() {
+    let mut cluster = publisher(3).await;
+    let earlier = insert_and_consume(&cluster.nodes[0], 1).await;
+    let follower = &mut cluster.connect(0).await;
+    copy(follower, "SELECT * FROM quorate.feed(progress => '100 ms')").await;
+    let poller = &mut cluster.connect(0).await;
+    vouch_for_a_copy(&mut cluster).await;
 
     let mut position = earlier.feed.clone();
     let polling = async {
