@@ -11,11 +11,12 @@ use bytes::Bytes;
 use quorate_range_cluster::Node;
 use quorate_range_placement::{WantedNumbers, WriterNumber};
 use quorate_range_txn::{Error, Isolation, LockMode, Transaction};
-use quorate_sql_types::codec;
+use quorate_sql_types::{SqlError, SqlState, codec};
 
 use crate::errors::Attempt;
 use crate::format::row::Header;
 use crate::format::{keys, record};
+use crate::sequences::counter::Counter;
 
 /// Lower transaction IDs have special meanings in PostgreSQL.
 const FIRST_WRITER: u32 = 3;
@@ -96,6 +97,18 @@ pub(crate) async fn leap_writer_counter(
     let drawn = node.draw_numbers(WantedNumbers { at_least, count: 1 }).await;
     let mark = drawn.map_err(Error::from)?;
     Ok(transaction.put(keys::writer_mark(), record::encode(&mark)).await?)
+}
+
+/// Some builds before the first release of format level 4 kept the counter itself under the mark's key.
+/// The system range knows nothing of their numbers, and would hand them out again.
+pub(crate) async fn refuse_former_counter(node: &Node) -> Attempt {
+    let row = node.transactions().get(keys::writer_mark()).await?;
+    if row.is_some_and(|row| record::decode::<Counter>(&row.value).is_ok()) {
+        let message = "an unreleased build has written this data, and `xmin` would fall: \
+                       dump the databases with that build, and load them into a new cluster";
+        return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).into());
+    }
+    Ok(())
 }
 
 async fn lock_mark(transaction: &mut Transaction) -> Attempt<WriterNumber> {

@@ -2,6 +2,8 @@
 
 use quorate_range_placement::{NodeNumber, WantedNumbers, WriterNumber};
 use quorate_range_simulator::{MS, Micros};
+use quorate_range_txn::Isolation;
+use quorate_sql_session::{Login, Session};
 use sql_cases::script::Server;
 
 use super::scene::{ONE_WAY, Scene, play};
@@ -109,5 +111,26 @@ fn the_mark_follows_the_numbers_in_large_steps() {
             scene.stored_mark().unwrap()
         });
         assert!(marks[0] == marks[1] && marks[1] != marks[2], "{marks:?}");
+    });
+}
+
+#[test]
+fn a_node_refuses_the_counter_of_an_unreleased_build() {
+    // The format, the last number, whether it was used, and no owner.
+    const FORMER_COUNTER: &[u8] = &[1, 100, 1, 0];
+    tell(|scene| {
+        let node = scene.services.on(NodeNumber(1)).store().node().clone();
+        scene.call(async move {
+            let mut transaction = node.transactions().begin(Isolation::ReadCommitted);
+            transaction.put_blind(MARK_KEY, FORMER_COUNTER).await.unwrap();
+            transaction.commit().await.unwrap();
+        });
+        scene.direct("restart 3");
+        scene.direct("wait 5000");
+        let service = scene.services.on(NodeNumber(3));
+        let login = async move { Session::open(&service, Login::new("postgres")).await.err() };
+        let login = scene.cluster.spawn(NodeNumber(3), login);
+        let refusal = scene.cluster.join(&login).unwrap().unwrap().expect("the node serves");
+        assert!(format!("{refusal:?}").contains("an unreleased build"), "{refusal:?}");
     });
 }

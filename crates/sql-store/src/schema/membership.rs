@@ -41,6 +41,7 @@ use crate::message::{Answer, MemberQuestion, Question};
 use crate::sequences::raise_oid_counter;
 use crate::sessions::lock;
 use crate::store::{Shared, State};
+use crate::writer_numbers::refuse_former_counter;
 
 /// Milliseconds that a statement waits for its node to join.
 const JOIN_TIMEOUT_MS: u64 = 5000;
@@ -150,6 +151,7 @@ impl Shared {
     }
 
     async fn join(&self) -> Attempt {
+        refuse_former_counter(&self.node).await?;
         let mut transaction = self.side_transaction();
         let mut head = Head::lock(&mut transaction, LockMode::Update).await?;
 
