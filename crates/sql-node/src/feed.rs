@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use quorate_sql_client::messages::simplequery::Query;
 use quorate_sql_client::{Backend, ClientError, Connection, Frontend, Report, Row, fields_of};
-use quorate_sql_types::quote_literal;
+use quorate_sql_types::{quote_literal, split_identifiers};
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{Choice, ClusterError, log_in};
@@ -133,14 +133,21 @@ struct Printer {
 
 impl Printer {
     /// Fixes the meaning of "now". A feed from there also fixes its tables, which may be renamed later.
+    /// It still passes their names: the user may resume with those, so the feed must fail before another
+    /// table takes such a name.
     async fn new(flags: &FeedFlags, connection: &mut Connection) -> Result<Self, ClientError> {
         let mut ask = async |expression: &str| {
             let answer = connection.query(&format!("SELECT {expression}")).await?;
             answer.rows.into_iter().flatten().flatten().next().ok_or(ClientError::Protocol)
         };
         let mut tables = flags.tables.clone();
-        for name in tables.iter_mut().filter(|it| flags.after.is_none() && !it.contains(',')) {
-            *name = ask(&format!("{}::regclass::oid", quote_literal(name))).await?;
+        let is_one_name =
+            |text: &str| split_identifiers(text, '.').is_some() && !text.contains(',');
+        for name in tables.iter_mut().filter(|it| flags.after.is_none() && is_one_name(it)) {
+            let oid = ask(&format!("{}::regclass::oid", quote_literal(name))).await?;
+            if oid != *name {
+                *name = format!("{oid} AS {name}");
+            }
         }
         let now: u64 =
             ask("quorate.current_position()").await?.parse().or(Err(ClientError::Protocol))?;

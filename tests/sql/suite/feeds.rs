@@ -136,6 +136,33 @@ async fn the_command_resumes_within_a_transaction() {
     }
 }
 
+/// Its user would resume with the name, and get the changes of the other table.
+#[tokio::test]
+async fn the_command_prints_no_position_at_which_its_name_means_another_table() {
+    let cluster = start(1, &[]).await;
+    let (session, url) = (&mut cluster.connect(0).await, url_of_all(&cluster));
+    rows(session, "CREATE TABLE t (n int); CREATE TABLE next (n int)").await;
+    let oid = rows(session, "SELECT 't'::regclass::oid").await.remove(0);
+    let mut feed = Printed::start(&cluster, &url, &["t", "--initial"]);
+    let position = feed.next().await["position"].as_str().unwrap().to_owned();
+    rows(session, "ALTER TABLE t RENAME TO former; ALTER TABLE next RENAME TO t").await;
+    assert_eq!(feed.lines.next_line().await.unwrap(), None);
+
+    let resume = async |table| {
+        run(cluster.command(&["feed", table, "--url", &url, "--after", &position, "--until=now"]))
+            .await
+    };
+    let by_name = resume("t").await;
+    assert_eq!((by_name.status, by_name.stdout.as_str()), (Some(1), ""));
+    assert!(by_name.stderr.contains(&format!("OID {oid}")), "{}", by_name.stderr);
+    let by_oid = resume(&oid).await;
+    assert!(
+        by_oid.status == Some(0) && by_oid.stdout.contains("public.former"),
+        "{}",
+        by_oid.stderr
+    );
+}
+
 /// The bytes that the client may still receive before its connection closes.
 struct Quota(AtomicUsize);
 

@@ -1,12 +1,11 @@
-//! Checks the arguments of `quorate.feed`, and finds its tables.
+//! Checks the arguments of `quorate.feed`.
 
 use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
-use quorate_sql_catalog::Viewer;
 use quorate_sql_parser::{Expr, Sourced, parse_expression, with_standard_strings};
-use quorate_sql_schema::{Catalog, Database, Relation};
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, StringSyntax, Type, Value};
+use quorate_sql_schema::{Catalog, Database};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, StringSyntax, Value};
 
 const PROGRESS_MS: u64 = 10_000;
 const FILTER_BYTES_MAX: usize = 64 << 10;
@@ -86,66 +85,4 @@ pub(super) fn refuse_namesake(database: Oid, at_start: &Catalog, current: &Catal
     let message = format!("database \"{name}\" was replaced after this position");
     Err(SqlError::new(SqlState::SNAPSHOT_TOO_OLD, message)
         .with_hint("Discard your copy, and start again with initial => true."))
-}
-
-#[derive(Clone)]
-pub(super) enum Tables {
-    /// All lasting tables of this database, also future ones.
-    All(Oid),
-    Named(Vec<Oid>),
-}
-
-impl Tables {
-    /// A name means the table that had it at the feed's start, or else the table that has it now.
-    /// Otherwise a resumed feed would overlook that its table was dropped and created again.
-    pub(super) fn resolve(
-        names: Option<&str>,
-        viewer: Viewer<'_>,
-        at_start: &Catalog,
-        current: &Catalog,
-    ) -> Result<Self> {
-        let Some(names) = names else { return Ok(Self::All(viewer.path.database)) };
-        let mut is_quoted = false;
-        let names = names.split(|character| {
-            is_quoted ^= character == '"';
-            character == ',' && !is_quoted
-        });
-        let tables = names.map(|name| {
-            let find = |catalog| find_table(name.trim(), &Viewer { catalog, ..viewer });
-            find(at_start).or_else(|_| find(current))
-        });
-        tables.collect::<Result<_>>().map(Self::Named)
-    }
-
-    pub(super) fn select(&self, catalog: &Catalog) -> Vec<Oid> {
-        match self {
-            Self::Named(tables) => tables.clone(),
-            Self::All(database) => {
-                let tables =
-                    catalog.relations(*database).filter(|relation| has_feed(relation, catalog));
-                tables.map(Relation::oid).collect()
-            }
-        }
-    }
-}
-
-fn has_feed(relation: &Relation, catalog: &Catalog) -> bool {
-    matches!(relation, Relation::Table(table) 
-        if !catalog.is_temporary(table.schema) && !catalog.is_hidden(table.schema))
-}
-
-fn find_table(name: &str, viewer: &Viewer<'_>) -> Result<Oid> {
-    let oid = name.parse().or_else(|_| viewer.object_oid(Type::REGCLASS, name))?;
-    match viewer.objects().relation(oid) {
-        Some(relation) if has_feed(relation, viewer.catalog) => Ok(oid),
-        Some(relation) => {
-            let message = format!("\"{}\" has no feed", relation.name());
-            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
-                .with_detail("Only permanent tables and materialized views have feeds."))
-        }
-        None => {
-            let message = format!("relation with OID {oid} does not exist");
-            Err(SqlError::new(SqlState::UNDEFINED_TABLE, message))
-        }
-    }
 }

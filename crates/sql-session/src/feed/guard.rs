@@ -8,7 +8,7 @@ use quorate_sql_schema::Catalog;
 use quorate_sql_store::{PastRights, Reader, Store};
 use quorate_sql_types::{Oid, Result};
 
-use super::arguments::Tables;
+use super::tables::Tables;
 use crate::environment::Environment;
 
 pub(super) struct Guard {

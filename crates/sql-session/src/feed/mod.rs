@@ -3,6 +3,7 @@
 mod arguments;
 mod guard;
 mod shape;
+mod tables;
 mod wide_rows;
 
 use std::collections::BTreeMap;
@@ -18,9 +19,10 @@ use quorate_sql_schema::{Catalog, Pending, Row, Table};
 use quorate_sql_store::Isolation;
 use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Value};
 
-use self::arguments::{Arguments, Tables, refuse_namesake};
+use self::arguments::{Arguments, refuse_namesake};
 use self::guard::Guard;
 use self::shape::{Shape, Style};
+use self::tables::{Opening, Tables};
 use self::wide_rows::Room;
 use crate::StreamGuard;
 use crate::environment::Environment;
@@ -77,7 +79,8 @@ impl Environment {
             store.check_position(at).await?;
             refuse_namesake(self.view().path.database, &catalog, &current)?;
         }
-        let tables = Tables::resolve(names, self.view(), &catalog, &current)?;
+        let opening = Opening { at, at_start: &catalog, current: &current };
+        let tables = Tables::resolve(names, self, &opening)?;
         let start = if is_initial { Start::RowsAt(at) } else { Start::After(at) };
         let selected = tables.clone();
         let selector = Box::new(move |catalog: &Catalog| selected.select(catalog));
@@ -168,12 +171,12 @@ impl FeedRows {
     fn row_of(&mut self, event: Event) -> Result<Option<Value>> {
         Ok(Some(match event {
             Event::Begin { at, catalog } => {
-                self.enter_commit(catalog)?;
+                self.enter_commit(at, catalog)?;
                 (self.at, self.needs_commit_row) = (at, self.start == Start::RowsAt(at));
                 return Ok(None);
             }
-            Event::Redefinition { catalog, .. } => {
-                return self.enter_commit(catalog).map(|()| None);
+            Event::Redefinition { at, catalog } => {
+                return self.enter_commit(at, catalog).map(|()| None);
             }
             Event::UseCatalog(catalog) => {
                 self.shapes.clear();
@@ -193,7 +196,7 @@ impl FeedRows {
                 record(self.at, "truncate", [self.name_of(&table), Value::Null, Value::Null])
             }
             Event::Drop(table) => {
-                if matches!(self.tables, Tables::Named(_)) && self.until != Some(self.at) {
+                if matches!(self.tables, Tables::Listed { .. }) && self.until != Some(self.at) {
                     let (name, at) = (&table.name, self.at);
                     let message = format!("table \"{name}\" was dropped at position {at}");
                     let error = SqlError::new(SqlState::UNDEFINED_TABLE, message);
@@ -210,9 +213,10 @@ impl FeedRows {
         }))
     }
 
-    fn enter_commit(&mut self, catalog: Arc<Catalog>) -> Result<()> {
+    fn enter_commit(&mut self, at: Timestamp, catalog: Arc<Catalog>) -> Result<()> {
         if !Arc::ptr_eq(&catalog, &self.style.catalog) {
             self.shapes.clear();
+            self.tables.check_names(at, &catalog)?;
             self.style.check_filter(&self.tables, &catalog)?;
         }
         self.former_catalog = std::mem::replace(&mut self.style.catalog, catalog);

@@ -14,7 +14,8 @@ use quorate_sql_types::{
     quote_identifier, text,
 };
 
-use super::arguments::{Tables, UnfitValues, in_filter};
+use super::arguments::{UnfitValues, in_filter};
+use super::tables::Tables;
 use super::wide_rows::{Omitted, Room};
 use crate::environment::Environment;
 
