@@ -5,7 +5,7 @@ use crate::publication::Publication;
 use crate::state::{self, Phase, State};
 use crate::switch::report_fence;
 use crate::turn::{self, Turn};
-use crate::{Import, ImportError, Result, fence, roles, slot, way_back};
+use crate::{Import, ImportError, Result, fence, slot, way_back};
 
 pub(crate) async fn run(import: &Import<'_>, publication: &Publication) -> Result<()> {
     let owner = publication.owner(&mut import.source.open().await?).await?;
@@ -55,7 +55,6 @@ async fn with_copy(import: &Import<'_>, publication: &Publication) -> Result<()>
     if import.target.database() == MAINTENANCE {
         target.query(&format!("ALTER DATABASE {MAINTENANCE} RESET {READ_ONLY}")).await?;
     }
-    roles::mark_leftovers(import, target).await?;
     state::remove(import).await?;
     report_end(import);
     Ok(())

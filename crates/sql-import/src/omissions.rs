@@ -1,7 +1,7 @@
 //! The parts of the source's server that no import can move. The user must name each, both at the
 //! start and at the switch, since the source can get more of them meanwhile.
 
-use crate::database::{MAINTENANCE, OWN_OID, READ_ONLY};
+use crate::database::{MAINTENANCE, READ_ONLY};
 use crate::side::Session;
 use crate::skips::Omission;
 use crate::{Import, Result, settings};
@@ -16,7 +16,8 @@ const READS_RULES: &str = "has_table_privilege('pg_hba_file_rules', 'SELECT') \
     AND has_function_privilege('pg_hba_file_rules()', 'EXECUTE')";
 /// Whether `pg_hba.conf` admits some logins from other machines, but not all.
 const LIMITS_LOGINS: &str = "(SELECT coalesce(bool_or(auth_method <> 'reject') AND ( \
-      bool_or(auth_method = 'reject') OR NOT bool_or(user_name = '{all}' \
+      bool_or(auth_method = 'reject') OR NOT bool_or(user_name = '{all}' AND auth_method <> 'cert' \
+        AND database && ARRAY['all', current_database()::text] \
         AND (address = 'all' OR coalesce(netmask, '') IN ('0.0.0.0', '::')))), false) \
     FROM pg_hba_file_rules WHERE type <> 'local' AND database <> '{replication}' \
       AND address NOT IN ('127.0.0.1', '::1', 'localhost', 'samehost'))";
@@ -44,7 +45,7 @@ pub(crate) async fn find(import: &Import<'_>, source: &mut Session) -> Result<Ve
                 ALTER DATABASE ... SET",
         });
     }
-    if is_read_only(source).await? {
+    if is_read_only(import).await? {
         omissions.push(Omission {
             label: format!("SETTING {READ_ONLY}"),
             reason: "the switch makes the copy writable. To keep it read-only, repeat ALTER DATABASE \
@@ -61,15 +62,11 @@ pub(crate) async fn find(import: &Import<'_>, source: &mut Session) -> Result<Ve
     Ok(omissions)
 }
 
-/// The session has overridden that setting, but its first value remains.
-async fn is_read_only(source: &mut Session) -> Result<bool> {
-    let sql = format!(
-        "coalesce((SELECT split_part(setting, '=', 2) \
-           FROM pg_db_role_setting, unnest(setconfig) setting \
-           WHERE setdatabase = {OWN_OID} AND setrole = 0 AND setting ^@ '{READ_ONLY}='), \
-         (SELECT reset_val FROM pg_settings WHERE name = '{READ_ONLY}'))::bool"
-    );
-    source.holds(&sql).await
+/// A session overrides that setting, but keeps the value from its login. So this needs a new session:
+/// an older one may have logged in behind the fence of an interrupted switch.
+async fn is_read_only(import: &Import<'_>) -> Result<bool> {
+    let sql = format!("reset_val::bool FROM pg_settings WHERE name = '{READ_ONLY}'");
+    import.source.open().await?.holds(&sql).await
 }
 
 async fn loses_access_rules(import: &Import<'_>, source: &mut Session) -> Result<bool> {

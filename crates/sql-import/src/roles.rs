@@ -117,39 +117,44 @@ pub(crate) async fn hand_over(
     compared.map(|()| copied)
 }
 
-/// The comments that mark a role of an abandoned import of this source, without and with a copied
-/// password.
-async fn leftover_marks(import: &Import<'_>) -> Result<[String; 2]> {
-    let mark = format!("Left by an abandoned import of {}", slot::identify(import).await?);
-    Ok([literal(&mark), literal(&format!("{mark}, with its password"))])
+/// Begins the comment on a role of an unfinished import of this source. The digest of its copied
+/// password follows, which reveals nothing without the hash's salt.
+async fn mark(import: &Import<'_>) -> Result<String> {
+    Ok(literal(&format!("Belongs to the unfinished import of {}: ", slot::identify(import).await?)))
 }
 
-/// Roles outlast the copy and its state. Unmarked, they would keep outdated passwords and logins
-/// through the next import.
-pub(crate) async fn mark_leftovers(import: &Import<'_>, target: &mut Session) -> Result<()> {
-    let [plain, with_password] = leftover_marks(import).await?;
+/// Roles outlast an abandoned or dropped copy, and the state in it. Without a mark, they would keep
+/// outdated passwords and logins through the next import.
+async fn mark_own(import: &Import<'_>, target: &mut Session) -> Result<()> {
     let sql = format!(
-        "SELECT format('COMMENT ON ROLE %I IS %L', rolname, \
-           CASE WHEN md5(rolpassword) = password_digest THEN {with_password} ELSE {plain} END) \
-         FROM quorate_import.roles JOIN pg_authid ON rolname = name"
+        "SELECT format('COMMENT ON ROLE %I IS %L', name, mark) \
+         FROM quorate_import.roles JOIN pg_roles r ON rolname = name, \
+           concat({}, password_digest) mark \
+         WHERE shobj_description(r.oid, 'pg_authid') IS DISTINCT FROM mark",
+        mark(import).await?
     );
     run_each(target, &sql).await
 }
 
-/// Makes the roles that [`mark_leftovers`] has marked the import's own.
-pub(crate) async fn adopt_leftovers(import: &Import<'_>, target: &mut Session) -> Result<()> {
-    let [plain, with_password] = leftover_marks(import).await?;
-    let marked = format!(
-        "pg_authid a, shobj_description(a.oid, 'pg_authid') mark \
-         WHERE mark IN ({plain}, {with_password})"
-    );
-    let adopt = format!(
+/// Makes the marked roles of an earlier import this import's own.
+pub(crate) async fn adopt_marked(import: &Import<'_>, target: &mut Session) -> Result<()> {
+    let start = mark(import).await?;
+    let sql = format!(
         "INSERT INTO quorate_import.roles \
-         SELECT rolname, CASE WHEN mark = {with_password} THEN md5(rolpassword) END FROM {marked}"
+         SELECT rolname, nullif(substr(mark, length({start}) + 1), '') \
+         FROM pg_roles r, shobj_description(r.oid, 'pg_authid') mark WHERE starts_with(mark, {start})"
     );
-    target.query(&adopt).await?;
-    let unmark = format!("SELECT format('COMMENT ON ROLE %I IS NULL', rolname) FROM {marked}");
-    run_each(target, &unmark).await
+    target.query(&sql).await.map(drop)
+}
+
+/// After the switch, no import may change these roles.
+pub(crate) async fn remove_marks(import: &Import<'_>, target: &mut Session) -> Result<()> {
+    let sql = format!(
+        "SELECT format('COMMENT ON ROLE %I IS NULL', rolname) FROM pg_roles r \
+         WHERE starts_with(shobj_description(r.oid, 'pg_authid'), {})",
+        mark(import).await?
+    );
+    run_each(target, &sql).await
 }
 
 /// Runs the statements that a query returns.
@@ -261,6 +266,7 @@ pub(crate) async fn copy(
         };
         run(target, format!("copy ROLE {name}"), &format!("{sql}; {}", role.record())).await?;
     }
+    mark_own(import, target).await?;
     copy_memberships(import, &own, &closed, source, target).await?;
     settings::copy(import, target).await
 }

@@ -294,6 +294,7 @@ impl Work<'_> {
         self.publication.remove(self.import).await?;
         self.import.report("The import's slot and publication are removed from PostgreSQL.");
         way_back::report(self.import, &mut self.source, &mut self.target).await?;
+        roles::remove_marks(self.import, &mut self.target).await?;
         state::remove(self.import).await
     }
 }

@@ -172,6 +172,7 @@ async fn limits_on_writes_and_logins_stay_behind_only_if_they_are_named() {
         ("", false),
         ("host all all 0.0.0.0/0 md5\nhost all clerk 192.0.2.0/24 md5", false),
         ("host all clerk all reject\nhost all all all md5", true),
+        ("host shop clerk all md5\nhost wiki all all md5", true),
         ("host all all 192.0.2.0/24 md5", true),
     ] {
         std::fs::write(&path, format!("{own}\n{rules}\n")).unwrap();
