@@ -179,6 +179,7 @@ fn identifies_session(function: Function) -> bool {
         || matches!(
             function.name(),
             "current_user"
+                | "getpgusername"
                 | "session_user"
                 | "system_user"
                 | "pg_backend_pid"

@@ -59,6 +59,9 @@ impl TransactionIds {
                 Op::Subquery(own) => {
                     subquery_outputs(plan, own).iter().any(|output| self.holds_xmin(plan, output))
                 }
+                Op::Coalesce | Op::Case | Op::Window(..) => {
+                    uncast(expr).args.iter().any(|value| self.holds_xmin(plan, value))
+                }
                 _ => is_xmin(expr),
             }
     }

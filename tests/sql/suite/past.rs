@@ -245,6 +245,7 @@ async fn a_view_that_asks_the_session_needs_its_owner() {
     let stories: [(_, &[&str], _); _] = [
         ("who = current_user", &[], REFUSED),
         ("who = session_user", &[], REFUSED),
+        ("who = getpgusername()", &[], REFUSED),
         ("who = current_setting('application_name')", &[], REFUSED),
         ("pg_has_role(who, 'member')", &[], REFUSED),
         ("who = s.me()", &[], REFUSED),

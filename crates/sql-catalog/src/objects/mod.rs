@@ -84,6 +84,9 @@ impl Viewer<'_> {
         if (row.class, row.oid) == (0, 0) {
             return Ok(None);
         }
+        if row.class == oids::PG_LARGEOBJECT {
+            return Ok(Some(format!("large object {}", row.oid)));
+        }
         class_noun(row.class)?;
         if let Some(listed) = self.listed(row) {
             return Ok(Some(listed.description));

@@ -88,8 +88,8 @@ impl Tables {
             {
                 let message = format!("the name {name} means another table at position {at}");
                 return Err(SqlError::new(SqlState::SNAPSHOT_TOO_OLD, message).with_hint(format!(
-                    "To go on with the former table, resume with its OID {oid} in place of the name. \
-                     For the new table, discard your copy, and start again with initial => true."
+                    "To go on with the feed's table, resume with its OID {oid} in place of the name. \
+                     For the other table, discard your copy, and start again with initial => true."
                 )));
             }
         }
