@@ -96,11 +96,14 @@ async fn run(ddl: &Ddl, context: Context<'_>) -> Result<String> {
     Box::pin(rehearsal::begin_with_early_locks(&mut statement, ddl)).await?;
 
     // The checks after the statement compare with this state. DROP OWNED is among the statements on access.
-    let may_regroup = matches!(
-        ddl,
-        Ddl::AlterRelation(_) | Ddl::AlterPublication(..) | Ddl::Drop(_) | Ddl::Access(_)
-    );
-    let catalog_before = statement.transaction().catalog_before_regrouping();
+    let creates_publication = matches!(ddl, Ddl::CreatePublication(_));
+    let may_regroup = creates_publication
+        || matches!(
+            ddl,
+            Ddl::AlterRelation(_) | Ddl::AlterPublication(..) | Ddl::Drop(_) | Ddl::Access(_)
+        );
+    let catalog_before = (creates_publication || statement.transaction().has_publications())
+        .then(|| statement.transaction().catalog_before_regrouping());
     let rewrites_before = statement.transaction().rewrite_count();
     let sizes_before = limits::sizes_before(&statement.writer, ddl);
 

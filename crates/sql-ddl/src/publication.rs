@@ -1,5 +1,5 @@
-//! Publications. None of these statements waits for queries: a change is published if its table is
-//! in the publication when it commits.
+//! Publications. None of these statements waits for queries: each counts for the later changes of its
+//! own transaction, and for all changes of the transactions that commit later.
 
 use std::sync::Arc;
 

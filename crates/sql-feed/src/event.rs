@@ -57,7 +57,8 @@ pub enum Event {
         catalog: Arc<Catalog>,
     },
     /// The following events have this catalog. A rewrite that deletes each row first returns to the
-    /// former one. A change from before a rewrite, DETACH or DROP can have its own too.
+    /// former one. A change from before a rewrite, or before DDL on its table's publications, can have
+    /// its own too.
     UseCatalog(Arc<Catalog>),
     /// The name or the columns of a table have changed, or the types of its columns.
     Alter {
@@ -68,8 +69,8 @@ pub enum Event {
     },
     /// A table has lost all rows. After a rewrite, they return as inserts.
     Truncate(Arc<Table>),
-    /// One TRUNCATE among the logged changes has emptied these tables.
-    TruncateTogether(Vec<Arc<Table>>),
+    /// Follows the tables of one TRUNCATE among the logged changes.
+    EndOfTruncation,
     Drop(Arc<Table>),
     Row {
         /// The descriptor in the event's catalog. Both rows have its columns.

@@ -1,5 +1,5 @@
 //! Decides how a slot shows the changes that precede a *regrouping* in their transaction: a statement
-//! that gives their table another parent, takes it out of a publication, or rewrites it.
+//! that alters how their table is published, or rewrites it.
 //!
 //! A change belongs to the first regrouping of its table that follows it. Without one, the schema of
 //! the commit applies.
@@ -54,8 +54,6 @@ pub(crate) struct Step {
 pub(crate) struct FormerPlace {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) followed: Followed,
-    /// The tables that a truncation can name under that catalog. Empty without a truncation.
-    pub(crate) companions: BTreeSet<Oid>,
 }
 
 impl Regroupings {
@@ -86,7 +84,7 @@ impl Regroupings {
                     let place = FormerPlace::new(catalog, &regrouping, selector).map(|former| {
                         if !precedes_rewrite
                             && after.shows_alike(&former.followed)
-                            && former.keeps_publications(&after.catalog)
+                            && former.catalog.publishes_alike(&after.catalog, regrouping.table)
                         {
                             return Place::AT_COMMIT;
                         }
@@ -177,22 +175,12 @@ impl Step {
 }
 
 impl FormerPlace {
-    /// Whether the table is still in all its publications, whose row filters can differ.
-    fn keeps_publications(&self, after: &Catalog) -> bool {
-        let (before, old) = (&self.catalog, &self.followed.table);
-        before.all_publications().filter(|own| own.has_table(before, old)).all(|former| {
-            let both = after.publication(former.oid).zip(after.table(old.oid));
-            both.is_some_and(|(publication, new)| publication.has_table(after, new))
-        })
-    }
-
     fn new(catalog: Arc<Catalog>, regrouping: &Regrouping, selector: &Selector) -> Option<Self> {
         let selected = BTreeSet::from_iter(selector(&catalog));
         let table = catalog.table(regrouping.table)?;
         let upwards = std::iter::once(table).chain(catalog.ancestors(table));
         let shown = upwards.filter(|table| selected.contains(&table.oid)).last()?;
         let followed = Followed::new(table, shown);
-        let companions = if regrouping.truncations.is_empty() { BTreeSet::new() } else { selected };
-        Some(Self { catalog, followed, companions })
+        Some(Self { catalog, followed })
     }
 }

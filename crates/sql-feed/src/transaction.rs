@@ -177,31 +177,24 @@ impl Transaction {
         Ok(())
     }
 
-    /// Takes all entries of one TRUNCATE. Its tables stay together as far as one catalog shows them.
+    /// Takes all entries of one TRUNCATE. Each of its tables has the catalog of its own place.
     fn truncate(
         &mut self,
         first: Ranked,
         schema: &Schema,
         events: &mut VecDeque<Event>,
     ) -> Result<()> {
-        let (mut next, mut tables) = (Some(first), Vec::new());
+        let mut next = Some(first);
         while let Some(Ranked { rank: [phase, ordinal, .., place], change }) = next {
             let followed = self.followed(Place(place), &change, schema);
             if !followed.is_hidden() {
-                tables.push((Place(place), followed.table.oid));
+                let table = Arc::clone(&followed.table);
+                events.extend(self.enter(Place(place), schema));
+                events.push_back(Event::Truncate(table));
             }
             next = self.rows.next_with(&[phase, ordinal])?;
         }
-        while let Some(place) = tables.iter().map(|(place, _)| *place).min() {
-            events.extend(self.enter(place, schema));
-            let former = self.regroupings.former(place);
-            let catalog = former.map_or(&schema.catalog, |former| &former.catalog);
-            let together = tables.extract_if(.., |(own, oid)| {
-                *own == place || former.is_some_and(|former| former.companions.contains(oid))
-            });
-            let together = together.filter_map(|(_, oid)| catalog.table(oid).cloned());
-            events.push_back(Event::TruncateTogether(together.collect()));
-        }
+        events.push_back(Event::EndOfTruncation);
         Ok(())
     }
 

@@ -105,11 +105,6 @@ impl Encoder {
         Ok(())
     }
 
-    pub(crate) fn truncate_together(&mut self, tables: &[Arc<Table>]) -> Result<()> {
-        tables.iter().try_for_each(|table| self.truncate(table))?;
-        self.push_truncation()
-    }
-
     pub(crate) fn change(
         &mut self,
         table: &Table,
@@ -170,7 +165,7 @@ impl Encoder {
         Ok(choice)
     }
 
-    fn push_truncation(&mut self) -> Result<()> {
+    pub(crate) fn push_truncation(&mut self) -> Result<()> {
         if self.truncated.is_empty() {
             return Ok(());
         }

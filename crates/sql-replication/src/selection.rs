@@ -1,4 +1,4 @@
-//! What a consumer's publications choose together, under the catalog of each commit.
+//! What a consumer's publications choose together, under the catalog of each change.
 
 use std::collections::BTreeSet;
 

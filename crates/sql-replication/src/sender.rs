@@ -119,7 +119,7 @@ impl Sender {
                 self.encoder.use_catalog(catalog);
             }
             Event::Truncate(table) => self.encoder.truncate(&table)?,
-            Event::TruncateTogether(tables) => self.encoder.truncate_together(&tables)?,
+            Event::EndOfTruncation => self.encoder.push_truncation()?,
             Event::Row { table, old, new, spilled } => {
                 self.encoder.change(&table, old.as_deref(), new.as_deref(), spilled.as_deref())?;
             }

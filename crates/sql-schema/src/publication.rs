@@ -45,6 +45,18 @@ pub struct PublicationEntry {
     pub filter: Option<StoredSql>,
 }
 
+/// All that decides which changes of a table one publication sends.
+#[derive(PartialEq)]
+struct Terms<'a> {
+    publication: Oid,
+    operations: &'a [Operation],
+    has_generated_columns: bool,
+    is_via_root: bool,
+    shown: Oid,
+    columns: &'a [ColumnId],
+    filter: Option<&'a StoredSql>,
+}
+
 /// A kind of change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Operation {
@@ -183,6 +195,21 @@ impl Publication {
         let entry = table.publication_entry(self.oid)?;
         entry.filter.as_ref().filter(|_| !self.has_schema(table.schema))
     }
+
+    /// `None` unless it has the table.
+    fn terms<'a>(&'a self, catalog: &'a Catalog, table: Oid) -> Option<Terms<'a>> {
+        let table = catalog.table(table).filter(|table| self.has_table(catalog, table))?;
+        let shown = self.shown(catalog, table);
+        Some(Terms {
+            publication: self.oid,
+            operations: &self.operations,
+            has_generated_columns: self.has_generated_columns,
+            is_via_root: self.is_via_root,
+            shown: shown.oid,
+            columns: shown.publication_entry(self.oid).map_or(&[], |entry| &entry.columns),
+            filter: self.filter(shown),
+        })
+    }
 }
 
 impl Catalog {
@@ -211,6 +238,17 @@ impl Catalog {
     /// Whether a publication has this table.
     pub fn is_published(&self, table: &Table) -> bool {
         self.all_publications().any(|publication| publication.has_table(self, table))
+    }
+
+    /// Whether both catalogs have this table in the same publications, and on the same terms. A missing
+    /// table is in no publication.
+    pub fn publishes_alike(&self, other: &Self, table: Oid) -> bool {
+        let mut own = self.all_publications().filter_map(|it| it.terms(self, table)).peekable();
+        // A stream follows a renamed publication only while no other has its name, so all names count.
+        let [names, other_names] =
+            [self, other].map(|catalog| catalog.all_publications().map(|it| &it.name));
+        (own.peek().is_none() || names.eq(other_names))
+            && own.eq(other.all_publications().filter_map(|it| it.terms(other, table)))
     }
 
     /// A publication whose subscribers could not follow a rewrite of this table below format level 4. A

@@ -43,7 +43,8 @@ mod xmin;
 mod zones;
 
 pub use change_log::{
-    ChangedColumns, LogEntry, LoggedChange, LoggedTruncation, MESSAGES, Regrouping, Rewrite,
+    CatalogBefore, ChangedColumns, LogEntry, LoggedChange, LoggedTruncation, MESSAGES, Regrouping,
+    Rewrite,
 };
 pub use check::{CheckRequest, CheckStep, Finding, Findings, Problem, StorageCheck};
 pub use events::{Cause, Event, EventKind, QueuedTrigger, Timing};

@@ -61,7 +61,7 @@ pub enum LogEntry {
         /// For [`logged_definition`](crate::history::logged_definition).
         descriptor: Bytes,
     },
-    /// A table has got other ancestors, has left a publication, or is being rewritten.
+    /// A statement has altered how a changed table is published, or has rewritten it.
     Regrouping {
         /// Its place in the transaction.
         ordinal: u64,
@@ -87,7 +87,7 @@ pub struct Rewrite {
     pub updates_at: Option<u64>,
 }
 
-/// Where the changes are that a table got under its former ancestors.
+/// Where the changes are that a table got before that statement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Regrouping {
     pub table: Oid,

@@ -10,7 +10,7 @@
 //! | an update or deletion of a committed version | its ordinal |
 //! | an update or deletion of the transaction's own version | its ordinal, and that version |
 //! | a truncation | its ordinal, and the storage that it has replaced |
-//! | a changed table gets another parent, or leaves a publication | a [`Regrouping`], among the messages |
+//! | a changed table joins or leaves a publication, or gets other terms there | a [`Regrouping`], among the messages |
 //! | a rewrite | a [`Rewrite`], among the messages |
 //!
 //! The new values of a change are then the old ones of the row's next change, or else the committed
@@ -26,5 +26,6 @@ mod rewrite;
 mod writer;
 
 pub use entry::{LogEntry, LoggedChange, LoggedTruncation, MESSAGES, Regrouping, Rewrite};
+pub use regrouping::CatalogBefore;
 pub use rewrite::ChangedColumns;
 pub(crate) use writer::{ChangeLog, LogWriter, check_message_size};

@@ -1,13 +1,18 @@
-//! Logs where a changed table stood before it gets another parent, leaves a publication, or is rewritten.
+//! Logs how a changed table was published, when a statement alters that or rewrites the table.
 //!
-//! The catalog of the commit cannot tell which publications had those changes. The entries are ordinary
-//! writes, so a rollback to a savepoint removes them together with their statement.
+//! A slot decides on each change by the publications at that moment, which the catalog of the commit
+//! cannot tell. One rule covers all statements: if the transaction has changed a table, and the catalogs
+//! around a statement do not [publish it alike](Catalog::publishes_alike), the table gets a regrouping.
+//! The entries are ordinary writes, so a rollback to a savepoint removes them with their statement.
+//!
+//! The DDL of other transactions needs no entry, and counts for the whole transaction. A subscriber may
+//! copy a table as soon as it has joined, and that copy lacks the changes of all open transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_range_placement::FormatLevel;
-use quorate_sql_schema::{Catalog, Object, ObjectId, Relation, StorageId, Table};
+use quorate_sql_schema::{Catalog, Object, ObjectId, Publication, Relation, StorageId, Table};
 use quorate_sql_types::{Oid, work};
 
 use super::writer::write;
@@ -16,94 +21,98 @@ use crate::errors::Attempt;
 use crate::format::descriptor;
 use crate::statistics::Written;
 
-/// What a slot needs for the table's rows, and may not find in the catalog before the commit.
-pub(super) fn changed_definitions(
-    catalog: &Catalog,
-    table: &Table,
-    changed: &BTreeSet<Oid>,
-) -> Vec<Object> {
-    let mut pending = vec![table.oid];
-    let mut seen = BTreeSet::new();
-    let mut found = Vec::new();
-    pending.extend(catalog.ancestors(table).map(|ancestor| ancestor.oid));
-    pending.extend(catalog.all_publications().map(|publication| publication.oid));
-    while let Some(oid) = pending.pop() {
-        work::spend(1);
-        if seen.insert(oid)
-            && let Some(object) = catalog.object(ObjectId::Oid(oid))
-        {
-            pending.extend(object.needs());
-            pending.extend(object.header().and_then(|header| header.parent));
-            found.extend(changed.contains(&oid).then_some(object));
-        }
-    }
-    found
+/// A transaction's catalog at the start of a statement.
+pub struct CatalogBefore {
+    pub(crate) catalog: Arc<Catalog>,
+    /// That of the draft.
+    pub(crate) change_count: usize,
 }
 
-/// The tables that may have left a publication between two catalogs.
-fn leaving_candidates(before: &Catalog, after: &Catalog, changed: &BTreeSet<Oid>) -> Vec<Oid> {
-    fn differs<T>(old: &Arc<T>, new: Option<&Arc<T>>) -> bool {
-        new.is_none_or(|new| !Arc::ptr_eq(old, new))
-    }
-    if before.all_publications().any(|old| differs(old, after.publication(old.oid))) {
+/// The tables that two catalogs may not publish alike.
+fn candidates(before: &Catalog, after: &Catalog, changed: &BTreeSet<Oid>) -> Vec<Oid> {
+    if before.all_publications().ne(after.all_publications()) {
         return before.all_relations().map(Relation::oid).collect();
     }
     let tables = changed.iter().filter_map(|oid| before.table(*oid));
-    let altered = tables.filter(|old| differs(*old, after.table(old.oid)));
+    let altered =
+        tables.filter(|old| after.table(old.oid).is_none_or(|new| !Arc::ptr_eq(old, new)));
     altered.flat_map(|old| before.partition_tree(old.oid)).collect()
 }
 
-/// As by DROP TABLE, SET UNLOGGED, SET SCHEMA or ALTER PUBLICATION.
-fn leaves_publication(old: &Table, before: &Catalog, after: &Catalog) -> bool {
-    let mut former = before.all_publications().filter(|own| own.has_table(before, old));
-    former.any(|publication| {
-        let both = after.publication(publication.oid).zip(after.table(old.oid));
-        !both.is_some_and(|(publication, new)| publication.has_table(after, new))
-    })
+/// A slot reads no foreign key, and those could lead through the whole schema.
+fn needed_by_slots(mut object: Object) -> Vec<Oid> {
+    if let Object::Table(table) = &mut object {
+        Arc::make_mut(table).foreign_keys.clear();
+    }
+    object.needs().chain(object.header().and_then(|header| header.parent)).collect()
 }
 
 impl<'a> LogWriter<'a> {
     pub(crate) async fn log_regroupings(
         &mut self,
         written: &BTreeMap<StorageId, Written>,
-        before: &'a Catalog,
+        start: &'a CatalogBefore,
     ) -> Attempt {
         let draft = self.draft;
-        let after = &draft.catalog;
-        let changed = BTreeSet::from_iter(self.draft.objects_changed_after(0));
-        let parent = |catalog: &Catalog, oid| catalog.table(oid).and_then(|table| table.parent());
-        let moved = changed.iter().filter(|oid| parent(before, **oid) != parent(after, **oid));
-        let mut regrouped = BTreeSet::from_iter(moved.flat_map(|oid| before.partition_tree(*oid)));
-        let has_changed = |table: &Table| {
+        let (before, after) = (&*start.catalog, &*draft.catalog);
+        let changed = BTreeSet::from_iter(draft.objects_changed_after(0));
+        // The statement may have waited for its other objects, so `before` can have them outdated.
+        let changed_earlier = BTreeSet::from_iter(draft.objects_changed_until(start.change_count));
+        let has_changed = |table: &Arc<Table>| {
             written.contains_key(&table.storage) || draft.has_created(table.storage)
         };
-        // Release 0.5.0 would send the rows of a rewritten table that leaves as inserts alone.
-        if self.access.format_level() >= FormatLevel::FOUR {
-            regrouped.extend(leaving_candidates(before, after, &changed).into_iter().filter(
-                |oid| {
-                    let old = before.table(*oid);
-                    old.is_some_and(|old| {
-                        has_changed(old) && leaves_publication(old, before, after)
-                    })
-                },
-            ));
-        }
+        let mut regrouped = BTreeSet::new();
+        regrouped.extend(candidates(before, after, &changed).into_iter().filter(|oid| {
+            before.table(*oid).into_iter().chain(after.table(*oid)).any(has_changed)
+                && !before.publishes_alike(after, *oid)
+        }));
         let rewritten = self.rewritten_since(before, &changed);
-        regrouped
-            .extend(rewritten.iter().filter(|own| has_changed(own.old)).map(|own| own.old.oid));
-        for oid in regrouped {
-            let (Some(old), new) = (before.table(oid), after.table(oid)) else { continue };
-            if (has_changed(old) || new.is_some_and(|new| has_changed(new)))
-                && (before.is_published(old) || new.is_some_and(|new| after.is_published(new)))
-            {
-                let definitions = changed_definitions(before, old, &changed);
-                self.log_regrouping(old, definitions).await?;
+        regrouped.extend(rewritten.iter().map(|own| own.old.oid).filter(|oid| {
+            before.table(*oid).is_some_and(|old| has_changed(old) && before.is_published(old))
+        }));
+        for old in regrouped.into_iter().filter_map(|oid| before.table(oid)) {
+            let definitions = self.changed_definitions(before, old, &changed_earlier);
+            self.log_regrouping(old, definitions).await?;
+            if self.access.format_level() >= FormatLevel::FOUR && !before.is_published(old) {
+                self.change_log.make().excuse_rewrite(old);
             }
         }
         for table in rewritten {
             self.log_rewrite(table, &changed).await?;
         }
         Ok(())
+    }
+
+    /// What a slot needs for the table's rows, and may not find in the catalog before the commit.
+    pub(super) fn changed_definitions(
+        &self,
+        catalog: &Catalog,
+        table: &Table,
+        changed: &BTreeSet<Oid>,
+    ) -> Vec<Object> {
+        let mut pending = vec![table.oid];
+        let mut seen = BTreeSet::new();
+        let mut found = Vec::new();
+        pending.extend(catalog.ancestors(table).map(|ancestor| ancestor.oid));
+        pending.extend(catalog.all_publications().map(|publication| publication.oid));
+        while let Some(oid) = pending.pop() {
+            work::spend(1);
+            if seen.insert(oid)
+                && let Some(object) = catalog.object(ObjectId::Oid(oid))
+            {
+                pending.extend(needed_by_slots(object.clone()));
+                found.extend(changed.contains(&oid).then_some(object));
+            }
+        }
+        // An entry cannot remove an object. So a dropped publication becomes nameless and empty.
+        for publication in self.draft.committed.all_publications() {
+            let Publication { oid, database, owner, .. } = **publication;
+            if changed.contains(&oid) && catalog.publication(oid).is_none() {
+                let empty = Publication { oid, database, owner, ..Publication::default() };
+                found.push(Object::Publication(empty.into()));
+            }
+        }
+        found
     }
 
     pub(super) async fn log_regrouping(

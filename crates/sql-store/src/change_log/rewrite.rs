@@ -17,7 +17,6 @@ use quorate_range_placement::FormatLevel;
 use quorate_sql_schema::{Catalog, ColumnId, IndexKind, Operation, Publication, StorageId, Table};
 use quorate_sql_types::{Oid, Result, SqlError, SqlState};
 
-use super::regrouping::changed_definitions;
 use super::writer::write;
 use super::{ChangeLog, LogEntry, LogWriter, MESSAGES, Rewrite};
 use crate::errors::Attempt;
@@ -45,6 +44,16 @@ impl ChangeLog {
     pub(crate) fn note_rewrite(&mut self, old: &Table, new: &Table, changed: ChangedColumns) {
         let rewrite = NotedRewrite { former: old.storage, changed, is_logged: false };
         self.rewrites.insert(new.storage, rewrite);
+    }
+
+    /// A rewrite from before the first publication has no entry. Once a regrouping tells slots to omit
+    /// the table's earlier changes, it needs none.
+    pub(super) fn excuse_rewrite(&mut self, table: &Table) {
+        let truncations = self.truncations_to(table.storage);
+        let first = truncations.last().map_or(table.storage, |truncation| truncation.former);
+        if let Some(noted) = self.rewrites.get_mut(&first) {
+            noted.is_logged = true;
+        }
     }
 
     pub(crate) fn rewrite_count(&self) -> usize {
@@ -100,7 +109,8 @@ impl<'a> LogWriter<'a> {
         let mut updates_at = None;
         if rewritten.needs_updates(after)? {
             updates_at = Some(self.access.shared.new_number());
-            self.log_regrouping(new, changed_definitions(after, new, objects)).await?;
+            let definitions = self.changed_definitions(after, new, objects);
+            self.log_regrouping(new, definitions).await?;
         }
         if let Some(noted) = self.change_log.make().rewrites.get_mut(&new.storage) {
             noted.is_logged = true;

@@ -179,8 +179,8 @@ impl LogWriter<'_> {
 
     /// Comes before the commit, when the last storage of each table is known.
     pub(crate) async fn write_truncations(&mut self) -> Attempt {
-        // A slot sends the new storage of a table that has since joined a publication, too. Without an
-        // entry, that would look like a rewrite.
+        // Another transaction may have published a table since its truncation. Without an entry, the new
+        // storage would look like a rewrite.
         let Draft { catalog, committed, .. } = self.draft;
         for truncation in &mut self.change_log.make().truncations {
             truncation.is_logged |= committed.table(truncation.table).is_some()

@@ -70,6 +70,12 @@ struct Change {
     bytes: usize,
 }
 
+impl Change {
+    fn oid(&self) -> Option<Oid> {
+        if let ObjectId::Oid(oid) = self.id { Some(oid) } else { None }
+    }
+}
+
 impl Draft {
     pub(crate) fn new(committed: Arc<Catalog>) -> Self {
         Self {
@@ -139,8 +145,11 @@ impl Draft {
     }
 
     pub(crate) fn objects_changed_after(&self, change_count: usize) -> impl Iterator<Item = Oid> {
-        let ids = self.own.log.iter().skip(change_count).map(|change| change.id);
-        ids.filter_map(|id| if let ObjectId::Oid(oid) = id { Some(oid) } else { None })
+        self.own.log.iter().skip(change_count).filter_map(Change::oid)
+    }
+
+    pub(crate) fn objects_changed_until(&self, change_count: usize) -> impl Iterator<Item = Oid> {
+        self.own.log.iter().take(change_count).filter_map(Change::oid)
     }
 
     pub(crate) fn changes(&self) -> Changes {

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use quorate_range_placement::{Roster, Timestamp};
 use quorate_range_txn::Transaction;
 use quorate_sql_schema::{
-    AdvisoryCall, Catalog, ColumnId, Cursor, Index, KeySpan, Message, Row, Scan, StorageId, Table,
+    AdvisoryCall, ColumnId, Cursor, Index, KeySpan, Message, Row, Scan, StorageId, Table,
 };
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 
 use crate::advisory::Requester;
-use crate::change_log::{ChangedColumns, LogWriter, check_message_size};
+use crate::change_log::{CatalogBefore, ChangedColumns, LogWriter, check_message_size};
 use crate::errors::Attempt;
 use crate::events::EventScheduler;
 use crate::statistics::{OwnRows, StatisticsView};
@@ -332,19 +332,24 @@ impl SqlTransaction {
         self.change_log.rewrite_count()
     }
 
-    /// The catalog to keep for [`log_regroupings`](Self::log_regroupings), unless nothing is logged.
-    pub fn catalog_before_regrouping(&self) -> Option<Arc<Catalog>> {
+    /// Whether any publication exists, or the transaction has dropped the last.
+    pub fn has_publications(&self) -> bool {
         let mut all =
             self.catalog().all_publications().chain(self.draft.committed.all_publications());
-        all.next().map(|_| Arc::clone(&self.draft.catalog))
+        all.next().is_some()
     }
 
-    /// Follows a statement that may have moved partitions, rewritten tables, or taken them out of
-    /// publications.
+    /// What to keep for [`log_regroupings`](Self::log_regroupings).
+    pub fn catalog_before_regrouping(&self) -> CatalogBefore {
+        let catalog = Arc::clone(&self.draft.catalog);
+        CatalogBefore { catalog, change_count: self.draft.change_count() }
+    }
+
+    /// Follows a statement that may have rewritten tables, or altered how they are published.
     ///
     /// # Errors
     /// 55000 or 0A000 for a rewrite that a subscriber could not follow.
-    pub async fn log_regroupings(&mut self, before: &Catalog) -> Result<()> {
+    pub async fn log_regroupings(&mut self, before: &CatalogBefore) -> Result<()> {
         let mut writer =
             LogWriter::new(&mut self.change_log, &mut self.access, &self.draft, &self.bulk);
         writer.log_regroupings(&self.written, before).await.map_err(|fault| self.explain(fault))

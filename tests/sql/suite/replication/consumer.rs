@@ -48,6 +48,8 @@ impl Consumer {
         loop {
             match self.connection.receive().await.unwrap() {
                 Backend::CopyData(CopyData { data, .. }) if data[0] == b'k' => {}
+                // PostgreSQL warns about a publication that is missing at a change.
+                Backend::NoticeResponse(_) => {}
                 Backend::CopyData(CopyData { data, .. }) => {
                     self.position = (&data[1..]).get_u64();
                     return describe(data.slice(25..));

@@ -77,6 +77,8 @@ async fn postgresql_sends_the_same_messages() {
     let postgres = Postgres::start(0, "--fsync=off --wal-level=logical").await;
     super::departures::check_departures(postgres.port).await;
     let postgres = Postgres::start(0, "--fsync=off --wal-level=logical").await;
+    super::moments::check_moments(postgres.port).await;
+    let postgres = Postgres::start(0, "--fsync=off --wal-level=logical").await;
     super::large::check_large_values(postgres.port, super::large::OMITTED_LENGTH).await;
 }
 

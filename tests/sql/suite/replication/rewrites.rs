@@ -76,12 +76,12 @@ const STEPS: &[(&str, Result<&str, &str>)] = &[
     (
         "INSERT INTO later VALUES (5); TRUNCATE later, joining; INSERT INTO later VALUES (3);
          ALTER PUBLICATION p ADD TABLE joining",
-        Ok("I N(5); T 2; I N(3)"),
+        Ok("I N(5); T 1; I N(3)"),
     ),
     (
         "ALTER PUBLICATION p DROP TABLE later; TRUNCATE later; INSERT INTO later VALUES (4);
-         ALTER PUBLICATION p ADD TABLE later",
-        Ok("T 1; I N(4)"),
+         ALTER PUBLICATION p ADD TABLE later; INSERT INTO later VALUES (6)",
+        Ok("I N(6)"),
     ),
     // A subscriber can truncate a parent only together with its child.
     ("ALTER TABLE other ALTER a TYPE text; TRUNCATE parent, child", Ok("T 2")),
