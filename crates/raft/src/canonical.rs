@@ -14,14 +14,27 @@ use crate::lease::Lease;
 use crate::loads::Loads;
 use crate::message::{AppendResult, Envelope, Message};
 use crate::node::{Node, RoleState};
+use crate::outcome::DropReason;
 use crate::pending::Pending;
 use crate::progress::{Progress, State};
 use crate::proposals::SeenForwards;
+use crate::reads::Reader;
 use crate::rng::Rng;
 use crate::types::{LogIndex, Millis, NodeId, WriteId};
 
 /// The time on a canonical member's clock. Longer ages than this make no difference.
 pub const CANONICAL_NOW: Millis = Millis(1 << 20);
+
+/// The new numbers of a canonical leader's requests. The caller must give them to the messages under
+/// way, and to their answers.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Renumbering {
+    /// Each peer with an unanswered probe, and the probe's old number. That number is now 1, and the
+    /// numbers of all other requests are 0.
+    pub probes: Vec<(NodeId, u64)>,
+    /// The new number of each heartbeat so far, by its old number. All are 0 unless a read waits.
+    pub heartbeats: Vec<u64>,
+}
 
 /// Shifts a member's times so that its clock shows [`CANONICAL_NOW`].
 #[derive(Clone, Copy)]
@@ -43,15 +56,13 @@ impl Clock {
 
 impl Node {
     /// Makes this member canonical. Members that behave the same from now on, and differ only in
-    /// counters and clocks, become equal, including their hashes. Returns each peer with an
-    /// unanswered probe and the probe's number. That number is now 1. The caller must set it to 1
-    /// in the messages under way, all other request numbers to 0, and heartbeat numbers to 0.
+    /// counters and clocks, become equal, including their hashes.
     ///
-    /// Discards the random generator, pending proposals and seen forwards. Only for members with an
-    /// empty [`Ready`](crate::Ready), without leases, priorities or lost disks, and without reads,
-    /// forwards or snapshots under way.
+    /// Discards the random generator and the deadlines of proposals and reads. A member that does not
+    /// forward also discards its pending proposals and seen forwards. Only for members with an empty
+    /// [`Ready`](crate::Ready), and without leases, priorities or lost disks.
     #[doc(hidden)]
-    pub fn canonicalise(&mut self) -> Vec<(NodeId, u64)> {
+    pub fn canonicalise(&mut self) -> Renumbering {
         let clock = Clock { now: self.now, age_max_ms: self.config.election_timeout.minimum_ms() };
         self.now = CANONICAL_NOW;
         self.election_due = clock.due(self.election_due);
@@ -59,8 +70,12 @@ impl Node {
         self.promised_until = clock.due(self.promised_until);
         // Only the host reads it.
         self.last_step_down = None;
-        self.proposals = Pending::default();
-        self.forwards = SeenForwards::default();
+        if !self.config.forward_proposals {
+            self.proposals = Pending::default();
+            self.forwards = SeenForwards::default();
+        }
+        self.proposals.deadlines.clear();
+        self.reads.deadlines.clear();
         self.forwarding_bytes = 0;
         self.rng = Rng::new(0);
         self.loads = Loads::default();
@@ -73,14 +88,14 @@ impl Node {
         match &mut self.role {
             RoleState::Follower { leader: Some((_, heard_at)) } => {
                 *heard_at = clock.past(*heard_at);
-                Vec::new()
+                Renumbering::default()
             }
             RoleState::Leader(leader) => {
                 // It is drawn again when the leader steps down.
                 self.election_due = CANONICAL_NOW;
                 leader.canonicalise(clock)
             }
-            _ => Vec::new(),
+            _ => Renumbering::default(),
         }
     }
 
@@ -98,6 +113,11 @@ impl Node {
             envelope.to = name(envelope.to);
         }
         self.durability.order_candidacy();
+        for reason in self.forwards.boots.values_mut().flat_map(|seen| seen.refused.values_mut()) {
+            if let DropReason::NotLeader { leader } = reason {
+                *leader = leader.map(&name);
+            }
+        }
         if let Some(doubt) = &mut self.doubt {
             doubt.caller = doubt.caller.map(&name);
             for peers in [&mut doubt.reached, &mut doubt.answered] {
@@ -116,6 +136,12 @@ impl Node {
                 leader.progress = progress.map(|(id, progress)| (name(id), progress)).collect();
                 if let Some(transfer) = &mut leader.transfer {
                     transfer.to = name(transfer.to);
+                }
+                let in_rounds = leader.reads.rounds.iter_mut().flat_map(|round| &mut round.readers);
+                for reader in in_rounds.chain(&mut leader.reads.gathering) {
+                    if let Reader::Peer(peer, _) = reader {
+                        *peer = name(*peer);
+                    }
                 }
             }
         }
@@ -163,9 +189,8 @@ impl Durability {
 }
 
 impl Leader {
-    fn canonicalise(&mut self, clock: Clock) -> Vec<(NodeId, u64)> {
+    fn canonicalise(&mut self, clock: Clock) -> Renumbering {
         self.heartbeat_due = clock.due(self.heartbeat_due);
-        self.heartbeat_sequence = 0;
         self.reborn_before = 0;
         self.lease = Lease::default();
         self.preference = Preference::new(CANONICAL_NOW, 0);
@@ -177,7 +202,33 @@ impl Leader {
             transfer.deadline = clock.due(transfer.deadline);
         }
         let progress = self.progress.iter_mut();
-        progress.filter_map(|(id, progress)| Some((*id, progress.canonicalise(clock)?))).collect()
+        let probes =
+            progress.filter_map(|(id, progress)| Some((*id, progress.canonicalise(clock)?)));
+        Renumbering { probes: probes.collect(), heartbeats: self.renumber_heartbeats() }
+    }
+
+    /// An answer to a heartbeat matters only for the waiting rounds that it confirms. So heartbeats
+    /// share a number unless a round begins between them, or a member joins while a round waits.
+    /// Later rounds begin above all numbers, old and new.
+    fn renumber_heartbeats(&mut self) -> Vec<u64> {
+        let mut firsts: Vec<u64> = self.reads.rounds.iter().map(|round| round.sequence).collect();
+        if let Some(&oldest) = firsts.first() {
+            let joined = self.progress.values().map(|progress| progress.joined_after);
+            firsts.extend(joined.filter(|&after| after >= oldest).map(|after| after + 1));
+        }
+        firsts.sort_unstable();
+        firsts.dedup();
+        let renumbered = |old: u64| firsts.partition_point(|&first| first <= old) as u64;
+        let heartbeats = (0..=self.heartbeat_sequence).map(renumbered).collect();
+        self.heartbeat_sequence = renumbered(self.heartbeat_sequence);
+        for round in &mut self.reads.rounds {
+            round.sequence = renumbered(round.sequence);
+        }
+        for progress in self.progress.values_mut() {
+            progress.heartbeat_answered = renumbered(progress.heartbeat_answered);
+            progress.joined_after = renumbered(progress.joined_after);
+        }
+        heartbeats
     }
 }
 
@@ -189,8 +240,6 @@ impl Progress {
         // All entries are small.
         self.sent_bytes = 0;
         self.paced_until = self.paced_until.map(|until| clock.due(until));
-        self.heartbeat_answered = 0;
-        self.joined_after = 0;
         self.sequence = 0;
         match &mut self.state {
             State::Probe { waiting_for: Some(number) } => {
@@ -222,7 +271,7 @@ mod tests {
     use crate::configuration::Configuration;
     use crate::message::Envelope;
     use crate::recovered::Recovered;
-    use crate::types::{GroupId, SnapshotMeta, Term};
+    use crate::types::{GroupId, ReadId, SnapshotMeta, Term};
     use alloc::format;
     use alloc::string::String;
 
@@ -252,8 +301,7 @@ mod tests {
     }
 
     fn shown(mut node: Node) -> String {
-        let probes = node.canonicalise();
-        assert_eq!(probes, [(NodeId(2), 1)]);
+        assert_eq!(node.canonicalise().probes, [(NodeId(2), 1)]);
         format!("{node:?}")
     }
 
@@ -263,6 +311,31 @@ mod tests {
         assert_ne!(format!("{:?}", leader(20)), format!("{:?}", leader(15)));
         assert_eq!(shown(leader(20)), shown(leader(15)));
         assert_ne!(shown(leader(1)), shown(leader(15)));
+    }
+
+    fn receive(node: &mut Node, message: Message) -> usize {
+        let (from, to) = (NodeId(2), NodeId(1));
+        node.step(Envelope { group: GroupId(0), from, to, term: Term(1), message });
+        node.take_ready().reads.len()
+    }
+
+    #[test]
+    fn heartbeats_are_numbered_by_the_reads_that_they_confirm() {
+        let mut node = leader(2);
+        let result = AppendResult::Accepted { matched: LogIndex(1) };
+        receive(&mut node, Message::AppendResponse { sequence: 1, result });
+        for read in 1..=2 {
+            node.read(ReadId(read));
+            node.take_ready();
+            node.advance(node.now.after(100));
+            node.take_ready();
+        }
+        assert_eq!(node.canonicalise().heartbeats, [0, 0, 0, 0, 1, 1, 2, 2]);
+        assert_eq!(receive(&mut node, Message::HeartbeatResponse { sequence: 0 }), 0);
+        assert_eq!(receive(&mut node, Message::HeartbeatResponse { sequence: 1 }), 1);
+        assert_eq!(node.canonicalise().heartbeats, [0, 0, 1]);
+        assert_eq!(receive(&mut node, Message::HeartbeatResponse { sequence: 0 }), 0);
+        assert_eq!(receive(&mut node, Message::HeartbeatResponse { sequence: 1 }), 1);
     }
 
     #[test]

@@ -157,7 +157,7 @@ mod window;
 
 #[cfg(feature = "exploration")]
 #[doc(hidden)]
-pub use canonical::CANONICAL_NOW;
+pub use canonical::{CANONICAL_NOW, Renumbering};
 pub use config::{Config, ElectionTimeout, Replication};
 pub use configuration::{Configuration, Member};
 pub use configuration_change::{ChangeRefusal, ConfigurationChange, MemberChange};

@@ -10,7 +10,7 @@ use crate::types::Millis;
 pub(crate) struct Pending<K, V> {
     requests: BTreeMap<K, V>,
     /// In order of arrival, and so of deadlines. Some of these requests may have ended.
-    deadlines: VecDeque<(Millis, K)>,
+    pub(crate) deadlines: VecDeque<(Millis, K)>,
 }
 
 impl<K: Copy + Ord, V> Pending<K, V> {

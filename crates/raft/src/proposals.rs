@@ -24,16 +24,16 @@ const SEEN_BOOTS_MAX: usize = 1024;
 pub(crate) struct SeenForwards {
     /// The term that this member led.
     pub(crate) term: Term,
-    boots: BTreeMap<(NodeId, u64), Seen>,
+    pub(crate) boots: BTreeMap<(NodeId, u64), Seen>,
     order: VecDeque<(NodeId, u64)>,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
-struct Seen {
+pub(crate) struct Seen {
     highest: u64,
     recent: BTreeSet<u64>,
     /// A copy of a refused proposal is refused again, because the first answer may be lost.
-    refused: BTreeMap<u64, DropReason>,
+    pub(crate) refused: BTreeMap<u64, DropReason>,
 }
 
 impl SeenForwards {

@@ -34,9 +34,9 @@ pub(crate) struct LeaderReads {
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Round {
-    sequence: u64,
+    pub(crate) sequence: u64,
     index: LogIndex,
-    readers: Vec<Reader>,
+    pub(crate) readers: Vec<Reader>,
 }
 
 impl LeaderReads {

@@ -21,6 +21,11 @@ Usage: quorate-simulate explore [OPTIONS]
   --skip-unstarted     leaders promote no learner without a recorded incarnation, and copies skip it
   --terms N            highest term in which members may campaign (2)
   --commands N         commands from clients, in total (3)
+  --forwards           followers also get commands and changes, and forward them; checks the
+                       outcomes of all proposals
+  --overload           a leader refuses commands while it has uncommitted entries of its own
+  --reads N            linearizable reads on leaders and followers, in total (0)
+  --compactions N      compactions of logs, in total, after which followers may need snapshots (0)
   --crashes N          crashes of each member (1)
   --crash-only N       let only this member crash
   --change CHANGE      request a change of the members once: +4, -1 or -1,+4. With several --change,
@@ -28,7 +33,7 @@ Usage: quorate-simulate explore [OPTIONS]
                        incarnation, and P4 promotes it
   --copies N           copies of disks, in total; a member may later start from its copy (0)
   --transfers N        leadership transfers, in total (0)
-  --fast-disks         complete writes at once; otherwise, other events may happen before
+  --fast-disks         write, and install snapshots, at once; otherwise, other events may come first
   --single-entries     send at most one entry in an append; otherwise, all that the receiver lacks
   --safeguards         turn on pre-vote, check-quorum and sticky leaders
   --start STATE        empty, or led: n1 leads in term 1, and all members know it (empty)
@@ -69,6 +74,10 @@ pub(crate) fn parse(mut parser: Parser) -> Result<Option<Arguments>, ArgumentErr
             Arg::Long("skip-unstarted") => bounds.unstarted = Unstarted::Skipped,
             Arg::Long("terms") => bounds.terms = parser.value()?.parse()?,
             Arg::Long("commands") => bounds.commands = parser.value()?.parse()?,
+            Arg::Long("forwards") => bounds.forwards = true,
+            Arg::Long("overload") => bounds.overload = true,
+            Arg::Long("reads") => bounds.reads = parser.value()?.parse()?,
+            Arg::Long("compactions") => bounds.compactions = parser.value()?.parse()?,
             Arg::Long("crashes") => bounds.crashes = parser.value()?.parse()?,
             Arg::Long("crash-only") => bounds.crash_only = Some(parser.value()?.parse()?),
             Arg::Long("change") => bounds.changes.push(parser.value()?.string()?.parse()?),
@@ -154,6 +163,9 @@ mod tests {
         assert_eq!(arguments.bounds.voters, 4);
         assert_eq!(arguments.bounds.changes.len(), 2);
         assert_eq!(arguments.bounds.sought, Some(Checker::Fault));
+        let bounds = parsed("--reads 2 --compactions 1 --forwards --overload").unwrap().bounds;
+        assert_eq!((bounds.reads, bounds.compactions), (2, 1));
+        assert!(bounds.forwards && bounds.overload);
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use quorate_raft::{Configuration, EntryId, Node, NodeId, Term};
 
-use super::member::Disk;
+use super::disk::Disk;
 
 /// A member's past with copies.
 #[derive(Clone, Debug, Default, Hash)]

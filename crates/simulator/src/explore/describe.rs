@@ -1,7 +1,10 @@
 //! Describes steps for reports.
 
-use std::fmt::Write;
+use std::fmt::Write as _;
 
+use quorate_raft::{LogIndex, Persist};
+
+use super::disk::Write;
 use super::graph::{Action, Graph, World};
 use super::member::{Member, What};
 use crate::trace::{Run, Shown};
@@ -21,16 +24,11 @@ pub(crate) fn described(
             format!("{name} <- {} {}", envelope.from, Shown(envelope))
         }
         What::WriteDone => match member.writes.front() {
-            Some(write) => {
-                let vote = write.hard_state.map(|hard_state| match hard_state.vote {
-                    Some(vote) => format!("T{} vote {vote} ", hard_state.term),
-                    None => format!("T{} ", hard_state.term),
-                });
-                format!(
-                    "{name} has written {}{}",
-                    vote.unwrap_or_default(),
-                    Run::new(write.entries.first(), write.entries.last())
-                )
+            Some(Write::Persist { persist, .. }) => {
+                format!("{name} has written {}", written(persist))
+            }
+            Some(Write::Compact(snapshot)) => {
+                format!("{name} has cut its log on disk up to {}", snapshot.last)
             }
             None => format!("{name} has nothing to write"),
         },
@@ -53,6 +51,11 @@ pub(crate) fn described(
             format!("{name} is asked for {}", graph.bounds.changes[usize::from(number)])
         }
         What::Transfer(to) => format!("{name} is asked to hand over to n{}", to + 1),
+        What::Read(number) => format!("{name} is asked for read {number}"),
+        What::Compact(index) => format!("{name} compacts its log up to {index}"),
+        What::SnapshotSent(to) => format!("{name} hears that its snapshot has reached n{}", to + 1),
+        What::SnapshotFailed(to) => format!("{name} gives up its snapshot for n{}", to + 1),
+        What::Install => format!("{name} installs a snapshot"),
     };
     if let Some(after) = after {
         let now = graph.member(after.situation.members[action.place]);
@@ -63,10 +66,23 @@ pub(crate) fn described(
     line
 }
 
+fn written(persist: &Persist) -> String {
+    let vote = persist.hard_state.map(|hard_state| match hard_state.vote {
+        Some(vote) => format!("T{} vote {vote} ", hard_state.term),
+        None => format!("T{} ", hard_state.term),
+    });
+    let snapshot = persist.snapshot.as_ref().map(|snapshot| format!("snapshot {} ", snapshot.last));
+    let entries = Run::new(persist.entries.first(), persist.entries.last());
+    format!("{}{}{entries}", vote.unwrap_or_default(), snapshot.unwrap_or_default())
+}
+
 fn summary(member: &Member) -> String {
     let status = member.node.status();
     let (role, last, commit) = (status.role, status.last, status.commit);
     let mut text = format!(" => {:?} T{} log ..{last} commit {commit}", role.role, role.term);
+    if status.compacted.index > LogIndex(0) {
+        let _ = write!(text, " snapshot {} applied {}", status.compacted, status.applied);
+    }
     if !member.writes.is_empty() {
         let durable = member.disk.entries.last().map_or_else(Default::default, |entry| entry.id);
         let _ = write!(text, " (disk T{} ..{durable})", member.disk.hard_state.term);

@@ -5,11 +5,12 @@
 use quorate_raft::unstarted::Unstarted;
 use quorate_raft::{Message, Role};
 
+use super::clients::{Outcomes, Reads};
 use super::copies::Answer;
 use super::facts::{Facts, Members};
 use super::history::{self, History};
 use super::index::{Distinct, Index};
-use super::member::{Member, What, id, place};
+use super::member::{Effects, Member, What, id, place};
 use super::network::Network;
 use super::options::{Bounds, MEMBERS_MAX};
 use crate::checkers::Verdict;
@@ -29,6 +30,10 @@ pub(crate) struct Situation {
     pub(crate) transfers: u8,
     /// The number of copied disks.
     pub(crate) copies: u8,
+    /// The number of reads so far.
+    pub(crate) reads: u8,
+    /// The number of compactions so far.
+    pub(crate) compactions: u8,
 }
 
 /// A state of the group.
@@ -53,6 +58,16 @@ struct Transition {
     sent: Box<[u32]>,
     /// The peers whose probe has ended.
     given_up: Members,
+    /// As in [`Effects`].
+    heartbeats: Box<[u64]>,
+    outcomes: Outcomes,
+}
+
+impl Transition {
+    /// Whether it does nothing to this member and the group but send messages.
+    fn only_sends(&self, member: u32) -> bool {
+        self.next == member && self.given_up == 0 && self.heartbeats.is_empty()
+    }
 }
 
 /// Everything that was computed so far.
@@ -132,7 +147,7 @@ impl Graph {
     /// Lists all events that may happen in a state within the bounds.
     pub(crate) fn actions(&self, world: &World, actions: &mut Vec<Action>) {
         actions.clear();
-        let Bounds { terms, commands, safeguards, transfers, ref changes, .. } = self.bounds;
+        let Bounds { terms, commands, safeguards, transfers, reads, ref changes, .. } = self.bounds;
         let situation = &world.situation;
         for (place, &number) in situation.members[..self.group].iter().enumerate() {
             let facts = self.facts(number);
@@ -148,13 +163,22 @@ impl Graph {
             add(times_out, What::TimeOut);
             add(!leads && safeguards, What::Doubt);
             add(leads, What::Beat);
-            add(leads && situation.commands < commands, What::Propose(situation.commands));
+            // Without a leader, a request fails at once.
+            let takes = leads || (self.bounds.forwards && facts.knows_leader);
+            add(takes && situation.commands < commands, What::Propose(situation.commands));
             for change in (0..8).take(changes.len()) {
-                add(leads && situation.changes >> change & 1 == 0, What::Change(change));
+                add(takes && situation.changes >> change & 1 == 0, What::Change(change));
             }
             for to in (0..5).take(self.group) {
                 let is_allowed = situation.transfers < transfers && usize::from(to) != place;
                 add(leads && is_allowed, What::Transfer(to));
+                add(facts.receivers >> to & 1 == 1, What::SnapshotSent(to));
+                add(facts.receivers >> to & 1 == 1, What::SnapshotFailed(to));
+            }
+            add(facts.knows_leader && situation.reads < reads, What::Read(situation.reads));
+            add(facts.installs, What::Install);
+            for index in (1..).take(facts.applied).skip(facts.compacted) {
+                add(situation.compactions < self.bounds.compactions, What::Compact(index));
             }
         }
         if self.bounds.copies > 0 {
@@ -215,12 +239,17 @@ impl Graph {
         if let Some(known) = self.steps.find((member, what)) {
             return Ok(known as usize);
         }
-        let stepped = self.member(member).step(what, &self.network, &self.bounds)?;
-        let next = self.member_number(stepped.member);
-        let sent = stepped.sent.into_iter().map(|envelope| self.network.number(envelope)).collect();
-        let given_up = stepped.given_up.iter().fold(0, |set, peer| set | 1 << place(*peer));
+        let (next, effects) = self.member(member).step(what, &self.network, &self.bounds)?;
+        let Effects { sent, outcomes, given_up, heartbeats } = effects;
+        let transition = Transition {
+            next: self.member_number(next),
+            sent: sent.into_iter().map(|packet| self.network.number(packet)).collect(),
+            given_up: given_up.iter().fold(0, |set, peer| set | 1 << place(*peer)),
+            heartbeats: heartbeats.into(),
+            outcomes,
+        };
         self.steps.insert((member, what));
-        self.transitions.push(Transition { next, sent, given_up });
+        self.transitions.push(transition);
         Ok(self.transitions.len() - 1)
     }
 
@@ -234,8 +263,9 @@ impl Graph {
         let Action { place, what } = action;
         let member = world.situation.members[place];
         let transition = self.transition(member, what)?;
-        let Transition { next, given_up, ref sent } = self.transitions[transition];
-        if next == member && given_up == 0 && sent.is_empty() {
+        let known @ &Transition { next, given_up, .. } = &self.transitions[transition];
+        // A sole voter confirms a read at once. Its index must be checked all the same.
+        if known.only_sends(member) && known.sent.is_empty() && !matches!(what, What::Read(_)) {
             return Ok(false);
         }
         after.clone_from(world);
@@ -245,6 +275,8 @@ impl Graph {
             What::Change(which) => after.situation.changes |= 1 << which,
             What::Transfer(_) => after.situation.transfers += 1,
             What::Copy => after.situation.copies += 1,
+            What::Read(_) => after.situation.reads += 1,
+            What::Compact(_) => after.situation.compactions += 1,
             What::Hear(answer) => {
                 let link = (id(place), self.network.answers.get(answer).from);
                 after.messages.retain(|&message| {
@@ -257,12 +289,13 @@ impl Graph {
         if given_up != 0 {
             self.give_up_probes(member, given_up, after);
         }
+        self.renumber_heartbeats(member, transition, after);
         if next != member {
             self.settle(member, next, after);
         }
         let mut answer_next = Vec::new();
         self.send(transition, after, &mut answer_next);
-        self.remember(world, transition, place, after)?;
+        self.remember(world, transition, action, after)?;
         self.answer_at_once(place, next != member, after, answer_next)?;
         Ok(after != world)
     }
@@ -314,8 +347,7 @@ impl Graph {
     ) -> Verdict {
         let member = after.situation.members[place];
         let transition = self.transition(member, what)?;
-        let Transition { next, given_up, .. } = self.transitions[transition];
-        if next == member && given_up == 0 {
+        if self.transitions[transition].only_sends(member) {
             self.send(transition, after, news);
         }
         Ok(())
@@ -329,7 +361,25 @@ impl Graph {
             let wire = network.wire(*message);
             let ended = |(of, to): (usize, usize)| of == place && given_up >> to & 1 == 1;
             if wire.term == term && wire.probe.is_some_and(ended) {
-                *message = network.without_probe(*message);
+                *message = network.with_sequence(*message, 0);
+            }
+        }
+        after.messages.sort_unstable();
+        after.messages.dedup();
+    }
+
+    /// Gives this leader's heartbeats in transit, and their answers, the numbers after a transition.
+    fn renumber_heartbeats(&mut self, leader: u32, transition: usize, after: &mut World) {
+        let Self { network, members, transitions, .. } = self;
+        let (leader, numbers) = (&members.get(leader).0, &transitions[transition].heartbeats);
+        if numbers.is_empty() {
+            return;
+        }
+        for message in &mut after.messages {
+            if let Some(old) = network.wire(*message).heartbeat_of(leader)
+                && let Some(&new) = numbers.get(old).filter(|&&new| new != old as u64)
+            {
+                *message = network.with_sequence(*message, new);
             }
         }
         after.messages.sort_unstable();
@@ -340,6 +390,10 @@ impl Graph {
     fn settle(&mut self, before: u32, now: u32, after: &mut World) {
         let Self { network, members, .. } = self;
         let (before, now) = (&members.get(before).0, &members.get(now).0);
+        let ended: Reads = before.reads & !now.reads;
+        if ended != 0 {
+            after.messages.retain(|&message| !network.wire(message).asks_for(ended));
+        }
         if (before.term_min, before.term, before.role) == (now.term_min, now.term, now.role) {
             return;
         }
@@ -360,7 +414,7 @@ impl Graph {
         &mut self,
         world: &World,
         transition: usize,
-        place: usize,
+        Action { place, what }: Action,
         after: &mut World,
     ) -> Verdict {
         let before = self.facts(world.situation.members[place]);
@@ -376,9 +430,15 @@ impl Graph {
         for &sent in &self.transitions[transition].sent {
             history.sent(self.network.wire(sent))?;
         }
-        if now.commit > before.commit && history.committed(now)? && now.role == Role::Leader {
+        let mut reads = before.reads;
+        if let What::Read(number) = what {
+            history.promises.ask_read(number, known.commit());
+            reads |= 1 << number;
+        }
+        if history.committed(now)? && now.role == Role::Leader {
             history::check_durable(now, self.group_facts(after))?;
         }
+        history.promises.record(now, &self.transitions[transition].outcomes, reads & !now.reads)?;
         if now.term_min > before.term_min {
             let earliest = self.group_facts(after).map(|facts| facts.term_min).min();
             history.forget_before(earliest.unwrap_or(0));
@@ -405,6 +465,14 @@ impl Graph {
             }
             for other in self.group_facts(world).take(facts.place) {
                 history::check_matching(facts, other)?;
+            }
+        }
+        for facts in self.group_facts(world) {
+            history.promises.check(facts)?;
+            // A member that starts from a copy has lost what it acknowledged since.
+            if facts.role == Role::Leader && world.situation.copies == 0 {
+                self.group_facts(world)
+                    .try_for_each(|follower| history::check_acknowledged(facts, follower))?;
             }
         }
         Ok(())

@@ -1,7 +1,8 @@
 //! Records the past events that the invariants need, as a part of every state.
 
-use quorate_raft::Message;
+use quorate_raft::{LogIndex, Message};
 
+use super::clients::Promises;
 use super::facts::{Facts, Members, Prefix};
 use super::network::Wire;
 use super::options::MEMBERS_MAX;
@@ -11,7 +12,7 @@ use crate::violation::{Checker, Violation};
 /// Possible terms, including 0.
 const TERMS_MAX: usize = 8;
 
-/// The leaders, votes and committed entries so far.
+/// The leaders, votes, committed entries and outcomes so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct History {
     /// By term: the leader's ID, or 0.
@@ -20,6 +21,7 @@ pub(crate) struct History {
     votes: [[u8; MEMBERS_MAX]; TERMS_MAX],
     /// By index: the committed prefix, and the term of the member that committed it first.
     committed: Vec<(Prefix, u8)>,
+    pub(crate) promises: Promises,
 }
 
 /// The ID of the member at a place.
@@ -65,6 +67,11 @@ impl History {
         let news = member.log.iter().take(member.commit).skip(common);
         self.committed.extend(news.map(|&(_, prefix)| (prefix, member.term)));
         Ok(member.commit > common)
+    }
+
+    /// The last entry that any member has regarded as committed.
+    pub(crate) fn commit(&self) -> LogIndex {
+        LogIndex(self.committed.len() as u64)
     }
 
     /// Returns the same history after a renaming; `places` has the new place of each member.
@@ -129,6 +136,17 @@ pub(crate) fn check_durable<'a>(leader: &Facts, group: impl Iterator<Item = &'a 
     })
 }
 
+/// Checks that a follower has on its disk what it has acknowledged to this leader, as entries or in a
+/// snapshot. Only a later leader may replace them.
+pub(crate) fn check_acknowledged(leader: &Facts, follower: &Facts) -> Verdict {
+    let matched = leader.matched[follower.place];
+    let has = follower.durable >= matched && follower.prefix(matched) == leader.prefix(matched);
+    Checker::DurablePromises.require(has || follower.term > leader.term, || {
+        let (leader, follower) = (noted(leader.place), noted(follower.place));
+        format!("n{follower} has acknowledged {matched} to n{leader}, but its disk lacks that")
+    })
+}
+
 /// Checks log matching between two members, at the last entry that has the same term in both logs.
 pub(crate) fn check_matching(one: &Facts, other: &Facts) -> Verdict {
     let mut pairs = one.log.iter().zip(&other.log).enumerate().rev();
@@ -163,12 +181,21 @@ mod tests {
             term,
             term_min: term,
             role: Role::Leader,
+            knows_leader: true,
+            compacted: 0,
+            applied: commit,
             commit,
             log: chain.collect(),
             durable: log.len(),
             voters: 0b111,
             outgoing: 0,
+            matched: [0; MEMBERS_MAX],
+            receivers: 0,
+            requests: 0,
+            committed_requests: 0,
+            reads: 0,
             writes: false,
+            installs: false,
             crashes_left: 0,
             is_doubtful: false,
         }
@@ -194,7 +221,7 @@ mod tests {
         let mut send = |from: u64, to: u64, message: Message| {
             let (from, to) = (NodeId(from), NodeId(to));
             let envelope = Envelope { group: GroupId(0), from, to, term: Term(1), message };
-            let number = network.number(envelope);
+            let number = network.number(envelope.into());
             fired(history.sent(network.wire(number)))
         };
         let request = || Message::VoteRequest { last: EntryId::default(), transfer: false };
@@ -235,6 +262,17 @@ mod tests {
         let joint = Facts { outgoing: 0b110, ..first.clone() };
         let group = [first.clone(), leader(1, 1, &[1, 1], 0), behind.clone()];
         assert_eq!(fired(check_durable(&joint, group.iter())), Some(Checker::DurableCommit));
+    }
+
+    #[test]
+    fn acknowledged_entries_stay_until_a_later_term() {
+        let first = Facts { matched: [0, 2, 0, 0, 0], ..leader(0, 1, &[1, 1], 1) };
+        let kept = |follower: Facts| fired(check_acknowledged(&first, &follower));
+        assert_eq!(kept(leader(1, 1, &[1, 1], 0)), None);
+        assert_eq!(kept(leader(1, 2, &[1, 2], 0)), None);
+        assert_eq!(kept(leader(1, 1, &[1], 0)), Some(Checker::DurablePromises));
+        let unwritten = Facts { durable: 1, ..leader(1, 1, &[1, 1], 0) };
+        assert_eq!(kept(unwritten), Some(Checker::DurablePromises));
     }
 
     #[test]

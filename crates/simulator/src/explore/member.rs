@@ -8,13 +8,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use quorate_raft::{
-    AppendResult, CANONICAL_NOW, Config, Configuration, ElectionTimeout, Entry, EntryId, Envelope,
-    HardState, LogIndex, Message, Millis, Node, NodeId, Payload, Persist, Proposal, Recovered,
-    RequestId, Role, SnapshotMeta, Term, WriteId,
+    AppendResult, CANONICAL_NOW, Config, Configuration, ElectionTimeout, Entry, EntryId, LogIndex,
+    Message, Millis, Node, NodeId, Proposal, ReadId, Ready, Recovered, Renumbering, Role,
+    SnapshotMeta, Term, WriteId,
 };
 
+use super::clients::{Clients, Outcomes, change_request, command_request};
 use super::copies::Copies;
-use super::network::Network;
+use super::disk::{Disk, Write};
+use super::machine::Machine;
+use super::network::{Network, Packet};
 use super::options::Bounds;
 use crate::checkers::Verdict;
 use crate::violation::{Checker, Violation};
@@ -45,6 +48,16 @@ pub(crate) enum What {
     Change(u8),
     /// It receives a request to transfer leadership to the member at this place.
     Transfer(u8),
+    /// It receives the read of this number.
+    Read(u8),
+    /// It stores its state at this index, and discards its log up to there.
+    Compact(u8),
+    /// Its host reports that the snapshot for the member at this place is delivered, truly or not.
+    SnapshotSent(u8),
+    /// Its host reports that the snapshot for the member at this place has failed, truly or not.
+    SnapshotFailed(u8),
+    /// Its state machine installs the oldest snapshot that waits.
+    Install,
     /// Its disk is copied.
     Copy,
     /// It restarts from that copy, as a doubtful member.
@@ -55,41 +68,40 @@ pub(crate) enum What {
     Skip,
 }
 
-/// The durable state of a member.
-#[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Disk {
-    pub(crate) hard_state: HardState,
-    pub(crate) entries: Vec<Entry>,
-}
-
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) node: Node,
     pub(crate) disk: Disk,
     /// Requested writes, oldest first.
-    pub(crate) writes: VecDeque<Persist>,
+    pub(crate) writes: VecDeque<Write>,
     /// The log after all writes.
     pub(crate) log: Vec<Entry>,
+    pub(crate) machine: Machine,
+    pub(crate) clients: Clients,
     pub(crate) crashes_left: u8,
     pub(crate) copies: Copies,
     /// The peers to which it has sent a probe.
     probed: Vec<NodeId>,
+    /// The number of its latest heartbeat; 0 unless it leads and a read waits.
+    heartbeat_last: u64,
 }
 
-/// The result of a step.
-#[derive(Debug)]
-pub(crate) struct Stepped {
-    pub(crate) member: Member,
-    pub(crate) sent: Vec<Envelope>,
+/// What a step causes outside of its member.
+#[derive(Debug, Default)]
+pub(crate) struct Effects {
+    pub(crate) sent: Vec<Packet>,
+    pub(crate) outcomes: Outcomes,
     /// The peers whose probe has ended, so that its messages no longer matter.
     pub(crate) given_up: Vec<NodeId>,
+    /// The new numbers of the member's earlier heartbeats, by their old ones; empty if none changes.
+    pub(crate) heartbeats: Vec<u64>,
 }
 
 impl Hash for Member {
     fn hash<H: Hasher>(&self, state: &mut H) {
         // The other fields follow from these.
-        let Self { node, disk, writes, crashes_left, copies, .. } = self;
-        (node, disk, writes, crashes_left, copies).hash(state);
+        let Self { node, disk, writes, machine, clients, crashes_left, copies, .. } = self;
+        (node, disk, writes, machine, clients, crashes_left, copies).hash(state);
     }
 }
 
@@ -102,48 +114,19 @@ fn config(id: NodeId, bounds: &Bounds) -> Config {
         pre_vote: bounds.safeguards,
         check_quorum: bounds.safeguards,
         sticky_leader: bounds.safeguards,
-        forward_proposals: false,
+        forward_proposals: bounds.forwards,
         proposal_timeout_ms: u64::MAX,
+        read_timeout_ms: u64::MAX,
+        // A leader begins a round for each copy of a follower's request, and copies have no bound.
+        // This leaves room for one copy.
+        reads_max: usize::from(bounds.reads) + 1,
+        uncommitted_bytes_max: if bounds.overload { 1 } else { usize::MAX },
+        snapshot_timeout_ms: ELECTION_TIMEOUT_MS,
+        snapshot_retry_ms: 0,
         // A message always has at least one entry, however large.
         append_bytes_max: if bounds.single_entries { 1 } else { usize::MAX },
         ..Config::new(id, 0)
     }
-}
-
-impl Disk {
-    fn write(&mut self, persist: &Persist) {
-        self.hard_state = persist.hard_state.unwrap_or(self.hard_state);
-        replace_from(&mut self.entries, &persist.entries);
-    }
-
-    fn recovered(&self, snapshot: SnapshotMeta) -> Recovered {
-        let mut terms: Vec<EntryId> = Vec::new();
-        let mut configurations = Vec::new();
-        for entry in &self.entries {
-            if terms.last().is_none_or(|run| run.term != entry.id.term) {
-                terms.push(entry.id);
-            }
-            if let Payload::Configuration { configuration, .. } = &entry.payload {
-                configurations.push((entry.id.index, (**configuration).clone()));
-            }
-        }
-        let last = self.entries.last().map_or(LogIndex(0), |entry| entry.id.index);
-        let hard_state = self.hard_state;
-        Recovered { hard_state, snapshot, terms, last, configurations, ..Recovered::default() }
-    }
-}
-
-/// Truncates the log at the first of the new entries, and appends them.
-fn replace_from(log: &mut Vec<Entry>, entries: &[Entry]) {
-    if let Some(first) = entries.first() {
-        log.truncate(position(first.id.index));
-        log.extend_from_slice(entries);
-    }
-}
-
-/// The position of an entry in a list of all entries.
-fn position(index: LogIndex) -> usize {
-    usize::try_from(index.0.saturating_sub(1)).expect("logs are short here")
 }
 
 impl Member {
@@ -154,9 +137,12 @@ impl Member {
             disk: Disk::default(),
             writes: VecDeque::new(),
             log: Vec::new(),
+            machine: Machine::default(),
+            clients: Clients::default(),
             crashes_left: bounds.crashes_of(id),
             copies: Copies::default(),
             probed: Vec::new(),
+            heartbeat_last: 0,
         };
         member.restart(bounds);
         member.node.take_ready();
@@ -178,13 +164,16 @@ impl Member {
         }
         self.writes.clear();
         self.log.clone_from(&self.disk.entries);
+        self.machine = Machine { applied: self.disk.stored, ..Machine::default() };
+        self.clients = Clients::default();
     }
 
     /// Returns the same member after a renaming.
     pub(crate) fn renamed(&self, name: impl Fn(NodeId) -> NodeId) -> Self {
         let mut renamed = self.clone();
         renamed.node.rename(&name);
-        let hard_states = renamed.writes.iter_mut().filter_map(|write| write.hard_state.as_mut());
+        let persists = renamed.writes.iter_mut().filter_map(Write::persist_mut);
+        let hard_states = persists.filter_map(|persist| persist.hard_state.as_mut());
         let disks = renamed.copies.image.iter_mut().chain([&mut renamed.disk]);
         for hard_state in hard_states.chain(disks.map(|disk| &mut disk.hard_state)) {
             hard_state.vote = hard_state.vote.map(&name);
@@ -200,23 +189,33 @@ impl Member {
         what: What,
         network: &Network,
         bounds: &Bounds,
-    ) -> Result<Stepped, Violation> {
+    ) -> Result<(Self, Effects), Violation> {
         let stepped = catch_unwind(AssertUnwindSafe(|| {
-            let mut member = self.clone();
-            let mut sent = Vec::new();
-            member.take(what, network, bounds);
-            member.serve(bounds, &mut sent)?;
+            let (mut member, mut effects) = (self.clone(), Effects::default());
+            let received = match what {
+                What::Deliver(number) => &network.wire(number).state[..],
+                _ => &[],
+            };
+            member.take(what, network, bounds)?;
+            member.serve(received, bounds, &mut effects)?;
             member.copies.is_doubtful &= !member.node.remembers_promises();
             self.check_follows(&member, matches!(what, What::Crash | What::Restore))?;
-            let given_up = self.renumber(&mut member, &mut sent);
-            Ok(Stepped { member, sent, given_up })
+            member.check_snapshot()?;
+            member.clients.check_waiting(&member.node, member.state())?;
+            self.renumber(&mut member, &mut effects);
+            Ok((member, effects))
         }));
         stepped.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic)))
     }
 
-    fn take(&mut self, what: What, network: &Network, bounds: &Bounds) {
-        // The same for all members, so that requests do not distinguish states.
-        let request = |sequence: u64| RequestId { member: NodeId(1), boot: 1, sequence };
+    fn take(&mut self, what: What, network: &Network, bounds: &Bounds) -> Verdict {
+        // Outcomes tell states apart that are otherwise equal, so only forwards pay for them.
+        let mut awaited = |request| {
+            if bounds.forwards {
+                self.clients.propose(request);
+            }
+            request
+        };
         match what {
             What::Deliver(number) => self.node.step(network.wire(number).envelope.clone()),
             What::WriteDone => self.write_done(),
@@ -239,58 +238,98 @@ impl Member {
             What::Doubt => self.node.forget_leader(),
             What::Beat => self.node.advance(CANONICAL_NOW),
             What::Propose(number) => {
-                let data = Arc::from([number]);
-                self.node.propose(Proposal { request: request(u64::from(number)), data });
+                let request = awaited(command_request(number));
+                self.node.propose(Proposal { request, data: Arc::from([number]) });
             }
             What::Change(number) => {
                 let change = bounds.changes[usize::from(number)].change.clone();
-                // Commands use the lower numbers.
-                let request = request(1000 + u64::from(number));
+                let request = awaited(change_request(number));
                 self.node.change_configuration(request, change);
             }
             What::Transfer(to) => self.node.transfer_leadership(id(usize::from(to))),
+            What::Read(number) => {
+                self.clients.reads |= 1 << number;
+                self.node.read(ReadId(number.into()));
+            }
+            What::Compact(index) => self.node.compact(LogIndex(index.into())),
+            What::SnapshotSent(to) => self.node.snapshot_sent(id(usize::from(to)), true),
+            What::SnapshotFailed(to) => {
+                self.node.snapshot_sent(id(usize::from(to)), false);
+                // The leader gives the snapshot up with its next heartbeat.
+                self.node.advance(CANONICAL_NOW);
+            }
+            What::Install => return self.install(),
         }
+        Ok(())
     }
 
     fn write_done(&mut self) {
-        if let Some(persist) = self.writes.pop_front() {
-            self.disk.write(&persist);
+        let Some(write) = self.writes.pop_front() else { return };
+        self.disk.write(&write);
+        if let Write::Persist { persist, .. } = write {
             self.node.persisted(persist.write);
         }
     }
 
-    /// Executes the core's requests until there are none.
-    fn serve(&mut self, bounds: &Bounds, sent: &mut Vec<Envelope>) -> Verdict {
+    /// Executes the core's requests until there are none. `received` is the state that came with
+    /// this step's message.
+    fn serve(&mut self, received: &[Entry], bounds: &Bounds, effects: &mut Effects) -> Verdict {
         loop {
             let ready = self.node.take_ready();
-            if ready.is_empty() {
-                if bounds.slow_disks || self.writes.is_empty() {
-                    return Ok(());
-                }
+            if !ready.is_empty() {
+                self.execute(ready, received, bounds, effects)?;
+            } else if bounds.slow_disks {
+                return Ok(());
+            } else if !self.writes.is_empty() {
                 self.write_done();
-                continue;
-            }
-            if let Some(fault) = ready.fault {
-                return Err(Violation::new(Checker::Fault, fault.to_string()));
-            }
-            sent.extend(ready.messages);
-            if let Some(persist) = ready.persist {
-                replace_from(&mut self.log, &persist.entries);
-                self.writes.push_back(persist);
-            }
-            for load in ready.loads {
-                let to = position(load.to.next()).min(self.disk.entries.len());
-                let entries = self.disk.entries[position(load.from).min(to)..to].to_vec();
-                self.node.entries_loaded(load.id, entries);
-            }
-            for entry in ready.committed {
-                let is_logged = self.log.get(position(entry.id.index)) == Some(&entry);
-                Checker::StateMachineSafety.require(is_logged, || {
-                    format!("{} applies {}, which is not in its log", self.node.id(), entry.id)
-                })?;
-                self.node.applied(entry.id.index);
+            } else if !self.machine.installs.is_empty() {
+                self.install()?;
+            } else {
+                return Ok(());
             }
         }
+    }
+
+    fn execute(
+        &mut self,
+        ready: Ready,
+        received: &[Entry],
+        bounds: &Bounds,
+        effects: &mut Effects,
+    ) -> Verdict {
+        if let Some(fault) = ready.fault {
+            return Err(Violation::new(Checker::Fault, fault.to_string()));
+        }
+        effects.sent.extend(ready.messages.into_iter().map(Packet::from));
+        if let Some(persist) = ready.persist {
+            let state = if persist.snapshot.is_some() { received.to_vec() } else { Vec::new() };
+            let write = Write::Persist { persist, state };
+            write.change(&mut self.log);
+            self.writes.push_back(write);
+        }
+        if let Some(snapshot) = ready.compact {
+            self.disk.stored = self.disk.stored.max(snapshot.last.index);
+            self.writes.push_back(Write::Compact(snapshot));
+        }
+        for load in ready.loads {
+            self.node.entries_loaded(load.id, self.disk.load(&load));
+        }
+        for entry in &ready.committed {
+            self.apply(entry)?;
+        }
+        self.machine.installs.extend(ready.install.map(|snapshot| snapshot.last.index));
+        for to in ready.snapshots {
+            self.send_snapshots(to, &mut effects.sent)?;
+        }
+        let mut clients = self.clients;
+        for end in ready.proposals.into_iter().filter(|_| bounds.forwards) {
+            clients.end_proposal(end, self.state(), &mut effects.outcomes)?;
+        }
+        for end in ready.reads {
+            clients.end_read(end, &mut effects.outcomes)?;
+        }
+        self.clients = clients;
+        Ok(())
     }
 
     /// Checks what must hold for every step of a single member.
@@ -315,29 +354,39 @@ impl Member {
             .require(keeps_log, || format!("{id} leads term {term} and changes its log"))
     }
 
-    /// Brings a member and its messages into canonical form. Returns the peers whose probe ended.
-    fn renumber(&self, after: &mut Self, sent: &mut [Envelope]) -> Vec<NodeId> {
+    /// Brings a member and its messages into canonical form.
+    fn renumber(&self, after: &mut Self, effects: &mut Effects) {
         let same_reign = self.node.role() == after.node.role();
-        let probes = after.node.canonicalise();
-        for (position, write) in (1..).zip(&mut after.writes) {
-            write.write = WriteId(position);
+        let Renumbering { probes, heartbeats } = after.node.canonicalise();
+        // After the end of a leadership, no heartbeat confirms anything.
+        let renumbered = |old: u64| {
+            let known = usize::try_from(old).ok().and_then(|old| heartbeats.get(old));
+            known.copied().unwrap_or(0)
+        };
+        let persists = after.writes.iter_mut().filter_map(Write::persist_mut);
+        for (position, persist) in (1..).zip(persists) {
+            persist.write = WriteId(position);
         }
-        for envelope in sent {
+        for Packet { envelope, .. } in &mut effects.sent {
             match &mut envelope.message {
                 Message::AppendRequest { sequence, .. } => {
                     *sequence = u64::from(probes.contains(&(envelope.to, *sequence)));
                 }
-                // An acceptance counts for any request. These numbers matter only for reads and lost
-                // disks, which are not explored.
-                Message::AppendResponse { sequence, result: AppendResult::Accepted { .. } }
-                | Message::Heartbeat { sequence, .. }
-                | Message::HeartbeatResponse { sequence } => *sequence = 0,
+                // An acceptance counts for any request.
+                Message::AppendResponse { sequence, result: AppendResult::Accepted { .. } } => {
+                    *sequence = 0;
+                }
+                Message::Heartbeat { sequence, .. } => *sequence = renumbered(*sequence),
                 _ => {}
             }
         }
+        after.heartbeat_last = heartbeats.last().copied().unwrap_or(0);
+        if (0..=self.heartbeat_last).any(|old| renumbered(old) != old) {
+            effects.heartbeats = (0..=self.heartbeat_last).map(renumbered).collect();
+        }
         after.probed = probes.iter().map(|(peer, _)| *peer).collect();
         let lost = |peer: &&NodeId| same_reign && !probes.contains(&(**peer, 1));
-        self.probed.iter().filter(lost).copied().collect()
+        effects.given_up = self.probed.iter().filter(lost).copied().collect();
     }
 }
 

@@ -6,20 +6,24 @@
 //! members, two or three terms and one crash, in one particular order. The explorer tries all
 //! orders.
 //!
-//! `graph` has the possible steps, `member` a single member, `network` the messages, and `history`
-//! the invariants. `crates/simulator/design/exploration.md` describes the results.
+//! `graph` has the possible steps, `network` the messages, and `history` the invariants of the
+//! group. `member` is a single member, with its `disk`, its state `machine` and its `clients`.
+//! `crates/simulator/design/exploration.md` describes the results.
 //!
 //! # Caveats
 //!
-//! Time passes only when the explorer chooses a timeout. Snapshots, reads, forwarded proposals
-//! and lost disks are left to the simulator.
+//! Time passes only when the explorer chooses a timeout. Lease reads, repairs and lost disks are
+//! left to the simulator.
 
+mod clients;
 mod copies;
 mod describe;
+mod disk;
 mod facts;
 mod graph;
 mod history;
 mod index;
+mod machine;
 mod member;
 mod network;
 mod options;

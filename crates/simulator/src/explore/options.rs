@@ -11,6 +11,9 @@ use crate::violation::Checker;
 /// The maximum number of members, including members that join.
 pub const MEMBERS_MAX: usize = 5;
 
+pub(crate) const COMMANDS_MAX: u8 = 15;
+pub(crate) const READS_MAX: u8 = 4;
+
 /// The first state of an exploration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
@@ -42,7 +45,7 @@ pub enum BoundsError {
     #[error("a group has 1 to {MEMBERS_MAX} members, including members that join")]
     Members,
     /// The bounds exceed what states can store.
-    #[error("the bounds are too large: use at most 7 terms, 15 commands and 8 changes")]
+    #[error("the bounds are too large: use at most 7 terms, 15 commands, 4 reads and 8 changes")]
     TooMuch,
 }
 
@@ -59,6 +62,15 @@ pub struct Bounds {
     pub terms: u64,
     /// Commands in total.
     pub commands: u8,
+    /// Whether followers also get commands and changes, and forward them. Only then are the outcomes
+    /// of proposals checked.
+    pub forwards: bool,
+    /// Whether a leader refuses commands while it has uncommitted entries of its own.
+    pub overload: bool,
+    /// Linearizable reads in total, on leaders and followers.
+    pub reads: u8,
+    /// Compactions of logs in total. A follower that needs compacted entries gets a snapshot.
+    pub compactions: u8,
     /// Crashes of each member.
     pub crashes: u8,
     /// The ID of the only member that may crash, if only one may.
@@ -69,7 +81,7 @@ pub struct Bounds {
     pub copies: u8,
     /// Leadership transfers in total.
     pub transfers: u8,
-    /// Whether other events may happen before a write is durable.
+    /// Whether other events may happen before a write is durable, or a snapshot is installed.
     pub slow_disks: bool,
     /// Whether an append message has at most one entry.
     pub single_entries: bool,
@@ -94,6 +106,10 @@ impl Default for Bounds {
             unstarted: Unstarted::Ordinary,
             terms: 2,
             commands: 3,
+            forwards: false,
+            overload: false,
+            reads: 0,
+            compactions: 0,
             crashes: 1,
             crash_only: None,
             changes: Vec::new(),
@@ -156,7 +172,8 @@ impl Bounds {
         if self.voters == 0 || self.members() > MEMBERS_MAX {
             return Err(BoundsError::Members);
         }
-        if self.terms > 7 || self.commands > 15 || self.changes.len() > 8 {
+        let has_many_requests = self.commands > COMMANDS_MAX || self.reads > READS_MAX;
+        if self.terms > 7 || has_many_requests || self.changes.len() > 8 {
             return Err(BoundsError::TooMuch);
         }
         Ok(())
@@ -227,6 +244,8 @@ mod tests {
         assert!(matches!(six.check(), Err(BoundsError::Members)));
         let long = Bounds { terms: 8, ..Bounds::default() };
         assert!(matches!(long.check(), Err(BoundsError::TooMuch)));
+        let busy = Bounds { reads: 5, ..Bounds::default() };
+        assert!(matches!(busy.check(), Err(BoundsError::TooMuch)));
         assert!(Bounds::default().check().is_ok());
     }
 }

@@ -137,6 +137,17 @@ mod tests {
     #[test]
     fn the_core_does_not_depend_on_names() {
         let bounds = Bounds { terms: 7, commands: 9, crashes: 9, copies: 3, ..Bounds::default() };
+        walk_with_other_names(bounds, 60);
+    }
+
+    #[test]
+    fn reads_snapshots_and_forwards_do_not_depend_on_names() {
+        let calm = Bounds { commands: 9, crashes: 0, slow_disks: false, ..Bounds::default() };
+        let bounds = Bounds { reads: 4, compactions: 3, forwards: true, overload: true, ..calm };
+        walk_with_other_names(bounds, 150);
+    }
+
+    fn walk_with_other_names(bounds: Bounds, steps: usize) {
         let mut symmetry = Symmetry::new(&bounds.alike());
         assert_eq!(symmetry.renamings.len(), 6);
         let (mut graph, start) = Graph::new(bounds);
@@ -146,13 +157,16 @@ mod tests {
         for walk in 0..36 {
             let renaming = &mut symmetry.renamings[walk % 6];
             let mut world = start.clone();
-            for _ in 0..60 {
+            for _ in 0..steps {
                 graph.actions(&world, &mut actions);
                 let action = actions[usize::try_from(rng.below(actions.len() as u64)).unwrap()];
                 let mirror = renaming.world(&mut graph, &world);
                 let mut same = Action { place: renaming.places[action.place], ..action };
                 if let What::Deliver(message) = action.what {
                     same.what = What::Deliver(graph.network.renamed(message, &renaming.places));
+                }
+                if let What::SnapshotSent(to) | What::SnapshotFailed(to) = &mut same.what {
+                    *to = u8::try_from(renaming.places[usize::from(*to)]).unwrap();
                 }
                 if let What::Hear(answer) = action.what {
                     let peer = renaming.places[place(graph.network.answers.get(answer).from)];

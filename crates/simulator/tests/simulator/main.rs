@@ -5,6 +5,8 @@ mod regression_seeds;
 
 /// Copied and rolled-back disks.
 mod copies;
+/// Reads, snapshots and forwards in every order of events.
+mod exploration;
 /// First starts.
 mod founding;
 /// Leases.
