@@ -23,7 +23,7 @@ const WORKLOADS: [(&str, u32); 10] = [
 ];
 
 /// Bounds that the explorer covers completely within seconds.
-const EXPLORED: [&str; 12] = [
+const EXPLORED: [&str; 30] = [
     "--terms 1 --commands 1 --crashes 0",
     "--terms 1 --commands 0 --crashes 1",
     "--terms 3 --commands 0 --crashes 0 --fast-disks --start led",
@@ -36,6 +36,24 @@ const EXPLORED: [&str; 12] = [
     "--copies 1 --terms 1 --commands 0 --crashes 0 --fast-disks --start led --voters 2 --change L3 --change P3",
     "--copies 1 --terms 2 --commands 0 --crashes 0 --fast-disks --start led --skip-unstarted --change -3",
     "--copies 1 --terms 2 --commands 0 --crashes 0 --fast-disks --start led --skip-unstarted --voters 2 --learners 1 --change P3",
+    "--reads 1 --terms 2 --commands 0 --crashes 0 --fast-disks --start led --transfers 1",
+    "--reads 1 --terms 2 --commands 0 --crashes 1 --start led --voters 2",
+    "--reads 1 --terms 2 --commands 0 --crashes 0 --fast-disks --start led --voters 2 --change +3",
+    "--reads 1 --terms 1 --commands 0 --crashes 0 --fast-disks --start led --voters 2 --change -1,+3",
+    "--reads 2 --terms 2 --commands 0 --crashes 0 --fast-disks --start led --voters 2",
+    "--compactions 1 --terms 2 --commands 1 --crashes 0 --fast-disks --start led",
+    "--compactions 2 --terms 1 --commands 2 --crashes 0 --fast-disks --start led",
+    "--compactions 1 --terms 1 --commands 1 --crashes 1 --start led",
+    "--compactions 1 --terms 2 --commands 0 --crashes 0 --fast-disks --start led --change -3",
+    "--compactions 1 --terms 1 --commands 0 --crashes 1 --crash-only 3 --start led --voters 2 --change +3",
+    "--compactions 1 --copies 1 --terms 1 --commands 0 --crashes 0 --fast-disks --start led --voters 2 --change L3",
+    "--forwards --terms 2 --commands 1 --crashes 0 --fast-disks --start led",
+    "--forwards --terms 2 --commands 1 --crashes 1 --start led --voters 2",
+    "--forwards --terms 1 --commands 2 --crashes 0 --fast-disks --start led --overload",
+    "--forwards --terms 2 --commands 1 --crashes 0 --fast-disks --start led --voters 2 --safeguards --transfers 1",
+    "--forwards --terms 2 --commands 0 --crashes 0 --fast-disks --start led --change -1",
+    "--forwards --compactions 1 --terms 1 --commands 0 --crashes 0 --fast-disks --start led --voters 2 --change -1,+3",
+    "--forwards --compactions 1 --reads 1 --terms 1 --commands 1 --crashes 0 --fast-disks --start led",
 ];
 
 pub(crate) fn store(profile: Profile, rounds: u32) -> Result<()> {
