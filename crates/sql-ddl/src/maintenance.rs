@@ -9,7 +9,7 @@ use quorate_sql_parser::ddl::{
     Reach, Reindex, SequenceOptions, Truncate,
 };
 use quorate_sql_schema::{Catalog, Privileges, Relation, Table, TableLock, TriggerTiming, Wait};
-use quorate_sql_store::Task;
+use quorate_sql_store::{Identities, Task};
 use quorate_sql_types::{Notice, Oid, Result, SqlState};
 
 use crate::errors::wrong_kind;
@@ -46,7 +46,9 @@ pub(crate) async fn truncate_tables(
         editor.renew_storage().await?;
         editor.save();
     }
-    statement.transaction().log_truncation(&former);
+    let identities =
+        if truncate.restarts_identity { Identities::Restart } else { Identities::Continue };
+    statement.transaction().log_truncation(&former, identities);
     Box::pin(statement.enforcer().fire_on_truncate(triggered, TriggerTiming::After)).await
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_range_placement::Timestamp;
 use quorate_sql_schema::{Catalog, Message, Row, Table};
+use quorate_sql_store::Identities;
 use quorate_sql_types::Oid;
 
 use crate::{SpilledValues, TypeChange};
@@ -70,7 +71,7 @@ pub enum Event {
     /// A table has lost all rows. After a rewrite, they return as inserts.
     Truncate(Arc<Table>),
     /// Follows the tables of one TRUNCATE among the logged changes.
-    EndOfTruncation,
+    EndOfTruncation(Identities),
     Drop(Arc<Table>),
     Row {
         /// The descriptor in the event's catalog. Both rows have its columns.

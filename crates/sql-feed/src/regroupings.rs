@@ -10,7 +10,7 @@ use std::sync::Arc;
 use quorate_range_txn::KeyChange;
 use quorate_sql_schema::{Catalog, StorageId, Table};
 use quorate_sql_store::history::logged_definition;
-use quorate_sql_store::{LogEntry, Regrouping, Rewrite};
+use quorate_sql_store::{Identities, LogEntry, Regrouping, Rewrite};
 use quorate_sql_types::work::yield_now;
 use quorate_sql_types::{Oid, Result};
 
@@ -28,6 +28,8 @@ pub(crate) struct Regroupings {
     places: BTreeMap<Place, FormerPlace>,
     /// By the storage with the copies.
     rewrites: BTreeMap<StorageId, LoggedRewrite>,
+    /// The ordinals of the truncations with RESTART IDENTITY.
+    restarts: BTreeSet<u64>,
 }
 
 struct LoggedRewrite {
@@ -84,7 +86,7 @@ impl Regroupings {
                     let place = FormerPlace::new(catalog, &regrouping, selector).map(|former| {
                         if !precedes_rewrite
                             && after.shows_alike(&former.followed)
-                            && former.catalog.publishes_alike(&after.catalog, regrouping.table)
+                            && former.catalog.streams_alike(&after.catalog, regrouping.table)
                         {
                             return Place::AT_COMMIT;
                         }
@@ -96,6 +98,9 @@ impl Regroupings {
                     all.owners.extend(storages.map(|storage| (storage, table)));
                     let step = Step { ordinal, regrouping, entry, place };
                     all.steps.entry(table).or_default().push(step);
+                }
+                LogEntry::Restart { .. } => {
+                    all.restarts.insert(ordinal);
                 }
                 _ => {}
             }
@@ -111,6 +116,10 @@ impl Regroupings {
             return Some(Place::AT_COMMIT);
         };
         step.place.filter(|place| *place == Place::AT_COMMIT || step.has_storage(storage))
+    }
+
+    pub(crate) fn identities_at(&self, truncation: u64) -> Identities {
+        if self.restarts.contains(&truncation) { Identities::Restart } else { Identities::Continue }
     }
 
     /// The rewrite that has made this insert, if it is the copy of a row.
@@ -161,8 +170,14 @@ impl Regroupings {
     /// The tables that had got their last storage when they reached their last place.
     pub(crate) fn replaced_elsewhere(&self, after: &Catalog) -> Vec<Oid> {
         let replaced = self.steps.iter().filter(|(oid, steps)| {
-            steps.iter().all(|step| step.place != Some(Place::AT_COMMIT))
-                && after.table(**oid).is_some_and(|new| self.owners.contains_key(&new.storage))
+            let Some(new) = after.table(**oid) else { return false };
+            let first = steps.iter().position(|step| {
+                step.has_storage(new.storage) || step.regrouping.copy == Some(new.storage)
+            });
+            // Later steps say nothing about how the table has got that storage.
+            first.is_some_and(|first| {
+                steps[..=first].iter().all(|step| step.place != Some(Place::AT_COMMIT))
+            })
         });
         replaced.map(|(oid, _)| *oid).collect()
     }
@@ -176,10 +191,14 @@ impl Step {
 
 impl FormerPlace {
     fn new(catalog: Arc<Catalog>, regrouping: &Regrouping, selector: &Selector) -> Option<Self> {
-        let selected = BTreeSet::from_iter(selector(&catalog));
         let table = catalog.table(regrouping.table)?;
-        let upwards = std::iter::once(table).chain(catalog.ancestors(table));
-        let shown = upwards.filter(|table| selected.contains(&table.oid)).last()?;
+        let upwards = Vec::from_iter(std::iter::once(table).chain(catalog.ancestors(table)));
+        // The selector visits all relations, and that of a slot lists only published tables.
+        if !upwards.iter().any(|table| catalog.is_published(table)) {
+            return None;
+        }
+        let selected = BTreeSet::from_iter(selector(&catalog));
+        let shown = upwards.into_iter().rfind(|table| selected.contains(&table.oid))?;
         let followed = Followed::new(table, shown);
         Some(Self { catalog, followed })
     }

@@ -184,6 +184,7 @@ impl Transaction {
         schema: &Schema,
         events: &mut VecDeque<Event>,
     ) -> Result<()> {
+        let identities = self.regroupings.identities_at(first.rank[1]);
         let mut next = Some(first);
         while let Some(Ranked { rank: [phase, ordinal, .., place], change }) = next {
             let followed = self.followed(Place(place), &change, schema);
@@ -194,7 +195,7 @@ impl Transaction {
             }
             next = self.rows.next_with(&[phase, ordinal])?;
         }
-        events.push_back(Event::EndOfTruncation);
+        events.push_back(Event::EndOfTruncation(identities));
         Ok(())
     }
 

@@ -388,7 +388,9 @@ impl Gatherer<'_> {
                 self.former.insert(former);
                 sorter.push(Section::Truncations.rank(at, ordinal), change).await
             }
-            LogEntry::Definition { ordinal, .. } | LogEntry::Rewrite { ordinal, .. } => {
+            LogEntry::Definition { ordinal, .. }
+            | LogEntry::Rewrite { ordinal, .. }
+            | LogEntry::Restart { ordinal } => {
                 sorter.push(Section::Regroupings.rank(at, ordinal), change).await
             }
             LogEntry::Regrouping { ordinal, regrouping } => {

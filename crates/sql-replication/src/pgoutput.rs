@@ -8,7 +8,7 @@ use bytes::BufMut as _;
 use quorate_range_placement::Timestamp;
 use quorate_sql_feed::{Side, SpilledValues};
 use quorate_sql_schema::{Catalog, Message, Operation, Table, oids};
-use quorate_sql_store::{Lsn, PlainFormat};
+use quorate_sql_store::{Identities, Lsn, PlainFormat};
 use quorate_sql_types::{
     self as types, FormatSettings, Oid, Result, Type, Typmod, Value, binary, check_sent_size,
     pieces, text,
@@ -19,6 +19,8 @@ use crate::selection::{Choice, Selection};
 use crate::spool::{PART_BYTES, Spool};
 
 const NO_FLAGS: u8 = 0;
+/// A flag of a truncation.
+const RESTART_IDENTITY: u8 = 2;
 const RELATION: u8 = b'R';
 const TYPE: u8 = b'Y';
 const MESSAGE: u8 = b'M';
@@ -93,7 +95,7 @@ impl Encoder {
 
     /// Returns the number of changes in the spool.
     pub(crate) fn end(&mut self) -> Result<u64> {
-        self.push_truncation().map(|()| std::mem::take(&mut self.change_count))
+        self.push_truncation(Identities::Continue).map(|()| std::mem::take(&mut self.change_count))
     }
 
     pub(crate) fn truncate(&mut self, table: &Table) -> Result<()> {
@@ -123,7 +125,7 @@ impl Encoder {
             None => return Ok(()),
         }];
         message.put_u32(table.oid);
-        self.push_truncation()?;
+        self.push_truncation(Identities::Continue)?;
         self.describe(table, &choice)?;
         let tuple = |kind, row| Tuple { kind, table, choice: &choice, row, spilled };
         match (old, new, table.identity_index()) {
@@ -151,7 +153,7 @@ impl Encoder {
         self.put_string(&logical.prefix, &mut message)?;
         message.put_u32(logical.content.len() as u32);
         message.put_slice(&logical.content);
-        self.push_truncation()?;
+        self.push_truncation(Identities::Continue)?;
         self.change_count += 1;
         self.spool.push(&message).map(|()| true)
     }
@@ -165,13 +167,16 @@ impl Encoder {
         Ok(choice)
     }
 
-    pub(crate) fn push_truncation(&mut self) -> Result<()> {
+    pub(crate) fn push_truncation(&mut self, identities: Identities) -> Result<()> {
         if self.truncated.is_empty() {
             return Ok(());
         }
         let mut message = vec![b'T'];
         message.put_u32(self.truncated.len() as u32);
-        message.put_u8(NO_FLAGS);
+        message.put_u8(match identities {
+            Identities::Continue => NO_FLAGS,
+            Identities::Restart => RESTART_IDENTITY,
+        });
         self.truncated.drain(..).for_each(|oid| message.put_u32(oid));
         self.change_count += 1;
         self.spool.push(&message)

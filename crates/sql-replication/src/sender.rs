@@ -119,7 +119,7 @@ impl Sender {
                 self.encoder.use_catalog(catalog);
             }
             Event::Truncate(table) => self.encoder.truncate(&table)?,
-            Event::EndOfTruncation => self.encoder.push_truncation()?,
+            Event::EndOfTruncation(identities) => self.encoder.push_truncation(identities)?,
             Event::Row { table, old, new, spilled } => {
                 self.encoder.change(&table, old.as_deref(), new.as_deref(), spilled.as_deref())?;
             }

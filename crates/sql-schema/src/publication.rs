@@ -49,6 +49,7 @@ pub struct PublicationEntry {
 #[derive(PartialEq)]
 struct Terms<'a> {
     publication: Oid,
+    database: Oid,
     operations: &'a [Operation],
     has_generated_columns: bool,
     is_via_root: bool,
@@ -202,6 +203,7 @@ impl Publication {
         let shown = self.shown(catalog, table);
         Some(Terms {
             publication: self.oid,
+            database: self.database,
             operations: &self.operations,
             has_generated_columns: self.has_generated_columns,
             is_via_root: self.is_via_root,
@@ -243,12 +245,27 @@ impl Catalog {
     /// Whether both catalogs have this table in the same publications, and on the same terms. A missing
     /// table is in no publication.
     pub fn publishes_alike(&self, other: &Self, table: Oid) -> bool {
-        let mut own = self.all_publications().filter_map(|it| it.terms(self, table)).peekable();
-        // A stream follows a renamed publication only while no other has its name, so all names count.
-        let [names, other_names] =
-            [self, other].map(|catalog| catalog.all_publications().map(|it| &it.name));
-        (own.peek().is_none() || names.eq(other_names))
-            && own.eq(other.all_publications().filter_map(|it| it.terms(other, table)))
+        // A stream follows a renamed publication only while no other has its name. So all names in the
+        // table's database count.
+        let has_same_names = |Terms { database, .. }: Terms<'_>| {
+            let names = self.publications(database).map(|it| &it.name);
+            names.eq(other.publications(database).map(|it| &it.name))
+        };
+        self.terms_of(table).eq(other.terms_of(table))
+            && self.terms_of(table).next().is_none_or(has_same_names)
+    }
+
+    /// Whether a stream that has this table under both catalogs has it on the same terms. If the table
+    /// is in a single publication, the stream has that publication under any name.
+    pub fn streams_alike(&self, other: &Self, table: Oid) -> bool {
+        if self.terms_of(table).count() == 1 {
+            return self.terms_of(table).eq(other.terms_of(table));
+        }
+        self.publishes_alike(other, table)
+    }
+
+    fn terms_of(&self, table: Oid) -> impl Iterator<Item = Terms<'_>> {
+        self.all_publications().filter_map(move |it| it.terms(self, table))
     }
 
     /// A publication whose subscribers could not follow a rewrite of this table below format level 4. A

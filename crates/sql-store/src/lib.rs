@@ -43,8 +43,8 @@ mod xmin;
 mod zones;
 
 pub use change_log::{
-    CatalogBefore, ChangedColumns, LogEntry, LoggedChange, LoggedTruncation, MESSAGES, Regrouping,
-    Rewrite,
+    CatalogBefore, ChangedColumns, Identities, LogEntry, LoggedChange, LoggedTruncation, MESSAGES,
+    Regrouping, Rewrite,
 };
 pub use check::{CheckRequest, CheckStep, Finding, Findings, Problem, StorageCheck};
 pub use events::{Cause, Event, EventKind, QueuedTrigger, Timing};

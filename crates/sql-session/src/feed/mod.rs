@@ -206,7 +206,7 @@ impl FeedRows {
                 record(self.at, "drop", [name, Value::Null, Value::Null])
             }
             // Only slots ask for these.
-            Event::Message(_) | Event::EndOfTruncation => return Ok(None),
+            Event::Message(_) | Event::EndOfTruncation(_) => return Ok(None),
             Event::Commit(_) if !self.needs_commit_row => return Ok(None),
             Event::Commit(at) => record(at, "commit", Default::default()),
             Event::Progress(at) => record(at, "progress", Default::default()),
@@ -268,7 +268,7 @@ impl FeedRows {
                 | Event::Drop(_)
                 | Event::Commit(_)
                 | Event::Message(_)
-                | Event::EndOfTruncation,
+                | Event::EndOfTruncation(_),
             )
             | None => {}
         }

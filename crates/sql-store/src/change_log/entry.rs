@@ -27,6 +27,7 @@ const MESSAGE: u8 = 3;
 const DEFINITION: u8 = 4;
 const REGROUPING: u8 = 5;
 const REWRITE: u8 = 6;
+const RESTART: u8 = 7;
 
 /// What one key of a change log says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,6 +75,11 @@ pub enum LogEntry {
         ordinal: u64,
         /// The table.
         rewrite: Rewrite,
+    },
+    /// Marks a TRUNCATE that has RESTART IDENTITY. It needs format level 4.
+    Restart {
+        /// That of the truncation.
+        ordinal: u64,
     },
 }
 
@@ -149,6 +155,7 @@ impl LogEntry {
             DEFINITION => Self::Definition { ordinal, descriptor: value },
             REGROUPING => Self::Regrouping { ordinal, regrouping: record::decode(&value)? },
             REWRITE => Self::Rewrite { ordinal, rewrite: record::decode(&value)? },
+            RESTART => record::decode::<()>(&value).map(|()| Self::Restart { ordinal })?,
             _ => return Err(damaged()),
         })
     }
@@ -162,6 +169,7 @@ impl LogEntry {
             Self::Definition { ordinal, .. } => (keys::logged_data(storage), *ordinal, DEFINITION),
             Self::Regrouping { ordinal, .. } => (keys::logged_data(storage), *ordinal, REGROUPING),
             Self::Rewrite { ordinal, .. } => (keys::logged_data(storage), *ordinal, REWRITE),
+            Self::Restart { ordinal } => (keys::logged_data(storage), *ordinal, RESTART),
         };
         key.put_u64(epoch.0);
         key.put_u64(ordinal);
@@ -178,6 +186,7 @@ impl LogEntry {
             Self::Definition { descriptor, .. } => descriptor,
             Self::Regrouping { regrouping, .. } => record::encode(&regrouping),
             Self::Rewrite { rewrite, .. } => record::encode(&rewrite),
+            Self::Restart { .. } => record::encode(&()),
         }
     }
 }
@@ -204,6 +213,16 @@ mod tests {
         let stored = entry.clone().into_value();
         assert_eq!(hex::encode(&key), format!("1000000001fffd{:016x}{:016x}06", 2, 7));
         assert_eq!(hex::encode(&stored), "0104090106");
+        assert_eq!(LogEntry::decode(&key, stored).unwrap(), entry);
+    }
+
+    #[test]
+    fn a_restart_matches_its_sample_of_level_4() {
+        let entry = LogEntry::Restart { ordinal: 7 };
+        let key = entry.key(MESSAGES, Epoch(2));
+        let stored = entry.clone().into_value();
+        assert_eq!(hex::encode(&key), format!("1000000001fffd{:016x}{:016x}07", 2, 7));
+        assert_eq!(hex::encode(&stored), "01");
         assert_eq!(LogEntry::decode(&key, stored).unwrap(), entry);
     }
 

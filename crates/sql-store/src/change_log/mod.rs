@@ -10,6 +10,7 @@
 //! | an update or deletion of a committed version | its ordinal |
 //! | an update or deletion of the transaction's own version | its ordinal, and that version |
 //! | a truncation | its ordinal, and the storage that it has replaced |
+//! | a truncation with RESTART IDENTITY | also a [marker](LogEntry::Restart), among the messages |
 //! | a changed table joins or leaves a publication, or gets other terms there | a [`Regrouping`], among the messages |
 //! | a rewrite | a [`Rewrite`], among the messages |
 //!
@@ -28,4 +29,5 @@ mod writer;
 pub use entry::{LogEntry, LoggedChange, LoggedTruncation, MESSAGES, Regrouping, Rewrite};
 pub use regrouping::CatalogBefore;
 pub use rewrite::ChangedColumns;
+pub use writer::Identities;
 pub(crate) use writer::{ChangeLog, LogWriter, check_message_size};

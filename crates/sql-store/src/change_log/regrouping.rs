@@ -56,8 +56,6 @@ impl<'a> LogWriter<'a> {
         let draft = self.draft;
         let (before, after) = (&*start.catalog, &*draft.catalog);
         let changed = BTreeSet::from_iter(draft.objects_changed_after(0));
-        // The statement may have waited for its other objects, so `before` can have them outdated.
-        let changed_earlier = BTreeSet::from_iter(draft.objects_changed_until(start.change_count));
         let has_changed = |table: &Arc<Table>| {
             written.contains_key(&table.storage) || draft.has_created(table.storage)
         };
@@ -70,11 +68,16 @@ impl<'a> LogWriter<'a> {
         regrouped.extend(rewritten.iter().map(|own| own.old.oid).filter(|oid| {
             before.table(*oid).is_some_and(|old| has_changed(old) && before.is_published(old))
         }));
-        for old in regrouped.into_iter().filter_map(|oid| before.table(oid)) {
-            let definitions = self.changed_definitions(before, old, &changed_earlier);
-            self.log_regrouping(old, definitions).await?;
-            if self.access.format_level() >= FormatLevel::FOUR && !before.is_published(old) {
-                self.change_log.make().excuse_rewrite(old);
+        if !regrouped.is_empty() {
+            // The statement may have waited for its other objects, so `before` can have them outdated.
+            let changed_earlier =
+                BTreeSet::from_iter(draft.objects_changed_until(start.change_count));
+            for old in regrouped.into_iter().filter_map(|oid| before.table(oid)) {
+                let definitions = self.changed_definitions(before, old, &changed_earlier);
+                self.log_regrouping(old, definitions).await?;
+                if self.access.format_level() >= FormatLevel::FOUR && !before.is_published(old) {
+                    self.change_log.make().excuse_rewrite(old);
+                }
             }
         }
         for table in rewritten {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Epoch, Transaction, VALUE_BYTES_MAX};
 use quorate_sql_resources::{OnDemand, on_demand};
 use quorate_sql_schema::{Catalog, Message, Object, Row, StorageId, Table};
@@ -25,7 +26,10 @@ const CHANGES_PER_ENTRY: usize = 4096;
 const MESSAGE_BYTES_MAX: usize = VALUE_BYTES_MAX - 1024;
 
 /// What a transaction remembers about its changes to published tables. A rollback to a savepoint
-/// leaves it as it is, which can only cause a needless entry.
+/// leaves it as it is. That can cause a needless entry, or a needless refusal of a rewrite below format
+/// level 4. A rewrite also stays [excused](Self::excuse_rewrite) without its regrouping. If this
+/// transaction publishes the table again, it logs a new regrouping. If another transaction does, a slot
+/// finds a rewrite without an entry beside the logged truncations.
 #[derive(Default)]
 pub(crate) struct ChangeLog {
     has_changes: bool,
@@ -39,12 +43,22 @@ pub(crate) struct ChangeLog {
 
 on_demand!(ChangeLog);
 
+/// What a TRUNCATE does to the sequences of its tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Identities {
+    /// They go on counting.
+    Continue,
+    /// RESTART IDENTITY.
+    Restart,
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct Truncation {
     pub(super) ordinal: u64,
     pub(super) former: StorageId,
     successor: StorageId,
     table: Oid,
+    identities: Identities,
     /// If not, the table was unpublished, and only a later regrouping or publication needs the truncation.
     is_logged: bool,
 }
@@ -164,14 +178,15 @@ impl LogWriter<'_> {
         write(&mut self.access.inner, table.storage, epoch, entry).await
     }
 
-    pub(crate) fn log_truncation(&mut self, tables: &[Arc<Table>]) {
+    pub(crate) fn log_truncation(&mut self, tables: &[Arc<Table>], identities: Identities) {
         let ordinal = self.access.shared.new_number();
         for table in tables {
             let Some(now) = self.draft.catalog.table(table.oid) else { continue };
             let former = table.storage;
             let successor = now.storage;
             let is_logged = self.logs_changes_of(table);
-            let truncation = Truncation { ordinal, former, successor, table: table.oid, is_logged };
+            let truncation =
+                Truncation { ordinal, former, successor, table: table.oid, identities, is_logged };
             self.change_log.make().truncations.push(truncation);
             self.change_log.make().has_changes |= is_logged;
         }
@@ -186,6 +201,7 @@ impl LogWriter<'_> {
             truncation.is_logged |= committed.table(truncation.table).is_some()
                 && catalog.table(truncation.table).is_some_and(|now| catalog.is_published(now));
         }
+        self.write_restarts().await?;
         let mut entries = Vec::new();
         for object in self.draft.changes().into_values().flatten() {
             let Object::Table(table) = object else { continue };
@@ -209,6 +225,25 @@ impl LogWriter<'_> {
         let epoch = self.access.epoch();
         for (storage, entry) in entries {
             write(&mut self.access.inner, storage, epoch, entry).await?;
+        }
+        Ok(())
+    }
+
+    /// Also for the truncations that only a regrouping lists.
+    async fn write_restarts(&mut self) -> Attempt {
+        if self.access.format_level() < FormatLevel::FOUR {
+            return Ok(());
+        }
+        let ordinals: BTreeSet<u64> = self
+            .change_log
+            .truncations
+            .iter()
+            .filter(|own| own.is_logged && own.identities == Identities::Restart)
+            .map(|own| own.ordinal)
+            .collect();
+        let epoch = self.access.epoch();
+        for ordinal in ordinals {
+            write(&mut self.access.inner, MESSAGES, epoch, LogEntry::Restart { ordinal }).await?;
         }
         Ok(())
     }

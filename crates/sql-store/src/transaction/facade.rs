@@ -12,7 +12,7 @@ use quorate_sql_schema::{
 use quorate_sql_types::{Oid, Result, SqlError, Value};
 
 use crate::advisory::Requester;
-use crate::change_log::{CatalogBefore, ChangedColumns, LogWriter, check_message_size};
+use crate::change_log::{CatalogBefore, ChangedColumns, Identities, LogWriter, check_message_size};
 use crate::errors::Attempt;
 use crate::events::EventScheduler;
 use crate::statistics::{OwnRows, StatisticsView};
@@ -304,17 +304,18 @@ impl SqlTransaction {
     }
 
     /// Follows one TRUNCATE. The tables have the descriptors from before it.
-    pub fn log_truncation(&mut self, tables: &[Arc<Table>]) {
-        self.log_writer().log_truncation(tables);
+    pub fn log_truncation(&mut self, tables: &[Arc<Table>], identities: Identities) {
+        self.log_writer().log_truncation(tables, identities);
     }
 
     /// Precedes the rewrite of a table.
     ///
     /// # Errors
     /// 55000 if it is published below format level 4, where a slot would delete and insert its rows.
+    /// Also if it was published at earlier changes of the transaction, which a slot would lose.
     pub async fn admit_rewrite(&mut self, table: &Table) -> Result<()> {
         let committed = &self.draft.committed;
-        if !self.catalog().is_published(table)
+        if !self.change_log.covers(table, &self.draft.catalog)
             && !committed.table(table.oid).is_some_and(|own| committed.is_published(own))
         {
             return Ok(());

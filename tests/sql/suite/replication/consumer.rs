@@ -89,7 +89,8 @@ fn describe(mut data: Bytes) -> String {
     let (letter, number) = (char::from(data.get_u8()), data.get_u32());
     let mut words = vec![letter.to_string()];
     match letter {
-        'T' => words.push(number.to_string()),
+        'T' if data[0] == 0 => words.push(number.to_string()),
+        'T' => words.push(format!("{number} flags {}", data[0])),
         'R' | 'Y' => words.push([string(&mut data), string(&mut data)].join(".")),
         _ => {}
     }

@@ -125,6 +125,13 @@ const CASES: &[Case] = &[
             INSERT INTO t VALUES (3, 3); INSERT INTO u VALUES (2)",
         messages: "I N(1); I N(3,3)",
     },
+    // An unrelated publication does not hide the transaction's new objects from a change.
+    Case {
+        setup: "CREATE TABLE registry (r regclass); ALTER PUBLICATION p ADD TABLE registry",
+        transaction: "CREATE TABLE s.x (); INSERT INTO registry VALUES ('s.x'::regclass);
+            CREATE PUBLICATION other FOR TABLE s.x",
+        messages: "I N(s.x)",
+    },
     // A table stays, on other terms.
     Case {
         setup: "ALTER PUBLICATION p ADD TABLE t WHERE (a = 1)",
@@ -218,6 +225,46 @@ async fn the_first_publication_omits_an_earlier_rewrite_and_keeps_a_later_trunca
     let mut consumer = Consumer::connect(cluster.nodes[0].port).await;
     consumer.start("p").await.unwrap();
     assert_eq!(changes(&mut consumer).await, ["I N(2)", "T 1"]);
+}
+
+#[tokio::test]
+async fn a_later_regrouping_does_not_turn_that_rewrite_into_a_truncation() {
+    let cluster = start(1, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE TABLE t AS SELECT 1 AS a; CREATE TABLE u AS TABLE t").await;
+    rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
+    let transaction = "ALTER TABLE t ADD PRIMARY KEY (a); CREATE PUBLICATION p FOR ALL TABLES;
+        TRUNCATE u; CREATE PUBLICATION tmp; DROP PUBLICATION tmp";
+    rows(session, transaction).await;
+    let mut consumer = Consumer::connect(cluster.nodes[0].port).await;
+    consumer.start("p").await.unwrap();
+    assert_eq!(changes(&mut consumer).await, ["T 1"]);
+}
+
+/// The last truncation is only in the regrouping of its dropped table.
+async fn truncations_with_restarts(port: u16) -> Vec<String> {
+    let (session, mut consumer) = (&mut connect(port).await, Consumer::connect(port).await);
+    rows(session, &format!("{SCHEMA}; ALTER PUBLICATION p ADD TABLE t, u")).await;
+    rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
+    let transaction = "BEGIN; TRUNCATE t, u RESTART IDENTITY;
+        SAVEPOINT s; TRUNCATE t RESTART IDENTITY; ROLLBACK TO s; TRUNCATE t;
+        TRUNCATE u RESTART IDENTITY; DROP TABLE u; COMMIT";
+    rows(session, transaction).await;
+    consumer.start("p").await.unwrap();
+    changes(&mut consumer).await
+}
+
+#[tokio::test]
+async fn a_truncation_carries_restart_identity() {
+    let cluster = start(1, &[]).await;
+    let messages = truncations_with_restarts(cluster.nodes[0].port).await;
+    assert_eq!(messages, ["T 2 flags 2", "T 1", "T 1 flags 2"]);
+}
+
+#[tokio::test]
+async fn restart_identity_needs_format_level_4() {
+    let cluster = start(1, &["--hold-format-level=3"]).await;
+    assert_eq!(truncations_with_restarts(cluster.nodes[0].port).await, ["T 2", "T 1", "T 1"]);
 }
 
 /// A subscriber may have copied the table in between, with the rows that the truncation removes.

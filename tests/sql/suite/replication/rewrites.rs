@@ -175,6 +175,11 @@ async fn a_published_table_is_not_rewritten_below_format_level_4() {
     let rewrite = "ALTER TABLE t ADD PRIMARY KEY (a)";
     assert_eq!(code(session.query(rewrite).await), "55000");
     rows(session, "DROP PUBLICATION p").await;
+    // A slot would lose this insert.
+    let publish = "CREATE PUBLICATION p FOR TABLE t";
+    let sql =
+        format!("{publish}; INSERT INTO t VALUES (2); DROP PUBLICATION p; {rewrite}; {publish}");
+    assert_eq!(code(session.query(&sql).await), "55000");
     rows(session, rewrite).await;
 }
 
