@@ -76,7 +76,7 @@ impl<'a> LogWriter<'a> {
                 let definitions = self.changed_definitions(before, old, &changed_earlier);
                 self.log_regrouping(old, definitions).await?;
                 if self.access.format_level() >= FormatLevel::FOUR && !before.is_published(old) {
-                    self.change_log.make().excuse_rewrite(old);
+                    self.change_log.make().excuse_rewrite(old, draft.change_count());
                 }
             }
         }

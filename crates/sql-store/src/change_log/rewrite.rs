@@ -38,21 +38,33 @@ pub(super) struct NotedRewrite {
     former: StorageId,
     changed: ChangedColumns,
     pub(super) is_logged: bool,
+    /// The draft's count of changes when a regrouping took the place of its entry.
+    excused_at: Option<usize>,
 }
 
 impl ChangeLog {
     pub(crate) fn note_rewrite(&mut self, old: &Table, new: &Table, changed: ChangedColumns) {
-        let rewrite = NotedRewrite { former: old.storage, changed, is_logged: false };
+        let rewrite =
+            NotedRewrite { former: old.storage, changed, is_logged: false, excused_at: None };
         self.rewrites.insert(new.storage, rewrite);
     }
 
     /// A rewrite from before the first publication has no entry. Once a regrouping tells slots to omit
     /// the table's earlier changes, it needs none.
-    pub(super) fn excuse_rewrite(&mut self, table: &Table) {
+    pub(super) fn excuse_rewrite(&mut self, table: &Table, change_count: usize) {
         let truncations = self.truncations_to(table.storage);
         let first = truncations.last().map_or(table.storage, |truncation| truncation.former);
-        if let Some(noted) = self.rewrites.get_mut(&first) {
-            noted.is_logged = true;
+        if let Some(noted) = self.rewrites.get_mut(&first).filter(|noted| !noted.is_logged) {
+            (noted.is_logged, noted.excused_at) = (true, Some(change_count));
+        }
+    }
+
+    /// A rollback to this count of the draft's changes removes the later regroupings.
+    pub(crate) fn withdraw_excuses(&mut self, change_count: usize) {
+        for noted in self.rewrites.values_mut() {
+            if noted.excused_at.take_if(|count| *count > change_count).is_some() {
+                noted.is_logged = false;
+            }
         }
     }
 

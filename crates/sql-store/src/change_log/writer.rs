@@ -26,10 +26,8 @@ const CHANGES_PER_ENTRY: usize = 4096;
 const MESSAGE_BYTES_MAX: usize = VALUE_BYTES_MAX - 1024;
 
 /// What a transaction remembers about its changes to published tables. A rollback to a savepoint
-/// leaves it as it is. That can cause a needless entry, or a needless refusal of a rewrite below format
-/// level 4. A rewrite also stays [excused](Self::excuse_rewrite) without its regrouping. If this
-/// transaction publishes the table again, it logs a new regrouping. If another transaction does, a slot
-/// finds a rewrite without an entry beside the logged truncations.
+/// only [withdraws excuses](Self::withdraw_excuses). The rest can cause a needless entry, or a needless
+/// refusal of a rewrite below format level 4.
 #[derive(Default)]
 pub(crate) struct ChangeLog {
     has_changes: bool,

@@ -302,6 +302,9 @@ impl SqlTransaction {
         self.scheduler().restore_deferrals(&savepoint.deferrals);
         self.written.clone_from(&savepoint.written);
         self.draft.truncate(savepoint.change_count, &self.access.shared);
+        if let Some(change_log) = self.change_log.if_made() {
+            change_log.withdraw_excuses(savepoint.change_count);
+        }
         self.verified.note_unlocked_reads(
             &self.access.inner,
             &self.locks,

@@ -285,3 +285,22 @@ async fn the_publication_of_another_transaction_gets_all_changes() {
     consumer.start("p").await.unwrap();
     assert_eq!(changes(&mut consumer).await, ["T 1", "I N(3,3)"]);
 }
+
+/// The rewrite has no entry, and its regrouping is rolled back. It must not pass for a truncation.
+#[tokio::test]
+async fn a_publication_that_is_rolled_back_excuses_no_rewrite() {
+    let cluster = start(1, &[]).await;
+    let (writer, other) = (&mut cluster.connect(0).await, &mut cluster.connect(0).await);
+    let tables = "CREATE TABLE t (a int); CREATE TABLE u (a int PRIMARY KEY); \
+        INSERT INTO u VALUES (1)";
+    rows(writer, tables).await;
+    rows(writer, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
+    let transaction = "BEGIN; ALTER TABLE t ADD PRIMARY KEY (a);
+        SAVEPOINT s; CREATE PUBLICATION undone FOR ALL TABLES; ROLLBACK TO s; TRUNCATE u";
+    rows(writer, transaction).await;
+    rows(other, "CREATE PUBLICATION p FOR ALL TABLES").await;
+    rows(writer, "COMMIT").await;
+    let mut consumer = Consumer::connect(cluster.nodes[0].port).await;
+    consumer.start("p").await.unwrap();
+    assert_eq!(changes(&mut consumer).await, ["D K(1)"]);
+}
