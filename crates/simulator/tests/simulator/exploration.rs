@@ -23,7 +23,7 @@ fn messages(bounds: Bounds) -> usize {
 }
 
 #[test]
-fn a_read_covers_what_was_committed_under_any_leader() {
+fn reads_of_two_voters_outlast_a_change_of_leader() {
     let without = Bounds { terms: 2, ..pair() };
     assert!(messages(Bounds { reads: 1, ..without.clone() }) > messages(without));
 }
