@@ -1,7 +1,7 @@
 //! The parts of the source's server that no import can move. The user must name each, both at the
 //! start and at the switch, since the source can get more of them meanwhile.
 
-use crate::database::{MAINTENANCE, READ_ONLY};
+use crate::database::{MAINTENANCE, OWN_OID, READ_ONLY};
 use crate::side::Session;
 use crate::skips::Omission;
 use crate::{Import, Result, settings};
@@ -65,7 +65,13 @@ pub(crate) async fn find(import: &Import<'_>, source: &mut Session) -> Result<Ve
 /// A session overrides that setting, but keeps the value from its login. So this needs a new session:
 /// an older one may have logged in behind the fence of an interrupted switch.
 async fn is_read_only(import: &Import<'_>) -> Result<bool> {
-    let sql = format!("reset_val::bool FROM pg_settings WHERE name = '{READ_ONLY}'");
+    // The import's role may have a value of its own, which hides that of the database.
+    let sql = format!(
+        "coalesce((SELECT split_part(setting, '=', 2) \
+           FROM pg_db_role_setting, unnest(setconfig) setting \
+           WHERE setdatabase = {OWN_OID} AND setrole = 0 AND setting ^@ '{READ_ONLY}='), \
+         (SELECT reset_val FROM pg_settings WHERE name = '{READ_ONLY}'))::bool"
+    );
     import.source.open().await?.holds(&sql).await
 }
 

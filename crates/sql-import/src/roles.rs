@@ -5,7 +5,7 @@ use crate::quote::{identifier, literal};
 use crate::settings::{self, Settings};
 use crate::side::Session;
 use crate::skips::Omission;
-use crate::{Import, ImportError, Result, gains, slot, state};
+use crate::{Import, ImportError, Result, gains, state};
 
 /// Version 16 has added two options, and a row for each grantor.
 pub(crate) const MEMBERSHIPS: &str = "SELECT g.rolname, u.rolname, 'ADMIN ' || bool_or(admin_option) \
@@ -13,6 +13,10 @@ pub(crate) const MEMBERSHIPS: &str = "SELECT g.rolname, u.rolname, 'ADMIN ' || b
       || ', SET ' || bool_or(coalesce((to_jsonb(m)->>'set_option')::bool, true)) \
     FROM pg_auth_members m JOIN pg_roles g ON g.oid = roleid JOIN pg_roles u ON u.oid = member \
     GROUP BY 1, 2 ORDER BY 1, 2";
+/// Begins the comment on a role of an unfinished import of this source. The digest of its copied
+/// password follows, which reveals nothing without the hash's salt.
+const MARK: &str =
+    "(SELECT 'Belongs to the unfinished import of ' || source || ': ' FROM quorate_import.state)";
 
 pub(crate) struct Role {
     /// Not quoted.
@@ -117,50 +121,42 @@ pub(crate) async fn hand_over(
     compared.map(|()| copied)
 }
 
-/// Begins the comment on a role of an unfinished import of this source. The digest of its copied
-/// password follows, which reveals nothing without the hash's salt.
-async fn mark(import: &Import<'_>) -> Result<String> {
-    Ok(literal(&format!("Belongs to the unfinished import of {}: ", slot::identify(import).await?)))
-}
-
 /// Roles outlast an abandoned or dropped copy, and the state in it. Without a mark, they would keep
 /// outdated passwords and logins through the next import.
-async fn mark_own(import: &Import<'_>, target: &mut Session) -> Result<()> {
+async fn mark_own(target: &mut Session) -> Result<()> {
     let sql = format!(
         "SELECT format('COMMENT ON ROLE %I IS %L', name, mark) \
          FROM quorate_import.roles JOIN pg_roles r ON rolname = name, \
-           concat({}, password_digest) mark \
-         WHERE shobj_description(r.oid, 'pg_authid') IS DISTINCT FROM mark",
-        mark(import).await?
+           concat({MARK}, password_digest) mark \
+         WHERE shobj_description(r.oid, 'pg_authid') IS DISTINCT FROM mark"
     );
-    run_each(target, &sql).await
+    run_all(target, &sql).await
 }
 
 /// Makes the marked roles of an earlier import this import's own.
-pub(crate) async fn adopt_marked(import: &Import<'_>, target: &mut Session) -> Result<()> {
-    let start = mark(import).await?;
+pub(crate) async fn adopt_marked(target: &mut Session) -> Result<()> {
     let sql = format!(
         "INSERT INTO quorate_import.roles \
-         SELECT rolname, nullif(substr(mark, length({start}) + 1), '') \
-         FROM pg_roles r, shobj_description(r.oid, 'pg_authid') mark WHERE starts_with(mark, {start})"
+         SELECT rolname, nullif(substr(mark, length({MARK}) + 1), '') \
+         FROM pg_roles r, shobj_description(r.oid, 'pg_authid') mark WHERE starts_with(mark, {MARK})"
     );
     target.query(&sql).await.map(drop)
 }
 
 /// After the switch, no import may change these roles.
-pub(crate) async fn remove_marks(import: &Import<'_>, target: &mut Session) -> Result<()> {
+pub(crate) async fn remove_marks(target: &mut Session) -> Result<()> {
     let sql = format!(
         "SELECT format('COMMENT ON ROLE %I IS NULL', rolname) FROM pg_roles r \
-         WHERE starts_with(shobj_description(r.oid, 'pg_authid'), {})",
-        mark(import).await?
+         WHERE starts_with(shobj_description(r.oid, 'pg_authid'), {MARK})"
     );
-    run_each(target, &sql).await
+    run_all(target, &sql).await
 }
 
 /// Runs the statements that a query returns.
-async fn run_each(target: &mut Session, sql: &str) -> Result<()> {
-    for statement in target.column(sql).await? {
-        target.query(&statement).await?;
+async fn run_all(target: &mut Session, sql: &str) -> Result<()> {
+    let statements = target.column(sql).await?;
+    if !statements.is_empty() {
+        target.query(&statements.join(";")).await?;
     }
     Ok(())
 }
@@ -247,6 +243,8 @@ pub(crate) async fn copy(
         let sql = format!("ALTER ROLE {} NOLOGIN", identifier(name));
         run(target, format!("lock the dropped role {name}"), &sql).await?;
     }
+    // No role may exist without its mark.
+    target.query("BEGIN").await?;
     for role in &roles {
         let name = &role.name;
         let sql = if !existing.contains(name) {
@@ -266,7 +264,8 @@ pub(crate) async fn copy(
         };
         run(target, format!("copy ROLE {name}"), &format!("{sql}; {}", role.record())).await?;
     }
-    mark_own(import, target).await?;
+    mark_own(target).await?;
+    target.query("COMMIT").await?;
     copy_memberships(import, &own, &closed, source, target).await?;
     settings::copy(import, target).await
 }

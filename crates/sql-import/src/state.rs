@@ -115,7 +115,7 @@ impl State {
         );
         let id = target.value(&sql).await?;
         import.role_map.record(target).await?;
-        roles::adopt_marked(import, target).await?;
+        roles::adopt_marked(target).await?;
         let mut steps = entries.to_vec();
         for entry in entries {
             grants::close_routine(&mut steps, entry);

@@ -196,6 +196,7 @@ impl Work<'_> {
         for trigger in triggers {
             self.target.query(&trigger.restore).await?;
         }
+        roles::remove_marks(&mut self.target).await?;
         let copy = identifier(self.import.target.database());
         let sql = format!("ALTER DATABASE {copy} RESET {READ_ONLY}; {}", Phase::Switched.enter());
         self.target.query(&sql).await.map(drop)
@@ -294,7 +295,6 @@ impl Work<'_> {
         self.publication.remove(self.import).await?;
         self.import.report("The import's slot and publication are removed from PostgreSQL.");
         way_back::report(self.import, &mut self.source, &mut self.target).await?;
-        roles::remove_marks(self.import, &mut self.target).await?;
         state::remove(self.import).await
     }
 }
