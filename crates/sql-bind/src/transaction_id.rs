@@ -59,9 +59,18 @@ impl TransactionIds {
                 Op::Subquery(own) => {
                     subquery_outputs(plan, own).iter().any(|output| self.holds_xmin(plan, output))
                 }
+                _ if is_xmax(uncast(expr)) => false,
                 Op::Coalesce | Op::Case | Op::Window(..) => {
                     uncast(expr).args.iter().any(|value| self.holds_xmin(plan, value))
                 }
+                // A simple CASE, or NULLIF, which ends with its operand.
+                Op::Let => match &uncast(expr).args[..] {
+                    [operand, body] => {
+                        let is_result = body.args.last() == Some(&operand.as_operand());
+                        self.holds_xmin(plan, body) || is_result && self.holds_xmin(plan, operand)
+                    }
+                    _ => false,
+                },
                 _ => is_xmin(expr),
             }
     }
@@ -143,6 +152,12 @@ pub(crate) fn uncast(expr: &Expr) -> &Expr {
 
 fn is_xmin(expr: &Expr) -> bool {
     matches!(uncast(expr).op, Op::System(SystemColumn::Xmin | SystemColumn::TrackedXmin { .. }))
+}
+
+/// `xmax` is bound as a CASE on the handle of the replaced row, with `xmin` as its last result.
+fn is_xmax(expr: &Expr) -> bool {
+    matches!((&expr.op, &expr.args[..]), (Op::Case, [is_new, _, own])
+        if is_xmin(own) && is_new.args.first().is_some_and(|handle| handle.ty == Type::BYTEA))
 }
 
 fn not_a_transaction() -> SqlError {

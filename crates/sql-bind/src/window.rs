@@ -14,6 +14,7 @@ use crate::collation::{Compared, finish_call};
 use crate::names::{Clause, Names};
 use crate::order::order_of;
 use crate::select::check_column_count;
+use crate::transaction_id::TransactionIds;
 use crate::typer::Typer;
 use crate::{Binder, Rows, error, unsupported};
 
@@ -239,7 +240,7 @@ pub(crate) fn apply_windows(
     let mut steps = Vec::new();
     let mut computed = Vec::new();
     for (place, mut window) in windows.into_iter().enumerate() {
-        let calls = take_calls(typer.plan, rows, place);
+        let calls = take_calls(typer.plan, typer.xids, rows, place);
         if calls.is_empty() {
             continue;
         }
@@ -282,12 +283,18 @@ pub(crate) fn apply_windows(
 }
 
 /// Replaces the calls over one window with variables.
-fn take_calls(plan: &mut Plan, rows: &mut Rows<'_>, window: usize) -> Vec<AggregateCall> {
+fn take_calls(
+    plan: &mut Plan,
+    xids: &mut TransactionIds,
+    rows: &mut Rows<'_>,
+    window: usize,
+) -> Vec<AggregateCall> {
     let mut calls = Vec::new();
     for column in &mut rows.columns {
         column.expr.replace(&mut |part| match (&part.op, &part.args[..]) {
             (Op::Window(function, place), [args @ .., filter]) if *place == window => {
                 let var = plan.new_var();
+                xids.trace_xids(plan, part, var);
                 let spec = AggregateSpec {
                     function: function.clone(),
                     distinct: false,
