@@ -100,7 +100,11 @@ async fn run(ddl: &Ddl, context: Context<'_>) -> Result<String> {
     let may_regroup = creates_publication
         || matches!(
             ddl,
-            Ddl::AlterRelation(_) | Ddl::AlterPublication(..) | Ddl::Drop(_) | Ddl::Access(_)
+            Ddl::AlterRelation(_)
+                | Ddl::AlterPublication(..)
+                | Ddl::Rename(..)
+                | Ddl::Drop(_)
+                | Ddl::Access(_)
         );
     let catalog_before = (creates_publication || statement.transaction().has_publications())
         .then(|| statement.transaction().catalog_before_regrouping());

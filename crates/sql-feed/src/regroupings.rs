@@ -1,5 +1,5 @@
 //! Decides how a slot shows the changes that precede a *regrouping* in their transaction: a statement
-//! that alters how their table is published, or rewrites it.
+//! that alters how their table is published or described, or rewrites it.
 //!
 //! A change belongs to the first regrouping of its table that follows it. Without one, the schema of
 //! the commit applies.
@@ -86,7 +86,8 @@ impl Regroupings {
                     let place = FormerPlace::new(catalog, &regrouping, selector).map(|former| {
                         if !precedes_rewrite
                             && after.shows_alike(&former.followed)
-                            && former.catalog.streams_alike(&after.catalog, regrouping.table)
+                            && former.catalog.publishes_alike(&after.catalog, regrouping.table)
+                            && former.catalog.describes_alike(&after.catalog, regrouping.table)
                         {
                             return Place::AT_COMMIT;
                         }

@@ -58,6 +58,17 @@ struct Terms<'a> {
     filter: Option<&'a StoredSql>,
 }
 
+/// What a slot tells a subscriber about a table, apart from the types, which only a rewrite changes.
+#[derive(PartialEq)]
+struct Description<'a> {
+    schema: Option<&'a str>,
+    name: &'a str,
+    columns: Vec<(ColumnId, &'a str)>,
+    identity_kind: u8,
+    /// Positions of columns.
+    identity: Vec<usize>,
+}
+
 /// A kind of change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Operation {
@@ -255,13 +266,24 @@ impl Catalog {
             && self.terms_of(table).next().is_none_or(has_same_names)
     }
 
-    /// Whether a stream that has this table under both catalogs has it on the same terms. If the table
-    /// is in a single publication, the stream has that publication under any name.
-    pub fn streams_alike(&self, other: &Self, table: Oid) -> bool {
-        if self.terms_of(table).count() == 1 {
-            return self.terms_of(table).eq(other.terms_of(table));
-        }
-        self.publishes_alike(other, table)
+    /// Whether a subscriber gets the same names, columns and replica identity for this table under both
+    /// catalogs. Its ancestors count too, since a publication can send its rows as theirs.
+    pub fn describes_alike(&self, other: &Self, table: Oid) -> bool {
+        self.descriptions(table).eq(other.descriptions(table))
+    }
+
+    fn descriptions(&self, table: Oid) -> impl Iterator<Item = Description<'_>> {
+        let tables = self.table(table).into_iter();
+        tables.flat_map(|own| std::iter::once(own).chain(self.ancestors(own))).map(|table| {
+            let identity = (0..table.columns.len()).filter(|at| table.identifies_by(*at));
+            Description {
+                schema: self.schema(table.schema).map(|schema| schema.name.as_str()),
+                name: &table.name,
+                columns: table.columns.iter().map(|own| (own.id, own.name.as_str())).collect(),
+                identity_kind: table.replica_identity.letter(),
+                identity: identity.collect(),
+            }
+        })
     }
 
     fn terms_of(&self, table: Oid) -> impl Iterator<Item = Terms<'_>> {

@@ -11,7 +11,7 @@
 //! | an update or deletion of the transaction's own version | its ordinal, and that version |
 //! | a truncation | its ordinal, and the storage that it has replaced |
 //! | a truncation with RESTART IDENTITY | also a [marker](LogEntry::Restart), among the messages |
-//! | a changed table joins or leaves a publication, or gets other terms there | a [`Regrouping`], among the messages |
+//! | a changed table joins or leaves a publication, or gets other terms, names or columns | a [`Regrouping`], among the messages |
 //! | a rewrite | a [`Rewrite`], among the messages |
 //!
 //! The new values of a change are then the old ones of the row's next change, or else the committed

@@ -2,8 +2,9 @@
 //!
 //! A slot decides on each change by the publications at that moment, which the catalog of the commit
 //! cannot tell. One rule covers all statements: if the transaction has changed a table, and the catalogs
-//! around a statement do not [publish it alike](Catalog::publishes_alike), the table gets a regrouping.
-//! The entries are ordinary writes, so a rollback to a savepoint removes them with their statement.
+//! around a statement do not [publish](Catalog::publishes_alike) and [describe](Catalog::describes_alike) it
+//! alike, the table gets a regrouping. The entries are ordinary writes, so a rollback to a savepoint removes
+//! them with their statement.
 //!
 //! The DDL of other transactions needs no entry, and counts for the whole transaction. A subscriber may
 //! copy a table as soon as it has joined, and that copy lacks the changes of all open transactions.
@@ -12,7 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_range_placement::FormatLevel;
-use quorate_sql_schema::{Catalog, Object, ObjectId, Publication, Relation, StorageId, Table};
+use quorate_sql_schema::{
+    Catalog, NamedOids, Object, ObjectId, Publication, Relation, StorageId, Table,
+};
 use quorate_sql_types::{Oid, work};
 
 use super::writer::write;
@@ -28,9 +31,14 @@ pub struct CatalogBefore {
     pub(crate) change_count: usize,
 }
 
-/// The tables that two catalogs may not publish alike.
+/// The tables that two catalogs may not publish or describe alike.
 fn candidates(before: &Catalog, after: &Catalog, changed: &BTreeSet<Oid>) -> Vec<Oid> {
-    if before.all_publications().ne(after.all_publications()) {
+    let is_renamed_schema = |oid: &Oid| {
+        before.schema(*oid).zip(after.schema(*oid)).is_some_and(|(old, new)| old.name != new.name)
+    };
+    if before.all_publications().ne(after.all_publications())
+        || changed.iter().any(is_renamed_schema)
+    {
         return before.all_relations().map(Relation::oid).collect();
     }
     let tables = changed.iter().filter_map(|oid| before.table(*oid));
@@ -61,8 +69,12 @@ impl<'a> LogWriter<'a> {
         };
         let mut regrouped = BTreeSet::new();
         regrouped.extend(candidates(before, after, &changed).into_iter().filter(|oid| {
-            before.table(*oid).into_iter().chain(after.table(*oid)).any(has_changed)
-                && !before.publishes_alike(after, *oid)
+            let old = before.table(*oid);
+            let is_republished = old.into_iter().chain(after.table(*oid)).any(has_changed)
+                && !before.publishes_alike(after, *oid);
+            is_republished
+                || old.is_some_and(|old| has_changed(old) && before.is_published(old))
+                    && !before.describes_alike(after, *oid)
         }));
         let rewritten = self.rewritten_since(before, &changed);
         regrouped.extend(rewritten.iter().map(|own| own.old.oid).filter(|oid| {
@@ -98,6 +110,10 @@ impl<'a> LogWriter<'a> {
         let mut found = Vec::new();
         pending.extend(catalog.ancestors(table).map(|ancestor| ancestor.oid));
         pending.extend(catalog.all_publications().map(|publication| publication.oid));
+        // A value such as a `regclass` is sent as the name of its object.
+        if table.columns.iter().any(|column| NamedOids::concern(column.ty, catalog)) {
+            pending.extend(changed);
+        }
         while let Some(oid) = pending.pop() {
             work::spend(1);
             if seen.insert(oid)

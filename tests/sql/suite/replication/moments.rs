@@ -132,6 +132,24 @@ const CASES: &[Case] = &[
             CREATE PUBLICATION other FOR TABLE s.x",
         messages: "I N(s.x)",
     },
+    // A table gets other columns, or another replica identity.
+    Case {
+        setup: PUBLISH_T,
+        transaction: "INSERT INTO t VALUES (3, 3); ALTER TABLE t DROP b; INSERT INTO t VALUES (4);
+            ALTER TABLE t ADD c int DEFAULT 7; INSERT INTO t VALUES (5)",
+        messages: "I N(3,3); I N(4); I N(5,7)",
+    },
+    Case {
+        setup: PUBLISH_T,
+        transaction: "DELETE FROM t WHERE a = 1; ALTER TABLE t REPLICA IDENTITY FULL; DELETE FROM t;
+            ALTER TABLE t REPLICA IDENTITY NOTHING",
+        messages: "D K(1,null); D O(2,2)",
+    },
+    Case {
+        setup: PUBLISH_PARTS,
+        transaction: "INSERT INTO parts VALUES (7, 1); ALTER TABLE parts DROP b; INSERT INTO parts VALUES (8)",
+        messages: "I N(7,1); I N(8)",
+    },
     // A table stays, on other terms.
     Case {
         setup: "ALTER PUBLICATION p ADD TABLE t WHERE (a = 1)",
@@ -199,6 +217,25 @@ pub(super) async fn check_moments(port: u16) {
         rows(session, CLEAN).await;
     }
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+}
+
+#[tokio::test]
+async fn each_change_has_the_names_of_its_moment() {
+    let cluster = start(1, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE SCHEMA s; CREATE TABLE s.t (a int); CREATE PUBLICATION p FOR ALL TABLES")
+        .await;
+    rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
+    let transaction = "INSERT INTO s.t VALUES (1); ALTER TABLE s.t RENAME a TO b;
+        INSERT INTO s.t VALUES (2); ALTER TABLE s.t RENAME TO u;
+        INSERT INTO s.u VALUES (3); ALTER SCHEMA s RENAME TO r; INSERT INTO r.u VALUES (4)";
+    rows(session, transaction).await;
+    let mut consumer = Consumer::connect(cluster.nodes[0].port).await;
+    consumer.start("p").await.unwrap();
+    assert_eq!(
+        consumer.transaction().await.join("; "),
+        "R s.t d(a); I N(1); R s.t d(b); I N(2); R s.u d(b); I N(3); R r.u d(b); I N(4)"
+    );
 }
 
 #[tokio::test]
