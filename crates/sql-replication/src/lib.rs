@@ -9,6 +9,7 @@ mod position;
 mod selection;
 mod sender;
 mod spool;
+mod value_format;
 
 pub use command::{Command, SnapshotUse};
 pub use options::{OutputOptions, PLUGIN, check_plugin};

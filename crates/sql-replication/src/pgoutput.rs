@@ -8,7 +8,7 @@ use bytes::BufMut as _;
 use quorate_range_placement::Timestamp;
 use quorate_sql_feed::{Side, SpilledValues};
 use quorate_sql_schema::{Catalog, Message, Operation, Table, oids};
-use quorate_sql_store::{Identities, Lsn, PlainFormat};
+use quorate_sql_store::{Identities, Lsn};
 use quorate_sql_types::{
     self as types, FormatSettings, Oid, Result, Type, Typmod, Value, binary, check_sent_size,
     pieces, text,
@@ -17,6 +17,7 @@ use quorate_sql_types::{
 use crate::position::transaction_id;
 use crate::selection::{Choice, Selection};
 use crate::spool::{PART_BYTES, Spool};
+use crate::value_format::ValueFormat;
 
 const NO_FLAGS: u8 = 0;
 /// A flag of a truncation.
@@ -262,7 +263,7 @@ impl Encoder {
     }
 
     fn put_value(&self, value: &Value, ty: Type, out: &mut Vec<u8>) -> Result<()> {
-        let format = PlainFormat::with_settings(&self.catalog, self.format.clone());
+        let format = ValueFormat::new(&self.catalog, self.selection.database, self.format.clone());
         out.put_u8(if self.is_binary { b'b' } else { b't' });
         out.put_u32(0);
         let start = out.len();
@@ -278,7 +279,7 @@ impl Encoder {
 
     /// Like `put_value`, in little memory. The length comes first, so a long value is printed twice.
     fn put_in_pieces(&mut self, value: &Value, ty: Type, out: &mut Vec<u8>) -> Result<()> {
-        let format = PlainFormat::with_settings(&self.catalog, self.format.clone());
+        let format = ValueFormat::new(&self.catalog, self.selection.database, self.format.clone());
         let (is_binary, encoding) = (self.is_binary, self.format.client_encoding);
         let print = |sink: pieces::Sink<'_>| {
             if is_binary {

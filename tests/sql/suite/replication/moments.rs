@@ -132,6 +132,13 @@ const CASES: &[Case] = &[
             CREATE PUBLICATION other FOR TABLE s.x",
         messages: "I N(s.x)",
     },
+    // A subscriber has other OIDs, so objects travel by their whole names.
+    Case {
+        setup: "CREATE TABLE registry (r regrole, t regtype, f regprocedure); CREATE TYPE s.e AS ENUM ();
+            CREATE FUNCTION s.f(int) RETURNS int RETURN 1; ALTER PUBLICATION p ADD TABLE registry",
+        transaction: "INSERT INTO registry VALUES ('postgres', 's.e[]', 's.f(int)')",
+        messages: "I N(postgres,s.e[],s.f(integer))",
+    },
     // A table gets other columns, or another replica identity.
     Case {
         setup: PUBLISH_T,
