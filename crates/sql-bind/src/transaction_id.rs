@@ -4,7 +4,7 @@ use quorate_sql_functions::{Comparison, Volatility};
 use quorate_sql_plan::expr::{Expr, Op, SubqueryRef, Var};
 use quorate_sql_plan::{Plan, Subquery, SubqueryKind};
 use quorate_sql_schema::SystemColumn;
-use quorate_sql_types::{Category, Result, SqlError, Type};
+use quorate_sql_types::{Category, Result, SqlError, Type, Value};
 
 use crate::Binder;
 use crate::narrowed_id::{NarrowedIds, cut_to_32_bits};
@@ -156,8 +156,9 @@ fn is_xmin(expr: &Expr) -> bool {
 
 /// `xmax` is bound as a CASE on the handle of the replaced row, with `xmin` as its last result.
 fn is_xmax(expr: &Expr) -> bool {
-    matches!((&expr.op, &expr.args[..]), (Op::Case, [is_new, _, own])
-        if is_xmin(own) && is_new.args.first().is_some_and(|handle| handle.ty == Type::BYTEA))
+    matches!((&expr.op, &expr.args[..]), (Op::Case, [is_new, none, own])
+        if is_xmin(own) && is_new.op == Op::IsNull && none.as_constant() == Some(&Value::Oid(0))
+            && is_new.args.first().is_some_and(|handle| handle.ty == Type::BYTEA))
 }
 
 fn not_a_transaction() -> SqlError {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_types::{Oid, Result, SqlError, SqlState};
+use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Typmod};
 use serde::{Deserialize, Serialize};
 
 use crate::{Catalog, ColumnId, ColumnMap, Index, Relation, StoredSql, Table};
@@ -58,15 +58,24 @@ struct Terms<'a> {
     filter: Option<&'a StoredSql>,
 }
 
-/// What a slot tells a subscriber about a table, apart from the types, which only a rewrite changes.
+/// What a slot tells a subscriber about a table.
 #[derive(PartialEq)]
 struct Description<'a> {
     schema: Option<&'a str>,
     name: &'a str,
-    columns: Vec<(ColumnId, &'a str)>,
+    columns: Vec<ColumnDescription<'a>>,
     identity_kind: u8,
-    /// Positions of columns.
-    identity: Vec<usize>,
+}
+
+#[derive(PartialEq)]
+struct ColumnDescription<'a> {
+    id: ColumnId,
+    name: &'a str,
+    ty: Type,
+    typmod: Typmod,
+    /// `None` unless it is generated. That decides whether a publication has it.
+    is_virtual: Option<bool>,
+    is_in_identity: bool,
 }
 
 /// A kind of change.
@@ -275,13 +284,20 @@ impl Catalog {
     fn descriptions(&self, table: Oid) -> impl Iterator<Item = Description<'_>> {
         let tables = self.table(table).into_iter();
         tables.flat_map(|own| std::iter::once(own).chain(self.ancestors(own))).map(|table| {
-            let identity = (0..table.columns.len()).filter(|at| table.identifies_by(*at));
+            let columns =
+                table.columns.iter().enumerate().map(|(position, own)| ColumnDescription {
+                    id: own.id,
+                    name: &own.name,
+                    ty: own.ty,
+                    typmod: own.typmod,
+                    is_virtual: own.generation.as_ref().map(|generation| generation.is_virtual),
+                    is_in_identity: table.identifies_by(position),
+                });
             Description {
                 schema: self.schema(table.schema).map(|schema| schema.name.as_str()),
                 name: &table.name,
-                columns: table.columns.iter().map(|own| (own.id, own.name.as_str())).collect(),
+                columns: columns.collect(),
                 identity_kind: table.replica_identity.letter(),
-                identity: identity.collect(),
             }
         })
     }

@@ -60,12 +60,7 @@ pub struct PlainFormat<'a> {
 impl<'a> PlainFormat<'a> {
     /// With the default settings.
     pub fn new(catalog: &'a Catalog) -> Self {
-        Self::with_settings(catalog, FormatSettings::default())
-    }
-
-    /// With the settings of a session.
-    pub fn with_settings(catalog: &'a Catalog, settings: FormatSettings) -> Self {
-        Self { catalog, settings }
+        Self { catalog, settings: FormatSettings::default() }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Epoch, Transaction, VALUE_BYTES_MAX};
 use quorate_sql_resources::{OnDemand, on_demand};
@@ -15,7 +16,7 @@ use crate::Lsn;
 use crate::errors::{Attempt, Fault};
 use crate::format::keys::Shelf;
 use crate::format::large::{encode_referring, references_of};
-use crate::format::row::Handle;
+use crate::format::row::{Handle, convert_values};
 use crate::large::{PIECES_PER_READ, lost_pieces};
 use crate::rows::{Bulk, RowAccess};
 use crate::schema::Draft;
@@ -34,6 +35,7 @@ pub(crate) struct ChangeLog {
     /// Changes without an entry count as the first ones. So once a table has an entry, all its later
     /// changes need one, even if it leaves its publication for a while.
     tables_with_entries: BTreeSet<Oid>,
+    regrouped_tables: BTreeSet<Oid>,
     truncations: Vec<Truncation>,
     /// By the new storage.
     pub(super) rewrites: BTreeMap<StorageId, NotedRewrite>,
@@ -70,6 +72,7 @@ impl ChangeLog {
     pub(super) fn note_regrouping(&mut self, table: Oid) {
         self.has_changes = true;
         self.tables_with_entries.insert(table);
+        self.regrouped_tables.insert(table);
         for truncation in &mut self.truncations {
             truncation.is_logged |= truncation.table == table;
         }
@@ -152,13 +155,16 @@ impl LogWriter<'_> {
         }
         let mut changes = Vec::new();
         for row in old_rows {
-            let Handle { header, read_at, .. } = Handle::of_row(table, row)?;
+            let Handle { header, read_at, key } = Handle::of_row(table, row)?;
             let follows_others = std::mem::replace(&mut self.change_log.make().has_changes, true);
             let ordinal = self.access.shared.new_number();
             if read_at <= self.bulk.last_own_version(table) {
-                // The writer can be the placeholder, which is replaced only in rows.
-                let header = header.by(None);
-                let version = encode_referring(table, header, row, &references_of(table, row)?)?;
+                // Neither form has the writer. That can be the placeholder, which is replaced only in rows.
+                let version = if self.may_hide_sent_columns(table) {
+                    Box::pin(self.stored_version(key)).await?
+                } else {
+                    encode_referring(table, header.by(None), row, &references_of(table, row)?)?
+                };
                 self.write_entry(table, LogEntry::Overwrite { ordinal, version }).await?;
             } else if follows_others {
                 changes.push(LoggedChange { ordinal, row: [header.id.epoch, header.id.number] });
@@ -168,6 +174,19 @@ impl LogWriter<'_> {
             self.write_entry(table, LogEntry::Changes(part.into())).await?;
         }
         Ok(())
+    }
+
+    /// Whether a row can have been written before a DROP COLUMN. A slot sends it with that column.
+    fn may_hide_sent_columns(&self, table: &Table) -> bool {
+        self.change_log.regrouped_tables.contains(&table.oid)
+            && table.columns.len() < table.last_column as usize
+    }
+
+    /// The transaction's own version of a locked row, with the values of dropped columns.
+    async fn stored_version(&mut self, key: Bytes) -> Attempt<Bytes> {
+        let stored = self.access.inner.get_latest(key).await?;
+        let stored = stored.ok_or_else(|| SqlError::internal("a locked row is missing"))?;
+        Ok(convert_values(&stored.value, &Value::clone)?)
     }
 
     async fn write_entry(&mut self, table: &Table, entry: LogEntry) -> Attempt {

@@ -148,6 +148,18 @@ const CASES: &[Case] = &[
     },
     Case {
         setup: PUBLISH_T,
+        transaction: "INSERT INTO t VALUES (3, 3); UPDATE t SET b = 9 WHERE a = 1; ALTER TABLE t DROP b;
+            DELETE FROM t WHERE a = 3; UPDATE t SET a = 4 WHERE a = 1; UPDATE t SET a = 5 WHERE a = 4",
+        messages: "I N(3,3); U N(1,9); D K(3); U K(1) N(4); U K(4) N(5)",
+    },
+    Case {
+        setup: "ALTER TABLE u ADD g int GENERATED ALWAYS AS (-a) STORED; ALTER PUBLICATION p ADD TABLE u",
+        transaction: "INSERT INTO u VALUES (1); ALTER TABLE u ALTER g DROP EXPRESSION;
+            INSERT INTO u VALUES (2, 2)",
+        messages: "I N(1); I N(2,2)",
+    },
+    Case {
+        setup: PUBLISH_T,
         transaction: "DELETE FROM t WHERE a = 1; ALTER TABLE t REPLICA IDENTITY FULL; DELETE FROM t;
             ALTER TABLE t REPLICA IDENTITY NOTHING",
         messages: "D K(1,null); D O(2,2)",
@@ -283,6 +295,24 @@ async fn a_later_regrouping_does_not_turn_that_rewrite_into_a_truncation() {
     let mut consumer = Consumer::connect(cluster.nodes[0].port).await;
     consumer.start("p").await.unwrap();
     assert_eq!(changes(&mut consumer).await, ["T 1"]);
+}
+
+/// A large transaction no longer has its first rows in its buffer.
+#[tokio::test]
+async fn flushed_rows_keep_a_column_that_is_dropped_before_their_next_change() {
+    let cluster = start(1, &[]).await;
+    let session = &mut cluster.connect(0).await;
+    rows(session, "CREATE PUBLICATION p FOR ALL TABLES").await;
+    rows(session, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await;
+    let transaction = "CREATE TABLE t (a int PRIMARY KEY, b int, filler text);
+        INSERT INTO t SELECT n, -n, repeat('x', 4000) FROM generate_series(1, 3000) n;
+        ALTER TABLE t DROP b; DELETE FROM t WHERE a = 1";
+    rows(session, transaction).await;
+    let mut consumer = Consumer::connect(cluster.nodes[0].port).await;
+    consumer.start("p").await.unwrap();
+    let messages = changes(&mut consumer).await;
+    assert!(messages[0].starts_with("I N(1,-1,x"));
+    assert_eq!(messages[3000], "D K(1,null)");
 }
 
 /// The last truncation is only in the regrouping of its dropped table.
