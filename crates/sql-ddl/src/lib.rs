@@ -102,6 +102,7 @@ async fn run(ddl: &Ddl, context: Context<'_>) -> Result<String> {
             ddl,
             Ddl::AlterRelation(_)
                 | Ddl::AlterPublication(..)
+                | Ddl::AlterType(..)
                 | Ddl::Rename(..)
                 | Ddl::Drop(_)
                 | Ddl::Access(_)

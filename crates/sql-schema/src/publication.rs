@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_sql_types::{Oid, Result, SqlError, SqlState, Type, Typmod};
+use quorate_sql_types::{EnumLabel, Oid, Result, SqlError, SqlState, Type, Typmod};
 use serde::{Deserialize, Serialize};
 
 use crate::{Catalog, ColumnId, ColumnMap, Index, Relation, StoredSql, Table};
@@ -76,6 +76,8 @@ struct ColumnDescription<'a> {
     /// `None` unless it is generated. That decides whether a publication has it.
     is_virtual: Option<bool>,
     is_in_identity: bool,
+    /// Of each enum within its type.
+    labels: Vec<&'a [EnumLabel]>,
 }
 
 /// A kind of change.
@@ -292,6 +294,7 @@ impl Catalog {
                     typmod: own.typmod,
                     is_virtual: own.generation.as_ref().map(|generation| generation.is_virtual),
                     is_in_identity: table.identifies_by(position),
+                    labels: self.labels_within(own.ty),
                 });
             Description {
                 schema: self.schema(table.schema).map(|schema| schema.name.as_str()),
@@ -300,6 +303,11 @@ impl Catalog {
                 identity_kind: table.replica_identity.letter(),
             }
         })
+    }
+
+    fn labels_within(&self, ty: Type) -> Vec<&[EnumLabel]> {
+        let definitions = self.definitions_within(ty).into_iter();
+        definitions.filter_map(|oid| self.enum_type(oid)).map(|own| &own.labels[..]).collect()
     }
 
     fn terms_of(&self, table: Oid) -> impl Iterator<Item = Terms<'_>> {

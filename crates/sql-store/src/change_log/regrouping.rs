@@ -33,11 +33,13 @@ pub struct CatalogBefore {
 
 /// The tables that two catalogs may not publish or describe alike.
 fn candidates(before: &Catalog, after: &Catalog, changed: &BTreeSet<Oid>) -> Vec<Oid> {
-    let is_renamed_schema = |oid: &Oid| {
-        before.schema(*oid).zip(after.schema(*oid)).is_some_and(|(old, new)| old.name != new.name)
+    let has_other_names = |&oid: &Oid| {
+        let schemas = before.schema(oid).zip(after.schema(oid));
+        let enums = before.enum_type(oid).zip(after.enum_type(oid));
+        schemas.is_some_and(|(old, new)| old.name != new.name)
+            || enums.is_some_and(|(old, new)| old.labels != new.labels)
     };
-    if before.all_publications().ne(after.all_publications())
-        || changed.iter().any(is_renamed_schema)
+    if before.all_publications().ne(after.all_publications()) || changed.iter().any(has_other_names)
     {
         return before.all_relations().map(Relation::oid).collect();
     }
@@ -147,7 +149,7 @@ impl<'a> LogWriter<'a> {
                 LogEntry::Definition { ordinal: self.access.shared.new_number(), descriptor };
             write(&mut self.access.inner, MESSAGES, epoch, entry).await?;
         }
-        self.change_log.make().note_regrouping(old.oid);
+        self.change_log.make().note_regrouping(old);
         let truncations = self.change_log.truncations_to(old.storage).into_iter();
         let successor = self.draft.catalog.table(old.oid).map(|new| new.storage);
         let regrouping = Regrouping {

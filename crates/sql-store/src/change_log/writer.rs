@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_range_placement::FormatLevel;
 use quorate_range_txn::{Epoch, Transaction, VALUE_BYTES_MAX};
 use quorate_sql_resources::{OnDemand, on_demand};
-use quorate_sql_schema::{Catalog, Message, Object, Row, StorageId, Table};
+use quorate_sql_schema::{Catalog, ColumnId, Message, Object, Row, StorageId, Table};
 use quorate_sql_types::{LargeRef, Oid, Result, SqlError, SqlState, Value};
 
 use super::rewrite::NotedRewrite;
@@ -35,7 +35,8 @@ pub(crate) struct ChangeLog {
     /// Changes without an entry count as the first ones. So once a table has an entry, all its later
     /// changes need one, even if it leaves its publication for a while.
     tables_with_entries: BTreeSet<Oid>,
-    regrouped_tables: BTreeSet<Oid>,
+    /// By table: its columns at its regroupings. A slot sends the earlier changes with these.
+    former_columns: BTreeMap<Oid, BTreeSet<ColumnId>>,
     truncations: Vec<Truncation>,
     /// By the new storage.
     pub(super) rewrites: BTreeMap<StorageId, NotedRewrite>,
@@ -69,13 +70,19 @@ impl ChangeLog {
     }
 
     /// A slot must be able to tell on which side of it each change of the table lies.
-    pub(super) fn note_regrouping(&mut self, table: Oid) {
+    pub(super) fn note_regrouping(&mut self, table: &Table) {
         self.has_changes = true;
-        self.tables_with_entries.insert(table);
-        self.regrouped_tables.insert(table);
+        self.tables_with_entries.insert(table.oid);
+        let columns = table.columns.iter().map(|column| column.id);
+        self.former_columns.entry(table.oid).or_default().extend(columns);
         for truncation in &mut self.truncations {
-            truncation.is_logged |= truncation.table == table;
+            truncation.is_logged |= truncation.table == table.oid;
         }
+    }
+
+    fn has_lost_sent_column(&self, table: &Table) -> bool {
+        let is_dropped = |id| table.columns.binary_search_by_key(id, |column| column.id).is_err();
+        self.former_columns.get(&table.oid).is_some_and(|ids| ids.iter().any(is_dropped))
     }
 
     /// The truncations that have led to a storage, last first. A rolled-back truncation leads nowhere.
@@ -148,22 +155,26 @@ impl LogWriter<'_> {
     pub(crate) async fn log_changes<'a>(
         &mut self,
         table: &Table,
-        old_rows: impl Iterator<Item = &'a Row>,
+        old_rows: impl Iterator<Item = &'a Row> + Clone,
     ) -> Attempt {
         if !self.logs_changes_of(table) {
             return Ok(());
         }
-        let mut changes = Vec::new();
+        let (mut changes, mut stored) = (Vec::new(), Vec::new().into_iter());
+        if self.change_log.has_lost_sent_column(table) {
+            stored = Box::pin(self.own_versions(table, old_rows.clone())).await?.into_iter();
+        }
         for row in old_rows {
-            let Handle { header, read_at, key } = Handle::of_row(table, row)?;
+            let Handle { header, read_at, .. } = Handle::of_row(table, row)?;
             let follows_others = std::mem::replace(&mut self.change_log.make().has_changes, true);
             let ordinal = self.access.shared.new_number();
             if read_at <= self.bulk.last_own_version(table) {
                 // Neither form has the writer. That can be the placeholder, which is replaced only in rows.
-                let version = if self.may_hide_sent_columns(table) {
-                    Box::pin(self.stored_version(key)).await?
-                } else {
-                    encode_referring(table, header.by(None), row, &references_of(table, row)?)?
+                let version = match stored.next() {
+                    Some(version) => version,
+                    None => {
+                        encode_referring(table, header.by(None), row, &references_of(table, row)?)?
+                    }
                 };
                 self.write_entry(table, LogEntry::Overwrite { ordinal, version }).await?;
             } else if follows_others {
@@ -176,17 +187,23 @@ impl LogWriter<'_> {
         Ok(())
     }
 
-    /// Whether a row can have been written before a DROP COLUMN. A slot sends it with that column.
-    fn may_hide_sent_columns(&self, table: &Table) -> bool {
-        self.change_log.regrouped_tables.contains(&table.oid)
-            && table.columns.len() < table.last_column as usize
-    }
-
-    /// The transaction's own version of a locked row, with the values of dropped columns.
-    async fn stored_version(&mut self, key: Bytes) -> Attempt<Bytes> {
-        let stored = self.access.inner.get_latest(key).await?;
-        let stored = stored.ok_or_else(|| SqlError::internal("a locked row is missing"))?;
-        Ok(convert_values(&stored.value, &Value::clone)?)
+    /// The stored form of each locked row that the transaction has written, with its dropped columns.
+    async fn own_versions<'a>(
+        &mut self,
+        table: &Table,
+        rows: impl Iterator<Item = &'a Row>,
+    ) -> Attempt<Vec<Bytes>> {
+        let mut keys = Vec::new();
+        for row in rows {
+            let Handle { read_at, key, .. } = Handle::of_row(table, row)?;
+            keys.extend((read_at <= self.bulk.last_own_version(table)).then_some(key));
+        }
+        let mut versions = Vec::new();
+        for stored in self.access.inner.get_many_latest(&keys).await? {
+            let stored = stored.ok_or_else(|| SqlError::internal("a locked row is missing"))?;
+            versions.push(convert_values(&stored.value, &Value::clone)?);
+        }
+        Ok(versions)
     }
 
     async fn write_entry(&mut self, table: &Table, entry: LogEntry) -> Attempt {

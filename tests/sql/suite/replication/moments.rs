@@ -169,6 +169,12 @@ const CASES: &[Case] = &[
         transaction: "INSERT INTO parts VALUES (7, 1); ALTER TABLE parts DROP b; INSERT INTO parts VALUES (8)",
         messages: "I N(7,1); I N(8)",
     },
+    Case {
+        setup: "CREATE TYPE mood AS ENUM ('calm'); ALTER TABLE u ADD m mood[]; ALTER PUBLICATION p ADD TABLE u",
+        transaction: "INSERT INTO u VALUES (1, '{calm}'); ALTER TYPE mood RENAME VALUE 'calm' TO 'wild';
+            UPDATE u SET a = 2",
+        messages: "I N(1,{calm}); U K(1,null) N(2,{wild})",
+    },
     // A table stays, on other terms.
     Case {
         setup: "ALTER PUBLICATION p ADD TABLE t WHERE (a = 1)",
