@@ -173,7 +173,7 @@ const CASES: &[Case] = &[
         setup: "CREATE TYPE mood AS ENUM ('calm'); ALTER TABLE u ADD m mood[]; ALTER PUBLICATION p ADD TABLE u",
         transaction: "INSERT INTO u VALUES (1, '{calm}'); ALTER TYPE mood RENAME VALUE 'calm' TO 'wild';
             UPDATE u SET a = 2",
-        messages: "I N(1,{calm}); U K(1,null) N(2,{wild})",
+        messages: "Y public._mood; I N(1,{calm}); U K(1,null) N(2,{wild})",
     },
     // A table stays, on other terms.
     Case {
