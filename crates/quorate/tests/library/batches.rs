@@ -170,7 +170,8 @@ fn without_a_leader_a_dropped_call_ends_and_a_submitted_command_goes_on() {
     let trio = Trio::new();
     let patient = |index| start(trio.config(index).request_timeout(Duration::from_secs(600)));
     let members = [0, 1, 2].map(patient);
-    assert_eq!(count(&members[0]), 0);
+    // A founder that stops before it has its group cannot return while another is down.
+    assert_eq!(members.each_ref().map(count), [0; 3]);
     stop(&members[1..]);
     until("there is no leader", || members[0].group().leader.is_none());
     let asynchronous = quorate::Member::from(members[0].clone());
