@@ -98,7 +98,7 @@ impl Notes {
         (!is_stored).then(|| format!("{}split-v1-{until}{ENDING}", self.prefix))
     }
 
-    /// The file that a schedule must write before the backup at `pledge.from`.
+    /// The file that a cluster must write before the backup at `pledge.from`.
     pub fn missing_pledge(&self, pledge: Pledge) -> Option<String> {
         let Pledge { from, writer, lifetime } = pledge;
         let is_stored = self.covering(from).any(|it| Pledge { from, ..it.note } == pledge);

@@ -32,6 +32,11 @@ impl TargetAddress {
         Some(Self { location: settings.location.clone()?, recipients: settings.recipients.clone() })
     }
 
+    /// Whether both name one location, with whichever keys.
+    pub(crate) fn has_place_of(&self, other: &Self) -> bool {
+        without_keys(&self.ledger_name()) == without_keys(&other.ledger_name())
+    }
+
     pub(crate) fn ledger_name(&self) -> String {
         let Ok(location) = parse_location(&self.location) else { return String::new() };
         let endpoint =

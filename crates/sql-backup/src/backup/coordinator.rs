@@ -1,6 +1,6 @@
 //! Leads a run through its stages.
 
-use quorate_archive::Pledge;
+use quorate_archive::{Lifetime, Pledge};
 use quorate_process::units::format_size;
 use quorate_range_cluster::AdminError;
 use quorate_range_txn::Error as RangeError;
@@ -13,6 +13,7 @@ use super::run::{Origin, Remark, Run, Stage};
 use super::seal;
 use super::takeover::{MARKER, follow};
 use super::worker::worker;
+use crate::address::TargetAddress;
 use crate::authorship::Authorship;
 use crate::error::{BackupError, Result, retry, retry_commit};
 use crate::format::{Manifest, Name, Series};
@@ -112,15 +113,29 @@ impl<'a> Coordinator<'a> {
         }
         let listing = self.job.repository.list().await?;
         let record = Authorship::read(self.job.store()).await?;
-        let Name { series, at, .. } = self.run.full;
+        let series = self.run.full.series;
         let foreign = record.authors(series, &listing, ledger, &self.run.address).foreign;
         if foreign.is_empty() && self.run.origin == Origin::Schedule {
-            let writer = self.job.store().node().process().boot;
-            let lifetime = lifetime(&self.job.site.settings());
-            let pledge = Pledge { from: at.0, writer, lifetime };
-            self.job.repository.put_note(listing.notes(series).missing_pledge(pledge)).await?;
+            self.pledge(&listing, lifetime(&self.job.site.settings())).await?;
         }
         Ok(foreign)
+    }
+
+    async fn pledge(&self, listing: &StoredBackups, lifetime: Lifetime) -> Result {
+        let (Name { series, at, .. }, process) = (self.run.full, self.job.store().node().process());
+        let pledge = Pledge { from: at.0, writer: process.boot, lifetime };
+        self.job.repository.put_note(listing.notes(series).missing_pledge(pledge)).await
+    }
+
+    /// Without a schedule, nothing expires the backup. So a clone that begins one must not either.
+    async fn pledge_if_unscheduled(&self) -> Result {
+        let scheduled = TargetAddress::of_schedule(&self.job.site.settings());
+        if self.run.origin == Origin::Schedule
+            || scheduled.is_some_and(|address| address.has_place_of(&self.run.address))
+        {
+            return Ok(());
+        }
+        self.pledge(&self.job.repository.list().await?, Lifetime::Unlimited).await
     }
 
     async fn write_marker(&mut self, stage: Stage) -> Result {
@@ -219,6 +234,7 @@ impl<'a> Coordinator<'a> {
         let indexes = seal::write_indexes(job, name, naming, attempt).await?;
         let timeline = self.run.timeline.clone().unwrap_or_default();
         let manifest = Manifest { name, after, files: Vec::new(), timeline, indexes, naming };
+        Box::pin(self.pledge_if_unscheduled()).await?;
         let bytes = seal::write_manifest(job, &manifest, attempt, &self.run.marker).await?;
         self.record(name, bytes).await
     }

@@ -268,6 +268,20 @@ fn after_a_restart_a_shorter_retention_spares_the_earlier_backups() {
 }
 
 #[test]
+fn after_a_restart_the_first_schedule_spares_the_manual_backups() {
+    run(
+        Conditions::Alone,
+        |_| {},
+        |trial| {
+            back_up_a_row(trial);
+            let manual = trial.backups();
+            trial.restart();
+            trial.assert_keeps_until_released(&manual, "-keep-");
+        },
+    );
+}
+
+#[test]
 fn after_a_shorter_retention_the_earlier_backups_and_their_note_expire() {
     run(
         Conditions::Alone,
