@@ -7,6 +7,8 @@
 //! - Does a replica wait for a member that has no data, and so never answers?
 //! - Has the range of a replica without peers gained some?
 //!
+//! Each census also tells the host which ranges of other nodes were split off from its replicas.
+//!
 //! A census also waits for a node that was admitted, but has never run. That node holds no promise, but
 //! no other node can tell. Suppose that node 4 has run after the copy of node 2 was taken, and has got the
 //! only replica of a range from node 2. Nodes 1 and 3 then answer just as if node 4 had never run: the
@@ -16,10 +18,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use quorate_raft_founding::mark::Epoch;
 use quorate_range_host::{DoubtedReplica, RangeStatus, Request};
 use quorate_range_placement::recovery::Survivor;
@@ -128,6 +131,13 @@ impl Holder {
         self.replicas.contains_key(&range.id) || self.at_start_of(range).is_some()
     }
 
+    /// Its later ranges that begin inside this one.
+    fn split_from(&self, range: &Descriptor) -> impl Iterator<Item = &Arc<Descriptor>> {
+        let after_start = self.spans.range::<Bytes, _>((Excluded(&range.span.start), Unbounded));
+        let inside = after_start.take_while(|(start, _)| range.span.contains(start));
+        inside.map(|(_, other)| other).filter(|other| other.generation > range.generation)
+    }
+
     fn has_later_members(&self, doubted: &DoubtedReplica) -> bool {
         let own = self.replicas.get(&doubted.descriptor.id);
         own.is_some_and(|own| own.configuration > doubted.configuration)
@@ -192,12 +202,16 @@ impl Shared {
     pub(crate) async fn resolve_doubt(self: Arc<Self>) {
         let (mut pause_ms, mut remaining) = (PAUSE_MS_MIN, usize::MAX);
         let (mut open, began_ms) = (None, self.runtime.now_ms());
+        let mut knows_splits = false;
         loop {
             self.runtime.sleep(pause_ms).await;
             let Ok(doubted) = self.orders.request(Request::Doubts).await else { return };
             let has_progressed = doubted.len() < mem::replace(&mut remaining, doubted.len());
             self.show_doubt(doubted.len(), self.runtime.now_ms() - began_ms);
             pause_ms = if has_progressed { PAUSE_MS_MIN } else { PAUSE_MS_MAX.min(2 * pause_ms) };
+            if !knows_splits && self.take_first_census().await.is_some() {
+                (knows_splits, pause_ms) = (true, PAUSE_MS_MIN);
+            }
             if !has_progressed {
                 self.investigate_doubted(&doubted).await;
             }
@@ -282,6 +296,28 @@ impl Shared {
         self.orders.request(Request::EndDoubt).await.ok()
     }
 
+    /// No replica serves before it. So once the other nodes have had the time to connect, it leaves out
+    /// each node that does not answer.
+    async fn take_first_census(self: &Arc<Self>) -> Option<()> {
+        if !self.knowledge.read().doubt.as_ref()?.has_waited {
+            return self.census().await.map(drop);
+        }
+        let mut nodes = Vec::from_iter(self.knowledge.roster().members().map(|node| node.number));
+        nodes.retain(|&node| node != self.process.node && self.knowledge.read().reaches(node));
+        let answers = join_all(nodes.iter().map(|&node| all_holdings(self, node))).await;
+        let answered = answers.into_iter().flatten();
+        self.report_splits(&Vec::from_iter(answered.map(|it| Holder::new(it.inventory.replicas))));
+        Some(())
+    }
+
+    fn report_splits(&self, holders: &[Holder]) {
+        let local = self.states.all();
+        let splits = holders.iter().flat_map(|holder| {
+            local.iter().flat_map(move |applied| holder.split_from(&applied.descriptor))
+        });
+        self.orders.push(Order::Host(Request::LearnSplits(splits.cloned().collect())));
+    }
+
     /// `None` if a needed node does not answer.
     async fn census(self: &Arc<Self>) -> Option<Census> {
         let doubt = self.knowledge.read().doubt.clone()?;
@@ -298,7 +334,8 @@ impl Shared {
         let all = try_join_all(nodes.iter().map(|&node| all_holdings(self, node))).await.ok()?;
         // The roster of a copy may lack nodes.
         all.iter().all(|holdings| holdings.roster.version <= roster.version).then_some(())?;
-        let holders = all.into_iter().map(|holdings| Holder::new(holdings.inventory.replicas));
+        let holders = Vec::from_iter(all.into_iter().map(|it| Holder::new(it.inventory.replicas)));
+        self.report_splits(&holders);
         Some(Census { holders: nodes.into_iter().zip(holders).collect(), skipped: silent })
     }
 }

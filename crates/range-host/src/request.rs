@@ -59,6 +59,8 @@ pub enum Request {
     Create { descriptor: Descriptor, recovery: Recovery },
     /// Lists the replicas that may be outdated copies.
     Doubts(Reply<Vec<DoubtedReplica>>),
+    /// Names the later ranges of other nodes that begin inside local ones. No doubted replica serves before.
+    LearnSplits(Vec<Arc<Descriptor>>),
     /// Lets them continue without the answers of these members, which have nothing to tell.
     Waive(Vec<(RangeId, ReplicaId)>),
     /// Lets them continue with the answers of a quorum. **Acknowledged writes may be lost.**

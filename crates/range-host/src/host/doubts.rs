@@ -6,16 +6,29 @@
 //!
 //! A lone replica has no peer to ask, but its range may have grown since. It is *held*: it
 //! hears no peer, and none of its actions is taken, until [`Request::Release`](crate::Request::Release).
+//!
+//! # A missed split
+//!
+//! Node 1 is copied while it has the only replica of range 5, `[a, z)`. Then range 5 splits at `m`, and
+//! the right half gains replicas on nodes 2 and 3. If the copy served `[a, z)`, two ranges would own
+//! `[m, z)`. So a doubted replica serves nothing until the node has learned where the ranges of other
+//! nodes begin. A later range that begins inside its span usually just means that it has more entries
+//! to apply. But if a leader has applied its whole log, the split is lost. It then suspends its range,
+//! and only an operator's recovery cuts the range to its remaining keys.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::Excluded;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures_channel::oneshot;
 use quorate_raft::{LogIndex, NodeId};
-use quorate_range_placement::{Descriptor, NodeNumber, RangeId, ReplicaId};
+use quorate_range_placement::{Descriptor, MergeRole, NodeNumber, RangeId, ReplicaId};
 use quorate_replica::repair::RepairEvent;
 
 use super::group::Group;
 use super::{Host, node_of};
+use crate::command::{Command, Proposal};
 
 /// A replica that may still lack some of what its original had.
 #[derive(Clone, Debug)]
@@ -35,6 +48,8 @@ pub struct DoubtedReplica {
 pub(super) struct Doubts {
     is_vouched_for: bool,
     replicas: BTreeMap<RangeId, Progress>,
+    /// The first keys of later ranges on other nodes, with their generations. `None` until they are known.
+    splits: Option<BTreeMap<Bytes, u64>>,
 }
 
 #[derive(Default)]
@@ -50,6 +65,32 @@ struct Progress {
 impl Doubts {
     pub(super) fn holds(&self, range: RangeId) -> bool {
         self.replicas.get(&range).is_some_and(|progress| progress.is_held)
+    }
+
+    /// Whether the replica has keys of a later range, and no recovery is about to remove them.
+    fn has_missed_split(&self, group: &Group) -> bool {
+        let Descriptor { span, generation, .. } = &*group.descriptor;
+        let may_have = !group.is_suspended && span.start < span.end;
+        let Some(splits) = self.splits.as_ref().filter(|_| may_have) else { return false };
+        let mut inside = splits.range::<Bytes, _>((Excluded(&span.start), Excluded(&span.end)));
+        inside.any(|(_, later)| later > generation)
+    }
+
+    /// A frozen replica serves no keys. It may be the remnant of a merge, or wait for its thaw.
+    fn must_not_serve(&self, group: &Group) -> bool {
+        group.merge != Some(MergeRole::Frozen) && self.has_missed_split(group)
+    }
+
+    /// Suspends a range whose log lacks a split. A deposed leader cannot commit that entry.
+    pub(super) fn suspend_if_split_is_lost(&self, group: &mut Group) {
+        if !group.leads() || !self.must_not_serve(group) {
+            return;
+        }
+        let node = group.node();
+        if node.applied_index() == node.status().last.index && group.batch.is_empty() {
+            let proposal = Proposal::new(&group.descriptor, node.term().0, Command::Suspend);
+            group.batch.push(proposal, oneshot::channel().0);
+        }
     }
 }
 
@@ -70,6 +111,7 @@ impl Host {
         let group = self.groups.running(range);
         let is_held = group.node().possible_members().members.keys().eq([&group.node().id()]);
         doubts.replicas.insert(range, Progress { is_held, ..Progress::default() });
+        group.is_doubted = true;
         group.raft.doubt();
         if doubts.is_vouched_for {
             group.raft.repair_event(RepairEvent::Vouched);
@@ -78,6 +120,22 @@ impl Host {
 
     pub(super) fn is_doubted(&self, range: RangeId) -> bool {
         self.doubts.as_ref().is_some_and(|doubts| doubts.replicas.contains_key(&range))
+    }
+
+    pub(super) fn learn_splits(&mut self, ranges: Vec<Arc<Descriptor>>) {
+        let Some(doubts) = &mut self.doubts else { return };
+        if doubts.splits.is_none() {
+            for &range in doubts.replicas.keys() {
+                self.groups.touch(range);
+            }
+        }
+        let splits = doubts.splits.get_or_insert_default();
+        for range in ranges {
+            let generation = splits.entry(range.span.start.clone()).or_default();
+            *generation = range.generation.max(*generation);
+        }
+        let affected = self.groups.iter().filter(|it| it.leads() && doubts.must_not_serve(it));
+        self.turns.queue.extend(affected.map(|group| group.descriptor.id));
     }
 
     pub(super) fn release(&mut self, range: RangeId, later: Option<ReplicaId>) {
@@ -126,14 +184,20 @@ impl Host {
     pub(super) fn review_doubt(&mut self, range: RangeId) {
         let Some(doubts) = &mut self.doubts else { return };
         let Some(progress) = doubts.replicas.get_mut(&range) else { return };
-        let has_replayed = |group: &Group| {
-            let status = group.node().status();
-            let last = status.last.index;
-            !group.raft.repair_status().is_doubtful
-                && status.applied >= last.min(*progress.replays_until.get_or_insert(last))
-        };
-        if self.groups.get(range).is_none_or(has_replayed) {
+        let Some(group) = self.groups.get(range) else {
             doubts.replicas.remove(&range);
+            return;
+        };
+        let status = group.node().status();
+        let last = status.last.index;
+        let has_replayed = !group.raft.repair_status().is_doubtful
+            && status.applied >= last.min(*progress.replays_until.get_or_insert(last));
+        let knows_splits = doubts.splits.is_some() || range == RangeId::SYSTEM;
+        if has_replayed && knows_splits && !doubts.must_not_serve(group) {
+            doubts.replicas.remove(&range);
+            let group = self.groups.running(range);
+            group.is_doubted = false;
+            group.report_status(&mut self.outputs.notices);
         }
     }
 
@@ -181,9 +245,11 @@ impl Host {
         }
     }
 
-    /// Returns false if a replica is still doubted.
+    /// Returns false if a replica is still doubted, or has yet to apply a split.
     pub(super) fn end_doubt(&mut self) -> bool {
-        self.doubts.take_if(|doubts| doubts.replicas.is_empty());
+        self.doubts.take_if(|doubts| {
+            doubts.replicas.is_empty() && !self.groups.iter().any(|it| doubts.has_missed_split(it))
+        });
         self.doubts.is_none()
     }
 }

@@ -55,6 +55,8 @@ pub(super) struct Group {
     pub(super) damage: Option<Damage>,
     /// Whether it has lost rows, and applies nothing until a snapshot has replaced them.
     pub(super) is_fenced: bool,
+    /// Whether it may be an outdated copy. It may lead then, but does not serve.
+    pub(super) is_doubted: bool,
     /// An outdated copy also asks members that its descriptor lacks.
     pub(super) asked_in_doubt: BTreeSet<NodeId>,
     /// The status that the node's tasks know.
@@ -103,6 +105,7 @@ impl Group {
             barriers: Barriers::default(),
             damage: None,
             is_fenced: false,
+            is_doubted: false,
             asked_in_doubt: BTreeSet::new(),
             reported: None,
         }
@@ -142,6 +145,9 @@ impl Group {
 
     /// Whether it leads this term, and so has applied everything from earlier terms.
     pub(super) fn serves(&self, term: Term) -> bool {
+        if self.is_doubted {
+            return false;
+        }
         let node = self.node();
         self.leads() && node.term() == term && node.term_at(node.applied_index()) == Some(term)
     }

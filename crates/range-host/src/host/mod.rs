@@ -313,6 +313,7 @@ impl Host {
             Request::Loan { range, step, reply } => self.serve_loan(range, step, reply),
             Request::Create { descriptor, recovery } => self.create(descriptor, recovery),
             Request::Doubts(reply) => drop(reply.send(Ok(self.doubted_replicas()))),
+            Request::LearnSplits(ranges) => self.learn_splits(ranges),
             Request::Waive(members) => self.waive(members),
             Request::Release { range, later } => self.release(range, later),
             Request::Vouch => self.vouch(),

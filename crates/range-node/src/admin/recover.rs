@@ -53,7 +53,9 @@ pub(super) async fn serve(
     // A recovery ends the fences.
     let mut fenced = fenced_replicas(shared, &roster, &lost).await;
     let is_interrupted = roster.recovered < roster.version.recoveries;
-    let lacks_entry = node.status().replicas.iter().any(|replica| replica.needs_recovery);
+    let replicas = node.status().replicas;
+    // Outside a recovery, a range is suspended only if its log has lost a split.
+    let lacks_entry = replicas.iter().any(|replica| replica.needs_recovery || replica.is_suspended);
     let is_intact = !lacks_entry && lost.is_empty() && fenced.values().flatten().all(Vec::is_empty);
     let losses = match action {
         // While all nodes answer, a survey of ranges that are moving must not suggest a loss.

@@ -114,8 +114,13 @@ impl fmt::Display for Summary<'_> {
                 writeln!(f, "{heading}: {}", printable(&join(&Vec::from_iter(tables), ", ")))?;
             }
         }
-        // If all nodes answer, a range has its whole log. But another one can lose the record of a DDL.
-        let may_lose_any_write = !lost.is_empty() || losses.len() > 1;
+        // If all nodes answer, a damaged range has its whole log. But another one can lose the record
+        // of a DDL, and an undamaged one is here because it has lost entries.
+        let is_repaired = |range| repairs.iter().any(|it| it.repaired.contains(&range));
+        let has_log =
+            |loss: &NamedLoss| self.0.is_damaged(loss) || loss.range.is_some_and(is_repaired);
+        let may_lose_any_write =
+            !lost.is_empty() || losses.len() > 1 || !losses.iter().all(has_log);
         let has_catalog =
             losses.iter().any(|loss| loss.has_first_key) || tables_of(ranges).contains(CATALOG);
         if emptied.into_iter().any(|loss| loss.has_first_key) {
@@ -209,18 +214,20 @@ mod tests {
     fn any_loss_in_the_catalog_warns_of_all_tables() {
         let catalog =
             || vec![SpanName { tables: vec![CATALOG.into()], ..SpanName::raw(&Span::all()) }];
-        let summary = |lost, lost_keys, outdated_keys| {
+        let summary = |lost, damaged, lost_keys, outdated_keys| {
             let (range, survivor) = (Some(RangeId::FIRST), Some(NodeNumber(1)));
             let losses =
                 vec![NamedLoss { range, keys: catalog().remove(0), has_first_key: true, survivor }];
             let report = Report { lost, losses, is_interrupted: false };
             let repairs = Some(Repairs { repaired: vec![], lost_keys, outdated_keys });
-            Summary(&Estimate { cost: Cost { report, damaged: vec![] }, repairs }).to_string()
+            Summary(&Estimate { cost: Cost { report, damaged }, repairs }).to_string()
         };
-        assert_eq!(summary(vec![], vec![], vec![]), "May lose writes: the catalog\n");
-        assert!(summary(vec![], catalog(), vec![]).contains("TABLE OR ROLE MAY VANISH"));
-        assert!(summary(vec![], vec![], catalog()).contains("Any table may then lose"));
-        assert!(summary(vec![NodeNumber(2)], vec![], vec![]).contains("Any table may then lose"));
+        let of_damage = |lost, keys, outdated| summary(lost, vec![RangeId::FIRST], keys, outdated);
+        assert_eq!(of_damage(vec![], vec![], vec![]), "May lose writes: the catalog\n");
+        assert!(of_damage(vec![], catalog(), vec![]).contains("TABLE OR ROLE MAY VANISH"));
+        assert!(of_damage(vec![], vec![], catalog()).contains("Any table may then lose"));
+        assert!(of_damage(vec![NodeNumber(2)], vec![], vec![]).contains("Any table may then lose"));
+        assert!(summary(vec![], vec![], vec![], vec![]).contains("Any table may then lose"));
     }
 
     #[test]

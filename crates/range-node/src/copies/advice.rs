@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_range_cluster::Doubt;
+use quorate_range_cluster::{Doubt, Node};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::doctor::Finding;
@@ -39,6 +39,7 @@ pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
              between two histories\" in docs/runbooks/sql-copies.md",
         ));
     }
+    findings.extend(of_lost_splits(shared, &node));
     if let Some(doubt) = node.doubt() {
         // Nodes with another history run already, and a vouch does not bring them back.
         if !doubt.silent.iter().any(|other| forks.contains(other)) && !moves::is_astray(&node) {
@@ -66,6 +67,26 @@ pub(crate) fn findings(shared: &Shared) -> Vec<Finding> {
         ));
     }
     findings
+}
+
+/// A recovery suspends ranges too, and has its own finding.
+fn of_lost_splits(shared: &Shared, node: &Node) -> Option<Finding> {
+    let roster = node.roster();
+    let suspended = node.status().replicas.into_iter().filter(|replica| replica.is_suspended);
+    let ranges = Vec::from_iter(suspended.map(|replica| replica.descriptor.id));
+    if ranges.is_empty() || roster.recovered < roster.version.recoveries {
+        return None;
+    }
+    let problem = format!(
+        "has stopped {}: all replicas come from copies that are older than a split",
+        listed("range", &ranges)
+    );
+    let remedy = format!(
+        "start from later copies, or restore a backup. `quorate sql recover --damaged --peer-address \
+         {}` shows what it would cost to continue (docs/runbooks/sql-copies.md)",
+        shared.flags.advertised()
+    );
+    Some(Finding::failure(problem, remedy))
 }
 
 fn of_doubt(doubt: &Doubt, directory: &str) -> Finding {

@@ -2,6 +2,7 @@
 
 use quorate_raft_founding::mark::Files;
 use quorate_range_cluster::{AdminError, Lane};
+use quorate_range_host::RangeStatus;
 use quorate_range_placement::{Applicant, planner};
 
 use super::*;
@@ -310,6 +311,113 @@ fn a_lone_replica_whose_range_has_grown_catches_up() -> Checked {
         scene.finish()?;
     }
     Ok(())
+}
+
+/// Only node 1 has the first range. Its right half gains a replica on node 2, and takes a write there.
+fn split_and_grow_right_half(scene: &mut Scene) -> Checked<RangeId> {
+    let right = scene.split("m")?;
+    scene.execute(right, Action::Move { add: Some(N2), remove: None })?;
+    scene.lead(right, N2)?;
+    scene.put(N2, &["x"])?;
+    Ok(right)
+}
+
+impl Scene {
+    /// Lets the checks accept that these nodes lose entries, up to the end of a recovery.
+    fn forget_history_of(&mut self, nodes: &[NodeNumber]) -> Checked {
+        self.replicas.ignored.extend(nodes);
+        self.lose(&[])?;
+        self.replicas.ignored.clear();
+        Ok(())
+    }
+
+    fn await_serving_leader(&mut self) -> Checked<RangeStatus> {
+        let leader = |world: &World| {
+            [N1, N2].into_iter().filter_map(|it| world.replica(it, FIRST)).find(|it| it.serves)
+        };
+        self.run_until("the first range has a leader", 20, |world| leader(world).is_some())?;
+        Ok(leader(self).unwrap())
+    }
+
+    fn expect_recovery_of_both_halves(mut self) -> Checked {
+        let losses = self.force_recovery()?;
+        assert_eq!(Vec::from_iter(losses.iter().map(|loss| loss.range)), [Some(FIRST)]);
+        assert_eq!(self.restart_history()?, ["a", "x"]);
+        self.await_trust()
+    }
+}
+
+#[test]
+fn a_lone_replica_that_has_lost_a_split_stops_until_a_recovery() -> Checked {
+    for change in [removal(N1), Action::Move { add: Some(N3), remove: None }] {
+        let (mut scene, image) = with_image_of_lone_replica()?;
+        let right = split_and_grow_right_half(&mut scene)?;
+        scene.execute(right, change)?;
+        scene.forget_history_of(&[N1])?;
+        scene.restore(image);
+        assert!(scene.await_serving_leader()?.is_suspended, "two ranges serve the right half");
+        scene.expect_recovery_of_both_halves()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_recovery_gives_a_right_half_its_restored_voter_back() -> Checked {
+    let (mut scene, image) = with_image_of_lone_replica()?;
+    split_and_grow_right_half(&mut scene)?;
+    scene.forget_history_of(&[N1])?;
+    scene.restore(image);
+    assert!(scene.await_serving_leader()?.is_suspended, "two ranges serve the right half");
+    scene.expect_recovery_of_both_halves()
+}
+
+/// Each replica hears all its peers, so none waits for a census of all nodes. Node 4 has the right half.
+fn with_two_replicas_without_a_split(down: NodeNumber) -> Checked<Scene> {
+    let mut scene = Scene::new(5)?;
+    scene.execute(FIRST, removal(N3))?;
+    scene.put(N1, &["a"])?;
+    scene.run_for(WHILE)?;
+    let images = [N1, N2].map(|node| scene.copy_disk(node));
+    let right = scene.split("m")?;
+    scene.execute(right, swap(N2, N4))?;
+    scene.lead(right, N4)?;
+    scene.execute(right, removal(N1))?;
+    scene.put(N4, &["x"])?;
+    scene.forget_history_of(&[N1, N2])?;
+    scene.kill(down);
+    images.into_iter().for_each(|image| scene.restore(image));
+    Ok(scene)
+}
+
+#[test]
+fn replicas_that_have_all_lost_a_split_stop_while_another_node_is_down() -> Checked {
+    let mut scene = with_two_replicas_without_a_split(N5)?;
+    assert!(scene.await_serving_leader()?.is_suspended, "two ranges serve the right half");
+    scene.start(N5)?;
+    scene.expect_recovery_of_both_halves()
+}
+
+#[test]
+fn replicas_that_have_all_lost_a_split_stop_once_the_right_half_returns() -> Checked {
+    let mut scene = with_two_replicas_without_a_split(N4)?;
+    assert!(!scene.await_serving_leader()?.is_suspended);
+    scene.start(N4)?;
+    scene.run_for(WHILE)?;
+    assert!(scene.await_serving_leader()?.is_suspended, "two ranges serve the right half");
+    scene.expect_recovery_of_both_halves()
+}
+
+#[test]
+fn a_lone_replica_that_has_a_split_only_in_its_log_serves() -> Checked {
+    let (mut scene, earlier) = with_image_of_lone_replica()?;
+    split_and_grow_right_half(&mut scene)?;
+    let image = scene.copy_with_engine_of(&earlier);
+    scene.restore(image);
+    scene.run_until("the start", 1, |world| world.replica(N1, FIRST).is_some())?;
+    assert!(!scene.knows_of_split(N1), "the engine has flushed the split");
+    scene.await_trust()?;
+    scene.insist(N1, &Script::put(["a", "x"]))?;
+    scene.finish()
 }
 
 /// Node 1 returns from a copy with the only replica of a range that has since moved to node 2.

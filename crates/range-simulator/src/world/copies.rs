@@ -83,6 +83,14 @@ impl World {
         image
     }
 
+    /// The same with the engine as in `earlier`.
+    #[cfg(test)]
+    pub(crate) fn copy_with_engine_of(&mut self, earlier: &Image) -> Image {
+        let image = self.copy_disk(earlier.node);
+        image.list_earlier(earlier, "data", || Moment::Earlier);
+        image
+    }
+
     /// The same with the names of the log's files as in `earlier`, and their present contents.
     #[cfg(test)]
     pub(crate) fn copy_with_segments_of(&mut self, earlier: &Image) -> Image {
