@@ -199,6 +199,7 @@ impl Storage {
                 error.is_damage()
             }
             HostError::Data(error) => error.is_damage(),
+            HostError::SnapshotTableDamaged(_) => true,
             _ => false,
         };
         if !self.has_power() {
