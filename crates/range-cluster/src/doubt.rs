@@ -202,15 +202,15 @@ impl Shared {
     pub(crate) async fn resolve_doubt(self: Arc<Self>) {
         let (mut pause_ms, mut remaining) = (PAUSE_MS_MIN, usize::MAX);
         let (mut open, began_ms) = (None, self.runtime.now_ms());
-        let mut knows_splits = false;
+        let mut heard = None;
         loop {
             self.runtime.sleep(pause_ms).await;
             let Ok(doubted) = self.orders.request(Request::Doubts).await else { return };
             let has_progressed = doubted.len() < mem::replace(&mut remaining, doubted.len());
             self.show_doubt(doubted.len(), self.runtime.now_ms() - began_ms);
             pause_ms = if has_progressed { PAUSE_MS_MIN } else { PAUSE_MS_MAX.min(2 * pause_ms) };
-            if !knows_splits && self.take_first_census().await.is_some() {
-                (knows_splits, pause_ms) = (true, PAUSE_MS_MIN);
+            if self.ask_for_splits(&mut heard).await.is_some() {
+                pause_ms = PAUSE_MS_MIN;
             }
             if !has_progressed {
                 self.investigate_doubted(&doubted).await;
@@ -296,18 +296,34 @@ impl Shared {
         self.orders.request(Request::EndDoubt).await.ok()
     }
 
-    /// No replica serves before it. So once the other nodes have had the time to connect, it leaves out
-    /// each node that does not answer.
-    async fn take_first_census(self: &Arc<Self>) -> Option<()> {
-        if !self.knowledge.read().doubt.as_ref()?.has_waited {
-            return self.census().await.map(drop);
+    /// No replica serves before the first report of splits. So once the other nodes have had the time
+    /// to connect, it leaves out the nodes that do not answer, and asks each when it returns. `heard` is
+    /// `None` before that report. Returns `Some` after a report.
+    async fn ask_for_splits(
+        self: &Arc<Self>,
+        heard: &mut Option<BTreeSet<NodeNumber>>,
+    ) -> Option<()> {
+        if heard.is_none() && !self.knowledge.read().doubt.as_ref()?.has_waited {
+            *heard = Some(self.census().await?.holders.into_keys().collect());
+            return Some(());
         }
+        let is_first = heard.is_none();
+        let heard = heard.get_or_insert_default();
         let mut nodes = Vec::from_iter(self.knowledge.roster().members().map(|node| node.number));
-        nodes.retain(|&node| node != self.process.node && self.knowledge.read().reaches(node));
+        nodes.retain(|&node| {
+            node != self.process.node
+                && !heard.contains(&node)
+                && self.knowledge.read().reaches(node)
+        });
         let answers = join_all(nodes.iter().map(|&node| all_holdings(self, node))).await;
-        let answered = answers.into_iter().flatten();
-        self.report_splits(&Vec::from_iter(answered.map(|it| Holder::new(it.inventory.replicas))));
-        Some(())
+        let mut holders = Vec::new();
+        for (node, answer) in nodes.into_iter().zip(answers) {
+            if let Ok(holdings) = answer {
+                heard.insert(node);
+                holders.push(Holder::new(holdings.inventory.replicas));
+            }
+        }
+        (is_first || !holders.is_empty()).then(|| self.report_splits(&holders))
     }
 
     fn report_splits(&self, holders: &[Holder]) {

@@ -76,10 +76,6 @@ pub(crate) struct Gathered {
 }
 
 impl Batch {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
-    }
-
     /// Whether the proposal can follow the waiting ones in their entry.
     pub(crate) fn admits(&self, next: &Proposal) -> bool {
         self.waiting.last().is_none_or(|(last, _)| {

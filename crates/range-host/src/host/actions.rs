@@ -32,10 +32,11 @@ impl Host {
     pub(super) fn step_touched(&mut self) -> Result<(), HostError> {
         while let Some(group) = self.groups.next_touched() {
             let range = group.descriptor.id;
-            if let Some(doubts) = &self.doubts {
-                doubts.suspend_if_split_is_lost(group);
-            }
             group.submit_batch(&mut self.outputs.refusals);
+            if let Some(doubts) = &mut self.doubts {
+                doubts.suspend_if_split_is_lost(group);
+                group.submit_batch(&mut self.outputs.refusals);
+            }
             // A held replica must not act: it could elect itself in a range that has grown since.
             if self.doubts.as_ref().is_some_and(|doubts| doubts.holds(range)) {
                 group.report_status(&mut self.outputs.notices);

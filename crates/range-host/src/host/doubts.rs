@@ -50,6 +50,8 @@ pub(super) struct Doubts {
     replicas: BTreeMap<RangeId, Progress>,
     /// The first keys of later ranges on other nodes, with their generations. `None` until they are known.
     splits: Option<BTreeMap<Bytes, u64>>,
+    /// The leaders that have missed one of these splits, each with the entry up to which it may still come.
+    suspects: BTreeMap<RangeId, LogIndex>,
 }
 
 #[derive(Default)]
@@ -81,13 +83,19 @@ impl Doubts {
         group.merge != Some(MergeRole::Frozen) && self.has_missed_split(group)
     }
 
-    /// Suspends a range whose log lacks a split. A deposed leader cannot commit that entry.
-    pub(super) fn suspend_if_split_is_lost(&self, group: &mut Group) {
+    /// Suspends a range whose log lacks a split. A deposed leader cannot commit that entry. The group's
+    /// batch must be empty.
+    pub(super) fn suspend_if_split_is_lost(&mut self, group: &mut Group) {
+        let range = group.descriptor.id;
         if !group.leads() || !self.must_not_serve(group) {
+            self.suspects.remove(&range);
             return;
         }
+        // A leader has every committed entry. So if it has the split at all, it has it now.
         let node = group.node();
-        if node.applied_index() == node.status().last.index && group.batch.is_empty() {
+        let until = self.suspects.entry(range).or_insert(node.status().last.index);
+        if node.applied_index() >= *until {
+            *until = LogIndex(u64::MAX);
             let proposal = Proposal::new(&group.descriptor, node.term().0, Command::Suspend);
             group.batch.push(proposal, oneshot::channel().0);
         }
@@ -134,6 +142,8 @@ impl Host {
             let generation = splits.entry(range.span.start.clone()).or_default();
             *generation = range.generation.max(*generation);
         }
+        // These splits may lie beyond the entries that the suspects wait for.
+        doubts.suspects.clear();
         let affected = self.groups.iter().filter(|it| it.leads() && doubts.must_not_serve(it));
         self.turns.queue.extend(affected.map(|group| group.descriptor.id));
     }

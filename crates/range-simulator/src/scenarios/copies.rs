@@ -400,10 +400,13 @@ fn replicas_that_have_all_lost_a_split_stop_while_another_node_is_down() -> Chec
 #[test]
 fn replicas_that_have_all_lost_a_split_stop_once_the_right_half_returns() -> Checked {
     let mut scene = with_two_replicas_without_a_split(N4)?;
+    // So no census of all nodes succeeds.
+    scene.kill(N5);
     assert!(!scene.await_serving_leader()?.is_suspended);
     scene.start(N4)?;
     scene.run_for(WHILE)?;
     assert!(scene.await_serving_leader()?.is_suspended, "two ranges serve the right half");
+    scene.start(N5)?;
     scene.expect_recovery_of_both_halves()
 }
 
