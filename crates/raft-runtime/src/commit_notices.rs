@@ -98,7 +98,7 @@ impl Follower {
 }
 
 /// A member answers its own commands. New leaders and configurations concern all members.
-fn is_awaited_by(member: NodeId, entry: &Entry) -> bool {
+pub(super) fn is_awaited_by(member: NodeId, entry: &Entry) -> bool {
     match &entry.payload {
         Payload::Command { request, .. } => request.member == member,
         Payload::Empty | Payload::Configuration { .. } => true,

@@ -27,6 +27,7 @@ use super::mailbox::Taken;
 use super::marking::note_position;
 use super::shared::Shared;
 use super::snapshots::{Outgoing, Urgencies};
+use super::spare_followers::SpareFollowers;
 use super::watchdog::{Sickness, Watchdog, log_transfer};
 
 /// A leader whose timer is later than this has missed a heartbeat at etcd's default interval.
@@ -49,6 +50,7 @@ pub(super) struct Consensus<M: HostedMachine> {
     /// As it was published last.
     repair_status: RepairStatus,
     notices: CommitNotices,
+    spare_followers: SpareFollowers,
     batches: Option<Batches<M::Response>>,
     watchdog: Watchdog,
     urgencies: Urgencies,
@@ -102,7 +104,7 @@ impl<M: HostedMachine> Consensus<M> {
             host.lack_state();
         }
         let repair_status = RepairStatus::default();
-        let (notices, watchdog, urgencies) = Default::default();
+        let (notices, spare_followers, watchdog, urgencies) = Default::default();
         let pause = Duration::from_millis(shared.config.apply_pause_ms);
         Self {
             shared,
@@ -117,6 +119,7 @@ impl<M: HostedMachine> Consensus<M> {
             has_reborn,
             repair_status,
             notices,
+            spare_followers,
             batches: None,
             watchdog,
             urgencies,
@@ -162,10 +165,8 @@ impl<M: HostedMachine> Consensus<M> {
         requests.wake_at(goal.requests);
         let requests_due = if requests.reach(goal.requests) { Some(now) } else { goal.until };
         let batches_due = self.batches.as_ref().and_then(|it| it.due(self.queued(), now));
-        [self.timer_due, requests_due, batches_due, self.notices.due(), self.apply_pause.due()]
-            .into_iter()
-            .flatten()
-            .min()
+        let pauses = [self.notices.due(), self.spare_followers.due(), self.apply_pause.due()];
+        [self.timer_due, requests_due, batches_due].into_iter().chain(pauses).flatten().min()
     }
 
     fn take_due_batches(&mut self, now: Instant) {
@@ -316,6 +317,7 @@ impl<M: HostedMachine> Consensus<M> {
                     log_configuration(&configuration);
                     self.transport.configure(&configuration);
                     self.notices.keep(|id| configuration.members.contains_key(id));
+                    self.spare_followers.keep(|id| configuration.members.contains_key(id));
                 }
                 Action::Leave => tracing::info!(
                     "this member was removed from its cluster; it stops once the other members know"
@@ -350,6 +352,12 @@ impl<M: HostedMachine> Consensus<M> {
     fn send(&mut self, mut messages: Vec<Envelope>) {
         if self.shared.holds_notices.load(Ordering::Relaxed) {
             messages = self.notices.filter(messages, Instant::now());
+        }
+        // A host without batches has watchers at its followers, which would wait for held entries.
+        if self.batches.is_some() {
+            let (commands, node) = (self.queued(), self.host.replica().node());
+            let spare = self.spare_followers.choose(node, commands);
+            messages = self.spare_followers.filter(messages, &spare, Instant::now());
         }
         if !messages.is_empty() {
             self.transport.send(messages);

@@ -68,6 +68,7 @@ mod running;
 mod shared;
 mod shared_reads;
 mod snapshots;
+mod spare_followers;
 mod standing;
 mod stepper;
 mod store;
