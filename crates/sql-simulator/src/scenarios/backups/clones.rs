@@ -506,6 +506,8 @@ fn a_series_from_before_the_record_continues() {
                 transaction.commit().await.unwrap();
             });
             trial.cluster.join(&forget).unwrap();
+            // A release without the record has written no notes either.
+            trial.bucket.content().files.retain(|name, _| !name.ends_with(".note"));
             trial.query(1, BACKUP);
             assert_eq!(trial.bucket.writers("full.manifest").len(), 1);
             trial.run_schedule();
