@@ -80,7 +80,7 @@ impl SpareFollowers {
         steady.iter().skip(configuration.voters.len() / 2).map(|&(&id, _)| id).collect()
     }
 
-    /// Returns the messages to send now, including the held ones that are due.
+    /// Returns the messages to send now, including the held messages that are due.
     pub(super) fn filter(
         &mut self,
         messages: Vec<Envelope>,
