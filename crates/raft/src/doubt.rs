@@ -44,6 +44,12 @@
 //! run, and use n2's promises later. So a copy's answer counts only once that copy has reached all
 //! members, which then no longer hear its original ([`Node::may_have_original`]).
 //!
+//! # A group that has left its copies
+//!
+//! Say that n1, n2 and n3 are copied, and the group then moves to n4, n5 and n6. The three copies name
+//! only each other, and would become a second group. A host that knows further machines can prevent
+//! that: it [holds](Node::doubt_and_hold) each copy until it has searched them for a later log.
+//!
 //! # The host's duties
 //!
 //! - Store the doubt, and repeat it at each start, until [`Node::remembers_promises`].
@@ -81,6 +87,14 @@ enum Pass {
     Second,
 }
 
+/// Keeps a doubtful member from ending a pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Hold {
+    UntilRelease,
+    /// This peer may have a later log than all members that the copy knows.
+    UntilAnswerOf(NodeId),
+}
+
 /// What a doubtful member has learned.
 ///
 /// Invariants:
@@ -90,6 +104,7 @@ enum Pass {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Doubt {
     pass: Pass,
+    hold: Option<Hold>,
     /// The peers that have answered at all, and so no longer hear the original.
     pub(crate) reached: BTreeSet<NodeId>,
     /// The peers whose answers count for this pass.
@@ -147,25 +162,50 @@ impl Node {
         self.begin_doubt(configuration, None);
     }
 
-    /// Reports that the log of this copy names no other member, but that the group has grown since,
-    /// and `peer` has a later log. Call it before the first [`Ready`](crate::Ready) is taken.
-    pub fn doubt_outgrown(&mut self, peer: NodeId) {
-        // A sole voter campaigns at once, and would win as soon as its own vote is durable.
+    /// Like [`doubt`](Self::doubt), but the doubt lasts at least until [`release`](Self::release), also
+    /// for a member without peers.
+    pub fn doubt_and_hold(&mut self) {
+        // A sole voter may have campaigned, and would win as soon as its own vote is durable.
         self.become_follower(self.term(), None);
-        // Without voters, no pass ends before a later log has named the members.
-        self.begin_doubt(Configuration::default(), Some(peer));
+        self.begin_doubt(self.possible_members(), Some(Hold::UntilRelease));
     }
 
-    fn begin_doubt(&mut self, configuration: Configuration, caller: Option<NodeId>) {
+    /// Whether this member is doubtful, and [held](Self::doubt_and_hold).
+    pub fn is_held(&self) -> bool {
+        self.doubt.as_ref().is_some_and(|doubt| doubt.hold.is_some())
+    }
+
+    /// Lets a held member end its doubt. If the host has found a peer with a `later` configuration, the
+    /// hold lasts until that peer has answered.
+    pub fn release(&mut self, later: Option<NodeId>) {
+        let Some(doubt) = self.doubt.as_mut().filter(|doubt| doubt.hold.is_some()) else { return };
+        doubt.hold = later.map(Hold::UntilAnswerOf);
+        doubt.caller = later.or(doubt.caller);
+        self.settle_if_alone();
+    }
+
+    /// A member without peers gets no answer that could end a pass.
+    fn settle_if_alone(&mut self) -> Heard {
+        let own = self.config.id;
+        let doubt = self.doubt.as_ref().expect("only a doubtful member settles");
+        if doubt.hold.is_some() || !doubt.configuration.replicas().iter().eq([&own]) {
+            return Heard::Waiting;
+        }
+        self.election_due = self.now;
+        self.settle_doubt()
+    }
+
+    fn begin_doubt(&mut self, configuration: Configuration, hold: Option<Hold>) {
         self.doubt = Some(Box::new(Doubt {
             pass: Pass::First,
+            hold,
             reached: BTreeSet::new(),
             answered: BTreeSet::new(),
             term: self.term(),
             last: self.log.last_id(),
             configuration,
             skips_unstarted: false,
-            caller,
+            caller: None,
         }));
     }
 
@@ -208,7 +248,11 @@ impl Node {
     pub fn members_to_ask(&self) -> BTreeSet<NodeId> {
         let Some(doubt) = &self.doubt else { return BTreeSet::new() };
         let members = doubt.configuration.replicas().into_iter();
-        members.chain(doubt.caller).filter(|&id| id != self.id()).collect()
+        let later = match doubt.hold {
+            Some(Hold::UntilAnswerOf(peer)) => Some(peer),
+            _ => None,
+        };
+        members.chain(doubt.caller).chain(later).filter(|&id| id != self.id()).collect()
     }
 
     /// A peer that has called this doubtful member, and has not answered since. Its answer may end the
@@ -248,7 +292,7 @@ impl Node {
         let have_all_answered = !doubt.configuration.voters.is_empty()
             && doubt.peers(self.config.id).is_subset(&doubt.answered);
         match doubt.pass {
-            _ if !have_all_answered => Heard::Waiting,
+            _ if !have_all_answered || doubt.hold.is_some() => Heard::Waiting,
             Pass::First => doubt.begin(Pass::Second),
             Pass::Second => self.settle_doubt(),
         }
@@ -266,6 +310,7 @@ impl Node {
         let Some(doubt) = &mut self.doubt else { return Heard::Settled };
         let (members, theirs) = (doubt.configuration.replicas(), configuration.replicas());
         doubt.reached.insert(peer);
+        let is_released = doubt.hold.take_if(|hold| *hold == Hold::UntilAnswerOf(peer)).is_some();
         // Until a log has named the members, there is no other peer to ask.
         doubt.caller.take_if(|caller| *caller == peer && !members.is_empty());
         doubt.term = doubt.term.max(term);
@@ -284,7 +329,7 @@ impl Node {
                 return doubt.begin(Pass::First);
             }
         }
-        Heard::Waiting
+        if is_released { self.settle_if_alone() } else { Heard::Waiting }
     }
 
     /// Stops waiting for [unstarted](crate::unstarted) learners, if that is safe. Call it after each
@@ -305,7 +350,8 @@ impl Node {
     pub fn give_up_unheard(&mut self) -> Heard {
         let Some(doubt) = &self.doubt else { return Heard::Settled };
         let is_heard = |id| id == self.config.id || doubt.reached.contains(&id);
-        if is_quorum(&doubt.configuration, is_heard) { self.settle_doubt() } else { Heard::Waiting }
+        let may_settle = doubt.hold.is_none() && is_quorum(&doubt.configuration, is_heard);
+        if may_settle { self.settle_doubt() } else { Heard::Waiting }
     }
 
     /// Whether the disk has all that this member may have promised, so that a start needs no doubt.

@@ -31,6 +31,7 @@
 
 mod bans;
 mod calls;
+mod census;
 mod checks;
 mod clock;
 mod collection;

@@ -48,7 +48,7 @@ pub use checkpoint::Checkpoint;
 pub use command::{Command, MergeStep, Outcome, Proposal};
 pub use config::Config;
 pub use error::HostError;
-pub use host::{DoubtedReplica, Duty, Host, Outputs, Pressure, Stats, SystemNews};
+pub use host::{DoubtedReplica, Duty, Host, Outputs, Pressure, Splits, Stats, SystemNews};
 pub use loan::{LOAN_SPANS_MAX, LoanAnswer, LoanPart, LoanStep, Remnant};
 pub use message::PeerMessage;
 pub use request::{Change, News, Notice, RangeStatus, Refusal, Reply, Request, SplitAt};

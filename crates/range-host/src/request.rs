@@ -17,7 +17,7 @@ use quorate_replica::repair::Report;
 
 use crate::checkpoint::Checkpoint;
 use crate::command::{Outcome, Proposal};
-use crate::host::DoubtedReplica;
+use crate::host::{DoubtedReplica, Splits};
 use crate::loan::{LoanAnswer, LoanStep};
 use crate::tombstone::Proof;
 
@@ -59,13 +59,13 @@ pub enum Request {
     Create { descriptor: Descriptor, recovery: Recovery },
     /// Lists the replicas that may be outdated copies.
     Doubts(Reply<Vec<DoubtedReplica>>),
-    /// Names the later ranges of other nodes that begin inside local ones. No doubted replica serves before.
-    LearnSplits(Vec<Arc<Descriptor>>),
+    /// Reports what a census has found. It must precede the releases that follow from that census.
+    LearnSplits(Splits),
     /// Lets them continue without the answers of these members, which have nothing to tell.
     Waive(Vec<(RangeId, ReplicaId)>),
     /// Lets them continue with the answers of a quorum. **Acknowledged writes may be lost.**
     Vouch,
-    /// Lets a held replica run. If its range has grown, it first asks the replica `later`.
+    /// Lets a held replica end its doubt. If its range has new members, it first asks the replica `later`.
     Release { range: RangeId, later: Option<ReplicaId> },
     /// Trusts all later replicas. Answers false, and does nothing, while any is doubted.
     EndDoubt(Reply<bool>),

@@ -59,6 +59,7 @@ impl Cluster {
             (Heard::Settled, Some(owed)) => format!("settled, owes {owed}"),
             (Heard::Settled, None) => "settled".to_owned(),
             (Heard::NewPass, _) => "new pass".to_owned(),
+            _ if unheard.is_empty() && node.is_held() => "is held".to_owned(),
             _ => format!("waits for {unheard}"),
         };
         self.say(&format!("{id} {event}: {result}"));

@@ -164,6 +164,10 @@ pub(crate) enum Verb {
     Image { node: u64 },
     /// Starts a member from that copy, as a doubtful member.
     Restore { node: u64 },
+    /// Holds a member that was just restored.
+    HoldCopy { node: u64 },
+    /// Releases it, at once or after the answer of a peer with a later configuration.
+    ReleaseCopy { node: u64, later: Option<u64> },
     /// Lets a doubtful member ask these peers, in this order.
     Ask { node: u64, peers: Vec<u64> },
     /// Lets a doubtful member give up the peers that have not answered.
@@ -425,6 +429,12 @@ impl Script {
             Verb::Reinstate { leader, node } => cluster.reinstate(NodeId(*leader), NodeId(*node)),
             Verb::Image { node } => cluster.copy_disk(NodeId(*node)),
             Verb::Restore { node } => cluster.restore(NodeId(*node)),
+            Verb::HoldCopy { node } => {
+                cluster.with(NodeId(*node), quorate_raft::Node::doubt_and_hold);
+            }
+            Verb::ReleaseCopy { node, later } => {
+                cluster.with(NodeId(*node), |node| node.release(later.map(NodeId)));
+            }
             Verb::Ask { node, peers } => {
                 peers.iter().for_each(|peer| cluster.ask(NodeId(*node), NodeId(*peer)));
             }

@@ -37,12 +37,6 @@ impl Host {
                 doubts.suspend_if_split_is_lost(group);
                 group.submit_batch(&mut self.outputs.refusals);
             }
-            // A held replica must not act: it could elect itself in a range that has grown since.
-            if self.doubts.as_ref().is_some_and(|doubts| doubts.holds(range)) {
-                group.report_status(&mut self.outputs.notices);
-                self.groups.rest(range);
-                continue;
-            }
             group.drop_damaged_entries(self.now);
             let mut actions = group.raft.take_actions();
             let repairs = group.raft.take_repair_actions();

@@ -4,17 +4,17 @@
 //! doubt covers each replica that arrives by a snapshot, and passes to the right half of each split
 //! that a doubted replica replays. It lasts until [`Request::EndDoubt`](crate::Request::EndDoubt).
 //!
-//! A lone replica has no peer to ask, but its range may have grown since. It is *held*: it
-//! hears no peer, and none of its actions is taken, until [`Request::Release`](crate::Request::Release).
+//! A replica's peers may be copies too, and its range may have moved on without them all. So each
+//! replica is *held*, and neither votes nor leads, until [`Request::Release`](crate::Request::Release).
 //!
 //! # A missed split
 //!
 //! Node 1 is copied while it has the only replica of range 5, `[a, z)`. Then range 5 splits at `m`, and
 //! the right half gains replicas on nodes 2 and 3. If the copy served `[a, z)`, two ranges would own
-//! `[m, z)`. So a doubted replica serves nothing until the node has learned where the ranges of other
-//! nodes begin. A later range that begins inside its span usually just means that it has more entries
-//! to apply. But if a leader has applied its whole log, the split is lost. It then suspends its range,
-//! and only an operator's recovery cuts the range to its remaining keys.
+//! `[m, z)`. So before that release, the node learns where the ranges of other nodes begin. A later
+//! range that begins inside a replica's span usually just means that it has more entries to apply. But
+//! if a leader has applied its whole log, the split is lost. It then suspends its range, and only an
+//! operator's recovery cuts the range to its remaining keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::Excluded;
@@ -39,8 +39,22 @@ pub struct DoubtedReplica {
     pub configuration: u64,
     /// The replicas whose answers it awaits.
     pub unheard: Vec<ReplicaId>,
-    /// Whether it knows of no peer, and awaits the word that there is none.
+    /// The version of the latest configuration in its own log.
+    pub logged_configuration: u64,
+    /// Whether it awaits the word that no unknown replica is ahead of its peers.
     pub is_held: bool,
+}
+
+/// What other nodes have split off from the local replicas.
+#[derive(Debug)]
+pub struct Splits {
+    /// The later ranges that begin inside local ones.
+    pub ranges: Vec<Arc<Descriptor>>,
+    /// Replicas that have missed such a split, but are no copies. As leaders, they would not notice a
+    /// lost split, so the doubted replicas ignore them.
+    pub unaware: BTreeSet<(RangeId, NodeNumber)>,
+    /// Whether every node has answered, so that earlier reports of unaware replicas are outdated.
+    pub are_all: bool,
 }
 
 /// Exists as long as the node is doubtful.
@@ -48,8 +62,10 @@ pub struct DoubtedReplica {
 pub(super) struct Doubts {
     is_vouched_for: bool,
     replicas: BTreeMap<RangeId, Progress>,
-    /// The first keys of later ranges on other nodes, with their generations. `None` until they are known.
-    splits: Option<BTreeMap<Bytes, u64>>,
+    /// The first keys of later ranges on other nodes, with their generations.
+    splits: BTreeMap<Bytes, u64>,
+    /// See [`Splits::unaware`].
+    unaware: BTreeSet<(RangeId, NodeNumber)>,
     /// The leaders that have missed one of these splits, each with the entry up to which it may still come.
     suspects: BTreeMap<RangeId, LogIndex>,
 }
@@ -57,7 +73,6 @@ pub(super) struct Doubts {
 #[derive(Default)]
 struct Progress {
     heard_configuration: u64,
-    is_held: bool,
     /// Members that have nothing to tell, and cannot answer.
     waived: BTreeSet<NodeId>,
     /// The end of the log when it was complete again. The original has applied no later split.
@@ -65,16 +80,18 @@ struct Progress {
 }
 
 impl Doubts {
-    pub(super) fn holds(&self, range: RangeId) -> bool {
-        self.replicas.get(&range).is_some_and(|progress| progress.is_held)
+    pub(super) fn ignores(&self, range: RangeId, peer: NodeId) -> bool {
+        self.replicas.contains_key(&range) && self.unaware.contains(&(range, node_of(peer)))
     }
 
     /// Whether the replica has keys of a later range, and no recovery is about to remove them.
     fn has_missed_split(&self, group: &Group) -> bool {
         let Descriptor { span, generation, .. } = &*group.descriptor;
-        let may_have = !group.is_suspended && span.start < span.end;
-        let Some(splits) = self.splits.as_ref().filter(|_| may_have) else { return false };
-        let mut inside = splits.range::<Bytes, _>((Excluded(&span.start), Excluded(&span.end)));
+        if group.is_suspended || span.start >= span.end {
+            return false;
+        }
+        let mut inside =
+            self.splits.range::<Bytes, _>((Excluded(&span.start), Excluded(&span.end)));
         inside.any(|(_, later)| later > generation)
     }
 
@@ -117,10 +134,9 @@ impl Host {
     pub(super) fn doubt(&mut self, range: RangeId) {
         let Some(doubts) = &mut self.doubts else { return };
         let group = self.groups.running(range);
-        let is_held = group.node().possible_members().members.keys().eq([&group.node().id()]);
-        doubts.replicas.insert(range, Progress { is_held, ..Progress::default() });
+        doubts.replicas.insert(range, Progress::default());
         group.is_doubted = true;
-        group.raft.doubt();
+        group.raft.doubt_and_hold();
         if doubts.is_vouched_for {
             group.raft.repair_event(RepairEvent::Vouched);
         }
@@ -130,16 +146,14 @@ impl Host {
         self.doubts.as_ref().is_some_and(|doubts| doubts.replicas.contains_key(&range))
     }
 
-    pub(super) fn learn_splits(&mut self, ranges: Vec<Arc<Descriptor>>) {
+    pub(super) fn learn_splits(&mut self, Splits { ranges, unaware, are_all }: Splits) {
         let Some(doubts) = &mut self.doubts else { return };
-        if doubts.splits.is_none() {
-            for &range in doubts.replicas.keys() {
-                self.groups.touch(range);
-            }
+        if are_all {
+            doubts.unaware.clear();
         }
-        let splits = doubts.splits.get_or_insert_default();
+        doubts.unaware.extend(unaware);
         for range in ranges {
-            let generation = splits.entry(range.span.start.clone()).or_default();
+            let generation = doubts.splits.entry(range.span.start.clone()).or_default();
             *generation = range.generation.max(*generation);
         }
         // These splits may lie beyond the entries that the suspects wait for.
@@ -149,14 +163,8 @@ impl Host {
     }
 
     pub(super) fn release(&mut self, range: RangeId, later: Option<ReplicaId>) {
-        let Some(progress) = self.progress(range).filter(|progress| progress.is_held) else {
-            return;
-        };
-        progress.is_held = false;
-        let group = self.groups.touch(range).expect("a doubted replica runs");
-        if let Some(peer) = later {
-            group.raft.doubt_outgrown(NodeId(peer.into()));
-        }
+        let Some(group) = self.groups.touch(range) else { return };
+        group.raft.release(later.map(|peer| NodeId(peer.into())));
         self.turns.queue.insert(range);
     }
 
@@ -202,8 +210,7 @@ impl Host {
         let last = status.last.index;
         let has_replayed = !group.raft.repair_status().is_doubtful
             && status.applied >= last.min(*progress.replays_until.get_or_insert(last));
-        let knows_splits = doubts.splits.is_some() || range == RangeId::SYSTEM;
-        if has_replayed && knows_splits && !doubts.must_not_serve(group) {
+        if has_replayed && !doubts.must_not_serve(group) {
             doubts.replicas.remove(&range);
             let group = self.groups.running(range);
             group.is_doubted = false;
@@ -230,7 +237,8 @@ impl Host {
                 descriptor: Arc::clone(&group.descriptor),
                 configuration: progress.heard_configuration.max(node.configuration().version),
                 unheard: node.unheard_members().iter().map(|member| member.0.into()).collect(),
-                is_held: progress.is_held,
+                logged_configuration: node.configuration().version,
+                is_held: node.is_held(),
             })
         };
         self.doubts.iter().flat_map(|doubts| &doubts.replicas).filter_map(describe).collect()

@@ -62,8 +62,8 @@ use quorate_replica::Event;
 use quorate_wal::shared::{GroupLog, GroupWrite};
 
 use self::creation::EarlyMessages;
-pub use self::doubts::DoubtedReplica;
 use self::doubts::Doubts;
+pub use self::doubts::{DoubtedReplica, Splits};
 pub use self::elections::SystemNews;
 use self::exports::OutgoingSnapshot;
 use self::fences::Fences;
@@ -313,7 +313,7 @@ impl Host {
             Request::Loan { range, step, reply } => self.serve_loan(range, step, reply),
             Request::Create { descriptor, recovery } => self.create(descriptor, recovery),
             Request::Doubts(reply) => drop(reply.send(Ok(self.doubted_replicas()))),
-            Request::LearnSplits(ranges) => self.learn_splits(ranges),
+            Request::LearnSplits(splits) => self.learn_splits(splits),
             Request::Waive(members) => self.waive(members),
             Request::Release { range, later } => self.release(range, later),
             Request::Vouch => self.vouch(),
@@ -380,7 +380,7 @@ impl Host {
 
     fn deliver(&mut self, envelope: Envelope) {
         let range = RangeId(envelope.group.0);
-        if self.doubts.as_ref().is_some_and(|doubts| doubts.holds(range))
+        if self.doubts.as_ref().is_some_and(|doubts| doubts.ignores(range, envelope.from))
             || self.is_from_fork(&envelope)
         {
             return;

@@ -47,6 +47,8 @@ impl Host {
             let log = match repair.owed {
                 _ if self.awaits_silent_nodes(group) => LogState::Blocked,
                 _ if group.node().is_doubtful() => LogState::Repairing,
+                // It may yet find that its range has lost a split.
+                None if group.is_doubted => LogState::Repairing,
                 None => LogState::Whole,
                 Some(_) if repair.needs_recovery => LogState::Blocked,
                 Some(_) if repair.waits_for.is_empty() => LogState::Repairing,

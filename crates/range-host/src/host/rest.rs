@@ -11,6 +11,7 @@
 //! - **The leader's message to rest is lost.** That follower's election timer expires. Its request for
 //!   votes wakes the leader.
 //! - **Most voters are unreachable.** The replica rests until a node returns, instead of campaigning.
+//! - **The disk may be a copy.** A replica rests while it is [held](super::doubts), or awaits silent nodes.
 //! - **Nothing happens for 10 minutes.** The leader wakes once. A follower that it has not reached by
 //!   twice that time asks whether it was removed.
 //!
@@ -142,10 +143,11 @@ impl Host {
         let is_unled = group.node().leader().is_none();
         let caller = group.node().unheard_caller().map(node_of);
         let has_caller = caller.is_some_and(|node| self.reachable.contains(&node));
-        // Campaigns are useless until a node returns.
+        let is_stuck = group.node().is_held() || self.awaits_silent_nodes(group);
+        // Campaigns are useless until a node returns, or a census releases the replica.
         if is_unled
             && (!group.reaches_quorum(&self.reachable) && group.may_rest()
-                || self.awaits_silent_nodes(group) && !has_caller)
+                || is_stuck && !has_caller)
         {
             self.groups.rest(range);
             return self.turns.cancel(range);

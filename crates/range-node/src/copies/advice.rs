@@ -108,8 +108,8 @@ fn of_doubt(doubt: &Doubt, directory: &str) -> Finding {
     Finding::failure(
         format!("{problem}, and waits for {silent} ({ranges} to go)"),
         format!(
-            "start {silent}{otherwise}. If you cannot, run `quorate copy vouch --data-dir {directory}` on the \
-             waiting machine. That can lose the writes since the copy was made, and ends all feeds and \
+            "start or restart {silent}{otherwise}. If you cannot, run `quorate copy vouch --data-dir {directory}` \
+             on the waiting machine. That can lose the writes since the copy was made, and ends all feeds and \
              slots. If other nodes have moved too, name a present address in --join instead (docs/runbooks/sql-copies.md)"
         ),
     )

@@ -333,7 +333,7 @@ impl Scene {
 
     fn await_serving_leader(&mut self) -> Checked<RangeStatus> {
         let leader = |world: &World| {
-            [N1, N2].into_iter().filter_map(|it| world.replica(it, FIRST)).find(|it| it.serves)
+            world.nodes().into_iter().filter_map(|it| world.replica(it, FIRST)).find(|it| it.serves)
         };
         self.run_until("the first range has a leader", 20, |world| leader(world).is_some())?;
         Ok(leader(self).unwrap())
@@ -371,43 +371,127 @@ fn a_recovery_gives_a_right_half_its_restored_voter_back() -> Checked {
     scene.expect_recovery_of_both_halves()
 }
 
-/// Each replica hears all its peers, so none waits for a census of all nodes. Node 4 has the right half.
-fn with_two_replicas_without_a_split(down: NodeNumber) -> Checked<Scene> {
+/// Of five nodes, only nodes 1 and 2 have the first range. Their copies hear all their peers.
+fn with_images_of_both_replicas() -> Checked<(Scene, [Image; 2])> {
     let mut scene = Scene::new(5)?;
     scene.execute(FIRST, removal(N3))?;
     scene.put(N1, &["a"])?;
     scene.run_for(WHILE)?;
     let images = [N1, N2].map(|node| scene.copy_disk(node));
+    Ok((scene, images))
+}
+
+#[test]
+fn copies_do_not_serve_a_range_that_has_moved_on_without_them() -> Checked {
+    for (removed, down) in [(&[N1, N2][..], &[][..]), (&[N1, N2], &[N4, N5]), (&[N2], &[N4, N5])] {
+        let (mut scene, images) = with_images_of_both_replicas()?;
+        for node in [N4, N5] {
+            scene.execute(FIRST, Action::Move { add: Some(node), remove: None })?;
+        }
+        scene.lead(FIRST, N4)?;
+        removed.iter().try_for_each(|&node| scene.execute(FIRST, removal(node)))?;
+        scene.put(N4, &["a"])?;
+        scene.run_for(WHILE)?;
+        down.iter().for_each(|&node| scene.kill(node));
+        images.into_iter().for_each(|image| scene.restore(image));
+        scene.run_for(3 * WHILE)?;
+        for node in [N1, N2] {
+            let leader = scene.replica(node, FIRST).and_then(|replica| replica.leader);
+            assert_eq!(leader, None, "without {removed:?}, while {down:?} are down");
+        }
+        scene.finish()?;
+    }
+    Ok(())
+}
+
+/// Node 4 has the right half.
+fn with_two_replicas_without_a_split() -> Checked<Scene> {
+    let (mut scene, images) = with_images_of_both_replicas()?;
     let right = scene.split("m")?;
     scene.execute(right, swap(N2, N4))?;
     scene.lead(right, N4)?;
     scene.execute(right, removal(N1))?;
     scene.put(N4, &["x"])?;
     scene.forget_history_of(&[N1, N2])?;
-    scene.kill(down);
     images.into_iter().for_each(|image| scene.restore(image));
     Ok(scene)
 }
 
 #[test]
-fn replicas_that_have_all_lost_a_split_stop_while_another_node_is_down() -> Checked {
-    let mut scene = with_two_replicas_without_a_split(N5)?;
+fn replicas_that_have_all_lost_a_split_stop_until_a_recovery() -> Checked {
+    let mut scene = with_two_replicas_without_a_split()?;
     assert!(scene.await_serving_leader()?.is_suspended, "two ranges serve the right half");
-    scene.start(N5)?;
     scene.expect_recovery_of_both_halves()
 }
 
 #[test]
-fn replicas_that_have_all_lost_a_split_stop_once_the_right_half_returns() -> Checked {
-    let mut scene = with_two_replicas_without_a_split(N4)?;
-    // So no census of all nodes succeeds.
-    scene.kill(N5);
-    assert!(!scene.await_serving_leader()?.is_suspended);
+fn replicas_that_have_all_lost_a_split_wait_for_the_node_that_may_have_it() -> Checked {
+    let mut scene = with_two_replicas_without_a_split()?;
+    scene.kill(N4);
+    scene.run_for(3 * WHILE)?;
+    assert_eq!(scene.leader(FIRST), None);
     scene.start(N4)?;
-    scene.run_for(WHILE)?;
     assert!(scene.await_serving_leader()?.is_suspended, "two ranges serve the right half");
-    scene.start(N5)?;
     scene.expect_recovery_of_both_halves()
+}
+
+/// The system range has five voters, so it has witnesses and a quorum too.
+#[test]
+fn a_copy_with_witnesses_votes_while_a_node_without_its_range_is_down() -> Checked {
+    let mut scene = Scene::new(5)?;
+    scene.execute(FIRST, removal(N3))?;
+    let image = scene.copy_disk(N2);
+    scene.kill(N4);
+    scene.restore(image);
+    scene.insist(N1, &Script::put(["a"]))?;
+    assert!(scene.has_doubts());
+    scene.finish()
+}
+
+/// Node 4 is no copy, and has the longest log. But it was down during the split.
+#[test]
+fn a_replica_that_has_missed_a_lost_split_does_not_lead() -> Checked {
+    // The copies fetch its entries, and then compete with it. So the first candidate varies.
+    (0..6).try_for_each(restore_beside_unaware_replica)
+}
+
+fn restore_beside_unaware_replica(seed: u64) -> Checked {
+    let mut scene = Scene::with(large_log(5), seed)?;
+    scene.execute(FIRST, swap(N3, N4))?;
+    scene.run_for(WHILE)?;
+    let images = [N1, N2].map(|node| scene.copy_disk(node));
+    scene.put(N1, &["a"])?;
+    scene.run_for(WHILE)?;
+    scene.kill(N4);
+    let right = scene.split("m")?;
+    scene.execute(right, swap(N4, N5))?;
+    scene.execute(right, swap(N2, N3))?;
+    scene.put(N5, &["x"])?;
+    scene.forget_history_of(&[N1, N2, N4])?;
+    images.into_iter().for_each(|image| scene.restore(image));
+    scene.start(N4)?;
+    assert!(scene.await_serving_leader()?.is_suspended, "two ranges serve the right half");
+    scene.expect_recovery_of_both_halves()
+}
+
+#[test]
+fn a_leader_applies_its_log_before_it_takes_a_split_for_lost() -> Checked {
+    let (mut scene, earlier) = with_images_of_both_replicas()?;
+    let right = scene.split("m")?;
+    scene.execute(right, Action::Move { add: Some(N4), remove: None })?;
+    let images = earlier.map(|earlier| scene.copy_with_engine_of(&earlier));
+    images.into_iter().for_each(|image| scene.restore(image));
+    for node in [N1, N2] {
+        scene.start(node)?;
+        scene.stall(node, Lane::Apply, WHILE);
+    }
+    let leads = |world: &World| world.replica(N1, FIRST).is_some_and(|it| it.leader.is_some());
+    scene.run_until("an election", 3, leads)?;
+    assert!(!scene.knows_of_split(N1) && !scene.knows_of_split(N2), "the split is applied");
+    assert!(!scene.await_serving_leader()?.is_suspended);
+    scene.await_trust()?;
+    scene.insist(N1, &Script::put(["a", "x"]))?;
+    scene.finish()
 }
 
 #[test]
@@ -416,6 +500,8 @@ fn a_lone_replica_that_has_a_split_only_in_its_log_serves() -> Checked {
     split_and_grow_right_half(&mut scene)?;
     let image = scene.copy_with_engine_of(&earlier);
     scene.restore(image);
+    scene.start(N1)?;
+    scene.stall(N1, Lane::Apply, 1000 * MS);
     scene.run_until("the start", 1, |world| world.replica(N1, FIRST).is_some())?;
     assert!(!scene.knows_of_split(N1), "the engine has flushed the split");
     scene.await_trust()?;

@@ -27,10 +27,16 @@ impl<P, R, S> Host<P, R, S> {
         self.repair.doubt(&mut self.replica);
     }
 
-    /// See [`Node::doubt_outgrown`](quorate_raft::Node::doubt_outgrown). Call it after
-    /// [`doubt`](Self::doubt), and before the first actions are taken.
-    pub fn doubt_outgrown(&mut self, peer: NodeId) {
-        self.replica.node_mut().doubt_outgrown(peer);
+    /// Like [`doubt`](Self::doubt), but [holds](quorate_raft::Node::doubt_and_hold) the member.
+    pub fn doubt_and_hold(&mut self) {
+        self.doubt();
+        self.replica.node_mut().doubt_and_hold();
+    }
+
+    /// See [`Node::release`](quorate_raft::Node::release).
+    pub fn release(&mut self, later: Option<NodeId>) {
+        self.replica.handle(self.now, Event::Tick);
+        self.replica.node_mut().release(later);
     }
 
     /// Reports that the state machine is an empty stand-in, with `Recovered::applied` at the log's
