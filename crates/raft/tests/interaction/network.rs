@@ -1,9 +1,11 @@
 //! Messages under way. They are delivered only on request.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 
 use quorate_raft::{Envelope, NodeId};
 
+use crate::cluster::Cluster;
 use crate::print;
 
 /// Selects messages. Missing fields match everything.
@@ -126,4 +128,26 @@ impl Network {
     pub(crate) fn held(&self, name: &str) -> Vec<Sent> {
         self.held.get(name).cloned().unwrap_or_default()
     }
+}
+
+pub(crate) fn pairs(cluster: &Cluster) -> Vec<(NodeId, NodeId)> {
+    let ids: Vec<NodeId> = cluster.members.keys().copied().collect();
+    ids.iter().flat_map(|&from| ids.iter().map(move |&to| (from, to))).collect()
+}
+
+pub(crate) fn partition(cluster: &mut Cluster, groups: &[String]) -> Result<(), Box<dyn Error>> {
+    let mut group_of = BTreeMap::new();
+    for (number, group) in groups.iter().enumerate() {
+        for id in group.split('/') {
+            group_of.insert(NodeId(id.parse()?), number);
+        }
+    }
+    for (from, to) in pairs(cluster) {
+        if group_of.get(&from) == group_of.get(&to) {
+            cluster.network.mend(from, to);
+        } else {
+            cluster.network.cut(from, to);
+        }
+    }
+    Ok(())
 }

@@ -13,7 +13,7 @@ use crate::arguments::{By, FitnessName, Id, Lease, Priorities, Step, Switch};
 use crate::cluster::{Cluster, Manual};
 use crate::disks::write_disk;
 use crate::limits::set_limit;
-use crate::network::Filter;
+use crate::network::{Filter, pairs, partition};
 use crate::print;
 
 #[derive(Debug, goldenscript::Command)]
@@ -584,26 +584,4 @@ fn filter(
 
 fn one_or_all(cluster: &Cluster, node: Option<u64>) -> Vec<NodeId> {
     node.map_or_else(|| cluster.members.keys().copied().collect(), |node| vec![NodeId(node)])
-}
-
-fn pairs(cluster: &Cluster) -> Vec<(NodeId, NodeId)> {
-    let ids: Vec<NodeId> = cluster.members.keys().copied().collect();
-    ids.iter().flat_map(|&from| ids.iter().map(move |&to| (from, to))).collect()
-}
-
-fn partition(cluster: &mut Cluster, groups: &[String]) -> Result<(), Box<dyn Error>> {
-    let mut group_of = std::collections::BTreeMap::new();
-    for (number, group) in groups.iter().enumerate() {
-        for id in group.split('/') {
-            group_of.insert(NodeId(id.parse()?), number);
-        }
-    }
-    for (from, to) in pairs(cluster) {
-        if group_of.get(&from) == group_of.get(&to) {
-            cluster.network.mend(from, to);
-        } else {
-            cluster.network.cut(from, to);
-        }
-    }
-    Ok(())
 }
