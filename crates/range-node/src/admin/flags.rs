@@ -112,7 +112,7 @@ pub struct RecoverFlags {
     /// Give the nodes up for good. This cannot be undone.
     #[arg(long, requires = "recovered")]
     pub(super) accept_data_loss: bool,
-    /// Also without a lost node: continue the ranges whose copies are all damaged.
+    /// Also without a lost node: continue the ranges whose copies are all damaged, or older than a split.
     #[arg(long, group = "recovered")]
     pub(super) damaged: bool,
     /// Do not read the surviving copies first. The recovery can then keep a damaged one.

@@ -22,7 +22,7 @@ use quorate_range_placement::{NodeNumber, Roster, Survey};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::address::Address;
 use crate::founding::Profile;
@@ -173,7 +173,24 @@ async fn admit(shared: &Shared, node: &Node, other: Profile) -> Result<Arc<Roste
     Ok(node.admit(sponsor.vet(&other, found)?).await?)
 }
 
-/// While all nodes answer, a gap only shows that a range has split during the survey.
+/// A survey without the gaps that only show a split or a move between the answers of two nodes.
+async fn steady_survey(node: &Node) -> Survey {
+    const REPETITIONS: usize = 3;
+    const PAUSE: Duration = Duration::from_millis(300);
+    let mut survey = node.survey().await;
+    for _ in 0..REPETITIONS {
+        if survey.gaps.is_empty() || has_lost_keys(&survey) {
+            break;
+        }
+        sleep(PAUSE).await;
+        let later = node.survey().await;
+        survey.gaps.retain(|gap| later.gaps.contains(gap));
+    }
+    survey
+}
+
+/// Whether keys may be on silent nodes alone. While all nodes answer, a gap counts only in a
+/// [steady survey](steady_survey).
 fn has_lost_keys(survey: &Survey) -> bool {
     !survey.gaps.is_empty() && survey.nodes.keys().any(|&node| survey.report(node).is_none())
 }

@@ -15,7 +15,7 @@ use super::client::{Client, say};
 use super::flags::RecoverFlags;
 use super::recovery_cost::{Cost, Estimate, LostKeys, NamedLoss, Repairs, Report, Summary};
 use super::words::{counted, listed};
-use super::{Order, Refusal, check_numbers, doctor};
+use super::{Order, Refusal, check_numbers, doctor, steady_survey};
 use crate::error::{NodeError, join};
 use crate::hello::HelloError;
 use crate::shared::Shared;
@@ -54,8 +54,9 @@ pub(super) async fn serve(
     let mut fenced = fenced_replicas(shared, &roster, &lost).await;
     let is_interrupted = roster.recovered < roster.version.recoveries;
     let replicas = node.status().replicas;
-    // Outside a recovery, a range is suspended only if its log has lost a split.
-    let lacks_entry = replicas.iter().any(|replica| replica.needs_recovery || replica.is_suspended);
+    // Outside a recovery, only a lost split suspends a range, or leaves keys without one.
+    let lacks_entry = replicas.iter().any(|replica| replica.needs_recovery || replica.is_suspended)
+        || lost.is_empty() && !steady_survey(node).await.gaps.is_empty();
     let is_intact = !lacks_entry && lost.is_empty() && fenced.values().flatten().all(Vec::is_empty);
     let losses = match action {
         // While all nodes answer, a survey of ranges that are moving must not suggest a loss.
@@ -115,7 +116,11 @@ pub(super) async fn serve(
 }
 
 fn given_up(lost: &[NodeNumber]) -> String {
-    if lost.is_empty() { "the damaged rows".into() } else { listed("node", lost) }
+    if lost.is_empty() {
+        "the rows and writes that no node has intact".into()
+    } else {
+        listed("node", lost)
+    }
 }
 
 /// A node without a link may still serve, with another certificate or another history.
@@ -293,8 +298,9 @@ pub(crate) async fn run(flags: &RecoverFlags) -> Result<(), NodeError> {
     if flags.accept_data_loss {
         let done: Estimate = client.ask(&Order::Recover(Action::Apply, plan.lost.clone())).await?;
         say_news(&estimate, &done);
+        let replace = if plan.lost.is_empty() { "" } else { ", and add new nodes" };
         say(format_args!(
-            "Recovered: the cluster has given up {lost}. Check the tables above, and add new nodes \
+            "Recovered: the cluster has given up {lost}. Check the tables above{replace} \
              (docs/runbooks/sql-recovery.md)."
         ));
     } else if plan.is_interrupted {

@@ -241,7 +241,7 @@ pub(super) async fn serve(
     let roster = node.roster();
     check_numbers(&roster, stopping)?;
     let visits = Vec::from_iter(roster.members().map(|it| visit(shared, roster.cluster, it)));
-    let (survey, visits) = join(node.survey(), join_all(visits)).await;
+    let (survey, visits) = join(super::steady_survey(node), join_all(visits)).await;
     let visits = roster.members().map(|it| it.number).zip(visits).collect();
     let (unsupported, serving_layer) = (shared.state().unsupported.clone(), &*shared.serving_layer);
     let (uncalled, unix_ms) = (node.uncalled(), unix_ms());

@@ -13,6 +13,9 @@ use super::{CORRECT_JOIN, Facts, Finding};
 use crate::admin::has_lost_keys;
 use crate::admin::words::{self, listed};
 
+const RECOVER_GAPS: &str = "all replicas of their range may come from copies that are older than that range. \
+    If this lasts, keep those copies, and restore a backup. `quorate sql recover --damaged` shows what it \
+    would cost to continue (docs/runbooks/sql-copies.md)";
 const RESTORE_QUORUM: &str = "start the missing nodes, and delete no data directory. If their disks \
     are lost, `quorate sql recover` shows what a recovery would cost (docs/runbooks/sql-recovery.md)";
 /// The older nodes have no contact with this one, but may have a quorum among themselves.
@@ -90,10 +93,11 @@ fn quorums(facts: &Facts<'_>) -> Vec<Finding> {
         let (ranges, missing) = (words::ranges(*serving_layer, ranges), listed("node", missing));
         Finding::failure(format!("no quorum for {ranges}: {cause} {missing}"), remedy)
     }));
-    if has_lost_keys(survey) {
+    if !survey.gaps.is_empty() {
         let owner =
             words::tables(*serving_layer, &survey.gaps).unwrap_or_else(|| "the database".into());
         let problem = format!("no answering node has a replica of some keys of {owner}");
+        let remedy = if has_lost_keys(survey) { remedy } else { RECOVER_GAPS };
         findings.push(Finding::failure(problem, remedy));
     }
     let is_unled = |it: &RangeReport| it.leader.is_none() && can_serve(facts, &it.descriptor);

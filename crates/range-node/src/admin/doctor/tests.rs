@@ -140,6 +140,7 @@ fn problems_of_ranges_name_their_tables() {
         it.silence(&[2]);
         it.survey.gaps.push(Span::all());
     });
+    finds("older than that range", |it| it.survey.gaps.push(Span::all()));
 }
 
 #[test]
