@@ -152,6 +152,12 @@ impl<P> Queue<P> {
             && node.leader().is_some_and(|leader| leader != node.id())
     }
 
+    /// Whether earlier commands have waited in vain for a word of the present leader.
+    fn is_leader_silent(&self, node: &Node) -> bool {
+        let is_repeated = self.unplaced > 0 && self.timing.repeats > 0;
+        is_repeated || !self.attempts.is_empty() && self.term != node.term()
+    }
+
     /// Gives up the commands whose time is over.
     pub(super) fn expire(&mut self, now: Millis, node: &Node) {
         while let Some(&(deadline, number)) = self.deadlines.first()
@@ -163,7 +169,11 @@ impl<P> Queue<P> {
                 None => DropReason::NoLeader,
                 // A leader that spares this member does not show it that a round is placed.
                 Some(_) if node.fitness() != Fitness::Fit => DropReason::Overload,
-                Some(_) => self.refusal.unwrap_or(DropReason::NoLeader),
+                Some(_) if self.is_leader_silent(node) => {
+                    self.refusal.unwrap_or(DropReason::NoLeader)
+                }
+                // It has spent its time in front of this queue.
+                Some(_) => self.refusal.unwrap_or(DropReason::Overload),
             };
             self.unsent.push(Unsent { waiting: command.waiting, reason });
         }

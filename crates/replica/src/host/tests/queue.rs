@@ -98,6 +98,18 @@ fn a_lost_forward_is_repeated_under_its_id_until_it_is_placed() {
 }
 
 #[test]
+fn a_late_command_blames_the_leader_only_if_that_is_silent() {
+    for (first_at, reason) in [(4991, DropReason::Overload), (4500, DropReason::NoLeader)] {
+        let mut host = follower();
+        append(&mut host, 4400, 1, &[], 1);
+        enqueue(&mut host, first_at, &["a"]);
+        enqueue(&mut host, 4992, &["b"]);
+        enqueue(&mut host, 5005, &[]);
+        assert_eq!(host.take_unsent(), [Unsent { waiting: "b", reason }]);
+    }
+}
+
+#[test]
 fn a_command_is_given_up_at_its_deadline_with_the_latest_refusal() {
     let mut host = follower();
     append(&mut host, 4990, 1, &[], 1);
