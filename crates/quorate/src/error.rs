@@ -99,7 +99,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the command or change may have been applied. If not, this call has had no effect, and
+    /// Whether the command or change may have been applied. That holds for `OutcomeUnknown`,
+    /// `TicketExpired`, `TicketOutdated` and `ResponseLost`. Otherwise this call has had no effect, and
     /// never will.
     pub fn may_have_applied(&self) -> bool {
         matches!(
@@ -205,6 +206,11 @@ pub enum StartError {
 impl StartError {
     pub(crate) fn storage(error: impl std::error::Error + Send + Sync + 'static) -> Self {
         Self::Storage(Cause::new(error))
+    }
+
+    /// Whether a stop has interrupted the restore of a snapshot.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        matches!(self, Self::Storage(it) if matches!(it.downcast_ref(), Some(MachineError::Abandoned)))
     }
 
     pub(crate) fn of_state(error: MachineError) -> Self {

@@ -23,6 +23,8 @@ use crate::machine::StateMachine;
 use crate::replicated::Replicated;
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a first ticket waits for the rise. That usually takes one report, if all members run.
+pub(crate) const RISE_WAIT: Duration = Duration::from_millis(500);
 /// A member with an older report may have returned to an earlier release.
 const REPORT_AGE_MAX: Duration = Duration::from_millis(500);
 

@@ -18,7 +18,7 @@ use crate::encoding::{self, Encoded};
 use crate::entry::{Command, Entry};
 use crate::error::{Cause, Error, StartError, Stopped};
 use crate::group::Group;
-use crate::level::Level;
+use crate::level::{Level, RISE_WAIT};
 use crate::machine::StateMachine;
 use crate::opening::{LEADER_WAIT_MS, Opener};
 use crate::replicated::{Applied, Replicated};
@@ -200,20 +200,33 @@ impl<M: StateMachine> Member<M> {
         async move { self.admit(Command::plain(&encoded?), None).await.map(Pending::detach) }
     }
 
-    /// Begins a series of [tickets](Ticket), and returns the first.
+    /// Begins a series of [tickets](Ticket), and returns the first. While another member keeps the
+    /// group at the format level of 0.5.0, the first call after a start takes half a second longer.
     ///
     /// # Errors
     /// [`Error::Unavailable`], [`Error::Overloaded`] or [`Error::Stopped`].
     pub async fn ticket(&self) -> Result<Ticket, Error> {
-        let begin = |run: Arc<Run<M>>| async move {
-            let sequence = Ticket::draw_first_sequence(run.cluster);
-            let first = (*run.signals.level.borrow() >= Level::BATCHES).then_some(sequence);
-            match run.handle.propose(Entry::BeginSeries { first }.encode()).await? {
-                Applied::Begun(series) => Ok(Ticket { series: series.0, sequence }),
-                _ => unreachable!("each entry can begin a series"),
-            }
-        };
-        self.retry(Repeat::Harmless, begin).await
+        self.retry(Repeat::Harmless, |run| self.begin_series(run)).await
+    }
+
+    async fn begin_series(&self, run: Arc<Run<M>>) -> Result<Ticket, Failure> {
+        let mut level = run.signals.level.subscribe();
+        let has_waited = run.level_awaited_until.get().is_some_and(|until| *until < Instant::now());
+        // A series without its first number would accept a stranger's ticket. That is likeliest just
+        // after a founding, when an earlier group at these addresses has had the same indexes.
+        if *level.borrow() < Level::BATCHES && !has_waited && !self.shared.config.holds_level {
+            run.handle.confirm_read().await?;
+            let until = run.level_awaited_until.get_or_init(|| Instant::now() + RISE_WAIT);
+            let left = until.saturating_duration_since(Instant::now());
+            let rise = level.wait_for(|level| *level >= Level::BATCHES);
+            let _elapsed = self.shared.timers.timeout(left, rise).await.is_err();
+        }
+        let sequence = Ticket::draw_first_sequence(run.cluster);
+        let first = (*level.borrow() >= Level::BATCHES).then_some(sequence);
+        match run.handle.propose(Entry::BeginSeries { first }.encode()).await? {
+            Applied::Begun(series) => Ok(Ticket { series: series.0, sequence }),
+            _ => unreachable!("each entry can begin a series"),
+        }
     }
 
     /// As [`propose`](Self::propose), but also retries after an unknown outcome. The group applies
@@ -303,6 +316,9 @@ impl<M: StateMachine> Member<M> {
 
     /// Stops the member for all clones, and waits until its directory and port are free. A leader
     /// first hands over. The member stays in its group.
+    ///
+    /// It does not wait for calls in progress, which fail with [`Error::OutcomeUnknown`] or
+    /// [`Error::Stopped`]. So first await the commands whose outcomes you need.
     pub async fn stop(&self) -> Stopped {
         self.shared.intake.begin_stop();
         self.shared.stop.notify_one();

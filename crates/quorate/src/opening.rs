@@ -139,7 +139,8 @@ impl<M: StateMachine> Opener<M> {
         let log = read_log(&paths, self.config.wal_config()).map_err(StartError::storage)?;
         let cluster = log.identity().cluster;
         let place = Place { disk: Arc::new(RealDisk), directory: paths.state(), cluster };
-        let loaded = place.load(Arc::clone(&self.initial), log.recovered(), log.lost_through());
+        let (is_stopping, initial) = (self.intake.0.is_stopping(), Arc::clone(&self.initial));
+        let loaded = place.load_until(is_stopping, initial, log.recovered(), log.lost_through());
         let mut loaded = loaded.map_err(StartError::of_state)?;
         let found = FoundState {
             meta: loaded.meta.as_ref(),

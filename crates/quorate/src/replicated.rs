@@ -112,9 +112,14 @@ impl<M: StateMachine> State<M> {
         &mut self,
         index: LogIndex,
         mut items: Items<'_>,
+        snapshots: &Snapshots<M>,
     ) -> Result<Applied<M::Response>, MachineError> {
         let mut results = Vec::new();
         while let Some(command) = items.take() {
+            // Nothing reads or saves the state after this error, so half a batch does no harm.
+            if snapshots.is_abandoned() {
+                return Err(MachineError::Abandoned);
+            }
             let command = command.map_err(|_| MachineError::UnknownEntry)?;
             results.push(self.apply_command(index, command)?);
         }
@@ -176,7 +181,7 @@ impl<M: StateMachine> quorate_replica::StateMachine for Replicated<M> {
         let state = &mut self.state;
         Ok(match Entry::decode(bytes).ok_or(MachineError::UnknownEntry)? {
             Entry::Command(command) => state.apply_command(id.index, command)?,
-            Entry::Batch(items) => state.apply_batch(id.index, items)?,
+            Entry::Batch(items) => state.apply_batch(id.index, items, &self.snapshots)?,
             Entry::BeginSeries { first } => state.begin_series(id.index, first),
             Entry::Level(level) => {
                 state.level = state.level.max(level);

@@ -2,8 +2,9 @@
 //! for a reason that needs no operator, it removes that reason and starts them again.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use quorate_raft::Configuration;
 use quorate_raft_runtime::{Handle, Running, StopReason};
@@ -35,6 +36,8 @@ pub(crate) struct Run<M: StateMachine> {
     pub(crate) cluster: u64,
     pub(crate) signals: Signals,
     pub(crate) metrics: Metrics,
+    /// Until then, a new series of tickets waits for the rise of the group's level.
+    pub(crate) level_awaited_until: OnceLock<Instant>,
 }
 
 pub(crate) struct Supervisor<M: StateMachine> {
@@ -79,7 +82,10 @@ impl<M: StateMachine> Supervisor<M> {
         let mut starting = Box::pin(self.opener.start(&waits));
         let Started { running, snapshots, signals, metrics, scrubber, known } = loop {
             tokio::select! {
-                started = &mut starting => break started?,
+                started = &mut starting => match started {
+                    Err(error) if error.is_abandoned() => return Ok(StopReason::Asked),
+                    started => break started?,
+                },
                 () = self.stop.notified() => return Ok(StopReason::Asked),
                 // The caller may start the next founder only after this one.
                 () = waits.notified() => drop(self.started.take().map(|it| it.send(Ok(())))),
@@ -91,7 +97,8 @@ impl<M: StateMachine> Supervisor<M> {
         metrics.runtime.repairs.inc_by(healer.repairs);
         let config = Arc::clone(&self.opener.config);
         let alarm = tokio::spawn(report_lost_writes(config.paths(), metrics.lost_writes.clone()));
-        let run = Run { handle: handle.clone(), cluster: snapshots.cluster(), signals, metrics };
+        let (cluster, level_awaited_until) = (snapshots.cluster(), OnceLock::new());
+        let run = Run { handle: handle.clone(), cluster, signals, metrics, level_awaited_until };
         let scrub_state = async || scrub(&snapshots).await;
         let failed_disk = tokio::select! {
             () = self.serve(&running, run, &snapshots, &known) => None,

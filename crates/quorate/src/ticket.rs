@@ -49,10 +49,10 @@ impl Ticket {
         issuer(cluster) << ISSUER_SHIFT | random_u64() >> (u64::BITS - START_BITS)
     }
 
-    /// Whether it cannot follow this number of its series. A series that began below level 2 shows 0
+    /// Whether it is too far from this number of its series. A series that began below level 2 shows 0
     /// until its first command.
     pub(crate) fn is_far_from(self, latest: u64) -> bool {
-        latest != 0 && self.sequence.saturating_sub(latest) > SKIPPED_MAX
+        latest != 0 && self.sequence.abs_diff(latest) > SKIPPED_MAX
     }
 
     pub(crate) fn is_foreign_to(self, cluster: u64) -> bool {
@@ -60,7 +60,7 @@ impl Ticket {
     }
 
     /// The ticket for the following command. Once that is applied, this one is outdated. A series
-    /// refuses a ticket more than a million steps after its last applied one.
+    /// takes a ticket more than a million steps from its last applied one for expired.
     #[must_use]
     pub fn next(self) -> Self {
         Self { sequence: self.sequence.wrapping_add(1), ..self }

@@ -160,6 +160,8 @@ impl<M: HostedMachine> ApplyThread<M> {
         let index = entry.id.index;
         let began = Instant::now();
         if self.unreported_since.is_some_and(|since| began - since >= REPORT_INTERVAL) {
+            // A stop does not wait for a long backlog. The next start finds it in the log.
+            self.shared.stopped.borrow().clone().map_or(Ok(()), Err)?;
             self.report_applied();
         }
         self.unreported_since.get_or_insert(began);

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{self, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::counter::Counter;
@@ -16,6 +16,8 @@ use super::metrics::{PendingProposal, RuntimeMetrics};
 const CALLERS_MAX: usize = 2048;
 /// After its deadline, a batch that was just proposed gets this long to learn its outcome.
 const GRACE: Duration = Duration::from_millis(500);
+/// The time that the first caller of a batch gets to wake the others. Its task may be gone, or blocked.
+const RELAY_TIME: Duration = Duration::from_millis(2);
 
 /// Where the callers of a member gather their commands. `R` is the response to an entry.
 pub trait Gatherer<R>: Send + Sync {
@@ -57,11 +59,19 @@ pub trait BatchRoom: Send {
 
 /// The callers that wait for a batch.
 pub trait BatchCallers<R>: Send + Sync {
-    /// Only the first outcome counts.
-    fn answer(&self, outcome: Result<R, ProposeError>);
+    /// Only the first outcome counts. A later one wakes all callers that still sleep.
+    fn answer(&self, outcome: Result<R, ProposeError>) -> Woken;
 
     /// Whether the batch must go on even if the callers have dropped their references.
     fn is_detached(&self) -> bool;
+}
+
+/// Which callers an answer has woken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Woken {
+    All,
+    /// It should wake the others. Otherwise the member does, in a step after the apply thread's next report.
+    First,
 }
 
 /// A batch within the member. If it is dropped unanswered, the member has stopped.
@@ -70,6 +80,7 @@ pub(super) struct BatchWaiter<R> {
     /// `None` once they have their answer.
     callers: Option<Arc<dyn BatchCallers<R>>>,
     room: Option<Box<dyn BatchRoom>>,
+    relayed: Relayed<R>,
     _pending: PendingProposal,
     failed: Counter,
 }
@@ -96,7 +107,13 @@ impl<R> BatchWaiter<R> {
             if outcome.is_err() {
                 self.failed.inc_by(self.commands as u64);
             }
-            callers.answer(outcome);
+            if callers.answer(outcome) == Woken::First {
+                let (at, callers) = (Instant::now() + RELAY_TIME, Arc::downgrade(&callers));
+                self.relayed
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .push(Timeout { at, callers });
+            }
         }
     }
 }
@@ -119,19 +136,29 @@ struct Timeout<R> {
     callers: Weak<dyn BatchCallers<R>>,
 }
 
+impl<R> Timeout<R> {
+    fn add_to(self, sorted: &mut VecDeque<Self>) {
+        sorted.insert(sorted.partition_point(|other| other.at <= self.at), self);
+    }
+}
+
+/// The timeouts of relayed wakes, on their way from the apply thread.
+type Relayed<R> = Arc<Mutex<Vec<Timeout<R>>>>;
+
 /// The consensus thread's side of a [`Gatherer`].
 pub(super) struct Batches<R> {
     gatherer: Arc<dyn Gatherer<R>>,
     pace: Pace,
     /// Kept here, because a committed batch can wait for a state machine that stands still.
     timeouts: VecDeque<Timeout<R>>,
+    relayed: Relayed<R>,
 }
 
 impl<R> Batches<R> {
     pub(super) fn open(gatherer: Arc<dyn Gatherer<R>>, wake: Arc<dyn Fn() + Send + Sync>) -> Self {
         gatherer.open(wake);
         let pace = Pace::up_to(CALLERS_MAX, Instant::now());
-        Self { gatherer, pace, timeouts: VecDeque::new() }
+        Self { gatherer, pace, timeouts: VecDeque::new(), relayed: Arc::default() }
     }
 
     /// Comes before each wait. Returns when the wait must end, unless the gatherer ends it.
@@ -162,13 +189,12 @@ impl<R> Batches<R> {
         self.pace.begin_round(in_progress + taken, last_arrival, now);
         let admit = |Batch { data, commands, deadline, callers, room }| {
             let timeout = Timeout { at: deadline + GRACE, callers: Arc::downgrade(&callers) };
-            // Only a command that is tried again has an earlier deadline than the last one.
-            let place = self.timeouts.partition_point(|other| other.at <= timeout.at);
-            self.timeouts.insert(place, timeout);
+            timeout.add_to(&mut self.timeouts);
             let waiter = BatchWaiter {
                 commands,
                 callers: Some(callers),
                 room: Some(room),
+                relayed: Arc::clone(&self.relayed),
                 _pending: metrics.proposals_begin(commands),
                 failed: metrics.failed.clone(),
             };
@@ -182,6 +208,9 @@ impl<R> Batches<R> {
     }
 
     fn time_out(&mut self, now: Instant) {
+        for timeout in self.relayed.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+            timeout.add_to(&mut self.timeouts);
+        }
         let is_over = |it: &mut Timeout<R>| it.at <= now || it.callers.strong_count() == 0;
         while let Some(timeout) = self.timeouts.pop_front_if(is_over) {
             if let Some(callers) = timeout.callers.upgrade() {

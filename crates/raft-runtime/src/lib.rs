@@ -77,7 +77,7 @@ mod tests;
 pub mod upkeep;
 mod watchdog;
 
-pub use batches::{Batch, BatchCallers, BatchRoom, Gathered, Gatherer};
+pub use batches::{Batch, BatchCallers, BatchRoom, Gathered, Gatherer, Woken};
 pub use clock::Clock;
 pub use config::{HostedMachine, Parts, RuntimeConfig};
 pub use error::{Failure, ProposeError, ReadError, StopReason};

@@ -89,9 +89,7 @@ impl Member {
     }
 
     async fn put(&self, key: usize, bytes: usize) {
-        let (key, value) = (key.to_string().into(), vec![7; bytes]);
-        let put = quorate_kv::Command::Put(PutRequest { key, value, ..Default::default() });
-        let command = Command::Kv(put).encode();
+        let command = put_command(key, bytes);
         until("a put succeeds", async || self.handle.propose(command.clone()).await.is_ok()).await;
     }
 
@@ -102,6 +100,11 @@ impl Member {
     fn leads(&self) -> bool {
         self.handle.role().role == Role::Leader
     }
+}
+
+fn put_command(key: usize, bytes: usize) -> Vec<u8> {
+    let (key, value) = (key.to_string().into(), vec![7; bytes]);
+    Command::Kv(quorate_kv::Command::Put(PutRequest { key, value, ..Default::default() })).encode()
 }
 
 async fn until(what: &str, holds: impl AsyncFn() -> bool) {
@@ -173,6 +176,41 @@ async fn the_log_of_a_slow_member_is_bounded() {
     let status = slow.handle.status();
     assert!(status.last.index.0 - status.applied.0 < PUTS as u64 / 2, "{status:?}");
     slow.brake = None;
+    slow.catch_up().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_slow_leader_hands_over() {
+    let root = TempDir::new().unwrap();
+    let [leader, follower, _other] = &mut cluster(&root, &[]).await;
+    leader.stand_still().await;
+    until("another member leads", async || {
+        follower.put(0, 16).await;
+        !leader.leads()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn callers_slow_down_if_the_quorum_needs_a_slow_member() {
+    const PUTS: usize = 160;
+    let root = TempDir::new().unwrap();
+    let [leader, stopped, slow] = &mut cluster(&root, &["--log-retained-bytes=1048576"]).await;
+    stopped.process = None;
+    slow.stand_still().await;
+    // It is needed, so it takes more than a member that is spared.
+    let mut puts = (12 << 20) / LARGE_BYTES;
+    for _ in 0..puts {
+        leader.put(0, LARGE_BYTES).await;
+    }
+    while leader.handle.propose(put_command(0, LARGE_BYTES)).await.is_ok() {
+        puts += 1;
+        assert!(puts < PUTS, "the slow member's backlog has no bound");
+    }
+    slow.brake = None;
+    leader.put(0, 16).await;
     slow.catch_up().await;
 }
 

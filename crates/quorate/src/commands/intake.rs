@@ -207,6 +207,10 @@ impl<R: Send + 'static> Intake<R> {
         self.is_stopping.store(true, Ordering::Relaxed);
     }
 
+    pub(crate) fn is_stopping(&self) -> &AtomicBool {
+        &self.is_stopping
+    }
+
     fn lock(&self) -> MutexGuard<'_, State<R>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -80,7 +80,7 @@ pub(crate) enum MachineError {
     Save(io::Error),
     #[error("the state machine cannot restore {}: {error}", file.display())]
     Restore { file: PathBuf, error: io::Error },
-    #[error("the member stops, and gives up this snapshot")]
+    #[error("the member stops, and gives up this work")]
     Abandoned,
 }
 
@@ -207,6 +207,10 @@ impl<M: StateMachine> Snapshots<M> {
         self.0.is_abandoned.store(true, Ordering::Relaxed);
     }
 
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.0.is_abandoned.load(Ordering::Relaxed)
+    }
+
     /// Asks for a snapshot although none is due.
     fn want(&self) {
         self.0.is_wanted.store(true, Ordering::Relaxed);
@@ -239,7 +243,7 @@ impl<M: StateMachine> Snapshots<M> {
     fn hidden_after_restore(&self, blocks: &Blocks) -> Result<HiddenSomes, MachineError> {
         let mut input = BlockReader::new(blocks);
         let header = self.read_header(blocks, &mut input)?;
-        let trial = self.restore(blocks, input, header)?.machine.snapshot();
+        let trial = self.restore(blocks, input, header, &self.0.is_abandoned)?.machine.snapshot();
         trial.0(&mut io::sink()).map_err(MachineError::Save)
     }
 
@@ -311,9 +315,10 @@ impl<M: StateMachine> Snapshots<M> {
         blocks: &Blocks,
         mut input: BlockReader<'_>,
         header: Header,
+        is_abandoned: &AtomicBool,
     ) -> Result<State<M>, MachineError> {
         let mut machine = (self.0.initial)();
-        let mut guarded = Abandonable { stream: &mut input, is_abandoned: &self.0.is_abandoned };
+        let mut guarded = Abandonable { stream: &mut input, is_abandoned };
         // What the program leaves unread must be intact too: peers will get it.
         let restored =
             machine.restore(&mut guarded).and_then(|()| io::copy(&mut guarded, &mut io::sink()));

@@ -5,7 +5,7 @@
 //! copied one after another. It holds only committed entries, and the log begins again after it.
 
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use quorate_disk::{Disk, OpenOptions};
@@ -85,17 +85,24 @@ impl Place {
         log: &Recovered,
         lost_through: EntryId,
     ) -> Result<Loaded<M>, MachineError> {
+        self.load_until(&AtomicBool::new(false), initial, log, lost_through)
+    }
+
+    /// The same, but a stop interrupts the restore. The files then stay as they are.
+    pub(crate) fn load_until<M: StateMachine>(
+        self,
+        is_stopping: &AtomicBool,
+        initial: Initial<M>,
+        log: &Recovered,
+        lost_through: EntryId,
+    ) -> Result<Loaded<M>, MachineError> {
         let (files, disk, directory) =
             (self.list()?, Arc::clone(&self.disk), self.directory.clone());
+        let next_serial = files.iter().map(|it| it.serial.saturating_add(1)).max().unwrap_or(0);
         let snapshots = Snapshots(Arc::new(Directory {
             place: self,
             initial,
-            next_serial: files
-                .iter()
-                .map(|it| it.serial.saturating_add(1))
-                .max()
-                .unwrap_or(0)
-                .into(),
+            next_serial: next_serial.into(),
             latest: Mutex::new(Latest::None),
             latest_bytes: 0.into(),
             former: Mutex::default(),
@@ -110,7 +117,8 @@ impl Place {
             let is_own = file.extension == OWN;
             let is_ahead = is_own && file.index > log.last.max(lost_through.index);
             let beyond_log = || MachineError::BeyondLog { file: file.path.clone() };
-            match snapshots.load_if(file, |last| counts(file, last, log, lost_through)) {
+            match snapshots.load_if(file, is_stopping, |last| counts(file, last, log, lost_through))
+            {
                 Ok(Some((state, meta))) => {
                     chosen = Some((file, state, meta));
                     break;
@@ -168,6 +176,7 @@ impl<M: StateMachine> Snapshots<M> {
     fn load_if(
         &self,
         Named { index, path, .. }: &Named,
+        is_stopping: &AtomicBool,
         fits: impl Fn(EntryId) -> bool,
     ) -> Result<Option<(State<M>, SnapshotMeta)>, MachineError> {
         let file = self.0.place.disk.open(path, OpenOptions::ReadWrite)?;
@@ -180,7 +189,7 @@ impl<M: StateMachine> Snapshots<M> {
             return Ok(None);
         }
         let meta = header.meta.clone();
-        let state = self.restore(&blocks, input, header)?;
+        let state = self.restore(&blocks, input, header, is_stopping)?;
         self.0.latest_bytes.store(blocks.file.length()?, Ordering::Relaxed);
         Ok(Some((state, meta)))
     }

@@ -69,7 +69,7 @@ impl<M: StateMachine> SnapshotSink<Replicated<M>> for Receiving<M> {
         if header.meta != meta {
             return Err(blocks.damaged());
         }
-        let state = snapshots.restore(&blocks, input, header)?;
+        let state = snapshots.restore(&blocks, input, header, &snapshots.0.is_abandoned)?;
         snapshots.publish(&mut blocks, &mut file, RECEIVED)?;
         Ok(Staged { state, meta, file })
     }

@@ -2,16 +2,17 @@
 
 use std::io::{self, Read};
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate::blocking::Member;
 use quorate::testing::Cluster;
 use quorate::{Bytes, Config, Error, Pending, Snapshot, StateMachine, Ticket};
 
 use crate::trio::{Trio, start, stop};
-use crate::{Counter, count, eventually, increment, levels, until};
+use crate::{Counter, PATIENCE, count, eventually, increment, levels, until};
 
 /// Keeps the numbers in their order. It applies nothing while the test holds the gate.
 #[derive(Default)]
@@ -234,6 +235,68 @@ fn the_level_rises_only_when_no_member_holds_it_and_then_outlasts_restarts() {
 }
 
 #[test]
+fn callers_that_are_never_polled_again_delay_no_other() {
+    const FORGOTTEN: u64 = 200;
+    let trio = Trio::new();
+    let members = [0, 1, 2].map(|index| start(trio.config(index).request_timeout(2 * PATIENCE)));
+    // Commands share entries only from level 2 on, for which a first ticket waits.
+    eventually(|| members[0].ticket());
+    let member: quorate::Member<Counter> = members[0].clone().into();
+    let began = Instant::now();
+    for _ in 0..20 {
+        let mut forgotten = Vec::from_iter((0..FORGOTTEN).map(|_| Box::pin(member.propose(&1))));
+        for call in &mut forgotten {
+            let _ = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        }
+        eventually(|| members[0].propose(&1));
+        assert!(began.elapsed() < PATIENCE, "only the timeout has woken the last caller");
+    }
+}
+
+#[test]
+fn a_caller_that_blocks_its_thread_delays_no_other() {
+    const CALLERS: usize = 200;
+    let cluster = Cluster::start(1, Counter::default);
+    eventually(|| cluster.member(0).ticket());
+    let member: quorate::Member<Counter> = cluster.member(0).into();
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).build().unwrap();
+    // A small batch may precede the large one, so each round lets another caller block.
+    for blocking in (0..4).cycle().take(40) {
+        let ended = Arc::new(AtomicUsize::new(0));
+        let callers = Vec::from_iter((0..CALLERS).map(|_| {
+            let (member, ended) = (member.clone(), Arc::clone(&ended));
+            runtime.spawn(async move {
+                member.propose(&1).await.unwrap();
+                if ended.fetch_add(1, Ordering::SeqCst) == blocking {
+                    until("all callers end", || ended.load(Ordering::SeqCst) == CALLERS);
+                }
+            })
+        }));
+        callers.into_iter().for_each(|caller| runtime.block_on(caller).unwrap());
+    }
+}
+
+#[test]
+fn the_first_series_of_a_new_group_refuses_a_stray_ticket() {
+    let refuses = |_| {
+        let trio = Trio::new();
+        let members = [0, 1, 2].map(|index| trio.start(index));
+        let own = eventually(|| members[0].ticket());
+        matches!(members[0].propose_once(strays_beside(own)[0], &100), Err(Error::TicketExpired))
+    };
+    // On a busy machine, the level can rise later than a ticket waits.
+    assert!((0..4).any(refuses));
+}
+
+/// What an earlier founding at the same addresses could have issued.
+fn strays_beside(own: Ticket) -> [Ticket; 2] {
+    let text = own.to_string();
+    let (series, sequence) = text.split_once('-').unwrap();
+    let sequence: u64 = sequence.parse().unwrap();
+    [sequence + (1 << 30), sequence - (1 << 21)].map(|it| format!("{series}-{it}").parse().unwrap())
+}
+
+#[test]
 fn a_stray_ticket_of_the_same_issuer_does_not_outdate_a_series() {
     let trio = Trio::new();
     let members = [0, 1, 2].map(|index| trio.start(index));
@@ -242,13 +305,10 @@ fn a_stray_ticket_of_the_same_issuer_does_not_outdate_a_series() {
         levels(&trio.directory(0)).contains(&2)
     });
     let (own, before) = (eventually(|| members[0].ticket()), count(&members[0]));
-    let text = own.to_string();
-    let (series, sequence) = text.split_once('-').unwrap();
-    // What an earlier founding at these addresses could have issued.
-    let stray: Ticket =
-        format!("{series}-{}", sequence.parse::<u64>().unwrap() + (1 << 30)).parse().unwrap();
-    until("the stray ticket is refused", || {
-        matches!(members[0].propose_once(stray, &100), Err(Error::TicketExpired))
-    });
+    for stray in strays_beside(own) {
+        until("the stray ticket is refused", || {
+            matches!(members[0].propose_once(stray, &100), Err(Error::TicketExpired))
+        });
+    }
     assert_eq!(eventually(|| members[0].propose_once(own.next(), &1)), before + 1);
 }

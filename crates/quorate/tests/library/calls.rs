@@ -9,6 +9,7 @@ use quorate::testing::Cluster;
 use quorate::{Error, Snapshot, StateMachine, Stopped, Ticket};
 use serde::{Deserialize, Serialize};
 
+use crate::trio::{Trio, start};
 use crate::{Counter, PATIENCE, count, eventually, increment, snapshots, until};
 
 #[tokio::test]
@@ -59,12 +60,13 @@ fn a_ticket_never_gets_the_response_of_another_group() {
 
 #[test]
 fn a_ticket_that_counts_from_zero_stays_valid() {
-    let cluster = Cluster::start(1, Counter::default);
-    let member = cluster.member(0);
-    let text = member.ticket().unwrap().to_string();
+    // Only at the level of 0.5.0 does a series begin without its first number.
+    let trio = Trio::new();
+    let members = [0, 1, 2].map(|index| start(trio.config(index).hold_format_level()));
+    let text = eventually(|| members[0].ticket()).to_string();
     let released: Ticket = format!("{}-0", text.split_once('-').unwrap().0).parse().unwrap();
     for _ in 0..2 {
-        assert_eq!(member.propose_once(released, &5).unwrap(), 5);
+        assert_eq!(eventually(|| members[0].propose_once(released, &5)), 5);
     }
 }
 
@@ -260,6 +262,46 @@ fn a_stop_gives_up_a_snapshot_and_loses_nothing() {
     assert_eq!(snapshots(&cluster.directory(0)), [""; 0]);
     cluster.restart(0);
     assert_eq!(eventually(|| cluster.member(0).read(|endless| endless.0)), 40);
+}
+
+/// Reads a snapshot until its input fails.
+struct EndlessRestore(mpsc::Sender<()>);
+
+impl StateMachine for EndlessRestore {
+    type Command = u64;
+    type Response = u64;
+
+    fn apply(&mut self, _: u64) -> u64 {
+        unreachable!("no start ends")
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        unreachable!("no start ends")
+    }
+
+    fn restore(&mut self, input: &mut dyn Read) -> io::Result<()> {
+        let (_, deadline) = (self.0.send(()), Instant::now() + 2 * PATIENCE);
+        while Instant::now() < deadline {
+            let _read = input.read(&mut [0])?;
+            std::thread::park_timeout(Duration::from_millis(1));
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn a_dropped_start_gives_up_its_restore_and_loses_nothing() {
+    let (trio, (sender, begun)) = (Trio::filled(), mpsc::channel());
+    let initial = move || EndlessRestore(sender.clone());
+    let mut starting = Box::pin(quorate::Member::start(trio.config(0), initial));
+    assert!(starting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    begun.recv_timeout(PATIENCE).unwrap();
+    drop(starting);
+    // Its thread holds the last sender, and the directory.
+    assert_eq!(begun.recv_timeout(PATIENCE), Err(mpsc::RecvTimeoutError::Disconnected));
+    assert_ne!(snapshots(&trio.directory(0)), [""; 0]);
+    let members = [0, 1].map(|index| trio.start(index));
+    assert_eq!(count(&members[0]), 100);
 }
 
 #[test]

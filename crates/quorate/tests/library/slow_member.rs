@@ -2,6 +2,7 @@
 
 use std::io::{self, Read};
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
@@ -21,6 +22,8 @@ const KNOWN_UNFIT: Duration = Duration::from_secs(2);
 struct Brake {
     delay: Mutex<Duration>,
     changed: Condvar,
+    /// The commands that have begun.
+    waits: AtomicU64,
 }
 
 impl Brake {
@@ -33,6 +36,7 @@ impl Brake {
     }
 
     fn wait(&self) {
+        self.waits.fetch_add(1, Ordering::Relaxed);
         let guard = self.delay.lock().unwrap();
         let delay = *guard;
         drop(self.changed.wait_timeout_while(guard, delay, |now| *now == delay));
@@ -144,6 +148,25 @@ fn the_group_serves_after_its_leader_has_stopped_beside_a_slow_member() {
 }
 
 #[test]
+fn a_stop_does_not_wait_for_the_backlog() {
+    const COMMANDS: u64 = 300;
+    // At the first level, each command has an entry of its own.
+    for adjust in [|config| config, Config::hold_format_level] {
+        let trio = Trio::new();
+        let [leader, _fast, slow] = start(&trio, adjust);
+        eventually(|| leader.member.ticket());
+        slow.brake.set(Duration::from_secs(1));
+        let pending = Vec::from_iter((0..COMMANDS).map(|_| leader.member.submit(&Bytes::new())));
+        pending.into_iter().flatten().for_each(|command| drop(command.wait()));
+        let count = leader.write(16);
+        until("it has begun", || slow.brake.waits.load(Ordering::Relaxed) >= 3);
+        slow.member.stop();
+        assert!(slow.brake.waits.load(Ordering::Relaxed) < COMMANDS / 2);
+        Braked::start(slow.config.clone(), slow.index).reaches(count);
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_slow_leader_hands_over() {
     let trio = Trio::new();
@@ -214,6 +237,27 @@ fn callers_slow_down_if_the_quorum_needs_a_slow_member() {
     let count = (0..5).map(|_| leader.write(LARGE_BYTES)).max();
     slow.brake.set(Duration::ZERO);
     slow.reaches(count.unwrap());
+}
+
+#[test]
+#[ignore = "slow"]
+fn callers_slow_down_if_all_followers_are_slow() {
+    const NEEDED_BYTES: usize = 12 << 20;
+    const WRITTEN_BYTES: usize = 48 << 20;
+    let trio = Trio::new();
+    let [leader, followers @ ..] = &start(&trio, |config| {
+        config.snapshot_after_bytes(1 << 20).request_timeout(Duration::from_secs(2))
+    });
+    followers.iter().for_each(|follower| follower.brake.set(Brake::STOP));
+    // The quorum needs them, so they take more than a member that is spared.
+    (0..NEEDED_BYTES / LARGE_BYTES).for_each(|_| _ = leader.write(LARGE_BYTES));
+    let command = Bytes::from(vec![7; LARGE_BYTES]);
+    let writes = (0..WRITTEN_BYTES / LARGE_BYTES).map(|_| leader.member.propose(&command));
+    let written = writes.take_while(Result::is_ok).count();
+    assert!(NEEDED_BYTES + written * LARGE_BYTES < 24 << 20, "{written} writes");
+    followers.iter().for_each(|follower| follower.brake.set(Duration::ZERO));
+    let count = leader.write(16);
+    followers.iter().for_each(|follower| follower.reaches(count));
 }
 
 #[test]
