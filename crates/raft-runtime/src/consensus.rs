@@ -22,6 +22,7 @@ use super::clock::Clock;
 use super::commit_notices::CommitNotices;
 use super::config::HostedMachine;
 use super::error::{ProposeError, ReadError, StopReason};
+use super::forwards::Forwards;
 use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Waiter};
 use super::mailbox::Taken;
 use super::marking::note_position;
@@ -43,6 +44,7 @@ pub(super) struct Consensus<M: HostedMachine> {
     /// Empty between two steps.
     inputs: Vec<Input<M>>,
     pace: Pace,
+    forwards: Forwards,
     apply_pause: ApplyPause,
     member: NodeId,
     /// Whether any member is known to have lost its data.
@@ -114,6 +116,7 @@ impl<M: HostedMachine> Consensus<M> {
             timer_due: None,
             inputs: Vec::new(),
             pace: Pace::new(Instant::now()),
+            forwards: Forwards::default(),
             apply_pause: ApplyPause::new(pause, Instant::now()),
             member,
             has_reborn,
@@ -162,8 +165,10 @@ impl<M: HostedMachine> Consensus<M> {
         self.timer_due = self.host.next_deadline().and_then(|at| self.clock.instant(at));
         let (requests, now) = (&self.shared.requests, Instant::now());
         let goal = self.pace.goal(self.in_progress(), now);
-        requests.wake_at(goal.requests);
-        let requests_due = if requests.reach(goal.requests) { Some(now) } else { goal.until };
+        let missing = self.forwards.missing(goal.requests);
+        requests.wake_at(missing);
+        let requests_due =
+            if missing == 0 || requests.reach(missing) { Some(now) } else { goal.until };
         let batches_due = self.batches.as_ref().and_then(|it| it.due(self.queued(), now));
         let pauses = [self.notices.due(), self.spare_followers.due(), self.apply_pause.due()];
         [self.timer_due, requests_due, batches_due].into_iter().chain(pauses).flatten().min()
@@ -191,13 +196,23 @@ impl<M: HostedMachine> Consensus<M> {
     }
 
     fn take_due_requests(&mut self, inputs: &mut Vec<Input<M>>, now: Instant) {
-        let (in_progress, requests, pace) =
-            (self.in_progress(), &self.shared.requests, &mut self.pace);
-        let (goal, open) = (pace.goal(in_progress, now), in_progress + requests.count());
+        // A host with batches forwards few entries, which already hold many commands each.
+        for input in inputs.extract_if(.., |input| self.batches.is_none() && is_forward(input)) {
+            let Input::Event(Event::Peer(forward)) = input else { unreachable!("it is a forward") };
+            self.forwards.push(forward, now);
+        }
+        let in_progress = self.in_progress();
+        let (requests, forwards, pace) =
+            (&self.shared.requests, &mut self.forwards, &mut self.pace);
+        let goal = pace.goal(in_progress, now);
+        let open = in_progress + requests.count() + forwards.commands();
         // A follower's read starts a round in any case.
         let joins = !goal.awaits_earlier_rounds() && inputs.iter().any(is_read_request);
-        if requests.reach(if joins { 1 } else { goal.requests })
-            && let Some(last_arrival) = requests.take(inputs)
+        let missing = forwards.missing(if joins { 1 } else { goal.requests });
+        if (missing == 0 || requests.reach(missing))
+            && let Some(last_arrival) = forwards
+                .take(|forward| inputs.push(Input::Event(Event::Peer(forward))))
+                .max(requests.take(inputs))
         {
             pace.begin_round(open, last_arrival, now);
         } else {
@@ -466,6 +481,10 @@ impl<M: HostedMachine> Consensus<M> {
             self.shared.inputs.push(Input::Event(event));
         }
     }
+}
+
+fn is_forward<M: HostedMachine>(input: &Input<M>) -> bool {
+    matches!(input, Input::Event(Event::Peer(Envelope { message: Message::Forward { .. }, .. })))
 }
 
 fn is_read_request<M: HostedMachine>(input: &Input<M>) -> bool {

@@ -47,6 +47,7 @@ mod config;
 mod consensus;
 mod copies;
 mod error;
+mod forwards;
 mod handle;
 mod history;
 mod inbox;

@@ -332,3 +332,27 @@ async fn callers_that_leave_one_by_one_all_get_their_answers() {
         assert!(!confirms_at_once(member.handle()).await, "another member may lead by now");
     }
 }
+
+#[tokio::test]
+async fn forwards_that_wait_for_a_round_are_all_appended() {
+    let wires = Wires::default();
+    let group =
+        [1, 2, 3].map(|id| start_one(id, 3, &wires, RuntimeConfig::default(), MemoryLog::new()));
+    group[0].handle().confirm_read().await.expect("there is a leader");
+    // The leader has no callers, and the followers' callers leave one by one.
+    let followers = group.iter().map(Running::handle).filter(|it| it.role().role != Role::Leader);
+    let callers = followers.cycle().zip(0..60).map(|(handle, commands)| {
+        let handle = handle.clone();
+        async move {
+            for _ in 0..commands {
+                let outcome = handle.propose(vec![1]).await;
+                assert_ne!(
+                    outcome,
+                    Err(ProposeError::TimedOut),
+                    "a forward has not left the leader"
+                );
+            }
+        }
+    });
+    tokio::task::JoinSet::from_iter(callers).join_all().await;
+}

@@ -19,7 +19,7 @@ const FADE_DIVISOR: usize = 32;
 const REMAINING_MIN: usize = 4;
 /// More callers wait longer for their answers in any case.
 const WAIT_PER_CALLER: Duration = Duration::from_micros(250);
-/// The longest time for which a request waits for others.
+/// The longest time for which a request waits for others on one member.
 const WAIT_MAX: Duration = Duration::from_millis(8);
 /// With this many requests in progress, the next round waits for their end, up to `BUSY_WAIT_MAX`.
 const BUSY_REQUESTS_MIN: usize = 8;
