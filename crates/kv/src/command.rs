@@ -43,8 +43,9 @@ use crate::request::{Command, PutRequest};
 /// The version that is written, and the latest supported one.
 pub const COMMAND_VERSION: u8 = 1;
 
-/// The tag of a put in the table of `body.rs`.
+/// Tags in the table of `body.rs`.
 const PUT_TAG: u8 = 1;
+const TXN_TAG: u8 = 3;
 /// Room for everything in a put besides its key and value.
 const PUT_OVERHEAD_BYTES: usize = 40;
 
@@ -121,6 +122,11 @@ impl Command {
     /// See [`DecodeError`].
     pub fn decode(bytes: &[u8]) -> Result<Command, DecodeError> {
         decode_versioned(bytes)
+    }
+
+    /// Whether these bytes begin like a put or a transaction.
+    pub fn is_put_or_txn(encoded: &[u8]) -> bool {
+        matches!(encoded, [COMMAND_VERSION, PUT_TAG | TXN_TAG, ..])
     }
 }
 

@@ -111,13 +111,13 @@ impl<M: HostedMachine> ApplyThread<M> {
 
     fn handle(&mut self, item: ApplyItem<M>) -> Result<(), StopReason> {
         match item {
-            ApplyItem::Apply { entries, committed } => {
+            ApplyItem::Apply { entries, committed, counted } => {
                 let mut answers = Vec::new();
                 let applied: Result<(), StopReason> =
                     entries.into_iter().try_for_each(|(entry, waiter)| {
-                        answers.extend(self.apply(&entry, waiter, committed)?);
-                        Ok(())
+                        self.apply(&entry, waiter, committed, &mut answers)
                     });
+                self.shared.unapplied_commands.fetch_sub(counted, Ordering::Relaxed);
                 Reply::send_all(answers);
                 applied?;
             }
@@ -150,13 +150,14 @@ impl<M: HostedMachine> ApplyThread<M> {
         Ok(())
     }
 
-    /// Applies one entry, and returns the answer if a caller waits for its command.
+    /// Applies one entry, and adds the answers for the callers of its commands.
     fn apply(
         &mut self,
         entry: &Entry,
         waiter: Option<Waiter<M>>,
         committed: Instant,
-    ) -> Result<Option<Answer<M::Response>>, StopReason> {
+        answers: &mut Vec<Answer<M::Response>>,
+    ) -> Result<(), StopReason> {
         let index = entry.id.index;
         let began = Instant::now();
         if self.unreported_since.is_some_and(|since| began - since >= REPORT_INTERVAL) {
@@ -173,7 +174,16 @@ impl<M: HostedMachine> ApplyThread<M> {
         match (waiter, response, &entry.payload) {
             (Some(Waiter::Command(respond)), Some(response), _) => {
                 let times = CommandTimes { committed, began, applied: Instant::now() };
-                return Ok(Some((respond, Ok((response, times)))));
+                answers.push((respond, Ok((response, times))));
+            }
+            (Some(Waiter::Commands(callers)), Some(response), _) => {
+                let times = CommandTimes { committed, began, applied: Instant::now() };
+                let format = self.shared.entry_format.get().expect("it has joined the commands");
+                let responses = (format.split)(response);
+                assert_eq!(responses.len(), callers.len(), "each command has a response");
+                answers.extend(
+                    callers.into_iter().zip(responses.into_iter().map(|it| Ok((it, times)))),
+                );
             }
             (Some(Waiter::Batch(mut batch)), Some(response), _) => {
                 batch.applied(response, began.elapsed());
@@ -183,7 +193,7 @@ impl<M: HostedMachine> ApplyThread<M> {
             }
             _ => {}
         }
-        Ok(None)
+        Ok(())
     }
 
     /// Runs one step of each read.

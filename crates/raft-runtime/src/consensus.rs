@@ -27,12 +27,15 @@ use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Wa
 use super::mailbox::Taken;
 use super::marking::note_position;
 use super::shared::Shared;
+use super::sharing::{OpenEntry, UNAPPLIED_COMMANDS_MAX};
 use super::snapshots::{Outgoing, Urgencies};
 use super::spare_followers::SpareFollowers;
 use super::watchdog::{Sickness, Watchdog, log_transfer};
 
 /// A leader whose timer is later than this has missed a heartbeat at etcd's default interval.
 const HEARTBEAT_DELAY_MAX: Duration = Duration::from_millis(100);
+/// The pace treats more callers alike.
+const PROPOSALS_COUNTED_MAX: usize = 128;
 
 pub(super) struct Consensus<M: HostedMachine> {
     shared: Arc<Shared<M>>,
@@ -45,6 +48,7 @@ pub(super) struct Consensus<M: HostedMachine> {
     inputs: Vec<Input<M>>,
     pace: Pace,
     forwards: Forwards,
+    open_entry: OpenEntry<M>,
     apply_pause: ApplyPause,
     member: NodeId,
     /// Whether any member is known to have lost its data.
@@ -117,6 +121,7 @@ impl<M: HostedMachine> Consensus<M> {
             inputs: Vec::new(),
             pace: Pace::new(Instant::now()),
             forwards: Forwards::default(),
+            open_entry: OpenEntry::new(),
             apply_pause: ApplyPause::new(pause, Instant::now()),
             member,
             has_reborn,
@@ -196,10 +201,12 @@ impl<M: HostedMachine> Consensus<M> {
     }
 
     fn take_due_requests(&mut self, inputs: &mut Vec<Input<M>>, now: Instant) {
+        let format = self.shared.entry_format.get();
+        let count = |entry: &[u8]| format.map_or(1, |format| (format.count)(entry));
         // A host with batches forwards few entries, which already hold many commands each.
         for input in inputs.extract_if(.., |input| self.batches.is_none() && is_forward(input)) {
             let Input::Event(Event::Peer(forward)) = input else { unreachable!("it is a forward") };
-            self.forwards.push(forward, now);
+            self.forwards.push(forward, count, now);
         }
         let in_progress = self.in_progress();
         let (requests, forwards, pace) =
@@ -222,8 +229,8 @@ impl<M: HostedMachine> Consensus<M> {
 
     /// The requests that the host has taken and not ended.
     fn in_progress(&self) -> usize {
-        // The hint is exact, and spares a walk over the map.
-        self.host.waiting_proposals().size_hint().0 + self.host.waiting_reads().count()
+        let proposals = self.host.waiting_proposals().take(PROPOSALS_COUNTED_MAX);
+        proposals.map(Waiter::callers).sum::<usize>() + self.host.waiting_reads().count()
     }
 
     fn pass_to_host(&mut self, inputs: &mut Vec<Input<M>>, now: Instant) {
@@ -236,16 +243,20 @@ impl<M: HostedMachine> Consensus<M> {
         if inputs.is_empty() {
             self.host.event(Event::Tick);
         }
+        let format = self.shared.entry_format.get();
+        let is_overloaded =
+            self.shared.unapplied_commands.load(Ordering::Relaxed) > UNAPPLIED_COMMANDS_MAX;
         for input in inputs.drain(..) {
             match input {
                 Input::Wake => {}
                 Input::Event(event) => {
                     self.host.event(event);
                 }
+                Input::Propose { respond, .. } if is_overloaded => {
+                    respond.send(Err(ProposeError::Dropped(DropReason::Overload)));
+                }
                 Input::Propose { command, respond } => {
-                    if let Err(waiter) = self.host.propose(command, Waiter::Command(respond)) {
-                        waiter.fail(ProposeError::Dropped(DropReason::Overload));
-                    }
+                    self.open_entry.push(format, command, respond, proposer(&mut self.host));
                 }
                 Input::Change { change, respond } => {
                     self.host.change(change, Some(Waiter::Change(respond)));
@@ -269,6 +280,9 @@ impl<M: HostedMachine> Consensus<M> {
                 Input::Adopt { term, meta, staged } => self.host.adopt(term, meta, staged),
                 Input::Staged { announcement, staged } => self.host.stage(announcement, staged),
             }
+        }
+        if let Some(format) = format {
+            self.open_entry.close(format, proposer(&mut self.host));
         }
         self.hand_over_if_sick(now);
         self.urgencies.review(self.host.replica().node());
@@ -435,7 +449,11 @@ impl<M: HostedMachine> Consensus<M> {
         let may_wait = self.shared.config.apply_pause_ms > 0
             && self.host.replica().node().role().role == Role::Follower
             && entries.iter().all(is_unawaited);
-        let item = ApplyItem::Apply { entries, committed: Instant::now() };
+        let format = self.shared.entry_format.get();
+        let counted =
+            format.map_or(0, |format| entries.iter().map(|it| format.commands_in(&it.0)).sum());
+        self.shared.unapplied_commands.fetch_add(counted, Ordering::Relaxed);
+        let item = ApplyItem::Apply { entries, committed: Instant::now(), counted };
         if may_wait {
             self.shared.applies.push_quietly(item);
             self.apply_pause.add_entries();
@@ -479,6 +497,16 @@ impl<M: HostedMachine> Consensus<M> {
             tracing::warn!(peer = %format_args!("{:x}", to.0), "cannot send a snapshot to peer");
             let event = Event::SnapshotSent { to, delivered: false };
             self.shared.inputs.push(Input::Event(event));
+        }
+    }
+}
+
+fn proposer<M: HostedMachine, R, S>(
+    host: &mut Host<Waiter<M>, R, S>,
+) -> impl FnMut(Arc<[u8]>, Waiter<M>) {
+    |entry, waiter| {
+        if let Err(waiter) = host.propose(entry, waiter) {
+            waiter.fail(ProposeError::Dropped(DropReason::Overload));
         }
     }
 }

@@ -24,12 +24,18 @@ pub(super) struct Forwards {
 }
 
 impl Forwards {
-    pub(super) fn push(&mut self, envelope: Envelope, now: Instant) {
+    /// `count` tells the commands in one proposal.
+    pub(super) fn push(
+        &mut self,
+        envelope: Envelope,
+        count: impl Fn(&[u8]) -> usize,
+        now: Instant,
+    ) {
         let Message::Forward { proposals } = &envelope.message else {
             unreachable!("only forwards wait");
         };
         // An empty one must not stay for ever.
-        self.commands += proposals.len().max(1);
+        self.commands += proposals.iter().map(|it| count(&it.data)).sum::<usize>().max(1);
         self.bytes += entry_bytes(&envelope);
         self.last_arrival = Some(now);
         self.waiting.push(envelope);
@@ -71,9 +77,9 @@ mod tests {
     #[test]
     fn forwards_count_towards_the_goal_and_large_ones_reach_it() {
         let (mut forwards, now) = (Forwards::default(), Instant::now());
-        forwards.push(forward(3, 1), now);
+        forwards.push(forward(3, 1), |_| 1, now);
         assert_eq!([1, 3, 10].map(|goal| forwards.missing(goal)), [0, 0, 7]);
-        forwards.push(forward(1, BYTES_MAX), now);
+        forwards.push(forward(1, BYTES_MAX), |_| 1, now);
         assert_eq!(forwards.missing(usize::MAX), 0);
         let mut passed = Vec::new();
         assert_eq!(forwards.take(|forward| passed.push(forward)), Some(now));

@@ -22,6 +22,7 @@ use super::mailbox::Refused;
 use super::metrics::RuntimeMetrics;
 use super::query::{BoxedRead, LongRead};
 use super::shared::Shared;
+use super::sharing::EntryFormat;
 
 /// A reference to a running member. Cheap to clone. After the member stopped, calls return an error
 /// that says so.
@@ -254,6 +255,11 @@ impl<M: HostedMachine> Handle<M> {
     /// have caught up. Off at first.
     pub fn set_reinstating(&self, reinstates: bool) {
         self.shared.reinstates.store(reinstates, Ordering::Relaxed);
+    }
+
+    /// From now on, concurrent commands of this member share entries. All members must know the format.
+    pub fn share_entries(&self, format: EntryFormat<M::Response>) {
+        let _ = self.shared.entry_format.set(format);
     }
 
     /// From now on, this member as the leader omits most messages that only announce a commit, while

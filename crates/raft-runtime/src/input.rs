@@ -31,11 +31,13 @@ pub struct CommandTimes {
 }
 
 /// Returns the outcome of a proposal. Dropped unused if the member stops.
-type Respond<T> = Reply<Result<T, ProposeError>>;
+pub(super) type Respond<T> = Reply<Result<T, ProposeError>>;
 
 /// A caller on this member that waits for an entry to be applied.
 pub(super) enum Waiter<M: StateMachine> {
     Command(Respond<(M::Response, CommandTimes)>),
+    /// They [share](super::sharing) an entry.
+    Commands(Vec<Respond<(M::Response, CommandTimes)>>),
     Batch(Box<BatchWaiter<M::Response>>),
     /// Receives the committed configuration.
     Change(Respond<Configuration>),
@@ -45,13 +47,18 @@ impl<M: StateMachine> Waiter<M> {
     pub(super) fn fail(self, error: ProposeError) {
         match self {
             Self::Command(respond) => respond.send(Err(error)),
+            Self::Commands(all) => all.into_iter().for_each(|respond| respond.send(Err(error))),
             Self::Batch(mut batch) => batch.answer(Err(error)),
             Self::Change(respond) => respond.send(Err(error)),
         }
     }
 
     pub(super) fn callers(&self) -> usize {
-        if let Self::Batch(batch) = self { batch.commands } else { 1 }
+        match self {
+            Self::Commands(all) => all.len(),
+            Self::Batch(batch) => batch.commands,
+            Self::Command(_) | Self::Change(_) => 1,
+        }
     }
 }
 
@@ -134,7 +141,8 @@ pub(super) enum Input<M: StateMachine> {
 
 pub(super) enum ApplyItem<M: StateMachine> {
     /// Apply these entries, which were committed at this time, and answer the callers that wait.
-    Apply { entries: Vec<(Entry, Option<Waiter<M>>)>, committed: Instant },
+    /// `counted` is their share of [`Shared::unapplied_commands`](super::shared::Shared).
+    Apply { entries: Vec<(Entry, Option<Waiter<M>>)>, committed: Instant, counted: usize },
     /// Serve these reads from the current state.
     Serve(Vec<BoxedRead<M>>),
     /// Run this once the state machine is lent again.

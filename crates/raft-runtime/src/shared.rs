@@ -1,6 +1,6 @@
 //! The mailboxes and the published state of a member, which its threads and handles share.
 
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use quorate_net::threads::ReadMostly;
@@ -23,6 +23,7 @@ use super::query::BoxedRead;
 use super::questions::Listeners;
 use super::repairer::Repairer;
 use super::requests::Requests;
+use super::sharing::EntryFormat;
 use super::standing::StandingConfirmation;
 use super::stepper::TakesResults;
 use super::upkeep::HistoryFile;
@@ -73,6 +74,9 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) is_quarantined: AtomicBool,
     pub(super) reinstates: AtomicBool,
     pub(super) holds_notices: AtomicBool,
+    pub(super) entry_format: OnceLock<EntryFormat<M::Response>>,
+    /// With that format, the commands that wait for the apply thread. The replica counts only entries.
+    pub(super) unapplied_commands: AtomicUsize,
     pub(super) standing: StandingConfirmation,
     /// Set after the start, because the transport is made from a handle, which it keeps.
     pub(super) transport: OnceLock<Weak<dyn Transport>>,
@@ -118,6 +122,8 @@ impl<M: StateMachine> Shared<M> {
             is_quarantined: replica.node().is_quarantined().into(),
             reinstates: false.into(),
             holds_notices: false.into(),
+            entry_format: OnceLock::new(),
+            unapplied_commands: 0.into(),
             standing: StandingConfirmation::default(),
             transport: OnceLock::new(),
             stepper: OnceLock::new(),

@@ -1,5 +1,6 @@
 //! Members on real threads: a group of three in one process, and each reason to stop.
 
+mod sharing;
 mod sickness;
 mod stored;
 
@@ -346,6 +347,7 @@ async fn forwards_that_wait_for_a_round_are_all_appended() {
         async move {
             for _ in 0..commands {
                 let outcome = handle.propose(vec![1]).await;
+                // A busy machine can depose the leader, which gives other errors.
                 assert_ne!(
                     outcome,
                     Err(ProposeError::TimedOut),

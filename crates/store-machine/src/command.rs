@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::alarms::{Alarm, AlarmAction};
 use super::author::Author;
+use super::batch;
 use super::error::CommandError;
 
 /// The latest format level that this build supports. A release that adds a kind of command, row or
@@ -36,7 +37,8 @@ pub const MESH_LEVEL: u8 = 5;
 pub const HTTP_MESH_LEVEL: u8 = 6;
 
 /// The format level from which a copy may skip an [unstarted](quorate_raft::unstarted) learner, which
-/// earlier programs would promote. It adds [`Command::RequireLevel`] and [`Command::SkipRevisions`].
+/// earlier programs would promote. It adds [`Command::RequireLevel`], [`Command::SkipRevisions`] and
+/// [`Command::Batch`].
 pub const UNSTARTED_LEVEL: u8 = 7;
 
 /// Maximum bytes of a command at format level 0: the longest request and its encoding.
@@ -91,6 +93,8 @@ pub enum Command {
     /// A recovery by force writes it to the log of its only member, so it needs no earlier rise of the
     /// format level, and makes that rise itself.
     SkipRevisions(u64),
+    /// Small writes that [share an entry](crate::batch).
+    Batch(Vec<Self>),
 }
 
 /// A token of a user. Only its digest is replicated, so what is on the disks cannot be used to sign
@@ -142,9 +146,9 @@ fn is_false(value: &bool) -> bool {
     !value
 }
 
-const KIND_KV: u8 = 1;
+pub(super) const KIND_KV: u8 = 1;
 const KIND_PUBLISH_MEMBER: u8 = 2;
-const KIND_KV_AS: u8 = 3;
+pub(super) const KIND_KV_AS: u8 = 3;
 const KIND_AUTH: u8 = 4;
 const KIND_ALARM: u8 = 5;
 const KIND_TOKEN: u8 = 6;
@@ -152,8 +156,9 @@ const KIND_REGISTRY: u8 = 7;
 const KIND_FOLLOW: u8 = 8;
 const KIND_REQUIRE_LEVEL: u8 = 9;
 const KIND_SKIP_REVISIONS: u8 = 10;
+pub(super) const KIND_BATCH: u8 = 11;
 /// Kinds are only added, so this is also the version of the format.
-const KIND_MAX: u8 = KIND_SKIP_REVISIONS;
+const KIND_MAX: u8 = KIND_BATCH;
 
 const ACTIVATE: u8 = 1;
 const DEACTIVATE: u8 = 2;
@@ -179,7 +184,7 @@ impl Command {
             Self::Registry(_) => REGISTRY_LEVEL,
             Self::Follow { .. } => FOLLOW_LEVEL,
             Self::RequireLevel(level) => UNSTARTED_LEVEL.max(*level),
-            Self::SkipRevisions(_) => UNSTARTED_LEVEL,
+            Self::SkipRevisions(_) | Self::Batch(_) => UNSTARTED_LEVEL,
         }
     }
 
@@ -235,6 +240,9 @@ impl Command {
             Self::RequireLevel(level) => vec![KIND_REQUIRE_LEVEL, *level],
             Self::SkipRevisions(count) => {
                 [&[KIND_SKIP_REVISIONS][..], &count.to_le_bytes()].concat()
+            }
+            Self::Batch(writes) => {
+                batch::join(&Vec::from_iter(writes.iter().map(|it| it.encode().into())))
             }
         }
     }
@@ -305,6 +313,7 @@ impl Command {
                 let count = bytes.try_into().map_err(|_| CommandError::Malformed)?;
                 Ok(Self::SkipRevisions(u64::from_le_bytes(count)))
             }
+            Some((&KIND_BATCH, writes)) => batch::decode(writes).map(Self::Batch),
             Some((&kind, _)) if kind > KIND_MAX => {
                 Err(CommandError::Newer { found: kind, known: KIND_MAX })
             }

@@ -73,6 +73,8 @@ pub enum Applied {
     Registry(quorate_registry::Outcome),
     /// The command has no result.
     Done,
+    /// The results of the writes of a batch, in their order.
+    Batch(Vec<Result<Self, KvError>>),
 }
 
 /// The limits of a database.
@@ -289,7 +291,7 @@ impl<H: Hooks> Database<H> {
     }
 
     /// Applies a command of the store if its author may do that.
-    fn apply_kv(
+    pub(super) fn apply_kv(
         &mut self,
         entry: EntryId,
         author: &Author,
@@ -444,7 +446,7 @@ impl<H: Hooks> StateMachine for Database<H> {
     fn apply(
         &mut self,
         entry: EntryId,
-        _request: RequestId,
+        request: RequestId,
         command: &[u8],
     ) -> Result<Self::Response, MachineError> {
         let result = match Command::decode(command)? {
@@ -454,6 +456,7 @@ impl<H: Hooks> StateMachine for Database<H> {
                 self.apply_kv(entry, &author, command)?
             }
             Command::KvAs { author, command } => self.apply_kv(entry, &author, command)?,
+            Command::Batch(writes) => self.apply_batch(entry, request.member, writes)?,
             Command::Registry(command) => self.apply_registry(entry, command)?,
             Command::Follow { author, step } => self.apply_follow(entry, &author, &step)?,
             Command::PublishMember(publication) => {

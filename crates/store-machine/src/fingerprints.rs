@@ -42,7 +42,7 @@ impl Checksums {
 /// The recent fingerprints of a database, since it was opened or installed a snapshot.
 #[derive(Debug)]
 pub struct Fingerprints {
-    /// Each holds from its index until the next one. Never empty; the indexes rise.
+    /// Each holds from its index until the next one. Never empty; the indexes never fall.
     recent: VecDeque<(LogIndex, Checksums)>,
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_kv::auth::Auth;
 use quorate_kv::{Command, Kv, KvError, Revision};
-use quorate_raft::EntryId;
+use quorate_raft::{EntryId, NodeId};
 use quorate_registry::{Changes, Registry};
 use quorate_store::{StoreError, StoredKv};
 
@@ -21,6 +21,11 @@ pub trait Hooks: Sized + 'static {
 
     /// Creates the hooks of a database with this content.
     fn new(kv: &Kv) -> Self;
+
+    /// Whether a caller may wait here for the responses to the [batches](crate::batch) of this member.
+    fn answers_batches_of(&self, _proposer: NodeId) -> bool {
+        true
+    }
 
     /// Called after a command was applied, and before its sender gets the response. The values of
     /// its puts have moved from `command` to the events.

@@ -22,6 +22,7 @@
 mod alarms;
 mod author;
 pub mod backup;
+pub mod batch;
 mod command;
 mod database;
 mod error;

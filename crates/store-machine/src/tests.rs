@@ -1,5 +1,6 @@
 //! The machine on a disk in memory: commands, flushes and starts, snapshots, reads in slices.
 
+mod batch;
 mod defragmentation;
 mod follow;
 
@@ -240,7 +241,7 @@ fn commands_that_are_not_known_are_refused_before_they_are_applied() {
         Err(MachineError::Command(error)) => error,
         other => panic!("{other:?}"),
     };
-    assert_eq!(refused(&[11, 1, 2]), CommandError::Newer { found: 11, known: 10 });
+    assert_eq!(refused(&[12, 1, 2]), CommandError::Newer { found: 12, known: 11 });
     let found = quorate_kv::COMMAND_VERSION + 1;
     let newer = CommandError::Newer { found, known: quorate_kv::COMMAND_VERSION };
     assert_eq!(refused(&[1, found]), newer);
@@ -532,6 +533,7 @@ fn fuzz_commands() {
         publish("name"),
         Command::RequireLevel(7),
         Command::SkipRevisions(1000),
+        Command::Batch(vec![put("a", "1"), put("b", "2")]),
         Command::KvAs { author: super::Author::Anonymous, command: txn },
         Command::Auth { author: super::Author::Member, command: grant },
         Command::Token(Token { requester, digest: [1; TOKEN_DIGEST_BYTES] }),

@@ -382,6 +382,7 @@ fn raft_config(config: &ServerConfig, member: NodeId) -> Config {
             (0, Some(LeaseReads { serve, ..LeaseReads::new(config.election_timeout_ms) }))
         }
     };
+    let command_bytes_max = ApiLimits::command_bytes_max_for(config.request_bytes_max);
     Config {
         election_timeout: ElectionTimeout::Randomized(config.election_timeout_ms),
         heartbeat_interval_ms: config.heartbeat_interval_ms,
@@ -391,7 +392,7 @@ fn raft_config(config: &ServerConfig, member: NodeId) -> Config {
         proposal_timeout_ms: request_timeout_ms,
         read_timeout_ms: request_timeout_ms,
         catch_up_bytes_per_second_max: config.catch_up_bytes_per_second,
-        command_bytes_max: config.request_bytes_max.saturating_add(COMMAND_OVERHEAD_BYTES),
+        command_bytes_max: command_bytes_max.max(quorate_store_machine::batch::BYTES_MAX),
         memory_bytes_max: config.memory_budget.log_bytes(),
         ..Config::new(member, random_u64())
     }
@@ -428,9 +429,6 @@ fn flush_config(config: &ServerConfig) -> FlushConfig {
         ..default
     }
 }
-
-/// Maximum number of bytes that encoding a command adds to a request.
-const COMMAND_OVERHEAD_BYTES: usize = 4096;
 
 fn cluster_info(config: &ServerConfig, identity: quorate_wal::Identity) -> ClusterInfo {
     let quota_bytes = config.quota_bytes.and_then(|bytes| i64::try_from(bytes).ok());

@@ -4,10 +4,12 @@
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use quorate_kv::PutRequest;
 use quorate_net::transport::{PeerTransport, Transport};
-use quorate_raft::Role;
-use quorate_store_machine::Command;
+use quorate_raft::{DropReason, Role};
+use quorate_raft_runtime::ProposeError;
+use quorate_store_machine::{Applied, Command};
 use tempfile::TempDir;
 use testkit_core::{PATIENCE, free_address};
 use tokio::sync::oneshot;
@@ -177,6 +179,34 @@ async fn the_log_of_a_slow_member_is_bounded() {
     assert!(status.last.index.0 - status.applied.0 < PUTS as u64 / 2, "{status:?}");
     slow.brake = None;
     slow.catch_up().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_writes_share_entries_and_each_gets_its_own_response() {
+    const WRITES: usize = 600;
+    let root = TempDir::new().unwrap();
+    // The limit for one request must not hold for a shared entry.
+    let members = cluster(&root, &["--max-request-bytes=1024"]).await;
+    let put = async |member: &Member, key| match member.handle.propose(put_command(key, 500)).await
+    {
+        Ok(Ok(Applied::Kv(quorate_kv::Response::Put(response)))) => Some(response.revision),
+        Err(ProposeError::Dropped(DropReason::TooLarge)) => panic!("a shared entry is too large"),
+        _ => None,
+    };
+    until("each member's writes share entries", async || {
+        for member in &members {
+            let before = member.handle.status().last.index.0;
+            let revisions = join_all((0..WRITES).map(|key| put(member, key))).await;
+            let entries = member.handle.status().last.index.0 - before;
+            let Some(revisions) = Option::<Vec<_>>::from_iter(revisions) else { return false };
+            assert!(revisions.is_sorted_by(|earlier, later| earlier < later), "{revisions:?}");
+            if entries > WRITES as u64 / 2 {
+                return false;
+            }
+        }
+        true
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,6 +20,7 @@ use crate::info::ClusterInfo;
 use crate::machine::{
     Command, FORMAT_LEVEL, KvMachine, MemberAttributes, Publication, UNSTARTED_LEVEL,
 };
+use crate::proposal::SHARED_ENTRIES;
 
 /// How long a request waits for the other members, in milliseconds.
 const PATIENCE_MS: u64 = 4000;
@@ -148,8 +149,20 @@ pub async fn require_latest_format(gate: &Gate) -> bool {
         || gate.propose(&Command::RequireLevel(FORMAT_LEVEL)).await.is_ok()
 }
 
+async fn share_entries(gate: &Gate) {
+    let own = gate.info().member_id;
+    let prepare = move |machine: &KvMachine| machine.hooks().answer_batches_of(own);
+    loop {
+        match gate.read(Consistency::Stale, prepare).await {
+            Ok(()) => return gate.handle().share_entries(SHARED_ENTRIES),
+            Err(ServiceError::Stopped) => return,
+            Err(_) => sleep(Duration::from_millis(FOLLOW_MS)).await,
+        }
+    }
+}
+
 /// Publishes that this member supports the latest format as soon as another member needs it. Ends
-/// when the cluster uses and requires it.
+/// when the cluster uses and requires it. From then on, this member's writes share entries.
 pub async fn support_latest_format(handle: Handle<KvMachine>, info: Arc<ClusterInfo>) {
     let gate = Gate::new(handle, info);
     let mut pace = interval(Duration::from_millis(FOLLOW_MS));
@@ -191,6 +204,8 @@ pub async fn support_latest_format(handle: Handle<KvMachine>, info: Arc<ClusterI
         }
         was_unused = true;
     }
+    const { assert!(FORMAT_LEVEL == UNSTARTED_LEVEL, "writes must still share entries at this level") };
+    share_entries(&gate).await;
     if was_unused {
         tracing::info!(
             format_level = FORMAT_LEVEL,

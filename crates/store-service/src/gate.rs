@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use self::page_counts::PageCounts;
 use crate::activity::Activity;
 use crate::error::ServiceError;
-use crate::info::ClusterInfo;
+use crate::info::{ApiLimits, ClusterInfo};
 use crate::machine::{Accounts, Applied, Author, Command, KvMachine, RegistryFeed};
 use crate::members::{Members, Reachable};
 use crate::proposal::{EncodedCommand, Proposable, propose};
@@ -198,8 +198,9 @@ impl Gate {
         // The console also shows the commands of gates that serve no client.
         let _ = self.published().await;
         let deadline = self.deadline();
+        let bytes_max = ApiLimits::command_bytes_max_for(self.info.limits.request_bytes_max);
         loop {
-            match propose(&self.handle, self.observers(), command).await {
+            match propose(&self.handle, self.observers(), command, bytes_max).await {
                 Ok(response) => return Ok(response?),
                 Err(error) => pause_after(error.into(), deadline).await?,
             }

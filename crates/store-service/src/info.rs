@@ -67,6 +67,12 @@ impl Default for ApiLimits {
 }
 
 impl ApiLimits {
+    /// The size of the longest command, which has a request and the bytes of its encoding.
+    pub const fn command_bytes_max_for(request_bytes_max: usize) -> usize {
+        const OVERHEAD_BYTES: usize = 4096;
+        request_bytes_max.saturating_add(OVERHEAD_BYTES)
+    }
+
     /// etcd's request timeout, which is long enough to survive a failed leader.
     pub fn request_timeout_ms_for(election_timeout_ms: u64) -> u64 {
         election_timeout_ms.saturating_mul(2).saturating_add(5000)

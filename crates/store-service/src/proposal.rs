@@ -8,7 +8,8 @@ use std::time::Instant;
 
 use quorate_kv::KvError;
 use quorate_raft::DropReason;
-use quorate_raft_runtime::{Handle, ProposeError, ReadError};
+use quorate_raft_runtime::{EntryFormat, Handle, ProposeError, ReadError};
+use quorate_store_machine::batch;
 use thiserror::Error;
 
 use crate::machine::{Applied, Command, KvMachine, LEVEL_0_COMMAND_BYTES_MAX};
@@ -17,6 +18,18 @@ use crate::stages::Stage;
 
 /// The format level of commands longer than [`LEVEL_0_COMMAND_BYTES_MAX`].
 const LONG_COMMANDS_LEVEL: u8 = 1;
+
+/// For a cluster that requires the format level of [`Command::Batch`].
+pub(crate) const SHARED_ENTRIES: EntryFormat<Result<Applied, KvError>> = EntryFormat {
+    room_for: batch::room_for,
+    bytes_max: batch::BYTES_MAX,
+    join: batch::join,
+    count: batch::count,
+    split: |response| match response {
+        Ok(Applied::Batch(results)) => results,
+        other => unreachable!("a batch has ended with {other:?}"),
+    },
+};
 
 /// A command for the log.
 pub trait Proposable {
@@ -76,9 +89,14 @@ pub(crate) async fn propose(
     handle: &Handle<KvMachine>,
     observers: Observers<'_>,
     command: &impl Proposable,
+    bytes_max: usize,
 ) -> Result<Result<Applied, KvError>, ProposalError> {
     let needed = command.format_level();
     let encoded = command.encode();
+    // Raft's own limit may be higher, because it must admit a batch.
+    if encoded.len() > bytes_max {
+        return Err(ProposeError::Dropped(DropReason::TooLarge).into());
+    }
     let is_long = encoded.len() > LEVEL_0_COMMAND_BYTES_MAX;
     if needed > 0 || is_long {
         let used =

@@ -168,6 +168,7 @@ pub(crate) fn describe(command: &Command) -> String {
         Command::Token(_) => return "authentication".to_owned(),
         Command::Follow { .. } => return "follow etcd".to_owned(),
         Command::RequireLevel(level) => return format!("require format level {level}"),
+        Command::Batch(writes) => return format!("{} writes", writes.len()),
         Command::SkipRevisions(count) => return format!("skip {count} revisions"),
     };
     match command {

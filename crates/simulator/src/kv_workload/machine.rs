@@ -255,6 +255,7 @@ impl From<Result<Applied, KvError>> for KvAnswer {
             Ok(Applied::MemberPublished | Applied::Auth | Applied::Registry(_) | Applied::Done) => {
                 Self { succeeded: true, ..Self::default() }
             }
+            Ok(Applied::Batch(_)) => unreachable!("its clients propose single commands"),
             Ok(Applied::Alarm(alarm)) => Self { succeeded: alarm.is_some(), ..Self::default() },
             Err(error) => refused(error),
         }

@@ -27,7 +27,7 @@ pub use page::{Histogram, Page};
 pub use supervisor::{DEV_LOCK_FILE, Supervisor};
 pub use words::{quoted, rounded};
 
-/// Entries that a member may be behind the leader. Under load, a few thousand are on their way.
+/// Entries that a member may be behind the leader. Under load, a few thousand can be on their way.
 const LAG_MAX: u64 = 5000;
 /// Seconds by which clocks may differ. HTTP sends whole seconds, and the answers take time.
 const CLOCK_SECONDS_MAX: i64 = 3;

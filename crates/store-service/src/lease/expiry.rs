@@ -102,7 +102,7 @@ impl Lessor {
             recorder: self.recorder.get().map(Arc::as_ref),
             activity: Some(&self.clock.activity),
         };
-        let outcome = match propose(&self.handle, observers, &command).await {
+        let outcome = match propose(&self.handle, observers, &command, usize::MAX).await {
             Ok(_) => LeaseExpiryOutcome::Applied,
             Err(Ended(ProposeError::Unknown | ProposeError::TimedOut | ProposeError::Stopped)) => {
                 LeaseExpiryOutcome::Unknown

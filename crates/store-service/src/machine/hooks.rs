@@ -1,11 +1,11 @@
 //! The server's hooks in its database: they notify tasks of changes, update the deadlines of
 //! leases, and count for the metrics.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use quorate_kv::auth::Auth;
 use quorate_kv::{Command, Kv, KvError, KvEvent, Revision};
-use quorate_raft::EntryId;
+use quorate_raft::{EntryId, NodeId};
 use quorate_registry::{Changes, Registry};
 use quorate_store::{StoreError, StoredKv};
 use quorate_store_machine::{Applied, Hooks, Token};
@@ -35,6 +35,8 @@ pub struct ServerHooks {
     changes: ChangeCounts,
     /// Whether the last call of `auth_changed` brought another revision.
     is_auth_revised: bool,
+    /// This member, once its writes share entries.
+    sharing_member: OnceLock<NodeId>,
 }
 
 /// Numbers of changes since the member was started.
@@ -54,6 +56,11 @@ impl ChangeCounts {
 }
 
 impl ServerHooks {
+    /// Call it before this member proposes its first batch.
+    pub(crate) fn answer_batches_of(&self, own: NodeId) {
+        self.sharing_member.get_or_init(|| own);
+    }
+
     /// The changes since the database was opened.
     pub fn changes(&self) -> ChangeCounts {
         self.changes
@@ -125,7 +132,12 @@ impl Hooks for ServerHooks {
             announced: kv.revision(),
             changes: ChangeCounts::default(),
             is_auth_revised: false,
+            sharing_member: OnceLock::new(),
         }
+    }
+
+    fn answers_batches_of(&self, proposer: NodeId) -> bool {
+        self.sharing_member.get() == Some(&proposer)
     }
 
     fn applied(

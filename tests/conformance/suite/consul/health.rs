@@ -112,6 +112,8 @@ async fn a_service_that_outgrows_a_request_holds_back_no_other() {
     let client = &agents.clients[0];
     let big = json!({"Name": "other", "Tags": tags}).to_string();
     assert_eq!(client.status("PUT", "agent/service/register", &big).await, 413);
+    // Raft itself would take this much.
+    assert_eq!(client.status("PUT", "kv/big", &"x".repeat(60_000)).await, 413);
     register(client, "web").await;
     client.until("health/service/web?passing", "/0/Service/ID", "web").await;
     client.put("agent/check/fail/service:web", "").await;
