@@ -45,7 +45,7 @@ pub(crate) struct Census {
 pub(crate) enum Coverage {
     /// All that an operator has not given up.
     Whole,
-    /// All but one that has no replica as far as any answer shows, like a node that has never run. It
+    /// All but one node, which has no replica as far as any answer shows, as if it had never run. It
     /// may have got some since the copies were made, as may a node that has joined since then. But alone
     /// it is no majority of a range with several voters.
     WithoutUnusedNode,
