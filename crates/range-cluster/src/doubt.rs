@@ -33,6 +33,9 @@ const PAUSE_MS_MAX: u64 = 2000;
 const CONNECTING_MS: u64 = 5000;
 /// A connected node that fails more censuses in a row counts as silent.
 const FAILURES_MAX: u8 = 3;
+/// Milliseconds after a start in which only witnesses release a replica. Copies do not know the nodes that
+/// have joined since. Those call five times a second, and bring their roster.
+const LATER_NODES_MS: u64 = 1000;
 /// With more unmatched replicas, the next census compares all again.
 const UNMATCHED_MAX: usize = 256;
 /// The bits of a boot that come from the epoch of its directory.
@@ -48,8 +51,8 @@ pub struct Doubt {
     /// A range in which it differs from another node, after all its replicas have caught up.
     pub unmatched: Option<RangeId>,
     is_vouched_for: bool,
-    /// Whether the silent nodes have had the time to connect.
-    has_waited: bool,
+    /// Milliseconds since the node's start.
+    age_ms: u64,
     /// For each connected node, the censuses in a row that it has not answered.
     failures: BTreeMap<NodeNumber, u8>,
     /// The nodes that a recovery gives up. The roster may need this node's vote to exclude them.
@@ -132,7 +135,8 @@ impl Shared {
         let held = doubted.iter().filter(|replica| replica.is_held);
         let (witnessed, mut others): (Vec<_>, _) = held.partition(|it| first.has_witnesses(it));
         let mut releases = Vec::from_iter(witnessed.iter().filter_map(|it| first.release(it)));
-        others.retain(|replica| first.may_release(replica));
+        let age_ms = self.knowledge.read().doubt.as_ref().map_or(0, |doubt| doubt.age_ms);
+        others.retain(|replica| age_ms >= LATER_NODES_MS && first.may_release(replica));
         // One census can miss a range that is moving.
         if !others.is_empty()
             && let Some(second) = self.census(doubted).await
@@ -156,8 +160,7 @@ impl Shared {
             doubt.failures.retain(|node, _| reached.contains(node));
             silent.retain(|node| !doubt.lost.contains(node));
             silent.extend(doubt.failing());
-            (doubt.replicas, doubt.silent) = (replicas, silent);
-            doubt.has_waited = age_ms >= CONNECTING_MS;
+            (doubt.replicas, doubt.silent, doubt.age_ms) = (replicas, silent, age_ms);
         }
     }
 
@@ -201,7 +204,7 @@ impl Shared {
 
     /// Asks all nodes that it reaches, and tells the host of their splits.
     async fn census(self: &Arc<Self>, doubted: &[DoubtedReplica]) -> Option<Census> {
-        let Doubt { is_vouched_for, has_waited, lost, .. } = self.knowledge.read().doubt.clone()?;
+        let Doubt { is_vouched_for, age_ms, lost, .. } = self.knowledge.read().doubt.clone()?;
         let roster = self.knowledge.roster();
         let others = roster.members().map(|node| node.number);
         let (nodes, mut silent): (Vec<_>, Vec<_>) = others
@@ -228,7 +231,7 @@ impl Shared {
         census.coverage = match census.silent[..] {
             _ if !has_asked_all => Coverage::Partial,
             [] => Coverage::Whole,
-            _ if !has_waited => Coverage::Partial,
+            _ if age_ms < CONNECTING_MS => Coverage::Partial,
             _ if is_vouched_for => Coverage::Whole,
             [node] if census.is_unused(node, &local) => Coverage::WithoutUnusedNode,
             _ => Coverage::Partial,

@@ -1,7 +1,7 @@
 //! Nodes that start from copies of their disks.
 
 use quorate_raft_founding::mark::Files;
-use quorate_range_cluster::{AdminError, Lane};
+use quorate_range_cluster::{AdminError, Lane, Node};
 use quorate_range_host::RangeStatus;
 use quorate_range_placement::{Applicant, planner};
 
@@ -535,6 +535,44 @@ fn a_vouch_before_the_start_skips_no_node_that_is_still_connecting() -> Checked 
     scene.run_for(1000 * MS)?;
     assert!(!scene.replica(N1, FIRST).unwrap().serves, "the outdated replica leads");
     scene.await_trust()?;
+    scene.finish()
+}
+
+#[test]
+fn a_copy_from_before_its_cluster_grew_waits_for_the_calls_of_later_nodes() -> Checked {
+    let mut scene = Scene::new(1)?;
+    scene.put(N1, &["a"])?;
+    scene.run_for(WHILE)?;
+    let image = scene.copy_disk(N1);
+    for node in [N2, N3] {
+        scene.add_node("");
+        scene.run_until("the node joins", 10, |world| world.node(node).is_some())?;
+        for range in [SYSTEM, FIRST] {
+            scene.execute(range, Action::Move { add: Some(node), remove: None })?;
+        }
+    }
+    scene.put(N1, &["a"])?;
+    scene.restore(image);
+    scene.partition(&[N1], 800 * MS);
+    scene.run_for(800 * MS)?;
+    assert!(!scene.replica(N1, FIRST).unwrap().serves, "the outdated replica leads");
+    scene.await_trust()?;
+    scene.finish()
+}
+
+#[test]
+fn a_connected_node_that_answers_no_census_is_named_and_can_be_given_up() -> Checked {
+    let (mut scene, image) = with_image_of_lone_replica()?;
+    scene.restore(image);
+    scene.stall_tasks(N3, 120_000 * MS);
+    scene.run_for(WHILE)?;
+    assert!(scene.node(N1).unwrap().peer(N3).is_some());
+    scene.run_until("node 3 is named", 90, |world| {
+        world.node(N1).and_then(Node::doubt).is_some_and(|doubt| doubt.silent == [N3])
+    })?;
+    assert_eq!(scene.leader(FIRST), None);
+    scene.call(N1, async |client| client.node.vouch())?;
+    scene.run_until("the replica leads", 60, |world| world.leader(FIRST) == Some(N1))?;
     scene.finish()
 }
 
