@@ -34,8 +34,6 @@ use super::watchdog::{Sickness, Watchdog, log_transfer};
 
 /// A leader whose timer is later than this has missed a heartbeat at etcd's default interval.
 const HEARTBEAT_DELAY_MAX: Duration = Duration::from_millis(100);
-/// The pace treats more callers alike.
-const PROPOSALS_COUNTED_MAX: usize = 128;
 
 pub(super) struct Consensus<M: HostedMachine> {
     shared: Arc<Shared<M>>,
@@ -229,7 +227,7 @@ impl<M: HostedMachine> Consensus<M> {
 
     /// The requests that the host has taken and not ended.
     fn in_progress(&self) -> usize {
-        let proposals = self.host.waiting_proposals().take(PROPOSALS_COUNTED_MAX);
+        let proposals = self.host.waiting_proposals().take(Pace::CALLERS_MAX);
         proposals.map(Waiter::callers).sum::<usize>() + self.host.waiting_reads().count()
     }
 

@@ -11,8 +11,6 @@ use std::time::{Duration, Instant};
 
 /// With fewer callers, waiting saves too little.
 const CALLERS_MIN: usize = 12;
-/// With more callers, rounds are large enough to be cheap, and should overlap instead of growing.
-const CALLERS_MAX: usize = 128;
 /// A round takes this part off the estimate of the callers, and twice as much if it misses its goal.
 const FADE_DIVISOR: usize = 32;
 /// If a whole wait ends with fewer open requests, the callers have left.
@@ -59,9 +57,12 @@ pub struct Pace {
 }
 
 impl Pace {
+    /// With more callers, rounds are large enough to be cheap, and should overlap instead of growing.
+    pub const CALLERS_MAX: usize = 128;
+
     /// The pace of a queue without callers.
     pub fn new(now: Instant) -> Self {
-        Self::up_to(CALLERS_MAX, now)
+        Self::up_to(Self::CALLERS_MAX, now)
     }
 
     /// The same for requests so cheap that a round should wait for up to this many callers.
