@@ -72,6 +72,9 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader>(
     if keeps_state {
         replica.hold_clients();
     }
+    if machine.writes_as_it_applies() {
+        replica.apply_only_durable_entries();
+    }
     let runtime = UnusedRuntime::new()?;
     let remains = repairs.as_mut().and_then(|repairs| repairs.remains.take());
     let shared = Arc::new(Shared {

@@ -23,7 +23,8 @@
 //! ones are refused as overload, so that clients slow down before the member runs out of memory.
 //!
 //! A flush stores the state after the last entry handed out. So when one is due, entries that are
-//! not durable here are held back until the disk has caught up, which takes one write.
+//! not durable here are held back until the disk has caught up, which takes one write. They are always
+//! held back from a machine that [writes as it applies](crate::StateMachine::writes_as_it_applies).
 
 use quorate_raft::{HandOut, LogIndex, Millis, Node, Ready, Recovered, SnapshotMeta};
 
@@ -62,6 +63,8 @@ pub(crate) struct FlushPolicy {
     waiting_since: Option<Millis>,
     /// The state machine wants a flush even if nothing was applied.
     pub(crate) is_wanted: bool,
+    /// A crash can leave the state at any applied entry.
+    pub(crate) is_written_by_apply: bool,
 }
 
 impl FlushPolicy {
@@ -75,6 +78,7 @@ impl FlushPolicy {
             waiting_bytes: 0,
             waiting_since: None,
             is_wanted: false,
+            is_written_by_apply: false,
         }
     }
 
@@ -107,7 +111,7 @@ impl FlushPolicy {
     pub(crate) fn steer(&self, now: Millis, node: &mut Node) {
         node.set_hand_out(if self.is_backlog_full() {
             HandOut::Nothing
-        } else if self.is_due(now) {
+        } else if self.is_written_by_apply || self.is_due(now) {
             HandOut::Durable
         } else {
             HandOut::Committed

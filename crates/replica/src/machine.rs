@@ -82,6 +82,13 @@ pub trait StateMachine: Sized {
         None
     }
 
+    /// Whether a crash can leave the state at any applied entry since the last flush. The host then calls
+    /// [`apply_only_durable_entries`](crate::Replica::apply_only_durable_entries), so that the log has
+    /// all that the state has.
+    fn writes_as_it_applies(&self) -> bool {
+        false
+    }
+
     /// The last flush is durable.
     fn flushed(&mut self) {}
 

@@ -96,6 +96,16 @@ impl Replica {
         self.start = Some(Start::new(self.now));
     }
 
+    /// Hands out only entries that are durable in this member's log, as a machine that
+    /// [writes as it applies](crate::StateMachine::writes_as_it_applies) needs it. Call it before any
+    /// event.
+    ///
+    /// # Panics
+    /// Without `ReplicaConfig::flush`.
+    pub fn apply_only_durable_entries(&mut self) {
+        self.flush_policy.as_mut().expect("a stored state is flushed").is_written_by_apply = true;
+    }
+
     /// Which clients may be served; all, without [`hold_clients`](Self::hold_clients). It changes
     /// only in `take_effects`, and never back.
     pub fn readiness(&self) -> Readiness {

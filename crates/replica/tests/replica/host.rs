@@ -137,6 +137,10 @@ impl Host {
         member.replica = Some(replica);
     }
 
+    pub(crate) fn apply_only_durable_entries(&mut self, id: NodeId) {
+        self.member(id).replica.as_mut().expect("it runs").apply_only_durable_entries();
+    }
+
     /// Ends the process. Unacknowledged writes are lost.
     pub(crate) fn crash(&mut self, id: NodeId) {
         let member = self.member(id);

@@ -58,6 +58,9 @@ pub(crate) enum Verb {
         late_is_full: Option<bool>,
     },
 
+    /// Gives a running member a state machine that writes as it applies.
+    ApplyOnlyDurable(u64),
+
     /// Sets what happens to a RequestVote: `vote "t1:0->3 #1 drop"`.
     Vote(String),
     /// Sets what happens to an AppendEntries: `append "t1:0<-1 #2 +600"`.
@@ -223,6 +226,7 @@ impl Script {
     fn run_store(&mut self, verb: &Verb) -> Result<(), Box<dyn Error>> {
         let host = &mut self.host;
         match verb {
+            Verb::ApplyOnlyDurable(node) => host.apply_only_durable_entries(NodeId(*node)),
             Verb::HoldLog { node } => host.member(NodeId(*node)).stalls.log = true,
             Verb::WriteLog { node } => {
                 host.member(NodeId(*node)).stalls.log = false;
