@@ -297,6 +297,11 @@ impl<M: HostedMachine> Handle<M> {
         }
     }
 
+    /// Whether [`Handle::stopped`] would return at once.
+    pub fn has_stopped(&self) -> bool {
+        self.shared.stopped.borrow().is_some()
+    }
+
     pub fn metrics(&self) -> &RuntimeMetrics {
         &self.shared.metrics
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_net::mark::OwnMark;
 use quorate_net::transport::{CopiesRequest, Transport};
-use quorate_raft::{NodeId, Term};
+use quorate_raft::{Entry, LogIndex, NodeId, Term};
 use quorate_replica::repair::{
     Answer, Mender, Mending, Question, RepairAction, RepairEvent, RepairStatus, Report, Round,
 };
@@ -128,6 +128,22 @@ impl<M: HostedMachine> Handle<M> {
         if let Some(through) = found.unusable_through {
             member.tell_repair(RepairEvent::EntriesUnusable { through });
         }
+    }
+
+    /// As [`LogReader::read`](crate::LogReader::read), on the calling thread. A damaged entry fails the
+    /// call, and starts its repair.
+    ///
+    /// # Errors
+    /// As there. A member without [`Repairs`](crate::Repairs) lends no entries.
+    pub fn read_log(
+        &self,
+        from: LogIndex,
+        to: LogIndex,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry>, LogError> {
+        let repairer = self.shared.repairer.as_ref().ok_or(LogError::Missing { index: from })?;
+        let read = repairer.parts.log.read_intact(from, to, bytes_max);
+        Ok(read.inspect_err(|error| _ = self.shared.mends_entry(error, None))?)
     }
 }
 
