@@ -33,9 +33,9 @@ const PAUSE_MS_MAX: u64 = 2000;
 const CONNECTING_MS: u64 = 5000;
 /// A connected node that fails more censuses in a row counts as silent.
 const FAILURES_MAX: u8 = 3;
-/// Milliseconds after a start in which only witnesses release a replica. Copies do not know the nodes that
-/// have joined since. Those call five times a second, and bring their roster.
-const LATER_NODES_MS: u64 = 1000;
+/// Milliseconds after a start in which no census is whole. A copy does not know the nodes that have joined
+/// since, until they call it. An attempt that began while its machine was down can take two seconds.
+const LATER_NODES_MS: u64 = 3000;
 /// With more unmatched replicas, the next census compares all again.
 const UNMATCHED_MAX: usize = 256;
 /// The bits of a boot that come from the epoch of its directory.
@@ -53,6 +53,9 @@ pub struct Doubt {
     is_vouched_for: bool,
     /// Milliseconds since the node's start.
     age_ms: u64,
+    /// Whether it has refused a later node since the last look, and the age at the last such look.
+    has_refused: bool,
+    refused_at_ms: u64,
     /// For each connected node, the censuses in a row that it has not answered.
     failures: BTreeMap<NodeNumber, u8>,
     /// The nodes that a recovery gives up. The roster may need this node's vote to exclude them.
@@ -60,6 +63,12 @@ pub struct Doubt {
 }
 
 impl Doubt {
+    /// Whether nodes may run that its roster lacks.
+    fn expects_later_nodes(&self) -> bool {
+        let is_called = self.has_refused || self.age_ms < self.refused_at_ms + LATER_NODES_MS;
+        self.age_ms < LATER_NODES_MS || is_called && !self.is_vouched_for
+    }
+
     fn failing(&self) -> impl Iterator<Item = NodeNumber> {
         self.failures.iter().filter(|(_, count)| **count > FAILURES_MAX).map(|(&node, _)| node)
     }
@@ -85,6 +94,14 @@ impl Node {
     /// Whether an operator has ended its doubt since its start, so that the cluster may have lost writes.
     pub fn is_vouched_for(&self) -> bool {
         self.shared.knowledge.read().was_vouched_for
+    }
+
+    /// Reports that it has refused the call of a node that counts it as a member, and that its roster lacks.
+    /// While such calls continue, a doubtful node serves only the ranges with witnesses.
+    pub fn note_refusal_of_later_node(&self) {
+        if let Some(doubt) = &mut self.shared.knowledge.write().doubt {
+            doubt.has_refused = true;
+        }
     }
 
     /// Stops waiting for the nodes that are down. **Writes that only they have may be lost.**
@@ -135,8 +152,7 @@ impl Shared {
         let held = doubted.iter().filter(|replica| replica.is_held);
         let (witnessed, mut others): (Vec<_>, _) = held.partition(|it| first.has_witnesses(it));
         let mut releases = Vec::from_iter(witnessed.iter().filter_map(|it| first.release(it)));
-        let age_ms = self.knowledge.read().doubt.as_ref().map_or(0, |doubt| doubt.age_ms);
-        others.retain(|replica| age_ms >= LATER_NODES_MS && first.may_release(replica));
+        others.retain(|replica| first.may_release(replica));
         // One census can miss a range that is moving.
         if !others.is_empty()
             && let Some(second) = self.census(doubted).await
@@ -161,6 +177,9 @@ impl Shared {
             silent.retain(|node| !doubt.lost.contains(node));
             silent.extend(doubt.failing());
             (doubt.replicas, doubt.silent, doubt.age_ms) = (replicas, silent, age_ms);
+            if mem::take(&mut doubt.has_refused) {
+                doubt.refused_at_ms = age_ms;
+            }
         }
     }
 
@@ -211,7 +230,7 @@ impl Shared {
             .filter(|node| *node != self.process.node && !lost.contains(node))
             .partition(|&node| self.knowledge.read().reaches(node));
         let answers = join_all(nodes.iter().map(|&node| all_holdings(self, node))).await;
-        let mut has_asked_all = true;
+        let mut has_asked_all = !self.knowledge.read().doubt.as_ref()?.expects_later_nodes();
         for (&node, answer) in nodes.iter().zip(&answers) {
             let mut known = self.knowledge.write();
             let failures = known.doubt.as_mut()?.failures.entry(node).or_default();

@@ -118,6 +118,10 @@ async fn answer(shared: &Shared, visitor: Visitor) -> Result<(Request, Connectio
         Some(from) => admission::admit(shared, from).await,
         None => Ok(()),
     };
+    // A fork has a history of its own, and stops no node.
+    if let Some(from) = caller.filter(|_| verdict.is_err_and(|it| it != Rejection::Fork)) {
+        admission::hold_for_later_node(shared, from);
+    }
     let mut own = shared.profile_for(caller.map_or(0, |from| from.incarnation));
     own.postscript.rejection = verdict.err();
     if caller.is_some_and(|from| is_older_outsider(&own, from)) {

@@ -5,7 +5,7 @@
 //! A link carries frames in both directions. So both ends judge: the receiver judges the call, and
 //! the caller judges the answer. A link also carries heartbeats, which prove that its process runs.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use quorate_net::random_u64;
@@ -13,7 +13,7 @@ use quorate_net::rate_limit::RateLimit;
 use quorate_raft::EntryId;
 use quorate_raft_founding::admission::{Admission, Caller, Effect, Event, OtherProcess, Source};
 use quorate_raft_founding::mark::{Epoch, Objection};
-use quorate_range_placement::{NodeNumber, NodeRecord};
+use quorate_range_placement::{NodeNumber, NodeRecord, Roster};
 use tokio::time::timeout;
 
 use super::claims::Rejection;
@@ -89,6 +89,31 @@ pub(crate) async fn admit(shared: &Shared, other: &Profile) -> Result<(), Reject
                 return Err(objection.into());
             }
         };
+    }
+}
+
+/// A copy from before its cluster grew learns no roster from a caller that it refuses, as after a recovery,
+/// or after another start from the same copy. Without that roster, it would serve beside its cluster.
+pub(crate) fn hold_for_later_node(shared: &Shared, refused: &Profile) {
+    static WARNINGS: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
+    let Some(node) = shared.state().node().cloned() else { return };
+    let (ours, own) = (shared.roster(), shared.profile().incarnation);
+    let is_later = |theirs: &&Arc<Roster>| {
+        let caller = member_with(theirs, refused.incarnation).map(|it| it.number);
+        let is_unknown = |number| ours.node(number).is_none() && !ours.excludes(number);
+        theirs.cluster == ours.cluster
+            && member_with(theirs, own).is_some()
+            && caller.is_some_and(is_unknown)
+    };
+    if node.doubt().is_some() && refused.roster().filter(is_later).is_some() {
+        node.note_refusal_of_later_node();
+        if WARNINGS.report().is_some() {
+            tracing::warn!(
+                "this directory is a copy from before the node at {} joined: restart with that \
+                 address in --join. To continue without that node, stop it",
+                refused.address
+            );
+        }
     }
 }
 

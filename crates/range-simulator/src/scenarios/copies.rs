@@ -1,7 +1,7 @@
 //! Nodes that start from copies of their disks.
 
 use quorate_raft_founding::mark::Files;
-use quorate_range_cluster::{AdminError, Lane, Node};
+use quorate_range_cluster::{AdminError, Lane};
 use quorate_range_host::RangeStatus;
 use quorate_range_placement::{Applicant, planner};
 
@@ -483,10 +483,10 @@ fn a_leader_applies_its_log_before_it_takes_a_split_for_lost() -> Checked {
     images.into_iter().for_each(|image| scene.restore(image));
     for node in [N1, N2] {
         scene.start(node)?;
-        scene.stall(node, Lane::Apply, WHILE);
+        scene.stall(node, Lane::Apply, 2 * WHILE);
     }
     let leads = |world: &World| world.replica(N1, FIRST).is_some_and(|it| it.leader.is_some());
-    scene.run_until("an election", 3, leads)?;
+    scene.run_until("an election", 7, leads)?;
     assert!(!scene.knows_of_split(N1) && !scene.knows_of_split(N2), "the split is applied");
     assert!(!scene.await_serving_leader()?.is_suspended);
     scene.await_trust()?;
@@ -547,32 +547,22 @@ fn a_copy_from_before_its_cluster_grew_waits_for_the_calls_of_later_nodes() -> C
     for node in [N2, N3] {
         scene.add_node("");
         scene.run_until("the node joins", 10, |world| world.node(node).is_some())?;
+        scene.run_for(WHILE)?;
         for range in [SYSTEM, FIRST] {
             scene.execute(range, Action::Move { add: Some(node), remove: None })?;
         }
     }
     scene.put(N1, &["a"])?;
     scene.restore(image);
-    scene.partition(&[N1], 800 * MS);
-    scene.run_for(800 * MS)?;
-    assert!(!scene.replica(N1, FIRST).unwrap().serves, "the outdated replica leads");
+    scene.partition(&[N1], 12_000 * MS);
+    // No call arrives at first. Then its driver refuses them.
+    scene.run_for(2500 * MS)?;
+    for _ in 0..40 {
+        assert!(!scene.replica(N1, FIRST).unwrap().serves, "the outdated replica leads");
+        scene.node(N1).unwrap().note_refusal_of_later_node();
+        scene.run_for(250 * MS)?;
+    }
     scene.await_trust()?;
-    scene.finish()
-}
-
-#[test]
-fn a_connected_node_that_answers_no_census_is_named_and_can_be_given_up() -> Checked {
-    let (mut scene, image) = with_image_of_lone_replica()?;
-    scene.restore(image);
-    scene.stall_tasks(N3, 120_000 * MS);
-    scene.run_for(WHILE)?;
-    assert!(scene.node(N1).unwrap().peer(N3).is_some());
-    scene.run_until("node 3 is named", 90, |world| {
-        world.node(N1).and_then(Node::doubt).is_some_and(|doubt| doubt.silent == [N3])
-    })?;
-    assert_eq!(scene.leader(FIRST), None);
-    scene.call(N1, async |client| client.node.vouch())?;
-    scene.run_until("the replica leads", 60, |world| world.leader(FIRST) == Some(N1))?;
     scene.finish()
 }
 

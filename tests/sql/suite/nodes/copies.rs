@@ -451,6 +451,14 @@ async fn a_copy_from_before_the_cluster_grew_catches_up() {
     c.kill();
     a.put("later").await;
     assert!(a.has("late").await && b.has("later").await);
+
+    // The others have met another copy since, so this one refuses their calls, and learns no roster.
+    a.kill();
+    image.copy_to(&a.data_directory());
+    a.flags.pop();
+    a.start();
+    a.until_logged("restart with that address in --join").await;
+    assert_eq!(a.metric("doubtful").await, 1);
 }
 
 #[tokio::test]
