@@ -195,7 +195,7 @@ pub(crate) fn checkpoints() -> Result<()> {
     run::cargo("test --profile checked -p quorate-sql-functions --test functions -- --ignored")
 }
 
-/// Sends a state of 1 GB to a new member of the library.
+/// Sends a state of 1 GB to a new member of the library, and a state of 2 GB on disk through faults.
 pub(crate) fn large_state() -> Result<()> {
     let mut cargo = test_command(Profile::Release, "quorate");
     run_command(cargo.args([
@@ -205,7 +205,9 @@ pub(crate) fn large_state() -> Result<()> {
         "--ignored",
         "--nocapture",
         "large_state::",
-    ]))
+    ]))?;
+    crate::run::cargo("build --quiet --workspace --example sqlite")?;
+    crate::run::cargo("test --workspace --test library -- --ignored --nocapture two_gigabytes")
 }
 
 /// Compares the core's speed with two other libraries, which are built only for this.

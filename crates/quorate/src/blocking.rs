@@ -1,17 +1,20 @@
 //! The same calls for programs without async code.
 
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use crate::timers::block_on;
-use crate::{Config, Error, Group, Pending, StartError, StateMachine, Stopped, Ticket};
+use crate::{CommandStream, Config, Error, Group, Machine, Pending, Position, StartError};
+use crate::{StateMachine, Status, Stopped, Stored, StoredMachine, Ticket};
 
 /// A [`Member`](crate::Member) whose calls block the thread. `From` converts between the two.
-pub struct Member<M: StateMachine>(pub(crate) crate::Member<M>);
+pub struct Member<M: Machine>(pub(crate) crate::Member<M>);
 
 /// Defines each method as a wait for the async one.
 macro_rules! blocking {
-    ($(fn $name:ident$(<$generic:ident>)?($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
-        #[doc = concat!("See [the async form](crate::Member::", stringify!($name), "), also for its errors.")]
+    ($owner:ident: $(fn $name:ident$(<$generic:ident>)?($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        #[doc = concat!("See [the async form](crate::", stringify!($owner), "::", stringify!($name), "), also for its errors.")]
         pub fn $name$(<$generic: Send + 'static>)?(&self, $($argument: $type),*) -> $result {
             block_on(self.0.$name($($argument),*))
         }
@@ -26,14 +29,38 @@ impl<M: StateMachine> Member<M> {
     ) -> Result<Self, StartError> {
         block_on(crate::Member::start(config, initial)).map(Self)
     }
+}
 
+impl<S: StoredMachine> Member<Stored<S>> {
+    /// See [the async form](crate::Member::start_stored), also for its errors.
+    pub fn start_stored(
+        config: Config,
+        open: impl Fn(&Path) -> io::Result<S> + Send + Sync + 'static,
+    ) -> Result<Self, StartError> {
+        block_on(crate::Member::start_stored(config, open)).map(Self)
+    }
+}
+
+impl<M: Machine + Sync> Member<M> {
     blocking! {
+        Member:
+        fn read_shared<T>(read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error>;
+        fn read_local_shared<T>(read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error>;
+    }
+}
+
+impl<M: Machine> Member<M> {
+    blocking! {
+        Member:
         fn propose(command: &M::Command) -> Result<M::Response, Error>;
         fn submit(command: &M::Command) -> Result<Pending<M::Response>, Error>;
         fn ticket() -> Result<Ticket, Error>;
         fn propose_once(ticket: Ticket, command: &M::Command) -> Result<M::Response, Error>;
         fn read<T>(read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error>;
         fn read_local<T>(read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error>;
+        fn read_with_position<T>(read: impl FnOnce(&M, Position) -> T + Send + 'static) -> Result<T, Error>;
+        fn snapshot() -> Result<(), Error>;
+        fn status() -> Result<Status, Error>;
         fn add_voter(address: &str) -> Result<(), Error>;
         fn add_learner(address: &str) -> Result<(), Error>;
         fn promote(address: &str) -> Result<(), Error>;
@@ -42,6 +69,16 @@ impl<M: StateMachine> Member<M> {
         fn wait_for(timeout: Duration, condition: impl FnMut(&Group) -> bool) -> Result<Group, Error>;
         fn stop() -> Stopped;
         fn stopped() -> Stopped;
+    }
+
+    /// See [the async form](crate::Member::lead), also for its errors.
+    pub fn lead(&self) -> Result<Leadership<M>, Error> {
+        block_on(self.0.lead()).map(Leadership)
+    }
+
+    /// See [`applied`](crate::Member::applied). [`CommandStream::wait`] blocks.
+    pub fn applied(&self, after: Position) -> CommandStream<M> {
+        self.0.applied(after)
     }
 
     /// The address of this member.
@@ -60,26 +97,64 @@ impl<M: StateMachine> Member<M> {
     }
 }
 
-impl<M: StateMachine> Clone for Member<M> {
+impl<M: Machine> Clone for Member<M> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<M: StateMachine> std::fmt::Debug for Member<M> {
+impl<M: Machine> std::fmt::Debug for Member<M> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.0.fmt(formatter)
     }
 }
 
-impl<M: StateMachine> From<crate::Member<M>> for Member<M> {
+impl<M: Machine> From<crate::Member<M>> for Member<M> {
     fn from(member: crate::Member<M>) -> Self {
         Self(member)
     }
 }
 
-impl<M: StateMachine> From<Member<M>> for crate::Member<M> {
+impl<M: Machine> From<Member<M>> for crate::Member<M> {
     fn from(member: Member<M>) -> Self {
         member.0
+    }
+}
+
+/// A [`Leadership`](crate::Leadership) whose calls block the thread.
+pub struct Leadership<M: Machine>(crate::Leadership<M>);
+
+impl<M: Machine> Leadership<M> {
+    blocking! {
+        Leadership:
+        fn propose(command: &M::Command) -> Result<M::Response, Error>;
+        fn submit(command: &M::Command) -> Result<Pending<M::Response>, Error>;
+    }
+
+    /// See [`term`](crate::Leadership::term).
+    pub fn term(&self) -> u64 {
+        self.0.term()
+    }
+
+    /// See [`has_ended`](crate::Leadership::has_ended).
+    pub fn has_ended(&self) -> bool {
+        self.0.has_ended()
+    }
+
+    /// See [the async form](crate::Leadership::ended).
+    pub fn ended(&self) {
+        block_on(self.0.ended());
+    }
+}
+
+impl<M: Machine> Clone for Leadership<M> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<M: Machine> std::fmt::Debug for Leadership<M> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(formatter)
     }
 }

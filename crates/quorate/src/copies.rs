@@ -1,15 +1,19 @@
 //! A member whose directory may be an outdated copy.
 
+use std::io;
 use std::path::Path;
 
 use quorate_net::description::Description;
 use quorate_net::mark::Decision;
 use quorate_net::url::Url;
+use quorate_raft::{Recovered, SnapshotMeta};
 use quorate_raft_runtime::upkeep::Separation;
 
 use crate::config::{Addresses, Config};
 use crate::error::{Cause, StartError};
-use crate::recovery::stored_state;
+use crate::recovery::{check_kind, stored_state};
+use crate::snapshots::{OnDisk, Place, Storage, accept_copied_state};
+use crate::stored::StoredMachine;
 
 /// Lets the member in this directory continue without the members that are down.
 ///
@@ -34,7 +38,27 @@ pub fn vouch(directory: impl AsRef<Path>) -> Result<(), Cause> {
 /// # Errors
 /// The settings are invalid, the member runs or has no data, or its disk fails.
 pub fn separate(config: &Config) -> Result<(), StartError> {
+    separate_with(config, Storage::Memory, Place::latest_for)
+}
+
+/// As [`separate`], with the arguments of [`Member::start_stored`](crate::Member::start_stored).
+///
+/// # Errors
+/// As there.
+pub fn separate_stored<S: StoredMachine>(
+    config: &Config,
+    open: impl Fn(&Path) -> io::Result<S> + Send + Sync + 'static,
+) -> Result<(), StartError> {
+    separate_with(config, Storage::Disk, |place, log| OnDisk::new(open).latest_for(place, log))
+}
+
+fn separate_with(
+    config: &Config,
+    storage: Storage,
+    latest_for: impl FnOnce(&Place, &Recovered) -> Option<SnapshotMeta>,
+) -> Result<(), StartError> {
     let Addresses { own, peers, .. } = config.check()?;
+    check_kind(config, storage)?;
     let place = peers.iter().position(|peer| *peer == own);
     let place = place
         .ok_or(StartError::InvalidSetting("the peers must include the member's own address"))?;
@@ -43,10 +67,10 @@ pub fn separate(config: &Config) -> Result<(), StartError> {
     let others = Vec::from_iter(peers.iter().filter(|peer| **peer != peers[0]).map(describe));
     let separation =
         Separation { paths: &config.paths(), first: &describe(&peers[0]), others: &others };
-    let done = if place == 0 {
-        separation.keep_data(config.wal_config(), |log| stored_state(config, log))
-    } else {
-        separation.join_first()
-    };
-    done.map_err(StartError::storage)
+    if place == 0 {
+        let kept = separation.keep_data(config.wal_config(), stored_state(config, latest_for));
+        kept.map_err(StartError::storage)?;
+        return accept_copied_state(&config.paths().state()).map_err(StartError::storage);
+    }
+    separation.join_first().map_err(StartError::storage)
 }

@@ -67,6 +67,20 @@ pub enum Error {
     /// An earlier call applied the command, and the group has not kept its response.
     #[error("the command was applied, but its response was not kept")]
     ResponseLost,
+    /// The [leadership](crate::Leadership) has ended, so the group will never apply this command.
+    #[error("this leadership has ended; nothing was changed")]
+    Deposed,
+    /// A member runs release 0.5.0, or [holds](crate::Config::hold_format_level) its format level, or has
+    /// been down since then.
+    #[error(
+        "a fenced command needs format level 2: run all members with this release, and without \
+         hold_format_level; nothing was changed"
+    )]
+    NeedsUpgrade,
+    /// The member no longer has the commands after the position of a [stream](crate::CommandStream), or its
+    /// history has never had that position.
+    #[error("the commands after this position are gone: read the state, and follow from there")]
+    PositionLost,
     /// This text is not an address.
     #[error("{0:?} is not an address: use HOST:PORT")]
     InvalidAddress(String),
@@ -93,7 +107,8 @@ pub enum Error {
     /// The group has 64 members.
     #[error("the group has as many members as it can have")]
     TooManyMembers,
-    /// The condition of [`Member::wait_for`](crate::Member::wait_for) did not hold in time.
+    /// The condition of [`Member::wait_for`](crate::Member::wait_for) did not hold in time, or no command
+    /// came for [`CommandStream::wait`](crate::CommandStream::wait).
     #[error("the group did not reach the awaited state in time")]
     TimedOut,
 }
@@ -144,11 +159,12 @@ pub enum StartError {
     /// The directory is in use, cannot be read or written, or has damage that no peer can repair.
     #[error("cannot use the member's data: {0}")]
     Storage(Cause),
-    /// [`StateMachine::restore`](crate::StateMachine::restore) refused an intact snapshot.
+    /// [`StateMachine::restore`](crate::StateMachine::restore) refused an intact snapshot, or a
+    /// [`StoredMachine`](crate::StoredMachine) did not open.
     #[error("the state machine cannot restore {}: {error}", file.display())]
     #[non_exhaustive]
     Restore {
-        /// The snapshot.
+        /// The snapshot, or the directory of the state.
         file: PathBuf,
         /// The state machine's error.
         error: io::Error,

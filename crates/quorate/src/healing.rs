@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use prometheus_client::metrics::gauge::Gauge;
-use quorate_disk::DiskError;
 use quorate_net::transport::Inquiry;
 use quorate_raft_runtime::StopReason;
 use quorate_raft_runtime::upkeep::{
@@ -59,14 +58,16 @@ fn problem_of_start(error: &StartError) -> Option<Problem> {
     match cause.downcast_ref() {
         Some(MachineError::NoLog { .. }) => Some(Problem::ShortLog),
         Some(MachineError::BeyondLog { .. }) => Some(Problem::StateBeyondLog),
+        Some(error) if error.is_full_disk() => Some(Problem::DiskFull),
         _ => cause.downcast_ref().and_then(upkeep::problem_of_refused_log),
     }
 }
 
 fn problem_of_state(reason: &StopReason) -> Option<Problem> {
-    let StopReason::Machine(failure) = reason else { return None };
-    matches!(failure.downcast_ref()?, MachineError::Disk(DiskError::NoSpace { .. }))
-        .then_some(Problem::DiskFull)
+    let (StopReason::Machine(failure) | StopReason::Apply { error: failure, .. }) = reason else {
+        return None;
+    };
+    failure.downcast_ref().is_some_and(MachineError::is_full_disk).then_some(Problem::DiskFull)
 }
 
 /// If this member has discarded committed commands, raises `alarm` until an operator has deleted the
@@ -88,6 +89,7 @@ pub(crate) async fn report_lost_writes(paths: DataPaths, alarm: Gauge) {
 
 #[cfg(test)]
 mod tests {
+    use quorate_disk::DiskError;
     use quorate_raft_runtime::{Failure, LogError};
 
     use super::*;

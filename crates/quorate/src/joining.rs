@@ -17,17 +17,17 @@ use crate::config::address_of;
 use crate::entry::Entry;
 use crate::error::{Cause, StartError};
 use crate::group;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::opening::Opener;
 use crate::snapshots::{Loaded, MachineError};
 
-pub(crate) struct Joining<'a, M: StateMachine> {
+pub(crate) struct Joining<'a, M: Machine> {
     pub(crate) opener: &'a Opener<M>,
     /// Notified when a founder waits for the others.
     pub(crate) waits: &'a Notify,
 }
 
-impl<M: StateMachine> Joining<'_, M> {
+impl<M: Machine> Joining<'_, M> {
     pub(crate) async fn run(
         mut self,
         listeners: &[PeerListener],
@@ -48,7 +48,7 @@ impl<M: StateMachine> Joining<'_, M> {
     }
 }
 
-impl<M: StateMachine> Host for Joining<'_, M> {
+impl<M: Machine> Host for Joining<'_, M> {
     type Data = (OpenedLog, Loaded<M>);
     type Error = StartError;
 

@@ -19,11 +19,11 @@ use quorate_raft_runtime::Handle;
 use tokio::sync::{Notify, watch};
 
 use crate::entry::Entry;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::replicated::Replicated;
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a first ticket waits for the rise. That usually takes one report, if all members run.
+/// How long a first ticket or leadership waits for the rise. That usually takes one report, if all members run.
 pub(crate) const RISE_WAIT: Duration = Duration::from_millis(500);
 /// A member with an older report may have returned to an earlier release.
 const REPORT_AGE_MAX: Duration = Duration::from_millis(500);
@@ -34,7 +34,7 @@ pub(crate) struct Level(pub(crate) u8);
 impl Level {
     /// The level of release 0.5.0.
     pub(crate) const FIRST: Self = Self(1);
-    /// Commands share entries, and a series of tickets knows its first number.
+    /// Commands share entries, a series of tickets knows its first number, and commands can be fenced.
     pub(crate) const BATCHES: Self = Self(2);
     pub(crate) const LATEST: Self = Self::BATCHES;
 
@@ -64,7 +64,7 @@ impl Reports {
 }
 
 /// Does this member's part in the rise, until the group has the latest level or the member stops.
-pub(crate) async fn raise<M: StateMachine>(
+pub(crate) async fn raise<M: Machine>(
     handle: Handle<Replicated<M>>,
     mut level: watch::Receiver<Level>,
 ) {

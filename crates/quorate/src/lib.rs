@@ -7,12 +7,12 @@
 //!     |                  ^        |
 //!     | stop             | starts | applies entries
 //!     v                  |        v
-//!   supervisor --> opening      Replicated --> your StateMachine
+//!   supervisor --> opening      Replicated --> your StateMachine or StoredMachine
 //!                                 `----------> snapshots
 //! ```
 //!
 //! The server of Quorate runs on the same threads, log, connections and repairs. This crate adds what
-//! a state in memory needs: whole snapshots in files, and tickets. The supervisor starts the threads
+//! a program's own state needs: snapshots in files, and a ledger of tickets. The supervisor starts the threads
 //! again after damage that they cannot repair while they run, so a [`Member`] outlasts them.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -27,17 +27,25 @@ mod error;
 mod group;
 mod healing;
 mod joining;
+mod leadership;
+mod ledger;
 mod level;
 mod machine;
 mod member;
 mod membership;
 mod metrics;
 mod opening;
+mod position;
+mod reads;
 mod recovery;
 mod replicated;
 mod scrub;
+mod skips;
 mod snapshots;
 mod split;
+mod status;
+mod stored;
+mod stream;
 mod supervisor;
 pub mod testing;
 mod ticket;
@@ -47,13 +55,18 @@ mod wording;
 pub use bytes::Bytes;
 pub use commands::Pending;
 pub use config::{Config, Tls};
-pub use copies::{separate, vouch};
+pub use copies::{separate, separate_stored, vouch};
 pub use error::{Cause, Error, StartError, Stopped};
 pub use group::{Group, GroupMember, Role};
-pub use machine::{Snapshot, StateMachine};
+pub use leadership::Leadership;
+pub use machine::{Machine, Snapshot, StateMachine};
 pub use member::Member;
+pub use position::{ParsePositionError, Position};
 pub use recovery::{LogPosition, Recovery, RecoveryError};
 pub use split::Split;
+pub use status::{Follower, Status};
+pub use stored::{Batch, Flush, Record, Records, Stored, StoredMachine};
+pub use stream::{AppliedCommand, CommandStream};
 pub use ticket::{ParseTicketError, Ticket};
 
 #[cfg(test)]

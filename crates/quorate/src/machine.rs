@@ -7,6 +7,26 @@ use serde::de::DeserializeOwned;
 
 use crate::encoding::{self, HiddenSomes};
 
+/// The state of a [`Member`](crate::Member): any [`StateMachine`], or a [`Stored`](crate::Stored) one. Use
+/// it as a bound in code that works with both.
+pub trait Machine: sealed::Sealed + Send + Sized + 'static {
+    /// A change of the state.
+    type Command: Serialize + DeserializeOwned;
+    /// The result of a command.
+    type Response: Serialize + DeserializeOwned + Send + 'static;
+}
+
+pub(crate) mod sealed {
+    pub trait Sealed {}
+}
+
+impl<M: StateMachine> sealed::Sealed for M {}
+
+impl<M: StateMachine> Machine for M {
+    type Command = <M as StateMachine>::Command;
+    type Response = <M as StateMachine>::Response;
+}
+
 /// The state that a group replicates.
 ///
 /// Every member applies the same commands in the same order, so [`apply`](Self::apply) must be
@@ -14,7 +34,7 @@ use crate::encoding::{self, HiddenSomes};
 /// `HashMap`. Put times and random values into the command instead.
 ///
 /// The state lives in memory. After a restart, a member restores its latest snapshot and applies the
-/// later commands again.
+/// later commands again. For a larger state, implement [`StoredMachine`](crate::StoredMachine).
 pub trait StateMachine: Send + 'static {
     /// A change of the state. Use [`Bytes`](crate::Bytes) for an encoding of your own.
     ///
@@ -50,7 +70,8 @@ type Writer = Box<dyn FnOnce(&mut dyn Write) -> io::Result<HiddenSomes> + Send>;
 pub struct Snapshot(pub(crate) Writer);
 
 impl Snapshot {
-    /// A snapshot in your own format. `write` gets a buffered output. If it fails, the member stops.
+    /// A snapshot in your own format. `write` gets a buffered output. If it fails, the member stops,
+    /// except in an [export](crate::StoredMachine::export).
     /// The output fails when the member stops for another reason, so return its errors.
     pub fn new(write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> Self {
         Self(Box::new(|output| write(output).map(|()| HiddenSomes::default())))
@@ -59,7 +80,8 @@ impl Snapshot {
     /// A snapshot of a value, as MessagePack. It is written piece by piece, without a copy in memory.
     ///
     /// MessagePack writes `Some(None)` and `Some(())` like `None`. If the value has one of them, the
-    /// member first restores the snapshot as a trial, and stops if that gives `None`.
+    /// member first restores the snapshot as a trial, and stops if that gives `None`. An export fails
+    /// with any of them.
     pub fn of(value: impl Serialize + Send + 'static) -> Self {
         Self(Box::new(move |output| encoding::write(output, &value).map_err(io::Error::other)))
     }

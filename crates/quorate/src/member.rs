@@ -1,6 +1,7 @@
 //! The handle of a member: starts it, proposes, reads, and stops it.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -9,26 +10,27 @@ use quorate_net::audience::Audience;
 use quorate_net::transport::{Inquiry, Links};
 use quorate_raft::{DropReason, NodeId, ReadFailure};
 use quorate_raft_runtime::{ProposeError, ReadError};
-use quorate_replica::Readiness;
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::commands::{Intake, IntakeOwner, Pending};
 use crate::config::{Addresses, Config, address_of};
 use crate::encoding::{self, Encoded};
-use crate::entry::{Command, Entry};
+use crate::entry::{Command, Entry, Guard};
 use crate::error::{Cause, Error, StartError, Stopped};
 use crate::group::Group;
+use crate::ledger::Applied;
 use crate::level::{Level, RISE_WAIT};
-use crate::machine::StateMachine;
+use crate::machine::{Machine, StateMachine};
 use crate::opening::{LEADER_WAIT_MS, Opener};
-use crate::replicated::{Applied, Replicated};
+use crate::snapshots::{OnDisk, SharedKind, in_memory};
+use crate::stored::{Stored, StoredMachine};
 use crate::supervisor::{Phase, Run, Supervisor};
 use crate::ticket::Ticket;
 use crate::timers::Timers;
 
 /// Lets the last attempt learn that there is no leader, so that its outcome is not unknown.
 const GRACE: Duration = Duration::from_millis(2 * LEADER_WAIT_MS);
-const RETRY_PAUSE: Duration = Duration::from_millis(10);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// One running member of a group. Clones are cheap, and refer to the same member.
 ///
@@ -38,11 +40,11 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 ///
 /// The member stops in the background when the last clone is dropped. Call [`stop`](Self::stop) to
 /// wait for that, for example before you open its directory again.
-pub struct Member<M: StateMachine> {
+pub struct Member<M: Machine> {
     pub(crate) shared: Arc<Shared<M>>,
 }
 
-pub(crate) struct Shared<M: StateMachine> {
+pub(crate) struct Shared<M: Machine> {
     pub(crate) config: Arc<Config>,
     pub(crate) timers: Arc<Timers>,
     intake: Arc<Intake<M::Response>>,
@@ -98,19 +100,19 @@ impl Attempts {
     }
 }
 
-impl<M: StateMachine> Clone for Member<M> {
+impl<M: Machine> Clone for Member<M> {
     fn clone(&self) -> Self {
         Self { shared: Arc::clone(&self.shared) }
     }
 }
 
-impl<M: StateMachine> std::fmt::Debug for Member<M> {
+impl<M: Machine> std::fmt::Debug for Member<M> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_tuple("Member").field(&self.address()).finish()
     }
 }
 
-impl<M: StateMachine> Drop for Shared<M> {
+impl<M: Machine> Drop for Shared<M> {
     fn drop(&mut self) {
         self.intake.begin_stop();
         self.stop.notify_one();
@@ -131,6 +133,30 @@ impl<M: StateMachine> Member<M> {
         config: Config,
         initial: impl Fn() -> M + Send + Sync + 'static,
     ) -> Result<Self, StartError> {
+        Self::start_of(config, in_memory(initial)).await
+    }
+}
+
+impl<S: StoredMachine> Member<Stored<S>> {
+    /// As [`start`](Member::start), for a state on disk. `open` opens the state in a directory within the
+    /// member's own, or creates it if that directory is empty. It is called at each start, and for each state
+    /// from a peer.
+    ///
+    /// If `open` fails with [`io::ErrorKind::InvalidData`] at a start, the member replaces the state, from its
+    /// log or from a peer.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start_stored(
+        config: Config,
+        open: impl Fn(&Path) -> io::Result<S> + Send + Sync + 'static,
+    ) -> Result<Self, StartError> {
+        Self::start_of(config, OnDisk::new(open)).await
+    }
+}
+
+impl<M: Machine> Member<M> {
+    pub(crate) async fn start_of(config: Config, kind: SharedKind<M>) -> Result<Self, StartError> {
         let Addresses { own, listen, peers } = config.check()?;
         let (tls, to_peers) = config.open_tls()?.unzip();
         let (phase, group) = (watch::Sender::new(Phase::Starting), watch::Sender::default());
@@ -147,8 +173,8 @@ impl<M: StateMachine> Member<M> {
         let links = Links { tls: to_peers, audience: Audience::Library, ..Links::default() };
         let inquiry = Inquiry { own: vec![own], peers, links };
         let config = Arc::clone(&shared.config);
-        let (initial, intake) = (Arc::new(initial), IntakeOwner(Arc::clone(&shared.intake)));
-        let opener = Opener { config, listen, tls, inquiry, initial, intake };
+        let intake = IntakeOwner(Arc::clone(&shared.intake));
+        let opener = Opener { config, listen, tls, inquiry, kind, intake };
         let (started, result) = oneshot::channel();
         let (stop, timers) = (Arc::clone(&shared.stop), Arc::clone(&shared.timers));
         let (id, started) = (Arc::clone(&shared.id), Some(started));
@@ -210,19 +236,11 @@ impl<M: StateMachine> Member<M> {
     }
 
     async fn begin_series(&self, run: Arc<Run<M>>) -> Result<Ticket, Failure> {
-        let mut level = run.signals.level.subscribe();
-        let has_waited = run.level_awaited_until.get().is_some_and(|until| *until < Instant::now());
         // A series without its first number would accept a stranger's ticket. That is likeliest just
         // after a founding, when an earlier group at these addresses has had the same indexes.
-        if *level.borrow() < Level::BATCHES && !has_waited && !self.shared.config.holds_level {
-            run.handle.confirm_read().await?;
-            let until = run.level_awaited_until.get_or_init(|| Instant::now() + RISE_WAIT);
-            let left = until.saturating_duration_since(Instant::now());
-            let rise = level.wait_for(|level| *level >= Level::BATCHES);
-            let _elapsed = self.shared.timers.timeout(left, rise).await.is_err();
-        }
+        self.await_rise(&run).await?;
         let sequence = Ticket::draw_first_sequence(run.cluster);
-        let first = (*level.borrow() >= Level::BATCHES).then_some(sequence);
+        let first = (*run.signals.level.borrow() >= Level::BATCHES).then_some(sequence);
         match run.handle.propose(Entry::BeginSeries { first }.encode()).await? {
             Applied::Begun(series) => Ok(Ticket { series: series.0, sequence }),
             _ => unreachable!("each entry can begin a series"),
@@ -243,36 +261,6 @@ impl<M: StateMachine> Member<M> {
     ) -> impl Future<Output = Result<M::Response, Error>> + Send + use<'_, M> {
         let encoded = self.encode(command);
         async move { self.commit_once(ticket, &encoded?).await }
-    }
-
-    /// Reads a state that has every command that was acknowledged before this call, on any member.
-    /// Commands wait while `read` runs. If it panics, this call does, and the member continues.
-    ///
-    /// # Errors
-    /// [`Error::Unavailable`], [`Error::Overloaded`] or [`Error::Stopped`].
-    pub async fn read<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(&M) -> T + Send + 'static,
-    ) -> Result<T, Error> {
-        let confirm =
-            |run: Arc<Run<M>>| async move { Ok(run.handle.confirm_read().await.map(|()| run)?) };
-        self.serve(&*self.retry(Repeat::Harmless, confirm).await?, read).await
-    }
-
-    /// As [`read`](Self::read), but asks no other member, so the state may be old. After its start, a
-    /// member first waits up to five seconds for a leader, and catches up with it.
-    ///
-    /// # Errors
-    /// As there. [`Error::Unavailable`] only while the member starts, or replaces a damaged snapshot.
-    pub async fn read_local<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(&M) -> T + Send + 'static,
-    ) -> Result<T, Error> {
-        let admit = |run: Arc<Run<M>>| async move {
-            let is_waiting = *run.handle.readiness_changes().borrow() == Readiness::Waiting;
-            if is_waiting { Err(Failure::Transient(Error::Unavailable)) } else { Ok(run) }
-        };
-        self.serve(&*self.retry(Repeat::Harmless, admit).await?, read).await
     }
 
     /// The address of this member.
@@ -338,7 +326,7 @@ impl<M: StateMachine> Member<M> {
         NodeId(self.shared.id.load(Ordering::Relaxed))
     }
 
-    fn encode(&self, command: &M::Command) -> Result<Encoded, Error> {
+    pub(crate) fn encode(&self, command: &M::Command) -> Result<Encoded, Error> {
         let bytes = encoding::encode(command).map_err(|it| Error::Encoding(Cause::new(it)))?;
         let bytes_max = self.shared.config.command_bytes_max;
         if bytes.len() > bytes_max {
@@ -349,7 +337,7 @@ impl<M: StateMachine> Member<M> {
         Ok(bytes)
     }
 
-    fn admit(
+    pub(crate) fn admit(
         &self,
         command: Command<'_>,
         deadline: Option<Instant>,
@@ -370,7 +358,7 @@ impl<M: StateMachine> Member<M> {
         if ticket.is_foreign_to(cluster) {
             return Err(Error::TicketExpired);
         }
-        let command = Command { ticket: Some(ticket), bytes };
+        let command = Command { guard: Some(Guard::Ticket(ticket)), bytes };
         loop {
             let error = match async { self.admit(command, own_deadline).await?.await }.await {
                 Err(error @ (Error::OutcomeUnknown | Error::Unavailable | Error::Overloaded)) => {
@@ -385,21 +373,36 @@ impl<M: StateMachine> Member<M> {
         }
     }
 
-    async fn serve<T: Send + 'static>(
-        &self,
-        run: &Run<M>,
-        read: impl FnOnce(&M) -> T + Send + 'static,
-    ) -> Result<T, Error> {
-        let guarded = |it: &Replicated<M>| {
-            let has_state = !it.snapshots.is_lost();
-            has_state.then(|| catch_unwind(AssertUnwindSafe(|| read(&it.state.machine))))
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.shared.intake.is_stopping().load(Ordering::Relaxed)
+    }
+
+    /// Waits until the member's threads run, without a time limit.
+    pub(crate) async fn await_run(&self) -> Result<Arc<Run<M>>, Error> {
+        let mut phases = self.shared.phase.clone();
+        let is_settled = |phase: &Phase<M>| match phase {
+            Phase::Starting => false,
+            Phase::Running(run) => !run.handle.has_stopped(),
+            Phase::Stopped(_) => true,
         };
-        let Shared { config, timers, .. } = &*self.shared;
-        match timers.timeout(config.request_timeout, run.handle.read_local(guarded)).await {
-            Ok(Ok(Some(answer))) => Ok(answer.unwrap_or_else(|panic| resume_unwind(panic))),
-            Ok(Err(ReadError::Failed(ReadFailure::Overload))) | Err(_) => Err(Error::Overloaded),
-            Ok(_) => Err(Error::Unavailable),
+        match phases.wait_for(is_settled).await.as_deref() {
+            Ok(Phase::Running(run)) => Ok(Arc::clone(run)),
+            _ => Err(Error::Stopped),
         }
+    }
+
+    /// Gives the group a moment to reach the latest level, once for each run. A new group needs that.
+    pub(crate) async fn await_rise(&self, run: &Run<M>) -> Result<(), ReadError> {
+        let mut level = run.signals.level.subscribe();
+        let has_waited = run.level_awaited_until.get().is_some_and(|until| *until < Instant::now());
+        if *level.borrow() < Level::LATEST && !has_waited && !self.shared.config.holds_level {
+            run.handle.confirm_read().await?;
+            let until = run.level_awaited_until.get_or_init(|| Instant::now() + RISE_WAIT);
+            let left = until.saturating_duration_since(Instant::now());
+            let rise = level.wait_for(|level| *level >= Level::LATEST);
+            let _elapsed = self.shared.timers.timeout(left, rise).await.is_err();
+        }
+        Ok(())
     }
 
     pub(crate) fn run(&self) -> Result<Arc<Run<M>>, Failure> {

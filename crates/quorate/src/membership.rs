@@ -15,7 +15,7 @@ use crate::config::address_of;
 use crate::entry::Entry;
 use crate::error::Error;
 use crate::group::Role;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::member::{Failure, Member, Repeat};
 use crate::supervisor::Run;
 
@@ -28,7 +28,7 @@ struct Current {
     reachable: Vec<NodeId>,
 }
 
-impl<M: StateMachine> Member<M> {
+impl<M: Machine> Member<M> {
     /// Adds a member, which can start before or after this call. It is a learner at first, and
     /// becomes a voter by itself when it has caught up. So a member that never starts does no harm.
     ///
@@ -135,7 +135,7 @@ impl<M: StateMachine> Member<M> {
 }
 
 impl Current {
-    async fn of<M: StateMachine>(run: &Run<M>, url: &Url) -> Result<Self, Failure> {
+    async fn of<M: Machine>(run: &Run<M>, url: &Url) -> Result<Self, Failure> {
         run.handle.confirm_read().await?;
         let mut reachable = run.handle.connected_peers();
         reachable.push(run.handle.status().id);

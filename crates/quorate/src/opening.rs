@@ -17,7 +17,7 @@ use quorate_raft_runtime::upkeep::{
     FoundState, Launch, OpenedLog, RepairLog, Scrubber, finish_log, read_log,
 };
 use quorate_raft_runtime::{Options, Running, RuntimeConfig};
-use quorate_replica::{FlushConfig, LagConfig, ReplicaConfig};
+use quorate_replica::{FlushConfig, LagConfig, ReplicaConfig, StateMachine as _};
 use quorate_wal::Identity;
 use tokio::sync::Notify;
 
@@ -25,10 +25,10 @@ use crate::commands::IntakeOwner;
 use crate::config::{Config, address_of};
 use crate::error::StartError;
 use crate::joining::{Joining, founder};
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::metrics::Metrics;
 use crate::replicated::{Replicated, Signals};
-use crate::snapshots::{Initial, Loaded, Place, Snapshots};
+use crate::snapshots::{Loaded, Place, SharedKind, Snapshots, distrust_copied_state, mark_open};
 use crate::testing::Partitioned;
 use crate::wording::WORDING;
 use crate::{entry, group, level};
@@ -47,17 +47,17 @@ const KEPT_FOR_LAGGING: u64 = 8;
 const SNAPSHOT_INTERVAL_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Everything from which a member starts, each time.
-pub(crate) struct Opener<M: StateMachine> {
+pub(crate) struct Opener<M: Machine> {
     pub(crate) config: Arc<Config>,
     pub(crate) listen: Url,
     pub(crate) tls: Option<TlsServer>,
     pub(crate) inquiry: Inquiry,
-    pub(crate) initial: Initial<M>,
+    pub(crate) kind: SharedKind<M>,
     pub(crate) intake: IntakeOwner<M::Response>,
 }
 
 /// A member whose threads run.
-pub(crate) struct Started<M: StateMachine> {
+pub(crate) struct Started<M: Machine> {
     pub(crate) running: Running<Replicated<M>>,
     pub(crate) snapshots: Snapshots<M>,
     pub(crate) signals: Signals,
@@ -67,7 +67,7 @@ pub(crate) struct Started<M: StateMachine> {
     pub(crate) known: Configuration,
 }
 
-impl<M: StateMachine> Opener<M> {
+impl<M: Machine> Opener<M> {
     /// Notifies `waits` if the start has to wait for other founders.
     pub(crate) async fn start(&self, waits: &Notify) -> Result<Started<M>, StartError> {
         // Bind first: a member that fails to start must not leave data behind.
@@ -76,10 +76,10 @@ impl<M: StateMachine> Opener<M> {
             Joining { opener: self, waits }.run(&listeners).await?;
         let (config, own) = (&self.config, NodeId(log.log.identity().member));
         let metrics = Metrics::new(own);
-        let machine = Replicated::new(state, snapshots.clone(), config.snapshot_after_bytes);
+        let mut machine = Replicated::new(state, snapshots.clone(), config.snapshot_after_bytes);
         let signals = machine.signals.clone();
         let committed = meta.unwrap_or_else(|| log.recovered.snapshot.clone()).configuration;
-        signals.configuration.send_replace(committed.clone());
+        machine.configured(&committed);
         let on_damage = Arc::new(|_: &str| {});
         let news = RepairLog { metrics: metrics.runtime.clone(), wording: &WORDING, on_damage };
         let scrubber = Scrubber::new(config.paths(), log.log.reader(), news.clone());
@@ -112,6 +112,9 @@ impl<M: StateMachine> Opener<M> {
         let partition = config.partition.clone();
         let running = launch.run(|peers, _| Arc::new(Partitioned { peers, own, partition })).await;
         let running = running.map_err(StartError::of_launch)?;
+        if self.kind.is_on_disk() {
+            mark_open(&config.paths().state()).map_err(StartError::storage)?;
+        }
         running.handle().set_reinstating(true);
         running.handle().hold_commit_notices();
         if !config.holds_level {
@@ -136,11 +139,12 @@ impl<M: StateMachine> Opener<M> {
     /// Opens the log and the snapshot.
     pub(crate) fn open(&self) -> Result<(OpenedLog, Loaded<M>), StartError> {
         let paths = self.config.paths();
+        distrust_copied_state(&paths).map_err(StartError::storage)?;
         let log = read_log(&paths, self.config.wal_config()).map_err(StartError::storage)?;
         let cluster = log.identity().cluster;
         let place = Place { disk: Arc::new(RealDisk), directory: paths.state(), cluster };
-        let (is_stopping, initial) = (self.intake.0.is_stopping(), Arc::clone(&self.initial));
-        let loaded = place.load_until(is_stopping, initial, log.recovered(), log.lost_through());
+        let (is_stopping, kind) = (self.intake.0.is_stopping(), Arc::clone(&self.kind));
+        let loaded = place.load_until(is_stopping, kind, log.recovered(), log.lost_through());
         let mut loaded = loaded.map_err(StartError::of_state)?;
         let found = FoundState {
             meta: loaded.meta.as_ref(),

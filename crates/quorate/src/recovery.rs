@@ -1,12 +1,13 @@
 //! Continues a group that has lost its majority for good, from one surviving member.
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_net::description::Description;
 use quorate_net::transport::Links;
 use quorate_net::url::Url;
-use quorate_raft::{EntryId, NodeId, SnapshotMeta};
+use quorate_raft::{EntryId, NodeId, Recovered, SnapshotMeta};
 use quorate_raft_runtime::upkeep::{DryDisk, Refusal, Survivor, replay};
 use quorate_wal::LogStart;
 use thiserror::Error;
@@ -14,10 +15,18 @@ use thiserror::Error;
 use crate::config::{Config, address_of};
 use crate::error::StartError;
 use crate::group;
-use crate::machine::StateMachine;
+use crate::machine::{Machine, StateMachine};
 use crate::replicated::Replicated;
-use crate::snapshots::{Initial, Place};
+use crate::snapshots::{
+    MachineError, OnDisk, Place, SharedKind, Storage, accept_copied_state, has_copied_state,
+    in_memory,
+};
+use crate::stored::{Stored, StoredMachine};
 use crate::timers::{Timers, block_on};
+
+/// The lost members may have had later terms. The recovered group must not repeat them, because programs
+/// hold them as fencing numbers, and in positions.
+const SKIPPED_TERMS: u64 = 1 << 24;
 
 /// The data of a stopped member, from which its group can continue after half or more of the voters
 /// are lost for good.
@@ -44,6 +53,7 @@ pub struct Recovery<M> {
     survivor: Survivor,
     links: Links,
     state: M,
+    state_directory: PathBuf,
     is_last_survivor: bool,
 }
 
@@ -101,13 +111,51 @@ impl<M: StateMachine> Recovery<M> {
         config: &Config,
         initial: impl Fn() -> M + Send + Sync + 'static,
     ) -> Result<Self, RecoveryError> {
+        Self::open_with(config, Storage::Memory, Place::latest_for, |place, survivor| {
+            preview(place, survivor, in_memory(initial))
+        })
+    }
+}
+
+impl<S: StoredMachine> Recovery<Stored<S>> {
+    /// As [`open`](Recovery::open), with the arguments of [`Member::start_stored`](crate::Member::start_stored).
+    /// It opens the state, but applies nothing: the next start does that.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn open_stored(
+        config: &Config,
+        open: impl Fn(&Path) -> io::Result<S> + Send + Sync + 'static,
+    ) -> Result<Self, RecoveryError> {
+        let kind = OnDisk::new(open);
+        let latest_for = |place: &Place, log: &Recovered| kind.latest_for(place, log);
+        Self::open_with(config, Storage::Disk, latest_for, |place, Survivor { recovered, .. }| {
+            let state = kind.open_latest(&place, recovered).map_err(StartError::of_state)?;
+            if state.ledger.last.index < recovered.snapshot.last.index {
+                return Err(StartError::storage(MachineError::Missing {
+                    directory: place.directory,
+                }));
+            }
+            Ok(state.machine)
+        })
+    }
+}
+
+impl<M: Machine> Recovery<M> {
+    fn open_with(
+        config: &Config,
+        storage: Storage,
+        latest_for: impl FnOnce(&Place, &Recovered) -> Option<SnapshotMeta>,
+        preview: impl FnOnce(Place, &Survivor) -> Result<M, StartError>,
+    ) -> Result<Self, RecoveryError> {
         let own = config.check()?.own;
         let (_, tls) = config.open_tls()?.unzip();
-        let survivor =
-            Survivor::open(&config.paths(), config.wal_config(), |log| stored_state(config, log))
-                .map_err(StartError::storage)?
-                .filter(|survivor| !survivor.is_empty())
-                .ok_or_else(|| RecoveryError::NoData(config.directory.clone()))?;
+        check_kind(config, storage)?;
+        let state_of = stored_state(config, latest_for);
+        let survivor = Survivor::open(&config.paths(), config.wal_config(), state_of)
+            .map_err(StartError::storage)?
+            .filter(|survivor| !survivor.is_empty())
+            .ok_or_else(|| RecoveryError::NoData(config.directory.clone()))?;
         let id = NodeId(survivor.log.identity().member);
         // Without a record, the recovered group would not know the address of its only member.
         let record = survivor.recovered.configuration().members.get(&id);
@@ -115,16 +163,18 @@ impl<M: StateMachine> Recovery<M> {
         if !Url::lead_to_same(&Description::of(record).peer_urls, &[own]) {
             return Err(StartError::OtherMember(group::address(record)).into());
         }
-        let state = preview(config, &survivor, Arc::new(initial))?;
+        let state = preview(dry_place(config, survivor.log.identity().cluster), &survivor)?;
         Ok(Self {
             survivor,
             links: Links { tls, ..Links::default() },
             state,
+            state_directory: config.paths().state(),
             is_last_survivor: false,
         })
     }
 
-    /// The state that the group would have after the recovery.
+    /// The state that the group would have after the recovery. A state on disk still lacks the
+    /// commands that the member has not applied.
     pub fn state(&self) -> &M {
         &self.state
     }
@@ -160,41 +210,62 @@ impl<M: StateMachine> Recovery<M> {
             let member = members.iter().find(|member| member.id == id);
             member.and_then(|member| member.peer_urls.first()).map(address_of).unwrap_or_default()
         };
-        self.survivor.check(&members).map_err(|refusal| match refusal {
+        // A sole voter does not start with such a state.
+        let own = NodeId(self.survivor.log.identity().member);
+        let is_stuck = self.survivor.recovered.configuration().is_sole_voter(own)
+            && has_copied_state(&self.state_directory);
+        let checked = match self.survivor.check(&members) {
+            Err(Refusal::MajorityIsThere { .. }) if is_stuck => Ok(()),
+            checked => checked,
+        };
+        checked.map_err(|refusal| match refusal {
             Refusal::Silent(member) => RecoveryError::Silent(address(member)),
             Refusal::RecoveredAlready(member) => RecoveryError::AlreadyRecovered(address(member)),
             Refusal::BetterSurvivor(member) => RecoveryError::BetterSurvivor(address(member)),
             Refusal::MajorityIsThere { .. } => RecoveryError::NotNeeded,
         })?;
-        let entry = self.survivor.force().map_err(StartError::storage)?;
+        // Its directory may get another name.
+        drop(self.state);
+        accept_copied_state(&self.state_directory).map_err(StartError::storage)?;
+        let entry = self.survivor.force(SKIPPED_TERMS).map_err(StartError::storage)?;
         tracing::warn!(%entry, "made this member the only one of its group");
         Ok(())
     }
 }
 
-impl<M: StateMachine> std::fmt::Debug for Recovery<M> {
+impl<M: Machine> std::fmt::Debug for Recovery<M> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_tuple("Recovery").field(&self.position()).finish()
     }
 }
 
-/// The snapshot from which a recovery continues.
-pub(crate) fn stored_state(config: &Config, log: &LogStart) -> Option<SnapshotMeta> {
-    let disk = Arc::new(DryDisk::default());
-    let place = Place { disk, directory: config.paths().state(), cluster: log.identity().cluster };
-    place.latest_for(log.recovered())
+/// The snapshots of a stopped member, on a disk that changes nothing.
+fn dry_place(config: &Config, cluster: u64) -> Place {
+    Place { disk: Arc::new(DryDisk::default()), directory: config.paths().state(), cluster }
 }
 
-/// The state after the whole log. Changes no snapshot.
-fn preview<M: StateMachine>(
+pub(crate) fn check_kind(config: &Config, storage: Storage) -> Result<(), StartError> {
+    if !config.paths().state().exists() {
+        return Ok(());
+    }
+    dry_place(config, 0).check_kind(storage).map_err(StartError::storage)
+}
+
+/// Finds the state from which a recovery continues, once its log is open.
+pub(crate) fn stored_state(
     config: &Config,
+    latest_for: impl FnOnce(&Place, &Recovered) -> Option<SnapshotMeta>,
+) -> impl FnOnce(&LogStart) -> Option<SnapshotMeta> {
+    |log| latest_for(&dry_place(config, log.identity().cluster), log.recovered())
+}
+
+/// The state in memory after the whole log. Changes no snapshot.
+fn preview<M: StateMachine>(
+    place: Place,
     Survivor { log, recovered, .. }: &Survivor,
-    initial: Initial<M>,
+    kind: SharedKind<M>,
 ) -> Result<M, StartError> {
-    let disk = Arc::new(DryDisk::default());
-    let place = Place { disk, directory: config.paths().state(), cluster: log.identity().cluster };
-    let loaded =
-        place.load(initial, recovered, EntryId::default()).map_err(StartError::of_state)?;
+    let loaded = place.load(kind, recovered, EntryId::default()).map_err(StartError::of_state)?;
     if let Some(damage) = loaded.damage.filter(|_| loaded.snapshots.is_lost()) {
         return Err(StartError::of_state(damage));
     }

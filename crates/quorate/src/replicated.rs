@@ -1,50 +1,28 @@
 //! A program's state machine as the runtime needs it: with entries in bytes, tickets and snapshots.
 
-use std::sync::Arc;
+use std::mem;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_raft::{Configuration, EntryId, LogIndex, NodeId, RequestId, SnapshotMeta, Term};
 use quorate_replica::repair::Mender;
-use quorate_replica::{
-    Background, BoxedJob, Job, SessionCommand, SessionError, SessionId, SessionLimits, Sessions,
-    SnapshotSource,
-};
+use quorate_replica::{Background, BoxedJob, Job, SnapshotSource};
 use tokio::sync::watch;
 
-use crate::encoding;
-use crate::entry::{Command, Entry, Items};
+use crate::entry::Entry;
+use crate::ledger::{Applied, Ledger, Work};
 use crate::level::Level;
-use crate::machine::StateMachine;
-use crate::snapshots::{Header, MachineError, Snapshots, Staged};
-use crate::ticket::Ticket;
+use crate::machine::Machine;
+use crate::skips::Skips;
+use crate::snapshots::{MachineError, Purpose, Snapshots, Staged};
 
-/// Part of the format: members with other limits would apply other commands.
-pub(crate) const SERIES_LIMITS: SessionLimits =
-    SessionLimits { sessions_max: 16_384, answers_max: 1, answer_bytes_max: 4096 };
 /// About what an entry takes in the log besides its command.
 const ENTRY_BYTES: u64 = 64;
 
 /// Everything that is replicated.
 pub(crate) struct State<M> {
     pub(crate) machine: M,
-    pub(crate) series: Sessions,
-    /// The number of commands that `machine` has applied.
-    pub(crate) commands: u64,
-    pub(crate) level: Level,
-}
-
-/// The result of an entry.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Applied<R> {
-    Response(R),
-    /// The encoded response of an earlier entry with the same ticket.
-    Repeated(Arc<[u8]>),
-    Refused(SessionError),
-    /// A series of tickets has begun at this entry.
-    Begun(LogIndex),
-    /// The entry has changed nothing. This many commands are applied.
-    Unchanged(u64),
-    /// The results of a batch, in the order of its commands.
-    Batch(Vec<Self>),
+    pub(crate) ledger: Ledger,
 }
 
 /// A request to the leader of `term`.
@@ -60,113 +38,74 @@ pub(crate) struct Signals {
     pub(crate) configuration: watch::Sender<Configuration>,
     pub(crate) transfer: watch::Sender<Option<Transfer>>,
     pub(crate) level: watch::Sender<Level>,
+    /// It has the commands of an entry before the member reports that entry as applied.
+    pub(crate) skips: watch::Sender<Skips>,
+    /// The last entry of the durable state.
+    pub(crate) saved: watch::Sender<LogIndex>,
 }
 
-pub(crate) struct Replicated<M> {
+impl Signals {
+    /// Shows a state that has come from the disk.
+    fn show(&self, ledger: &Ledger) {
+        self.configuration.send_replace(ledger.configuration.clone());
+        self.level.send_replace(ledger.level);
+        self.skips.send_replace(ledger.skips.clone());
+        self.saved.send_replace(ledger.last.index);
+    }
+}
+
+pub(crate) struct Replicated<M: Machine> {
     pub(crate) state: State<M>,
     pub(crate) snapshots: Snapshots<M>,
     pub(crate) signals: Signals,
     snapshot_after_bytes: u64,
     /// Bytes of log since the last snapshot began.
     unsaved_bytes: u64,
-    /// Whether a snapshot was asked for or is being written.
-    is_saving: bool,
-    /// Frees the state that a snapshot has replaced, which may take long.
-    clean_up: Option<BoxedJob<MachineError>>,
+    /// Whether the program has asked for a snapshot.
+    is_requested: AtomicBool,
+    /// What the next snapshot is for.
+    purpose: Purpose,
+    saving: Saving,
+    /// Frees the state that a snapshot has replaced, which may take long. The mutex makes it `Sync`.
+    clean_up: Mutex<Option<BoxedJob<MachineError>>>,
 }
 
-impl<M: StateMachine> Replicated<M> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Saving {
+    Idle,
+    Asked,
+    Through(LogIndex),
+}
+
+impl<M: Machine> Replicated<M> {
     pub(crate) fn new(state: State<M>, snapshots: Snapshots<M>, snapshot_after_bytes: u64) -> Self {
+        let signals = Signals::default();
+        signals.show(&state.ledger);
+        // A state on disk can be far beyond its last flush, so its first entry makes the next one due.
+        let is_ahead = snapshots.kind().is_on_disk() && state.ledger.last.index > LogIndex(0);
         Self {
-            signals: Signals { level: watch::Sender::new(state.level), ..Signals::default() },
+            signals,
             state,
             snapshots,
             snapshot_after_bytes,
-            unsaved_bytes: 0,
-            is_saving: false,
-            clean_up: None,
+            unsaved_bytes: if is_ahead { snapshot_after_bytes - 1 } else { 0 },
+            is_requested: false.into(),
+            purpose: Purpose::Restart,
+            saving: Saving::Idle,
+            clean_up: Mutex::default(),
         }
+    }
+
+    /// Returns the entry that [`Signals::saved`] will reach. Call it within a read on the apply thread,
+    /// which then looks for background work.
+    pub(crate) fn request_snapshot(&self) -> LogIndex {
+        let last = self.state.ledger.last.index;
+        self.is_requested.fetch_or(*self.signals.saved.borrow() < last, Ordering::Relaxed);
+        last
     }
 }
 
-impl<M: StateMachine> State<M> {
-    pub(crate) fn initial(machine: M) -> Self {
-        Self { machine, series: Sessions::new(SERIES_LIMITS), commands: 0, level: Level::FIRST }
-    }
-
-    fn apply_command(
-        &mut self,
-        index: LogIndex,
-        Command { ticket, bytes }: Command<'_>,
-    ) -> Result<Applied<M::Response>, MachineError> {
-        // A member that skipped what it cannot decode would differ from members that decode it.
-        let command = encoding::decode(bytes).map_err(MachineError::Command)?;
-        if let Some(ticket) = ticket {
-            return Ok(self.apply_once(index, ticket, command));
-        }
-        self.commands += 1;
-        Ok(Applied::Response(self.machine.apply(command)))
-    }
-
-    fn apply_batch(
-        &mut self,
-        index: LogIndex,
-        mut items: Items<'_>,
-        snapshots: &Snapshots<M>,
-    ) -> Result<Applied<M::Response>, MachineError> {
-        let mut results = Vec::new();
-        while let Some(command) = items.take() {
-            // Nothing reads or saves the state after this error, so half a batch does no harm.
-            if snapshots.is_abandoned() {
-                return Err(MachineError::Abandoned);
-            }
-            let command = command.map_err(|_| MachineError::UnknownEntry)?;
-            results.push(self.apply_command(index, command)?);
-        }
-        Ok(Applied::Batch(results))
-    }
-
-    fn begin_series(&mut self, index: LogIndex, first: Option<u64>) -> Applied<M::Response> {
-        match self.series.open(index) {
-            Ok(opened) => {
-                self.series.count_from(opened.session, first.unwrap_or(0));
-                Applied::Begun(opened.session.0)
-            }
-            Err(refused) => Applied::Refused(refused),
-        }
-    }
-
-    fn apply_once(
-        &mut self,
-        index: LogIndex,
-        ticket: Ticket,
-        command: M::Command,
-    ) -> Applied<M::Response> {
-        let Ticket { series, sequence } = ticket;
-        let session = SessionId(LogIndex(series));
-        // A stranger's ticket would outdate those of the series' owner.
-        if self.level >= Level::BATCHES
-            && self.series.answered_below(session).is_some_and(|latest| ticket.is_far_from(latest))
-        {
-            return Applied::Refused(SessionError::Expired);
-        }
-        let numbered = SessionCommand { session, sequence, answered_below: sequence };
-        let mut fresh = None;
-        let Ok(kept) = self.series.apply(index, numbered, || {
-            self.commands += 1;
-            let response = fresh.insert(self.machine.apply(command));
-            // If it cannot be encoded, a repeated call cannot decode it, and reports it as lost.
-            Ok::<_, !>(Arc::from(&*encoding::encode(response).unwrap_or_default()))
-        });
-        match (fresh, kept) {
-            (Some(response), _) => Applied::Response(response),
-            (None, Ok(kept)) => Applied::Repeated(kept),
-            (None, Err(refused)) => Applied::Refused(refused),
-        }
-    }
-}
-
-impl<M: StateMachine> quorate_replica::StateMachine for Replicated<M> {
+impl<M: Machine> quorate_replica::StateMachine for Replicated<M> {
     type Response = Applied<M::Response>;
     type Error = MachineError;
     type Staged = Staged<M>;
@@ -177,60 +116,81 @@ impl<M: StateMachine> quorate_replica::StateMachine for Replicated<M> {
         _: RequestId,
         bytes: &[u8],
     ) -> Result<Self::Response, MachineError> {
-        self.unsaved_bytes += bytes.len() as u64 + ENTRY_BYTES;
-        let state = &mut self.state;
-        Ok(match Entry::decode(bytes).ok_or(MachineError::UnknownEntry)? {
-            Entry::Command(command) => state.apply_command(id.index, command)?,
-            Entry::Batch(items) => state.apply_batch(id.index, items, &self.snapshots)?,
-            Entry::BeginSeries { first } => state.begin_series(id.index, first),
+        self.unsaved_bytes = self.unsaved_bytes.saturating_add(bytes.len() as u64 + ENTRY_BYTES);
+        let Self { state, snapshots, signals, .. } = self;
+        let entry = Entry::decode(bytes).ok_or(MachineError::UnknownEntry)?;
+        state.ledger.last = id;
+        if let Some(commands) = entry.commands(id) {
+            let work = Work { commands, is_abandoned: &|| snapshots.is_abandoned() };
+            let applied = snapshots.kind().apply(state, work)?;
+            if state.ledger.skips.ends_in(id.index) {
+                signals.skips.send_modify(|shown| shown.clone_from(&state.ledger.skips));
+            }
+            return Ok(applied);
+        }
+        let ledger = &mut state.ledger;
+        match entry {
+            Entry::BeginSeries { first } => return Ok(ledger.begin_series(id.index, first)),
             Entry::Level(level) => {
-                state.level = state.level.max(level);
-                self.signals.level.send_replace(state.level);
-                Applied::Unchanged(state.commands)
+                ledger.level = ledger.level.max(level);
+                signals.level.send_replace(ledger.level);
             }
             Entry::Transfer(to) => {
-                self.signals.transfer.send_replace(Some(Transfer { term: id.term, to }));
-                Applied::Unchanged(state.commands)
+                signals.transfer.send_replace(Some(Transfer { term: id.term, to }));
             }
-        })
+            Entry::Command(_) | Entry::Batch(_) => unreachable!("these have commands"),
+        }
+        Ok(Applied::Unchanged(ledger.commands))
     }
 
     fn configured(&mut self, configuration: &Configuration) {
+        self.state.ledger.configure(configuration);
         self.signals.configuration.send_replace(configuration.clone());
     }
 
     fn digest(&self) -> u64 {
-        self.state.commands
+        self.state.ledger.commands
+    }
+
+    fn writes_as_it_applies(&self) -> bool {
+        self.snapshots.kind().is_on_disk()
     }
 
     fn take_flush(&mut self, at: &SnapshotMeta) -> Option<BoxedJob<MachineError>> {
-        (self.unsaved_bytes, self.is_saving) = (0, true);
-        let State { machine, series, commands, level } = &self.state;
-        let header = Header {
-            level: *level,
-            cluster: self.snapshots.cluster(),
-            meta: at.clone(),
-            commands: *commands,
-            series: series.rows().collect(),
-        };
-        let (snapshots, snapshot) = (self.snapshots.clone(), machine.snapshot());
-        Some(job(move || snapshots.save(&header, snapshot)))
+        (self.unsaved_bytes, self.saving) = (0, Saving::Through(at.last.index));
+        *self.is_requested.get_mut() = false;
+        self.state.ledger.last = at.last;
+        self.state.ledger.configure(&at.configuration);
+        let purpose = mem::replace(&mut self.purpose, Purpose::Restart);
+        let saved = self.snapshots.kind().save(&mut self.state, &self.snapshots, purpose);
+        Some(saved.unwrap_or_else(|error| job(|| Err(error))))
     }
 
     fn flushed(&mut self) {
-        self.is_saving = false;
+        if let Saving::Through(index) = mem::replace(&mut self.saving, Saving::Idle) {
+            self.signals.saved.send_replace(index);
+        }
     }
 
     fn background(&mut self) -> Result<Background<MachineError>, MachineError> {
-        if let Some(clean_up) = self.clean_up.take() {
+        let clean_up = self.clean_up.get_mut().unwrap_or_else(PoisonError::into_inner);
+        if let Some(clean_up) = clean_up.take() {
             return Ok(Background::Job(clean_up));
         }
-        // A snapshot writes the whole state. With this rule, it writes no more than the log did.
-        let due_bytes = self.snapshot_after_bytes.max(self.snapshots.latest_bytes());
-        if self.is_saving || !(self.snapshots.take_wanted() || self.unsaved_bytes >= due_bytes) {
+        if self.saving != Saving::Idle {
             return Ok(Background::Idle);
         }
-        self.is_saving = true;
+        if self.snapshots.take_wanted() {
+            self.purpose = Purpose::Peer;
+        }
+        // A snapshot writes the whole state. With this rule, it writes no more than the log did. And an
+        // export keeps the log that its receivers need next.
+        let due_bytes = self.snapshot_after_bytes.max(self.snapshots.latest_bytes());
+        let is_due = self.unsaved_bytes >= due_bytes || *self.is_requested.get_mut();
+        if !(is_due && !self.snapshots.export_awaits_reader() || self.purpose == Purpose::Peer) {
+            return Ok(Background::Idle);
+        }
+        self.saving = Saving::Asked;
         Ok(Background::Flush)
     }
 
@@ -242,24 +202,28 @@ impl<M: StateMachine> quorate_replica::StateMachine for Replicated<M> {
         Some(Arc::new(self.snapshots.clone()))
     }
 
-    fn install(&mut self, Staged { state, meta, file }: Staged<M>) -> Result<(), MachineError> {
-        self.configured(&meta.configuration);
-        self.signals.level.send_replace(state.level);
-        let old_state = std::mem::replace(&mut self.state, state);
-        let old_file = self.snapshots.keep(file, meta);
-        (self.unsaved_bytes, self.is_saving) = (0, false);
-        self.clean_up = Some(job(move || {
-            drop((old_state, old_file));
+    fn install(&mut self, Staged { open, meta, file }: Staged<M>) -> Result<(), MachineError> {
+        // First, because the log refers to it, also if it does not open.
+        let old_files = self.snapshots.keep_installed(file, meta);
+        let old_state = mem::replace(&mut self.state, open()?);
+        self.signals.show(&self.state.ledger);
+        (self.unsaved_bytes, self.saving) = (0, Saving::Idle);
+        let snapshots = self.snapshots.clone();
+        self.clean_up = Mutex::new(Some(job(move || {
+            drop((old_state, old_files));
+            snapshots.remove_export();
             Ok(())
-        }));
+        })));
         Ok(())
     }
 }
 
-fn job(work: impl FnOnce() -> Result<(), MachineError> + Send + 'static) -> BoxedJob<MachineError> {
-    struct Work<F>(F);
+pub(crate) fn job(
+    work: impl FnOnce() -> Result<(), MachineError> + Send + 'static,
+) -> BoxedJob<MachineError> {
+    struct Closure<F>(F);
 
-    impl<F: FnOnce() -> Result<(), MachineError> + Send> Job for Work<F> {
+    impl<F: FnOnce() -> Result<(), MachineError> + Send> Job for Closure<F> {
         type Error = MachineError;
 
         fn run(self: Box<Self>) -> Result<(), MachineError> {
@@ -267,5 +231,5 @@ fn job(work: impl FnOnce() -> Result<(), MachineError> + Send + 'static) -> Boxe
         }
     }
 
-    Box::new(Work(work))
+    Box::new(Closure(work))
 }

@@ -4,43 +4,46 @@
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorate_raft::Configuration;
 use quorate_raft_runtime::{Handle, Running, StopReason};
 use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::MissedTickBehavior;
 
 use crate::error::{StartError, Stopped};
 use crate::group::Group;
 use crate::healing::{Ended, Healer, report_lost_writes};
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::metrics::Metrics;
 use crate::opening::{Opener, Started};
 use crate::replicated::{Replicated, Signals};
 use crate::scrub::scrub;
-use crate::snapshots::Snapshots;
+use crate::snapshots::{Snapshots, mark_closed};
 
 /// How long a stopping leader waits until another member has taken over.
 const HAND_OVER_MS_MAX: u64 = 800;
+/// An export stays at least this long after a peer has last read it.
+const EXPORT_IDLE_TIME: Duration = Duration::from_secs(15);
 
 /// What the handles of a member find.
-pub(crate) enum Phase<M: StateMachine> {
+pub(crate) enum Phase<M: Machine> {
     Starting,
     Running(Arc<Run<M>>),
     Stopped(Stopped),
 }
 
 /// The member between one start of its threads and their end.
-pub(crate) struct Run<M: StateMachine> {
+pub(crate) struct Run<M: Machine> {
     pub(crate) handle: Handle<Replicated<M>>,
     pub(crate) cluster: u64,
     pub(crate) signals: Signals,
     pub(crate) metrics: Metrics,
-    /// Until then, a new series of tickets waits for the rise of the group's level.
+    /// Until then, a new series of tickets or a leadership waits for the rise of the group's level.
     pub(crate) level_awaited_until: OnceLock<Instant>,
 }
 
-pub(crate) struct Supervisor<M: StateMachine> {
+pub(crate) struct Supervisor<M: Machine> {
     pub(crate) opener: Opener<M>,
     pub(crate) phase: watch::Sender<Phase<M>>,
     pub(crate) group: watch::Sender<Group>,
@@ -50,7 +53,7 @@ pub(crate) struct Supervisor<M: StateMachine> {
     pub(crate) started: Option<oneshot::Sender<Result<(), StartError>>>,
 }
 
-impl<M: StateMachine> Supervisor<M> {
+impl<M: Machine> Supervisor<M> {
     pub(crate) async fn run(mut self) {
         let mut healer = Healer::default();
         let ended = loop {
@@ -110,6 +113,11 @@ impl<M: StateMachine> Supervisor<M> {
         running.begin_stop();
         snapshots.abandon();
         let reason = running.stop();
+        // The member may have stopped for the room that it takes.
+        snapshots.remove_export();
+        if let Err(error) = mark_closed(&config.paths().state()) {
+            tracing::warn!(%error, "cannot note that the state is closed");
+        }
         healer.repairs = handle.metrics().repairs.get();
         healer.snapshot_bytes = snapshots.latest_bytes();
         Ok(failed_disk.unwrap_or(reason))
@@ -128,6 +136,8 @@ impl<M: StateMachine> Supervisor<M> {
         let mut transfers = signals.transfer.subscribe();
         self.phase.send_replace(Phase::Running(Arc::new(run)));
         let mut stopped = pin!(handle.stopped());
+        let mut export_checks = tokio::time::interval(EXPORT_IDLE_TIME);
+        export_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let (role, applied) = (*roles.borrow_and_update(), members.borrow_and_update().clone());
             let has_caught_up = applied.version >= known.version && !applied.members.is_empty();
@@ -153,6 +163,9 @@ impl<M: StateMachine> Supervisor<M> {
                     if let Some(transfer) = asked {
                         handle.transfer_leadership(transfer.to).await;
                     }
+                }
+                _ = export_checks.tick(), if snapshots.kind().is_on_disk() => {
+                    snapshots.look_at_export();
                 }
                 () = snapshots.wanted() => {
                     // After any read, the state machine looks for background work.

@@ -45,6 +45,9 @@ pub struct Ticket {
 }
 
 impl Ticket {
+    /// No entry has this index.
+    pub(crate) const NO_SERIES: u64 = 0;
+
     pub(crate) fn draw_first_sequence(cluster: u64) -> u64 {
         issuer(cluster) << ISSUER_SHIFT | random_u64() >> (u64::BITS - START_BITS)
     }
@@ -56,7 +59,8 @@ impl Ticket {
     }
 
     pub(crate) fn is_foreign_to(self, cluster: u64) -> bool {
-        ![issuer(cluster), UNKNOWN_ISSUER].contains(&(self.sequence >> ISSUER_SHIFT))
+        self.series == Self::NO_SERIES
+            || ![issuer(cluster), UNKNOWN_ISSUER].contains(&(self.sequence >> ISSUER_SHIFT))
     }
 
     /// The ticket for the following command. Once that is applied, this one is outdated. A series

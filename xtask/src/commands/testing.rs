@@ -147,7 +147,7 @@ pub(super) const STORE: Group = Group {
         ),
         plain(
             "large-state",
-            "send a state of 1 GB to a new member of the library",
+            "send states of 1 GB in memory and 2 GB on disk to members of the library",
             suites::large_state,
         ),
         Command {

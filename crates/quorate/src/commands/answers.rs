@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 
 use crate::encoding;
 use crate::error::Error;
-use crate::replicated::Applied;
+use crate::ledger::Applied;
 use crate::timers::block_on;
 
 /// With fewer waiting callers, the member wakes them all itself.
@@ -188,6 +188,7 @@ fn response<R: DeserializeOwned>(applied: Applied<R>) -> Result<R, Error> {
         Applied::Refused(SessionError::AnswerNotKept) => Err(Error::ResponseLost),
         Applied::Refused(SessionError::Expired) => Err(Error::TicketExpired),
         Applied::Refused(_) => Err(Error::TicketOutdated),
+        Applied::Deposed => Err(Error::Deposed),
         Applied::Begun(_) | Applied::Unchanged(_) | Applied::Batch(_) => {
             unreachable!("this is the result of one command")
         }

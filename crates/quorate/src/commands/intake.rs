@@ -20,8 +20,8 @@ use super::window::Window;
 use crate::entry::{BATCH_BYTES_MAX, BatchWriter, Command, Entry};
 use crate::error::Error;
 use crate::group::Group;
+use crate::ledger::Applied;
 use crate::level::Level;
-use crate::replicated::Applied;
 use crate::timers::Timers;
 
 /// The bytes of the commands that are admitted and not applied. One command is always admitted.

@@ -4,11 +4,13 @@
 
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 
 use quorate_disk::File;
 use quorate_raft::LogIndex;
 
 use super::MachineError;
+use super::abandonable::Abandonable;
 
 const PAYLOAD_BYTES: usize = 256 << 10;
 const CHECKSUM_BYTES: usize = 4;
@@ -17,7 +19,7 @@ const BLOCK_BYTES: usize = PAYLOAD_BYTES + CHECKSUM_BYTES;
 const BLOCKS_PER_SYNC: u64 = 16;
 
 /// An open snapshot.
-pub(super) struct Blocks {
+pub(crate) struct Blocks {
     pub(super) file: Box<dyn File>,
     pub(super) path: PathBuf,
     /// The last entry in the snapshot.
@@ -123,6 +125,21 @@ pub(super) struct BlockReader<'a> {
 impl<'a> BlockReader<'a> {
     pub(super) fn new(blocks: &'a Blocks) -> Self {
         Self { blocks, number: 0, payload: io::Cursor::default(), failure: None }
+    }
+
+    /// Lets the program read the remaining bytes.
+    pub(super) fn feed(
+        mut self,
+        is_abandoned: &AtomicBool,
+        read: impl FnOnce(&mut dyn Read) -> io::Result<()>,
+    ) -> Result<(), MachineError> {
+        let mut guarded = Abandonable { stream: &mut self, is_abandoned };
+        // What the program leaves unread must be intact too: peers will get it.
+        let restored = read(&mut guarded).and_then(|()| io::copy(&mut guarded, &mut io::sink()));
+        guarded.check()?;
+        self.failure.map_or(Ok(()), Err)?;
+        let file = self.blocks.path.clone();
+        restored.map(drop).map_err(|error| MachineError::Restore { file, error })
     }
 }
 

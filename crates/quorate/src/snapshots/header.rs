@@ -17,6 +17,7 @@ use quorate_raft::{EntryId, LogIndex, SnapshotMeta};
 use quorate_replica::protobuf::{decode_configuration, encode_configuration};
 use quorate_replica::{SessionId, SessionRow};
 
+use crate::ledger::Ledger;
 use crate::level::Level;
 
 const MAGIC: &[u8; 6] = b"QRSNAP";
@@ -44,21 +45,20 @@ impl From<Malformed> for HeaderError {
 }
 
 impl Header {
+    /// An export needs no series here, because its records have them.
+    pub(super) fn without_series(ledger: &Ledger, cluster: u64) -> Self {
+        let Ledger { level, commands, .. } = *ledger;
+        Self { level, cluster, meta: ledger.meta(), commands, series: Vec::new() }
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut body = Vec::new();
-        let put_all = |body: &mut _, numbers: &[u64]| {
-            numbers.iter().for_each(|&number| put_varint(body, number));
-        };
-        put_all(&mut body, &[self.cluster, self.meta.last.term.0, self.meta.last.index.0]);
+        for number in [self.cluster, self.meta.last.term.0, self.meta.last.index.0] {
+            put_varint(&mut body, number);
+        }
         put_bytes(&mut body, &encode_configuration(&self.meta.configuration));
         put_varint(&mut body, self.commands);
-        for SessionRow { id, used, answered_below, answers } in &self.series {
-            put_all(&mut body, &[id.0.0, used.0, *answered_below, answers.len() as u64]);
-            for (sequence, response) in answers {
-                put_all(&mut body, &[*sequence, response.is_some().into()]);
-                response.iter().for_each(|response| put_bytes(&mut body, response));
-            }
-        }
+        self.series.iter().for_each(|row| put_series(&mut body, row));
         let length = u32::try_from(body.len()).expect("the series are limited to 65 MiB");
         [&MAGIC[..], &[self.level.0], &length.to_le_bytes(), &body].concat()
     }
@@ -86,15 +86,31 @@ impl Header {
         let configuration = decode_configuration(body.bytes()?).ok_or(HeaderError::Malformed)?;
         let (commands, mut series) = (body.varint()?, Vec::new());
         while !body.is_empty() {
-            let (id, used) = (SessionId(LogIndex(body.varint()?)), LogIndex(body.varint()?));
-            let (answered_below, mut answers) = (body.varint()?, Vec::new());
-            for _ in 0..body.varint()? {
-                let sequence = body.varint()?;
-                let response = if body.varint()? == 0 { None } else { Some(body.bytes()?.into()) };
-                answers.push((sequence, response));
-            }
-            series.push(SessionRow { id, used, answered_below, answers });
+            series.push(take_series(&mut body)?);
         }
         Ok(Self { level, cluster, meta: SnapshotMeta { last, configuration }, commands, series })
     }
+}
+
+pub(crate) fn put_series(bytes: &mut Vec<u8>, row: &SessionRow) {
+    let SessionRow { id, used, answered_below, answers } = row;
+    for number in [id.0.0, used.0, *answered_below, answers.len() as u64] {
+        put_varint(bytes, number);
+    }
+    for (sequence, response) in answers {
+        put_varint(bytes, *sequence);
+        put_varint(bytes, response.is_some().into());
+        response.iter().for_each(|response| put_bytes(bytes, response));
+    }
+}
+
+pub(crate) fn take_series(decoder: &mut Decoder<'_>) -> Result<SessionRow, Malformed> {
+    let (id, used) = (SessionId(LogIndex(decoder.varint()?)), LogIndex(decoder.varint()?));
+    let (answered_below, mut answers) = (decoder.varint()?, Vec::new());
+    for _ in 0..decoder.varint()? {
+        let sequence = decoder.varint()?;
+        let response = if decoder.varint()? == 0 { None } else { Some(decoder.bytes()?.into()) };
+        answers.push((sequence, response));
+    }
+    Ok(SessionRow { id, used, answered_below, answers })
 }

@@ -8,10 +8,10 @@ use quorate_raft::{LogIndex, NodeId, SnapshotMeta};
 use quorate_replica::repair::{Mender, Mending, OnDamage};
 
 use super::{Latest, MachineError, Snapshots, Staged};
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::replicated::Replicated;
 
-impl<M: StateMachine> Mender<Replicated<M>> for Snapshots<M> {
+impl<M: Machine> Mender<Replicated<M>> for Snapshots<M> {
     fn watch(&self, on_damage: OnDamage) {
         let _ = self.0.on_damage.set(on_damage);
     }

@@ -5,15 +5,18 @@
 //! copied one after another. It holds only committed entries, and the log begins again after it.
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use quorate_disk::{Disk, OpenOptions};
 use quorate_raft::{EntryId, LogIndex, Recovered, SnapshotMeta};
 
 use super::blocks::{BlockReader, Blocks};
-use super::{Directory, Header, Initial, Latest, MachineError, OWN, PARTIAL, RECEIVED, Snapshots};
-use crate::machine::StateMachine;
+use super::{COPIED, DISCARDED, EXPORT, IMPORT, OWN, PARTIAL, RECEIVED, STATE};
+use super::{
+    Directory, Header, Latest, MachineError, SharedKind, Snapshots, Storage, is_directory, remove,
+};
+use crate::machine::Machine;
 use crate::replicated::State;
 
 /// Where a member keeps its snapshots.
@@ -24,7 +27,7 @@ pub(crate) struct Place {
 }
 
 /// What a start has found.
-pub(crate) struct Loaded<M> {
+pub(crate) struct Loaded<M: Machine> {
     pub(crate) snapshots: Snapshots<M>,
     pub(crate) state: State<M>,
     /// `None` for the initial state.
@@ -36,15 +39,22 @@ pub(crate) struct Loaded<M> {
 
 /// A file of ours. The latest is the greatest.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Named {
-    index: LogIndex,
+pub(crate) struct Named {
+    pub(super) index: LogIndex,
     serial: u64,
-    extension: &'static str,
-    path: PathBuf,
+    pub(super) extension: &'static str,
+    pub(super) path: PathBuf,
+}
+
+impl Named {
+    /// Whether it may be the last copy of a state.
+    fn has_state(&self) -> bool {
+        [OWN, RECEIVED, STATE, COPIED].contains(&self.extension)
+    }
 }
 
 impl Place {
-    fn list(&self) -> Result<Vec<Named>, MachineError> {
+    pub(super) fn list(&self) -> Result<Vec<Named>, MachineError> {
         self.disk.create_directory(&self.directory)?;
         let parse = |name: String| {
             let (numbers, extension) = name.split_once('.')?;
@@ -52,7 +62,9 @@ impl Place {
             Some(Named {
                 index: LogIndex(index.parse().ok()?),
                 serial: serial.parse().ok()?,
-                extension: [PARTIAL, OWN, RECEIVED].into_iter().find(|it| *it == extension)?,
+                extension: [PARTIAL, OWN, RECEIVED, STATE, COPIED, DISCARDED, IMPORT, EXPORT]
+                    .into_iter()
+                    .find(|it| *it == extension)?,
                 path: self.directory.join(&name),
             })
         };
@@ -62,10 +74,15 @@ impl Place {
         Ok(files)
     }
 
+    /// Refuses the data of the other kind of state.
+    pub(crate) fn check_kind(&self, storage: Storage) -> Result<(), MachineError> {
+        refuse_other_kind(&self.list()?, storage)
+    }
+
     /// The last entry of the snapshot from which a recovery continues, even if that is before the log.
     /// `None` without a readable one.
     pub(crate) fn latest_for(&self, log: &Recovered) -> Option<SnapshotMeta> {
-        let mut files = self.list().ok()?.into_iter().rev().filter(|it| it.extension != PARTIAL);
+        let mut files = self.list().ok()?.into_iter().rev().filter(Named::has_state);
         let counted = |Named { index, extension, path, .. }| {
             let file = self.disk.open(&path, OpenOptions::ReadOnly).ok()?;
             let Header { cluster, meta, .. } =
@@ -79,52 +96,130 @@ impl Place {
 
     /// Loads the latest snapshot that agrees with the log, or is ahead of it. The log has lost entries up
     /// to `lost_through`.
-    pub(crate) fn load<M: StateMachine>(
+    pub(crate) fn load<M: Machine>(
         self,
-        initial: Initial<M>,
+        kind: SharedKind<M>,
         log: &Recovered,
         lost_through: EntryId,
     ) -> Result<Loaded<M>, MachineError> {
-        self.load_until(&AtomicBool::new(false), initial, log, lost_through)
+        self.load_until(&AtomicBool::new(false), kind, log, lost_through)
     }
 
     /// The same, but a stop interrupts the restore. The files then stay as they are.
-    pub(crate) fn load_until<M: StateMachine>(
+    pub(crate) fn load_until<M: Machine>(
         self,
         is_stopping: &AtomicBool,
-        initial: Initial<M>,
+        kind: SharedKind<M>,
         log: &Recovered,
         lost_through: EntryId,
     ) -> Result<Loaded<M>, MachineError> {
-        let (files, disk, directory) =
-            (self.list()?, Arc::clone(&self.disk), self.directory.clone());
+        let files = self.list()?;
+        refuse_other_kind(&files, kind.storage())?;
+        let snapshots = Snapshots::new(self, kind, &files);
+        let Place { disk, directory, .. } = &snapshots.0.place;
+        let Choice { chosen, mut damage } =
+            snapshots.choose(&files, log, lost_through, is_stopping)?;
+        let first = log.snapshot.last.index;
+        let is_lost = chosen.is_none() && first > LogIndex(0);
+        // A killed process may not have synced the name, and the log will be truncated up to it.
+        disk.sync_directory(directory)?;
+        for file in &files {
+            // The damaged file may be the last copy.
+            let is_needed = match &chosen {
+                Some((chosen, _)) => *chosen == file,
+                None => is_lost && file.has_state(),
+            };
+            match file.extension {
+                _ if is_needed => {}
+                // It may be ahead of the log that replaces it.
+                COPIED => disk.rename(&file.path, &file.path.with_extension(DISCARDED))?,
+                DISCARDED => {}
+                _ => remove(&**disk, &file.path)?,
+            }
+        }
+        if damage.is_some() {
+            // Otherwise a power failure could bring the file back, and with it the report of its damage.
+            disk.sync_directory(directory)?;
+        }
+        if let Some((Named { path, extension, .. }, state)) = chosen {
+            let (path, meta) = (path.clone(), state.ledger.meta());
+            if *extension == STATE {
+                snapshots.states().push(path);
+            } else {
+                *snapshots.latest() = Latest::File { path, meta: meta.clone(), is_damaged: false };
+            }
+            return Ok(Loaded { snapshots, state, meta: Some(meta), damage });
+        }
+        if is_lost {
+            let kept = files.iter().filter(|it| it.has_state() && is_directory(&it.path));
+            snapshots.states().extend(kept.map(|it| it.path.clone()));
+            let damaged = match &damage {
+                Some(MachineError::Damaged { file }) => Some(file.clone()),
+                _ => None,
+            };
+            *snapshots.latest() = Latest::Lost { needed: first, is_offered: false, damaged };
+            let earlier = files.iter().rfind(|it| it.has_state() && it.index < first);
+            damage.get_or_insert(match earlier {
+                Some(earlier) => MachineError::BeforeLog { file: earlier.path.clone() },
+                None => MachineError::Missing { directory: directory.clone() },
+            });
+        }
+        let state = snapshots.begin(if is_lost { IMPORT } else { STATE })?;
+        Ok(Loaded { snapshots, state, meta: None, damage })
+    }
+}
+
+/// The latest state that a start can use, and the damage of a later one.
+struct Choice<'a, M> {
+    chosen: Option<(&'a Named, State<M>)>,
+    damage: Option<MachineError>,
+}
+
+impl<M: Machine> Snapshots<M> {
+    fn new(place: Place, kind: SharedKind<M>, files: &[Named]) -> Self {
         let next_serial = files.iter().map(|it| it.serial.saturating_add(1)).max().unwrap_or(0);
-        let snapshots = Snapshots(Arc::new(Directory {
-            place: self,
-            initial,
+        Self(Arc::new(Directory {
+            place,
+            kind,
+            states: Mutex::default(),
             next_serial: next_serial.into(),
             latest: Mutex::new(Latest::None),
             latest_bytes: 0.into(),
             former: Mutex::default(),
             is_wanted: false.into(),
             wanted: Default::default(),
+            export_use: Mutex::default(),
             is_abandoned: false.into(),
             on_damage: Default::default(),
-        }));
-        let first = log.snapshot.last.index;
-        let (mut chosen, mut damage) = (None, None);
-        for file in files.iter().rev().filter(|it| it.extension != PARTIAL && it.index >= first) {
+        }))
+    }
+
+    fn choose<'a>(
+        &self,
+        files: &'a [Named],
+        log: &Recovered,
+        lost_through: EntryId,
+        is_stopping: &AtomicBool,
+    ) -> Result<Choice<'a, M>, MachineError> {
+        let mut damage = None;
+        // A state on disk has gone on since the entry in its name.
+        let may_reach_log =
+            |it: &Named| is_directory(&it.path) || it.index >= log.snapshot.last.index;
+        for file in files.iter().rev().filter(|it| it.has_state() && may_reach_log(it)) {
+            if file.extension == COPIED {
+                let copied = MachineError::Copied { directory: file.path.clone() };
+                tracing::warn!("{copied}");
+                damage = Some(copied);
+                continue;
+            }
             let is_own = file.extension == OWN;
             let is_ahead = is_own && file.index > log.last.max(lost_through.index);
             let beyond_log = || MachineError::BeyondLog { file: file.path.clone() };
-            match snapshots.load_if(file, is_stopping, |last| counts(file, last, log, lost_through))
-            {
-                Ok(Some((state, meta))) => {
-                    chosen = Some((file, state, meta));
-                    break;
-                }
-                // The member crashed before its log referred to it.
-                Ok(None) if file.extension == RECEIVED => {}
+            let fits = |last| counts(file, last, log, lost_through);
+            match self.kind().load(self, file, &fits, is_stopping) {
+                Ok(Some(state)) => return Ok(Choice { chosen: Some((file, state)), damage }),
+                // The member crashed before its log referred to it, or the log begins after it.
+                Ok(None) if !is_own => {}
                 Ok(None) => return Err(beyond_log()),
                 // With an earlier state, the member would not learn that its log is outdated.
                 Err(error) if error.is_damage() && is_ahead => return Err(beyond_log()),
@@ -132,78 +227,35 @@ impl Place {
                 Err(error) => return Err(error),
             }
         }
-        let is_lost = chosen.is_none() && first > LogIndex(0);
-        // A killed process may not have synced the name, and the log will be truncated up to it.
-        disk.sync_directory(&directory)?;
-        for file in &files {
-            // The damaged file may be the last copy.
-            let is_needed = match &chosen {
-                Some((chosen, ..)) => *chosen == file,
-                None => is_lost && file.extension != PARTIAL,
-            };
-            if !is_needed {
-                disk.remove(&file.path)?;
-            }
+        Ok(Choice { chosen: None, damage })
+    }
+
+    /// Creates the state before the first command. On disk, its directory gets this extension.
+    fn begin(&self, extension: &str) -> Result<State<M>, MachineError> {
+        let mut directory = PathBuf::new();
+        if self.kind().is_on_disk() {
+            directory = self.new_path(LogIndex(0), extension);
+            self.states().push(directory.clone());
         }
-        if damage.is_some() {
-            // Otherwise a power failure could bring the file back, and with it the report of its damage.
-            disk.sync_directory(&directory)?;
-        }
-        if let Some((file, state, meta)) = chosen {
-            *snapshots.latest() =
-                Latest::File { path: file.path.clone(), meta: meta.clone(), is_damaged: false };
-            return Ok(Loaded { snapshots, state, meta: Some(meta), damage });
-        }
-        if is_lost {
-            let damaged = match &damage {
-                Some(MachineError::Damaged { file }) => Some(file.clone()),
-                _ => None,
-            };
-            *snapshots.latest() = Latest::Lost { needed: first, is_offered: false, damaged };
-            let earlier = files.iter().rfind(|it| it.extension != PARTIAL && it.index < first);
-            damage.get_or_insert(match earlier {
-                Some(earlier) => MachineError::BeforeLog { file: earlier.path.clone() },
-                None => MachineError::Missing { directory },
-            });
-        }
-        let state = State::initial((snapshots.0.initial)());
-        Ok(Loaded { snapshots, state, meta: None, damage })
+        self.kind().initial(&self.0.place, directory)
     }
 }
 
-impl<M: StateMachine> Snapshots<M> {
-    /// `None` if the snapshot's last entry does not fit.
-    fn load_if(
-        &self,
-        Named { index, path, .. }: &Named,
-        is_stopping: &AtomicBool,
-        fits: impl Fn(EntryId) -> bool,
-    ) -> Result<Option<(State<M>, SnapshotMeta)>, MachineError> {
-        let file = self.0.place.disk.open(path, OpenOptions::ReadWrite)?;
-        // After a failed write of an earlier process, the data may be in the cache alone.
-        file.drop_cache()?;
-        let blocks = Blocks { file, path: path.clone(), index: *index };
-        let mut input = BlockReader::new(&blocks);
-        let header = self.read_header(&blocks, &mut input)?;
-        if !fits(header.meta.last) {
-            return Ok(None);
-        }
-        let meta = header.meta.clone();
-        let state = self.restore(&blocks, input, header, is_stopping)?;
-        self.0.latest_bytes.store(blocks.file.length()?, Ordering::Relaxed);
-        Ok(Some((state, meta)))
-    }
+fn refuse_other_kind(files: &[Named], storage: Storage) -> Result<(), MachineError> {
+    let is_other = |it: &&Named| is_directory(&it.path) != (storage == Storage::Disk);
+    let other = files.iter().filter(|it| it.has_state()).find(is_other);
+    other.map_or(Ok(()), |other| Err(MachineError::OtherKind { file: other.path.clone() }))
 }
 
 /// Whether a start may use a file that ends with `last`.
 fn counts(file: &Named, last: EntryId, log: &Recovered, lost_through: EntryId) -> bool {
     let may_be_lost = last.index <= lost_through.index && last.term <= lost_through.term;
-    has_entry(log, last)
-        || (last.index > log.snapshot.last.index && (file.extension == OWN || may_be_lost))
+    let is_own = file.extension == OWN || last.index > file.index;
+    has_entry(log, last) || (last.index > log.snapshot.last.index && (is_own || may_be_lost))
 }
 
 /// Whether the log has this entry, or begins right after it.
-fn has_entry(log: &Recovered, entry: EntryId) -> bool {
+pub(super) fn has_entry(log: &Recovered, entry: EntryId) -> bool {
     let run = log.terms.iter().rfind(|first| first.index <= entry.index);
     entry == log.snapshot.last
         || (entry.index <= log.last && run.is_some_and(|first| first.term == entry.term))

@@ -8,6 +8,7 @@ use quorate_replica::{SessionId, SessionRow, SnapshotSource as _};
 
 use super::*;
 use crate::level::Level;
+use crate::machine::StateMachine;
 
 const CLUSTER: u64 = 9;
 const BLOCK_BYTES: usize = (256 << 10) + 4;
@@ -52,7 +53,7 @@ fn log(first: u64, last: u64) -> Recovered {
 
 fn load(disk: &MemoryDisk, log: &Recovered) -> Result<Loaded<Blob>, MachineError> {
     let place = Place { disk: Arc::new(disk.clone()), directory: "s".into(), cluster: CLUSTER };
-    place.load(Arc::new(Blob::default), log, EntryId::default())
+    place.load(in_memory(Blob::default), log, EntryId::default())
 }
 
 fn saved(index: u64, bytes: &[u8]) -> MemoryDisk {
@@ -98,8 +99,8 @@ fn the_first_format_is_written_and_read() {
     assert_eq!(bytes[..length].escape_ascii().to_string(), SAMPLE.escape_ascii().to_string());
     assert_eq!(names(&disk), ["5-0.snapshot"]);
     let Loaded { state, meta, .. } = load(&disk, &log(5, 5)).unwrap();
-    assert_eq!((&*state.machine.0, state.commands), (&b"state"[..], 3));
-    assert_eq!(Vec::from_iter(state.series.rows()), header(5).series);
+    assert_eq!((&*state.machine.0, state.ledger.commands), (&b"state"[..], 3));
+    assert_eq!(Vec::from_iter(state.ledger.series.rows()), header(5).series);
     assert_eq!(meta, Some(header(5).meta));
 }
 
@@ -175,7 +176,7 @@ fn a_received_snapshot_is_no_lost_entry_of_an_earlier_term() {
         let follower = load(&disk, &log(0, 6)).unwrap().snapshots;
         std::mem::forget(receive(&follower, &leader, u64::MAX).unwrap());
         let place = Place { disk: Arc::new(disk), directory: "s".into(), cluster: CLUSTER };
-        let loaded = place.load(Arc::new(Blob::default), &log(0, 6), EntryId::new(lost_term, 20));
+        let loaded = place.load(in_memory(Blob::default), &log(0, 6), EntryId::new(lost_term, 20));
         assert_eq!(loaded.unwrap().state.machine.0, expected.as_bytes());
     }
 }

@@ -4,34 +4,39 @@ use quorate_disk::OpenOptions;
 use quorate_raft::SnapshotMeta;
 use quorate_replica::{SnapshotReader, SnapshotSink, SnapshotSource};
 
-use super::blocks::{BlockReader, Blocks};
-use super::{Disposable, Latest, MachineError, RECEIVED, Snapshots, Staged};
-use crate::machine::StateMachine;
+use super::blocks::Blocks;
+use super::kind::Received;
+use super::{Latest, MachineError, Snapshots, Staged};
+use crate::machine::Machine;
 use crate::replicated::Replicated;
 
-struct Sending {
+struct Sending<M: Machine> {
+    snapshots: Snapshots<M>,
     blocks: Blocks,
     meta: SnapshotMeta,
     bytes: u64,
 }
 
-struct Receiving<M> {
+struct Receiving<M: Machine> {
     snapshots: Snapshots<M>,
-    blocks: Blocks,
-    file: Disposable,
-    meta: SnapshotMeta,
+    received: Received,
 }
 
-impl<M: StateMachine> SnapshotSource<Replicated<M>> for Snapshots<M> {
+impl<M: Machine> SnapshotSource<Replicated<M>> for Snapshots<M> {
     fn open(&self) -> Result<Box<dyn SnapshotReader<Replicated<M>>>, MachineError> {
         // Held until the file is open, because a later snapshot removes it.
         let latest = self.latest();
         let Latest::File { path, meta, .. } = &*latest else {
+            // A repair's transfer reports this error to no mender.
+            if self.kind().is_on_disk() && matches!(*latest, Latest::None) {
+                self.want();
+            }
             return Err(MachineError::Missing { directory: self.0.place.directory.clone() });
         };
         let file = self.0.place.disk.open(path, OpenOptions::ReadOnly)?;
         let blocks = Blocks { file, path: path.clone(), index: meta.last.index };
-        Ok(Box::new(Sending { blocks, meta: meta.clone(), bytes: self.latest_bytes() }))
+        let (snapshots, bytes) = (self.clone(), self.latest_bytes());
+        Ok(Box::new(Sending { snapshots, blocks, meta: meta.clone(), bytes }))
     }
 
     fn receive(
@@ -39,11 +44,12 @@ impl<M: StateMachine> SnapshotSource<Replicated<M>> for Snapshots<M> {
         meta: &SnapshotMeta,
     ) -> Result<Box<dyn SnapshotSink<Replicated<M>>>, MachineError> {
         let (blocks, file) = self.create(meta.last.index)?;
-        Ok(Box::new(Receiving { snapshots: self.clone(), blocks, file, meta: meta.clone() }))
+        let received = Received { blocks, file, meta: meta.clone() };
+        Ok(Box::new(Receiving { snapshots: self.clone(), received }))
     }
 }
 
-impl<M: StateMachine> SnapshotReader<Replicated<M>> for Sending {
+impl<M: Machine> SnapshotReader<Replicated<M>> for Sending<M> {
     fn meta(&self) -> &SnapshotMeta {
         &self.meta
     }
@@ -53,24 +59,17 @@ impl<M: StateMachine> SnapshotReader<Replicated<M>> for Sending {
     }
 
     fn chunk(&mut self, number: u64) -> Result<Option<Vec<u8>>, MachineError> {
+        self.snapshots.note_reader(self.blocks.index);
         self.blocks.read(number)
     }
 }
 
-impl<M: StateMachine> SnapshotSink<Replicated<M>> for Receiving<M> {
+impl<M: Machine> SnapshotSink<Replicated<M>> for Receiving<M> {
     fn write(&mut self, number: u64, bytes: &[u8]) -> Result<(), MachineError> {
-        self.blocks.write_received(number, bytes)
+        self.received.blocks.write_received(number, bytes)
     }
 
     fn finish(self: Box<Self>) -> Result<Staged<M>, MachineError> {
-        let Self { snapshots, mut blocks, mut file, meta } = *self;
-        let mut input = BlockReader::new(&blocks);
-        let header = snapshots.read_header(&blocks, &mut input)?;
-        if header.meta != meta {
-            return Err(blocks.damaged());
-        }
-        let state = snapshots.restore(&blocks, input, header, &snapshots.0.is_abandoned)?;
-        snapshots.publish(&mut blocks, &mut file, RECEIVED)?;
-        Ok(Staged { state, meta, file })
+        self.snapshots.kind().stage(&self.snapshots, self.received)
     }
 }

@@ -1,14 +1,15 @@
 //! Real members in one process.
 
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::Partition;
+use super::{Partition, Scratch};
 use crate::blocking::Member;
-use crate::snapshots::Initial;
-use crate::{Config, Error, Role, StateMachine};
+use crate::snapshots::{OnDisk, SharedKind, in_memory};
+use crate::timers::block_on;
+use crate::{Config, Error, Machine, Role, StateMachine, Stored, StoredMachine};
 
 /// How long a method waits for the members, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -45,10 +46,10 @@ const POLL: Duration = Duration::from_millis(5);
 /// assert_eq!(cluster.member(leader).read(|counter| counter.0)?, 5);
 /// # Ok::<(), quorate::Error>(())
 /// ```
-pub struct Cluster<M: StateMachine> {
-    root: PathBuf,
+pub struct Cluster<M: Machine> {
+    root: Scratch,
     founders: usize,
-    initial: Initial<M>,
+    kind: SharedKind<M>,
     partition: Arc<Partition>,
     /// All members, also stopped ones.
     members: Vec<Member<M>>,
@@ -57,11 +58,25 @@ pub struct Cluster<M: StateMachine> {
 impl<M: StateMachine> Cluster<M> {
     /// Founds a group of `count` voters, and waits for its leader.
     pub fn start(count: usize, initial: impl Fn() -> M + Send + Sync + 'static) -> Self {
+        Self::start_of(count, in_memory(initial))
+    }
+}
+
+impl<S: StoredMachine> Cluster<Stored<S>> {
+    /// As [`start`](Cluster::start), for a state on disk.
+    pub fn start_stored(
+        count: usize,
+        open: impl Fn(&Path) -> io::Result<S> + Send + Sync + 'static,
+    ) -> Self {
+        Self::start_of(count, OnDisk::new(open))
+    }
+}
+
+impl<M: Machine> Cluster<M> {
+    fn start_of(count: usize, kind: SharedKind<M>) -> Self {
         assert!(count > 0, "a cluster needs a member");
-        let root = std::env::temp_dir().join(format!("quorate-{:x}", quorate_net::random_u64()));
-        std::fs::DirBuilder::new().mode(0o700).create(&root).expect("a temporary directory");
-        let (initial, partition) = (Arc::new(initial), Arc::default());
-        let mut cluster = Self { root, founders: count, initial, partition, members: Vec::new() };
+        let (root, partition) = (Scratch::new(), Arc::default());
+        let mut cluster = Self { root, founders: count, kind, partition, members: Vec::new() };
         for index in 0..count {
             cluster.members.push(cluster.start_member(index));
         }
@@ -83,7 +98,7 @@ impl<M: StateMachine> Cluster<M> {
 
     /// The directory of a member.
     pub fn directory(&self, index: usize) -> PathBuf {
-        self.root.join(index.to_string())
+        self.root.0.join(index.to_string())
     }
 
     /// Waits for a leader that reaches a majority, and returns its number.
@@ -160,15 +175,14 @@ impl<M: StateMachine> Cluster<M> {
             .request_timeout(Duration::from_secs(3))
             .snapshot_after_bytes(2048);
         config.partition = Some(Arc::clone(&self.partition));
-        let initial = Arc::clone(&self.initial);
-        Member::start(config, move || initial())
+        block_on(crate::Member::start_of(config, Arc::clone(&self.kind)))
+            .map(Member)
             .unwrap_or_else(|error| panic!("member {index} does not start: {error}"))
     }
 }
 
-impl<M: StateMachine> Drop for Cluster<M> {
+impl<M: Machine> Drop for Cluster<M> {
     fn drop(&mut self) {
         (0..self.members.len()).for_each(|index| self.stop(index));
-        let _ = std::fs::remove_dir_all(&self.root);
     }
 }

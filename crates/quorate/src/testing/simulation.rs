@@ -13,9 +13,10 @@ use quorate_simulator::{
 use thiserror::Error;
 
 use crate::entry::{Command, Entry};
+use crate::ledger::Applied;
 use crate::machine::StateMachine;
-use crate::replicated::{Applied, Replicated, State};
-use crate::snapshots::{MachineError, Place};
+use crate::replicated::{Replicated, State};
+use crate::snapshots::{MachineError, Place, in_memory};
 
 const LENGTH: Length = Length { duration_ms_min: 20_000, operations_min: 200 };
 /// Commands for each seed that are applied without a cluster first.
@@ -23,7 +24,7 @@ const REHEARSED_COMMANDS: usize = 200;
 const COMMANDS_PERMILLE: u64 = 800;
 const COMMAND_BYTES_MAX: usize = 1024;
 
-type Draw<C> = Box<dyn Fn(&mut Rng) -> C>;
+pub(super) type Draw<C> = Box<dyn Fn(&mut Rng) -> C>;
 type Invariant<M> = Box<dyn Fn(&M) -> bool>;
 
 /// Runs a state machine in simulated groups with crashes, partitions, full and failing disks,
@@ -37,7 +38,7 @@ pub struct Simulation<M: StateMachine> {
     invariant: Invariant<M>,
 }
 
-/// What a [`Simulation`] has found. `Debug` prints the same text as `Display`, for `unwrap`.
+/// What a [`Simulation`] or [`Crashes`](super::Crashes) has found. `Debug` prints the same text as `Display`, for `unwrap`.
 #[derive(Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the texts describe the fields")]
@@ -53,6 +54,10 @@ pub enum SimulationError {
     #[error("seed {seed}: a snapshot does not restore the state: {evidence}")]
     #[non_exhaustive]
     Snapshot { seed: u64, evidence: String },
+    /// After a crash, a state on disk has a part of a batch, or lacks a flushed one, or does not open.
+    #[error("seed {seed}: the state does not survive a crash: {evidence}")]
+    #[non_exhaustive]
+    Crash { seed: u64, evidence: String },
     /// A command cannot be encoded and decoded, or has more than 1 KiB.
     #[error("seed {seed}: a command cannot be simulated: {evidence}")]
     #[non_exhaustive]
@@ -183,12 +188,10 @@ fn restored<M: StateMachine + Default>(machine: &M) -> io::Result<M> {
 type Operation = Option<Arc<[u8]>>;
 
 /// The instance that runs alone.
-pub(crate) struct Alone<M>(State<M>);
-
-impl<M: StateMachine + Default> Default for Alone<M> {
-    fn default() -> Self {
-        Self(State::initial(M::default()))
-    }
+#[derive(Default)]
+pub(crate) struct Alone<M> {
+    machine: M,
+    commands: u64,
 }
 
 struct Simulated<'a, M: StateMachine> {
@@ -226,7 +229,7 @@ where
     fn open(&self, home: &Home<'_>) -> Result<Opened<Replicated<M>>, MachineError> {
         let (disk, directory) = (Arc::clone(&home.disk), home.directory.to_owned());
         let place = Place { disk, directory, cluster: home.cluster };
-        let loaded = place.load(Arc::new(M::default), home.recovered, home.losses.lost_through)?;
+        let loaded = place.load(in_memory(M::default), home.recovered, home.losses.lost_through)?;
         let replays = loaded.damage.is_some() && !loaded.snapshots.is_lost();
         let reached = Vec::from_iter(replays.then_some(Counter::DisksRepaired));
         // The seed decides when to take snapshots.
@@ -263,29 +266,29 @@ where
     }
 
     fn read(&self, machine: &Replicated<M>, _: &Operation) -> Self::Response {
-        Applied::Unchanged(machine.state.commands)
+        Applied::Unchanged(machine.state.ledger.commands)
     }
 
-    fn model_write(Alone(state): &mut Alone<M>, operation: &Operation) -> Self::Response {
+    fn model_write(state: &mut Alone<M>, operation: &Operation) -> Self::Response {
         let command = operation.as_deref().expect("a write has a command");
         state.commands += 1;
         Applied::Response(state.machine.apply(decode(command).expect("members have decoded it")))
     }
 
-    fn model_read(Alone(state): &Alone<M>, _: &Operation) -> Self::Response {
+    fn model_read(state: &Alone<M>, _: &Operation) -> Self::Response {
         Applied::Unchanged(state.commands)
     }
 
     fn check(&self, machine: &Replicated<M>) -> Result<(), String> {
-        let State { machine, commands, .. } = &machine.state;
+        let State { machine, ledger } = &machine.state;
         if (self.simulation.invariant)(machine) {
             Ok(())
         } else {
-            Err(format!("{commands} commands are applied"))
+            Err(format!("{} commands are applied", ledger.commands))
         }
     }
 
-    fn audit(&self, machine: &Replicated<M>, Alone(alone): &Alone<M>) -> Result<(), String> {
+    fn audit(&self, machine: &Replicated<M>, alone: &Alone<M>) -> Result<(), String> {
         let is_equal = machine.state.machine == alone.machine;
         if is_equal {
             Ok(())

@@ -167,21 +167,27 @@ impl Survivor {
     }
 
     /// Makes this member the only one of its cluster. Durable when it returns. Call
-    /// [`check`](Self::check) first.
+    /// [`check`](Self::check) first. It leaves out so many terms, which the lost members may have used.
     ///
     /// # Errors
     /// The log cannot be written.
-    pub fn force(self) -> Result<EntryId, WalError> {
-        self.force_with(None)
+    pub fn force(self, skipped_terms: u64) -> Result<EntryId, WalError> {
+        let mut real = self.make_real()?;
+        let term = real.recovered.hard_state.term.max(real.recovered.last_id().term);
+        real.recovered.hard_state.term = Term(term.0.saturating_add(skipped_terms));
+        real.write_forced(None)
     }
 
-    /// As [`force`](Self::force), and makes `command` the first one of the recovered cluster. One write
+    /// As [`force`](Self::force) without skipped terms, and makes `command` the first one of the recovered cluster. One write
     /// has both, so no client's command can come between them.
     ///
     /// # Errors
     /// The log cannot be written.
-    pub fn force_with(mut self, command: Option<Arc<[u8]>>) -> Result<EntryId, WalError> {
-        self = self.make_real()?;
+    pub fn force_with(self, command: Option<Arc<[u8]>>) -> Result<EntryId, WalError> {
+        self.make_real()?.write_forced(command)
+    }
+
+    fn write_forced(mut self, command: Option<Arc<[u8]>>) -> Result<EntryId, WalError> {
         // The forced entry ends the debt of a damaged log, and the next start would remove its remains.
         self.log.reader().keep_remains(self.recovered.last_id())?;
         // The next start reports a file that cannot be read.
@@ -359,7 +365,7 @@ mod tests {
         mark.store().unwrap();
 
         let survivor = Survivor::open(&paths, WalConfig::default(), |_| None).unwrap().unwrap();
-        assert_eq!(survivor.force().unwrap().term, Term(1));
+        assert_eq!(survivor.force(0).unwrap().term, Term(1));
         let found = FoundMark::read(directory.path()).unwrap().unwrap();
         assert_eq!(found.mark.elections, Elections::default());
 
@@ -409,7 +415,7 @@ mod tests {
         let survivor = open();
         assert_eq!(survivor.check(&[]), Ok(()));
         assert!(std::fs::read(&segment).unwrap() == bytes, "nothing has changed so far");
-        assert_eq!(survivor.force().unwrap(), EntryId::new(2, 1));
+        assert_eq!(survivor.force(0).unwrap(), EntryId::new(2, 1));
         assert_eq!(start().unwrap().recovered.last_id(), EntryId::new(2, 1));
     }
 
@@ -444,7 +450,7 @@ mod tests {
         assert!(matches!(start(), Err(OpenError::Log(WalError::LastCopyDamaged { .. }))));
         let survivor = Survivor::open(&paths, config, |_| None).unwrap().unwrap();
         assert_eq!(survivor.check(&[]), Ok(()));
-        assert_eq!(survivor.force().unwrap(), EntryId::new(2, 2));
+        assert_eq!(survivor.force(0).unwrap(), EntryId::new(2, 2));
         assert_eq!(start().unwrap().recovered.last_id(), EntryId::new(2, 2));
     }
 
@@ -454,7 +460,7 @@ mod tests {
         let (paths, config, first) = only_member(directory.path());
         let state = SnapshotMeta { last: EntryId::new(3, 90), ..first };
         let survivor = Survivor::open(&paths, config, |_| Some(state.clone())).unwrap().unwrap();
-        assert_eq!(survivor.force().unwrap(), EntryId::new(4, 91));
+        assert_eq!(survivor.force(0).unwrap(), EntryId::new(4, 91));
         assert_eq!(read_log(&paths, config).unwrap().recovered().snapshot, state);
     }
 
@@ -490,7 +496,7 @@ mod tests {
         std::fs::write(&copy, &bytes).unwrap();
         std::fs::rename(&copy, &segment).unwrap();
 
-        Survivor::open(&paths, config, |_| None).unwrap().unwrap().force().unwrap();
+        Survivor::open(&paths, config, |_| None).unwrap().unwrap().force(0).unwrap();
         assert!(!segment.exists());
         // One start uses the evidence up.
         assert!(OwnMark::open(opening).unwrap().read(|mark| mark.is_doubtful));
