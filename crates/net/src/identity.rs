@@ -5,7 +5,7 @@ use std::fmt;
 
 use quorate_raft::{Configuration, Member, NodeId};
 use quorate_raft_founding::history::Disk;
-use sha1::{Digest, Sha1};
+use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
 
 use crate::random::random_u64;
 
@@ -152,13 +152,13 @@ impl fmt::Display for Incarnation {
 pub fn member_id(peer_urls: &[String], cluster_token: &str, added_unix_s: Option<u64>) -> NodeId {
     let mut sorted: Vec<&str> = peer_urls.iter().map(String::as_str).collect();
     sorted.sort_unstable();
-    let mut hash = Sha1::new();
+    let mut hash = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
     for url in sorted {
-        hash.update(url);
+        hash.update(url.as_bytes());
     }
-    hash.update(cluster_token);
+    hash.update(cluster_token.as_bytes());
     if let Some(seconds) = added_unix_s {
-        hash.update(seconds.to_string());
+        hash.update(seconds.to_string().as_bytes());
     }
     NodeId(first_eight_bytes(hash))
 }
@@ -167,15 +167,15 @@ pub fn member_id(peer_urls: &[String], cluster_token: &str, added_unix_s: Option
 pub fn cluster_id(members: &[NodeId]) -> ClusterId {
     let mut sorted = members.to_vec();
     sorted.sort_unstable();
-    let mut hash = Sha1::new();
+    let mut hash = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
     for member in sorted {
-        hash.update(member.0.to_be_bytes());
+        hash.update(&member.0.to_be_bytes());
     }
     ClusterId(first_eight_bytes(hash))
 }
 
-fn first_eight_bytes(hash: Sha1) -> u64 {
-    u64::from_be_bytes(*hash.finalize().first_chunk().expect("SHA-1 has 20 bytes"))
+fn first_eight_bytes(hash: Context) -> u64 {
+    u64::from_be_bytes(*hash.finish().as_ref().first_chunk().expect("SHA-1 has 20 bytes"))
 }
 
 /// Formats a member ID as etcd does.

@@ -21,6 +21,7 @@ pub(crate) struct BesideFaults {
     /// Late requests during which another member restarts, which may wait for an answer.
     pub(crate) restarts_permille: u64,
     /// Additional client operations that go to these tasks.
+    #[cfg_attr(not(feature = "store"), expect(dead_code, reason = "only the store has them"))]
     pub(crate) questions_permille: u64,
 }
 

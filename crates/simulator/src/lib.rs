@@ -47,6 +47,7 @@ mod founding;
 mod host;
 mod in_memory;
 mod instant_log;
+#[cfg(feature = "store")]
 mod kv_workload;
 mod log;
 mod member;
@@ -54,8 +55,10 @@ mod membership;
 mod nemesis;
 mod network;
 mod options;
+#[cfg(feature = "store")]
 mod pilot;
 mod places;
+#[cfg(feature = "store")]
 mod registry_workload;
 mod repair;
 mod runner;
@@ -77,13 +80,16 @@ pub use explore::{Bounds, BoundsError, Change, Exploration, MEMBERS_MAX, Start, 
 pub use focus::Focus;
 pub use founding::run_founding_seed;
 pub use in_memory::{Answer, Answering, Asked, Commands, InMemory};
+#[cfg(feature = "store")]
 pub use kv_workload::{KvAnswer, KvHooks, KvMachine, KvModel, KvOperation, KvWorkload};
 pub use options::{
     ClientOptions, FaultKind, FaultOptions, HostOptions, Length, NetworkOptions, Options,
     StorageOptions,
 };
+#[cfg(feature = "store")]
 pub use pilot::run_pilot_seed;
 pub use quorate_disk::Rng;
+#[cfg(feature = "store")]
 pub use registry_workload::{
     RegistryAnswer, RegistryHooks, RegistryModel, RegistryOperation, RegistryWorkload,
 };

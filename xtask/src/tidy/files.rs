@@ -7,13 +7,16 @@ use super::{Finding, Source, production};
 
 /// The maximum number of lines without unit tests. Longer files have more than one concern.
 const PRODUCTION_LINES_MAX: usize = 600;
+/// A test of its crate generates it.
+const GENERATED: &str = "crates/net/proto/quorate.peer.rs";
 /// The maximum size of a file. Larger files are data, which does not belong here.
 const BYTES_MAX: usize = 512 * 1024;
 
 pub(crate) fn check(sources: &[Source], findings: &mut Vec<Finding>) -> Result<()> {
     for (path, lines) in production::lines(sources)? {
         // The programs of a release stay as they are.
-        if lines > PRODUCTION_LINES_MAX && !path.starts_with("released/") {
+        let is_exempt = path.starts_with("released/") || path == GENERATED;
+        if lines > PRODUCTION_LINES_MAX && !is_exempt {
             findings.push(Finding {
                 place: path.to_owned(),
                 what: format!(

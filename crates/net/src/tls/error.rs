@@ -43,7 +43,7 @@ pub enum TlsError {
     Suites { error: rustls::Error },
     /// A self-signed certificate cannot be created.
     #[error("--{flag}: cannot create a self-signed certificate: {error}")]
-    Make { flag: &'static str, error: rcgen::Error },
+    Make { flag: &'static str, error: String },
     /// A self-signed certificate cannot be saved.
     #[error("--{flag}: cannot save the self-signed certificate in {}: {error}", path.display())]
     Keep { flag: &'static str, path: PathBuf, error: io::Error },

@@ -22,6 +22,7 @@ pub(crate) mod hosts;
 mod options;
 mod protocol_server;
 mod reloading;
+#[cfg(any(test, feature = "self-signed"))]
 mod self_signed;
 mod stream;
 mod suites;
@@ -55,6 +56,7 @@ pub use hosts::{Fit, Hosts, Resolver};
 pub use options::{ClientTlsOptions, TlsOptions, TlsSide, TlsVersion};
 pub use protocol_server::{Accepted, ProtocolServer};
 use reloading::Reloading;
+#[cfg(any(test, feature = "self-signed"))]
 pub use self_signed::{with_own_certificate, with_shared_key};
 pub use stream::Stream;
 use suites::provider;

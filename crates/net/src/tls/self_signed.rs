@@ -51,9 +51,10 @@ pub fn with_shared_key(secret: &[u8; 32], data_directory: &Path) -> Result<TlsOp
         let key = KeyPair::try_from([KEY_PREFIX, secret].concat())?;
         // The defaults are valid for all time, so no clock matters.
         let certificate = CertificateParams::new(["shared-key".to_owned()])?.self_signed(&key)?;
-        Ok((certificate.pem(), key.serialize_pem()))
+        Ok::<_, rcgen::Error>((certificate.pem(), key.serialize_pem()))
     };
-    let (cert_pem, key_pem) = make().map_err(|error| TlsError::Make { flag, error })?;
+    let (cert_pem, key_pem) =
+        make().map_err(|error| TlsError::Make { flag, error: error.to_string() })?;
     let directory = data_directory.join("fixtures/shared-key");
     let (cert, key) = (directory.join(CERT_FILE), directory.join(KEY_FILE));
     // Running connections reload a file that changes.
@@ -93,7 +94,7 @@ fn own_certificate(
     hosts.sort();
     hosts.dedup();
     let (cert_pem, key_pem) = create(&hosts, options.self_signed_years)
-        .map_err(|error| TlsError::Make { flag, error })?;
+        .map_err(|error| TlsError::Make { flag, error: error.to_string() })?;
     let saved = create_directories(&directory)
         .and_then(|()| write(&key, &key_pem))
         // Last, so that a certificate always has its key.
