@@ -4,6 +4,7 @@
 mod connection;
 mod guests;
 pub mod owner;
+mod supplied;
 mod unix;
 
 use std::fmt::{self, Display, Formatter};
@@ -18,6 +19,8 @@ use tokio::net::{TcpListener, TcpSocket};
 
 pub use connection::Socket;
 pub use guests::{Gate, Guests};
+use supplied::Backlog;
+pub use supplied::{Connector, Hosts, Inlet, PlainSocket};
 use unix::UnixPort;
 
 use crate::url::Url;
@@ -33,6 +36,7 @@ pub struct Listener(Port, Option<Guests>);
 enum Port {
     Tcp(TcpListener),
     Unix(UnixPort),
+    Supplied(Arc<Backlog>),
 }
 
 /// Where a listener or its client is, for logs. Clients of a Unix socket have no address of their
@@ -88,6 +92,7 @@ impl Listener {
                 Port::Tcp(TcpListener::from_std(listener.as_fd().try_clone_to_owned()?.into())?)
             }
             Port::Unix(port) => Port::Unix(port.try_clone()?),
+            Port::Supplied(backlog) => Port::Supplied(Arc::clone(backlog)),
         };
         Ok(Self(port, self.guests()))
     }
@@ -100,6 +105,7 @@ impl Listener {
         match &self.0 {
             Port::Tcp(listener) => listener.local_addr().map(Address::Tcp),
             Port::Unix(port) => Ok(port.address()),
+            Port::Supplied(_) => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 
@@ -119,6 +125,7 @@ impl Listener {
             Port::Unix(port) => {
                 ready!(port.poll_accept(context)).map(|stream| (stream.into(), port.address()))
             }
+            Port::Supplied(backlog) => Ok(ready!(backlog.poll_accept(context))),
         })
     }
 }

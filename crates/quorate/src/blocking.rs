@@ -65,6 +65,7 @@ impl<M: Machine> Member<M> {
         fn add_learner(address: &str) -> Result<(), Error>;
         fn promote(address: &str) -> Result<(), Error>;
         fn remove(address: &str) -> Result<(), Error>;
+        fn change_address(address: &str, new_address: &str) -> Result<(), Error>;
         fn transfer_leadership(address: &str) -> Result<(), Error>;
         fn wait_for(timeout: Duration, condition: impl FnMut(&Group) -> bool) -> Result<Group, Error>;
         fn stop() -> Stopped;

@@ -7,13 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_net::audience::Audience;
+use quorate_net::description::Description;
 use quorate_net::mark::Doubting;
 use quorate_net::tls::{TlsClient, TlsError, TlsOptions, TlsServer, TlsSide};
+use quorate_net::transport::Links;
 use quorate_net::url::Url;
+use quorate_raft::Member;
 use quorate_raft_runtime::upkeep::{DataPaths, ROOM_WAIT_DEFAULT};
 use quorate_wal::WalConfig;
 
 use crate::error::{Cause, StartError};
+use crate::group;
+use crate::sockets::Sockets;
 use crate::testing::Partition;
 
 const SNAPSHOT_DIRECTORY: &str = "snapshots";
@@ -31,6 +36,8 @@ pub struct Config {
     address: String,
     peers: Vec<String>,
     listen_address: Option<String>,
+    former_address: Option<String>,
+    pub(crate) sockets: Option<Sockets>,
     tls: Option<Tls>,
     is_insecure: bool,
     pub(crate) election_timeout: Duration,
@@ -49,7 +56,7 @@ pub struct Config {
 
 impl Config {
     /// A member that keeps its data in `directory`, and that the others reach at `address`. An
-    /// address is `HOST:PORT`, or `unix://PATH`. It identifies the member. Beyond loopback, it needs
+    /// address is `HOST:PORT`, or `unix://PATH`. Calls name the member by it. Beyond loopback, it needs
     /// [`tls`](Self::tls) or [`insecure`](Self::insecure).
     ///
     /// `peers` matter while the directory is empty:
@@ -69,6 +76,8 @@ impl Config {
             address: address.to_string(),
             peers: peers.into_iter().map(|peer| peer.to_string()).collect(),
             listen_address: None,
+            former_address: None,
+            sockets: None,
             tls: None,
             is_insecure: false,
             election_timeout: Duration::from_secs(1),
@@ -88,6 +97,17 @@ impl Config {
     /// Listens here instead of at the member's address, for example on `0.0.0.0:7000`.
     pub fn listen_on(self, address: impl Display) -> Self {
         Self { listen_address: Some(address.to_string()), ..self }
+    }
+
+    /// Opens no port. The program accepts and opens the member's connections, so that both can share a port.
+    pub fn sockets(self, sockets: Sockets) -> Self {
+        Self { sockets: Some(sockets), ..self }
+    }
+
+    /// Accepts a directory that knows its member by this earlier address, because it has missed
+    /// [`change_address`](crate::Member::change_address). It is not needed once the member has caught up.
+    pub fn moved_from(self, address: impl Display) -> Self {
+        Self { former_address: Some(address.to_string()), ..self }
     }
 
     /// Uses TLS between members. All members of a group must use it, from their first start on.
@@ -192,6 +212,7 @@ impl Config {
             (self.election_timeout < ELECTION_TIMEOUT_MIN, "election_timeout is below 50 ms"),
             (self.request_timeout.is_zero(), "request_timeout is 0"),
             (timeouts.iter().any(|it| *it > TIMEOUT_MAX), "a timeout exceeds one day"),
+            (self.sockets.is_some() && self.listen_address.is_some(), "sockets excludes listen_on"),
             (self.command_bytes_max == 0, "command_bytes_max is 0"),
             (self.command_bytes_max > COMMAND_BYTES_LIMIT, "command_bytes_max exceeds 48 MiB"),
             (self.snapshot_after_bytes == 0, "snapshot_after_bytes is 0"),
@@ -203,6 +224,7 @@ impl Config {
         let invalid = |text: &str| StartError::InvalidAddress(text.to_owned());
         let member = |text: &String| self.member_url(text).ok_or_else(|| invalid(text));
         let own = member(&self.address)?;
+        self.former_address.as_ref().map(member).transpose()?;
         let listen = match &self.listen_address {
             Some(text) => self.url(text).ok_or_else(|| invalid(text))?,
             None => own.clone(),
@@ -217,10 +239,30 @@ impl Config {
         Ok(Addresses { own, listen, peers })
     }
 
+    /// Refuses the directory of another member. `record` is the one in its log.
+    pub(crate) fn check_owner(&self, record: &Member) -> Result<(), StartError> {
+        let recorded = Description::of(record).peer_urls;
+        let addresses = [&self.address].into_iter().chain(&self.former_address);
+        let mut urls = addresses.filter_map(|address| self.member_url(address));
+        if urls.any(|url| Url::lead_to_same(&recorded, &[url])) {
+            return Ok(());
+        }
+        Err(StartError::OtherMember(group::address(record)))
+    }
+
+    pub(crate) fn links(&self, tls: Option<TlsClient>) -> Links {
+        let connector = self.sockets.as_ref().map(|sockets| Arc::clone(&sockets.connector));
+        Links { tls, audience: Audience::Library, connector, ..Links::default() }
+    }
+
+    pub(crate) fn allows_any_address(&self) -> bool {
+        self.tls.is_some() || self.is_insecure
+    }
+
     /// Refuses plain connections beyond loopback, unless the program has asked for them. `url` leads
     /// to `ip`.
     pub(crate) fn check_protection(&self, url: &Url, ip: IpAddr) -> Result<(), StartError> {
-        if self.tls.is_some() || self.is_insecure || ip.to_canonical().is_loopback() {
+        if self.allows_any_address() || ip.to_canonical().is_loopback() {
             return Ok(());
         }
         Err(StartError::NeedsTls(address_of(url)))

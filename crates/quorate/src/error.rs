@@ -84,6 +84,12 @@ pub enum Error {
     /// This text is not an address.
     #[error("{0:?} is not an address: use HOST:PORT")]
     InvalidAddress(String),
+    /// This address is beyond loopback, and the member has neither [TLS](crate::Config::tls) nor
+    /// [consent](crate::Config::insecure) to do without it.
+    #[error(
+        "{0} is beyond loopback, and this group has no TLS: start its members with Config::insecure"
+    )]
+    NeedsTls(String),
     /// A member has this address already.
     #[error("{0} is a member already")]
     AlreadyMember(String),
@@ -170,7 +176,10 @@ pub enum StartError {
         error: io::Error,
     },
     /// The directory belongs to the member with this address.
-    #[error("the directory belongs to the member at {0}: use that address, or another directory")]
+    #[error(
+        "the directory belongs to the member at {0}: use that address, or another directory. If \
+         that member has moved here, call Config::moved_from"
+    )]
     OtherMember(String),
     /// The group has no member with this address: it was not added in time, or was removed.
     #[error(

@@ -21,7 +21,7 @@ pub struct Group {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMember {
-    /// The address that identifies it.
+    /// The address by which calls name it.
     pub address: String,
     /// Whether it votes.
     pub role: Role,

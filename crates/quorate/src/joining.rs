@@ -3,6 +3,7 @@
 use quorate_disk::{Disk as _, RealDisk};
 use quorate_net::description::Description;
 use quorate_net::identity::{Incarnation, cluster_id, member_id};
+use quorate_net::mark::FoundMark;
 use quorate_net::transport::{Inquiry, PeerListener, RosterError};
 use quorate_net::url::Url;
 use quorate_raft::{Configuration, Member, NodeId};
@@ -16,7 +17,6 @@ use tokio::sync::Notify;
 use crate::config::address_of;
 use crate::entry::Entry;
 use crate::error::{Cause, StartError};
-use crate::group;
 use crate::machine::Machine;
 use crate::opening::Opener;
 use crate::snapshots::{Loaded, MachineError};
@@ -25,6 +25,8 @@ pub(crate) struct Joining<'a, M: Machine> {
     pub(crate) opener: &'a Opener<M>,
     /// Notified when a founder waits for the others.
     pub(crate) waits: &'a Notify,
+    /// The member's address in its log, if the peers must confirm that it has another.
+    pub(crate) recorded_address: Option<String>,
 }
 
 impl<M: Machine> Joining<'_, M> {
@@ -45,6 +47,11 @@ impl<M: Machine> Joining<'_, M> {
         let seeking_ms_max = config.join_timeout.as_millis() as u64;
         let settings = Settings { part, joins: Joins::Any, seeking_ms_max, refreshes: true };
         Start { settings, founder, paths, listeners }.run(&mut self).await
+    }
+
+    fn has_run_at_its_address(&self) -> bool {
+        let found = FoundMark::read(&self.opener.config.directory).ok().flatten();
+        found.is_some_and(|it| it.mark.address == address_of(&self.opener.inquiry.own[0]))
     }
 }
 
@@ -94,12 +101,16 @@ impl<M: Machine> Host for Joining<'_, M> {
         let (log, loaded) = self.opener.open()?;
         let (owner, logged) = (log.log.identity(), log.recovered.configuration());
         let own = logged.members.get(&NodeId(owner.member));
-        if let Some(own) = own
-            && !Url::lead_to_same(&Description::of(own).peer_urls, &self.opener.inquiry.own)
-        {
-            return Err(StartError::OtherMember(group::address(own)));
-        }
-        let members = own.map(|_| logged.clone());
+        let members = match own.map(|own| self.opener.config.check_owner(own)) {
+            // A member that catches up passes through the member lists from before its move.
+            Some(Err(StartError::OtherMember(recorded)))
+                if logged.members.len() > 1 && self.has_run_at_its_address() =>
+            {
+                self.recorded_address = Some(recorded);
+                None
+            }
+            checked => checked.transpose()?.map(|()| logged.clone()),
+        };
         Ok(Opened { data: (log, loaded), owner, members })
     }
 
@@ -111,7 +122,10 @@ impl<M: Machine> Host for Joining<'_, M> {
             }
             (Obstacle::Expected, _) => StartError::PeersNeeded,
             (Obstacle::OtherFounders, _) => StartError::OtherFounders,
-            (Obstacle::Unlisted, _) => StartError::NotMember(address_of(&own[0])),
+            (Obstacle::Unlisted, _) => match &self.recorded_address {
+                Some(recorded) => StartError::OtherMember(recorded.clone()),
+                None => StartError::NotMember(address_of(&own[0])),
+            },
             (_, Some(url)) => StartError::OldPeer { address: address_of(url) },
             (_, None) => {
                 let other_group = || (peers[0].clone(), RosterError::Unknown);

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use quorate_net::audience::Audience;
-use quorate_net::transport::{Inquiry, Links};
+use quorate_net::transport::Inquiry;
 use quorate_raft::{DropReason, NodeId, ReadFailure};
 use quorate_raft_runtime::{ProposeError, ReadError};
 use tokio::sync::{Notify, oneshot, watch};
@@ -170,8 +169,7 @@ impl<M: Machine> Member<M> {
             group: group.subscribe(),
             stop: Arc::default(),
         });
-        let links = Links { tls: to_peers, audience: Audience::Library, ..Links::default() };
-        let inquiry = Inquiry { own: vec![own], peers, links };
+        let inquiry = Inquiry { own: vec![own], peers, links: shared.config.links(to_peers) };
         let config = Arc::clone(&shared.config);
         let intake = IntakeOwner(Arc::clone(&shared.intake));
         let opener = Opener { config, listen, tls, inquiry, kind, intake };

@@ -33,9 +33,10 @@ impl<M: Machine> Member<M> {
     /// becomes a voter by itself when it has caught up. So a member that never starts does no harm.
     ///
     /// # Errors
-    /// [`Error::AlreadyMember`], [`Error::TooManyMembers`], [`Error::InvalidAddress`], or as
+    /// [`Error::AlreadyMember`], [`Error::TooManyMembers`], [`Error::InvalidAddress`], [`Error::NeedsTls`], or as
     /// [`propose`](Self::propose).
     pub async fn add_voter(&self, address: &str) -> Result<(), Error> {
+        self.new_url(address)?;
         self.change(address, |group| group.add(Role::Voter)).await
     }
 
@@ -44,6 +45,7 @@ impl<M: Machine> Member<M> {
     /// # Errors
     /// As [`add_voter`](Self::add_voter).
     pub async fn add_learner(&self, address: &str) -> Result<(), Error> {
+        self.new_url(address)?;
         self.change(address, |group| group.add(Role::Learner)).await
     }
 
@@ -63,6 +65,18 @@ impl<M: Machine> Member<M> {
     /// [`Error::NotMember`], [`Error::WouldLoseMajority`], or as [`propose`](Self::propose).
     pub async fn remove(&self, address: &str) -> Result<(), Error> {
         self.change(address, Current::remove).await
+    }
+
+    /// Gives a member another address. It keeps its data and its vote. Restart it there afterwards: the others
+    /// no longer seek it at `address`. If it is not running, it then needs
+    /// [`Config::moved_from`](crate::Config::moved_from).
+    ///
+    /// # Errors
+    /// [`Error::NotMember`], [`Error::AlreadyMember`], [`Error::InvalidAddress`], [`Error::NeedsTls`], or as
+    /// [`propose`](Self::propose). After an unknown outcome, [`group`](Self::group) shows the address.
+    pub async fn change_address(&self, address: &str, new_address: &str) -> Result<(), Error> {
+        let new_url = &self.new_url(new_address)?;
+        self.change(address, |group| group.change_address(new_url)).await
     }
 
     /// Makes a voter the leader, and waits until it leads. Commands wait meanwhile.
@@ -105,10 +119,19 @@ impl<M: Machine> Member<M> {
         url.ok_or_else(|| Error::InvalidAddress(address.to_owned()))
     }
 
+    /// An address that the group is going to call.
+    fn new_url(&self, address: &str) -> Result<Url, Error> {
+        let url = self.url(address)?;
+        match url.bind_address().map(|(ip, _)| self.shared.config.check_protection(&url, ip)) {
+            Some(Err(_)) => Err(Error::NeedsTls(address_of(&url))),
+            _ => Ok(url),
+        }
+    }
+
     async fn change(
         &self,
         address: &str,
-        plan: fn(&Current) -> Result<MemberChange, Failure>,
+        plan: impl Fn(&Current) -> Result<MemberChange, Failure> + Copy,
     ) -> Result<(), Error> {
         let url = &self.url(address)?;
         // Without this, a wait for the first read could end as an unknown outcome.
@@ -119,7 +142,10 @@ impl<M: Machine> Member<M> {
             let (expected, steps) = (Some(group.configuration.version), vec![plan(&group)?]);
             let change = ConfigurationChange { expected, steps, always_joint: false };
             match run.handle.change_members(change).await {
-                Ok(_) => Ok(()),
+                Ok(_)
+                | Err(ProposeError::Dropped(DropReason::Change(ChangeRefusal::Unchanged))) => {
+                    Ok(())
+                }
                 Err(ProposeError::Dropped(DropReason::Change(refusal))) => Err(match refusal {
                     ChangeRefusal::TooMany => Failure::Final(Error::TooManyMembers),
                     ChangeRefusal::NotCaughtUp(_) => {
@@ -149,9 +175,23 @@ impl Current {
 
     /// The member that the caller has named.
     fn named(&self) -> Result<NodeId, Error> {
+        self.at(&self.url).ok_or_else(|| Error::NotMember(self.address()))
+    }
+
+    fn at(&self, url: &Url) -> Option<NodeId> {
         let roster = Roster { configuration: self.configuration.clone(), ..Roster::default() };
-        let found = roster.find(std::slice::from_ref(&self.url));
-        found.map(|(id, _)| id).ok_or_else(|| Error::NotMember(self.address()))
+        roster.find(std::slice::from_ref(url)).map(|(id, _)| id)
+    }
+
+    fn change_address(&self, new_url: &Url) -> Result<MemberChange, Failure> {
+        let id = self.named().map_err(Failure::Final)?;
+        if self.at(new_url).is_some_and(|other| other != id) {
+            return Err(Failure::Final(Error::AlreadyMember(address_of(new_url))));
+        }
+        let record = &self.configuration.members[&id];
+        let context = Description { peer_urls: vec![new_url.clone()], ..Description::of(record) };
+        let member = quorate_raft::Member { context: context.encode(), ..record.clone() };
+        Ok(MemberChange::Record { id, member })
     }
 
     fn add(&self, role: Role) -> Result<MemberChange, Failure> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_disk::RealDisk;
 use quorate_net::random_u64;
-use quorate_net::socket::Listener;
+use quorate_net::socket::{Hosts, Listener};
 use quorate_net::tls::TlsServer;
 use quorate_net::transport::{Inquiry, Links, PeerListener};
 use quorate_net::url::Url;
@@ -28,7 +28,9 @@ use crate::joining::{Joining, founder};
 use crate::machine::Machine;
 use crate::metrics::Metrics;
 use crate::replicated::{Replicated, Signals};
-use crate::snapshots::{Loaded, Place, SharedKind, Snapshots, distrust_copied_state, mark_open};
+use crate::snapshots::{
+    Loaded, MachineError, Place, SharedKind, Snapshots, distrust_copied_state, mark_open,
+};
 use crate::testing::Partitioned;
 use crate::wording::WORDING;
 use crate::{entry, group, level};
@@ -73,7 +75,7 @@ impl<M: Machine> Opener<M> {
         // Bind first: a member that fails to start must not leave data behind.
         let listeners = vec![PeerListener { listener: self.bind().await?, tls: self.tls.clone() }];
         let Ready { data: (log, Loaded { snapshots, state, meta, .. }), members: known } =
-            Joining { opener: self, waits }.run(&listeners).await?;
+            Joining { opener: self, waits, recorded_address: None }.run(&listeners).await?;
         let (config, own) = (&self.config, NodeId(log.log.identity().member));
         let metrics = Metrics::new(own);
         let mut machine = Replicated::new(state, snapshots.clone(), config.snapshot_after_bytes);
@@ -92,8 +94,7 @@ impl<M: Machine> Opener<M> {
             names: known.members.iter().map(|(&id, member)| (id, group::address(member))).collect(),
             listeners,
             links: &Links { metrics: metrics.peers.clone(), ..self.inquiry.links.clone() },
-            // A member never changes its address.
-            address: "",
+            address: &address_of(&self.inquiry.own[0]),
             doubting: config.doubting,
             mends_entries: true,
             news: &news,
@@ -112,8 +113,11 @@ impl<M: Machine> Opener<M> {
         let partition = config.partition.clone();
         let running = launch.run(|peers, _| Arc::new(Partitioned { peers, own, partition })).await;
         let running = running.map_err(StartError::of_launch)?;
-        if self.kind.is_on_disk() {
-            mark_open(&config.paths().state()).map_err(StartError::storage)?;
+        if self.kind.is_on_disk()
+            && let Err(error) = mark_open(&config.paths().state())
+        {
+            running.stop();
+            return Err(StartError::storage(MachineError::Disk(error)));
         }
         running.handle().set_reinstating(true);
         running.handle().hold_commit_notices();
@@ -126,14 +130,21 @@ impl<M: Machine> Opener<M> {
     async fn bind(&self) -> Result<Listener, StartError> {
         let url = &self.listen;
         let failed = |error| StartError::Listen { address: address_of(url), error };
-        if url.bind_address().is_some() || url.socket_path().is_some() {
-            return bind_with_retries(url).await.map_err(failed);
+        let mut local = url.clone();
+        // Only the program may understand the names of its own connections.
+        let may_be_skipped = self.config.sockets.is_some() && self.config.allows_any_address();
+        if url.bind_address().is_none() && url.socket_path().is_none() && !may_be_skipped {
+            let mut resolved =
+                tokio::net::lookup_host((url.host(), url.port())).await.map_err(failed)?;
+            let found = resolved.next().ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
+            self.config.check_protection(url, found.ip())?;
+            local = Url::new(found.ip().to_string(), found.port());
         }
-        let mut resolved =
-            tokio::net::lookup_host((url.host(), url.port())).await.map_err(failed)?;
-        let local = resolved.next().ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
-        self.config.check_protection(url, local.ip())?;
-        bind_with_retries(&Url::new(local.ip().to_string(), local.port())).await.map_err(failed)
+        let hosts = if self.config.allows_any_address() { Hosts::All } else { Hosts::Loopback };
+        match &self.config.sockets {
+            Some(sockets) => sockets.inlet.listen(hosts).map_err(failed),
+            None => bind_with_retries(&local).await.map_err(failed),
+        }
     }
 
     /// Opens the log and the snapshot.

@@ -4,9 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_net::description::Description;
 use quorate_net::transport::Links;
-use quorate_net::url::Url;
 use quorate_raft::{EntryId, NodeId, Recovered, SnapshotMeta};
 use quorate_raft_runtime::upkeep::{DryDisk, Refusal, Survivor, replay};
 use quorate_wal::LogStart;
@@ -14,7 +12,6 @@ use thiserror::Error;
 
 use crate::config::{Config, address_of};
 use crate::error::StartError;
-use crate::group;
 use crate::machine::{Machine, StateMachine};
 use crate::replicated::Replicated;
 use crate::snapshots::{
@@ -160,13 +157,11 @@ impl<M: Machine> Recovery<M> {
         // Without a record, the recovered group would not know the address of its only member.
         let record = survivor.recovered.configuration().members.get(&id);
         let record = record.ok_or_else(|| StartError::NotMember(address_of(&own)))?;
-        if !Url::lead_to_same(&Description::of(record).peer_urls, &[own]) {
-            return Err(StartError::OtherMember(group::address(record)).into());
-        }
+        config.check_owner(record)?;
         let state = preview(dry_place(config, survivor.log.identity().cluster), &survivor)?;
         Ok(Self {
             survivor,
-            links: Links { tls, ..Links::default() },
+            links: config.links(tls),
             state,
             state_directory: config.paths().state(),
             is_last_survivor: false,

@@ -36,7 +36,7 @@ pub struct Status {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Follower {
-    /// The address that identifies it.
+    /// The address by which calls name it.
     pub address: String,
     /// The last entry that it has on its disk; 0 until it has answered this leader.
     pub stored: u64,

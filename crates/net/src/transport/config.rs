@@ -1,12 +1,15 @@
 //! The settings of a member's connections to its peers.
 
+use std::io;
+
 use quorate_raft::NodeId;
 
 use crate::audience::Audience;
 use crate::identity::Incarnation;
 use crate::metrics::PeerMetrics;
-use crate::socket::Listener;
+use crate::socket::{Connector, Listener, Socket};
 use crate::tls::{TlsClient, TlsServer};
+use crate::url::Url;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerIdentity {
@@ -107,9 +110,22 @@ pub struct Links {
     pub tls: Option<TlsClient>,
     /// Who reads their logs and errors.
     pub audience: Audience,
+    /// Opens their sockets, in place of the system.
+    pub connector: Option<Connector>,
 }
 
 impl Links {
+    /// Opens a socket to a peer, without TLS.
+    ///
+    /// # Errors
+    /// There is no listener, or it cannot be reached.
+    pub async fn connect(&self, url: &Url) -> io::Result<Socket> {
+        match &self.connector {
+            Some(connect) => connect(url).await?.adopt(),
+            None => Socket::connect(url).await,
+        }
+    }
+
     pub(super) fn reword(&self, message: &impl std::fmt::Display) -> String {
         self.audience.reword(message)
     }

@@ -160,7 +160,7 @@ impl Dialer {
 
     /// Reads the greeting at this address, without a timeout.
     pub(super) async fn probe(&self, url: &Url) -> Option<(Stream, Greeting)> {
-        let mut stream = self.secure(url, Socket::connect(url).await.ok()?).await.ok()?;
+        let mut stream = self.secure(url, self.links.connect(url).await.ok()?).await.ok()?;
         stream
             .write_all(&Hello { greets: true, ..self.hello(Purpose::Probe) }.encode())
             .await
@@ -206,7 +206,7 @@ impl Dialer {
         began: Instant,
     ) -> Result<Dialed, DialError> {
         let deadline = Duration::from_millis(self.config.handshake_timeout_ms);
-        let connecting = timeout(deadline, Socket::connect(url)).await;
+        let connecting = timeout(deadline, self.links.connect(url)).await;
         let stream = connecting.map_err(|_elapsed| DialError::Late)??;
         // A peer without room for many bytes is slow, not gone.
         let unacknowledged_ms_max = match purpose {

@@ -1,5 +1,6 @@
 //! Uses the library as programs do: through its public API, with real threads, files and sockets.
 
+mod addresses;
 mod batches;
 mod calls;
 mod copies;

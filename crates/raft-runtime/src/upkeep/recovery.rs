@@ -16,7 +16,6 @@ use quorate_disk::{Disk, RealDisk};
 use quorate_net::description::Description;
 use quorate_net::identity::{ClusterId, Incarnation};
 use quorate_net::mark::{Doubting, Opening, OwnMark};
-use quorate_net::socket::Socket;
 use quorate_net::transport::{Links, RosterError, TransportConfig, ask_roster};
 use quorate_net::url::Url;
 use quorate_raft::{
@@ -307,7 +306,7 @@ async fn ask(member: NodeId, addresses: Vec<Url>, cluster: ClusterId, links: Lin
             // An old release runs too, and its data is just as unknown as that of a paused member.
             Err(RosterError::Late | RosterError::OldRelease) => Reply::Timeout,
             Ok(_) | Err(RosterError::Unknown) => Reply::Absent,
-            Err(_) if listens_with_tls(&address).await => Reply::NeedsCertificates,
+            Err(_) if listens_with_tls(&links, &address).await => Reply::NeedsCertificates,
             Err(_) => Reply::Absent,
         });
         if matches!(replies.last(), Some(Reply::Up(_))) {
@@ -318,12 +317,13 @@ async fn ask(member: NodeId, addresses: Vec<Url>, cluster: ClusterId, links: Lin
 }
 
 /// Whether a request to this address may have failed only for lack of the right certificates.
-async fn listens_with_tls(address: &Url) -> bool {
+async fn listens_with_tls(links: &Links, address: &Url) -> bool {
     /// The first byte of a TLS server's answer to plain text.
     const TLS_ALERT: u8 = 21;
     let probe = async {
-        let mut socket = Socket::connect(address).await.ok()?;
-        if address.is_secure() {
+        let mut socket = links.connect(address).await.ok()?;
+        // A program that shares its port accepts connections also without its member.
+        if address.is_secure() && links.connector.is_none() {
             return Some(true);
         }
         // The others may have turned on TLS since this member stopped.
