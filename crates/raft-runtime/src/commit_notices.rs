@@ -17,7 +17,11 @@ const HOLD_MAX: Duration = Duration::from_millis(1);
 
 /// Holds at most one notice for each follower.
 #[derive(Default)]
-pub(super) struct CommitNotices(BTreeMap<NodeId, Follower>);
+pub(super) struct CommitNotices {
+    followers: BTreeMap<NodeId, Follower>,
+    /// When the first held notice is due.
+    due: Option<Instant>,
+}
 
 #[derive(Default)]
 struct Follower {
@@ -35,24 +39,33 @@ struct Follower {
 impl CommitNotices {
     /// Returns the messages to send now, including the held notices that are due.
     pub(super) fn filter(&mut self, messages: Vec<Envelope>, now: Instant) -> Vec<Envelope> {
+        let is_of_log = |it: &Envelope| {
+            matches!(it.message, Message::AppendRequest { .. } | Message::ReadResponse { .. })
+        };
+        if self.due.is_none() && !messages.iter().any(is_of_log) {
+            return messages;
+        }
         let mut sent = Vec::with_capacity(messages.len());
         for envelope in messages {
-            self.0.entry(envelope.to).or_default().pass(envelope, now, &mut sent);
+            self.followers.entry(envelope.to).or_default().pass(envelope, now, &mut sent);
         }
-        for follower in self.0.values_mut().filter(|it| it.due().is_some_and(|due| due <= now)) {
+        for follower in
+            self.followers.values_mut().filter(|it| it.due().is_some_and(|due| due <= now))
+        {
             follower.release(&mut sent);
         }
+        self.due = self.followers.values().filter_map(Follower::due).min();
         sent
     }
 
     /// When to call `filter` again.
     pub(super) fn due(&self) -> Option<Instant> {
-        self.0.values().filter_map(Follower::due).min()
+        self.due
     }
 
     /// Forgets the peers that are no members, unless a notice waits for them.
     pub(super) fn keep(&mut self, is_member: impl Fn(&NodeId) -> bool) {
-        self.0.retain(|id, follower| is_member(id) || follower.held.is_some());
+        self.followers.retain(|id, follower| is_member(id) || follower.held.is_some());
     }
 }
 

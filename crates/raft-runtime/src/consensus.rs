@@ -25,7 +25,7 @@ use super::error::{ProposeError, ReadError, StopReason};
 use super::forwards::Forwards;
 use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Waiter};
 use super::mailbox::Taken;
-use super::marking::note_position;
+use super::publisher::Publisher;
 use super::shared::Shared;
 use super::sharing::{OpenEntry, UNAPPLIED_COMMANDS_MAX};
 use super::snapshots::{Outgoing, Urgencies};
@@ -53,6 +53,7 @@ pub(super) struct Consensus<M: HostedMachine> {
     has_reborn: bool,
     /// As it was published last.
     repair_status: RepairStatus,
+    publisher: Publisher,
     notices: CommitNotices,
     spare_followers: SpareFollowers,
     batches: Option<Batches<M::Response>>,
@@ -124,6 +125,7 @@ impl<M: HostedMachine> Consensus<M> {
             member,
             has_reborn,
             repair_status,
+            publisher: Publisher::default(),
             notices,
             spare_followers,
             batches: None,
@@ -140,9 +142,13 @@ impl<M: HostedMachine> Consensus<M> {
 
     /// Passes all inputs that are due to the host, and carries out its actions. Returns when the next
     /// step is due even without an input.
-    pub(super) fn step(&mut self, result: Option<Event>) -> Result<Option<Instant>, Ended> {
-        let (now, mut inputs) = (Instant::now(), std::mem::take(&mut self.inputs));
-        let is_late = |due| now.saturating_duration_since(due) > HEARTBEAT_DELAY_MAX;
+    pub(super) fn step(
+        &mut self,
+        result: Option<Event>,
+        now: Instant,
+    ) -> Result<Option<Instant>, Ended> {
+        let mut inputs = std::mem::take(&mut self.inputs);
+        let is_late = |due| now > due && now - due > HEARTBEAT_DELAY_MAX;
         if self.timer_due.is_some_and(is_late)
             && self.host.replica().node().role().role == Role::Leader
         {
@@ -156,17 +162,17 @@ impl<M: HostedMachine> Consensus<M> {
         self.take_due_batches(now);
         self.pass_to_host(&mut inputs, now);
         self.inputs = inputs;
-        self.act().map_err(Ended::Failed)?;
+        self.act(now).map_err(Ended::Failed)?;
         if self.apply_pause.take_wake(now, || self.host.waiting_reads().next().is_some()) {
             self.shared.applies.wake_reader();
         }
-        Ok(self.next_due())
+        Ok(self.next_due(now))
     }
 
     /// Also tells the callers how many of them the next round waits for.
-    fn next_due(&mut self) -> Option<Instant> {
+    fn next_due(&mut self, now: Instant) -> Option<Instant> {
         self.timer_due = self.host.next_deadline().and_then(|at| self.clock.instant(at));
-        let (requests, now) = (&self.shared.requests, Instant::now());
+        let requests = &self.shared.requests;
         let goal = self.pace.goal(self.in_progress(), now);
         let missing = self.forwards.missing(goal.requests);
         requests.wake_at(missing);
@@ -178,9 +184,9 @@ impl<M: HostedMachine> Consensus<M> {
     }
 
     fn take_due_batches(&mut self, now: Instant) {
-        self.host.drop_queued(|it| matches!(it, Waiter::Batch(batch) if batch.is_abandoned()));
-        let queued = self.queued();
         let Some(batches) = &mut self.batches else { return };
+        self.host.drop_queued(|it| matches!(it, Waiter::Batch(batch) if batch.is_abandoned()));
+        let queued = self.host.queued().map(Waiter::callers).sum();
         batches.take_due(queued, now, &self.shared.metrics, |taken| {
             let batches::Taken { data, deadline, waiter } = taken;
             self.host.enqueue(data, self.clock.at(deadline), Waiter::Batch(Box::new(waiter)));
@@ -205,6 +211,10 @@ impl<M: HostedMachine> Consensus<M> {
         for input in inputs.extract_if(.., |input| self.batches.is_none() && is_forward(input)) {
             let Input::Event(Event::Peer(forward)) = input else { unreachable!("it is a forward") };
             self.forwards.push(forward, count, now);
+        }
+        // Most steps are for the answer of a peer or a thread.
+        if self.shared.requests.count() == 0 && self.forwards.commands() == 0 {
+            return;
         }
         let in_progress = self.in_progress();
         let (requests, forwards, pace) =
@@ -300,7 +310,7 @@ impl<M: HostedMachine> Consensus<M> {
     }
 
     /// Carries out the host's actions. Fails if the member must stop.
-    fn act(&mut self) -> Result<(), StopReason> {
+    fn act(&mut self, now: Instant) -> Result<(), StopReason> {
         let mut messages = Vec::new();
         let mut stop = None;
         let actions = self.host.take_actions();
@@ -354,8 +364,8 @@ impl<M: HostedMachine> Consensus<M> {
         }
         self.fail_unsent();
         // First, because a peer may act on a message before this thread goes on.
-        self.publish_status();
-        self.send(messages);
+        self.publisher.publish(&self.shared, self.host.replica());
+        self.send(messages, now);
         match stop {
             None => self.repair(),
             Some(StopCause::Fault(fault)) => Err(StopReason::Fault(fault)),
@@ -376,15 +386,15 @@ impl<M: HostedMachine> Consensus<M> {
         }
     }
 
-    fn send(&mut self, mut messages: Vec<Envelope>) {
+    fn send(&mut self, mut messages: Vec<Envelope>, now: Instant) {
         if self.shared.holds_notices.load(Ordering::Relaxed) {
-            messages = self.notices.filter(messages, Instant::now());
+            messages = self.notices.filter(messages, now);
         }
         // A host without batches has watchers at its followers, which would wait for held entries.
         if self.batches.is_some() {
             let (commands, node) = (self.queued(), self.host.replica().node());
             let spare = self.spare_followers.choose(node, commands);
-            messages = self.spare_followers.filter(messages, &spare, Instant::now());
+            messages = self.spare_followers.filter(messages, &spare, now);
         }
         if !messages.is_empty() {
             self.transport.send(messages);
@@ -401,38 +411,6 @@ impl<M: HostedMachine> Consensus<M> {
         }
         let mut actions = self.host.take_repair_actions().into_iter();
         actions.try_for_each(|action| self.shared.carry_out(&*self.transport, action))
-    }
-
-    fn publish_status(&self) {
-        let replica = self.host.replica();
-        if self.shared.is_quarantined.load(Ordering::Relaxed) && !replica.node().is_quarantined() {
-            self.shared.is_quarantined.store(false, Ordering::Relaxed);
-            tracing::info!("this member has caught up after the loss of its data, and votes again");
-        }
-        let readiness = replica.readiness();
-        self.shared
-            .readiness
-            .send_if_modified(|held| std::mem::replace(held, readiness) != readiness);
-        let status = replica.status();
-        let role = status.role;
-        // First, because the tasks that are woken below may read it.
-        if *self.shared.current_role.read() != role {
-            *self.shared.current_role.write() = role;
-        }
-        self.shared.status.send_if_modified(|held| {
-            let leader = status.role.leader;
-            if leader.is_some() && leader != held.role.leader {
-                self.shared.metrics.leader_changes.inc();
-            }
-            if let Some(mark) = self.shared.mark().filter(|_| held.commit != status.commit) {
-                note_position(mark, replica.node());
-            }
-            let changed = *held != status;
-            *held = status;
-            changed
-        });
-        // After the status, which the woken tasks may read.
-        self.shared.role.send_if_modified(|held| std::mem::replace(held, role) != role);
     }
 
     fn apply(&mut self, entries: Vec<(Entry, Option<Waiter<M>>)>) {

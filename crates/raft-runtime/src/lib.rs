@@ -60,6 +60,7 @@ mod marking;
 mod memory_log;
 mod metrics;
 mod old_data;
+mod publisher;
 mod query;
 mod questions;
 mod repair;

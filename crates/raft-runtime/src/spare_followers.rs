@@ -32,6 +32,8 @@ const CALLERS_STAY: Duration = Duration::from_millis(100);
 pub(super) struct SpareFollowers {
     followers: BTreeMap<NodeId, Follower>,
     steps: u64,
+    /// When the first held message is due.
+    due: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -117,12 +119,13 @@ impl SpareFollowers {
         {
             follower.release(&mut sent);
         }
+        self.due = self.followers.values().filter_map(Follower::due).min();
         sent
     }
 
     /// When to call `filter` again.
     pub(super) fn due(&self) -> Option<Instant> {
-        self.followers.values().filter_map(Follower::due).min()
+        self.due
     }
 
     /// Forgets the peers that are no members, unless messages wait for them.

@@ -73,7 +73,8 @@ impl<M: HostedMachine> Stepper<M> {
             self.shared.stop(PANICKED);
             return Next::End;
         };
-        state.timer = self.step(&mut state, None);
+        let now = Instant::now();
+        state.timer = self.step(&mut state, None, now);
         if state.consensus.is_none() {
             return Next::End;
         }
@@ -83,7 +84,7 @@ impl<M: HostedMachine> Stepper<M> {
             }
             timer.as_mut().poll(context).is_ready()
         };
-        let is_due = state.timer.is_some_and(|due| due <= Instant::now() || is_over(due));
+        let is_due = state.timer.is_some_and(|due| due <= now || is_over(due));
         if is_due || self.shared.inputs.poll_ready(context).is_ready() {
             Next::Step
         } else {
@@ -92,8 +93,8 @@ impl<M: HostedMachine> Stepper<M> {
     }
 
     /// Returns when the next step is due.
-    fn step(&self, state: &mut State<M>, result: Option<Event>) -> Option<Instant> {
-        match state.consensus.as_mut()?.step(result) {
+    fn step(&self, state: &mut State<M>, result: Option<Event>, now: Instant) -> Option<Instant> {
+        match state.consensus.as_mut()?.step(result, now) {
             Ok(due) => due,
             Err(ended) => {
                 if let Ended::Failed(reason) = ended {
@@ -111,7 +112,7 @@ impl<M: HostedMachine> TakesResults for Stepper<M> {
         let Ok(mut state) = self.state.try_lock() else { return Some(result) };
         // The step may start tasks of the transport.
         let _entered = self.shared.consensus_runtime.enter();
-        if let Some(due) = self.step(&mut state, Some(result))
+        if let Some(due) = self.step(&mut state, Some(result), Instant::now())
             && state.timer.is_none_or(|timer| due < timer)
         {
             state.timer = Some(due);

@@ -78,8 +78,10 @@ impl Pace {
 
     /// The goal while earlier rounds have this many requests in progress.
     pub fn goal(&self, in_progress: usize, now: Instant) -> Goal {
-        let busy_until = self.previous_round + BUSY_WAIT_MAX;
-        if in_progress >= BUSY_REQUESTS_MIN && now < busy_until {
+        if in_progress >= BUSY_REQUESTS_MIN
+            && let busy_until = self.previous_round + BUSY_WAIT_MAX
+            && now < busy_until
+        {
             return Goal { requests: usize::MAX, until: Some(busy_until) };
         }
         // The slowest quarter keeps the client threads at work during the round.
