@@ -84,8 +84,8 @@ pub enum Error {
     /// This text is not an address.
     #[error("{0:?} is not an address: use HOST:PORT")]
     InvalidAddress(String),
-    /// This address is beyond loopback, and the member has neither [TLS](crate::Config::tls) nor
-    /// [consent](crate::Config::insecure) to do without it.
+    /// This IP address is beyond loopback, and the member has neither [TLS](crate::Config::tls) nor
+    /// [consent](crate::Config::insecure) to do without it. A host name is checked when its member starts.
     #[error(
         "{0} is beyond loopback, and this group has no TLS: start its members with Config::insecure"
     )]

@@ -51,7 +51,8 @@ impl<M: Machine> Joining<'_, M> {
 
     fn has_run_at_its_address(&self) -> bool {
         let found = FoundMark::read(&self.opener.config.directory).ok().flatten();
-        found.is_some_and(|it| it.mark.address == address_of(&self.opener.inquiry.own[0]))
+        let url = found.and_then(|it| self.opener.config.member_url(&it.mark.address));
+        url.is_some_and(|url| url.leads_to_same(&self.opener.inquiry.own[0]))
     }
 }
 
@@ -115,6 +116,9 @@ impl<M: Machine> Host for Joining<'_, M> {
     }
 
     fn explain(&self, obstacle: Obstacle, heard: &mut Heard) -> StartError {
+        if let Some(recorded) = &self.recorded_address {
+            return StartError::OtherMember(recorded.clone());
+        }
         let Inquiry { own, peers, .. } = &self.opener.inquiry;
         match (obstacle, heard.answers.old_peer()) {
             (Obstacle::SecondCluster, _) => {
@@ -122,10 +126,7 @@ impl<M: Machine> Host for Joining<'_, M> {
             }
             (Obstacle::Expected, _) => StartError::PeersNeeded,
             (Obstacle::OtherFounders, _) => StartError::OtherFounders,
-            (Obstacle::Unlisted, _) => match &self.recorded_address {
-                Some(recorded) => StartError::OtherMember(recorded.clone()),
-                None => StartError::NotMember(address_of(&own[0])),
-            },
+            (Obstacle::Unlisted, _) => StartError::NotMember(address_of(&own[0])),
             (_, Some(url)) => StartError::OldPeer { address: address_of(url) },
             (_, None) => {
                 let other_group = || (peers[0].clone(), RosterError::Unknown);

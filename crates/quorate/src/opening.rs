@@ -9,7 +9,7 @@ use quorate_disk::RealDisk;
 use quorate_net::random_u64;
 use quorate_net::socket::{Hosts, Listener};
 use quorate_net::tls::TlsServer;
-use quorate_net::transport::{Inquiry, Links, PeerListener};
+use quorate_net::transport::{Inquiry, Links, PeerListener, Roster};
 use quorate_net::url::Url;
 use quorate_raft::{Configuration, ElectionTimeout, NodeId};
 use quorate_raft_runtime::upkeep::start::{self, Ready};
@@ -94,7 +94,7 @@ impl<M: Machine> Opener<M> {
             names: known.members.iter().map(|(&id, member)| (id, group::address(member))).collect(),
             listeners,
             links: &Links { metrics: metrics.peers.clone(), ..self.inquiry.links.clone() },
-            address: &address_of(&self.inquiry.own[0]),
+            address: &self.marked_address(&known),
             doubting: config.doubting,
             mends_entries: true,
             news: &news,
@@ -127,6 +127,13 @@ impl<M: Machine> Opener<M> {
         Ok(Started { running, snapshots, signals, metrics, scrubber, known })
     }
 
+    /// The address for the mark. Another spelling of the recorded address is no move.
+    fn marked_address(&self, members: &Configuration) -> String {
+        let roster = Roster { configuration: members.clone(), ..Roster::default() };
+        let record = roster.find(&self.inquiry.own);
+        record.map_or_else(|| address_of(&self.inquiry.own[0]), |(_, it)| group::address(it))
+    }
+
     async fn bind(&self) -> Result<Listener, StartError> {
         let url = &self.listen;
         let failed = |error| StartError::Listen { address: address_of(url), error };
@@ -141,10 +148,11 @@ impl<M: Machine> Opener<M> {
             local = Url::new(found.ip().to_string(), found.port());
         }
         let hosts = if self.config.allows_any_address() { Hosts::All } else { Hosts::Loopback };
-        match &self.config.sockets {
-            Some(sockets) => sockets.inlet.listen(hosts).map_err(failed),
-            None => bind_with_retries(&local).await.map_err(failed),
-        }
+        let bind = async || match &self.config.sockets {
+            Some(sockets) => sockets.inlet.listen(hosts),
+            None => Listener::bind(&local).await,
+        };
+        bind_with_retries(bind).await.map_err(failed)
     }
 
     /// Opens the log and the snapshot.
@@ -172,16 +180,16 @@ impl<M: Machine> Opener<M> {
 }
 
 /// After a restart, a child that the program is spawning can hold the old socket until its `exec`.
-async fn bind_with_retries(url: &Url) -> io::Result<Listener> {
+async fn bind_with_retries(bind: impl AsyncFn() -> io::Result<Listener>) -> io::Result<Listener> {
     for _ in 0..BIND_RETRIES_MAX {
-        match Listener::bind(url).await {
+        match bind().await {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
                 tokio::time::sleep(BIND_PAUSE).await;
             }
             bound => return bound,
         }
     }
-    Listener::bind(url).await
+    bind().await
 }
 
 fn replica_config(config: &Config, member: NodeId) -> ReplicaConfig {
@@ -231,7 +239,8 @@ mod tests {
             tokio::time::sleep(BIND_PAUSE).await;
             drop(old);
         };
-        let (bound, ()) = tokio::join!(bind_with_retries(&url), closing);
+        let (bound, ()) =
+            tokio::join!(bind_with_retries(async || Listener::bind(&url).await), closing);
         assert!(bound.is_ok());
     }
 }

@@ -32,7 +32,7 @@ impl<M: Machine> Member<M> {
     }
 
     /// As [`read`](Self::read), and also passes the position of that state. The [`applied`](Self::applied)
-    /// commands after it are exactly those that the state lacks.
+    /// commands after it are exactly the commands that the state lacks.
     ///
     /// # Errors
     /// As there.

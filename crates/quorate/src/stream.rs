@@ -220,7 +220,7 @@ impl<M: Machine> Page<M> {
         let after = std::mem::replace(&mut self.end, Position::end_of(entry.id));
         let Payload::Command { data, .. } = entry.payload else { return Ok(()) };
         let data = Bytes::from_owner(data);
-        // An entry of an unknown kind is one that a peer's state has covered.
+        // The member has not applied an entry of an unknown kind, but got its effect with a peer's state.
         let Some(mut commands) = Entry::decode(&data).ok_or(LOST)?.commands(entry.id) else {
             return Ok(());
         };

@@ -7,7 +7,7 @@ use super::{Finding, Source, production};
 
 /// The maximum number of lines without unit tests. Longer files have more than one concern.
 const PRODUCTION_LINES_MAX: usize = 600;
-/// A test of its crate generates it.
+/// No person writes this file.
 const GENERATED: &str = "crates/net/proto/quorate.peer.rs";
 /// The maximum size of a file. Larger files are data, which does not belong here.
 const BYTES_MAX: usize = 512 * 1024;

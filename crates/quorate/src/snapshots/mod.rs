@@ -167,7 +167,7 @@ impl<M: Machine> Clone for Snapshots<M> {
 struct Directory<M: Machine> {
     place: Place,
     kind: SharedKind<M>,
-    /// The directory of a state on disk, and the unusable ones that a peer's state will replace too.
+    /// The directory of a state on disk, and unusable directories, which a peer's state will replace too.
     states: Mutex<Vec<PathBuf>>,
     next_serial: AtomicU64,
     latest: Mutex<Latest>,

@@ -164,7 +164,7 @@ impl Group {
     fn expect_agreement(&mut self) -> String {
         let summary = "SELECT count(*) - count(DISTINCT n), sum(is_awaited), sum(n), \
                        (SELECT count(*) || '/' || sum(length(v)) FROM pages) FROM numbers";
-        // This statement follows all earlier ones that can still be applied.
+        // This statement follows all earlier statements that can still be applied.
         self.at(0).insist("DELETE FROM pages WHERE k < 0");
         let running = self.processes.iter_mut().flatten();
         let answers = Vec::from_iter(running.map(|process| process.insist(summary)));
