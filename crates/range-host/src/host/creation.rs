@@ -55,7 +55,7 @@ impl Host {
         self.doubt(record.id());
         // A start has thousands of replicas, which must not all campaign at once.
         self.groups.rest(record.id());
-        self.turns.queue.insert(record.id());
+        self.groups.queue_turn(record.id());
     }
 
     /// Starts the right half of the split that `left` has applied at `index`.

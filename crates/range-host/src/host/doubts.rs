@@ -23,6 +23,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use quorate_raft::{LogIndex, NodeId};
+use quorate_raft_groups::Group as _;
 use quorate_range_placement::{Descriptor, MergeRole, NodeNumber, RangeId, ReplicaId};
 use quorate_replica::repair::RepairEvent;
 
@@ -159,13 +160,15 @@ impl Host {
         // These splits may lie beyond the entries that the suspects wait for.
         doubts.suspects.clear();
         let affected = self.groups.iter().filter(|it| it.leads() && doubts.must_not_serve(it));
-        self.turns.queue.extend(affected.map(|group| group.descriptor.id));
+        for range in Vec::from_iter(affected.map(|group| group.descriptor.id)) {
+            self.groups.queue_turn(range);
+        }
     }
 
     pub(super) fn release(&mut self, range: RangeId, later: Option<ReplicaId>) {
         let Some(group) = self.groups.touch(range) else { return };
         group.raft.release(later.map(|peer| NodeId(peer.into())));
-        self.turns.queue.insert(range);
+        self.groups.queue_turn(range);
     }
 
     pub(super) fn doubted_ranges(&self) -> impl Iterator<Item = RangeId> {
@@ -222,7 +225,7 @@ impl Host {
     pub(super) fn awaits_silent_nodes(&self, group: &Group) -> bool {
         let Some(doubts) = &self.doubts else { return false };
         let is_silent = |member: &NodeId| {
-            !self.reachable.contains(&node_of(*member))
+            !self.groups.is_reachable(node_of(*member))
                 && !self.is_waived(group.descriptor.id, *member)
         };
         let unheard = group.node().unheard_members();
@@ -248,7 +251,7 @@ impl Host {
         for (range, member) in members {
             if let Some(progress) = self.progress(range) {
                 progress.waived.insert(NodeId(member.into()));
-                self.turns.queue.insert(range);
+                self.groups.queue_turn(range);
             }
         }
     }
@@ -259,7 +262,7 @@ impl Host {
         for &range in doubts.replicas.keys() {
             let group = self.groups.touch(range).expect("a doubted replica runs");
             group.raft.repair_event(RepairEvent::Vouched);
-            self.turns.queue.insert(range);
+            self.groups.queue_turn(range);
         }
     }
 

@@ -3,6 +3,7 @@
 
 use quorate_raft::{EntryId, Term};
 use quorate_raft_founding::elections::Position;
+use quorate_raft_groups::Group as _;
 use quorate_range_placement::RangeId;
 
 use super::Host;

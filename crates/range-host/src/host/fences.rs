@@ -35,6 +35,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_raft_groups::Group as _;
 use quorate_range_placement::recovery::Damage;
 use quorate_range_placement::system::Recovery;
 use quorate_range_placement::{MergeRole, RangeId};
@@ -167,9 +168,9 @@ impl Host {
     /// Raft would ask the same voter each time, and a fenced one ignores that. Before the end of a merge,
     /// no snapshot heals it either, and only an intact leader can end the merge.
     fn try_next_successor(&mut self, range: RangeId) {
-        let group = self.groups.running(range);
+        let group = self.groups.get(range).expect("the replica runs");
         let Some(asked) = group.successor.filter(|_| group.leads()) else { return };
-        let is_peer = |node: &_| *node != self.process.node && self.reachable.contains(node);
+        let is_peer = |node: &_| *node != self.process.node && self.groups.is_reachable(*node);
         // Go round the voters: the lowest number after the last one asked, or else the lowest of all.
         let next =
             group.descriptor.voters().filter(is_peer).min_by_key(|&node| (node <= asked, node));

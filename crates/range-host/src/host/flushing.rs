@@ -26,6 +26,7 @@
 use std::collections::VecDeque;
 
 use quorate_raft::Millis;
+use quorate_raft_groups::Group as _;
 use quorate_range_placement::RangeId;
 
 use super::Host;

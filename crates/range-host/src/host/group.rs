@@ -7,7 +7,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_raft::{LogIndex, Millis, Node, NodeId, Role, Term};
+use quorate_raft::{LogIndex, Millis, Node, NodeId, Term};
+use quorate_raft_groups::Group as _;
 use quorate_range_placement::{Descriptor, MergeRole, NodeNumber, Process};
 use quorate_replica::{Event, HostConfig, Replica};
 use quorate_wal::shared::GroupLog;
@@ -127,20 +128,8 @@ impl Group {
         self.raft.event(Event::Applied(applied.last.index));
     }
 
-    /// The voters, and during a swap also the earlier ones. A decision needs a majority of each.
-    pub(super) fn electorates(&self) -> impl Iterator<Item = &BTreeSet<NodeId>> {
-        let configuration = self.node().configuration();
-        [&configuration.voters, &configuration.outgoing]
-            .into_iter()
-            .filter(|voters| !voters.is_empty())
-    }
-
     pub(super) fn votes(&self) -> bool {
         self.node().configuration().is_voter(self.node().id())
-    }
-
-    pub(super) fn leads(&self) -> bool {
-        self.node().role().role == Role::Leader
     }
 
     /// Whether it leads this term, and so has applied everything from earlier terms.

@@ -40,9 +40,10 @@ impl Host {
     pub(super) fn transfer(&mut self, range: RangeId, to: Option<NodeNumber>) {
         // Raft gives a transfer up after an election timeout, so its clock must run that long.
         let awake_ms = self.config.election_timeout_ms + self.config.heartbeat_ms;
-        let Some(group) = self.groups.wake_for(range, awake_ms) else { return };
+        self.groups.wake_for(range, awake_ms);
+        let Some(group) = self.groups.get(range) else { return };
         let voters = &group.node().configuration().voters;
-        let is_fit = |node| self.reachable.contains(&node) && to.is_none_or(|to| to == node);
+        let is_fit = |node| self.groups.is_reachable(node) && to.is_none_or(|to| to == node);
         // The range takes no writes until the successor has caught up.
         let followers = group.node().progress().filter(|peer| {
             voters.contains(&peer.id)
@@ -57,7 +58,7 @@ impl Host {
             (self.healthy.contains(&node), keeps_up, peer.matched, u64::from(node.0) ^ range.0)
         });
         if let Some(best) = best {
-            group.raft.event(Event::TransferLeadership(best.id));
+            self.groups.event(range, Event::TransferLeadership(best.id));
         }
     }
 

@@ -6,12 +6,12 @@
 //!
 //! # Example: a write on a leader
 //!
-//! 1. [`Host::request`] gets the proposal, and *touches* its replica ([`groups`]).
+//! 1. [`Host::request`] gets the proposal, and *touches* its replica in the scheduler ([`Groups`]).
 //! 2. [`Host::take_outputs`] steps that replica, and turns Raft's [`actions`] into messages and a job
 //!    for the log.
 //! 3. Later batches bring the log's result and a follower's acknowledgement. The entry is committed, and
 //!    goes to the applier, which answers the proposer.
-//! 4. A [flush](flushing) stores its rows. Only then may the log [discard](truncation) the entry.
+//! 4. A [flush](flushing) stores its rows. Only then may the log [discard](Truncation) the entry.
 //!
 //! # Backpressure
 //!
@@ -24,10 +24,10 @@
 //!
 //! | subject | modules |
 //! |---|---|
-//! | stepping | [`group`], [`groups`], [`actions`], [`barriers`] |
-//! | storage | [`flushing`], [`truncation`] |
+//! | stepping | [`group`], [`scheduling`], [`actions`], [`barriers`] |
+//! | storage | [`flushing`] |
 //! | life cycle | [`creation`], [`membership`], [`snapshot_receiver`], [`exports`], [`removals`] |
-//! | idle ranges and overload | [`rest`], [`turns`], [`sickness`] |
+//! | overload | [`sickness`] |
 //! | damage | [`repairs`] for the log, [`fences`] for rows, [`recovery`] for lost majorities |
 //! | copies of disks | [`doubts`], [`forks`], [`elections`] |
 
@@ -41,22 +41,20 @@ mod fences;
 mod flushing;
 mod forks;
 mod group;
-mod groups;
 mod invariants;
 mod membership;
 mod recovery;
 mod removals;
 mod repairs;
-mod rest;
+mod scheduling;
 mod sickness;
 mod snapshot_receiver;
-mod truncation;
-mod turns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 
 use quorate_raft::{Envelope, Load, LogIndex, Millis, NodeId, Term};
+use quorate_raft_groups::{Groups, Truncation};
 use quorate_range_placement::{FormatLevel, NodeNumber, Process, RangeId, ReplicaId, Settings};
 use quorate_replica::Event;
 use quorate_wal::shared::{GroupLog, GroupWrite};
@@ -70,12 +68,9 @@ use self::fences::Fences;
 use self::flushing::Pipeline;
 use self::forks::Fork;
 use self::group::Group;
-use self::groups::Groups;
 use self::removals::Removals;
 pub use self::sickness::Duty;
 use self::snapshot_receiver::SnapshotReceiver;
-use self::truncation::Truncation;
-use self::turns::Turns;
 use crate::command::{Outcome, Proposal};
 use crate::config::Config;
 use crate::error::HostError;
@@ -160,7 +155,7 @@ pub struct Host {
     process: Process,
     now: Millis,
     pressure: Pressure,
-    groups: Groups,
+    groups: Groups<Group>,
     /// The logs of ranges whose state is yet to come, from a split or a snapshot.
     dormant: BTreeMap<RangeId, GroupLog>,
     early: EarlyMessages,
@@ -178,17 +173,12 @@ pub struct Host {
     move_bytes_per_second: u64,
     level: FormatLevel,
     removals: Removals,
-    turns: Turns,
-    /// When to search for groups that have rested too long.
-    rest_sweep_due: Millis,
     doubts: Option<Doubts>,
     forks: BTreeMap<RangeId, Fork>,
     /// The latest election that was reported.
     system_term_won: Term,
     /// A range that a recovery has created, until it is flushed.
     creating: Option<Record>,
-    /// The peers that answer.
-    reachable: BTreeSet<NodeNumber>,
     /// The peers that answer, and are fit to lead.
     healthy: BTreeSet<NodeNumber>,
     duty: Duty,
@@ -213,7 +203,7 @@ impl Host {
             process,
             now,
             pressure: Pressure::default(),
-            groups: Groups::new(now, config.rest_after_ms),
+            groups: Groups::new(process.node, now, config.rest_after_ms, config.woken_max),
             dormant: logs,
             early: EarlyMessages::default(),
             log_jobs: Vec::new(),
@@ -221,20 +211,17 @@ impl Host {
             loads: VecDeque::new(),
             loads_running: 0,
             pipeline: Pipeline::default(),
-            truncation: Truncation::Idle,
+            truncation: Truncation::default(),
             receiver: SnapshotReceiver::new(process.boot),
             fences: Fences::default(),
             outgoing: BTreeMap::new(),
             move_bytes_per_second: Settings::default().move_bytes_per_second,
             level: FormatLevel::ONE,
             removals: Removals::default(),
-            turns: Turns::new(config.woken_max),
-            rest_sweep_due: now,
             doubts: None,
             forks: BTreeMap::new(),
             system_term_won: Term(0),
             creating: None,
-            reachable: BTreeSet::from([process.node]),
             healthy: BTreeSet::new(),
             duty: Duty::Full,
             lagged_at: now,
@@ -250,8 +237,7 @@ impl Host {
     pub fn begin(&mut self, now_ms: u64, pressure: Pressure) {
         self.now = self.now.max(Millis(now_ms));
         self.pressure = pressure;
-        self.groups.now = self.now;
-        self.groups.is_behind = self.stats.backlog_bytes >= self.config.backlog_bytes_max;
+        self.groups.begin(self.now, self.stats.backlog_bytes >= self.config.backlog_bytes_max);
     }
 
     /// When the next batch must begin, even without an input.
@@ -284,7 +270,7 @@ impl Host {
     pub fn stats(&self) -> Stats {
         let is_catching_up =
             self.now.since(self.lagged_at) < CAUGHT_UP_MS || self.has_doubted_replicas();
-        Stats { is_catching_up, resting: self.groups.resting_count, ..self.stats }
+        Stats { is_catching_up, resting: self.groups.resting_count(), ..self.stats }
     }
 
     /// Handles a request of one of the node's tasks.
@@ -303,7 +289,7 @@ impl Host {
             Request::Change { range, configuration, change, reply } => {
                 self.change(range, configuration, change, reply);
             }
-            Request::Wake(range) => self.wake_out_of_turn(range),
+            Request::Wake(range) => self.groups.wake_out_of_turn(range),
             Request::Retire { range, proof } => self.retire(range, proof),
             Request::Inventory(reply) => drop(reply.send(Ok(self.inventory()))),
             Request::Force { range, version, recovery, learners } => {
@@ -467,7 +453,6 @@ impl Host {
             self.tick();
         }
         // Step the replicas first, because all that follows starts the work that they have queued.
-        self.wake_queued();
         self.groups.run_timers();
         self.step_touched()?;
         // The log will sync anyway, so the lazy proposals can join at no cost.
@@ -491,11 +476,10 @@ impl Host {
         self.tick_due = Millis((self.now.0 + 1).next_multiple_of(TICK_MS));
         self.is_log_due |= !self.log_jobs.is_empty();
         self.find_absent();
-        if self.stats().is_catching_up && self.has_waiting_followers() {
+        if self.stats().is_catching_up && self.groups.has_waiting_followers() {
             self.lagged_at = self.now;
         }
-        self.review_turns();
-        self.queue_long_rests();
+        self.review_rests();
         if self.duty == Duty::Reduced {
             self.shed_leaderships();
         }

@@ -21,6 +21,7 @@ use quorate_raft::{
     Configuration, Entry, EntryId, Envelope, GroupId, LogIndex, Member, Message, NodeId, Payload,
     RequestId, Term,
 };
+use quorate_raft_groups::electorates;
 use quorate_range_mvcc::RangeState;
 use quorate_range_placement::recovery::{Inventory, LogState, Survivor};
 use quorate_range_placement::system::{self, Recovery};
@@ -41,8 +42,8 @@ impl Host {
     pub(super) fn inventory(&self) -> Inventory {
         let replicas = self.groups.iter().map(|group| {
             let status = group.node().status();
-            let electorates =
-                group.electorates().map(|voters| voters.iter().map(|id| id.0.into()).collect());
+            let electorates = electorates(group.node())
+                .map(|voters| voters.iter().map(|id| id.0.into()).collect());
             let repair = group.raft.repair_status();
             let log = match repair.owed {
                 _ if self.awaits_silent_nodes(group) => LogState::Blocked,

@@ -55,7 +55,7 @@ impl Host {
                 if self.is_waived(range, peer) && self.groups.running(range).node().is_doubtful() {
                     let answer = Answer::Unsupported;
                     self.repair_event(range, RepairEvent::Answered { peer, round, answer });
-                } else if self.reachable.contains(&node_of(peer)) {
+                } else if self.groups.is_reachable(node_of(peer)) {
                     self.send(node_of(peer), Message::AskLog { range, round: round.0, from, to });
                 } else {
                     self.repair_event(

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_raft::{Message, NodeId, ProgressState};
+use quorate_raft_groups::Group as _;
 use quorate_range_placement::NodeNumber;
 
 use super::group::Group;

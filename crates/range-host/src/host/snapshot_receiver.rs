@@ -213,7 +213,7 @@ impl Host {
         {
             // The replica may have caught up while the offer waited.
             let commit = self.groups.get(range).map(|group| group.node().status().commit);
-            let is_useful = commit < Some(wanted.at_least) && self.reachable.contains(&wanted.from);
+            let is_useful = commit < Some(wanted.at_least) && self.groups.is_reachable(wanted.from);
             if is_useful || wanted.is_repair {
                 self.receiver.transfer_last = self.receiver.transfer_last.wrapping_add(1);
                 self.receiver.is_hurried = false;
@@ -268,7 +268,7 @@ impl Host {
             self.lagged_at = self.now;
         }
         let waits_for_sender = matches!(receiving.step, Step::Opening | Step::Fetching(_));
-        let is_gone = !self.reachable.contains(&receiving.wanted.from);
+        let is_gone = !self.groups.is_reachable(receiving.wanted.from);
         let is_late = self.now.since(receiving.asked_at) >= REPEAT_MS << receiving.repeats;
         if waits_for_sender && (is_gone || is_late) {
             receiving.repeats += 1;
@@ -419,7 +419,7 @@ impl Host {
         };
         let blockers = self.groups.iter().filter(|group| is_in_the_way(&group.descriptor));
         let blockers = Vec::from_iter(blockers.map(|group| group.descriptor.id));
-        self.turns.queue.extend(&blockers);
+        blockers.iter().for_each(|&blocker| self.groups.queue_turn(blocker));
         blockers.is_empty() && self.creating.is_none() && self.is_cleared_for(new)
     }
 

@@ -1,18 +1,18 @@
 //! Limits the groups that are awake without a request, so that overload ends by itself.
 //!
-//! A start, or the failure of a node, concerns thousands of groups at once. If all campaigned together,
+//! A start, or the failure of a host, concerns thousands of groups at once. If all campaigned together,
 //! their messages would make each other late, and none would keep a leader. So they take *turns*. A group
-//! with a request does not wait, and the system range never rests.
+//! with a request does not wait, and some groups never rest.
 //!
-//! For example, a node starts with 30,000 replicas, and wakes 32 of them. Each that has a leader and rests
+//! For example, a host starts with 30,000 replicas, and wakes 32 of them. Each that has a leader and rests
 //! again makes room for the next, and the limit rises. When elections begin to fail, it falls again.
 //!
 //! # Rules
 //!
-//! - A node wakes at most 256 groups at a time. A turn ends when its group rests. Each group that is
+//! - A host wakes at most 256 groups at a time. A turn ends when its group rests. Each group that is
 //!   awake costs messages.
 //! - A replica without a leader answers candidates at any time, but campaigns only in its turn. Otherwise
-//!   the replicas of a range would keep each other awake.
+//!   the replicas of a group would keep each other awake.
 //! - After 3 s, an unfinished group rests if others are waiting, and so does its lagging follower. A
 //!   leader with unanswered requests continues. A failed election, a sick follower or a wait for a
 //!   snapshot must not keep its place.
@@ -23,7 +23,7 @@
 //!
 //! # The limit
 //!
-//! The limit works like TCP's congestion window, so a slow node finds the number of elections that it can
+//! The limit works like TCP's congestion window, so a slow host finds the number of elections that it can
 //! complete. It begins at 32. While half of it is in use, or 16 turns, a turn that ends without a leader or
 //! with unapplied entries lowers it by one, down to 4. Four successful turns raise it by one. After the
 //! first failure, that takes as many as the limit.
@@ -32,15 +32,15 @@
 //! sixth of a core.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 
 use quorate_raft::Millis;
-use quorate_range_placement::RangeId;
 
 /// Enough for an election timeout, the election, and the first entry.
 const TURN_MS: u64 = 3000;
 /// The least time between two turns of a group.
 const RETRY_PAUSE_MS: u64 = 1000;
-/// The limit after a start. Even a starved node completes this many elections at a time.
+/// The limit after a start. Even a starved host completes this many elections at a time.
 const LIMIT_INITIAL: usize = 32;
 /// The limit falls no lower, because a few groups can fail for reasons of their own.
 const LIMIT_MIN: usize = 4;
@@ -59,35 +59,35 @@ const EARLY_SUCCESSES_PER_STEP: usize = 4;
 /// - `retries` and `retry_order` have the same groups.
 /// - A group that has a turn waits for no retry.
 /// - `limit` never exceeds `limit_max`.
-pub(super) struct Turns {
+pub(crate) struct Turns<Id> {
     /// The groups that have a reason to wake.
-    pub(super) queue: BTreeSet<RangeId>,
+    pub(crate) queue: BTreeSet<Id>,
     /// The groups whose last turn was too short, each with its end.
-    retries: BTreeMap<RangeId, Millis>,
+    retries: BTreeMap<Id, Millis>,
     /// The same, oldest first.
-    retry_order: BTreeSet<(Millis, RangeId)>,
+    retry_order: BTreeSet<(Millis, Id)>,
     last_retry: Millis,
-    /// Where the search in `queue` continues.
-    next_first: RangeId,
+    /// The search in `queue` continues after this group.
+    last_first: Option<Id>,
     /// The groups that have a turn, each with its start.
-    running: BTreeMap<RangeId, Millis>,
+    running: BTreeMap<Id, Millis>,
     /// The running groups that have waited for their turn. Peers or clients have woken the others.
-    admitted: BTreeSet<RangeId>,
+    admitted: BTreeSet<Id>,
     limit: usize,
     limit_max: usize,
     /// Since the limit last rose.
     successes: usize,
     has_failed: bool,
-    /// Whether enough turns were running at the last review to overload the node.
+    /// Whether enough turns were running at the last review to overload the host.
     is_busy: bool,
 }
 
-impl Turns {
-    pub(super) fn new(limit_max: usize) -> Self {
+impl<Id: Copy + Ord> Turns<Id> {
+    pub(crate) fn new(limit_max: usize) -> Self {
         Self {
             queue: BTreeSet::new(),
             retries: BTreeMap::new(),
-            next_first: RangeId::SYSTEM,
+            last_first: None,
             retry_order: BTreeSet::new(),
             last_retry: Millis(0),
             running: BTreeMap::new(),
@@ -101,90 +101,97 @@ impl Turns {
     }
 
     /// Begins the turn of the next waiting group, if there is room.
-    pub(super) fn admit_next(&mut self, now: Millis) -> Option<RangeId> {
+    pub(crate) fn admit_next(&mut self, now: Millis) -> Option<Id> {
         // Groups that a sick peer keeps awake must not shut out those that wait.
         let reserved = self.limit.div_ceil(RESERVED_FRACTION);
         if self.running.len() >= self.limit && self.admitted.len() >= reserved {
             return None;
         }
         // The queue is served in a circle, so that no ID is always last.
-        let first = self.queue.range(self.next_first..).next().or(self.queue.first()).copied();
-        // Without the pause, a follower on a node with room would wake its busy leader again at once.
+        let later =
+            self.last_first.and_then(|id| self.queue.range((Excluded(id), Unbounded)).next());
+        let first = later.or(self.queue.first()).copied();
+        // Without the pause, a follower on a host with room would wake its busy leader again at once.
         let retry =
             self.retry_order.first().filter(|(ended, _)| now.since(*ended) >= RETRY_PAUSE_MS);
         let is_retry_due = now.since(self.last_retry) >= RETRY_INTERVAL_MS / reserved as u64;
-        let range = match retry {
-            Some(&(_, range)) if first.is_none() || is_retry_due => {
+        let id = match retry {
+            Some(&(_, id)) if first.is_none() || is_retry_due => {
                 self.last_retry = now;
-                range
+                id
             }
             _ => {
-                let range = first?;
-                self.next_first = RangeId(range.0 + 1);
-                range
+                let id = first?;
+                self.last_first = Some(id);
+                id
             }
         };
-        self.queue.remove(&range);
-        self.admitted.insert(range);
-        self.begin(range, now);
-        Some(range)
+        self.queue.remove(&id);
+        self.admitted.insert(id);
+        self.begin(id, now);
+        Some(id)
     }
 
     /// Counts a group that is awake, also beyond the limit. A running turn keeps its start.
-    pub(super) fn begin(&mut self, range: RangeId, now: Millis) {
-        self.cancel_retry(range);
-        self.running.entry(range).or_insert(now);
+    pub(crate) fn begin(&mut self, id: Id, now: Millis) {
+        self.cancel_retry(id);
+        self.running.entry(id).or_insert(now);
     }
 
-    pub(super) fn is_running(&self, range: RangeId) -> bool {
-        self.running.contains_key(&range)
+    /// In the order of their IDs.
+    pub(crate) fn running(&self) -> impl Iterator<Item = Id> {
+        self.running.keys().copied()
     }
 
-    pub(super) fn is_waiting(&self, range: RangeId) -> bool {
-        self.queue.contains(&range) || self.retries.contains_key(&range)
+    pub(crate) fn is_running(&self, id: Id) -> bool {
+        self.running.contains_key(&id)
+    }
+
+    pub(crate) fn is_waiting(&self, id: Id) -> bool {
+        self.queue.contains(&id) || self.retries.contains_key(&id)
     }
 
     /// Ends the turns of the groups that fail the test. Returns those whose time is up.
-    pub(super) fn review(&mut self, now: Millis, counts: impl Fn(RangeId) -> bool) -> Vec<RangeId> {
+    pub(crate) fn review(&mut self, now: Millis, counts: impl Fn(Id) -> bool) -> Vec<Id> {
         assert_eq!(self.retries.len(), self.retry_order.len(), "a retry has lost its place");
         assert!(self.limit <= self.limit_max, "the limit has outgrown its maximum");
         debug_assert!(
-            self.running.keys().all(|range| !self.retries.contains_key(range)),
+            self.running.keys().all(|id| !self.retries.contains_key(id)),
             "a group has a turn, and waits for a retry"
         );
-        self.running.retain(|&range, _| counts(range));
-        self.admitted.retain(|range| self.running.contains_key(range));
-        // A high limit only shows that the node was once fast.
+        self.running.retain(|&id, _| counts(id));
+        self.admitted.retain(|id| self.running.contains_key(id));
+        // A high limit only shows that the host was once fast.
         self.is_busy = 2 * self.running.len() >= self.limit.min(LIMIT_INITIAL);
         let expired = self.running.extract_if(.., |_, began| now.since(*began) >= TURN_MS);
-        expired.map(|(range, _)| range).collect()
+        expired.map(|(id, _)| id).collect()
     }
 
     /// Whether a group whose time is up would get its next turn at once.
-    pub(super) fn has_spare_room(&self) -> bool {
+    pub(crate) fn has_spare_room(&self) -> bool {
         self.running.len() < self.limit && self.queue.is_empty() && self.retries.is_empty()
     }
 
-    pub(super) fn retry(&mut self, range: RangeId, now: Millis) {
-        self.running.remove(&range);
-        self.admitted.remove(&range);
-        self.cancel_retry(range);
-        self.retries.insert(range, now);
-        self.retry_order.insert((now, range));
+    pub(crate) fn retry(&mut self, id: Id, now: Millis) {
+        self.running.remove(&id);
+        self.admitted.remove(&id);
+        self.cancel_retry(id);
+        self.retries.insert(id, now);
+        self.retry_order.insert((now, id));
     }
 
-    fn cancel_retry(&mut self, range: RangeId) {
-        if let Some(ended) = self.retries.remove(&range) {
-            self.retry_order.remove(&(ended, range));
+    fn cancel_retry(&mut self, id: Id) {
+        if let Some(ended) = self.retries.remove(&id) {
+            self.retry_order.remove(&(ended, id));
         }
     }
 
-    pub(super) fn retries(&self) -> impl Iterator<Item = RangeId> {
+    pub(crate) fn retries(&self) -> impl Iterator<Item = Id> {
         self.retries.keys().copied()
     }
 
-    /// On a node with few turns, a failure has another cause than overload.
-    pub(super) fn note_failure(&mut self) {
+    /// On a host with few turns, a failure has another cause than overload.
+    pub(crate) fn note_failure(&mut self) {
         if self.is_busy {
             self.has_failed = true;
             self.limit = self.limit.saturating_sub(1).max(LIMIT_MIN.min(self.limit_max));
@@ -192,8 +199,8 @@ impl Turns {
     }
 
     /// The group has done its work.
-    pub(super) fn finish(&mut self, range: RangeId) {
-        if self.is_running(range) {
+    pub(crate) fn finish(&mut self, id: Id) {
+        if self.is_running(id) {
             self.successes += 1;
             let step = if self.has_failed { self.limit } else { EARLY_SUCCESSES_PER_STEP };
             if self.successes >= step {
@@ -201,15 +208,15 @@ impl Turns {
                 self.successes = 0;
             }
         }
-        self.cancel(range);
+        self.cancel(id);
     }
 
-    /// The group can do nothing until a node returns.
-    pub(super) fn cancel(&mut self, range: RangeId) {
-        self.queue.remove(&range);
-        self.cancel_retry(range);
-        self.admitted.remove(&range);
-        self.running.remove(&range);
+    /// The group can do nothing until a host returns.
+    pub(crate) fn cancel(&mut self, id: Id) {
+        self.queue.remove(&id);
+        self.cancel_retry(id);
+        self.admitted.remove(&id);
+        self.running.remove(&id);
     }
 }
 
@@ -220,17 +227,17 @@ mod tests {
     #[test]
     fn every_group_gets_a_turn_beside_groups_that_always_return() {
         let mut turns = Turns::new(4);
-        turns.queue.extend((10..30).map(RangeId));
-        turns.retry(RangeId(99), Millis(0));
+        turns.queue.extend(10..30);
+        turns.retry(99, Millis(0));
         let mut served = BTreeSet::new();
         for second in 1..=30 {
             // A sick peer keeps four groups awake, and a low ID is queued again and again.
-            (1..=4).for_each(|range| turns.begin(RangeId(range), Millis(0)));
-            turns.queue.insert(RangeId(10));
-            let range = turns.admit_next(Millis(second * 1000)).unwrap();
+            (1..=4).for_each(|id| turns.begin(id, Millis(0)));
+            turns.queue.insert(10);
+            let id = turns.admit_next(Millis(second * 1000)).unwrap();
             assert_eq!(turns.admit_next(Millis(second * 1000)), None);
-            turns.cancel(range);
-            served.insert(range.0);
+            turns.cancel(id);
+            served.insert(id);
         }
         assert_eq!(served, BTreeSet::from_iter((10..30).chain([99])));
     }
@@ -238,18 +245,18 @@ mod tests {
     #[test]
     fn stuck_retries_leave_most_of_the_time_to_first_turns() {
         let mut turns = Turns::new(4);
-        turns.queue.extend((100..400).map(RangeId));
-        (1..=4).for_each(|range| turns.begin(RangeId(range), Millis(0)));
-        (5..=9).for_each(|range| turns.retry(RangeId(range), Millis(0)));
+        turns.queue.extend(100..400);
+        (1..=4).for_each(|id| turns.begin(id, Millis(0)));
+        (5..=9).for_each(|id| turns.retry(id, Millis(0)));
         let mut now = Millis(RETRY_PAUSE_MS);
         while !turns.queue.is_empty() {
-            let range = turns.admit_next(now).unwrap();
-            if range < RangeId(100) {
+            let id = turns.admit_next(now).unwrap();
+            if id < 100 {
                 now = now.after(TURN_MS);
-                turns.retry(range, now);
+                turns.retry(id, now);
             } else {
                 now = now.after(100);
-                turns.cancel(range);
+                turns.cancel(id);
             }
         }
         assert!(now < Millis(300 * 150), "{now:?}");
@@ -258,15 +265,15 @@ mod tests {
     #[test]
     fn a_retry_that_is_always_renewed_blocks_no_other() {
         let mut turns = Turns::new(4);
-        turns.retry(RangeId(3), Millis(0));
-        turns.retry(RangeId(2), Millis(RETRY_PAUSE_MS));
-        assert_eq!(turns.admit_next(Millis(RETRY_PAUSE_MS)), Some(RangeId(3)));
+        turns.retry(3, Millis(0));
+        turns.retry(2, Millis(RETRY_PAUSE_MS));
+        assert_eq!(turns.admit_next(Millis(RETRY_PAUSE_MS)), Some(3));
     }
 
     #[test]
-    fn failures_lower_a_limit_that_has_grown_on_a_healthy_node() {
+    fn failures_lower_a_limit_that_has_grown_on_a_healthy_host() {
         let mut turns = Turns { limit: 256, ..Turns::new(256) };
-        (1..=100).for_each(|range| turns.begin(RangeId(range), Millis(0)));
+        (1..=100).for_each(|id| turns.begin(id, Millis(0)));
         for _ in turns.review(Millis(TURN_MS), |_| true) {
             turns.note_failure();
         }
@@ -274,10 +281,10 @@ mod tests {
     }
 
     #[test]
-    fn only_the_failures_of_a_busy_node_lower_its_limit() {
+    fn only_the_failures_of_a_busy_host_lower_its_limit() {
         let mut turns = Turns::new(256);
         for (groups, limit) in [(1, LIMIT_INITIAL), (20, LIMIT_INITIAL - 20)] {
-            (1..=groups).for_each(|range| turns.begin(RangeId(range), Millis(0)));
+            (1..=groups).for_each(|id| turns.begin(id, Millis(0)));
             for _ in turns.review(Millis(TURN_MS), |_| true) {
                 turns.note_failure();
             }
