@@ -218,6 +218,8 @@ impl<G: Group> Groups<G> {
     }
 
     /// A leader rests, and has committed its whole log. Returns whether the host should store that commit.
+    /// It must not while the entries are on their way to the log: they may replace others, which a crash would
+    /// then leave as committed.
     pub fn follow_to_rest(&mut self, leader: G::Host, id: G::Id, last: EntryId) -> bool {
         // No further report would come about a host that is unreachable already.
         let is_reachable = self.is_reachable(leader);
@@ -227,7 +229,8 @@ impl<G: Group> Groups<G> {
         if !follows || !is_reachable || !group.may_rest() {
             return false;
         }
-        let has_all = node.status().last == last;
+        let status = node.status();
+        let (has_all, is_durable) = (status.last == last, status.durable >= last.index);
         if has_all {
             group.learn_commit(last);
             self.finish_turn(id);
@@ -236,7 +239,7 @@ impl<G: Group> Groups<G> {
             self.rest(id);
             self.turns.retry(id, self.now);
         }
-        has_all
+        has_all && is_durable
     }
 
     /// Whether replicas that may lag are waiting for a turn.
@@ -250,5 +253,79 @@ impl<G: Group> Groups<G> {
             let answers = |voter: &&NodeId| self.is_reachable(G::host_of(**voter));
             2 * voters.iter().filter(answers).count() > voters.len()
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_raft::{
+        Config, Entry, Envelope, GroupId, LogIndex, Message, Millis, Node, Payload, Recovered, Term,
+    };
+
+    use super::*;
+
+    struct Bare(Node);
+
+    impl Group for Bare {
+        type Id = u8;
+        type Host = NodeId;
+        const EXACT_TIMER_MS: u64 = 0;
+
+        fn host_of(replica: NodeId) -> NodeId {
+            replica
+        }
+        fn id(&self) -> u8 {
+            1
+        }
+        fn replica_on(&self, host: NodeId) -> Option<NodeId> {
+            Some(host)
+        }
+        fn node(&self) -> &Node {
+            &self.0
+        }
+        fn begin(&mut self, _: Millis, _: bool) {}
+        fn event(&mut self, _: Event) {}
+        fn learn_commit(&mut self, entry: EntryId) {
+            self.0.resume_commit(entry.index);
+        }
+        fn next_deadline(&self) -> Option<Millis> {
+            None
+        }
+        fn may_rest(&self) -> bool {
+            true
+        }
+        fn has_proposals(&self) -> bool {
+            false
+        }
+        fn has_reads(&self) -> bool {
+            false
+        }
+        fn flushed(&self) -> LogIndex {
+            LogIndex(0)
+        }
+    }
+
+    #[test]
+    fn a_commit_is_stored_only_after_its_entries() {
+        let (own, leader, last) = (NodeId(1), NodeId(2), EntryId::new(2, 1));
+        // The disk has an entry 1 that was never committed.
+        let (terms, mut stale) = (vec![EntryId::new(1, 1)], Recovered::default());
+        (stale.terms, stale.last, stale.hard_state.term) = (terms, LogIndex(1), Term(1));
+        stale.snapshot.configuration.voters = [own, leader].into();
+        stale.snapshot.configuration.members = [own, leader].map(|it| (it, <_>::default())).into();
+        let mut groups = Groups::new(own, Millis(0), 500, 8);
+        groups.peer_reachable(leader);
+        let node = &mut groups.insert(Bare(Node::new(Config::new(own, 1), stale, Millis(0)))).0;
+
+        let entries = vec![Entry { id: last, payload: Payload::Empty }];
+        let (previous, commit) = Default::default();
+        let message = Message::AppendRequest { sequence: 1, previous, entries, commit };
+        node.step(Envelope { group: GroupId(0), from: leader, to: own, term: last.term, message });
+        assert!(!groups.follow_to_rest(leader, 1, last));
+
+        let node = &mut groups.running(1).0;
+        let write = node.take_ready().persist.expect("the entry is written").write;
+        node.persisted(write);
+        assert!(groups.follow_to_rest(leader, 1, last));
     }
 }
