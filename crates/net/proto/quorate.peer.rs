@@ -11,7 +11,7 @@ pub struct Envelope {
     pub term: u64,
     #[prost(
         oneof = "envelope::Message",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 32"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 32, 33"
     )]
     pub message: ::core::option::Option<envelope::Message>,
 }
@@ -59,6 +59,9 @@ pub mod envelope {
         /// A `Claim`. It precedes the messages that depend on it.
         #[prost(bytes, tag = "32")]
         Claim(::prost::bytes::Bytes),
+        /// From the groups that one member hosts to those of another.
+        #[prost(bytes, tag = "33")]
+        HostedNotice(::prost::bytes::Bytes),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -298,7 +301,10 @@ pub struct PeerStatus {
 /// The only message of the sender on a connection for copies.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopiesQuestion {
-    #[prost(oneof = "copies_question::Question", tags = "1, 2")]
+    /// The hosted replica that is asked; 0 for the member itself.
+    #[prost(uint64, tag = "4")]
+    pub replica: u64,
+    #[prost(oneof = "copies_question::Question", tags = "1, 2, 3")]
     pub question: ::core::option::Option<copies_question::Question>,
 }
 /// Nested message and enum types in `CopiesQuestion`.
@@ -310,6 +316,9 @@ pub mod copies_question {
         /// Of one state machine to another.
         #[prost(bytes, tag = "2")]
         State(::prost::bytes::Bytes),
+        /// The answer is that of a connection for a repair. Only a hosted replica is asked so.
+        #[prost(bool, tag = "3")]
+        WholeState(bool),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -46,6 +46,7 @@ pub enum CodecError {
 pub(super) enum Received {
     Raft(Envelope),
     Notice { from: NodeId, to: NodeId, notice: Notice },
+    HostedNotice(Bytes),
     Claim(Claim),
 }
 
@@ -65,6 +66,7 @@ pub(super) fn decode(bytes: Bytes, items_max: usize) -> Result<Received, CodecEr
     let notice = match envelope.message.take() {
         Some(WireMessage::RequestNotice(body)) => Notice { kind: NoticeKind::Request, body },
         Some(WireMessage::AnswerNotice(body)) => Notice { kind: NoticeKind::Answer, body },
+        Some(WireMessage::HostedNotice(body)) => return Ok(Received::HostedNotice(body)),
         Some(WireMessage::Claim(body)) => {
             return required(decode_claim(&body), "valid claim").map(Received::Claim);
         }
@@ -83,6 +85,10 @@ pub(super) fn notice_to_wire(from: NodeId, to: NodeId, notice: Notice) -> wire::
         NoticeKind::Answer => WireMessage::AnswerNotice(notice.body),
     });
     wire::Envelope { from: from.0, to: to.0, message, ..Default::default() }
+}
+
+pub(super) fn hosted_notice_to_wire(body: Bytes) -> wire::Envelope {
+    wire::Envelope { message: Some(WireMessage::HostedNotice(body)), ..Default::default() }
 }
 
 pub(super) fn claim_to_wire(claim: &Claim) -> wire::Envelope {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_raft::{EntryId, EntryIds, LogIndex, Term};
+use quorate_raft::{EntryId, EntryIds, LogIndex, NodeId, Term};
 use quorate_replica::repair::{Answer, LogAnswer, Question};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -17,6 +17,7 @@ use super::dial::Dialer;
 use super::exchange::{ExchangeError, receive, send};
 use super::handshake::Purpose;
 use super::inbox::Inbox;
+use super::snapshot::state::OutgoingSnapshot;
 use crate::identity::hex;
 use crate::proto as wire;
 use crate::proto::copies_answer::Answer as WireAnswer;
@@ -47,11 +48,18 @@ impl CopiesRequest {
     }
 }
 
-/// Passes a request to the dialer's peer.
-pub(super) async fn ask(dialer: Dialer, CopiesRequest { question, respond }: CopiesRequest) {
+/// Passes a request to the dialer's peer, or to a replica that it hosts.
+pub(super) async fn ask(dialer: Dialer, replica: Option<NodeId>, request: CopiesRequest) {
+    let CopiesRequest { question, respond } = request;
+    let replica = replica.map_or(0, |replica| replica.0);
     let exchange = async {
         let (mut stream, _) = dialer.dial(Purpose::Copies).await?;
-        send(&mut stream, &encode_question(&question), QUESTION_BYTES_MAX).await?;
+        send(
+            &mut stream,
+            &wire::CopiesQuestion { replica, ..encode_question(&question) },
+            QUESTION_BYTES_MAX,
+        )
+        .await?;
         let bytes_max = dialer.config.frame_bytes_max * ANSWER_FRAMES_MAX;
         receive(&mut stream, bytes_max).await
     };
@@ -65,23 +73,44 @@ pub(super) async fn ask(dialer: Dialer, CopiesRequest { question, respond }: Cop
     }
 }
 
-/// Answers the question on a peer's connection.
+/// Returns the connection on which a hosted replica offers its state.
+pub(super) async fn ask_whole_state(
+    dialer: &Dialer,
+    replica: NodeId,
+) -> Result<Stream, ExchangeError> {
+    let (mut stream, _) = dialer.dial(Purpose::Copies).await?;
+    let question = Some(WireQuestion::WholeState(true));
+    let question = wire::CopiesQuestion { replica: replica.0, question };
+    send(&mut stream, &question, QUESTION_BYTES_MAX).await.map(|()| stream)
+}
+
+/// Answers the question on a peer's connection. If that asks for a whole state, returns the state instead.
 pub(super) async fn answer(
-    mut stream: Stream,
+    stream: &mut Stream,
     inbox: &dyn Inbox,
     config: &TransportConfig,
-) -> Result<(), ExchangeError> {
+) -> Result<Option<Box<dyn OutgoingSnapshot>>, ExchangeError> {
     let exchange = async {
-        let question = receive(&mut stream, QUESTION_BYTES_MAX).await?;
+        let question: wire::CopiesQuestion = receive(stream, QUESTION_BYTES_MAX).await?;
+        let replica = NodeId(question.replica);
+        if let Some(WireQuestion::WholeState(_)) = question.question {
+            return Ok(inbox.hosted().and_then(|hosted| hosted.state_requested(replica)));
+        }
         let answer = match decode_question(question).map(CopiesRequest::new) {
             Some((request, answer)) => {
-                inbox.copies_requested(request);
+                if replica == NodeId(0) {
+                    inbox.copies_requested(request);
+                } else if let Some(hosted) = inbox.hosted() {
+                    hosted.copies_requested(replica, request);
+                } else {
+                    drop(request);
+                }
                 answer.await.unwrap_or(Answer::None)
             }
             None => Answer::Unsupported,
         };
         let bytes_max = config.frame_bytes_max * ANSWER_FRAMES_MAX;
-        send(&mut stream, &encode_answer(answer), bytes_max).await
+        send(stream, &encode_answer(answer), bytes_max).await.map(|()| None)
     };
     timeout(EXCHANGE_MAX, exchange).await.map_err(std::io::Error::from)?
 }
@@ -94,7 +123,7 @@ fn encode_question(question: &Question) -> wire::CopiesQuestion {
         Question::State(bytes) => Some(WireQuestion::State(Bytes::from_owner(bytes.clone()))),
         _ => None,
     };
-    wire::CopiesQuestion { question }
+    wire::CopiesQuestion { question, replica: 0 }
 }
 
 /// `None` for a question of a later version.
@@ -102,6 +131,7 @@ fn decode_question(question: wire::CopiesQuestion) -> Option<Question> {
     Some(match question.question? {
         WireQuestion::Log(it) => Question::Log { from: LogIndex(it.from), to: LogIndex(it.to) },
         WireQuestion::State(bytes) => Question::State(bytes.as_ref().into()),
+        WireQuestion::WholeState(_) => return None,
     })
 }
 

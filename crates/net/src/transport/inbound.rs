@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use quorate_raft::{Configuration, Message, NodeId};
+use quorate_raft::{Configuration, GroupId, Message, NodeId};
 use quorate_raft_founding::history::Disk;
 use quorate_raft_founding::mark::Claim;
 use thiserror::Error;
@@ -32,6 +32,7 @@ use super::request::{self, RequestKind};
 use super::restores::{Kinship, Restores};
 use super::roster::{self, Roster};
 use super::senders::Senders;
+use super::snapshot::state::OutgoingSnapshot;
 use super::snapshot::{SnapshotReceiver, send_state};
 use super::{copies, peer_status};
 use crate::identity::{ClusterId, Incarnation, hex};
@@ -291,7 +292,10 @@ impl Inbound {
                 Ok(_) => {}
                 Err(error) => tracing::warn!(%remote, %error, "cannot receive the member list"),
             },
-            Purpose::Repair => self.serve_repair(stream, hello.sender).await,
+            Purpose::Repair => {
+                let state = self.inbox.state_requested(hello.sender);
+                self.serve_state(stream, state, hello.sender).await;
+            }
             Purpose::Checksums => self.answer(stream, RequestKind::Checksums, hello.sender).await,
             Purpose::Console => self.answer(stream, RequestKind::Console, hello.sender).await,
             Purpose::Copies => self.serve_copies(stream, hello.sender).await,
@@ -303,14 +307,18 @@ impl Inbound {
         }
     }
 
-    async fn serve_repair(&self, stream: Stream, sender: NodeId) {
-        let Ok(_permit) = self.repairs.try_acquire() else { return };
-        let Some(state) = self.inbox.state_requested(sender) else { return };
+    async fn serve_state(
+        &self,
+        stream: Stream,
+        state: Option<Box<dyn OutgoingSnapshot>>,
+        sender: NodeId,
+    ) {
+        let (Some(state), Ok(_permit)) = (state, self.repairs.try_acquire()) else { return };
         let sent = send_state(stream, state, &self.config).await;
         let peer = hex(sender);
         match sent {
             Ok(false) => {}
-            Ok(true) => tracing::info!(%peer, "sent the state to a peer that repairs its data"),
+            Ok(true) => tracing::info!(%peer, "sent the state to a peer that has asked for it"),
             Err(error) => tracing::warn!(%peer, %error, "cannot send the state to peer"),
         }
     }
@@ -321,10 +329,13 @@ impl Inbound {
         }
     }
 
-    async fn serve_copies(&self, stream: Stream, sender: NodeId) {
-        let Ok(_permit) = self.copy_questions.try_acquire() else { return };
-        if let Err(error) = copies::answer(stream, &*self.inbox, &self.config).await {
-            tracing::debug!(peer = %hex(sender), %error, "cannot send copies");
+    async fn serve_copies(&self, mut stream: Stream, sender: NodeId) {
+        let Ok(permit) = self.copy_questions.try_acquire() else { return };
+        let answered = copies::answer(&mut stream, &*self.inbox, &self.config).await;
+        drop(permit);
+        match answered {
+            Ok(state) => self.serve_state(stream, state, sender).await,
+            Err(error) => tracing::debug!(peer = %hex(sender), %error, "cannot send copies"),
         }
     }
 
@@ -426,7 +437,17 @@ impl Inbound {
                     }
                 }
                 match received {
-                    Received::Raft(envelope) => self.inbox.deliver(envelope),
+                    Received::Raft(envelope) if envelope.group == GroupId(0) => {
+                        self.inbox.deliver(envelope);
+                    }
+                    Received::Raft(envelope) => {
+                        if let Some(hosted) = self.inbox.hosted() {
+                            hosted.deliver(sender, envelope);
+                        }
+                    }
+                    Received::HostedNotice(body) => {
+                        self.inbox.hosted().inspect(|hosted| hosted.deliver_notice(sender, &body));
+                    }
                     Received::Notice { notice, .. } => self.inbox.deliver_notice(sender, notice)?,
                     Received::Claim(claim) => self.renew(incarnation, &claim)?,
                 }
@@ -458,9 +479,10 @@ impl Inbound {
 
     fn check(&self, received: &Received, sender: NodeId) -> Result<(), InboundError> {
         let (from, to) = match received {
+            Received::Raft(hosted) if hosted.group != GroupId(0) => (sender, self.identity.member),
             Received::Raft(envelope) => (envelope.from, envelope.to),
             Received::Notice { from, to, .. } => (*from, *to),
-            Received::Claim(_) => return Ok(()),
+            Received::HostedNotice(_) | Received::Claim(_) => return Ok(()),
         };
         if from != sender || to != self.identity.member {
             return Err(InboundError::Address { sender: sender.0, from: from.0, to: to.0 });

@@ -8,6 +8,7 @@ use quorate_raft::{Configuration, Envelope, NodeId};
 use super::codec::CodecError;
 use super::copies::CopiesRequest;
 use super::history::HistoryHost;
+use super::hosted::HostedInbox;
 use super::notice::Notice;
 use super::peer_status::PeerStatus;
 use super::request::{Answering, RequestKind};
@@ -43,6 +44,11 @@ pub trait Inbox: Send + Sync + 'static {
 
     /// Asked once, at the start. Without a host, handshakes compare no histories.
     fn history_host(&self) -> Option<Arc<dyn HistoryHost>> {
+        None
+    }
+
+    /// Where the traffic of hosted groups goes now. Without it, that is dropped.
+    fn hosted(&self) -> Option<Arc<dyn HostedInbox>> {
         None
     }
 

@@ -16,7 +16,7 @@ use thiserror::Error;
 use tokio::io::{AsyncWriteExt, WriteHalf};
 use tokio::sync::Mutex;
 
-use super::codec::{claim_to_wire, envelope_to_wire, notice_to_wire};
+use super::codec::{claim_to_wire, envelope_to_wire, hosted_notice_to_wire, notice_to_wire};
 use super::dial::{DialError, Dialer};
 use super::frame::write_message;
 use super::off_runtime::{self, SMALL_BYTES_MAX};
@@ -173,6 +173,9 @@ impl Encoder {
         }
         for notice in batch.notices {
             write_message(&notice_to_wire(from, to, notice), limit, buffer).unwrap_or_else(report);
+        }
+        for body in batch.hosted_notices {
+            write_message(&hosted_notice_to_wire(body), limit, buffer).unwrap_or_else(report);
         }
     }
 }

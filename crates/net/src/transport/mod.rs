@@ -31,7 +31,8 @@
 //! admitted (`claims`).
 //!
 //! A state machine talks to its peers in bytes that this crate does not interpret. A [`Notice`] is
-//! short, travels between the heartbeats, and may be lost. A [`Request`] has a connection of its own.
+//! short, travels between the heartbeats, and may be lost. A [`Request`] has a connection of its own. Further
+//! Raft groups can share all these connections (`hosted`).
 //!
 //! If a peer's URL is `https`, all of this runs over TLS. The certificate only permits a Hello, and
 //! the Hello identifies the peer. With [`verifying_identity`](crate::tls::TlsServer::verifying_identity),
@@ -49,6 +50,7 @@ mod frame;
 mod greeter;
 mod handshake;
 mod history;
+mod hosted;
 mod inbound;
 mod inbox;
 mod inquiry;
@@ -77,6 +79,7 @@ pub use codec::{CodecError, for_each_part};
 pub use config::{Links, PeerIdentity, PeerListener, TransportConfig};
 pub use copies::CopiesRequest;
 pub use history::{HistoryFormatError, HistoryHost, StoredHistory};
+pub use hosted::{HostedInbox, HostedPeer};
 pub use inbox::Inbox;
 pub use inquiry::{ASKING_ROUND_MS_MAX, Answers, Inquiry};
 pub use newcomer::{Caller, answer_during, is_outgrown, wait_for_caller};

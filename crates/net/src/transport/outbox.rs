@@ -6,6 +6,7 @@ use quorate_raft::{Configuration, Envelope, NodeId};
 use tokio::sync::oneshot;
 
 use super::copies::CopiesRequest;
+use super::hosted::HostedPeer;
 use super::notice::Notice;
 use super::peer_status::PeerStatus;
 use super::request::{Answering, Request};
@@ -69,6 +70,11 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Asks a peer for the offer of its committed state. `None` if the peer is unknown.
     fn ask_state(&self, _peer: NodeId) -> Option<AskedState> {
+        None
+    }
+
+    /// The way for hosted groups to this member. `None` if it is not connected.
+    fn hosted_peer(&self, _peer: NodeId) -> Option<HostedPeer> {
         None
     }
 

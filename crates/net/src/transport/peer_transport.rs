@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 
 use super::config::{Links, PeerIdentity, PeerListener, TransportConfig};
 use super::copies::{self, CopiesRequest};
+use super::hosted::HostedPeer;
 use super::inbound::Inbound;
 use super::inbox::Inbox;
 use super::known::Known;
@@ -131,11 +132,15 @@ impl Transport for PeerTransport {
     }
 
     fn ask_copies(&self, peer: NodeId, request: CopiesRequest) {
-        self.peers.ask(peer, |dialer| copies::ask(dialer, request));
+        self.peers.ask(peer, |dialer| copies::ask(dialer, None, request));
     }
 
     fn ask_state(&self, peer: NodeId) -> Option<AskedState> {
         Some(Box::pin(PeerState::ask_with(self.peers.dialer(peer)?)))
+    }
+
+    fn hosted_peer(&self, peer: NodeId) -> Option<HostedPeer> {
+        self.peers.hosted(peer)
     }
 
     fn stop_snapshots(&self) {

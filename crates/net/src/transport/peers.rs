@@ -12,6 +12,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use super::addresses::Addresses;
 use super::dial::Dialer;
+use super::hosted::HostedPeer;
 use super::inbound::{Inbound, ReturnPath};
 use super::known::{Known, Standing};
 use super::notice::Notice;
@@ -36,11 +37,17 @@ pub(super) struct Peers {
 }
 
 struct Peer {
-    dialer: Dialer,
+    dialer: Arc<Dialer>,
     queue: Arc<SendQueue>,
     task: AbortHandle,
     /// Closes the connection of a removed member after a while.
     leaving: Option<AbortHandle>,
+}
+
+impl Peer {
+    fn dialer(&self) -> Dialer {
+        Dialer::clone(&self.dialer)
+    }
 }
 
 impl Peers {
@@ -137,7 +144,7 @@ impl Peers {
         inbound.return_paths().insert(peer, path);
         let outbound = Outbound::new(dialer.clone(), Arc::clone(&queue), Arc::clone(inbound));
         let task = self.runtime.spawn(outbound.run()).abort_handle();
-        Peer { dialer, queue, task, leaving: None }
+        Peer { dialer: Arc::new(dialer), queue, task, leaving: None }
     }
 
     fn disconnect_later(&self, id: NodeId) -> AbortHandle {
@@ -185,11 +192,18 @@ impl Peers {
     /// `None` unless the peer is connected.
     pub(super) fn connected_dialer(&self, id: NodeId) -> Option<Dialer> {
         let peers = self.lock();
-        peers.get(&id).filter(|peer| peer.queue.is_connected()).map(|peer| peer.dialer.clone())
+        peers.get(&id).filter(|peer| peer.queue.is_connected()).map(Peer::dialer)
+    }
+
+    /// `None` unless the peer is connected.
+    pub(super) fn hosted(&self, id: NodeId) -> Option<HostedPeer> {
+        let peers = self.lock();
+        let Peer { dialer, queue, .. } = peers.get(&id).filter(|peer| peer.queue.is_connected())?;
+        Some(HostedPeer { dialer: Arc::clone(dialer), queue: Arc::clone(queue) })
     }
 
     pub(super) fn dialer(&self, id: NodeId) -> Option<Dialer> {
-        self.lock().get(&id).map(|peer| peer.dialer.clone())
+        self.lock().get(&id).map(Peer::dialer)
     }
 
     /// The peers with an open connection.

@@ -9,7 +9,8 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use quorate_raft::{Entry, Envelope, Message, Term};
+use bytes::Bytes;
+use quorate_raft::{Entry, Envelope, GroupId, Message, Term};
 use tokio::sync::{Mutex as AsyncMutex, Notify};
 
 use super::config::TransportConfig;
@@ -55,9 +56,10 @@ struct State {
     /// The bytes in `large`, and those of the batch that is being written.
     waiting_bytes: usize,
     writing_bytes: usize,
-    /// The term of the last append that was queued.
+    /// The group and term of the last append that was queued.
     led: Option<Term>,
     notices: VecDeque<Notice>,
+    hosted_notices: VecDeque<Bytes>,
     /// Without a connection everything is dropped. It would be stale by the next one, and the
     /// replica knows that it was lost.
     connected: bool,
@@ -70,6 +72,7 @@ struct State {
 pub(super) struct Batch {
     pub(super) messages: VecDeque<Envelope>,
     pub(super) notices: VecDeque<Notice>,
+    pub(super) hosted_notices: VecDeque<Bytes>,
     /// The bytes of entries and proposals in `messages`.
     pub(super) bytes: usize,
 }
@@ -119,11 +122,19 @@ impl SendQueue {
 
     /// Adds a notice, and returns whether there was a connection and room for it.
     pub(super) fn push_notice(&self, notice: Notice) -> bool {
+        self.push_to(|state| &mut state.notices, notice)
+    }
+
+    pub(super) fn push_hosted_notice(&self, body: Bytes) {
+        self.push_to(|state| &mut state.hosted_notices, body);
+    }
+
+    fn push_to<T>(&self, notices: fn(&mut State) -> &mut VecDeque<T>, notice: T) -> bool {
         let mut state = self.lock();
-        if !state.connected || state.notices.len() >= self.notices_max {
+        if !state.connected || notices(&mut state).len() >= self.notices_max {
             return false;
         }
-        state.notices.push_back(notice);
+        notices(&mut state).push_back(notice);
         drop(state);
         self.needs_task[Lane::Small as usize].notify_one();
         true
@@ -154,7 +165,9 @@ impl SendQueue {
     /// Takes the next batch of the lane: all small messages, and large ones up to [`BATCH_BYTES`].
     /// The previous batch of the lane has been written.
     pub(super) fn take(&self, lane: Lane) -> Option<Batch> {
-        Some(self.lock().take(lane)).filter(|it| !it.messages.is_empty() || !it.notices.is_empty())
+        let batch = self.lock().take(lane);
+        let items = batch.messages.len() + batch.notices.len() + batch.hosted_notices.len();
+        (items > 0).then_some(batch)
     }
 
     /// The same if that batch is short, and leaves nothing behind. `may_send` runs after the last of its
@@ -205,6 +218,7 @@ impl State {
             Lane::Small => {
                 batch.messages = std::mem::take(&mut self.small);
                 batch.notices = std::mem::take(&mut self.notices);
+                batch.hosted_notices = std::mem::take(&mut self.hosted_notices);
             }
             Lane::Answers => batch.messages = std::mem::take(&mut self.answers),
             Lane::Large => {
@@ -226,15 +240,16 @@ impl State {
 
     /// A leader announces that it has stepped down with a request for pre-votes. If that overtakes its
     /// last append, the peer follows it for another election timeout. So the request takes both lanes.
+    /// The terms of hosted groups are not kept, so all their requests do.
     fn is_resignation(&self, envelope: &Envelope) -> bool {
         matches!(envelope.message, Message::PreVoteRequest { .. })
-            && self.led == Some(envelope.term)
+            && (envelope.group != GroupId(0) || self.led == Some(envelope.term))
     }
 
     /// Adds a message if there is room. One may always wait, so that a message of any permitted size
     /// can be sent.
     fn push_large(&mut self, message: Envelope, messages_max: usize, bytes_max: usize) {
-        if matches!(message.message, Message::AppendRequest { .. }) {
+        if matches!(message.message, Message::AppendRequest { .. }) && message.group == GroupId(0) {
             self.led = Some(message.term);
         }
         let bytes = entry_bytes(&message);
@@ -333,6 +348,11 @@ mod tests {
         queue.push(vec![append(1), request(1), request(2)]);
         assert_eq!(taken(&queue, Lane::Small), [request(1), request(2)]);
         assert_eq!(taken(&queue, Lane::Large), [append(1), request(1)]);
+
+        let hosted = |group, envelope| Envelope { group: GroupId(group), ..envelope };
+        let mixed = [hosted(5, append(1)), hosted(6, append(1)), request(1), hosted(5, request(1))];
+        queue.push(mixed.to_vec());
+        assert_eq!(taken(&queue, Lane::Large), mixed);
     }
 
     #[test]

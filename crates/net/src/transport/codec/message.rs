@@ -123,7 +123,10 @@ pub(super) fn from_wire(message: Option<WireMessage>) -> Result<Message, CodecEr
         WireMessage::ForwardChange(m) => change::forward_from_wire(m)?,
         WireMessage::ForwardRefused(m) => refusal::from_wire(m)?,
         WireMessage::TimeoutNow(wire::TimeoutNow {}) => Message::TimeoutNow,
-        WireMessage::RequestNotice(_) | WireMessage::AnswerNotice(_) | WireMessage::Claim(_) => {
+        WireMessage::RequestNotice(_)
+        | WireMessage::AnswerNotice(_)
+        | WireMessage::Claim(_)
+        | WireMessage::HostedNotice(_) => {
             return Err(unsupported);
         }
     })

@@ -8,16 +8,19 @@
 //!                   <- Chunk ... End ---
 //! ```
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_raft::{Envelope, Message, SnapshotMeta, Term};
+use quorate_raft::{Envelope, Message, NodeId, SnapshotMeta, Term};
 use thiserror::Error;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::time::sleep;
 
 use super::super::config::TransportConfig;
+use super::super::copies;
 use super::super::dial::{DialError, Dialer};
+use super::super::exchange::ExchangeError;
 use super::super::handshake::Purpose;
 use super::background;
 use super::state::{OutgoingSnapshot, SnapshotFailed};
@@ -35,6 +38,8 @@ pub(in crate::transport) enum Cause {
     Dial(#[from] DialError),
     #[error(transparent)]
     Wire(#[from] WireError),
+    #[error(transparent)]
+    Question(#[from] ExchangeError),
     #[error("the peer sent the parts of its state out of order")]
     Disorder,
     #[error("this member cannot read its state")]
@@ -59,8 +64,20 @@ pub struct PeerState {
 
 impl PeerState {
     pub(in crate::transport) async fn ask_with(dialer: Dialer) -> Result<Self, StateError> {
-        let limits = dialer.config.snapshot_wire_limits();
         let (stream, _) = dialer.dial(Purpose::Repair).await.map_err(failed)?;
+        Self::read_offer(stream, &dialer.config).await
+    }
+
+    pub(in crate::transport) async fn ask_replica(
+        dialer: Arc<Dialer>,
+        replica: NodeId,
+    ) -> Result<Self, StateError> {
+        let stream = copies::ask_whole_state(&dialer, replica).await.map_err(failed)?;
+        Self::read_offer(stream, &dialer.config).await
+    }
+
+    async fn read_offer(stream: Stream, config: &TransportConfig) -> Result<Self, StateError> {
+        let limits = config.snapshot_wire_limits();
         let (parts, replies) = tokio::io::split(stream);
         let mut parts = FrameStream::new(parts, limits);
         if let Part::Offer { offer, .. } = parts.part().await.map_err(failed)?

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_net::transport::{
-    Answering, AskedState, CopiesRequest, Notice, OutgoingSnapshot, PeerStatus, PeerTransport,
-    Request, Transport,
+    Answering, AskedState, CopiesRequest, HostedPeer, Notice, OutgoingSnapshot, PeerStatus,
+    PeerTransport, Request, Transport,
 };
 use quorate_net::url::Url;
 use quorate_raft::{AppendResult, Configuration, Envelope, Message, NodeId};
@@ -167,6 +167,10 @@ impl Transport for FaultyLinks {
 
     fn found_elsewhere(&self) -> Vec<NodeId> {
         self.peers.found_elsewhere()
+    }
+
+    fn hosted_peer(&self, peer: NodeId) -> Option<HostedPeer> {
+        self.peers.hosted_peer(peer)
     }
 
     fn connected(&self) -> Vec<NodeId> {
