@@ -56,7 +56,7 @@ impl<M: HostedMachine> ApplyThread<M> {
         let mut items = Vec::new();
         loop {
             // Do not wait while there are steps left.
-            let busy = self.has_background_work() || !self.reads.is_empty();
+            let busy = self.has_steps_left();
             self.shared.lender.lend(self.machine);
             let taken = loop {
                 let taken = self.shared.applies.take(&mut items, busy.then(Instant::now));
@@ -65,26 +65,64 @@ impl<M: HostedMachine> ApplyThread<M> {
                     break taken;
                 }
             };
-            // If anything below fails, the state machine is never lent again.
             self.machine = self.shared.lender.take_back();
-            for item in items.drain(..) {
-                self.handle(item)?;
-            }
-            self.unreported_since = None;
-            if let Some(index) = self.applied.take() {
-                // The step may confirm reads, which then look for the state machine at once.
-                self.shared.lender.lend(self.machine);
-                self.shared.report(Event::Applied(index));
-                self.machine = self.shared.lender.take_back();
-            }
-            if taken == Taken::Closed {
-                return Ok(());
-            }
-            self.step_reads()?;
-            if self.has_background_work() {
-                self.step_background()?;
-            }
+            let Some(next) = self.work(&mut items, taken)? else { return Ok(()) };
+            self = next;
         }
+    }
+
+    /// The same as a task, which leaves its thread to others after each batch.
+    pub(super) async fn run_in_turns(mut self) -> Result<(), StopReason> {
+        let mut items = Vec::new();
+        loop {
+            if self.has_steps_left() {
+                self.shared.applies.push(ApplyItem::Serve(Vec::new()));
+            }
+            self.shared.lender.lend(self.machine);
+            let taken = loop {
+                self.shared.applies.next_turn().await;
+                let taken = self.shared.applies.take_waiting(&mut items);
+                run_visits(&self.shared.lender, &mut items);
+                if !items.is_empty() || taken == Taken::Closed {
+                    break taken;
+                }
+            };
+            self.machine = self.shared.lender.take_back();
+            let Some(next) = self.work(&mut items, taken)? else { return Ok(()) };
+            self = next;
+        }
+    }
+
+    /// Handles a batch, and takes one step of all long work. After a failure or the last batch, the state
+    /// machine is dropped, and so never lent again.
+    #[inline]
+    fn work(
+        mut self,
+        items: &mut Vec<ApplyItem<M>>,
+        taken: Taken,
+    ) -> Result<Option<Self>, StopReason> {
+        for item in items.drain(..) {
+            self.handle(item)?;
+        }
+        self.unreported_since = None;
+        if let Some(index) = self.applied.take() {
+            // The step may confirm reads, which then look for the state machine at once.
+            self.shared.lender.lend(self.machine);
+            self.shared.report(Event::Applied(index));
+            self.machine = self.shared.lender.take_back();
+        }
+        if taken == Taken::Closed {
+            return Ok(None);
+        }
+        self.step_reads()?;
+        if self.has_background_work() {
+            self.step_background()?;
+        }
+        Ok(Some(self))
+    }
+
+    fn has_steps_left(&self) -> bool {
+        self.has_background_work() || !self.reads.is_empty()
     }
 
     fn report_applied(&mut self) {

@@ -16,6 +16,11 @@ impl Clock {
         Self { origin: Instant::now() }
     }
 
+    /// The same clock, if it had stood still for this long.
+    pub(super) fn behind_by(self, ms: u64) -> Self {
+        Self { origin: self.origin + Duration::from_millis(ms) }
+    }
+
     /// Whole milliseconds since the start.
     pub fn now(&self) -> Millis {
         self.at(Instant::now())

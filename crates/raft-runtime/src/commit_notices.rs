@@ -13,11 +13,11 @@ use quorate_raft::{Entry, Envelope, LogIndex, Message, NodeId, Payload};
 
 /// How long a notice waits for the next entries. The timer may add a millisecond. Watchers at a
 /// follower get the last write of a series that much later.
-const HOLD_MAX: Duration = Duration::from_millis(1);
+const HOLD_DEFAULT: Duration = Duration::from_millis(1);
 
 /// Holds at most one notice for each follower.
-#[derive(Default)]
 pub(super) struct CommitNotices {
+    hold_max: Duration,
     followers: BTreeMap<NodeId, Follower>,
     /// When the first held notice is due.
     due: Option<Instant>,
@@ -29,14 +29,24 @@ struct Follower {
     told: LogIndex,
     /// It needs to learn of this commit index at once.
     awaited: LogIndex,
-    /// When the first notice since the last entries was made.
-    noticed_at: Option<Instant>,
+    /// How long the first notice since the last entries may wait.
+    hold_ends: Option<Instant>,
     /// Whether holding the notice before the last entries saved it, or would have.
     is_in_series: bool,
     held: Option<Envelope>,
 }
 
+impl Default for CommitNotices {
+    fn default() -> Self {
+        Self::holding(HOLD_DEFAULT)
+    }
+}
+
 impl CommitNotices {
+    pub(super) fn holding(hold_max: Duration) -> Self {
+        Self { hold_max, followers: BTreeMap::new(), due: None }
+    }
+
     /// Returns the messages to send now, including the held notices that are due.
     pub(super) fn filter(&mut self, messages: Vec<Envelope>, now: Instant) -> Vec<Envelope> {
         let is_of_log = |it: &Envelope| {
@@ -47,7 +57,12 @@ impl CommitNotices {
         }
         let mut sent = Vec::with_capacity(messages.len());
         for envelope in messages {
-            self.followers.entry(envelope.to).or_default().pass(envelope, now, &mut sent);
+            self.followers.entry(envelope.to).or_default().pass(
+                envelope,
+                now,
+                self.hold_max,
+                &mut sent,
+            );
         }
         for follower in
             self.followers.values_mut().filter(|it| it.due().is_some_and(|due| due <= now))
@@ -71,22 +86,28 @@ impl CommitNotices {
 
 impl Follower {
     fn due(&self) -> Option<Instant> {
-        self.held.as_ref().and(self.noticed_at).map(|at| at + HOLD_MAX)
+        self.held.as_ref().and(self.hold_ends)
     }
 
-    fn pass(&mut self, envelope: Envelope, now: Instant, sent: &mut Vec<Envelope>) {
+    fn pass(
+        &mut self,
+        envelope: Envelope,
+        now: Instant,
+        hold_max: Duration,
+        sent: &mut Vec<Envelope>,
+    ) {
         match &envelope.message {
             Message::AppendRequest { entries, commit, .. } if !entries.is_empty() => {
                 let awaited = entries.iter().rfind(|entry| is_awaited_by(envelope.to, entry));
                 self.awaited = awaited.map_or(self.awaited, |it| it.id.index.max(self.awaited));
                 let is_saved = self.held.take().is_some();
-                if let Some(at) = self.noticed_at.take() {
-                    self.is_in_series = is_saved || now <= at + HOLD_MAX;
+                if let Some(end) = self.hold_ends.take() {
+                    self.is_in_series = is_saved || now <= end;
                 }
                 self.told = self.told.max(*commit);
             }
             Message::AppendRequest { commit, .. } if *commit > self.told => {
-                self.noticed_at.get_or_insert(now);
+                self.hold_ends.get_or_insert_with(|| now + hold_max);
                 self.held = Some(envelope);
                 if !self.is_in_series || self.told < self.awaited {
                     self.release(sent);
@@ -160,11 +181,11 @@ mod tests {
         let mut notices = in_series(now);
         assert_eq!(notices.filter(vec![notice(2)], now), []);
         assert_eq!(notices.filter(vec![write(3, LEADER), notice(3)], now), [write(3, LEADER)]);
-        assert_eq!(notices.due(), Some(now + HOLD_MAX));
-        assert_eq!(notices.filter(Vec::new(), now + HOLD_MAX), [notice(3)]);
+        assert_eq!(notices.due(), Some(now + HOLD_DEFAULT));
+        assert_eq!(notices.filter(Vec::new(), now + HOLD_DEFAULT), [notice(3)]);
         assert_eq!(notices.due(), None);
         let single = vec![write(4, LEADER), notice(4)];
-        assert_eq!(notices.filter(single.clone(), now + 2 * HOLD_MAX), single);
+        assert_eq!(notices.filter(single.clone(), now + 2 * HOLD_DEFAULT), single);
     }
 
     #[test]

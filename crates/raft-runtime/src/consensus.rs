@@ -26,6 +26,7 @@ use super::forwards::Forwards;
 use super::input::{ApplyItem, Input, LogItem, Reader, StagedState, StoreItem, Waiter};
 use super::mailbox::Taken;
 use super::publisher::Publisher;
+use super::role_news::{log_configuration, log_role, log_step_down};
 use super::shared::Shared;
 use super::sharing::{OpenEntry, UNAPPLIED_COMMANDS_MAX};
 use super::snapshots::{Outgoing, Urgencies};
@@ -33,15 +34,19 @@ use super::spare_followers::SpareFollowers;
 use super::watchdog::{Sickness, Watchdog, log_transfer};
 
 /// A leader whose timer is later than this has missed a heartbeat at etcd's default interval.
-const HEARTBEAT_DELAY_MAX: Duration = Duration::from_millis(100);
+const HEARTBEAT_DELAY_MS_MAX: u64 = 100;
 
 pub(super) struct Consensus<M: HostedMachine> {
     shared: Arc<Shared<M>>,
-    host: Host<Waiter<M>, Reader<M>, StagedState<M::Staged>>,
+    pub(super) host: Host<Waiter<M>, Reader<M>, StagedState<M::Staged>>,
     transport: Arc<dyn Transport>,
-    clock: Clock,
+    pub(super) clock: Clock,
+    /// Whether a log that it shares with other replicas has too much to write.
+    pub(super) is_log_behind: bool,
+    /// When a step is due for another reason than Raft's timers, as of the last step.
+    pub(super) pause_due: Option<Instant>,
     /// The host's next deadline, as of the last step.
-    timer_due: Option<Instant>,
+    timer_due: Option<Millis>,
     /// Empty between two steps.
     inputs: Vec<Input<M>>,
     pace: Pace,
@@ -54,7 +59,7 @@ pub(super) struct Consensus<M: HostedMachine> {
     /// As it was published last.
     repair_status: RepairStatus,
     publisher: Publisher,
-    notices: CommitNotices,
+    pub(super) notices: CommitNotices,
     spare_followers: SpareFollowers,
     batches: Option<Batches<M::Response>>,
     watchdog: Watchdog,
@@ -116,6 +121,8 @@ impl<M: HostedMachine> Consensus<M> {
             host,
             transport,
             clock,
+            is_log_behind: false,
+            pause_due: None,
             timer_due: None,
             inputs: Vec::new(),
             pace: Pace::new(Instant::now()),
@@ -148,13 +155,13 @@ impl<M: HostedMachine> Consensus<M> {
         now: Instant,
     ) -> Result<Option<Instant>, Ended> {
         let mut inputs = std::mem::take(&mut self.inputs);
-        let is_late = |due| now > due && now - due > HEARTBEAT_DELAY_MAX;
+        let is_late = |due| self.clock.at(now).since(due) > HEARTBEAT_DELAY_MS_MAX;
         if self.timer_due.is_some_and(is_late)
             && self.host.replica().node().role().role == Role::Leader
         {
             self.shared.metrics.late_heartbeats.inc();
         }
-        if self.shared.inputs.take(&mut inputs, Some(now)) == Taken::Closed {
+        if self.shared.inputs.take_waiting(&mut inputs) == Taken::Closed {
             return Err(Ended::Closed);
         }
         inputs.extend(result.map(Input::Event));
@@ -171,7 +178,7 @@ impl<M: HostedMachine> Consensus<M> {
 
     /// Also tells the callers how many of them the next round waits for.
     fn next_due(&mut self, now: Instant) -> Option<Instant> {
-        self.timer_due = self.host.next_deadline().and_then(|at| self.clock.instant(at));
+        self.timer_due = self.host.next_deadline();
         let requests = &self.shared.requests;
         let goal = self.pace.goal(self.in_progress(), now);
         let missing = self.forwards.missing(goal.requests);
@@ -180,7 +187,8 @@ impl<M: HostedMachine> Consensus<M> {
             if missing == 0 || requests.reach(missing) { Some(now) } else { goal.until };
         let batches_due = self.batches.as_ref().and_then(|it| it.due(self.queued(), now));
         let pauses = [self.notices.due(), self.spare_followers.due(), self.apply_pause.due()];
-        [self.timer_due, requests_due, batches_due].into_iter().chain(pauses).flatten().min()
+        self.pause_due = [requests_due, batches_due].into_iter().chain(pauses).flatten().min();
+        self.timer_due.and_then(|at| self.clock.instant(at)).into_iter().chain(self.pause_due).min()
     }
 
     fn take_due_batches(&mut self, now: Instant) {
@@ -243,7 +251,8 @@ impl<M: HostedMachine> Consensus<M> {
 
     fn pass_to_host(&mut self, inputs: &mut Vec<Input<M>>, now: Instant) {
         let waiting_writes = self.shared.writes.waiting();
-        let log_is_behind = waiting_writes >= self.shared.config.log_writes_waiting_max;
+        let log_is_behind =
+            self.is_log_behind || waiting_writes >= self.shared.config.log_writes_waiting_max;
         let now = self.clock.at(now);
         self.host.begin(now, log_is_behind);
         let reinstates = self.has_reborn && self.shared.reinstates.load(Ordering::Relaxed);
@@ -515,46 +524,4 @@ fn propose_error(outcome: ProposalOutcome) -> ProposeError {
         // A committed proposal is answered when its entry is applied, so it has no waiter here.
         ProposalOutcome::Committed(_) | ProposalOutcome::Unknown => ProposeError::Unknown,
     }
-}
-
-fn log_configuration(configuration: &Configuration) {
-    let Configuration { version, voters, learners, members, .. } = configuration;
-    let recorded = members.values().filter(|member| member.incarnation != 0).count();
-    let (voters, learners) = (voters.len(), learners.len());
-    let joint = configuration.is_joint();
-    tracing::info!(version, voters, learners, joint, recorded, "using cluster configuration");
-}
-
-fn log_step_down(why: StepDown, disk_name: &str) {
-    let stalled = format!("{disk_name} has not completed a write for an election timeout");
-    let (is_problem, reason) = match why {
-        StepDown::DiskStalled => (true, stalled.as_str()),
-        StepDown::QuorumLost => (true, "no contact with a quorum for an election timeout"),
-        StepDown::Fault => (true, "this member has a fault, reported next"),
-        StepDown::LaterTerm => (false, "another member has a higher term"),
-        StepDown::HandedOver => (false, "transferred leadership to another member"),
-        StepDown::Removed => (false, "this member is no longer a voter"),
-    };
-    if is_problem {
-        tracing::warn!("stepped down as leader: {reason}");
-    } else {
-        tracing::info!("stepped down as leader: {reason}");
-    }
-}
-
-fn log_role(member: NodeId, change: &RoleStatus) {
-    let role = match change.role {
-        Role::Follower => "follower",
-        Role::PreCandidate => "pre-candidate",
-        Role::Candidate => "candidate",
-        Role::Leader => "leader",
-    };
-    let leader = change.leader.map_or_else(|| "none".to_owned(), |id| format!("{:x}", id.0));
-    tracing::info!(
-        member = %format_args!("{:x}", member.0),
-        role,
-        term = change.term.0,
-        leader,
-        "role changed"
-    );
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_net::transport::{AskedState, CopiesRequest, StateError};
 use quorate_raft::{LogIndex, NodeId};
-use quorate_replica::repair::{ANSWER_BYTES, Answer, LogAnswer, Question, RepairEvent};
+use quorate_replica::repair::{ANSWER_BYTES, Answer, LogAnswer, Question};
 use thiserror::Error;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, spawn_blocking};
@@ -71,41 +71,49 @@ enum FetchError {
     Thread(#[from] JoinError),
 }
 
-/// Receives a peer's state, and passes it to the replica.
+/// Receives a peer's state, and passes it to the replica. Returns whether it did. `ask` is called when
+/// its turn has come.
 pub(super) async fn fetch_state<M: HostedMachine>(
-    shared: Arc<Shared<M>>,
+    shared: &Shared<M>,
     peer: NodeId,
-    asked: Option<AskedState>,
+    ask: impl FnOnce() -> Option<AskedState>,
     at_least: LogIndex,
-) {
-    let Err(error) = receive(&shared, peer, asked, at_least).await else { return };
+) -> bool {
+    let (_at_work, mut stopped) = (shared.workers.subscribe(), shared.stopped.subscribe());
+    let received = tokio::select! {
+        biased;
+        _ = stopped.wait_for(Option::is_some) => return false,
+        received = receive(shared, peer, ask, at_least) => received,
+    };
+    let Err(error) = received else { return true };
     let peer = format!("{:x}", peer.0);
     if matches!(error, FetchError::Store(_) | FetchError::Refused) {
         tracing::warn!(peer, %error, "cannot use the state of peer");
     } else {
         tracing::debug!(peer, %error, "received no state from peer");
     }
-    shared.tell_repair(RepairEvent::FetchFailed);
+    false
 }
 
 async fn receive<M: HostedMachine>(
     shared: &Shared<M>,
     peer: NodeId,
-    asked: Option<AskedState>,
+    ask: impl FnOnce() -> Option<AskedState>,
     needed: LogIndex,
 ) -> Result<(), FetchError> {
-    let mut offer = asked.ok_or(FetchError::Unavailable)?.await?;
+    let _permit = shared.fetches.acquire().await;
+    let mut offer = ask().ok_or(FetchError::Unavailable)?.await?;
     let (meta, term) = (offer.meta.clone(), offer.term);
     if meta.last.index < needed {
         return Err(FetchError::Behind { offered: meta.last.index, needed });
     }
     let source = shared.source().clone().ok_or(FetchError::Unavailable)?;
     let announced = meta.clone();
-    let mut sink = on_disk::<M, _>(move || source.receive(&announced)).await?;
+    let mut sink = on_disk(shared, move || source.receive(&announced)).await?;
     let (name, index) = (format!("{:x}", peer.0), meta.last.index.0);
-    tracing::info!(peer = name, index, "receiving the whole state of peer, for a repair");
+    tracing::info!(peer = name, index, "receiving the whole state of peer");
     while let Some((number, chunk)) = offer.chunk().await? {
-        sink = on_disk::<M, _>(move || sink.write(number, &chunk).map(|()| sink)).await?;
+        sink = on_disk(shared, move || sink.write(number, &chunk).map(|()| sink)).await?;
     }
     let mender = shared.mender();
     let finish = move || {
@@ -113,14 +121,18 @@ async fn receive<M: HostedMachine>(
             |state: &M::Staged| mender.as_ref().is_none_or(|it| it.accepts(peer, state));
         Ok(Some(sink.finish()?).filter(is_accepted).map(StagedState::new))
     };
-    let staged = on_disk::<M, _>(finish).await?.ok_or(FetchError::Refused)?;
+    let staged = on_disk(shared, finish).await?.ok_or(FetchError::Refused)?;
     shared.inputs.push(Input::Adopt { term, meta, staged });
     Ok(())
 }
 
 /// Runs work of the state machine on a thread that may wait for the disk.
 async fn on_disk<M: HostedMachine, T: Send + 'static>(
+    shared: &Shared<M>,
     work: impl FnOnce() -> Result<T, M::Error> + Send + 'static,
 ) -> Result<T, FetchError> {
-    spawn_blocking(work).await?.map_err(|error| FetchError::Store(Failure::new(error)))
+    let at_work = shared.workers.subscribe();
+    // The result is dropped first, if nothing waits for it.
+    let (result, _at_work) = spawn_blocking(move || (work(), at_work)).await?;
+    result.map_err(|error| FetchError::Store(Failure::new(error)))
 }

@@ -9,7 +9,7 @@ use quorate_net::transport::{PeerStatus, Transport};
 use quorate_net::url::Url;
 use quorate_raft::{
     Configuration, ConfigurationChange, DropReason, ElectionTimeout, Node, NodeId, ReadFailure,
-    RoleStatus, Status,
+    Role, RoleStatus, Status,
 };
 use quorate_replica::{Event, Query, Readiness, StateMachine};
 use tokio::runtime;
@@ -349,6 +349,20 @@ impl<M: HostedMachine> Handle<M> {
     /// more proposals.
     pub fn hand_over(&self) {
         self.shared.notify(Event::HandOver);
+    }
+
+    /// The same, and waits up to `wait_ms_max` for it to step down.
+    pub async fn hand_over_within(&self, wait_ms_max: u64) {
+        let mut status = self.status_changes();
+        self.hand_over();
+        let follows = status.wait_for(|status| status.role.role != Role::Leader);
+        // Otherwise the others elect a leader after their election timeout.
+        let _ = tokio::time::timeout(Duration::from_millis(wait_ms_max), follows).await;
+    }
+
+    /// Starts the clock of a [hosted](crate::hosted) replica that rests, as a request does.
+    pub fn wake(&self) {
+        let _ = self.shared.inputs.try_push(Input::Wake, self.shared.request_limit());
     }
 }
 

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use quorate_net::identity::Incarnation;
 use quorate_net::transport::entry_bytes;
 use quorate_net::transport::{
-    Admission, Answering, CodecError, CopiesRequest, Delivery, HistoryHost, Inbox, Notice,
-    OutgoingSnapshot, PeerStatus, RequestKind, SnapshotOffer,
+    Admission, Answering, CodecError, CopiesRequest, Delivery, HistoryHost, HostedInbox, Inbox,
+    Notice, OutgoingSnapshot, PeerStatus, RequestKind, SnapshotOffer,
 };
 use quorate_raft::{Configuration, Envelope, Message, NodeId};
 use quorate_replica::Event;
@@ -55,7 +55,12 @@ impl<M: HostedMachine> Inbox for Handle<M> {
         Some(Arc::new(HistoryKeeper { handle: self.clone(), file }))
     }
 
+    fn hosted(&self) -> Option<Arc<dyn HostedInbox>> {
+        self.shared.listeners.hosted()
+    }
+
     fn unreachable(&self, peer: NodeId) {
+        self.hosted().inspect(|hosted| hosted.unreachable(peer));
         self.shared.notify(Event::PeerUnreachable(peer));
     }
 

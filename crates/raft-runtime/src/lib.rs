@@ -31,6 +31,8 @@
 //! A member that was started with [`Repairs`] has one more thread, which mends damaged
 //! entries and records with the copies of its peers.
 //!
+//! The members of one group can also carry [further groups](hosted), which share a few threads and one log.
+//!
 //! A leader hands over if its apply thread or its log reader stands still, or if its log lags.
 //!
 //! Every error after which the member must not continue stops it with one [`StopReason`]: a failed
@@ -50,6 +52,7 @@ mod error;
 mod forwards;
 mod handle;
 mod history;
+pub mod hosted;
 mod inbox;
 mod input;
 mod lender;
@@ -66,6 +69,7 @@ mod questions;
 mod repair;
 mod repairer;
 mod requests;
+mod role_news;
 mod running;
 mod shared;
 mod shared_reads;
@@ -93,3 +97,7 @@ pub use old_data::{OldData, clear_directory, remove_directory};
 pub use repairer::Repairs;
 pub use running::{Options, Running, start};
 pub use sharing::EntryFormat;
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_fuzz::Counting = quorate_fuzz::Counting;

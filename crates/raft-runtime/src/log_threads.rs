@@ -1,6 +1,7 @@
 //! The two threads that use the log. One only writes, because every acknowledged write waits for a
 //! sync. The other reads old entries back, so that a follower far behind delays no write.
 
+use std::fmt::Display;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -28,15 +29,15 @@ pub(super) fn run_writer<M: StateMachine>(
     let mut prepare_at = Some(Instant::now());
     let mut warned = false;
     let mut last_segment = 0;
-    let mut inherited =
-        shared.repairer.as_ref().map(|repairer| InheritedEntries::of(repairer.parts.log.clone()));
+    let files = shared.repairer.as_ref().and_then(|repairer| repairer.parts.log.own());
+    let mut inherited = files.cloned().map(InheritedEntries::of);
     loop {
         let taken = shared.writes.take(&mut items, prepare_at);
         if !items.is_empty() {
             write(shared, log, &mut inherited, &mut items)?;
             prepare_at = prepare_at.or_else(|| Some(Instant::now()));
         } else if prepare_at.is_some_and(|at| at <= Instant::now()) {
-            prepare_at = prepare(log, &mut warned);
+            prepare_at = after_preparing(log.prepare(), &mut warned);
         }
         if taken == Taken::Closed {
             return Ok(());
@@ -45,9 +46,12 @@ pub(super) fn run_writer<M: StateMachine>(
     }
 }
 
-/// Prepares the log a little, and returns when to continue if work is left.
-fn prepare(log: &mut impl LogWriter, warned: &mut bool) -> Option<Instant> {
-    match log.prepare() {
+/// Returns when to prepare the log further, if work is left.
+pub(super) fn after_preparing(
+    prepared: Result<Prepared, impl Display>,
+    warned: &mut bool,
+) -> Option<Instant> {
+    match prepared {
         Ok(Prepared::Ready) => {
             *warned = false;
             None
@@ -125,11 +129,11 @@ fn save_replaced(inherited: &mut InheritedEntries, batch: &[Persist], commit: Lo
     }
 }
 
-pub(super) fn run_reader<M: StateMachine>(
+pub(super) fn loader<M: StateMachine>(
     shared: &Shared<M>,
-    log: &impl LogReader,
-) -> Result<(), StopReason> {
-    shared.loads.handle_all(|load| {
+    log: impl LogReader,
+) -> impl FnMut(Load) -> Result<(), StopReason> {
+    move |load| {
         let Load { id, from, to, bytes_max } = load;
         shared.log_reads.fetch_add(1, Ordering::Relaxed);
         let result = log.read(from, to, bytes_max);
@@ -147,5 +151,5 @@ pub(super) fn run_reader<M: StateMachine>(
         };
         shared.inputs.push(Input::Event(Event::EntriesLoaded { load: id, entries }));
         Ok(())
-    })
+    }
 }

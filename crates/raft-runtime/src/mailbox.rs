@@ -1,6 +1,7 @@
 //! The queue in front of each thread of a member. The reader takes everything at once under one
 //! lock, so that all items share the cost of waking it. A busy reader is not woken again.
 
+use std::future::poll_fn;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
@@ -25,6 +26,14 @@ struct State<T> {
     reader_waits: bool,
     /// The waiting reader, if it is a task.
     waker: Option<Waker>,
+}
+
+impl<T> State<T> {
+    fn take(&mut self, items: &mut Vec<T>) -> Taken {
+        std::mem::swap(items, &mut self.items);
+        self.bytes = 0;
+        if self.closed { Taken::Closed } else { Taken::Open }
+    }
 }
 
 /// Why an item was not accepted.
@@ -84,6 +93,15 @@ impl<T> Mailbox<T> {
         let _ = self.try_push(item, usize::MAX);
     }
 
+    /// As `push`, for several items.
+    pub(crate) fn push_all(&self, items: impl Iterator<Item = T>) {
+        let mut state = self.lock();
+        if !state.closed {
+            state.items.extend(items);
+            self.wake(state);
+        }
+    }
+
     /// As `push`, but lets the reader sleep until the next wake.
     pub(crate) fn push_quietly(&self, item: T) {
         let mut state = self.lock();
@@ -115,9 +133,33 @@ impl<T> Mailbox<T> {
             };
             state.reader_waits = false;
         }
-        std::mem::swap(items, &mut state.items);
-        state.bytes = 0;
-        if state.closed { Taken::Closed } else { Taken::Open }
+        state.take(items)
+    }
+
+    /// As [`take`](Self::take), without any wait.
+    pub(crate) fn take_waiting(&self, items: &mut Vec<T>) -> Taken {
+        assert!(items.is_empty(), "what was taken before must have been handled");
+        self.lock().take(items)
+    }
+
+    /// Waits until [`Mailbox::take`] would not. Other tasks of the executor get their turn first.
+    pub(crate) async fn next_turn(&self) {
+        let mut has_yielded = false;
+        poll_fn(|context| {
+            let ready = self.poll_ready(context);
+            if std::mem::replace(&mut has_yielded, true) {
+                return ready;
+            }
+            if ready.is_ready() {
+                context.waker().wake_by_ref();
+            }
+            Poll::Pending
+        })
+        .await;
+    }
+
+    pub(crate) fn has_any(&self, test: impl Fn(&T) -> bool) -> bool {
+        self.lock().items.iter().any(test)
     }
 
     /// Ready once [`Mailbox::take`] would not wait.
@@ -145,6 +187,22 @@ impl<T> Mailbox<T> {
         }
     }
 
+    /// As [`handle_all`](Self::handle_all), in a task.
+    pub(crate) async fn handle_in_turns<E>(
+        &self,
+        mut handle: impl FnMut(T) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut items = Vec::new();
+        loop {
+            self.next_turn().await;
+            let taken = self.take_waiting(&mut items);
+            items.drain(..).try_for_each(&mut handle)?;
+            if taken == Taken::Closed {
+                return Ok(());
+            }
+        }
+    }
+
     /// Accepts nothing from now on, and wakes the reader.
     pub(crate) fn close(&self) {
         let mut state = self.lock();
@@ -154,7 +212,7 @@ impl<T> Mailbox<T> {
 
     /// Drops the waiting items.
     pub(crate) fn clear(&self) {
-        self.take(&mut Vec::new(), Some(Instant::now()));
+        self.take_waiting(&mut Vec::new());
     }
 
     pub(crate) fn waiting(&self) -> usize {

@@ -28,7 +28,7 @@ pub(super) fn note_position(mark: &OwnMark, node: &Node) {
 pub(super) fn follow_log<M: StateMachine>(shared: &Shared<M>, last_segment: &mut u32) {
     let parts = shared.repairer.as_ref().map(|repairer| &repairer.parts);
     let Some(Repairs { log, mark: Some(mark), .. }) = parts else { return };
-    let segment = *log.segments().end();
+    let Some(segment) = log.own().map(|log| *log.segments().end()) else { return };
     if std::mem::replace(last_segment, segment) != segment {
         mark.note_new_segment();
     }

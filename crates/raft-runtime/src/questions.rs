@@ -1,9 +1,9 @@
 //! Carries notices and questions between the hosts of two members. The hosts choose their encoding.
 
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::Bytes;
-use quorate_net::transport::{Answering, CodecError, Notice, Request, RequestKind};
+use quorate_net::transport::{Answering, CodecError, HostedInbox, Notice, Request, RequestKind};
 use quorate_raft::NodeId;
 use tokio::sync::oneshot;
 
@@ -23,6 +23,7 @@ struct Responder {
 pub(super) struct Listeners {
     notices: OnceLock<NoticeReader>,
     responders: Mutex<Vec<Responder>>,
+    hosted: Mutex<Option<Weak<dyn HostedInbox>>>,
 }
 
 impl Listeners {
@@ -32,6 +33,14 @@ impl Listeners {
 
     pub(super) fn answer(&self, kind: RequestKind, question: Bytes) -> Option<Answering> {
         (self.responders().iter().find(|responder| responder.kind == kind)?.answer)(question)
+    }
+
+    pub(super) fn hosted(&self) -> Option<Arc<dyn HostedInbox>> {
+        self.hosted.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.upgrade()
+    }
+
+    pub(super) fn set_hosted(&self, inbox: Weak<dyn HostedInbox>) {
+        *self.hosted.lock().unwrap_or_else(PoisonError::into_inner) = Some(inbox);
     }
 
     fn responders(&self) -> MutexGuard<'_, Vec<Responder>> {

@@ -18,7 +18,7 @@ use super::error::StopReason;
 use super::handle::Handle;
 use super::input::{ApplyItem, Input, StagedState};
 use super::log::LogError;
-use super::repairer::{RepairJob, Repairer};
+use super::repairer::{RepairJob, Repairer, Repairs};
 use super::shared::Shared;
 
 /// How long a read that meets damage waits for a peer's copy. It may be a command's, and then delays
@@ -68,8 +68,13 @@ impl<M: HostedMachine> Shared<M> {
             RepairAction::RemoveRemains => jobs.push(RepairJob::RemoveRemains),
             RepairAction::MendState { loan } => jobs.push(RepairJob::MendState(loan)),
             RepairAction::FetchState { peer, at_least } => {
-                let asked = transport.ask_state(peer);
-                tokio::spawn(copies::fetch_state(Arc::clone(self), peer, asked, at_least));
+                let member = Arc::clone(self);
+                tokio::spawn(async move {
+                    let ask = || member.transport.get()?.upgrade()?.ask_state(peer);
+                    if !copies::fetch_state(&member, peer, ask, at_least).await {
+                        member.tell_repair(RepairEvent::FetchFailed);
+                    }
+                });
             }
             RepairAction::Restart(entry) => {
                 return Err(LogError::Missing { index: entry.index }.into());
@@ -149,8 +154,15 @@ impl<M: HostedMachine> Handle<M> {
 
 pub(super) fn run<M: HostedMachine>(shared: &Shared<M>) -> Result<(), StopReason> {
     let Some(Repairer { parts, jobs, .. }) = &shared.repairer else { return Ok(()) };
+    jobs.handle_all(worker(shared, parts))
+}
+
+pub(super) fn worker<M: HostedMachine>(
+    shared: &Shared<M>,
+    parts: &Repairs,
+) -> impl FnMut(RepairJob) -> Result<(), StopReason> {
     let mut is_damage_told = false;
-    jobs.handle_all(|job| {
+    move |job| {
         match job {
             RepairJob::MendEntry(entry) => shared.tell_repair(match parts.log.mend(&entry) {
                 Ok(true) => RepairEvent::EntryMended(entry.id),
@@ -180,7 +192,7 @@ pub(super) fn run<M: HostedMachine>(shared: &Shared<M>) -> Result<(), StopReason
             }
         }
         Ok(())
-    })
+    }
 }
 
 fn mend_state<M: HostedMachine>(

@@ -1,16 +1,18 @@
 //! What a member keeps for its repair.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use quorate_net::mark::OwnMark;
 use quorate_raft::repair::Remains;
-use quorate_raft::{Entry, EntryId, NodeId};
+use quorate_raft::{Entry, EntryId, LogIndex, NodeId};
 use quorate_replica::StateMachine;
 use quorate_replica::repair::{Mender, RepairStatus};
-use quorate_wal::WalReader;
+use quorate_wal::{WalError, WalReader};
 use tokio::sync::watch;
 
+use super::hosted::ReplicaLog;
 use super::mailbox::Mailbox;
 use super::upkeep::Reporter;
 
@@ -18,7 +20,7 @@ use super::upkeep::Reporter;
 /// [mender](StateMachine::mender).
 pub struct Repairs {
     /// The member's log.
-    pub(crate) log: WalReader,
+    pub(crate) log: LogFiles,
     /// What the log has lost (`quorate_wal::StartedLog::remains`).
     pub(crate) remains: Option<Remains>,
     /// Tells whether the directory may be a copy.
@@ -26,6 +28,52 @@ pub struct Repairs {
     /// Whether a damaged entry is mended. Otherwise it stops the member.
     pub(crate) mends_entries: bool,
     pub(crate) reporter: Reporter,
+}
+
+/// A log, as its repair uses it. The methods are those of [`WalReader`].
+pub(crate) enum LogFiles {
+    Own(WalReader),
+    Hosted(ReplicaLog),
+}
+
+impl LogFiles {
+    pub(super) fn own(&self) -> Option<&WalReader> {
+        if let Self::Own(log) = self { Some(log) } else { None }
+    }
+
+    pub(super) fn read_intact(
+        &self,
+        from: LogIndex,
+        to: LogIndex,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry>, WalError> {
+        match self {
+            Self::Own(log) => log.read_intact(from, to, bytes_max),
+            Self::Hosted(log) => log.reader.read_intact(log.id, from, to, bytes_max),
+        }
+    }
+
+    pub(super) fn mend(&self, entry: &Entry) -> Result<bool, WalError> {
+        match self {
+            Self::Own(log) => log.mend(entry),
+            Self::Hosted(log) => log.reader.mend(log.id, entry),
+        }
+    }
+
+    pub(super) fn keep_remains(&self, last: EntryId) -> Result<PathBuf, WalError> {
+        match self {
+            Self::Own(log) => log.keep_remains(last),
+            Self::Hosted(log) => log.reader.keep_remains(log.id, last),
+        }
+    }
+
+    pub(super) fn remove_remains(&self) -> Result<(), WalError> {
+        match self {
+            Self::Own(log) => return log.remove_remains(),
+            Self::Hosted(log) => log.settle(),
+        }
+        Ok(())
+    }
 }
 
 /// The part of a member's shared state that belongs to its repair.

@@ -1,13 +1,12 @@
 //! Starts and stops the threads of a member.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use quorate_net::transport::Transport;
-use quorate_raft::Role;
-use quorate_replica::{Replica, StateMachine};
+use quorate_raft::{LogIndex, Recovered};
+use quorate_replica::{Replica, ReplicaConfig, StateMachine};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
 
@@ -19,10 +18,10 @@ use super::consensus::{Consensus, host_config};
 use super::error::{Failure, StopReason};
 use super::handle::Handle;
 use super::log::{LogReader, LogWriter};
-use super::log_threads::{run_reader, run_writer};
-use super::repairer::{Repairer, Repairs};
+use super::log_threads::{loader, run_writer};
+use super::repairer::Repairs;
 use super::shared::{DISK_NAME, Shared};
-use super::stepper::Stepper;
+use super::stepper::{Stepper, TakesResults};
 use super::{history, marking, repair, store};
 
 pub struct Options<M: StateMachine> {
@@ -65,24 +64,13 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader>(
     let Parts { machine, mut writer, reader, committed, config, metrics, .. } = parts;
     let clock = Clock::start();
     let host = host_config(parts.replica.boot, parts.incarnation, committed);
-    // A state on disk lags behind the answers that clients received.
-    let keeps_state = parts.replica.flush.is_some();
-    let mut replica = Replica::new(parts.replica, parts.recovered, clock.now());
-    replica.resume_commit(writer.commit());
-    if keeps_state {
-        replica.hold_clients();
-    }
-    if machine.writes_as_it_applies() {
-        replica.apply_only_durable_entries();
-    }
+    let replica = resume(parts.replica, parts.recovered, writer.commit(), &machine, clock);
     let runtime = UnusedRuntime::new()?;
     let remains = repairs.as_mut().and_then(|repairs| repairs.remains.take());
     let shared = Arc::new(Shared {
-        repairer: repairs.map(|repairs| Repairer::new(repairs, machine.mender())),
-        source: Mutex::new(machine.snapshot_source()),
         failure,
         disk_name,
-        ..Shared::new(config, metrics, runtime.handle.clone(), &replica)
+        ..Shared::new(config, metrics, runtime.handle.clone(), &replica).with(&machine, repairs)
     });
     shared.watch_mender();
     if let Some(mark) = shared.mark() {
@@ -102,8 +90,8 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader>(
     let (keep, released) = oneshot::channel();
     let mut running = Running { handle, threads: Vec::new(), keep_connections: Some(keep) };
     running.spawn("log", move |shared| run_writer(shared, &mut writer))?;
-    running.spawn("log-reader", move |shared| run_reader(shared, &reader))?;
-    running.spawn("store", store::run)?;
+    running.spawn("log-reader", move |shared| shared.loads.handle_all(loader(shared, reader)))?;
+    running.spawn("store", |shared| shared.jobs.handle_all(store::worker(shared)))?;
     running.spawn("history", history::run)?;
     if running.handle.shared.repairer.is_some() {
         running.spawn("repair", repair::run)?;
@@ -116,12 +104,36 @@ pub fn start<M: HostedMachine, W: LogWriter, R: LogReader>(
     Ok(running)
 }
 
+/// The replica of a member whose log has stored this commit index.
+pub(super) fn resume(
+    config: ReplicaConfig,
+    recovered: Recovered,
+    commit: LogIndex,
+    machine: &impl StateMachine,
+    clock: Clock,
+) -> Replica {
+    // A state on disk lags behind the answers that clients received.
+    let keeps_state = config.flush.is_some();
+    let mut replica = Replica::new(config, recovered, clock.now());
+    replica.resume_commit(commit);
+    if keeps_state {
+        replica.hold_clients();
+    }
+    if machine.writes_as_it_applies() {
+        replica.apply_only_durable_entries();
+    }
+    replica
+}
+
 /// Runs the replica, and then only the connections to peers until they are `released`.
 async fn run_consensus<M: HostedMachine>(
     shared: &Shared<M>,
-    stepper: Arc<Stepper<M>>,
+    stepper: Arc<Stepper<Consensus<M>>>,
     released: oneshot::Receiver<()>,
 ) {
+    let results: Arc<dyn TakesResults> = stepper.clone();
+    let _ = shared.stepper.set(Arc::downgrade(&results));
+    drop(results);
     // Spawned, because the connections wake a task without a system call.
     if tokio::spawn(stepper.run()).await.is_err() {
         shared.stop(StopReason::Panicked { thread: "consensus" });
@@ -163,11 +175,7 @@ impl<M: HostedMachine> Running<M> {
 
     /// Transfers leadership if this member leads. Waits up to `wait_ms_max` for it to step down.
     pub async fn hand_over(&self, wait_ms_max: u64) {
-        let mut status = self.handle.status_changes();
-        self.handle.hand_over();
-        let follows = status.wait_for(|status| status.role.role != Role::Leader);
-        // Otherwise the others elect a leader after their election timeout.
-        let _ = tokio::time::timeout(Duration::from_millis(wait_ms_max), follows).await;
+        self.handle.hand_over_within(wait_ms_max).await;
     }
 
     /// Tells the threads to end. From now on, a job of the state machine may be made to fail, so that
@@ -220,9 +228,9 @@ impl<M: StateMachine> Drop for Running<M> {
 
 /// Stops the whole member if one of its threads panics. Otherwise it would look alive but answer
 /// nothing.
-struct StopOnPanic<M: StateMachine> {
-    shared: Arc<Shared<M>>,
-    thread: &'static str,
+pub(super) struct StopOnPanic<M: StateMachine> {
+    pub(super) shared: Arc<Shared<M>>,
+    pub(super) thread: &'static str,
 }
 
 impl<M: StateMachine> Drop for StopOnPanic<M> {

@@ -21,7 +21,7 @@ use super::mailbox::Mailbox;
 use super::metrics::RuntimeMetrics;
 use super::query::BoxedRead;
 use super::questions::Listeners;
-use super::repairer::Repairer;
+use super::repairer::{Repairer, Repairs};
 use super::requests::Requests;
 use super::sharing::EntryFormat;
 use super::standing::StandingConfirmation;
@@ -83,6 +83,10 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) stepper: OnceLock<Weak<dyn TakesResults>>,
     pub(super) listeners: Listeners,
     pub(super) history_file: OnceLock<HistoryFile>,
+    /// Limits the whole states that are received at a time. The replicas of a host share it.
+    pub(super) fetches: Arc<Semaphore>,
+    /// Each task that may use the member's files holds a receiver.
+    pub(super) workers: watch::Sender<()>,
 }
 
 impl<M: StateMachine> Shared<M> {
@@ -129,6 +133,17 @@ impl<M: StateMachine> Shared<M> {
             stepper: OnceLock::new(),
             listeners: Listeners::default(),
             history_file: OnceLock::new(),
+            fetches: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS)),
+            workers: watch::Sender::new(()),
+        }
+    }
+
+    /// Completes the shared state of a member that runs `machine`.
+    pub(super) fn with(self, machine: &M, repairs: Option<Repairs>) -> Self {
+        Self {
+            repairer: repairs.map(|repairs| Repairer::new(repairs, machine.mender())),
+            source: Mutex::new(machine.snapshot_source()),
+            ..self
         }
     }
 
@@ -172,19 +187,18 @@ impl<M: StateMachine> Shared<M> {
         // Closed before the reason is published, so that nothing is accepted after it.
         self.standing.close();
         self.requests.close();
-        self.inputs.close();
-        self.applies.close();
-        self.writes.close();
-        self.loads.close();
-        self.jobs.close();
-        self.finishes.close();
-        self.repairer.iter().for_each(|repairer| repairer.jobs.close());
+        // Under this lock, so that a thread which finds its mailbox closed cannot give its reason first.
         self.stopped.send_if_modified(|held| {
-            let first = held.is_none();
-            if first {
-                *held = Some(reason);
-            }
-            first
+            self.inputs.close();
+            self.applies.close();
+            self.writes.close();
+            self.loads.close();
+            self.jobs.close();
+            self.finishes.close();
+            self.repairer.iter().for_each(|repairer| repairer.jobs.close());
+            let is_first = held.is_none();
+            held.get_or_insert(reason);
+            is_first
         });
     }
 

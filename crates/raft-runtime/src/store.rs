@@ -10,9 +10,11 @@ use super::error::StopReason;
 use super::input::{ApplyItem, StoreItem};
 use super::shared::Shared;
 
-pub(super) fn run<M: HostedMachine>(shared: &Shared<M>) -> Result<(), StopReason> {
+pub(super) fn worker<M: HostedMachine>(
+    shared: &Shared<M>,
+) -> impl FnMut(StoreItem<M>) -> Result<(), StopReason> {
     let mut has_failed = false;
-    shared.jobs.handle_all(|item| {
+    move |item| {
         match item {
             StoreItem::Work(_) if has_failed => {}
             StoreItem::Work(StoreWork { job, ticket }) => {
@@ -30,5 +32,5 @@ pub(super) fn run<M: HostedMachine>(shared: &Shared<M>) -> Result<(), StopReason
             StoreItem::Discard(staged) => drop(staged.into_inner()),
         }
         Ok(())
-    })
+    }
 }

@@ -39,7 +39,8 @@ pub fn remedy<E>(
     remedy
 }
 
-fn problem_of_stop(reason: &StopReason, paths: &DataPaths) -> Option<Problem> {
+/// The problem of a member that has run, unless that is in its state.
+pub fn problem_of_stop(reason: &StopReason, paths: &DataPaths) -> Option<Problem> {
     Some(match reason {
         StopReason::Log(error) => match **error {
             LogError::Wal(WalError::Disk(DiskError::NoSpace { .. })) => Problem::DiskFull,

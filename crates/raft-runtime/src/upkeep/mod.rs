@@ -32,7 +32,7 @@ mod wording;
 
 pub use dry_disk::DryDisk;
 pub use fresh_log::finish as finish_recovery;
-pub use healing::{problem_of_refused_log, remedy};
+pub use healing::{problem_of_refused_log, problem_of_stop, remedy};
 pub(crate) use history_file::HistoryKeeper;
 pub use history_file::{HISTORY_FILE, HistoryFile};
 pub use launch::{Launch, LaunchError};
@@ -45,7 +45,7 @@ pub use recovery::{KnownMember, Survivor, replay};
 pub use rejoin::Rejoin;
 pub use repair_news::RepairLog;
 pub(crate) use repair_news::Reporter;
-pub use scrub::{Interrupted, Scrubber, not_now, rest};
+pub use scrub::{Interrupted, Scrubber, evict, not_now, repeat_passes, rest};
 pub use separation::Separation;
 pub use space::{ROOM_WAIT_DEFAULT, wait_for_room};
 pub use split::{SplitError, Superseded};

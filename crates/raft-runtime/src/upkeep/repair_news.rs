@@ -5,6 +5,7 @@ use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 
+use quorate_raft::repair::Remains;
 use quorate_raft::{EntryId, NodeId};
 use quorate_replica::repair::Report;
 use quorate_wal::{Wal, WalError};
@@ -12,7 +13,7 @@ use quorate_wal::{Wal, WalError};
 use super::opening::{Findings, describe};
 use super::wording::Wording;
 use crate::metrics::RuntimeMetrics;
-use crate::repairer::Repairs;
+use crate::repairer::{LogFiles, Repairs};
 
 /// Reports the start and the end of repairs.
 #[derive(Clone)]
@@ -59,8 +60,15 @@ impl RepairLog {
                  votes as if it had them, and asks its peers for copies"
             );
         }
-        let reporter = Reporter { names, log: self.clone(), was_log_damaged: log_damage.is_some() };
-        Repairs { log: log.reader(), remains, mark: None, mends_entries: true, reporter }
+        let mut repairs = self.repairs(LogFiles::Own(log.reader()), remains);
+        (repairs.reporter.names, repairs.reporter.was_log_damaged) = (names, log_damage.is_some());
+        repairs
+    }
+
+    pub(crate) fn repairs(&self, log: LogFiles, remains: Option<Remains>) -> Repairs {
+        let reporter =
+            Reporter { names: BTreeMap::new(), log: self.clone(), was_log_damaged: false };
+        Repairs { log, remains, mark: None, mends_entries: true, reporter }
     }
 
     /// Reports damage that a repair will mend.

@@ -53,18 +53,7 @@ impl Scrubber {
         interval: Duration,
         scrub_state: impl AsyncFn() -> Result<(), Interrupted>,
     ) -> StopReason {
-        if interval.is_zero() {
-            return std::future::pending().await;
-        }
-        let mut pause = interval.min(DELAY_MAX);
-        loop {
-            sleep(pause).await;
-            pause = match self.pass(member, &scrub_state).await {
-                Ok(()) => interval,
-                Err(Interrupted::NotNow) => interval.min(DELAY_MAX),
-                Err(Interrupted::DiskFailed(reason)) => return reason,
-            };
-        }
+        repeat_passes(interval, || self.pass(member, &scrub_state)).await
     }
 
     async fn pass(
@@ -115,6 +104,25 @@ impl Scrubber {
     }
 }
 
+/// Begins a pass of a scrub whenever one is due, until the disk reports an error.
+pub async fn repeat_passes<F: Future<Output = Result<(), Interrupted>>>(
+    interval: Duration,
+    pass: impl Fn() -> F,
+) -> StopReason {
+    if interval.is_zero() {
+        return std::future::pending().await;
+    }
+    let mut pause = interval.min(DELAY_MAX);
+    loop {
+        sleep(pause).await;
+        pause = match pass().await {
+            Ok(()) => interval,
+            Err(Interrupted::NotNow) => interval.min(DELAY_MAX),
+            Err(Interrupted::DiskFailed(reason)) => return reason,
+        };
+    }
+}
+
 /// Keeps the rate after a step of this size.
 pub async fn rest(bytes: usize) {
     sleep(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND_MAX)).await;
@@ -127,7 +135,7 @@ pub fn not_now<E>(_: E) -> Interrupted {
 
 /// Asks the system to forget its cached copies of these files, which would hide damage on the disk.
 #[cfg(target_os = "linux")]
-fn evict(directory: &Path) {
+pub fn evict(directory: &Path) {
     use std::os::fd::AsRawFd as _;
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     for file in entries.filter_map(|entry| std::fs::File::open(entry.path()).ok()) {
@@ -137,4 +145,4 @@ fn evict(directory: &Path) {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn evict(_directory: &Path) {}
+pub fn evict(_directory: &Path) {}
