@@ -227,15 +227,7 @@ where
     }
 
     fn open(&self, home: &Home<'_>) -> Result<Opened<Replicated<M>>, MachineError> {
-        let (disk, directory) = (Arc::clone(&home.disk), home.directory.to_owned());
-        let place = Place { disk, directory, cluster: home.cluster };
-        let loaded = place.load(in_memory(M::default), home.recovered, home.losses.lost_through)?;
-        let replays = loaded.damage.is_some() && !loaded.snapshots.is_lost();
-        let reached = Vec::from_iter(replays.then_some(Counter::DisksRepaired));
-        // The seed decides when to take snapshots.
-        let machine = Replicated::new(loaded.state, loaded.snapshots, u64::MAX);
-        let position = loaded.meta.filter(|meta| meta.last.index > LogIndex(0));
-        Ok(Opened { machine, position, reached })
+        open(home)
     }
 
     fn scrub(&self, machine: &Replicated<M>) -> Result<(), MachineError> {
@@ -298,6 +290,18 @@ where
     }
 }
 
+fn open<M: StateMachine + Default>(home: &Home<'_>) -> Result<Opened<Replicated<M>>, MachineError> {
+    let (disk, directory) = (Arc::clone(&home.disk), home.directory.to_owned());
+    let place = Place { disk, directory, cluster: home.cluster };
+    let loaded = place.load(in_memory(M::default), home.recovered, home.losses.lost_through)?;
+    let replays = loaded.damage.is_some() && !loaded.snapshots.is_lost();
+    let reached = Vec::from_iter(replays.then_some(Counter::DisksRepaired));
+    // The seed decides when to take snapshots.
+    let machine = Replicated::new(loaded.state, loaded.snapshots, u64::MAX);
+    let position = loaded.meta.filter(|meta| meta.last.index > LogIndex(0));
+    Ok(Opened { machine, position, reached })
+}
+
 impl<M: StateMachine<Command: Debug>> Simulated<'_, M> {
     fn command(&self, rng: &mut Rng) -> Arc<[u8]> {
         let command = (self.simulation.draw)(rng);
@@ -308,12 +312,15 @@ impl<M: StateMachine<Command: Debug>> Simulated<'_, M> {
 }
 
 #[cfg(test)]
+mod fences;
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::Snapshot;
 
     #[derive(Default, PartialEq)]
-    struct Latest(u64);
+    pub(super) struct Latest(pub(super) u64);
 
     impl StateMachine for Latest {
         type Command = u64;
